@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use dkron_ha::contract::label::{INJECTION, INJECTION_ENABLED, LEADER, SERVER_OF};
-use dkron_ha::contract::port::DKRON_HTTP;
+use dkron_ha::contract::path;
+use dkron_ha::contract::port::{DKRON_HTTP, WRAPPER};
 use serde_json::{Value, json};
 
 use crate::client::jobs::{self, EACH_SECOND, Executions, Ticks};
@@ -23,8 +24,8 @@ const PATIENCE: Duration = Duration::from_secs(2);
 /// When waiting for a leader is given up.
 const LED_WITHIN: Duration = Duration::from_secs(15);
 
-/// The image of those that are older.
-const OLDER: &str = "dkron/dkron:3.2.1";
+/// Images that manifests of the corpus name; the nodes have [`DKRON`] alone.
+const OLDER: [&str; 2] = ["dkron/dkron:3.2.1", "dkron/dkron:4.0.9"];
 
 /// A server's pod at one moment.
 #[derive(Clone, Debug)]
@@ -39,6 +40,15 @@ pub struct Server {
     pub restarts: u64,
     /// As stored.
     pub pod: Value,
+}
+
+impl Server {
+    /// What its wrapper says, or else what its container waits for: the end of a log may be all that is left of a run.
+    fn why(&self) -> String {
+        let state = self.address.and_then(|at| client::get((at, WRAPPER), path::STATE, PATIENCE).ok()?.json().ok());
+        let waiting = &self.pod["status"]["containerStatuses"][0]["state"]["waiting"];
+        state.as_ref().unwrap_or(waiting)["reason"].as_str().unwrap_or("silent").to_owned()
+    }
 }
 
 /// All servers of one set, or of bare pods of one name.
@@ -72,7 +82,7 @@ impl<'c> Servers<'c> {
     fn apply_in(cluster: &'c Cluster, stem: &str, manifest: &str, labels: &[(&str, &str)]) -> Result<Self> {
         let namespace = cluster.name(stem);
         let kubectl = cluster.kubectl().in_namespace(&namespace)?;
-        let manifest = manifest.replace(BILLING, &namespace).replace(OLDER, DKRON);
+        let manifest = OLDER.iter().fold(manifest.replace(BILLING, &namespace), |text, old| text.replace(old, DKRON));
         let all = format!("{}\n---\n{manifest}", Cluster::namespace(&namespace, labels));
         let applied = Instant::now();
         kubectl.apply(&all, &[])?.ok()?;
@@ -134,7 +144,9 @@ impl<'c> Servers<'c> {
             Ok(lacks.is_none().then_some(()))
         });
         match waited {
-            Err(error) if error.is::<Overdue>() => bail!("{error}: {lacking}"),
+            Err(error) if error.is::<Overdue>() => {
+                bail!("{error}: {lacking}; {:?}", self.all()?.iter().map(Server::why).collect::<Vec<_>>())
+            }
             waited => waited,
         }
     }

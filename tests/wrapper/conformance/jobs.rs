@@ -16,6 +16,8 @@ pub const CHECKS: &[Check] = &[
     ("ticks each second", 4, 4, ticks),
     ("records how a command ended", 4, 4, results),
     ("runs where the tags say", 4, 4, targets),
+    ("wants parents first, and runs a child twice that its parent came with", 4, 4, family),
+    ("lists jobs page by page, and runs none whose moment is over", 4, 4, pages),
     ("never records the end of a command that its leader left", 4, 4, lost),
 ];
 
@@ -70,6 +72,37 @@ fn results(subject: &Subject) -> Result<(), Failed> {
         super::http::ask(&node.address, "DELETE", "/v1/jobs/bad", ""),
     );
     assert_eq!((deleted.map(|a| a.status), again.map(|a| a.status)), (Some(200), Some(404)));
+    Ok(())
+}
+
+fn family(subject: &Subject) -> Result<(), Failed> {
+    let ground = Ground::new(subject);
+    let node = alone(&ground)?;
+    let create = |name, more: &str| {
+        let job = job(name, "@manually", "true", &Value::Null).replacen('{', &format!("{{{more},"), 1);
+        node.post("/v1/jobs", &job).map(|answer| answer.status)
+    };
+    assert_eq!(create("child", r#""parent_job":"parent""#), Some(404));
+    assert_eq!(create("parent", r#""dependent_jobs":["child"],"dkron_ha_dependent_jobs":["x"]"#), Some(201));
+    assert_eq!(create("child", r#""parent_job":"parent""#), Some(201));
+    assert_eq!(node.get("/v1/jobs/parent").ok_or("no answer")?.json()["dependent_jobs"], json!(["child", "child"]));
+    node.post("/v1/jobs/parent/run", "").ok_or("no answer")?;
+    Ok(until(seconds(10), || (executions(&node, "child").len() == 2).then_some(())).ok_or("it did not run twice")?)
+}
+
+fn pages(subject: &Subject) -> Result<(), Failed> {
+    let ground = Ground::new(subject);
+    let node = alone(&ground)?;
+    for name in ["c", "a", "b"] {
+        node.post("/v1/jobs", &job(name, "@at 2020-01-01T00:00:00Z", "true", &Value::Null)).ok_or("no answer")?;
+    }
+    for (part, expected) in [("_start=0&_end=2", "ab"), ("_start=1&_end=9", "bc"), ("_start=3&_end=9", "")] {
+        let page = node.get(&format!("/v1/jobs?{part}")).ok_or("no answer")?.json();
+        let names: String = page.as_array().ok_or("no list")?.iter().filter_map(|job| job["name"].as_str()).collect();
+        assert_eq!(names, expected);
+    }
+    thread::sleep(seconds(2));
+    assert!(executions(&node, "a").is_empty());
     Ok(())
 }
 

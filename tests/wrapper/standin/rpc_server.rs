@@ -17,6 +17,7 @@ use super::raft::{Raft, timeout_now};
 use super::rpc::{self, Reply, Request};
 use super::wire;
 
+pub const NO_PARENT: &str = "specified parent job not found";
 const DOWN: &str = "raft is already shutdown";
 const NOT_LEADER: &str = "grpc: Error, server is not leader, this operation should be run on the leader";
 
@@ -71,7 +72,7 @@ fn answer(node: &Arc<Node>, request: Request) -> Reply {
         Request::DeleteJob(name) => delete_job(node, raft, &name).and_then(|job| value(&job)),
         Request::RunJob(name) => run::start(node, &name).and_then(|job| value(&job)),
         Request::ActiveExecutions => value(&node.active().values().collect::<Vec<_>>()),
-        Request::ExecutionDone(execution) => done(execution_done(raft, execution)),
+        Request::ExecutionDone(execution) => done(execution_done(node, raft, execution)),
         Request::SetExecution(execution) => {
             if let Err(why) = raft.command(Command::SetExecution(execution)) {
                 // dkron gives up its life here.
@@ -104,6 +105,9 @@ fn remove_peer(node: &Node, raft: &Raft, id: &str) -> Result<(), String> {
 }
 
 fn set_job(node: &Node, raft: &Raft, job: Job) -> Result<(), String> {
+    if !job.parent.is_empty() && raft.core().store.job(&job.parent).is_none() {
+        return Err(NO_PARENT.to_owned());
+    }
     raft.command(Command::SetJob(Box::new(job.clone())))?;
     node.scheduler.set(job);
     Ok(())
@@ -118,7 +122,7 @@ fn delete_job(node: &Node, raft: &Raft, name: &str) -> Result<Job, String> {
 }
 
 /// Recorded by the leader; another server passes it on and says that it is none.
-fn execution_done(raft: &Raft, execution: Execution) -> Result<(), String> {
+fn execution_done(node: &Arc<Node>, raft: &Raft, execution: Execution) -> Result<(), String> {
     if !raft.is_leader() {
         let _ = rpc::grpc::<()>(&raft.leader(), &Request::ExecutionDone(execution));
         return Err(NOT_LEADER.to_owned());
@@ -126,5 +130,12 @@ fn execution_done(raft: &Raft, execution: Execution) -> Result<(), String> {
     if raft.core().store.job(&execution.job).is_none() {
         return Err("not found".to_owned());
     }
-    raft.command(Command::ExecutionDone(execution))
+    let name = execution.job.clone();
+    raft.command(Command::ExecutionDone(execution))?;
+    let stored = |name: &str| raft.core().store.job(name).cloned();
+    let dependents = stored(&name).filter(|job| job.status == "success").and_then(|job| job.dependent_jobs);
+    for job in dependents.iter().flatten().filter_map(|name| stored(name)).filter(|job| !job.disabled) {
+        run::start_due(node, &job);
+    }
+    Ok(())
 }

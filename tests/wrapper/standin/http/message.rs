@@ -14,6 +14,8 @@ pub struct Request {
     pub path: String,
     /// `?pretty` asks for indented JSON.
     pub pretty: bool,
+    /// `?_start=` and `_end=`: a part of a list.
+    pub page: std::ops::Range<usize>,
     pub body: Vec<u8>,
     /// The connection ends with the answer.
     pub last: bool,
@@ -51,9 +53,11 @@ impl Request {
         }
         let connection = header("connection").unwrap_or_default();
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
+        let number = |name| query.split('&').find_map(|pair| pair.strip_prefix(name)?.parse().ok());
         Ok(Self {
             method: method.to_owned(),
             path: path.to_owned(),
+            page: number("_start=").unwrap_or(0)..number("_end=").unwrap_or(usize::MAX),
             pretty: query.split('&').any(|pair| pair.split('=').next() == Some("pretty")),
             last: connection == "close" || (version == "HTTP/1.0" && connection != "keep-alive"),
             body: unread.drain(..length).collect(),

@@ -11,6 +11,7 @@ use crate::standin::jobs::job::Job;
 use crate::standin::member::{Member, Status};
 use crate::standin::node::Node;
 use crate::standin::rpc::{self, Request as Call};
+use crate::standin::rpc_server::NO_PARENT;
 
 /// Answers one request.
 pub fn answer(node: &Arc<Node>, request: &Request) -> Response {
@@ -107,8 +108,9 @@ fn jobs(node: &Node, request: &Request) -> Response {
         // Version 3 only logs that its store is closed.
         return Response::empty(if node.generation == Generation::Three { 200 } else { 500 });
     };
-    let jobs = raft.core().store.jobs().map(|job| json!(job)).collect();
-    listed(request, jobs)
+    let all: Vec<Job> = raft.core().store.jobs().cloned().collect();
+    let Some(page) = all.get(request.page.start..request.page.end.min(all.len())) else { return Response::empty(500) };
+    shown(request, &json!(page)).with("X-Total-Count", all.len().to_string())
 }
 
 fn stored(node: &Node, name: &str) -> Option<Job> {
@@ -133,7 +135,10 @@ fn set_job(node: &Node, request: &Request) -> Response {
             let location = format!("{}/{}", request.path, job.name);
             Response::json(201, &json!(job), request.pretty).with("Location", location)
         }
-        Err(failure) => Response::late(500, &failure.sentence()),
+        Err(failure) => {
+            let sentence = failure.sentence();
+            Response::late(if sentence == NO_PARENT { 404 } else { 500 }, &sentence)
+        }
     }
 }
 

@@ -28,9 +28,9 @@ pub struct Job {
     pub tags: Option<BTreeMap<String, String>>,
     metadata: Option<BTreeMap<String, String>>,
     retries: u64,
-    dependent_jobs: Option<Vec<String>>,
+    pub dependent_jobs: Option<Vec<String>>,
     #[serde(rename = "parent_job")]
-    parent: String,
+    pub parent: String,
     pub processors: Option<Map<String, Value>>,
     concurrency: String,
     pub executor: String,

@@ -49,7 +49,7 @@ pub fn start(node: &Arc<Node>, name: &str) -> Result<Job, String> {
         .job(name)
         .cloned()
         .ok_or_else(|| format!("agent: Run error retrieving job: {name} from store: not found"))?;
-    let next = node.scheduler.next(name);
+    let next = if job.parent.is_empty() { node.scheduler.next(name) } else { Some(0) };
     job.next = time::rfc3339(next.ok_or_else(|| format!("agent: Run error retrieving job: {name} from scheduler"))?);
     raft.command(Command::SetJob(Box::new(job.clone())))
         .map_err(|why| format!("agent: Run error storing job {name} before running: {why}"))?;

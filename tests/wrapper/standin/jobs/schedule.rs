@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use k8s_openapi::jiff::Timestamp;
+
 use crate::standin::settings;
 use crate::standin::time::{self, Civil, Nanos};
 
@@ -13,6 +15,7 @@ const HORIZON: Nanos = 4 * 366 * 86_400;
 #[derive(Debug, Clone)]
 pub enum Schedule {
     Never,
+    At(Nanos),
     Every(Duration),
     /// Which seconds, minutes, hours, days of the month, months and days of the week.
     Cron(Box<[Vec<bool>; 6]>),
@@ -40,6 +43,10 @@ impl Schedule {
             let every = settings::duration(every).ok_or_else(|| format!("failed to parse duration {text}"))?;
             return Ok(Self::Every(every));
         }
+        if let Some(at) = fields.strip_prefix("@at ") {
+            let at: Timestamp = at.parse().map_err(|_| format!("failed to parse date {text}"))?;
+            return Ok(at.as_nanosecond().try_into().map_or(Self::Never, Self::At));
+        }
         if fields.starts_with('@') {
             return Err(format!("unrecognized descriptor: {text}"));
         }
@@ -58,6 +65,7 @@ impl Schedule {
     pub fn next(&self, from: Nanos) -> Option<Nanos> {
         match self {
             Self::Never => None,
+            Self::At(at) => Some(*at).filter(|at| *at > from),
             Self::Every(every) => Some(time::next_second(from, *every)),
             Self::Cron(cron) => {
                 let mut at = from / SECOND + 1;

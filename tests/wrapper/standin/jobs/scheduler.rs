@@ -59,7 +59,7 @@ impl Scheduler {
     pub fn set(&self, job: Job) {
         let mut state = self.state.lock().expect("nobody panics with this lock");
         state.entries.remove(&job.name);
-        if let (false, Ok(schedule)) = (job.disabled, Schedule::read(&job.schedule)) {
+        if let (false, Ok(schedule)) = (job.disabled || !job.parent.is_empty(), Schedule::read(&job.schedule)) {
             let next = schedule.next(time::now());
             state.entries.insert(job.name.clone(), Entry { job, schedule, next });
         }

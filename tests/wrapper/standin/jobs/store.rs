@@ -68,6 +68,10 @@ impl Store {
             (job.success_count, job.error_count) = (known.success_count, known.error_count);
             (job.last_success, job.last_error) = (known.last_success.clone(), known.last_error.clone());
             job.status.clone_from(&known.status);
+            job.dependent_jobs = known.dependent_jobs.clone().or(job.dependent_jobs);
+        } else if let Some(parent) = self.jobs.get_mut(&job.parent) {
+            // Also where it is named already.
+            parent.dependent_jobs.get_or_insert_default().push(job.name.clone());
         }
         self.jobs.insert(job.name.clone(), job);
     }

@@ -5,7 +5,7 @@ use std::fmt;
 /// A stable `DKHA-nnn` code.
 ///
 /// 0xx refuse an object that its author can mend; 1xx are warnings and skips; 2xx are our own faults, answered
-/// with HTTP 500 so that the registered `failurePolicy` decides; 3xx are said by the wrapper at run time.
+/// with HTTP 500 so that the registered `failurePolicy` decides; 3xx are said by the wrapper at run time, 4xx of the copy of jobs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Code {
     number: u16,
@@ -87,6 +87,14 @@ codes! {
     NO_LEADER = 302, "there is raft state and no leader";
     EMPTY_DISK_VOTES = 303, "not all servers answer and this one has lost its disk";
     HOLDING = 304, "going now would leave the cluster without a majority";
+
+    COPY_OF_ANOTHER = 401, "the copy of jobs is another cluster's";
+    COPY_UNREADABLE = 402, "the copy of jobs cannot be read";
+    COPY_TOO_LARGE = 403, "the jobs are too large to be copied";
+    COPY_EXPOSED = 404, "no copy of jobs, since jobs have the account's token";
+    CLUSTER_HAS_JOBS = 405, "nothing is restored into a cluster that has jobs";
+    JOBS_REFUSED = 406, "dkron did not take these jobs back";
+    JOBS_OUT_OF_REACH = 407, "the jobs or their Secret cannot be reached";
 }
 
 /// What nobody has to act on: `inject --explain` and the audit log tell it, `kubectl apply` does not.

@@ -48,6 +48,11 @@ pub mod annotation {
     pub const ORDINALS_START: &str = "dkron-ha.io/ordinals-start";
     /// Least grace period in seconds; frozen on the template so that an upgrade of dkron-ha never rolls a set.
     pub const GRACE: &str = "dkron-ha.io/grace";
+    /// Whether the jobs are copied. The Pod pass writes it where they are; label updater and controller read it there.
+    pub const JOBS_COPY: &str = "dkron-ha.io/jobs-copy";
+    /// On templates of servers that were stamped after the first release, and so get later defaults. Under another prefix, since that
+    /// release refuses what it does not know under its own, and people may go back to it.
+    pub const DEFAULTS: &str = "stamp.dkron-ha.io/defaults";
     /// JSON: version of dkron-ha and exactly what it added, replaced and removed.
     pub const STATUS: &str = "dkron-ha.io/status";
     /// Written by the label updater once its server has reported a leader.
@@ -215,6 +220,10 @@ pub mod object {
     pub const SERVER_ACCOUNT: &str = "dkron-ha-server";
     /// Account of agents in a workload namespace; also their role and its binding.
     pub const AGENT_ACCOUNT: &str = "dkron-ha-agent";
+    /// Secret with the copies of jobs in a workload namespace; also the role that names it, and its binding.
+    pub const JOBS: &str = "dkron-ha-jobs";
+    /// Type of that Secret.
+    pub const JOBS_TYPE: &str = "dkron-ha.io/jobs";
 }
 
 /// Namespaces that are never injected, beside the webhook's own.

@@ -12,6 +12,8 @@
 //! | [`authority`] | the authority that is kept in a Secret, and the registration that is made to trust it | yes |
 //! | [`certs`] | certificates: made, read, judged, served | yes |
 //! | [`label`] | the sidecar: the leader label, and what Kubernetes wants | yes |
+//! | [`remote`] | a dkron cluster as a terminal reaches it, through the API server | yes |
+//! | [`jobs`] | the copy of a cluster's jobs, and the way back | yes |
 //! | [`watches`] | watches of the API server that go on | yes |
 //! | [`init`] | PID 1 of the dkron container: std and a few small crates | yes |
 //! | [`install`] | the manifests that install all this | no |
@@ -56,6 +58,8 @@ pub mod inject;
 #[cfg(feature = "webhook")]
 pub mod install;
 #[cfg(feature = "webhook")]
+pub mod jobs;
+#[cfg(feature = "webhook")]
 pub mod json;
 #[cfg(feature = "webhook")]
 pub mod label;
@@ -65,6 +69,8 @@ pub mod options;
 pub mod quantity;
 #[cfg(feature = "webhook")]
 pub mod rehearsal;
+#[cfg(feature = "webhook")]
+pub mod remote;
 #[cfg(feature = "webhook")]
 pub mod review;
 #[cfg(feature = "webhook")]

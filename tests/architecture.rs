@@ -46,8 +46,17 @@ const EDGES: [&str; 15] = [
 const HEAVY: [&str; 9] = ["tokio", "hyper", "rustls", "kube", "k8s_openapi", "axum", "clap", "tracing", "reqwest"];
 
 /// Where the Kubernetes API is spoken.
-const OF_KUBERNETES: [&str; 6] =
-    ["src/watches.rs", "src/label/", "src/clusters.rs", "src/controller/", "src/authority/", "src/cli/serve.rs"];
+const OF_KUBERNETES: [&str; 9] = [
+    "src/watches.rs",
+    "src/label/",
+    "src/clusters.rs",
+    "src/controller/",
+    "src/authority/",
+    "src/cli/serve.rs",
+    "src/cli/kubernetes.rs",
+    "src/cli/jobs.rs",
+    "src/remote.rs",
+];
 
 const LONGEST_FILE: usize = 400;
 

@@ -76,7 +76,8 @@ fn creation_stamps_what_pods_cannot_be_given_later() {
     );
     assert_eq!(
         template["metadata"]["annotations"],
-        json!({"dkron-ha.io/grace": "300", "dkron-ha.io/initial-cluster-size": "3", "dkron-ha.io/ordinals-start": "0"})
+        json!({"dkron-ha.io/grace": "300", "dkron-ha.io/initial-cluster-size": "3", "dkron-ha.io/ordinals-start": "0",
+            "stamp.dkron-ha.io/defaults": "2"})
     );
     assert_eq!(template["spec"]["serviceAccountName"], "dkron-ha-server");
     assert_eq!(template["spec"]["automountServiceAccountToken"], false);
@@ -270,6 +271,26 @@ fn what_the_first_release_has_stamped_is_neither_refused_nor_rolled_by_a_later_r
         assert_eq!(pod["spec"]["containers"][0]["command"][0], "/dkron-ha/bin/dkron-ha-init", "{pod}");
         let env = pod["spec"]["containers"][0]["env"].to_string();
         assert_eq!(env.contains("dkron-2.dkron.billing.svc"), server, "{env}");
+    }
+}
+
+#[test]
+fn new_sets_have_a_copy_of_jobs_and_those_of_the_first_release_when_somebody_asks() {
+    const COPY: &str = "dkron-ha.io/jobs-copy";
+    let (new, old) = (created(&plain()), of_the_first_release(&plain(), true));
+    for (stored, said, expected) in [
+        (&new, None, Some("secret")),
+        (&new, Some("none"), Some("none")),
+        (&old, None, None),
+        (&created(&old), None, None),
+        (&old, Some("secret"), Some("secret")),
+    ] {
+        let mut set = plain();
+        if let Some(said) = said {
+            set["spec"]["template"]["metadata"]["annotations"] = json!({COPY: said});
+        }
+        let pod = pod_of(&reviewed(&engine(), &set, Some(stored)).object);
+        assert_eq!(pod["metadata"]["annotations"][COPY].as_str(), expected);
     }
 }
 

@@ -87,6 +87,7 @@ rules:
   resourceNames:
   - dkron-ha-server
   - dkron-ha-agent
+  - dkron-ha-jobs
   verbs:
   - bind
 - apiGroups:
@@ -96,3 +97,9 @@ rules:
   verbs:
   - create
   - patch
+- apiGroups:
+  - ""
+  resources:
+  - secrets
+  verbs:
+  - create

@@ -7,6 +7,7 @@ resources:
 - clusterrolebinding.yaml
 - server-clusterrole.yaml
 - agent-clusterrole.yaml
+- jobs-clusterrole.yaml
 - role.yaml
 - rolebinding.yaml
 - networkpolicy.yaml
@@ -15,6 +16,8 @@ resources:
 - poddisruptionbudget.yaml
 - validatingadmissionpolicy.yaml
 - validatingadmissionpolicybinding.yaml
+- jobs-policy.yaml
+- jobs-policybinding.yaml
 - guard.yaml
 - guard-injection.yaml
 - guard-injected.yaml

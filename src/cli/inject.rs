@@ -9,7 +9,7 @@ use crate::review::{ReviewError, Reviewer};
 use anyhow::Context as _;
 use clap::Args;
 use std::io::{self, Read as _, Write as _};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// Injects manifests from files. Reads YAML or JSON as kubectl reads it, asks the engine what the API server would ask it,
 /// and writes what the cluster would store. Comments are lost; the order is kept. A refused object is left out, its
@@ -55,17 +55,21 @@ impl Inject {
 pub fn read(files: &[PathBuf]) -> anyhow::Result<Vec<Document>> {
     let mut documents = Vec::new();
     for file in files {
-        let mut text = Vec::new();
-        let name = if file.as_os_str() == "-" {
-            io::stdin().read_to_end(&mut text).context("standard input")?;
-            "standard input".to_owned()
-        } else {
-            text = std::fs::read(file).with_context(|| file.display().to_string())?;
-            file.display().to_string()
-        };
+        let (name, text) = content(file)?;
         documents.extend(documents::read(&text).context(name)?);
     }
     Ok(documents)
+}
+
+/// What messages call a file, and its bytes; `-` is standard input.
+pub fn content(file: &Path) -> anyhow::Result<(String, Vec<u8>)> {
+    if file.as_os_str() == "-" {
+        let mut text = Vec::new();
+        io::stdin().read_to_end(&mut text).context("standard input")?;
+        return Ok(("standard input".to_owned(), text));
+    }
+    let name = file.display().to_string();
+    Ok((name.clone(), std::fs::read(file).context(name)?))
 }
 
 /// A document, and the pods that were previewed for it.

@@ -7,6 +7,8 @@ mod diff;
 mod exit;
 mod flags;
 mod inject;
+mod jobs;
+mod kubernetes;
 mod label;
 mod log;
 mod manifests;
@@ -31,6 +33,8 @@ enum Command {
     Inject(inject::Inject),
     /// Print everything that installs dkron-ha in a cluster
     Manifests(manifests::Manifests),
+    /// Export a cluster's jobs, or restore them
+    Jobs(jobs::Jobs),
     /// Serve the admission webhook
     Serve(serve::Serve),
     /// Keep the leader label of this pod (the sidecar's command)
@@ -47,6 +51,7 @@ pub fn main() -> ExitCode {
         Command::Demo(command) => command.run(),
         Command::Inject(command) => command.run(),
         Command::Manifests(command) => command.run(),
+        Command::Jobs(command) => command.run(),
         Command::Serve(command) => command.run(),
         Command::Label(command) => command.run(),
         Command::Certs(command) => command.run(),

@@ -4,25 +4,17 @@ use std::collections::BTreeSet;
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use kube::ResourceExt as _;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::world::World;
 use crate::contract::{label, object};
-use crate::install::for_namespace;
+use crate::install::accounts;
 
 /// Both accounts and the bindings of their roles, as `manifests --for-namespace` prints them; accounts that people chose
 /// themselves for their pods get the rights too.
 pub fn objects(world: &World) -> Vec<Value> {
     let (servers, agents) = chosen(world);
-    let mut objects: Vec<Value> = for_namespace(&world.namespace).into_iter().map(|(_, object)| object).collect();
-    for binding in objects.iter_mut().filter(|object| object["kind"] == "RoleBinding") {
-        let others = if binding["metadata"]["name"] == object::SERVER_ACCOUNT { &servers } else { &agents };
-        let subject = |name| json!({ "kind": "ServiceAccount", "name": name, "namespace": world.namespace });
-        if let Some(subjects) = binding["subjects"].as_array_mut() {
-            subjects.extend(others.iter().map(subject));
-        }
-    }
-    objects
+    accounts(&world.namespace, servers, agents).into_iter().map(|(_, object)| object).collect()
 }
 
 /// Sets that had the account `default`, where somebody has given that one rights in the namespace: their jobs have lost them.

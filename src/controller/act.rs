@@ -6,7 +6,9 @@ use std::time::{Duration, Instant};
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Pod;
-use kube::api::{ApiResource, DeleteParams, DynamicObject, GroupVersionKind, Patch, PatchParams, Preconditions};
+use kube::api::{
+    ApiResource, DeleteParams, DynamicObject, GroupVersionKind, Patch, PatchParams, PostParams, Preconditions,
+};
 use kube::runtime::events::{Event, EventType, Recorder, Reporter};
 use kube::{Api, Client};
 use serde_json::{Value, json};
@@ -41,6 +43,12 @@ impl Actor {
         for wanted in &plan.apply {
             outcome = outcome.and(self.apply(namespace, wanted).await);
         }
+        // Nothing else waits for it, and label updaters tell people where it is missing.
+        if let Some(secret) = &plan.secret
+            && let Err(error) = self.create(namespace, secret).await
+        {
+            tracing::warn!(namespace, kind = "Secret", name = object::JOBS, %error, "not applied");
+        }
         for object in &plan.delete {
             outcome = outcome.and(self.delete(namespace, object).await);
         }
@@ -66,6 +74,19 @@ impl Actor {
             tracing::warn!(namespace, kind = %wanted["kind"], name, %error, "not applied");
         }
         outcome.map(drop)
+    }
+
+    /// Unless it is there. A dry run asks that: a quota would count each attempt in earnest, also one that fails.
+    async fn create(&self, namespace: &str, wanted: &Value) -> Result<(), kube::Error> {
+        let object = serde_json::from_value(wanted.clone()).map_err(kube::Error::SerdeError)?;
+        for dry_run in [true, false] {
+            let params = PostParams { dry_run, field_manager: Some(object::CONTROLLER.into()) };
+            match self.api(namespace, wanted).0.create(&params, &object).await {
+                Err(kube::Error::Api(status)) if status.code == 409 => break,
+                outcome => drop(outcome?),
+            }
+        }
+        Ok(())
     }
 
     async fn delete(&self, namespace: &str, object: &Value) -> Result<(), kube::Error> {

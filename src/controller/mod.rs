@@ -12,6 +12,7 @@
 //! | [`difference`] | whether an object is as it is to be; pure |
 //! | [`unstamped`] | which sets are older than the opt-in; pure |
 //! | [`accounts`] | accounts of the pods, and who gets which rights; pure |
+//! | [`jobs`] | who may read the copies of jobs; pure |
 //! | `lease` | the Lease that says whose turn it is |
 //! | `read`, `act` | the API server: everything of a namespace in, everything of a plan out |
 //! | `run` | when a namespace is looked at |
@@ -24,6 +25,7 @@ pub mod accounts;
 pub mod budget;
 pub mod cluster;
 pub mod difference;
+pub mod jobs;
 pub mod plan;
 pub mod rollout;
 pub mod services;

@@ -10,14 +10,17 @@ use super::cluster::{Cluster, clusters};
 use super::difference::holds;
 use super::rollout::Replace;
 use super::world::{World, is_ours};
-use super::{accounts, budget, services};
+use super::{accounts, budget, jobs, services};
 use crate::contract::{label, object};
+use crate::install;
 
 /// Everything that is to be done, in this order.
 #[derive(Debug, Default, PartialEq)]
 pub struct Plan {
     /// Objects as they are to be, for server-side apply.
     pub apply: Vec<Value>,
+    /// The Secret for copies of jobs, to be made if it is missing: the controller may not look.
+    pub secret: Option<Value>,
     /// Objects that are to go.
     pub delete: Vec<Value>,
     /// How far rollouts are, for annotations of their sets.
@@ -79,6 +82,7 @@ pub fn plan(world: &World) -> Plan {
             plan.say.push(Remark::of(&cluster.regarding, false, "Created", note));
         }
     }
+    plan.jobs(world);
     for set in &world.sets {
         plan.rollout(world, set);
     }
@@ -124,6 +128,18 @@ impl Plan {
             self.say.push(Remark::of(&cluster.regarding, true, "ServiceCannotWork", note));
         }
         None
+    }
+
+    /// The right to the copies of jobs, for as long as somebody needs it. The Secret has no owner, and is never deleted: it is for
+    /// the day on which all else is gone.
+    fn jobs(&mut self, world: &World) {
+        let readers = jobs::readers(world);
+        if readers.is_empty() {
+            self.delete.extend(world.find("RoleBinding", object::JOBS).filter(|binding| is_ours(binding)).cloned());
+        } else {
+            self.keep(world, install::binding(object::JOBS, &world.namespace, readers));
+            self.secret = Some(install::jobs_secret(&world.namespace));
+        }
     }
 
     /// The budget, unless somebody's own is about the same pods.

@@ -97,7 +97,10 @@ fn has_odd_keys(document: &Document) -> bool {
 }
 
 /// UTF-8, or UTF-16 with its mark, as some editors save a file.
-fn decoded(text: &[u8]) -> Result<Cow<'_, str>, ReadError> {
+///
+/// # Errors
+/// It is neither.
+pub fn decoded(text: &[u8]) -> Result<Cow<'_, str>, ReadError> {
     let units =
         |of: fn([u8; 2]) -> u16| text.chunks_exact(2).skip(1).map(|pair| of([pair[0], pair[1]])).collect::<Vec<_>>();
     let sixteen = match text {

@@ -57,6 +57,7 @@ impl Workload<'_> {
         if let Some(sizes) = self.sizes(engine, replicas).ok().filter(|_| serves) {
             row("servers", sizes.chosen().map(|size| size.to_string()));
             row("data", self.storage.clone().map(|storage| storage.text().to_owned()));
+            row("copy of jobs", self.jobs_copy().map(|copy| copy.text().to_owned()));
         }
         row("HTTP port", self.http_port.clone().map(|port| port.to_string()));
         let joins = ["retry-join", "join"].map(|name| self.container.setting(name));

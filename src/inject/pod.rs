@@ -16,7 +16,7 @@ use super::{Engine, Request, account, labels, opted, pro, volumes};
 use crate::code;
 use crate::contract::{annotation, env, injected, label, path, port};
 use crate::json::{Pointer, quoted};
-use crate::options::{Role, SidecarMode, Storage, is_name};
+use crate::options::{JobsCopy, Role, SidecarMode, Storage, is_name};
 use std::borrow::Cow;
 
 /// The pod under review.
@@ -335,6 +335,9 @@ impl Pod<'_, '_> {
         let gossip = self.workload.container.gossip_port().value.and_then(|port| changed(port, port::DKRON_SERF));
         let gossip = gossip.filter(|_| role == Role::Server && theirs.is_none()).map(|port| port.to_string());
         annotations.extend(gossip.as_deref().map(|port| (annotation::JOIN_PORT, port)));
+        if role == Role::Server && self.workload.jobs_copy().value == Some(JobsCopy::Secret) {
+            annotations.push((annotation::JOBS_COPY, JobsCopy::Secret.text()));
+        }
         edit.merge(&meta.annotations, &at, "annotations", &annotations);
         if !self.again {
             edit.sign(meta, &at, &self.workload.container.json.name);

@@ -103,7 +103,7 @@ impl Set<'_, '_> {
         let sizes = self.workload.sizes(self.engine, replicas)?;
         sizes.fits()?;
         if self.stamped.is_some() {
-            for name in [annotation::INITIAL_CLUSTER_SIZE, annotation::ORDINALS_START] {
+            for name in [annotation::INITIAL_CLUSTER_SIZE, annotation::ORDINALS_START, annotation::DEFAULTS] {
                 let present = self.workload.object.metadata.annotations.get(name).is_some();
                 frozen.extend(self.carried(name).filter(|_| !present).map(|value| (name, value.to_owned())));
             }
@@ -112,6 +112,8 @@ impl Set<'_, '_> {
             frozen.extend(size.map(|size| (annotation::INITIAL_CLUSTER_SIZE, size.to_string())));
             let start: u32 = self.request.object.spec.ordinals.start.read();
             frozen.push((annotation::ORDINALS_START, start.to_string()));
+            // A set that comes back from a backup is as old as its stamp.
+            frozen.extend((!is_injected(&self.workload.object.metadata)).then(|| (annotation::DEFAULTS, "2".into())));
         }
         self.metadata(&[(label::INJECTED, "true"), (label::CLUSTER, name), (label::SERVER_OF, name)], &frozen);
         Ok(self.done(Part::Server(&sizes), told))

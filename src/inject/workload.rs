@@ -7,13 +7,15 @@ use super::object::{Object, Spec};
 use super::probes::{Probe, leaves, probes};
 use super::recognise::{View, recognise};
 use super::role::{self, Known};
-use super::said::Said;
+use super::said::{By, Said};
 use super::size::Sizes;
+use super::stateful_set::is_injected;
 use super::storage::storage;
 use super::verdict::{Decision, Outcome, Rejection, Verdict};
 use crate::code;
+use crate::contract::annotation;
 use crate::json::{Pointer, Raw};
-use crate::options::{Options, Storage, is_name};
+use crate::options::{JobsCopy, Options, Storage, is_name};
 use std::collections::BTreeMap;
 
 /// A pod, or the template of one, that runs dkron.
@@ -92,6 +94,14 @@ impl<'n> Workload<'n> {
         let default = engine.settings.options.initial_cluster_size;
         let replicas = replicas.filter(|replicas| *replicas > 0);
         Sizes { annotation, default, replicas, ..Sizes::default() }.read(&self.container)
+    }
+
+    /// Where a server keeps a copy of the jobs. What the first release has stamped has none until somebody asks.
+    pub fn jobs_copy(&self) -> Said<JobsCopy> {
+        let meta = &self.object.metadata;
+        let is_old = is_injected(meta) && meta.annotations.get(annotation::DEFAULTS).is_none();
+        let usual = Said::is(if is_old { JobsCopy::None } else { JobsCopy::Secret }, By::Nobody);
+        self.options.jobs_copy.map_or(usual, |said| Said::is(said, By::Annotation))
     }
 
     /// The pod's spec.

@@ -56,6 +56,7 @@ mod tests {
             storage: Some(Storage::Ephemeral),
             grace: Some(600),
             rollout: Some(Rollout::LeaderLast),
+            jobs_copy: Some(crate::options::JobsCopy::None),
             sidecar_mode: Some(SidecarMode::Container),
             image: Some("registry.example/dkron-ha:1".into()),
             image_pull_policy: Some("Always".into()),

@@ -18,14 +18,14 @@ macro_rules! files {
 
 type Files = &'static [(&'static str, &'static str)];
 
-const ACCESS: Files = files!("base": "namespace" "serviceaccount" "clusterrole" "clusterrolebinding" "server-clusterrole" "agent-clusterrole" "role" "rolebinding");
+const ACCESS: Files = files!("base": "namespace" "serviceaccount" "clusterrole" "clusterrolebinding" "server-clusterrole" "agent-clusterrole" "jobs-clusterrole" "role" "rolebinding");
 
 const CERT_MANAGER: Files = files!("overlays/cert-manager": "cert-manager-ca-issuer" "cert-manager-ca" "cert-manager-issuer" "cert-manager-certificate");
 
 /// The registration comes last: until then nothing waits for a webhook that is still starting.
 const SERVING: Files = files!("base":
     "networkpolicy" "service" "deployment" "poddisruptionbudget" "validatingadmissionpolicy" "validatingadmissionpolicybinding"
-    "guard" "guard-injection" "guard-injected" "mutatingwebhookconfiguration");
+    "jobs-policy" "jobs-policybinding" "guard" "guard-injection" "guard-injected" "mutatingwebhookconfiguration");
 
 /// Whatever user a platform assigns may read the certificate's key. Nobody else is in the pod.
 const KEY_MODE: u32 = 0o444;

@@ -10,7 +10,7 @@ mod namespace_network;
 
 use crate::settings::Settings;
 
-pub use accounts::for_namespace;
+pub use accounts::{accounts, binding, for_namespace, jobs_secret};
 pub use arguments::arguments;
 pub use deploy::installation;
 pub use namespace_network::{Allowed, ApiServers, policies as policies_for_namespace};

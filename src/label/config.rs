@@ -50,6 +50,12 @@ pub struct Pace {
     pub reign: Duration,
     /// Between two questions to the wrapper for what people must know.
     pub notices: Duration,
+    /// A server leads for so long before its jobs are believed: after a start it has them only when it has applied its log.
+    pub settle: Duration,
+    /// Between two readings of a few jobs.
+    pub jobs: Duration,
+    /// Between two copies of them; and for so long a copy may fail before people are told.
+    pub copy: Duration,
     /// For taking the label away at the end.
     pub farewell: Duration,
     /// After TERM, for as long as the wrapper is still there. The kubelet's KILL comes first.
@@ -66,6 +72,9 @@ impl Default for Pace {
             confirm: Duration::from_secs(13),
             reign: Duration::from_secs(1),
             notices: Duration::from_secs(2),
+            settle: Duration::from_secs(5),
+            jobs: Duration::from_secs(15),
+            copy: Duration::from_secs(60),
             farewell: Duration::from_secs(3),
             outlive: Duration::from_secs(3600),
         }

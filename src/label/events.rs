@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{ObjectReference, Pod};
 use kube::runtime::events::{Event, EventType, Recorder, Reporter};
 use kube::{Api, Client};
 use serde::Deserialize;
@@ -19,7 +19,7 @@ use super::{LabelConfig, labels, neighbours};
 use crate::contract::{DOMAIN, annotation, injected, path};
 use crate::init::clock;
 use crate::init::notices::{Notice, Notices};
-use crate::init::procedure::Moment;
+use crate::init::procedure::{Moment, Owner};
 
 /// What the reporter did: it looked.
 const ACTION: &str = "Watching";
@@ -43,10 +43,11 @@ struct Line {
 
 /// What is read of the wrapper's state.
 #[derive(Deserialize)]
-struct State {
+pub(super) struct State {
     namespace: String,
     pod: String,
     formed: bool,
+    pub owner: Option<Owner>,
 }
 
 /// Asks the wrapper and writes, for ever. Whose Events they are is known with the first read.
@@ -62,7 +63,7 @@ pub(super) async fn tell(
     loop {
         sleep(config.pace.notices).await;
         let Some(seen) = seen.borrow().clone() else { continue };
-        if !formed && !seen.own_formed && has_formed(&config).await {
+        if !formed && !seen.own_formed && state(&config).await.is_some_and(|state| state.formed) {
             let formed_too = json!({ "annotations": { annotation::FORMED: "true" } });
             formed = labels::patch(&pods, &config.pod, formed_too, config.pace.api).await.is_ok();
         }
@@ -76,10 +77,7 @@ pub(super) async fn tell(
             }
         }
         for notice in notices.all() {
-            let recorder = || {
-                let reporter = format!("{DOMAIN}/{}", injected::LABEL_UPDATER);
-                Recorder::new(client.clone(), Reporter { controller: reporter, instance: Some(config.pod.clone()) })
-            };
+            let recorder = || recorder(&client, &config);
             let line = lines.entry(notice.reason.to_string()).or_insert_with(|| {
                 let is_old = began.since(Moment(notice.at)) > EARLIER;
                 Line { text: notice.text.clone(), count: if is_old { notice.count } else { 0 }, recorder: recorder() }
@@ -105,23 +103,41 @@ impl Line {
             action: ACTION.into(),
             secondary: seen.set.clone(),
         };
-        let told = match timeout(limit, self.recorder.publish(&event, &seen.pod)).await {
-            Ok(Ok(())) => "written",
-            Ok(Err(error @ kube::Error::Api(_))) => {
-                tracing::warn!(%error, event.reason, "Event refused");
-                "refused"
-            }
-            _ => "failed",
-        };
-        metrics.told(told);
-        told != "failed"
+        publish(&self.recorder, &event, &seen.pod, metrics, limit).await
     }
 }
 
-async fn has_formed(config: &LabelConfig) -> bool {
+/// Who writes Events in the name of this label updater.
+pub(super) fn recorder(client: &Client, config: &LabelConfig) -> Recorder {
+    let controller = format!("{DOMAIN}/{}", injected::LABEL_UPDATER);
+    Recorder::new(client.clone(), Reporter { controller, instance: Some(config.pod.clone()) })
+}
+
+/// Says whether nothing is left to be tried.
+pub(super) async fn publish(
+    recorder: &Recorder,
+    event: &Event,
+    about: &ObjectReference,
+    metrics: &Metrics,
+    limit: Duration,
+) -> bool {
+    let told = match timeout(limit, recorder.publish(event, about)).await {
+        Ok(Ok(())) => "written",
+        Ok(Err(error @ kube::Error::Api(_))) => {
+            tracing::warn!(%error, event.reason, "Event refused");
+            "refused"
+        }
+        _ => "failed",
+    };
+    metrics.told(told);
+    told != "failed"
+}
+
+/// What the own wrapper says of itself.
+pub(super) async fn state(config: &LabelConfig) -> Option<State> {
     // On the network of a node the port may be another pod's.
     let is_own = |state: &State| (&state.namespace, &state.pod) == (&config.namespace, &config.pod);
-    ask::<State>(config, path::STATE).await.filter(is_own).is_some_and(|state| state.formed)
+    ask::<State>(config, path::STATE).await.filter(is_own)
 }
 
 /// What the wrapper says there, if that is understood.
@@ -130,6 +146,6 @@ async fn ask<T: DeserializeOwned>(config: &LabelConfig, path: &str) -> Option<T>
     (status == 200).then(|| serde_json::from_str(&text).ok()).flatten()
 }
 
-fn shortened(text: &str) -> String {
+pub(super) fn shortened(text: &str) -> String {
     text.char_indices().take_while(|(at, _)| *at < LONGEST_NOTE).map(|(_, letter)| letter).collect()
 }

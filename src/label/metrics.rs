@@ -9,6 +9,8 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
+use crate::code::Code;
+
 /// Content type of [`Metrics::text`].
 pub(super) const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
@@ -30,6 +32,9 @@ pub(super) struct Metrics {
     patches: Family<Outcome, Counter>,
     reads: Family<Outcome, Counter>,
     events: Family<Outcome, Counter>,
+    copies: Counter,
+    copy_size: Gauge,
+    copy_problem: Family<[(&'static str, String); 1], Gauge>,
 }
 
 impl Default for Metrics {
@@ -42,7 +47,11 @@ impl Default for Metrics {
         registry.register("patches", "Patches of the label by outcome", patches.clone());
         registry.register("reads", "Reads of the set and its pods by outcome", reads.clone());
         registry.register("events", "Writes of Events by outcome", events.clone());
-        Self { registry, leader, polls, patches, reads, events }
+        let (copies, copy_size, copy_problem) = (Counter::default(), Gauge::default(), Family::default());
+        registry.register("jobs_copies", "Copies of the jobs that were written", copies.clone());
+        registry.register("jobs_copy_bytes", "The jobs as they were read last, compressed", copy_size.clone());
+        registry.register("jobs_copy_problem", "1 for the code that keeps jobs uncopied", copy_problem.clone());
+        Self { registry, leader, polls, patches, reads, events, copies, copy_size, copy_problem }
     }
 }
 
@@ -75,6 +84,24 @@ impl Metrics {
     /// An Event was `written`, `refused` for good, or has `failed`, and is tried again.
     pub(super) fn told(&self, outcome: &'static str) {
         self.events.get_or_create(&Outcome { outcome }).inc();
+    }
+
+    /// A copy of the jobs was written.
+    pub(super) fn copied(&self) {
+        self.copies.inc();
+    }
+
+    /// The jobs take so many bytes, whether or not there is room for them.
+    pub(super) fn copy_size(&self, bytes: usize) {
+        self.copy_size.set(bytes.try_into().unwrap_or(i64::MAX));
+    }
+
+    /// What keeps the jobs from being copied or put back at present.
+    pub(super) fn copy_problem(&self, code: Option<Code>) {
+        self.copy_problem.clear();
+        if let Some(code) = code {
+            self.copy_problem.get_or_create(&[("code", code.to_string())]).set(1);
+        }
     }
 
     /// All of it as `OpenMetrics` text.

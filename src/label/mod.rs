@@ -7,6 +7,7 @@
 //! | `desired` | what the set and its pods, as they were read, say; pure |
 //! | `set` | reads them, and writes `desired.json` |
 //! | `events` | what the wrapper says, as Events |
+//! | `jobs` | the copy of the jobs, while this server leads |
 //! | `neighbours` | questions to dkron, with TLS and credentials where it wants them, and to the wrapper |
 //! | `own_certificate` | TLS with a dkron Pro that nobody vouches for |
 //! | `door` | dkron's HTTP API for the wrapper, which knows no TLS, by a Unix socket |
@@ -21,6 +22,7 @@ mod config;
 mod desired;
 mod door;
 mod events;
+mod jobs;
 mod labels;
 mod metrics;
 mod neighbours;
@@ -66,6 +68,8 @@ pub async fn run(config: LabelConfig, shutdown: impl Future<Output = ()>) -> Res
     beside.spawn(port::serve(config.clone(), Arc::clone(&metrics)));
     beside.spawn(set::follow(client.clone(), config.clone(), Arc::clone(&metrics), tell));
     beside.spawn(events::tell(client.clone(), config.clone(), Arc::clone(&metrics), seen.clone()));
+    let leading = watch::Sender::new(false);
+    beside.spawn(jobs::keep(client.clone(), config.clone(), Arc::clone(&metrics), seen.clone(), leading.subscribe()));
     if config.dkron.is_guarded() {
         beside.spawn(door::serve(config.clone()));
     }
@@ -85,6 +89,7 @@ pub async fn run(config: LabelConfig, shutdown: impl Future<Output = ()>) -> Res
                 leads(&config, &metrics).await
             } => leads,
         };
+        leading.send_replace(leads);
         let seen = seen.borrow().clone();
         // Never abandoned: a patch might be carried out after the last one.
         labels.keep(leads, seen.as_ref()).await;

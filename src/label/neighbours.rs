@@ -9,11 +9,12 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use axum::body::Body;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use http_body_util::{BodyExt as _, Empty, Limited};
+use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::{Bytes, Incoming};
-use hyper::header::{AUTHORIZATION, HeaderValue};
+use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_rustls::{FixedServerNameResolver, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
@@ -26,6 +27,7 @@ use tokio::time::timeout;
 
 use super::LabelConfig;
 use super::own_certificate::trusting_anybody;
+use crate::jobs::dkron::Dkron;
 
 /// What a certificate is for where nobody says otherwise.
 pub(super) const LOCALHOST: &str = "localhost";
@@ -80,25 +82,27 @@ impl DkronApi {
 
     /// Sends a request without a body and waits for the head of the answer. The caller limits the time.
     pub(super) async fn send(&self, method: Method, path: &str) -> Result<Response<Incoming>, AskError> {
+        self.ask(&Question { method, path, json: Bytes::new() }).await
+    }
+
+    async fn ask(&self, question: &Question<'_>) -> Result<Response<Incoming>, AskError> {
         let local = SocketAddr::new(Ipv4Addr::LOCALHOST.into(), self.port);
-        match (self.send_to(local, method.clone(), path).await, self.pod_ip) {
-            (Err(AskError::Connect { .. }), Some(ip)) => {
-                self.send_to(SocketAddr::new(ip, self.port), method, path).await
-            }
+        match (self.send_to(local, question).await, self.pod_ip) {
+            (Err(AskError::Connect { .. }), Some(ip)) => self.send_to(SocketAddr::new(ip, self.port), question).await,
             (answer, _) => answer,
         }
     }
 
-    async fn send_to(&self, at: SocketAddr, method: Method, path: &str) -> Result<Response<Incoming>, AskError> {
+    async fn send_to(&self, at: SocketAddr, question: &Question<'_>) -> Result<Response<Incoming>, AskError> {
         match (&self.authority, &self.pro) {
-            (Some(authority), _) => self.ask_secured(trusting(authority)?, at, method, path).await,
+            (Some(authority), _) => self.ask_secured(trusting(authority)?, at, question).await,
             (None, Some(found)) => {
                 let known = *found.lock().unwrap_or_else(PoisonError::into_inner);
                 let is_secured = if let Some(known) = known { known } else { wants_tls(at).await? };
                 let answer = if is_secured {
-                    self.ask_secured(trusting_anybody(), at, method, path).await
+                    self.ask_secured(trusting_anybody(), at, question).await
                 } else {
-                    self.ask_plainly(at, method, path).await
+                    self.ask_plainly(at, question).await
                 };
                 *found.lock().unwrap_or_else(PoisonError::into_inner) = answer.is_ok().then_some(is_secured);
                 answer
@@ -107,12 +111,12 @@ impl DkronApi {
             (None, None) if self.credentials.is_some() => {
                 Err(io::Error::other("credentials are sent over TLS alone, and no authority is named").into())
             }
-            (None, None) => self.ask_plainly(at, method, path).await,
+            (None, None) => self.ask_plainly(at, question).await,
         }
     }
 
-    async fn ask_plainly(&self, at: SocketAddr, method: Method, path: &str) -> Result<Response<Incoming>, AskError> {
-        let mut request = request("http", at, method, path)?;
+    async fn ask_plainly(&self, at: SocketAddr, question: &Question<'_>) -> Result<Response<Incoming>, AskError> {
+        let mut request = request("http", at, question)?;
         self.authorise(&mut request)?;
         exchange(HttpConnector::new(), at, request).await
     }
@@ -121,10 +125,9 @@ impl DkronApi {
         &self,
         trusting: ClientConfig,
         at: SocketAddr,
-        method: Method,
-        path: &str,
+        question: &Question<'_>,
     ) -> Result<Response<Incoming>, AskError> {
-        let mut request = request("https", at, method, path)?;
+        let mut request = request("https", at, question)?;
         self.authorise(&mut request)?;
         let name = ServerName::try_from(self.server_name.clone()).map_err(io::Error::other)?;
         let connector = HttpsConnectorBuilder::new()
@@ -138,7 +141,7 @@ impl DkronApi {
     }
 
     /// Says who asks.
-    fn authorise(&self, request: &mut Request<Empty<Bytes>>) -> io::Result<()> {
+    fn authorise(&self, request: &mut Request<Full<Bytes>>) -> io::Result<()> {
         let said = match (&self.credentials, &self.login) {
             (Some(file), _) => fs::read_to_string(file)?.trim().to_owned(),
             (None, Some((name, password))) => format!("Basic {}", STANDARD.encode(format!("{name}:{password}"))),
@@ -151,9 +154,29 @@ impl DkronApi {
     }
 }
 
+impl Dkron for DkronApi {
+    async fn request(&self, method: Method, path: &str, json: Vec<u8>) -> Result<Response<Body>, String> {
+        let answer = self.ask(&Question { method, path, json: json.into() }).await;
+        answer.map(|answer| answer.map(Body::new)).map_err(|error| error.to_string())
+    }
+}
+
+/// A request, wherever it is sent.
+struct Question<'a> {
+    method: Method,
+    path: &'a str,
+    json: Bytes,
+}
+
+impl<'a> Question<'a> {
+    fn get(path: &'a str) -> Self {
+        Self { method: Method::GET, path, json: Bytes::new() }
+    }
+}
+
 /// Whether a server wants TLS: one of Go answers 400 to whoever speaks plain HTTP to it. The other way round it would wait for a line's end.
 async fn wants_tls(at: SocketAddr) -> Result<bool, AskError> {
-    let answer = exchange(HttpConnector::new(), at, request("http", at, Method::GET, "/health")?).await?;
+    let answer = exchange(HttpConnector::new(), at, request("http", at, &Question::get("/health"))?).await?;
     Ok(answer.status() == StatusCode::BAD_REQUEST)
 }
 
@@ -177,7 +200,7 @@ pub(super) async fn dkron(config: &LabelConfig, path: &str) -> Result<u16, AskEr
 pub(super) async fn wrapper(config: &LabelConfig, path: &str) -> Result<(u16, String), AskError> {
     let at = SocketAddr::new(Ipv4Addr::LOCALHOST.into(), config.wrapper_port);
     let question = async {
-        let answer = exchange(HttpConnector::new(), at, request("http", at, Method::GET, path)?).await?;
+        let answer = exchange(HttpConnector::new(), at, request("http", at, &Question::get(path))?).await?;
         let status = answer.status().as_u16();
         let body = Limited::new(answer.into_body(), LONGEST_TEXT).collect().await;
         let text = body.map(|body| String::from_utf8_lossy(&body.to_bytes()).trim().to_owned());
@@ -194,16 +217,18 @@ async fn within<T>(
     timeout(limit, question).await.unwrap_or(Err(AskError::TimedOut { at, limit }))
 }
 
-fn request(scheme: &str, at: SocketAddr, method: Method, path: &str) -> io::Result<Request<Empty<Bytes>>> {
-    let request = Request::builder().method(method).uri(format!("{scheme}://{at}{path}")).body(Empty::new());
-    request.map_err(io::Error::other)
+fn request(scheme: &str, at: SocketAddr, question: &Question<'_>) -> io::Result<Request<Full<Bytes>>> {
+    let Question { method, path, json } = question;
+    let request = Request::builder().method(method).uri(format!("{scheme}://{at}{path}"));
+    let request = if json.is_empty() { request } else { request.header(CONTENT_TYPE, "application/json") };
+    request.body(Full::new(json.clone())).map_err(io::Error::other)
 }
 
 /// One request on a connection of its own.
 async fn exchange<C>(
     connector: C,
     at: SocketAddr,
-    request: Request<Empty<Bytes>>,
+    request: Request<Full<Bytes>>,
 ) -> Result<Response<Incoming>, AskError>
 where
     C: Connect + Clone + Send + Sync + 'static,

@@ -29,6 +29,7 @@ use crate::init::clock;
 use crate::init::disk::desired as file;
 use crate::init::disk::whole_file::{self, Kind};
 use crate::init::procedure::Moment;
+use crate::jobs::wish;
 use crate::watches;
 
 /// Pods in one answer: the selector of a set may fit far more pods than it owns, and this program has 64 MiB.
@@ -46,6 +47,10 @@ pub(super) struct Seen {
     pub own_label: Option<bool>,
     /// The own pod is annotated as having known a leader.
     pub own_formed: bool,
+    /// The own pod is to keep a copy of the jobs.
+    pub wants_copy: bool,
+    /// Another container of it that has the token of its account.
+    pub shares_token_with: Option<String>,
     /// Other pods of the set whose labels say that they lead.
     pub rivals: Vec<String>,
     /// The own pod and its set, as other objects name them.
@@ -176,6 +181,8 @@ fn seen(read: &Read) -> Seen {
         at: read.at.1,
         own_label: desired::leader_label(&read.own),
         own_formed: desired::is_formed(&read.own),
+        wants_copy: wish::wants_copy(&read.own),
+        shares_token_with: wish::shares_token_with(&read.own).map(str::to_owned),
         rivals: desired::rivals(read.set.as_ref(), &read.pods, &read.own),
         pod: read.own.object_ref(&()),
         set: read.set.as_ref().map(|set| set.object_ref(&())),

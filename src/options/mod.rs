@@ -4,7 +4,7 @@
 
 mod values;
 
-pub use values::{Role, Rollout, SidecarMode, Storage, cluster_size, is_cluster_size, is_name};
+pub use values::{JobsCopy, Role, Rollout, SidecarMode, Storage, cluster_size, is_cluster_size, is_name};
 
 use crate::contract::LONGEST_TEXT;
 use crate::quantity;
@@ -65,6 +65,7 @@ options! {
     storage: Storage = Storage::read, "storage", "persistent | ephemeral", "what lies under dkron's data directory";
     grace: u32 = seconds, "grace", "seconds, a whole number from 30 to 86400", "least terminationGracePeriodSeconds";
     rollout: Rollout = Rollout::read, "rollout", "statefulset | leader-last", "who replaces pods when the template changes";
+    jobs_copy: JobsCopy = JobsCopy::read, "jobs-copy", "secret | none", "where a copy of the jobs is kept";
     sidecar_mode: SidecarMode = SidecarMode::read, "sidecar-mode", "native | container", "how the label updater is added";
     image: String = image, "image", "an image reference", "image of the injected containers";
     image_pull_policy: String = policy, "image-pull-policy", "Always | IfNotPresent | Never", "pull policy of that image";

@@ -86,6 +86,14 @@ choices! {
         LeaderLast = "leader-last"
     }
 
+    /// Where a copy of the jobs is kept.
+    JobsCopy {
+        /// In a Secret of the namespace.
+        Secret = "secret",
+        /// Nowhere.
+        None = "none"
+    }
+
     /// How the label updater is added.
     SidecarMode {
         /// Init container with `restartPolicy: Always`.

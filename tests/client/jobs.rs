@@ -43,10 +43,15 @@ pub fn create(at: Ipv4Addr, name: &str, schedule: &str, command: &str, tags: &Va
         "name": name, "schedule": schedule, "timezone": "UTC", "tags": tags, "executor": "shell",
         "executor_config": {"shell": "true", "command": command},
     });
+    send(at, &job)
+}
+
+/// The same for any job.
+pub fn send(at: Ipv4Addr, job: &Value) -> Result<()> {
     let begun = Instant::now();
     loop {
-        let answer = super::post((at, DKRON_HTTP), "/v1/jobs", &job, PATIENCE).and_then(|answer| answer.json());
-        match answer.with_context(|| format!("creating the job {name}")) {
+        let answer = super::post((at, DKRON_HTTP), "/v1/jobs", job, PATIENCE).and_then(|answer| answer.json());
+        match answer.with_context(|| format!("creating the job {}", job["name"])) {
             Err(_) if begun.elapsed() < LEADERLESS => thread::sleep(Duration::from_millis(200)),
             created => return created.map(drop),
         }

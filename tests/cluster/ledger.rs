@@ -11,6 +11,15 @@ use crate::client::jobs::Ticks;
 /// What the job runs. `date` asks a clock that may be 10 ms behind, which would be the second before.
 pub const COMMAND: &str = "sleep 0.05; echo $(date +%s) $(hostname) >> /ledger/runs";
 
+/// Three servers that mount it.
+pub const WITH_DISKS: &str = include_str!("manifests/nodes.yaml");
+
+/// The same, without a volume for dkron's data.
+pub fn without_disks() -> Result<String> {
+    let (without, _) = WITH_DISKS.split_once("  volumeClaimTemplates:").context("no claim in the manifest")?;
+    Ok(without.replace("        - {name: data, mountPath: /data}\n", ""))
+}
+
 /// The file of one cluster.
 pub struct Ledger {
     file: PathBuf,

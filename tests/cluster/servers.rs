@@ -106,6 +106,11 @@ impl<'c> Servers<'c> {
         self.kubectl.run(arguments, None)?.ok()
     }
 
+    /// Types a line into a shell whose `kubectl` has this namespace.
+    pub fn type_in(&self, line: &str) -> Result<Output> {
+        crate::console::type_in(self.cluster, &self.kubectl, line)
+    }
+
     /// Every pod of the cluster's servers: those of the set, injected or not, and bare ones by their label.
     pub fn all(&self) -> Result<Vec<Server>> {
         let ours = |pod: &Value| {

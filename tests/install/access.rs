@@ -50,12 +50,13 @@ fn the_webhook_and_its_controller_may_do_what_is_written_and_nothing_else() {
             ("rbac.authorization.k8s.io", "rolebindings", keeps),
             ("rbac.authorization.k8s.io", "clusterroles", &["bind"]),
             ("events.k8s.io", "events", &["create", "patch"]),
+            ("", "secrets", &["create"]),
         ];
         assert_eq!(granted(&role), rights(&expected));
         let registration = of_kind(&install, "MutatingWebhookConfiguration");
         assert_eq!(role["rules"][1]["resourceNames"], json!([registration["metadata"]["name"]]));
         let bind = list(&role, "/rules").iter().find(|rule| rule["verbs"] == json!(["bind"])).expect("bind");
-        assert_eq!(bind["resourceNames"], json!([object::SERVER_ACCOUNT, object::AGENT_ACCOUNT]));
+        assert_eq!(bind["resourceNames"], json!([object::SERVER_ACCOUNT, object::AGENT_ACCOUNT, object::JOBS]));
     }
     let role = the(&without_a_controller(), "ClusterRole", object::INSTALLATION);
     let expected =
@@ -114,6 +115,9 @@ fn workload_accounts_get_what_the_contract_says_in_their_namespace_only() {
     let role = |name: &str| granted(&the(&plain(), "ClusterRole", name));
     assert_eq!(role(object::SERVER_ACCOUNT), rights(server));
     assert_eq!(role(object::AGENT_ACCOUNT), rights(&[("", "pods", &["list"])]));
+    assert_eq!(role(object::JOBS), rights(&[("", "secrets", &["get", "update"])]));
+    assert_eq!(the(&plain(), "ClusterRole", object::JOBS)["rules"][0]["resourceNames"], json!([object::JOBS]));
+    assert!(find("Secret", object::JOBS).get("data").is_none());
     assert_eq!(find("ServiceAccount", object::SERVER_ACCOUNT)["automountServiceAccountToken"], false);
     assert!(find("ServiceAccount", object::AGENT_ACCOUNT).get("automountServiceAccountToken").is_none());
     for name in [object::SERVER_ACCOUNT, object::AGENT_ACCOUNT] {

@@ -13,7 +13,7 @@ const FOLLOWER: Play = Play::Answer(404, "\"I am a follower\"");
 const ACCEPTED: Play = Play::Answer(200, "");
 
 /// Head and body of the answer, once the port answers at all.
-async fn get(port: u16, path: &str) -> (String, String) {
+pub async fn get(port: u16, path: &str) -> (String, String) {
     let exchange = async {
         let mut stream = loop {
             match TcpStream::connect(SocketAddr::from((Ipv4Addr::LOCALHOST, port))).await {

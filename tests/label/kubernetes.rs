@@ -23,6 +23,8 @@ pub struct World {
     pub set: Value,
     pub pods: Vec<Value>,
     pub events: Vec<Value>,
+    /// That of the copies of jobs.
+    pub secret: Option<Value>,
     /// Nothing is answered.
     pub away: bool,
     /// Requests other than watches.
@@ -75,7 +77,8 @@ impl Kubernetes {
                 "selector": {"matchLabels": {"app": "dkron"}}
             }
         });
-        let world = Arc::new(Mutex::new(World { set, pods, events: Vec::new(), away: false, requests: 0 }));
+        let world =
+            Arc::new(Mutex::new(World { set, pods, events: Vec::new(), secret: None, away: false, requests: 0 }));
         let shared = Shared { world, changes: broadcast::channel(64).0 };
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a port");
         let address = listener.local_addr().expect("an address");
@@ -116,7 +119,7 @@ impl Kubernetes {
 
 async fn serve(State(shared): State<Shared>, request: Request) -> Response {
     let (head, body) = request.into_parts();
-    let body = to_bytes(body, 1 << 20).await.expect("a body");
+    let body = to_bytes(body, 2 << 20).await.expect("a body");
     let query = head.uri.query().unwrap_or_default();
     if query.contains("watch=true") {
         return watch(&shared);
@@ -151,6 +154,13 @@ fn watch(shared: &Shared) -> Response {
 fn answer(world: &mut World, method: &Method, (path, query): (&str, &str), body: &[u8]) -> Option<Value> {
     if path.starts_with("/apis/events.k8s.io/v1/namespaces/jobs/events") {
         return event(world, method, path, serde_json::from_slice(body).expect("JSON"));
+    }
+    if path.ends_with("/secrets/dkron-ha-jobs") {
+        let secret = world.secret.as_mut()?;
+        if method == Method::PUT {
+            *secret = serde_json::from_slice(body).expect("JSON");
+        }
+        return Some(secret.clone());
     }
     if path.ends_with("/statefulsets/dkron") {
         return Some(world.set.clone());

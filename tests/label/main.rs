@@ -3,6 +3,7 @@
 mod door;
 mod events;
 mod health;
+mod jobs;
 mod keeping;
 mod kubernetes;
 mod neighbours;

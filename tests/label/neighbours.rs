@@ -159,6 +159,9 @@ pub fn quick() -> Pace {
         confirm: Duration::from_secs(2),
         reign: Duration::from_millis(200),
         notices: Duration::from_millis(20),
+        settle: Duration::from_millis(100),
+        jobs: Duration::from_millis(50),
+        copy: Duration::from_millis(300),
         // dkron and the wrapper are played, and stay.
         outlive: Duration::ZERO,
         farewell: Pace::default().farewell,

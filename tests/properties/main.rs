@@ -70,6 +70,7 @@ fn is_declared(path: &str) -> bool {
         ["metadata", "labels" | "annotations"] => true,
         ["metadata", "annotations", "cluster-autoscaler.kubernetes.io~1safe-to-evict-local-volumes"] => true,
         ["metadata", "annotations", "consul.hashicorp.com~1auto-join-port"] => true,
+        ["metadata", "annotations", "stamp.dkron-ha.io~1defaults"] => true,
         ["metadata", "labels" | "annotations", key] => key.starts_with("dkron-ha.io~1"),
         ["spec", "containers" | "initContainers", _, rest @ ..] => match rest {
             [] => true,

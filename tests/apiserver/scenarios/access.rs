@@ -24,6 +24,7 @@ pub fn accounts_have_the_documented_rights_only(cluster: &Cluster) -> Result<()>
         ("pods", "get list watch patch"),
         ("statefulsets.apps", "get list watch"),
         ("events", "create patch"),
+        ("secrets", "get update"),
         ("events.events.k8s.io", "create patch"),
     ];
     let webhook = &of_the_webhook("get list watch");
@@ -45,7 +46,7 @@ pub fn accounts_have_the_documented_rights_only(cluster: &Cluster) -> Result<()>
 pub const LEASES: (&str, &str) = ("leases.coordination.k8s.io", "create get update");
 
 /// What the webhook and its controller may do in every namespace, with these verbs for their registration.
-pub fn of_the_webhook(registration: &'static str) -> [(&'static str, &'static str); 11] {
+pub fn of_the_webhook(registration: &'static str) -> [(&'static str, &'static str); 12] {
     let keeps = "get list watch create patch delete";
     [
         ("statefulsets.apps", "list watch"),
@@ -58,6 +59,7 @@ pub fn of_the_webhook(registration: &'static str) -> [(&'static str, &'static st
         ("poddisruptionbudgets.policy", keeps),
         ("rolebindings.rbac.authorization.k8s.io", keeps),
         ("clusterroles.rbac.authorization.k8s.io", "bind"),
+        ("secrets", "create"),
         ("events.events.k8s.io", "create patch"),
     ]
 }
@@ -151,7 +153,7 @@ fn patch(namespace: &Namespace, account: &str, patch: &str, flags: &[&str]) -> R
     namespace.kubectl.run(&[&["patch", "pod/x-0", "-p", patch, &user], flags].concat(), None)
 }
 
-fn user(namespace: &str, account: &str) -> String {
+pub fn user(namespace: &str, account: &str) -> String {
     format!("system:serviceaccount:{namespace}:{account}")
 }
 

@@ -189,7 +189,7 @@ pub fn one_replica_acts_at_a_time(cluster: &Cluster) -> Result<()> {
 }
 
 /// A namespace with its label and nothing else.
-fn labelled(cluster: &Cluster, stem: &str) -> Result<Namespace> {
+pub fn labelled(cluster: &Cluster, stem: &str) -> Result<Namespace> {
     let namespace = cluster.namespace(stem, &[(INJECTION, INJECTION_ENABLED)])?;
     there(&namespace, "serviceaccount", SERVER_ACCOUNT)?;
     namespace.wait_until_opted_in()?;

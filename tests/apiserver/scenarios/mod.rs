@@ -12,6 +12,7 @@ mod deployment;
 mod fixture;
 mod guard;
 mod installation;
+mod jobs;
 mod label_updater;
 mod leader_last;
 mod lockout;
@@ -68,6 +69,8 @@ scenarios! {
     access::accounts_have_the_documented_rights_only,
     access::label_updater_writes_its_two_keys_only,
     access::dkron_container_has_no_token_and_writes_nothing_of_the_label_updater,
+    jobs::only_label_updaters_read_the_copy,
+    jobs::the_controller_creates_no_other_secret,
     stateful_set::plain_set_is_stamped_and_its_pods_are_injected,
     bare_pods::bare_servers_are_injected,
     controller::one_apply_is_enough,

@@ -43,6 +43,7 @@ fn stamped(set: &Value) -> Result<()> {
     same("labels of the template", &template["metadata"]["labels"], labels)?;
     let annotations = json!({
         annotation::GRACE: "300", annotation::INITIAL_CLUSTER_SIZE: "3", annotation::ORDINALS_START: "0",
+        annotation::DEFAULTS: "2",
     });
     same("annotations of the template", &template["metadata"]["annotations"], annotations)?;
     same("grace", &template["spec"]["terminationGracePeriodSeconds"], 300)?;

@@ -2,6 +2,7 @@
 
 mod adoption;
 mod certificates;
+mod jobs;
 mod nodes;
 mod outage;
 mod plain;
@@ -24,8 +25,9 @@ use crate::installed::Cluster;
 pub type Scenario = fn(&Cluster) -> Result<()>;
 
 /// Name and body of those that mind nobody.
-pub const BESIDE_OTHERS: [(&str, Scenario); 17] = [
+pub const BESIDE_OTHERS: [(&str, Scenario); 18] = [
     ("restart::forced", restart::forced),
+    ("jobs::all_pods_at_once", jobs::all_pods_at_once),
     ("plain::apply", plain::apply),
     ("plain::tokens", plain::tokens),
     ("scale::up_and_down", scale::up_and_down),
@@ -45,7 +47,7 @@ pub const BESIDE_OTHERS: [(&str, Scenario); 17] = [
 ];
 
 /// Those whose minutes are dkron's own timers, and no figure: several at a time, whatever dkron it is.
-pub const SLOW: [(&str, Scenario); 8] = [
+pub const SLOW: [(&str, Scenario); 11] = [
     ("adoption::without_volumes", adoption::without_volumes),
     ("adoption::with_disks", adoption::with_disks),
     ("adoption::parallel", adoption::parallel),
@@ -54,20 +56,25 @@ pub const SLOW: [(&str, Scenario); 8] = [
     ("adoption::stalled", adoption::stalled),
     ("adoption::and_back", adoption::and_back),
     ("adoption::and_back_by_provider", adoption::and_back_by_provider),
+    ("jobs::restore_fails", jobs::restore_fails),
+    ("jobs::two_disks_lost", jobs::two_disks_lost),
+    ("jobs::by_hand", jobs::by_hand),
 ];
 
 /// Those that have the cluster for themselves, since they count moments or stop what others need, in this order: the last one takes
 /// dkron-ha away.
-pub const ALONE: [(&str, Scenario); 10] = [
+pub const ALONE: [(&str, Scenario); 12] = [
     ("quick_start::as_written", quick_start::as_written),
     ("restart::deleted", restart::deleted),
     ("rollout::restarted", rollout::restarted),
     ("rollout::leader_last", rollout::leader_last),
+    ("jobs::ten_thousand", jobs::ten_thousand),
     ("policies::enforced", policies::enforced),
     ("outage::of_the_webhook", outage::of_the_webhook),
     ("certificates::of_cert_manager", certificates::of_cert_manager),
     ("upgrade::two_releases_in_one_set", upgrade::two_releases_in_one_set),
     ("upgrade::from_the_first_release", upgrade::from_the_first_release),
+    ("upgrade::all_four_pairs", upgrade::all_four_pairs),
     ("upgrade::uninstalled", upgrade::uninstalled),
 ];
 

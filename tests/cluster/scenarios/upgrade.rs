@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
+use dkron_ha::contract::injected::LABEL_UPDATER;
 use dkron_ha::contract::object::INSTALLATION;
+use serde_json::json;
 
 use crate::figures::{Row, Times};
 use crate::images;
@@ -53,19 +55,13 @@ pub fn from_the_first_release(cluster: &Cluster) -> Result<()> {
     if cluster.parts.first_image.is_none() {
         return row.shows("not tried:", "DKRON_HA_FIRST_IMAGE_TAR is not set").finish();
     }
-    let image = |image| format!("{{\"dkron-ha.io/image\": \"{image}\"}}");
-    let labels = "    metadata:\n      labels: {app: dkron, role: server}";
-    let annotated = format!("    metadata:\n      annotations: {}\n{}", image(images::DKRON_HA_FIRST), &labels[14..]);
-    let servers = Servers::apply(cluster, "first", &PLAIN.replacen(labels, &annotated, 1))?;
-    servers.until_whole(3, FORMED_WITHIN)?;
-    keep_jobs(servers.leader()?.address.context("a leader without an address")?)?;
+    let servers = of_the_first_release(cluster)?;
     servers.job_each_second("tick")?;
     let watcher = Watcher::of(&servers)?;
     let mut times = Times::default();
     for next in [images::DKRON_HA, images::DKRON_HA_FIRST] {
         let begun = Instant::now();
-        let patch = format!("{{\"spec\": {{\"template\": {{\"metadata\": {{\"annotations\": {}}}}}}}}}", image(next));
-        servers.run(&["patch", "statefulset", "dkron", "-p", &patch])?;
+        use_image(&servers, next)?;
         servers.until_rolled_out(seconds(240))?;
         servers.until_whole(3, seconds(60))?;
         times.push(begun.elapsed());
@@ -79,6 +75,62 @@ pub fn from_the_first_release(cluster: &Cluster) -> Result<()> {
         .at_most(seen.longest_gap, seconds(3), "a time without a leader")
         .claim(kept == JOBS + 1, "jobs are gone")
         .finish()
+}
+
+/// Old and new wrappers, each beside an old and a new label updater.
+pub fn all_four_pairs(cluster: &Cluster) -> Result<()> {
+    let row = Row::new(
+        cluster,
+        "wrappers and label updaters of the first release and of this one, in all four pairs",
+        "four ready voters, one labelled as the leader, after a restart of each; all jobs kept",
+    );
+    if cluster.parts.first_image.is_none() {
+        return row.shows("not tried:", "DKRON_HA_FIRST_IMAGE_TAR is not set").finish();
+    }
+    let servers = of_the_first_release(cluster)?;
+    servers.run(&["patch", "statefulset", "dkron", "-p", "spec: {updateStrategy: {rollingUpdate: {partition: 2}}}"])?;
+    use_image(&servers, images::DKRON_HA)?;
+    servers.run(&["scale", "statefulset/dkron", "--replicas=4"])?;
+    wait_until("two servers of this release", seconds(120), || {
+        let new =
+            servers.all()?.into_iter().filter(|new| new.pod["spec"]["initContainers"][0]["image"] == images::DKRON_HA);
+        Ok((new.filter(|server| server.ready).count() == 2).then_some(()))
+    })?;
+    for (pod, image) in [("dkron-1", images::DKRON_HA), ("dkron-3", images::DKRON_HA_FIRST)] {
+        servers.run(&["set", "image", "pod", pod, &format!("{LABEL_UPDATER}={image}")])?;
+    }
+    for name in ["dkron-0", "dkron-1", "dkron-2", "dkron-3"] {
+        let before = servers.server(name)?;
+        let node = cluster.nodes().values().find(|node| before.pod["spec"]["nodeName"] == *node.name).cloned();
+        let node = node.context("a pod on no node")?;
+        // A label updater that is told to stop waits for its wrapper.
+        node.end_container(&before.uid, "dkron")?;
+        wait_until("the wrapper to be back, beside the label updater that is wanted", seconds(360), || {
+            let now = servers.server(name)?;
+            let wanted = now.pod["spec"]["initContainers"][1]["image"].as_str().unwrap_or_default();
+            let runs = now.pod["status"]["initContainerStatuses"][1]["restartCount"] != 0;
+            let is_same = now.pod["spec"]["initContainers"][0]["image"] == wanted;
+            Ok((now.restarts > before.restarts && now.ready && (is_same || runs)).then_some(()))
+        })?;
+        servers.until_whole(4, seconds(120))?;
+    }
+    let kept = names_of_jobs(servers.leader()?.address.context("a leader without an address")?)?.len();
+    row.shows("jobs", format!("{kept} of {JOBS}")).claim(kept == JOBS, "jobs are gone").finish()
+}
+
+/// Three servers with jobs.
+fn of_the_first_release(cluster: &Cluster) -> Result<Servers<'_>> {
+    let labels = "      labels: {app: dkron, role: server}";
+    let annotated = format!("      annotations: {{dkron-ha.io/image: '{}'}}\n{labels}", images::DKRON_HA_FIRST);
+    let servers = Servers::apply(cluster, "first", &PLAIN.replacen(labels, &annotated, 1))?;
+    servers.until_whole(3, FORMED_WITHIN)?;
+    keep_jobs(servers.leader()?.address.context("a leader without an address")?)?;
+    Ok(servers)
+}
+
+fn use_image(servers: &Servers<'_>, image: &str) -> Result<()> {
+    let patch = json!({"spec": {"template": {"metadata": {"annotations": {"dkron-ha.io/image": image}}}}});
+    servers.run(&["patch", "statefulset", "dkron", "-p", &patch.to_string()]).map(drop)
 }
 
 /// While the next release is installed; afterwards the tested one is again.

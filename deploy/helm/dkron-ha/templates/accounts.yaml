@@ -40,6 +40,8 @@
 ---
 {{ include "dkron-ha.object" (list . "agent-clusterrole") }}
 ---
+{{ include "dkron-ha.object" (list . "jobs-clusterrole") }}
+---
 {{ toYaml $own }}
 ---
 {{ include "dkron-ha.object" (list . "rolebinding") }}

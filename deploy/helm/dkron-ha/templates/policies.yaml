@@ -1,6 +1,10 @@
 {{ include "dkron-ha.object" (list . "validatingadmissionpolicy") }}
 ---
 {{ include "dkron-ha.object" (list . "validatingadmissionpolicybinding") }}
+---
+{{ include "dkron-ha.object" (list . "jobs-policy") }}
+---
+{{ include "dkron-ha.object" (list . "jobs-policybinding") }}
 {{- if ne .Values.guard "off" }}
 ---
 {{ include "dkron-ha.object" (list . "guard") }}

@@ -17,12 +17,6 @@ use crate::watcher::{Seen, Watcher};
 
 use super::super::{FORMED_WITHIN, seconds};
 
-const MANIFEST: &str = include_str!("../../manifests/nodes.yaml");
-
-/// What is left of it without disks.
-const CLAIM: &str = "  volumeClaimTemplates:";
-const MOUNT: &str = "        - {name: data, mountPath: /data}\n";
-
 /// Jobs that do not run before next year, to be counted.
 const KEPT: usize = 10;
 
@@ -45,10 +39,9 @@ pub struct Noticed {
 /// One with disks and one without, so that one drain, or one death, shows both.
 pub fn both<'c>(cluster: &'c Cluster, stem: &str) -> Result<[Subject<'c>; 2]> {
     have_three_nodes(cluster)?;
-    let (without, _) = MANIFEST.split_once(CLAIM).context("no claim in the manifest")?;
     let servers = [
-        ("with disks", Servers::apply(cluster, stem, MANIFEST)?),
-        ("without disks", Servers::apply(cluster, stem, &without.replace(MOUNT, ""))?),
+        ("with disks", Servers::apply(cluster, stem, ledger::WITH_DISKS)?),
+        ("without disks", Servers::apply(cluster, stem, &ledger::without_disks()?)?),
     ];
     let [with, without] = servers.map(|(kind, servers)| Subject::begin(kind, servers));
     Ok([with?, without?])

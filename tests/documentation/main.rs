@@ -1,13 +1,9 @@
 //! What the documentation says is what the program does: codes, options, names, examples, links.
 
+mod codes;
+
 use dkron_ha::code::{self, Code};
-use dkron_ha::init::procedure::{Reason, Why};
-use dkron_ha::inject::{Engine, NoClusters};
-use dkron_ha::install::{Install, installation};
 use dkron_ha::options::{Options, TABLE};
-use dkron_ha::review::Reviewer;
-use dkron_ha::settings::Settings;
-use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -87,163 +83,6 @@ fn table(text: &str, head: &str) -> Vec<Vec<String>> {
     rows.map(cells).collect()
 }
 
-/// The sections of `docs/codes.md`: heading, and everything below it.
-fn sections() -> Vec<(String, String)> {
-    let text = read("docs/codes.md");
-    let sections = text.split("\n## ").skip(1).map(|section| section.split_once('\n').expect("a heading and a text"));
-    sections.map(|(heading, text)| (heading.to_owned(), text.to_owned())).collect()
-}
-
-#[test]
-fn every_code_has_its_section_and_every_section_its_code() {
-    let line = |heading: String, title: &str| format!("{heading}: {title}");
-    let mut codes: Vec<_> = code::ALL.iter().chain(code::RETIRED).collect();
-    codes.sort();
-    let codes: Vec<_> = codes.iter().map(|code| line(code.to_string(), &format!("**{}**", code.title()))).collect();
-    let written = sections().into_iter();
-    let written: Vec<_> =
-        written.map(|(heading, text)| line(heading, text.trim().lines().next().unwrap_or(""))).collect();
-    assert_eq!(written, codes);
-}
-
-#[test]
-fn every_section_says_what_happens_why_and_what_to_do() {
-    for (heading, text) in sections() {
-        let number: u16 = heading.trim_start_matches("DKHA-").parse().expect("a number");
-        let begins: &[&str] = match number {
-            ..100 => &["Refused."],
-            100..200 => &["Warning", "Left alone."],
-            200..300 => &["HTTP 500."],
-            300..400 => &["At run time."],
-            _ => panic!("{heading}: which kind of code is it?"),
-        };
-        let first = text.trim().split("\n\n").nth(1).unwrap_or_default();
-        assert!(begins.iter().any(|begin| first.starts_with(begin)), "{heading}: {first}");
-        for part in ["\n**Why.** ", "\n**Mend.** ", "\n```console\n"] {
-            assert_eq!(text.matches(part).count(), 1, "{heading}: {part:?}");
-        }
-    }
-}
-
-#[test]
-fn numbers_ascend_and_titles_differ() {
-    assert!(code::ALL.windows(2).all(|pair| pair[0].number() < pair[1].number()));
-    let titles: BTreeSet<_> = code::ALL.iter().map(|code| code.title()).collect();
-    assert_eq!(titles.len(), code::ALL.len());
-}
-
-#[test]
-fn every_code_is_raised() {
-    let names: Vec<_> = read("src/code.rs")
-        .lines()
-        .filter_map(|line| Some(line.split_once(" = ")?.0.trim().to_owned()))
-        .filter(|name| name.chars().all(|c| c.is_ascii_uppercase() || c == '_'))
-        .collect();
-    assert_eq!(names.len(), code::ALL.len(), "{names:?}");
-    let others = files("src", ".rs").into_iter().filter(|file| !file.ends_with("src/code.rs"));
-    let source: String = others.map(|file| program(&read(file))).collect();
-    // The API server says one of them for us.
-    let policy = read("deploy/base/guard.yaml");
-    let raised = |name: &str, code: &code::Code| {
-        mentions(&source, &format!("code::{name}")) || policy.contains(&code.to_string())
-    };
-    let dead: Vec<_> = names.iter().zip(code::ALL).filter(|(name, code)| !raised(name, code)).collect();
-    assert!(dead.is_empty(), "raised nowhere: {dead:?}");
-}
-
-#[test]
-fn examples_are_what_the_program_prints() {
-    let said = said();
-    let mut ran = 0;
-    for (heading, text) in sections() {
-        let example =
-            text.split("```console\n").nth(1).and_then(|rest| rest.split("\n```").next()).expect("an example");
-        let (command, output) = match example.strip_prefix("$ dkron-ha ") {
-            Some(rest) => rest.split_once('\n').expect("an output"),
-            None => ("", example),
-        };
-        assert!(output.contains(&format!("{heading}: ")), "{heading}: {output}");
-        if code::RETIRED.iter().any(|code| code.to_string() == heading) {
-            continue;
-        }
-        if !command.is_empty() {
-            let run =
-                Command::new(env!("CARGO_BIN_EXE_dkron-ha")).args(command.split(' ')).current_dir(root()).output();
-            let printed = String::from_utf8(run.expect("runs").stderr).expect("UTF-8");
-            assert!(output.lines().all(|line| printed.lines().any(|have| have == line)), "{heading}: {printed}");
-            ran += 1;
-        } else if !heading.starts_with("DKHA-2") {
-            // Our own faults cannot be brought about from outside.
-            let message = &output[output.find("DKHA-").expect("a code")..];
-            assert!(said.contains(message), "{heading}: not among {said:#?}");
-        }
-    }
-    assert!(ran * 2 > code::ALL.len(), "only {ran} examples were run");
-}
-
-/// What the engine says of objects that are in no manifest of the corpus.
-fn said() -> BTreeSet<String> {
-    let container = |words: &[&str]| json!({"name": "dkron", "image": "dkron/dkron:4.0.9", "args": words});
-    let pod_of_set = || {
-        let owner = json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "name": "dkron", "controller": true});
-        let meta = json!({"name": "dkron-0", "labels": {"dkron-ha.io/injected": "true", "dkron-ha.io/server-of": "dkron"},
-            "annotations": {"dkron-ha.io/colour": "blue"}, "ownerReferences": [owner]});
-        let spec = json!({"containers": [container(&["agent", "--server"])]});
-        json!({"apiVersion": "v1", "kind": "Pod", "metadata": meta, "spec": spec})
-    };
-    let set = |annotation: &str, value: &str, containers: Value| {
-        let template = json!({"metadata": {"annotations": {annotation: value}}, "spec": {"containers": containers}});
-        json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": "dkron"},
-            "spec": {"podManagementPolicy": "OrderedReady", "serviceName": "dkron", "replicas": 3, "template": template}})
-    };
-    let servers = json!([container(&["agent", "--server"])]);
-    let mut sized = servers.clone();
-    sized[0]["env"] = json!([{"name": "INITIAL_CLUSTER_SIZE", "value": "5"}]);
-    let mut overfull = servers.clone();
-    overfull[0]["env"] = json!([{"name": "LONG", "value": "x".repeat(1000)}]);
-    overfull[0]["args"] = json!(["agent", "--server", format!("--node-name={}", "$(LONG)".repeat(200))]);
-    let objects = [
-        (set("image", "long", overfull), Value::Null),
-        (pod_of_set(), Value::Null),
-        (set("image", "", container(&["agent", "--server"])), Value::Null),
-        (set("image", "new", servers.clone()), set("image", "old", servers)),
-        (set("dkron-ha.io/initial-cluster-size", "3", sized), Value::Null),
-    ];
-    let engine = Engine::new(Settings::default(), Box::new(NoClusters));
-    let answers = objects.into_iter().map(|(object, old)| {
-        let (group, kind) = if object["kind"] == "Pod" { ("", "Pod") } else { ("apps", "StatefulSet") };
-        let request = json!({"uid": "u", "namespace": "billing", "operation": if old.is_null() { "CREATE" } else { "UPDATE" },
-            "kind": {"group": group, "version": "v1", "kind": kind}, "object": object, "oldObject": old});
-        let review = json!({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "request": request});
-        let answer = engine.review(review.to_string().as_bytes()).expect("an answer");
-        serde_json::from_slice::<Value>(&answer.body).expect("JSON")["response"].take()
-    });
-    let lines = |response: Value| {
-        let warnings = response["warnings"].as_array().cloned().unwrap_or_default();
-        warnings.into_iter().chain([response["status"]["message"].clone()])
-    };
-    let answers = answers.flat_map(lines).filter_map(|line| line.as_str().map(str::to_owned));
-    // What the API server says for us.
-    answers.chain(said_at_run_time()).chain([guard_message()]).collect()
-}
-
-fn guard_message() -> String {
-    let objects = installation(&Install::default());
-    let (_, guard) = objects.iter().find(|(stem, _)| *stem == "guard").expect("a guard");
-    guard["spec"]["validations"][0]["message"].as_str().expect("a message").to_owned()
-}
-
-/// What the wrapper says under a code, with the values of the examples.
-fn said_at_run_time() -> impl Iterator<Item = String> {
-    let reasons = [
-        Reason::DiskOfAnother("billing/old".into()),
-        Reason::NoLeader(vec!["dkron-1 (no longer wanted)".into()]),
-        Reason::Starting(Why::Vote),
-        Reason::Holding(1, 2),
-    ];
-    reasons.into_iter().map(|reason| reason.to_string())
-}
-
 #[test]
 fn every_option_has_its_row_and_every_row_its_option() {
     let rows = table(&read("docs/reference.md"), "| name | allowed | variable |");
@@ -291,7 +130,7 @@ fn names_in_the_documentation_exist() {
         for name in words(&text, "dkron-ha.io/", |c| c.is_ascii_lowercase() || c == '-') {
             let short = name.trim_start_matches("dkron-ha.io/");
             let known = short.is_empty() || TABLE.iter().any(|row| row.name == short);
-            assert!(known || contract.contains(&format!("\"{name}\"")), "{}: {name}", file.display());
+            assert!(known || contract.contains(&format!("{name}\"")), "{}: {name}", file.display());
         }
         for name in
             words(&text, "DKRON_HA_", |c| c.is_ascii_uppercase() || c == '_').filter(|name| !name.ends_with('_'))

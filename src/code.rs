@@ -2,10 +2,16 @@
 
 use std::fmt;
 
+/// Where the pages of `docs/` are read: a setting of the build.
+pub const MANUAL: &str = match option_env!("DKRON_HA_RELEASE_DOCS") {
+    Some(address) => address,
+    None => "docs",
+};
+
 /// A stable `DKHA-nnn` code.
 ///
 /// 0xx refuse an object that its author can mend; 1xx are warnings and skips; 2xx are our own faults, answered
-/// with HTTP 500 so that the registered `failurePolicy` decides; 3xx are said by the wrapper at run time, 4xx of the copy of jobs.
+/// with HTTP 500 so that the registered `failurePolicy` decides; 3xx are said by the wrapper at run time, 4xx of the copy of jobs, 5xx by `check`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Code {
     number: u16,
@@ -25,7 +31,7 @@ impl Code {
 
     /// Where the documentation tells more.
     pub fn anchor(self) -> String {
-        format!("docs/codes.md#dkha-{:03}", self.number)
+        format!("{MANUAL}/codes.md#dkha-{:03}", self.number)
     }
 }
 
@@ -80,6 +86,7 @@ codes! {
     ENTRY_POINT_SKIPPED = 120, "the image's own entry point is skipped";
     ARCHITECTURE = 121, "there is no wrapper for these nodes";
     MISPLACED_WORDS = 122, "dkron would not take the words as they stand";
+    ORDERED_READY_REPLACED = 123, "the manifest's OrderedReady becomes Parallel";
 
     PATCH_DOES_NOT_APPLY = 201, "the patch did not apply to the object it was made for";
 
@@ -95,6 +102,18 @@ codes! {
     CLUSTER_HAS_JOBS = 405, "nothing is restored into a cluster that has jobs";
     JOBS_REFUSED = 406, "dkron did not take these jobs back";
     JOBS_OUT_OF_REACH = 407, "the jobs or their Secret cannot be reached";
+
+    OLD_KUBERNETES = 501, "Kubernetes is too old";
+    NOT_INSTALLED = 502, "a part of the installation is missing";
+    RIGHTS = 503, "rights are missing";
+    CERTIFICATE = 504, "a certificate is missing or about to expire";
+    WEBHOOK_AWAY = 505, "the webhook does not answer";
+    NOT_OPTED_IN = 506, "the namespace is not opted in";
+    NO_ACCOUNT = 507, "an account or its binding is missing";
+    SERVICE = 508, "a Service is missing or cannot work";
+    QUOTA = 509, "a ResourceQuota or LimitRange refuses the pod";
+    IMAGE = 510, "an image cannot be pulled";
+    POLICY = 511, "an admission policy is in the way";
 }
 
 /// What nobody has to act on: `inject --explain` and the audit log tell it, `kubectl apply` does not.

@@ -61,6 +61,8 @@ pub mod annotation {
     pub const EVICTABLE: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes";
     /// Where dkron's discovery joins a pod, if not at its own port.
     pub const JOIN_PORT: &str = "consul.hashicorp.com/auto-join-port";
+    /// kubectl's: the manifest as a person last applied it.
+    pub const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
     /// The kubelet's mark of a static pod's mirror; never injected.
     pub const MIRROR_POD: &str = "kubernetes.io/config.mirror";
 }

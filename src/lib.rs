@@ -5,6 +5,9 @@
 //! | module | what it is | may do I/O |
 //! | --- | --- | --- |
 //! | [`cli`] | a person's commands and the programs' command lines | yes |
+//! | [`remote`] | a cluster as a terminal reaches it, through the API server | yes |
+//! | [`check`] | whether all is well; pure itself, and beside the controller's rules | yes |
+//! | [`status`] | how a dkron cluster is, in one table; pure itself, and of the wrapper's types | yes |
 //! | [`server`] | the HTTPS admission server and its admin port | yes |
 //! | [`client`] | an HTTPS client that behaves as an API server does | yes |
 //! | [`controller`] | accounts, Services and budgets around dkron pods, and their rollouts with the leader last | yes |
@@ -12,7 +15,6 @@
 //! | [`authority`] | the authority that is kept in a Secret, and the registration that is made to trust it | yes |
 //! | [`certs`] | certificates: made, read, judged, served | yes |
 //! | [`label`] | the sidecar: the leader label, and what Kubernetes wants | yes |
-//! | [`remote`] | a dkron cluster as a terminal reaches it, through the API server | yes |
 //! | [`jobs`] | the copy of a cluster's jobs, and the way back | yes |
 //! | [`watches`] | watches of the API server that go on | yes |
 //! | [`init`] | PID 1 of the dkron container: std and a few small crates | yes |
@@ -21,6 +23,8 @@
 //! | [`documents`] | YAML and JSON files, read as kubectl reads them | no |
 //! | [`review`] | `AdmissionReview` in, `AdmissionReview` out | no |
 //! | [`inject`] | the decision: what to add to which object, or why not | no |
+//! | [`uninject`] | the same undone | no |
+//! | [`wrap`] | sentences in the lines of a terminal | no |
 //! | [`words`] | a command line, as webhook and wrapper read it | no |
 //! | [`json`] | a borrowed JSON document, pointers, patches | no |
 //! | [`settings`] | what an operator chose for the whole server | no |
@@ -43,6 +47,8 @@ pub mod words;
 pub mod authority;
 #[cfg(feature = "webhook")]
 pub mod certs;
+#[cfg(feature = "webhook")]
+pub mod check;
 #[cfg(feature = "webhook")]
 pub mod cli;
 #[cfg(feature = "webhook")]
@@ -78,4 +84,10 @@ pub mod server;
 #[cfg(feature = "webhook")]
 pub mod settings;
 #[cfg(feature = "webhook")]
+pub mod status;
+#[cfg(feature = "webhook")]
+pub mod uninject;
+#[cfg(feature = "webhook")]
 pub mod watches;
+#[cfg(feature = "webhook")]
+pub mod wrap;

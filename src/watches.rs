@@ -36,9 +36,11 @@ where
                 seen(&event);
             }
             Err(error) if !std::mem::replace(&mut is_interrupted, true) => {
-                tracing::warn!(%error, kind = %K::kind(&()), "a watch was interrupted");
+                tracing::warn!(%error, kind = %K::kind(&()), "a watch was interrupted and begins anew; if this repeats, run dkron-ha check");
             }
-            Err(error) => tracing::debug!(%error, kind = %K::kind(&()), "a watch was interrupted"),
+            Err(error) => {
+                tracing::debug!(%error, kind = %K::kind(&()), "a watch was interrupted and begins anew; if this repeats, run dkron-ha check");
+            }
         }
     }
 }

@@ -8,12 +8,14 @@ use std::fs;
 use std::path::Path;
 
 /// Modules that decide and do nothing else.
-const PURE: [&str; 12] = [
+const PURE: [&str; 14] = [
     "install",
     "rehearsal",
     "documents",
     "review",
     "inject",
+    "uninject",
+    "wrap",
     "words",
     "json",
     "settings",
@@ -46,7 +48,7 @@ const EDGES: [&str; 15] = [
 const HEAVY: [&str; 9] = ["tokio", "hyper", "rustls", "kube", "k8s_openapi", "axum", "clap", "tracing", "reqwest"];
 
 /// Where the Kubernetes API is spoken.
-const OF_KUBERNETES: [&str; 9] = [
+const OF_KUBERNETES: [&str; 10] = [
     "src/watches.rs",
     "src/label/",
     "src/clusters.rs",
@@ -55,7 +57,8 @@ const OF_KUBERNETES: [&str; 9] = [
     "src/cli/serve.rs",
     "src/cli/kubernetes.rs",
     "src/cli/jobs.rs",
-    "src/remote.rs",
+    "src/remote/",
+    "src/cli/uninject.rs",
 ];
 
 const LONGEST_FILE: usize = 400;

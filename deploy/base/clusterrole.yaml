@@ -1,4 +1,4 @@
-# What the webhook and its controller may do in all namespaces; docs/install.md has the reason of each right. The first two rules are the webhook's: which clusters there
+# What the webhook and its controller may do in all namespaces; SECURITY.md has the reason of each right. The first two rules are the webhook's: which clusters there
 # are, and whether the API server trusts it, whom it tells to where the webhook keeps its own authority. All others are the controller's.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole

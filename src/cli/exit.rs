@@ -10,6 +10,8 @@ pub enum Done {
     Well,
     /// An object was refused, or a check found something: 1.
     Refused,
+    /// A check found nothing, and could not ask everything: 3.
+    Unsure,
 }
 
 /// Turns a result into the process's exit code: 0 well, 1 refused or failed (2 is clap's, for usage).
@@ -17,6 +19,7 @@ pub fn code(result: anyhow::Result<Done>) -> ExitCode {
     match result {
         Ok(Done::Well) => ExitCode::SUCCESS,
         Ok(Done::Refused) => ExitCode::FAILURE,
+        Ok(Done::Unsure) => ExitCode::from(3),
         // Whoever reads our output (`| head`) may stop; that is no failure of ours.
         Err(error) if is_broken_pipe(&error) => ExitCode::SUCCESS,
         Err(error) => {

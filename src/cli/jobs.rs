@@ -6,11 +6,12 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, ensure};
 use clap::{Args, Subcommand};
 use k8s_openapi::api::core::v1::Secret;
-use kube::{Api, Client};
+use kube::Client;
 
 use super::exit::Done;
 use super::inject::content;
 use super::kubernetes::ClusterFlags;
+use super::progress::showing;
 use crate::contract::object;
 use crate::jobs::copies::{self, Version};
 use crate::jobs::{Problem, dkron, list, order};
@@ -54,11 +55,12 @@ impl Jobs {
     pub fn run(self) -> anyhow::Result<Done> {
         match &self.command {
             Command::Export { set, copy } => {
-                let packed = self.cluster.run(async |client| match copy {
-                    Some(version) => copied(client, set.as_deref(), *version).await,
-                    None => {
-                        Ok(dkron::read(&Proxy::to_leader(&client, set.as_deref()).await?, usize::MAX).await?.packed)
+                let packed = self.cluster.run(async |client| {
+                    if let Some(version) = copy {
+                        return copied(client, set.as_deref(), *version).await;
                     }
+                    let leader = Proxy::to_leader(&client, set.as_deref()).await?;
+                    Ok(showing("reading the jobs", dkron::read(&leader, usize::MAX)).await?.packed)
                 })?;
                 io::stdout().write_all(&list::unpack(&packed, usize::MAX)?).context("standard output")?;
             }
@@ -76,7 +78,9 @@ impl Jobs {
             let there = dkron::read(&leader, usize::MAX).await?.names;
             let has_jobs = format!("{} are there, and --missing adds the others", there.len());
             ensure!(missing || there.is_empty(), Problem::new(code::CLUSTER_HAS_JOBS, has_jobs));
-            let refused = dkron::restore(&leader, &jobs, &there).await.context("interrupted; --missing goes on")?;
+            let refused = showing("creating the jobs", dkron::restore(&leader, &jobs, &there))
+                .await
+                .context("interrupted; --missing goes on")?;
             let left = jobs.iter().filter(|job| there.contains(&*job.name)).count();
             writeln!(io::stdout(), "{} jobs created, {left} were there", jobs.len() - left - refused.len())?;
             dkron::refusal(&refused).map_or(Ok(()), |problem| Err(problem.into()))
@@ -87,7 +91,8 @@ impl Jobs {
 /// Whosever it is: a person may take what a label updater refuses.
 async fn copied(client: Client, set: Option<&str>, version: Version) -> anyhow::Result<Vec<u8>> {
     let what = format!("cluster with such a copy in the Secret {}/{}", client.default_namespace(), object::JOBS);
-    let mut data = Api::<Secret>::default_namespaced(client).get(object::JOBS).await?.data.unwrap_or_default();
+    let path = format!("/api/v1/namespaces/{}/secrets/{}", client.default_namespace(), object::JOBS);
+    let mut data = serde_json::from_value::<Secret>(remote::get(&client, &path).await?)?.data.unwrap_or_default();
     let found = data.keys().filter_map(|key| key.strip_suffix(&copies::key("", version))).collect();
     let cluster = remote::choose(set, &found, &what)?;
     Ok(data.remove(&copies::key(&cluster, version)).unwrap_or_default().0)

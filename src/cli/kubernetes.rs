@@ -20,7 +20,7 @@ pub struct ClusterFlags {
     /// The context of the kubeconfig [default: its current one]
     #[arg(long, global = true, value_name = "NAME")]
     context: Option<String>,
-    /// The namespace [default: that of the context]
+    /// The namespace of dkron
     #[arg(short, long, global = true, value_name = "NAME")]
     pub namespace: Option<String>,
 }
@@ -34,7 +34,7 @@ impl ClusterFlags {
             config.default_namespace = self.namespace.clone().unwrap_or(config.default_namespace);
             // A pod that does not answer comes as 503, which kube would try again for minutes.
             config.default_retry = false;
-            work(Client::try_from(config)?).await.map_err(plainly)
+            work(Client::try_from(config)?).await
         })
     }
 
@@ -51,14 +51,5 @@ impl ClusterFlags {
             }
             Err(error) => anyhow::bail!("{error}"),
         }
-    }
-}
-
-/// kube prints the API server's whole answer, and each cause twice.
-fn plainly(error: anyhow::Error) -> anyhow::Error {
-    match error.downcast_ref() {
-        Some(kube::Error::Api(status)) => anyhow::anyhow!("{}", status.message),
-        Some(_) => anyhow::anyhow!("the API server cannot be asked: {}", error.root_cause()),
-        None => error,
     }
 }

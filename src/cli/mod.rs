@@ -2,9 +2,11 @@
 
 mod certificates;
 mod certs;
+mod check;
 mod demo;
 mod diff;
 mod exit;
+mod explain;
 mod flags;
 mod inject;
 mod jobs;
@@ -12,9 +14,14 @@ mod kubernetes;
 mod label;
 mod log;
 mod manifests;
+mod progress;
 mod serve;
+mod status;
+mod uninject;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use std::io::{self, Write as _};
+use std::path::Path;
 use std::process::ExitCode;
 
 /// Plain dkron manifests become a highly available cluster.
@@ -33,6 +40,14 @@ enum Command {
     Inject(inject::Inject),
     /// Print everything that installs dkron-ha in a cluster
     Manifests(manifests::Manifests),
+    /// Check a cluster before or after the installation, and say how to mend it
+    Check(check::Check),
+    /// Show who leads, who votes, and who waits for whom
+    Status(status::Status),
+    /// Say what a code such as DKHA-301 means
+    Explain(explain::Explain),
+    /// Undo an injection, in files or of a StatefulSet
+    Uninject(uninject::Uninject),
     /// Export a cluster's jobs, or restore them
     Jobs(jobs::Jobs),
     /// Serve the admission webhook
@@ -41,22 +56,39 @@ enum Command {
     Label(label::Label),
     /// Make certificates for development
     Certs(certs::Certs),
+    /// Print completions for a shell
+    Completion { shell: clap_complete::Shell },
 }
 
 /// Reads the command line and runs it.
 pub fn main() -> ExitCode {
-    let matches = Cli::command().get_matches();
+    // kubectl finds `kubectl dkron-ha` and `kubectl dkron_ha` under this name.
+    let is_plugin = std::env::args_os().next().is_some_and(|program| Path::new(&program).ends_with("kubectl-dkron_ha"));
+    let matches = Cli::command().bin_name(if is_plugin { "kubectl dkron-ha" } else { "dkron-ha" }).get_matches();
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let done = match cli.command {
         Command::Demo(command) => command.run(),
         Command::Inject(command) => command.run(),
         Command::Manifests(command) => command.run(),
+        Command::Check(command) => command.run(),
+        Command::Status(command) => command.run(),
+        Command::Explain(command) => command.run(),
+        Command::Uninject(command) => command.run(),
+        Command::Completion { shell } => completion(shell),
         Command::Jobs(command) => command.run(),
         Command::Serve(command) => command.run(),
         Command::Label(command) => command.run(),
         Command::Certs(command) => command.run(),
     };
     exit::code(done)
+}
+
+/// Into memory first: the generator panics where a reader has gone.
+fn completion(shell: clap_complete::Shell) -> anyhow::Result<exit::Done> {
+    let mut script = Vec::new();
+    clap_complete::generate(shell, &mut Cli::command(), "dkron-ha", &mut script);
+    io::stdout().write_all(&script)?;
+    Ok(exit::Done::Well)
 }
 
 #[cfg(test)]

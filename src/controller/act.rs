@@ -47,7 +47,7 @@ impl Actor {
         if let Some(secret) = &plan.secret
             && let Err(error) = self.create(namespace, secret).await
         {
-            tracing::warn!(namespace, kind = "Secret", name = object::JOBS, %error, "not applied");
+            tracing::warn!(namespace, kind = "Secret", name = object::JOBS, %error, "not applied, trying again; dkron-ha check says what is missing");
         }
         for object in &plan.delete {
             outcome = outcome.and(self.delete(namespace, object).await);
@@ -71,7 +71,7 @@ impl Actor {
         let (api, name) = self.api(namespace, wanted);
         let outcome = api.patch(name, &PatchParams::apply(object::CONTROLLER).force(), &Patch::Apply(wanted)).await;
         if let Err(error) = &outcome {
-            tracing::warn!(namespace, kind = %wanted["kind"], name, %error, "not applied");
+            tracing::warn!(namespace, kind = %wanted["kind"], name, %error, "not applied, trying again; dkron-ha check says what is missing");
         }
         outcome.map(drop)
     }
@@ -95,7 +95,7 @@ impl Actor {
             Ok(_) => tracing::info!(namespace, %kind, name, "deleted: no longer needed"),
             Err(kube::Error::Api(status)) if status.code == 404 => {}
             Err(error) => {
-                tracing::warn!(namespace, %kind, name, %error, "not deleted");
+                tracing::warn!(namespace, %kind, name, %error, "not deleted though nobody needs it; trying again");
                 return Err(error);
             }
         }
@@ -109,7 +109,7 @@ impl Actor {
         let patch = Patch::Merge(json!({ "metadata": { "uid": uid, "annotations": annotations } }));
         let outcome = sets.patch_status(set, &PatchParams::default(), &patch).await;
         if let Err(error) = &outcome {
-            tracing::warn!(namespace, set, %error, "not annotated");
+            tracing::warn!(namespace, set, %error, "not annotated with the progress of its rollout; trying again");
         }
         outcome.map(drop)
     }
@@ -129,7 +129,7 @@ impl Actor {
             Err(kube::Error::Api(status)) if [404, 409].contains(&status.code) => {
                 tracing::info!(namespace, pod, "not replaced: it has changed since it was seen");
             }
-            Err(error) => tracing::warn!(namespace, pod, %error, "not replaced"),
+            Err(error) => tracing::warn!(namespace, pod, %error, "not replaced, so the rollout waits; trying again"),
         }
         outcome.map(drop)
     }

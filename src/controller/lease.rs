@@ -96,8 +96,12 @@ async fn until_held(leases: &Api<Lease>, election: &mut Election) {
         match step(leases, election).await {
             Ok(true) => return,
             Ok(false) => told = false,
-            Err(error) if !std::mem::replace(&mut told, true) => tracing::warn!(%error, "the lease cannot be had"),
-            Err(error) => tracing::debug!(%error, "the lease cannot be had"),
+            Err(error) if !std::mem::replace(&mut told, true) => {
+                tracing::warn!(%error, "the lease cannot be had, so this replica makes no accounts or Services; run dkron-ha check");
+            }
+            Err(error) => {
+                tracing::debug!(%error, "the lease cannot be had, so this replica makes no accounts or Services; run dkron-ha check");
+            }
         }
         sleep(PACE).await;
     }

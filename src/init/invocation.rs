@@ -14,7 +14,7 @@ Usage:
   dkron-ha-init dkron PATH ARGS...            become dkron; `run` has a shell's text start this
   dkron-ha-init --help | --version
 
-Environment, exit codes and probes: docs/wrapper.md
+Environment, exit codes and probes: the page `wrapper` of the manual
 ";
 
 /// What the program was asked to do.

@@ -173,7 +173,11 @@ impl Set<'_, '_> {
             if service.is_none() {
                 set(new.service, "serviceName", &quoted(self.workload.options.service.as_deref().unwrap_or(name)));
             }
-            return Ok(None);
+            // The object has the default in it; only kubectl's note tells that a person wrote it.
+            let applied = self.request.object.metadata.annotations.get(annotation::LAST_APPLIED);
+            let is_written = applied.is_some_and(|text| text.contains(r#""podManagementPolicy":"OrderedReady""#));
+            let text = "podManagementPolicy becomes Parallel; take OrderedReady out, or GitOps tools show a difference";
+            return Ok(is_written.then(|| Warning::new(code::ORDERED_READY_REPLACED, text)));
         }
         for (was, is, field) in [
             (spec.pod_management, new.pod_management, "podManagementPolicy"),
@@ -239,9 +243,20 @@ impl Set<'_, '_> {
         let role = if matches!(part, Part::Server(_)) { Role::Server } else { Role::Agent };
         account::swap(&mut self.edit, &self.workload, &at_template().key("spec"), role);
         let already = self.stamped.is_some() || is_injected(&self.workload.object.metadata);
+        let (meta, at) = (&self.request.object.metadata, Pointer::of("/metadata"));
         if already {
             told.clear();
+            let record = self.request.old.and_then(|old| old.metadata.annotations.get(annotation::STATUS));
+            self.edit.merge(
+                &meta.annotations,
+                &at,
+                "annotations",
+                record.map(|text| (annotation::STATUS, text)).as_slice(),
+            );
         } else {
+            // For `uninject`. On the set itself: in the template it would be part of what rolls it.
+            self.edit.object(!meta.annotations.is_empty(), &at.key("annotations"));
+            self.edit.sign(meta, &at, &self.workload.container.json.name);
             told.extend(self.workload.warnings(part, self.engine.settings.ports));
         }
         Verdict::of(Decision::Patch(self.edit.into_patch()), told)

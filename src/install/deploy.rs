@@ -48,6 +48,7 @@ pub fn installation(install: &Install) -> Vec<(&'static str, Value)> {
 }
 
 fn object(stem: &str, text: &str, install: &Install) -> Value {
+    let text = text.replace("(docs/", &format!("({}/", crate::code::MANUAL));
     // A test reads them all.
     let read =
         documents::read(text.as_bytes()).ok().and_then(|documents| serde_json::from_str(&documents.first()?.json).ok());

@@ -1,7 +1,7 @@
 //! What `dkron-ha manifests` prints: every object of an installation, as values in the order in which they are to be applied.
 //!
 //! Pure: the operator's choices in, objects out, the same ones each time. They are those of `deploy/`, where each is told about.
-//! `docs/install.md` says what each object is for and why each right is given.
+//! `docs/install.md` says what each object is for, `SECURITY.md` why each right is given.
 
 mod accounts;
 mod arguments;

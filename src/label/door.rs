@@ -45,7 +45,9 @@ pub(super) async fn serve(config: LabelConfig) {
     loop {
         match bind(&config.door) {
             Ok(listener) => drop(axum::serve(listener, router.clone()).await),
-            Err(error) => tracing::error!(path = %config.door.display(), %error, "no door to dkron: cannot bind"),
+            Err(error) => {
+                tracing::error!(path = %config.door.display(), %error, "no door to dkron: cannot bind, so the wrapper cannot ask it; is the volume writable?");
+            }
         }
         sleep(config.pace.retry).await;
     }

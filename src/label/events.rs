@@ -124,7 +124,7 @@ pub(super) async fn publish(
     let told = match timeout(limit, recorder.publish(event, about)).await {
         Ok(Ok(())) => "written",
         Ok(Err(error @ kube::Error::Api(_))) => {
-            tracing::warn!(%error, event.reason, "Event refused");
+            tracing::warn!(%error, event.reason, "Event refused; dkron-ha check tells whether the account has its role");
             "refused"
         }
         _ => "failed",

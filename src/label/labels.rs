@@ -83,7 +83,7 @@ impl<'a> Labels<'a> {
             }
         };
         if timeout(limit, attempts).await.is_err() {
-            tracing::error!("the label could not be taken away in time");
+            tracing::error!("the label could not be taken away in time; the next leader does that");
         }
     }
 
@@ -107,7 +107,12 @@ impl<'a> Labels<'a> {
                 // An outage is told once, with what led to it: kube alone says no more than "client error (Connect)".
                 if self.failed.replace(Instant::now()).is_none() {
                     let error: &dyn Error = &error;
-                    tracing::warn!(error, pod, leader = leads, "label not written, trying again");
+                    tracing::warn!(
+                        error,
+                        pod,
+                        leader = leads,
+                        "label not written, trying again; the leader's Service may mislead; run dkron-ha check"
+                    );
                 }
                 false
             }

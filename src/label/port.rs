@@ -31,7 +31,9 @@ pub(super) async fn serve(config: LabelConfig, metrics: Arc<Metrics>) {
     loop {
         match TcpListener::bind(places.as_slice()).await {
             Ok(listener) => drop(axum::serve(listener, router.clone()).await),
-            Err(error) => tracing::error!(port, %error, "no readiness and no metrics: cannot bind"),
+            Err(error) => {
+                tracing::error!(port, %error, "no readiness and no metrics: cannot bind; free the port, or set --label-port");
+            }
         }
         sleep(pause).await;
     }

@@ -196,7 +196,7 @@ fn write(read: &Read, config: &LabelConfig, boot: Option<&str>) {
     let text = file::to_json(&desired, boot, read.at.0).map_err(Into::into);
     let written = text.and_then(|text| whole_file::write(&config.desired, text.as_bytes(), Kind::News));
     if let Err(error) = written {
-        tracing::warn!(%error, path = %config.desired.display(), "not written");
+        tracing::warn!(%error, path = %config.desired.display(), "not written: the wrapper will not know how many servers are wanted; is the volume full?");
     }
 }
 

@@ -111,7 +111,11 @@ impl Options {
             grace: Some(300),
             rollout: Some(Rollout::StatefulSet),
             sidecar_mode: Some(SidecarMode::Native),
-            image: Some(format!("dkron-ha:{}", env!("CARGO_PKG_VERSION"))),
+            image: Some(format!(
+                "{}:{}",
+                option_env!("DKRON_HA_RELEASE_IMAGE").unwrap_or("dkron-ha"),
+                env!("CARGO_PKG_VERSION")
+            )),
             image_pull_policy: Some("IfNotPresent".into()),
             cpu_request: Some("10m".into()),
             cpu_limit: Some("100m".into()),

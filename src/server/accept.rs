@@ -50,7 +50,7 @@ impl Connections {
                 Ok((stream, peer)) => self.begin(stream, peer),
                 Err(error) if is_of_one_connection(&error) => {}
                 Err(error) => {
-                    tracing::warn!(%error, "cannot accept connections");
+                    tracing::warn!(%error, "cannot accept connections; look at the limits of open files and memory");
                     sleep(PAUSE).await;
                 }
             }

@@ -137,6 +137,9 @@ async fn finish(mut open: JoinSet<()>, most: Duration, shutdown: &mut Shutdown) 
         tracing::info!("every request was answered");
         return Ended::Drained;
     }
-    tracing::warn!(connections = open.len(), "connections were dropped");
+    tracing::warn!(
+        connections = open.len(),
+        "connections were dropped at the end of the drain; their reviews have failed"
+    );
     Ended::Cut { connections: open.len() }
 }

@@ -105,8 +105,12 @@ impl Refusal {
         let status = self.status().as_u16();
         match self {
             Self::Malformed(_) => tracing::info!(status, "refused: the body cannot be answered"),
-            Self::Internal(reason) => tracing::error!(status, reason, "the review failed"),
-            Self::Panicked => tracing::error!(status, "the review panicked"),
+            Self::Internal(reason) => tracing::error!(
+                status,
+                reason,
+                "the review failed, so the API server refuses the object; apply it again"
+            ),
+            Self::Panicked => tracing::error!(status, "the review panicked; report this with the manifest"),
             Self::NoRoom | Self::Busy | Self::Late | Self::NoAccount(_) => {
                 tracing::warn!(status, reason = %self, "refused");
             }

@@ -135,6 +135,17 @@ impl Cluster {
         wait_until("the replicas of before to be gone", READY_WITHIN, || Ok(leaving()?.is_empty().then_some(())))
     }
 
+    /// Installs over whatever a scenario has left of an installation, and waits until it admits pods.
+    pub fn install_anew(&self, image: &str) -> Result<()> {
+        let old = ["delete", "-n", INSTALLATION, "--ignore-not-found", "deployment/dkron-ha", "secret/dkron-ha-tls"];
+        self.kubectl().run(&old, None)?.ok()?;
+        self.end_replicas()?;
+        // Nobody is left to give it back.
+        self.kubectl().run(&["delete", "-n", INSTALLATION, "lease", "--all"], None)?.ok()?;
+        self.install(image)?;
+        self.installer().map(drop)
+    }
+
     /// What `dkron-ha manifests` prints.
     pub fn manifests(&self, image: &str) -> Result<String> {
         Ok(self.dkron_ha(&["manifests", "--image", image])?.stdout)

@@ -23,6 +23,7 @@ mod network;
 mod node;
 mod parts;
 mod programs;
+mod prometheus;
 mod reviews;
 mod scenarios;
 mod servers;
@@ -141,5 +142,6 @@ fn inside(stays: bool, arguments: &Arguments) -> Result<ExitCode> {
 fn impossible(parts: &Parts) -> Vec<(&'static str, &'static str)> {
     let policies = enforcer::lacking(parts).map(|why| ("policies::", why));
     let certificates = cert_manager::lacking(parts).map(|why| ("certificates::", why));
-    policies.into_iter().chain(certificates).collect()
+    let alerts = prometheus::program().is_none().then_some(("on_call::alerts", "no program `prometheus`"));
+    policies.into_iter().chain(certificates).chain(alerts).collect()
 }

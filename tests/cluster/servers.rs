@@ -1,6 +1,7 @@
 //! The servers of a dkron cluster in a namespace: what is done to them, and what is seen of them.
 
 use std::collections::BTreeMap;
+use std::fs;
 use std::net::{Ipv4Addr, TcpStream};
 use std::time::{Duration, Instant};
 
@@ -221,6 +222,25 @@ impl<'c> Servers<'c> {
     pub fn delete(&self, server: &Server, flags: &[&str]) -> Result<()> {
         self.run(&[&["delete", "pod", &server.name, "--wait=false"], flags].concat())?;
         Ok(())
+    }
+
+    /// The process of a pod whose command line holds these words.
+    pub fn process(&self, pod: &str, words: &str) -> Result<String> {
+        let holds = |id: &str, file, text: &str| {
+            fs::read_to_string(format!("/proc/{id}/{file}")).is_ok_and(|all| all.contains(text))
+        };
+        let variables = [format!("POD_NAME={pod}\0"), format!("STATEFULSET_NAMESPACE={}\0", self.namespace)];
+        let mut all = fs::read_dir("/proc")?.flatten().flat_map(|entry| entry.file_name().into_string());
+        all.find(|id| holds(id, "cmdline", words) && variables.iter().all(|variable| holds(id, "environ", variable)))
+            .with_context(|| format!("no {words:?} in {pod}"))
+    }
+
+    /// Ends pods without a farewell, in which they would leave, or wait for each other.
+    pub fn kill(&self, pods: &[&str]) -> Result<()> {
+        for pod in pods {
+            self.type_in(&format!("kill -STOP {}", self.process(pod, "dkron-ha-init\0run")?))?;
+        }
+        self.run(&[&["delete", "pod", "--grace-period=1"], pods].concat()).map(drop)
     }
 
     /// Creates a job that runs on any one server each second.

@@ -8,6 +8,7 @@ mod https;
 mod readme;
 mod serving;
 mod shell;
+mod uninject;
 
 use std::path::{Path, PathBuf};
 

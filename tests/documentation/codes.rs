@@ -39,11 +39,21 @@ fn every_section_says_what_happens_why_and_what_to_do() {
             100..200 => &["Warning", "Left alone."],
             200..300 => &["HTTP 500."],
             300..500 => &["At run time."],
+            500..600 => &["Found by `check`"],
             _ => panic!("{heading}: which kind of code is it?"),
         };
         let first = text.trim().split("\n\n").nth(1).unwrap_or_default();
         assert!(begins.iter().any(|begin| first.starts_with(begin)), "{heading}: {first}");
-        for part in ["\n**Why.** ", "\n**Mend.** ", "\n```console\n"] {
+        let said = crate::prose(&text[text.find(first).expect("its place")..]);
+        assert!(said.split_whitespace().count() <= 60, "{heading} is too long");
+        let explained =
+            Command::new(env!("CARGO_BIN_EXE_dkron-ha")).args(["explain", &heading]).output().expect("runs");
+        let explained = String::from_utf8_lossy(&explained.stdout);
+        assert!(
+            explained.starts_with(&heading) && explained.contains("\nMend. ") && !explained.contains("]("),
+            "{explained}"
+        );
+        for part in ["\n**Why.** ", "\n**Mend.** "] {
             assert_eq!(text.matches(part).count(), 1, "{heading}: {part:?}");
         }
     }
@@ -79,7 +89,8 @@ fn every_code_is_raised() {
 fn examples_are_what_the_program_prints() {
     let said = said();
     let mut ran = 0;
-    for (heading, text) in sections() {
+    // What `check` finds it says itself, in the cluster's own words.
+    for (heading, text) in sections().into_iter().filter(|(heading, _)| !heading.starts_with("DKHA-5")) {
         let example =
             text.split("```console\n").nth(1).and_then(|rest| rest.split("\n```").next()).expect("an example");
         let (command, output) = match example.strip_prefix("$ dkron-ha ") {
@@ -105,7 +116,7 @@ fn examples_are_what_the_program_prints() {
             assert!(said.contains(message), "{heading}: not among {said:#?}");
         }
     }
-    assert!(ran * 2 > code::ALL.len(), "only {ran} examples were run");
+    assert!(ran * 3 > 2 * code::ALL.iter().filter(|code| code.number() < 200).count(), "only {ran} examples were run");
 }
 
 /// What the engine says of objects that are in no manifest of the corpus.
@@ -129,7 +140,10 @@ fn said() -> BTreeSet<String> {
     let mut overfull = servers.clone();
     overfull[0]["env"] = json!([{"name": "LONG", "value": "x".repeat(1000)}]);
     overfull[0]["args"] = json!(["agent", "--server", format!("--node-name={}", "$(LONG)".repeat(200))]);
+    let mut ordered = set("image", "", servers.clone());
+    ordered["metadata"]["annotations"] = json!({dkron_ha::contract::annotation::LAST_APPLIED: ordered.to_string()});
     let objects = [
+        (ordered, Value::Null),
         (set("image", "long", overfull), Value::Null),
         (pod_of_set(), Value::Null),
         (set("image", "", container(&["agent", "--server"])), Value::Null),

@@ -44,6 +44,15 @@ networkPolicy:
   # At which the webhook may reach API servers.
   apiServerPorts: [443, 6443, 8443, 16443]
 
+monitoring:
+  # For the Prometheus Operator: who is scraped, and the alerts.
+  podMonitors: false
+  rules: false
+  # By which your Prometheus selects both, such as release: kube-prometheus-stack.
+  labels: {}
+  # A ConfigMap labelled grafana_dashboard.
+  dashboard: false
+
 # Flags of `dkron-ha serve` that differ from the built-in ones, without their dashes: ports (webhook-port, admin-port, wrapper-port,
 # label-port) and the defaults of annotations, such as grace: 600. All of them: docs/reference.md.
 settings: {}

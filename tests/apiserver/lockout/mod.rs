@@ -134,7 +134,7 @@ impl Class {
     }
 }
 
-/// Whether it is not the version that `docs/lockout.md` tells of.
+/// Whether it is not the version that `lockout/README.md` tells of.
 pub fn is_another_kubernetes() -> bool {
     std::env::var_os("DKRON_HA_KUBERNETES").is_some()
 }

@@ -71,6 +71,19 @@ pub fn chart_is_what_manifests_prints(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
+/// With the ports of the installation.
+pub fn monitoring_is_that_of_kustomize(cluster: &Cluster) -> Result<()> {
+    let values =
+        "--set=monitoring.podMonitors=true,monitoring.rules=true,monitoring.dashboard=true,settings.wrapper-port=7000";
+    let rendered = cluster.helm()?.template(DKRON_HA, &[values])?;
+    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/monitoring");
+    let expected = cluster.kubectl().run(&["kustomize", folder], None)?.ok()?.stdout.replace(":8947", ":7000");
+    let expected = crate::corpus::objects(expected.as_bytes())?;
+    let missing: Vec<_> = expected.iter().filter(|object| !rendered.contains(object)).collect();
+    ensure!(expected.len() == 4 && missing.is_empty(), "the chart lacks {missing:?}");
+    Ok(())
+}
+
 /// Whom the API server is to trust, where the certificate is somebody's own; the Secret itself is no business of a chart.
 pub fn authority_of_files_is_told(cluster: &Cluster) -> Result<()> {
     let certificates = &cluster.installation().certificates;

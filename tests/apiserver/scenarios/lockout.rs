@@ -7,7 +7,7 @@ use crate::cluster::Cluster;
 use crate::lockout::{Class, Expected, Fared, GUARDED, Stage, UNANSWERED, is_another_kubernetes, table};
 
 /// The page that keeps the table.
-const PAGE: &str = include_str!("../../../docs/lockout.md");
+const PAGE: &str = include_str!("../lockout/README.md");
 
 /// How many requests the proof has at least.
 const AT_LEAST: usize = 1_000;
@@ -59,7 +59,7 @@ fn as_documented(cluster: &Cluster, when: &str, fared: &[Fared]) -> Result<()> {
     let table = table(fared);
     cluster.note(format!("{when}:\n{table}"));
     surprises(fared)?;
-    ensure!(is_another_kubernetes() || PAGE.contains(&table), "docs/lockout.md keeps another table than\n{table}");
+    ensure!(is_another_kubernetes() || PAGE.contains(&table), "lockout/README.md keeps another table than\n{table}");
     Ok(())
 }
 

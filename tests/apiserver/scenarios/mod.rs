@@ -6,6 +6,7 @@ mod annotating;
 mod assigned_users;
 mod bare_pods;
 mod chart;
+mod commands;
 mod controller;
 mod corpus;
 mod deployment;
@@ -59,6 +60,7 @@ scenarios! {
     chart::chart_is_what_manifests_prints,
     chart::authority_of_files_is_told,
     chart::packaged_chart_is_the_same,
+    chart::monitoring_is_that_of_kustomize,
     chart::values_are_checked,
     chart::release_is_installed_upgraded_and_taken_away,
     deployment::manifests_and_kustomize_store_the_same,
@@ -96,6 +98,9 @@ scenarios! {
     reapply::contrary_manifest_changes_nothing,
     reapply::server_side_apply_alone_changes_nothing,
     reapply::contrary_manifest_needs_force_when_its_manager_changes,
+    reapply::gitops_tools_see_the_documented_differences,
+    commands::uninjected_set_is_one_that_never_was_injected,
+    commands::check_tells_what_is_broken_from_what_is_unknown,
     scale::kubectl_scale_needs_no_webhook_for_the_set,
     scale::other_replicas_in_the_manifest_leave_the_template,
     annotating::metadata_and_status_of_a_set_are_never_sent,

@@ -45,7 +45,7 @@ pub fn two_replicas_at_once_make_one_authority_and_are_ready(cluster: &Cluster) 
     })
 }
 
-/// As `docs/install.md` lists them.
+/// As `SECURITY.md` lists them.
 fn has_the_documented_rights_only(cluster: &Cluster) -> Result<()> {
     let everywhere = &of_the_webhook("get list watch patch");
     let at_home = [&everywhere[..], &[LEASES, ("secrets", "create get update delete")]].concat();

@@ -111,6 +111,35 @@ pub fn contrary_manifest_needs_force_when_its_manager_changes(cluster: &Cluster)
     Ok(())
 }
 
+/// Argo CD merges the manifest into the live object by itself, and asks no webhook; with the manifest as it was last applied, that is
+/// the three-way merge. Flux has the API server apply it in a dry run.
+pub fn gitops_tools_see_the_documented_differences(cluster: &Cluster) -> Result<()> {
+    let page = include_str!("../../../docs/operations.md");
+    let ignored: Vec<_> = page.lines().filter_map(|line| line.trim().strip_prefix("- /")).collect();
+    let all = contrary()
+        .replace("      serviceAccountName", "      automountServiceAccountToken: true\n      serviceAccountName");
+    for (manifest, expected) in [(servers_without_claims(), &[][..]), (all, &ignored)] {
+        let argo = cluster.opted_in("argo")?;
+        let applied = send(&argo, APPLY, &manifest)?.ok()?;
+        ensure!(applied.stderr.contains("DKHA-123") != expected.is_empty(), "{applied}");
+        let live = argo.get("statefulset", "dkron")?;
+        let merged = argo
+            .kubectl
+            .run(&["patch", "--local", "-f", "-", "-o=json", "-p", &manifest], Some(&live.to_string()))?
+            .ok()?
+            .json()?;
+        let difference = json_patch::diff(&live, &merged);
+        let mut paths: Vec<_> = difference.iter().map(|operation| &operation.path().as_str()[1..]).collect();
+        paths.sort_unstable();
+        ensure!(paths == expected, "{difference}");
+        let flux = cluster.opted_in("flux")?;
+        send(&flux, BY_FORCE, &manifest)?.ok()?;
+        state(&flux)?;
+        send(&flux, &["diff", "--server-side", "--force-conflicts"], &manifest)?.ok()?;
+    }
+    Ok(())
+}
+
 /// What a manifest means that does not have these lines.
 fn contrary() -> String {
     servers_without_claims().replace("  replicas: 3", "  replicas: 3\n  podManagementPolicy: OrderedReady").replace(

@@ -22,6 +22,7 @@ pub fn normal(mut object: Value) -> Value {
     if object["kind"] == "Pod" {
         pod(&mut object);
     }
+    record(&mut object);
     object
 }
 
@@ -32,14 +33,12 @@ fn pod(pod: &mut Value) {
             sort(&mut container["volumeMounts"], "mountPath");
         }
     }
-    let status = &mut pod["metadata"]["annotations"][annotation::STATUS];
-    if let Some(record) = status.as_str().and_then(|text| serde_json::from_str::<Value>(text).ok()) {
-        *status = places(&record);
-    } else if status.is_null() {
-        // Looking at it has made an entry.
-        if let Some(annotations) = pod["metadata"]["annotations"].as_object_mut() {
-            annotations.shift_remove(annotation::STATUS);
-        }
+}
+
+fn record(object: &mut Value) {
+    let status = object["metadata"]["annotations"][annotation::STATUS].as_str();
+    if let Some(record) = status.and_then(|text| serde_json::from_str::<Value>(text).ok()) {
+        object["metadata"]["annotations"][annotation::STATUS] = places(&record);
     }
 }
 

@@ -19,7 +19,7 @@ use crate::watcher::Watcher;
 
 use super::{FORMED_WITHIN, seconds};
 
-const PAGE: &str = include_str!("../../../docs/running-clusters.md");
+const PAGE: &str = include_str!("../../../docs/operations.md");
 const RUNNING: &str = include_str!("../manifests/running.yaml");
 const CHART: &str = include_str!("../manifests/running-chart.yaml");
 

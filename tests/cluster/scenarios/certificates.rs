@@ -1,4 +1,4 @@
-//! Certificates of cert-manager instead of the webhook's own, and back, by the commands of docs/install.md.
+//! Certificates of cert-manager instead of the webhook's own, and back, by the commands of docs/certificates.md.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -20,7 +20,7 @@ use crate::reviews::{self, Reviews};
 
 use super::seconds;
 
-const PAGE: &str = include_str!("../../../docs/install.md");
+const PAGE: &str = include_str!("../../../docs/certificates.md");
 
 /// Where that page has the image.
 const IMAGE: &str = "registry.example/dkron-ha:0.1.0";
@@ -42,7 +42,7 @@ pub fn of_cert_manager(cluster: &Cluster) -> Result<()> {
     let answers = asking.answers();
     // For whoever comes next, whatever became of it.
     let asking = Reviews::begin(cluster, &place);
-    let back = type_all(cluster, "#### From cert-manager to its own authority");
+    let back = type_all(cluster, "### From cert-manager to its own authority");
     let on_the_way_back = asking.and_then(Reviews::answers);
     let gone = manager.uninstall();
     cluster.install_instead(images::DKRON_HA)?;
@@ -66,12 +66,12 @@ pub fn of_cert_manager(cluster: &Cluster) -> Result<()> {
 /// How long it took until the first certificate was served, and the last one.
 fn tried(cluster: &Cluster, manager: &mut CertManager<'_>) -> Result<(Duration, Duration)> {
     let begun = Instant::now();
-    type_all(cluster, "### cert-manager")?;
+    type_all(cluster, "## cert-manager")?;
     until_served(cluster).context("the first certificate")?;
     let issued = begun.elapsed();
 
     let old = content(cluster, SERVED, "ca.crt")?;
-    type_all(cluster, "#### Another key for cert-manager's authority")?;
+    type_all(cluster, "### Another key for cert-manager's authority")?;
     until_served(cluster).context("the certificate of another authority")?;
     ensure!(content(cluster, SERVED, "ca.crt")? != old, "the authority is the old one");
     ensure!(trusted(cluster)? == BTreeSet::from([content(cluster, SERVED, "ca.crt")?]), "others are trusted too");

@@ -43,12 +43,7 @@ pub fn two_disks_lost(cluster: &Cluster) -> Result<()> {
     for server in &lost {
         subject.servers.run(&["delete", "pvc", &format!("data-{}", server.name), "--wait=false"])?;
     }
-    // Without a farewell, in which they would wait for each other.
-    for server in &lost {
-        let wrapper = process(&subject.servers, &server.name, "dkron-ha-init\0run")?;
-        subject.servers.type_in(&format!("kill -STOP {wrapper}"))?;
-    }
-    subject.servers.run(&["delete", "pod", &lost[0].name, &lost[1].name, "--grace-period=1"])?;
+    subject.servers.kill(&[&lost[0].name, &lost[1].name])?;
     subject.servers.until_whole(3, seconds(300))?;
     let row = subject.comes_back(Row::new(cluster, "200 jobs, two of three disks gone for good", MUST))?;
     row.claim(subject.told("JobsRestored")?.is_empty(), "restored into a cluster that has jobs").finish()
@@ -152,13 +147,7 @@ impl<'c> Subject<'c> {
 
     /// Until another cluster has a leader.
     fn lose_all(&self) -> Result<()> {
-        // In one request: one by one, the last would stay for those who come.
-        let pods = format!("/api/v1/namespaces/{}/pods", self.servers.namespace);
-        let old: Vec<_> = self.servers.all()?.into_iter().map(|server| server.uid).collect();
-        self.servers.run(&["delete", "--raw", &format!("{pods}?gracePeriodSeconds=1")])?;
-        wait_until("all pods to be gone", FORMED_WITHIN, || {
-            Ok(self.servers.all()?.iter().all(|server| !old.contains(&server.uid)).then_some(()))
-        })?;
+        self.servers.run(&["delete", "pods", "--all"])?;
         leader(&self.servers).map(drop)
     }
 
@@ -253,20 +242,9 @@ fn as_set(servers: &Servers<'_>) -> Result<Vec<Value>> {
     Ok(jobs)
 }
 
-/// The process of a pod whose command line holds these words.
-fn process(servers: &Servers<'_>, pod: &str, words: &str) -> Result<String> {
-    let holds = |id: &str, file, text: &str| {
-        fs::read_to_string(format!("/proc/{id}/{file}")).is_ok_and(|all| all.contains(text))
-    };
-    let variables = [format!("POD_NAME={pod}\0"), format!("STATEFULSET_NAMESPACE={}\0", servers.namespace)];
-    let mut all = fs::read_dir("/proc")?.flatten().flat_map(|entry| entry.file_name().into_string());
-    all.find(|id| holds(id, "cmdline", words) && variables.iter().all(|variable| holds(id, "environ", variable)))
-        .with_context(|| format!("no {words:?} in {pod}"))
-}
-
 /// Processor time of the leader's label updater, and the most KiB that it ever had resident.
 fn cost(servers: &Servers<'_>) -> Result<(Duration, u64)> {
-    let id = process(servers, &servers.leader()?.name, "dkron-ha\0label")?;
+    let id = servers.process(&servers.leader()?.name, "dkron-ha\0label")?;
     let number = |file: &str, after: &str| -> Result<u64> {
         let text = fs::read_to_string(format!("/proc/{id}/{file}"))?;
         Ok(text.split_once(after).and_then(|(_, rest)| rest.split_whitespace().next()).context("no figure")?.parse()?)

@@ -2,8 +2,10 @@
 
 mod adoption;
 mod certificates;
+mod check;
 mod jobs;
 mod nodes;
+mod on_call;
 mod outage;
 mod plain;
 mod policies;
@@ -25,9 +27,10 @@ use crate::installed::Cluster;
 pub type Scenario = fn(&Cluster) -> Result<()>;
 
 /// Name and body of those that mind nobody.
-pub const BESIDE_OTHERS: [(&str, Scenario); 18] = [
+pub const BESIDE_OTHERS: [(&str, Scenario); 19] = [
     ("restart::forced", restart::forced),
     ("jobs::all_pods_at_once", jobs::all_pods_at_once),
+    ("on_call::status", on_call::status),
     ("plain::apply", plain::apply),
     ("plain::tokens", plain::tokens),
     ("scale::up_and_down", scale::up_and_down),
@@ -63,7 +66,7 @@ pub const SLOW: [(&str, Scenario); 11] = [
 
 /// Those that have the cluster for themselves, since they count moments or stop what others need, in this order: the last one takes
 /// dkron-ha away.
-pub const ALONE: [(&str, Scenario); 12] = [
+pub const ALONE: [(&str, Scenario); 14] = [
     ("quick_start::as_written", quick_start::as_written),
     ("restart::deleted", restart::deleted),
     ("rollout::restarted", rollout::restarted),
@@ -71,6 +74,8 @@ pub const ALONE: [(&str, Scenario); 12] = [
     ("jobs::ten_thousand", jobs::ten_thousand),
     ("policies::enforced", policies::enforced),
     ("outage::of_the_webhook", outage::of_the_webhook),
+    ("check::broken_on_purpose", check::broken_on_purpose),
+    ("on_call::alerts", on_call::alerts),
     ("certificates::of_cert_manager", certificates::of_cert_manager),
     ("upgrade::two_releases_in_one_set", upgrade::two_releases_in_one_set),
     ("upgrade::from_the_first_release", upgrade::from_the_first_release),

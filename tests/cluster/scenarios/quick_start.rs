@@ -36,8 +36,7 @@ pub fn as_written(cluster: &Cluster) -> Result<()> {
         .finish()
 }
 
-/// Types every command, and gives what the last one printed. That is typed again until it shows the leader: its label comes up to a
-/// second after the last server is ready.
+/// Types every command, and gives what the last one printed. That is typed again until it shows the leader.
 fn follow(cluster: &Cluster) -> Result<String> {
     let mut commands = console::commands(README, "## Quick start")?;
     let last = commands.pop().context("no commands")?;
@@ -46,8 +45,9 @@ fn follow(cluster: &Cluster) -> Result<String> {
     }
     let mut shown = String::new();
     let leads = wait_until("the leader to be shown", seconds(5), || {
-        shown = console::type_in(cluster, cluster.kubectl(), &last)?.stdout;
-        Ok((shown.lines().filter(|line| line.trim_end().ends_with("true")).count() == 1).then_some(()))
+        shown = console::type_in(cluster, cluster.kubectl(), &last)
+            .map_or_else(|error| error.to_string(), |shown| shown.stdout);
+        Ok((shown.lines().filter(|line| line.contains("  leader  ")).count() == 1).then_some(()))
     });
     leads.with_context(|| format!("shown at the end:\n{shown}"))?;
     Ok(shown)

@@ -1,0 +1,77 @@
+//! `dkron-ha uninject`: files, or a set in a cluster, as they were before.
+
+use std::io::{self, Write as _};
+use std::path::PathBuf;
+
+use anyhow::ensure;
+use clap::{ArgGroup, Args};
+use hyper::Method;
+use kube::Client;
+use serde_json::{Value, json};
+
+use super::exit::Done;
+use super::inject::read;
+use super::kubernetes::ClusterFlags;
+use crate::uninject::{is_injected, uninject, uninject_live};
+use crate::{documents, remote};
+
+/// Takes out what was injected, and puts back what was replaced. What is not known any more is named on standard error.
+#[derive(Debug, Args)]
+#[command(group = ArgGroup::new("what").required(true))]
+pub struct Uninject {
+    /// A StatefulSet in the cluster: it is opted out, and Kubernetes replaces its pods by plain ones
+    #[arg(group = "what")]
+    set: Option<String>,
+    /// File to read and print, - for standard input; may be given several times
+    #[arg(short, long = "filename", value_name = "FILE", group = "what")]
+    filename: Vec<PathBuf>,
+    /// Print the set as the cluster would store it, and change nothing
+    #[arg(long, conflicts_with = "filename")]
+    dry_run: bool,
+    #[command(flatten)]
+    cluster: ClusterFlags,
+}
+
+impl Uninject {
+    /// Runs the command.
+    pub fn run(self) -> anyhow::Result<Done> {
+        let (text, warnings) = match &self.set {
+            Some(set) => self.cluster.run(async |client| self.live(&client, remote::bare_name(set)).await)?,
+            None => self.files()?,
+        };
+        warnings.iter().try_for_each(|warning| writeln!(io::stderr(), "Warning: {warning}"))?;
+        io::stdout().write_all(text.as_bytes())?;
+        Ok(Done::Well)
+    }
+
+    fn files(&self) -> anyhow::Result<(String, Vec<String>)> {
+        let (mut documents, mut warnings) = (read(&self.filename)?, Vec::new());
+        for document in &mut documents {
+            let mut object: Value = serde_json::from_str(&document.json)?;
+            warnings.extend(uninject(&mut object));
+            document.json = object.to_string();
+        }
+        Ok((documents::write(&documents)?, warnings))
+    }
+
+    /// Untyped, so that fields of a newer Kubernetes survive.
+    async fn live(&self, client: &Client, name: &str) -> anyhow::Result<(String, Vec<String>)> {
+        let path = format!("/apis/apps/v1/namespaces/{}/statefulsets/{name}", client.default_namespace());
+        let mut set = remote::get(client, &path).await?;
+        ensure!(is_injected(&set), "statefulset.apps/{name} is not injected");
+        let before = set.clone();
+        let warnings = uninject_live(&mut set);
+        // Over the spec that was read. The version changes with each word of the status.
+        let unchanged =
+            json!({"op": "test", "path": "/metadata/generation", "value": before["metadata"]["generation"]});
+        let patch =
+            [unchanged].into_iter().chain(json_patch::diff(&before, &set).iter().map(|one| json!(one))).collect();
+        let path = format!("{path}?fieldManager=dkron-ha{}", if self.dry_run { "&dryRun=All" } else { "" });
+        let mut stored = remote::ask(client, Method::PATCH, &path, &patch).await?;
+        if !self.dry_run {
+            return Ok((format!("statefulset.apps/{name} uninjected\n"), warnings));
+        }
+        json_patch::merge(&mut stored, &json!({"metadata": {"managedFields": null}, "status": null}));
+        Ok((documents::to_yaml(&stored.to_string())?, warnings))
+    }
+}

@@ -137,6 +137,7 @@ impl<'a> Copies<'a> {
         let expired = self.record.kept_since.take_if(|since| is_older(*since, KEPT_FOR)).is_some();
         if expired {
             self.take(Version::Kept);
+            self.take(Version::Previous);
         }
         let latest = self.record.versions.get(&Version::Latest).copied();
         let (has_had_them, is_empty) =
@@ -148,9 +149,9 @@ impl<'a> Copies<'a> {
             (self.record.cluster_id, self.record.restoring) = (live.id.clone(), true);
             return self.close().map(|()| Next::Restore(list, owed));
         }
-        let is_same = latest.is_some() && self.latest() == live.list.packed;
-        // An empty list is a copy only of a cluster that has had jobs.
-        if has_had_them && is_same || !has_had_them && is_empty {
+        let is_same = latest.is_some() && self.list(Version::Latest) == live.list.packed;
+        // An empty list is a copy only of a cluster that has had jobs, if only while it was plain.
+        if has_had_them && is_same || !has_had_them && is_empty && owed.is_none() {
             return if expired { self.close().map(|()| Next::Write(None)) } else { Ok(Next::Nothing) };
         }
         if has_had_them && latest.is_some_and(|latest| !is_older(latest.at, pause)) {
@@ -163,6 +164,9 @@ impl<'a> Copies<'a> {
                 None => {}
             }
             self.put(Version::Latest, (Summary { at: now, jobs: live.list.names.len() }, live.list.packed.clone()));
+        }
+        if self.is_full() && self.are_kept_back(live) {
+            self.take(Version::Kept);
         }
         (self.record.cluster_id, self.record.restoring) = (live.id.clone(), false);
         self.close().map(|()| Next::Write(owed.filter(|_| !is_same)))
@@ -186,13 +190,13 @@ impl<'a> Copies<'a> {
         if !(live.bootstrapped && names.is_empty() || self.record.cluster_id == live.id) {
             return Ok(None);
         }
-        let list = list::unpack(self.latest(), list::LONGEST)?;
+        let list = list::unpack(self.list(Version::Latest), list::LONGEST)?;
         let is_begun = ordered(&list)?.iter().any(|job| names.contains(&*job.name));
         Ok((names.is_empty() || is_begun).then_some(list))
     }
 
-    fn latest(&self) -> &[u8] {
-        self.data.get(&key(self.cluster, Version::Latest)).map_or(&[], |list| &list.0)
+    fn list(&self, version: Version) -> &[u8] {
+        self.data.get(&key(self.cluster, version)).map_or(&[], |list| &list.0)
     }
 
     fn take(&mut self, version: Version) -> Option<(Summary, Vec<u8>)> {
@@ -205,22 +209,34 @@ impl<'a> Copies<'a> {
         self.data.insert(key(self.cluster, version), ByteString(list));
     }
 
-    /// What is older goes at once: nothing of these jobs is to outlast the seven days.
+    /// Never in the place of more jobs: one that comes and goes would push out all that a new cluster did not get.
     fn keep(&mut self, version: (Summary, Vec<u8>), now: Timestamp) {
+        let has_more = self.record.versions.get(&Version::Kept).is_some_and(|kept| kept.jobs > version.0.jobs);
         self.take(Version::Previous);
-        self.put(Version::Kept, version);
+        self.put(if has_more { Version::Previous } else { Version::Kept }, version);
         self.record.kept_since = Some(now);
+    }
+
+    fn is_full(&self) -> bool {
+        self.data.values().map(|value| value.0.len()).sum::<usize>() > ROOM
+    }
+
+    /// Whether the cluster has a job of each name that is kept.
+    fn are_kept_back(&self, live: &Live) -> bool {
+        let list = list::unpack(self.list(Version::Kept), list::LONGEST).unwrap_or_default();
+        ordered(&list).is_ok_and(|kept| kept.iter().all(|job| live.list.names.contains(&*job.name)))
     }
 
     /// Puts the record beside the lists. Where there is no room for all, the version before gives way.
     fn close(mut self) -> Result<(), Problem> {
         let record = serde_json::to_vec(&self.record).map_err(|error| Problem::failed(error.to_string()))?;
         self.data.insert(record_key(self.cluster), ByteString(record));
-        match self.data.values().map(|value| value.0.len()).sum() {
-            ..=ROOM => Ok(()),
-            _ if self.take(Version::Previous).is_some() => self.close(),
-            _ => Err(Problem::new(code::COPY_TOO_LARGE, "the Secret would have more than 1 MiB")),
+        if !self.is_full() {
+            return Ok(());
         }
+        self.take(Version::Previous)
+            .ok_or_else(|| Problem::new(code::COPY_TOO_LARGE, "the Secret would have more than 1 MiB"))?;
+        self.close()
     }
 }
 

@@ -75,7 +75,9 @@ impl Copier<'_> {
                 continue;
             };
             let problem = self.reconcile(&seen).await.err();
-            self.metrics.copy_problem(problem.as_ref().map(|problem| problem.code));
+            // These are over at once, and an alert has to see them.
+            let missed = [code::CLUSTER_HAS_JOBS, code::JOBS_REFUSED].into_iter().find(|code| self.has_told(*code));
+            self.metrics.copy_problem(problem.as_ref().map(|problem| problem.code).or(missed));
             pause = pace.jobs + PER_JOB * self.jobs;
             let may_pass = problem.as_ref().is_some_and(|problem| problem.code == code::JOBS_OUT_OF_REACH);
             failing = may_pass.then(|| failing.unwrap_or_else(Instant::now));
@@ -162,8 +164,12 @@ impl Copier<'_> {
         within(self.secrets().replace(object::JOBS, &params, &secret)).await.map(drop)
     }
 
+    fn has_told(&self, code: Code) -> bool {
+        self.told.get(&code).is_some_and(|at| at.elapsed() < TOLD)
+    }
+
     async fn warn(&mut self, seen: &Seen, problem: &Problem) {
-        if self.told.get(&problem.code).is_some_and(|at| at.elapsed() < TOLD) {
+        if self.has_told(problem.code) {
             return;
         }
         let reason = match problem.code {

@@ -186,8 +186,12 @@ async fn a_cluster_with_jobs_and_an_adopted_one_get_none() {
     scene.becomes(Dkron { id: "set-1", ..Dkron::default() }).await;
     sleep(A_WHILE).await;
     assert_eq!(scene.dkron().created, 0);
+    let scene = Scene::copied().await;
     scene.becomes(Dkron { jobs: jobs(1, "another"), ..second() }).await;
     scene.until_told("JobsNotRestored", "DKHA-405").await;
+    sleep(A_WHILE).await;
+    let (_, metrics) = crate::health::get(scene.updater.port, "/metrics").await;
+    assert!(metrics.contains("DKHA-405"), "{metrics}");
     assert_eq!((scene.dkron().created, scene.holds("kept")), (0, Some(20)));
 }
 

@@ -106,6 +106,8 @@ fn a_cluster_that_has_jobs_gets_none_and_the_old_ones_outlast_its_changes() {
         secret.sees("second", "y");
         secret.sees("second", "z");
         assert_eq!(secret.holds(), ["z", "y", "ab"]);
+        secret.sees("second", "");
+        assert_eq!(secret.holds(), ["", "z", "ab"]);
     }
 }
 
@@ -119,7 +121,21 @@ fn jobs_that_a_person_put_back_are_worth_no_warning() {
 #[test]
 fn an_adopted_cluster_gets_none() {
     let adopted = Live { bootstrapped: false, ..live("second", "") };
-    assert_eq!(Secret::filled().after(MINUTE, &adopted), Ok(Next::Nothing));
+    let mut secret = Secret::filled();
+    secret.after(MINUTE, &adopted).unwrap();
+    assert_eq!(secret.holds(), ["", "-", "ab"]);
+    assert!(!secret.restores("third", ""));
+}
+
+#[test]
+fn kept_jobs_give_way_only_when_they_are_back() {
+    let mut secret = Secret::filled();
+    secret.sees("first", "");
+    let taken: usize = secret.data.values().map(|value| value.0.len()).sum();
+    secret.data.insert("other".into(), ByteString(vec![0; ROOM - taken]));
+    assert_eq!(secret.after(MINUTE, &live("first", "ax")).unwrap_err().code, code::COPY_TOO_LARGE);
+    secret.sees("first", "ab");
+    assert_eq!(secret.holds(), ["ab", "-", "-"]);
 }
 
 #[test]

@@ -56,7 +56,19 @@ pub fn uninject(object: &mut Value) -> Vec<String> {
 
 /// The same for a set that is stored: what Kubernetes never lets change stays, and a label keeps the webhook away.
 pub fn uninject_live(set: &mut Value) -> Vec<String> {
-    let (before, mut told) = (set["spec"].clone(), uninject(set));
+    let before = set["spec"].clone();
+    // It may have been asked for after the record was made, and nobody would replace a pod.
+    if before["template"]["metadata"]["annotations"][annotation::ROLLOUT] == "leader-last"
+        || set["metadata"]["annotations"][annotation::ROLLOUT_STATUS].is_string()
+    {
+        put(set, &["spec", "updateStrategy"], None);
+    }
+    let mut told = uninject(set);
+    if let Some(cluster) = before["template"]["metadata"]["labels"][label::SERVER_OF].as_str() {
+        // Agents and the headless Service go on finding the servers by it.
+        put(set, &["spec", "template", "metadata", "labels", label::SERVER_OF], Some(cluster.into()));
+        told.push(format!("nobody labels a leader any more: the Service {cluster}-leader will lead nowhere"));
+    }
     for field in &OF_THE_SET[..2] {
         if set["spec"][field] != before[field] {
             told.push(format!("{field} stays {}, which cannot be changed: write it into your manifest", before[field]));
@@ -65,6 +77,11 @@ pub fn uninject_live(set: &mut Value) -> Vec<String> {
     }
     put(set, &["spec", "template", "metadata", "labels", label::INJECT], Some("false".into()));
     told
+}
+
+/// Whether any flag, script or variable of a set speaks of joining: without, its plain pods find nobody.
+pub fn joins_by_itself(set: &Value) -> bool {
+    set["spec"]["template"]["spec"]["containers"].to_string().to_lowercase().contains("join")
 }
 
 /// Whether it carries the label of all that was injected.

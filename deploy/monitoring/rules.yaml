@@ -12,7 +12,7 @@ spec:
   - name: dkron-ha
     rules:
     - alert: DkronNoLeader
-      expr: max by (namespace, dkron_cluster) (dkron_ha_wrapper_leads or up{job="dkron-ha-wrapper"} * 0) == 0
+      expr: max by (namespace, dkron_cluster) (dkron_ha_wrapper_leader_known or up{job="dkron-ha-wrapper"} * 0) == 0
       for: 1m
       labels: {severity: critical}
       annotations:

@@ -40,8 +40,9 @@ impl Namespace<'_> {
         if self.is_in_use() {
             lines.extend([
                 line("accounts and their bindings are there", self.accounts()),
-                line("Services name the servers and lead to the leader", self.services()),
+                line("Services are there, and name the servers", self.services()),
                 line("all sets of dkron are injected", self.plain_sets()),
+                line("accounts allow the copies of jobs that are wanted", self.copies()),
                 line("images can be pulled", items(pods).map(pulls)),
             ]);
         }
@@ -97,6 +98,13 @@ impl Namespace<'_> {
             (!is_bound).then(|| Fault::new(code::NO_ACCOUNT, format!("{account} lacks the role {role}"), mend))
         };
         Ok(needed.into_iter().filter_map(fault).collect())
+    }
+
+    fn copies(&self) -> Judged {
+        let mend = "say automountServiceAccountToken: false there, or annotate the servers dkron-ha.io/jobs-copy: none";
+        let fault = |account| Fault::new(code::COPY_EXPOSED, format!("dkron pods mount the token of {account}"), mend);
+        let world = self.world()?;
+        Ok(jobs::copying(&world).difference(&jobs::readers(&world)).map(fault).collect())
     }
 
     fn services(&self) -> Judged {
@@ -192,19 +200,20 @@ pub fn admitted(answer: Answer) -> Judged {
     // Whether the name is taken is asked after all admission.
     let Some(refusal) = answer.err().filter(|refusal| refusal.status != 409) else { return Ok(Vec::new()) };
     let says = |words: &[&str]| words.iter().any(|words| refusal.message.contains(words));
-    let (code, mend) = if refusal.status == 0 || says(&["cannot create resource"]) {
-        return Err(refusal);
-    } else if says(&["dkron-ha.io\": failed", "dkron-ha.io\": could not", "DKHA-013"]) {
-        (code::WEBHOOK_AWAY, "mend the installation; if that is well, open the webhook's port to the API server")
-    } else if says(&["quota", " usage per ", " ratio per "]) {
-        (
-            code::QUOTA,
-            "raise it, or annotate the template: dkron-ha.io/cpu-request, cpu-limit, memory-request, memory-limit",
-        )
-    } else if says(&["error looking up service account"]) {
-        (code::NO_ACCOUNT, "create that account")
-    } else {
-        (code::POLICY, "give the template what is asked for, or have the policy make an exception")
-    };
+    let (code, mend) =
+        if [0, 401, 429, 503, 504].contains(&refusal.status) || says(&["cannot create resource", "etcdserver"]) {
+            return Err(refusal);
+        } else if says(&["dkron-ha.io\": failed", "dkron-ha.io\": could not", "DKHA-013"]) {
+            (code::WEBHOOK_AWAY, "mend the installation; if that is well, open the webhook's port to the API server")
+        } else if says(&["quota", " usage per ", " ratio per "]) {
+            (
+                code::QUOTA,
+                "raise it, or annotate the template: dkron-ha.io/cpu-request, cpu-limit, memory-request, memory-limit",
+            )
+        } else if says(&["error looking up service account"]) {
+            (code::NO_ACCOUNT, "create that account")
+        } else {
+            (code::POLICY, "give the template what is asked for, or have the policy make an exception")
+        };
     Ok(vec![Fault::new(code, refusal.message, mend)])
 }

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::exit::Done;
 use super::inject::read;
 use super::kubernetes::ClusterFlags;
-use crate::uninject::{is_injected, uninject, uninject_live};
+use crate::uninject::{is_injected, joins_by_itself, uninject, uninject_live};
 use crate::{documents, remote};
 
 /// Takes out what was injected, and puts back what was replaced. What is not known any more is named on standard error.
@@ -28,6 +28,9 @@ pub struct Uninject {
     /// Print the set as the cluster would store it, and change nothing
     #[arg(long, conflicts_with = "filename")]
     dry_run: bool,
+    /// Also where the set does not say whom it joins, or only in a configuration file
+    #[arg(long, conflicts_with = "filename")]
+    force: bool,
     #[command(flatten)]
     cluster: ClusterFlags,
 }
@@ -59,6 +62,10 @@ impl Uninject {
         let path = format!("/apis/apps/v1/namespaces/{}/statefulsets/{name}", client.default_namespace());
         let mut set = remote::get(client, &path).await?;
         ensure!(is_injected(&set), "statefulset.apps/{name} is not injected");
+        ensure!(
+            self.force || self.dry_run || joins_by_itself(&set),
+            "statefulset.apps/{name} has no --retry-join, so plain pods would not find each other; add one, or say --force"
+        );
         let before = set.clone();
         let warnings = uninject_live(&mut set);
         // Over the spec that was read. The version changes with each word of the status.

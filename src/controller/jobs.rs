@@ -12,11 +12,16 @@ use super::world::World;
 use crate::contract::label;
 use crate::jobs::wish::{shares_token_with, wants_copy};
 
-/// Accounts of servers that keep a copy, but for those whose token jobs have in any pod.
+/// Accounts of servers that are to keep a copy.
+pub fn copying(world: &World) -> BTreeSet<&str> {
+    accounts(world.pods.iter().filter(|pod| pod.labels().contains_key(label::SERVER_OF) && wants_copy(pod)))
+}
+
+/// The same, but for those whose token jobs have in any pod.
 pub fn readers(world: &World) -> BTreeSet<&str> {
-    let accounts = |which: fn(&&Pod) -> bool| -> BTreeSet<&str> {
-        world.pods.iter().filter(which).filter_map(|pod| pod.spec.as_ref()?.service_account_name.as_deref()).collect()
-    };
-    let copying = accounts(|pod| pod.labels().contains_key(label::SERVER_OF) && wants_copy(pod));
-    &copying - &accounts(|pod| shares_token_with(pod).is_some())
+    &copying(world) - &accounts(world.pods.iter().filter(|pod| shares_token_with(pod).is_some()))
+}
+
+fn accounts<'a>(pods: impl Iterator<Item = &'a Pod>) -> BTreeSet<&'a str> {
+    pods.filter_map(|pod| pod.spec.as_ref()?.service_account_name.as_deref()).collect()
 }

@@ -39,7 +39,10 @@ fn of_set(set: &Value, ordinal: u64) -> Value {
     for claim in claims.filter_map(|claim| claim["metadata"]["name"].as_str()) {
         let volume = json!({"name": claim, "persistentVolumeClaim": {"claimName": format!("{claim}-{name}")}});
         match &mut pod["spec"]["volumes"] {
-            Value::Array(volumes) => volumes.push(volume),
+            Value::Array(volumes) => {
+                volumes.retain(|volume| volume["name"] != claim);
+                volumes.push(volume);
+            }
             none => *none = json!([volume]),
         }
     }

@@ -41,7 +41,8 @@ pub(super) fn with_kind(set: &Value) -> Value {
 }
 
 fn server_of(pod: &Value) -> Option<&str> {
-    pod["metadata"]["labels"][label::SERVER_OF].as_str()
+    let labels = &pod["metadata"]["labels"];
+    labels[label::SERVER_OF].as_str().filter(|_| labels[label::INJECT] != "false")
 }
 
 async fn status(client: &Client, cluster: &str, set: Value, pods: &Value) -> Status {

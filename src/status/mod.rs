@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde_json::Value;
 
-use crate::contract::{annotation, env, label};
+use crate::contract::{annotation, env};
 use crate::init::procedure::{Phase, State};
 use crate::wrap::{COLUMNS, wrap};
 
@@ -41,12 +41,14 @@ impl Status {
         self.states().filter(|state| state.leads).collect()
     }
 
-    /// Exactly one leads: by its own word, or by that of others where it has no wrapper.
+    /// Exactly one leads: by its own word, or by that of others where it cannot be asked.
     pub fn leader(&self) -> Option<&str> {
-        let is_plain = |name: &&str| self.servers.iter().any(|server| server.name == *name && server.is_plain());
+        let is_unasked = |name: &&str| {
+            self.servers.iter().any(|server| server.name == *name && !server.pod.is_null() && server.state.is_err())
+        };
         match self.leaders()[..] {
             [leader] => Some(&leader.pod),
-            [] => self.states().filter_map(|state| Some(&*state.leader.as_ref()?.name)).find(is_plain),
+            [] => self.states().filter_map(|state| Some(&*state.leader.as_ref()?.name)).find(is_unasked),
             _ => None,
         }
     }
@@ -66,6 +68,10 @@ impl Status {
         let run = self.states().filter(|state| state.up && voters.contains(&&*state.node)).count();
         let quorum = format!("{run} of {} voters answer, a quorum is {}", voters.len(), voters.len() / 2 + 1);
         match self.leader() {
+            Some(leader) if leaders.is_empty() => format!("{leader} leads, by the word of its followers"),
+            Some(leader) if self.servers.iter().any(Server::is_plain) => {
+                format!("{leader} leads, beside plain servers")
+            }
             Some(leader) => format!("{leader} leads; {quorum}"),
             None if leaders.len() > 1 => {
                 let names: Vec<_> = leaders.iter().map(|state| &*state.pod).collect();
@@ -111,7 +117,7 @@ impl Status {
 
 impl Server {
     fn is_plain(&self) -> bool {
-        !self.pod.is_null() && self.pod["metadata"]["labels"][label::INJECTED] != "true"
+        !self.pod.is_null() && variable(&self.pod, env::ROLE).is_none()
     }
 
     fn role(&self) -> &'static str {
@@ -143,7 +149,7 @@ impl Server {
             Err(_) if self.pod.is_null() => {
                 Some("no pod; if that lasts, `dkron-ha check -n` with this namespace says why".into())
             }
-            Err(_) if self.is_plain() => Some("not injected; `kubectl rollout restart` of its set does that".into()),
+            Err(_) if self.is_plain() => Some("not injected, so it cannot be asked".into()),
             Err(why) => Some(held.map_or_else(|| format!("its wrapper cannot be asked: {why}"), str::to_owned)),
         }
     }

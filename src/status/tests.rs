@@ -11,7 +11,7 @@ fn server(name: &str, otherwise: &Value) -> Server {
         "phase": "serving", "disk": "state", "formed": true, "up": true, "raft": raft,
     });
     json_patch::merge(&mut state, otherwise);
-    let pod = json!({"metadata": {"labels": {label::INJECTED: "true"}}});
+    let pod = json!({"spec": {"containers": [{"env": [{"name": env::ROLE, "value": "server"}]}]}});
     Server { name: name.into(), pod, state: Ok(serde_json::from_value(state).unwrap()) }
 }
 

@@ -19,7 +19,7 @@ pub fn uninjected_set_is_one_that_never_was_injected(cluster: &Cluster) -> Resul
     let plain = cluster.namespace("uninject", &[])?;
     plain.apply(SERVERS)?;
     let mut expected = plain.get("statefulset", "dkron")?["spec"].take();
-    let stays = json!({"podManagementPolicy": "Parallel", "template": {"metadata": {"labels": {"dkron-ha.io/inject": "false"}}}});
+    let stays = json!({"podManagementPolicy": "Parallel", "template": {"metadata": {"labels": {"dkron-ha.io/inject": "false", "dkron-ha.io/server-of": "dkron"}}}});
     json_patch::merge(&mut expected, &stays);
     for (then, has_record) in
         [(["replace", "-f", "-"], true), (["annotate", "statefulset/dkron", "dkron-ha.io/status-"], false)]
@@ -29,10 +29,11 @@ pub fn uninjected_set_is_one_that_never_was_injected(cluster: &Cluster) -> Resul
         namespace.kubectl.run(&then, has_record.then_some(SERVERS))?.ok()?;
         namespace.pods("dkron", 3)?;
         run(&namespace.kubectl, &["uninject", "dkron", "--dry-run"])?.ok()?;
+        ensure!(run(&namespace.kubectl, &["uninject", "dkron"])?.refused()?.contains("--force"));
         let before = namespace.observed_set("dkron")?;
         ensure!(before["metadata"]["generation"] == 1, "a dry run has changed it");
         ensure!(before["metadata"]["annotations"]["dkron-ha.io/status"].is_string() == has_record, "{before}");
-        let done = run(&namespace.kubectl, &["uninject", "statefulset/dkron"])?.ok()?;
+        let done = run(&namespace.kubectl, &["uninject", "statefulset/dkron", "--force"])?.ok()?;
         ensure!(done.stderr.contains("podManagementPolicy stays"), "{done}");
         namespace.apply(SERVERS)?;
         let difference = json_patch::diff(&namespace.get("statefulset", "dkron")?["spec"], &expected);

@@ -48,6 +48,8 @@ const WITH_THE_WEBHOOK: &[Case] = &[
         "kubectl delete validatingadmissionpolicy,validatingadmissionpolicybinding p"),
     (510, "absent:1 is not pulled", "kubectl run x --image $DKRON --annotations dkron-ha.io/image=absent:1 --annotations dkron-ha.io/image-pull-policy=Never -- agent",
         "kubectl delete pod x --force"),
+    (404, "the token of own", r#"kubectl create sa own; kubectl run y --image $DKRON --overrides '{"spec": {"serviceAccountName": "own"}}' -- agent --server"#,
+        "kubectl delete pod y --force"),
     (108, "older than the opt-in", "servers old '[agent, --server]' ', labels: {dkron-ha.io/inject: \"false\"}'; kubectl label sts old dkron-ha.io/inject-",
         "kubectl delete sts old"),
     (108, "DKHA-122", "servers odd '[agent --server]' ''", "kubectl delete sts odd"),

@@ -39,6 +39,10 @@ pub fn uninject(object: &mut Value) -> Vec<String> {
         added.into_iter().map(|place| (place, None)).chain(was.into_iter().map(|(place, was)| (place, Some(was))));
     let changes: Vec<_> = changes.filter(|(place, _)| !is_set || is_still_ours(object, place)).collect();
     for (place, was) in changes {
+        if place == ACCOUNT[0] && was.is_none() {
+            // The API server has copied it to its old spelling, and would copy it back.
+            put(object, &steps(ACCOUNT[1], &container, is_set), None);
+        }
         put(object, &steps(&place, &container, is_set), was);
     }
     for key in [annotation::STATUS, annotation::ROLLOUT_STATUS, annotation::FORMED] {

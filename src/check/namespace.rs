@@ -27,7 +27,7 @@ pub struct Namespace<'a> {
     pub home: &'a str,
     /// The Namespace.
     pub itself: Answer,
-    /// Lists: StatefulSets, injected pods, ServiceAccounts, RoleBindings, Services.
+    /// Lists: StatefulSets, injected pods, accounts, bindings of roles, Services.
     pub lists: [Answer; 5],
 }
 

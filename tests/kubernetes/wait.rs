@@ -29,6 +29,7 @@ pub fn wait_until<T>(what: &str, deadline: Duration, mut look: impl FnMut() -> R
         if begun.elapsed() >= deadline {
             return Err(Overdue { what: what.to_owned(), deadline }.into());
         }
-        thread::sleep(PAUSE);
+        // Looks take the processors from what is waited for. A fiftieth more changes no figure.
+        thread::sleep((begun.elapsed() / 50).clamp(PAUSE, 20 * PAUSE));
     }
 }

@@ -41,13 +41,24 @@ async fn main() -> anyhow::Result<()> {
     if go.is_none() {
         println!("skipped: Go controller-runtime: no go");
     }
-    measure::table(directory.path(), go.as_deref(), number("--rounds", 15), number("--requests", 500)).await
+    measure::table(directory.path(), go.as_deref(), number("--rounds", 15), number("--requests", 500)).await?;
+    if cfg!(debug_assertions) || Command::new("valgrind").arg("--version").output().is_err() {
+        println!("skipped: instructions: no valgrind, or not optimised");
+        return Ok(());
+    }
+    measure::instructions(tempfile::tempdir()?.path()).await
 }
 
 /// The peer in Go, built where nobody finds it.
 fn controller_runtime(directory: &Path) -> Option<std::path::PathBuf> {
     let program = directory.join("controller-runtime");
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("benches/peers/go");
-    let built = Command::new("go").args(["build", "-o"]).arg(&program).arg(".").current_dir(source).status();
+    let built = Command::new("go")
+        .args(["build", "-trimpath", "-o"])
+        .arg(&program)
+        .arg(".")
+        .env("CGO_ENABLED", "0")
+        .current_dir(source)
+        .status();
     built.is_ok_and(|status| status.success()).then_some(program)
 }

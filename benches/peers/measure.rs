@@ -15,8 +15,10 @@ const SIZES: [(&str, usize, f64); 4] =
 
 /// Measures all peers, and prints the table.
 pub async fn table(directory: &Path, go: Option<&Path>, rounds: usize, requests: usize) -> Result<()> {
-    let mut servers = start(directory, go).await?;
-    println!("µs of processor time for a review, median of {rounds} rounds, and how often the floor's\n");
+    let mut servers = start(directory, go, &[]).await?;
+    println!(
+        "µs of processor time for a review, median of {rounds} rounds, how often the floor's, and resident memory\n"
+    );
     println!("| review | {} |", servers.iter().map(|server| server.name).collect::<Vec<_>>().join(" | "));
     println!("| --- |{}", " --- |".repeat(servers.len()));
     for (name, size, share) in SIZES {
@@ -36,20 +38,40 @@ pub async fn table(directory: &Path, go: Option<&Path>, rounds: usize, requests:
             }
         }
         let floor = took[0].clone();
-        let cells = took.iter().map(|took| {
+        let cells = took.iter().zip(&servers).map(|(took, server)| {
             let ratio = median(took.iter().zip(&floor).map(|(took, floor)| took / floor).collect());
-            format!("{:.1} ({ratio:.1} x)", median(took.clone()))
+            Ok(format!("{:.1} ({ratio:.1} x), {:.1} MiB", median(took.clone()), server.memory()?))
         });
-        println!("| {name} | {} |", cells.collect::<Vec<_>>().join(" | "));
+        println!("| {name} | {} |", cells.collect::<Result<Vec<_>>>()?.join(" | "));
     }
-    for server in &servers {
-        println!("{}: {:.1} MiB resident at the end", server.name, server.memory()?);
+    Ok(())
+}
+
+/// Instructions for a review of the two usual sizes, by callgrind: the same on a busy machine. Go's runtime does not run under it.
+pub async fn instructions(directory: &Path) -> Result<()> {
+    const REVIEWS: u64 = 100;
+    let file = format!("--callgrind-out-file={}/%p", directory.display());
+    for mut server in start(directory, None, &["valgrind".into(), "--tool=callgrind".into(), file]).await? {
+        let id = server.process.id().to_string();
+        for (dump, (name, size, _)) in (1..).zip(&SIZES[..2]) {
+            let body = Bytes::from(review(*size));
+            for then in ["--zero", "--dump"] {
+                for _ in 0..REVIEWS {
+                    server.ask(&body).await?;
+                }
+                Command::new("callgrind_control").args([then, &id]).output()?;
+            }
+            let counted = std::fs::read_to_string(directory.join(format!("{id}.{dump}")))?;
+            let total: u64 =
+                counted.lines().find_map(|line| line.strip_prefix("totals: ")).context("no total")?.parse()?;
+            println!("{}, {name}: {} instructions", server.name, total / REVIEWS);
+        }
     }
     Ok(())
 }
 
 /// The floor, the project, and the peers, which add what the project adds.
-async fn start(directory: &Path, go: Option<&Path>) -> Result<Vec<Server>> {
+async fn start(directory: &Path, go: Option<&Path>, under: &[String]) -> Result<Vec<Server>> {
     let at = |name: &str| directory.join(name).to_string_lossy().into_owned();
     let project = env!("CARGO_BIN_EXE_dkron-ha");
     ensure!(Command::new(project).args(["certs", &at("certs")]).output()?.status.success(), "no certificates");
@@ -63,7 +85,7 @@ async fn start(directory: &Path, go: Option<&Path>) -> Result<Vec<Server>> {
         at("certs")
     );
     let words: Vec<String> = serve.split(' ').map(str::to_owned).collect();
-    let mut project = Server::start("dkron-ha", &words, own, &authority).await?;
+    let mut project = Server::start("dkron-ha", &[under, &words].concat(), own, &authority).await?;
     let answer = project.ask(&review(20_000).into()).await?;
     std::fs::write(directory.join("content"), content(&answer)?.to_string())?;
     std::fs::write(directory.join("answer"), &answer)?;
@@ -78,7 +100,7 @@ async fn start(directory: &Path, go: Option<&Path>) -> Result<Vec<Server>> {
     for (name, mut words, file) in peers {
         let port = port()?;
         words.extend([port.to_string(), at("certs"), at(file)]);
-        servers.push(Server::start(name, &words, port, &authority).await?);
+        servers.push(Server::start(name, &[under, &words].concat(), port, &authority).await?);
     }
     servers.insert(1, project);
     Ok(servers)

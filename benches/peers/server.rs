@@ -16,7 +16,7 @@ use rustls::crypto::{CryptoProvider, ring};
 /// It ends with this value.
 pub struct Server {
     pub name: &'static str,
-    process: Child,
+    pub process: Child,
     client: Client,
 }
 

@@ -8,7 +8,7 @@ use kube::{Resource as _, ResourceExt as _};
 use serde_json::{Value, json};
 
 use super::world::{World, name};
-use crate::contract::{env, label};
+use crate::contract::{env, label, port};
 
 /// Labels, as Kubernetes has them.
 pub type Labels = BTreeMap<String, String>;
@@ -20,6 +20,8 @@ pub struct Cluster {
     pub name: String,
     /// The Service that gives the servers their names.
     pub service: String,
+    /// Where their dkron serves HTTP.
+    pub http_port: u16,
     /// Labels of its pods.
     pub labels: Labels,
     /// With whom everything that was made for it goes; bare pods come and go one by one, and nothing goes with one of them.
@@ -56,6 +58,7 @@ pub fn clusters(world: &World) -> Vec<Cluster> {
             name: name.to_owned(),
             service: spec.service_name.clone().filter(|name| !name.is_empty()).unwrap_or_else(|| name.to_owned()),
             labels,
+            http_port: http_port(world, name),
             owner: set.owner_ref(&()),
             regarding: set.object_ref(&()),
             bare: None,
@@ -68,6 +71,7 @@ pub fn clusters(world: &World) -> Vec<Cluster> {
         let Some(name) = server_of.cloned() else { continue };
         let subdomain = pod.spec.as_ref().and_then(|spec| spec.subdomain.clone()).filter(|name| !name.is_empty());
         let cluster = found.entry(name.clone()).or_insert_with(|| Cluster {
+            http_port: http_port(world, &name),
             service: subdomain.unwrap_or_else(|| name.clone()),
             name,
             labels,
@@ -82,10 +86,20 @@ pub fn clusters(world: &World) -> Vec<Cluster> {
 
 /// What one bare pod says of their number: by the size of the first bootstrap, and by its own ordinal.
 fn least_servers(pod: &Pod) -> u32 {
-    let variables =
-        pod.spec.iter().flat_map(|spec| &spec.containers).flat_map(|container| container.env.iter().flatten());
-    let sizes = variables.filter(|variable| variable.name == env::INITIAL_CLUSTER_SIZE);
-    let sizes = sizes.filter_map(|size| size.value.as_deref()?.parse().ok());
+    let sizes = numbers(pod, env::INITIAL_CLUSTER_SIZE);
     let ordinal = name(&pod.metadata).rsplit_once('-').and_then(|(_, ordinal)| ordinal.parse::<u32>().ok());
     sizes.chain(ordinal.map(|ordinal| ordinal.saturating_add(1))).max().unwrap_or(1)
+}
+
+/// As the webhook has told the wrappers.
+fn http_port(world: &World, cluster: &str) -> u16 {
+    let servers = world.pods.iter().filter(|pod| pod.labels().get(label::SERVER_OF).is_some_and(|of| of == cluster));
+    servers.flat_map(|pod| numbers(pod, env::DKRON_HTTP_PORT)).next().unwrap_or(port::DKRON_HTTP)
+}
+
+/// What the variables of this name say.
+fn numbers<T: std::str::FromStr>(pod: &Pod, name: &str) -> impl Iterator<Item = T> {
+    let variables =
+        pod.spec.iter().flat_map(|spec| &spec.containers).flat_map(|container| container.env.iter().flatten());
+    variables.filter(move |variable| variable.name == name).filter_map(|said| said.value.as_deref()?.parse().ok())
 }

@@ -17,7 +17,7 @@ pub fn peers(namespace: &str, cluster: &Cluster) -> Value {
         "clusterIP": "None",
         "publishNotReadyAddresses": true,
         "selector": { (label::SERVER_OF): cluster.name },
-        "ports": ports(),
+        "ports": ports(cluster),
     });
     service
 }
@@ -30,14 +30,14 @@ pub fn leader(namespace: &str, cluster: &Cluster) -> Value {
         "type": "ClusterIP",
         "publishNotReadyAddresses": true,
         "selector": { (label::CLUSTER): cluster.name, (label::LEADER): "true" },
-        "ports": ports(),
+        "ports": ports(cluster),
     });
     service
 }
 
-fn ports() -> Value {
+fn ports(cluster: &Cluster) -> Value {
     json!([
-        { "name": "http", "port": port::DKRON_HTTP, "targetPort": port::DKRON_HTTP, "protocol": "TCP" },
+        { "name": "http", "port": port::DKRON_HTTP, "targetPort": cluster.http_port, "protocol": "TCP" },
         { "name": "rpc", "port": port::DKRON_RPC, "targetPort": port::DKRON_RPC, "protocol": "TCP" },
     ])
 }

@@ -273,3 +273,12 @@ fn an_opted_out_namespace_keeps_everything_while_servers_live_there_and_nothing_
     assert!(plan.apply.is_empty());
     assert_eq!(deleted(&plan), ["Service/a", "PodDisruptionBudget/a", "RoleBinding/a", "ServiceAccount/a"]);
 }
+
+#[test]
+fn the_service_of_the_leader_leads_to_the_port_that_dkron_has() {
+    let mut pod = bare(object::SERVER_ACCOUNT);
+    pod["spec"]["containers"] = json!([{"name": "dkron", "env": [{"name": "DKRON_HA_DKRON_PORT", "value": "9080"}]}]);
+    let plan = plan(&World { pods: vec![object(pod)], ..empty(true) });
+    let http = &find(&plan, "Service", "solo-leader")["spec"]["ports"][0];
+    assert_eq!((&http["port"], &http["targetPort"]), (&json!(8080), &json!(9080)));
+}

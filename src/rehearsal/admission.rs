@@ -128,6 +128,9 @@ pub fn unknown_kind(object: &Value) -> Option<String> {
     if version.contains('.') || KNOWN.contains(&(version, kind)) {
         return None;
     }
+    if !kind.is_ascii() {
+        return Some("its kind has letters that are not ASCII, as no kind has, and it is left as it is".into());
+    }
     let is_near = |known: &str| strsim::damerau_levenshtein(&known.to_lowercase(), &kind.to_lowercase()) <= 1;
     let (api, near) = KNOWN.iter().find(|(_, known)| kind.len() < 32 && is_near(known))?;
     Some(format!("apiVersion {version:?} has no kind {kind:?}, and it is left as it is; {api} {near} is meant?"))

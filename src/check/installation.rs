@@ -11,7 +11,7 @@ use crate::code;
 use crate::install::{Certificates, Guard, Install};
 use crate::settings::Settings;
 
-const APPLY: &str = "dkron-ha manifests | kubectl apply -f -   (with your flags; or helm upgrade)";
+const APPLY: &str = "dkron-ha manifests | kubectl apply -f -  # with your flags; or helm upgrade";
 
 /// `matchConditions` and admission policies are stable since.
 const OLDEST: (u32, u32) = (1, 30);
@@ -106,11 +106,7 @@ pub fn replicas(deployment: &Value, pods: &[(&Value, Answer)]) -> Vec<Fault> {
     if ready < wanted {
         let why = pods.iter().filter_map(|(pod, ready)| Some(format!("; {}: {}", name(pod), ready.as_ref().err()?)));
         let found = format!("{ready} of {wanted} are ready{}", why.collect::<String>());
-        faults.push(Fault::new(
-            code::WEBHOOK_AWAY,
-            found,
-            format!("{kubectl} describe replicasets,pods   (says what they lack)"),
-        ));
+        faults.push(Fault::new(code::WEBHOOK_AWAY, found, format!("{kubectl} describe replicasets,pods")));
     }
     faults
 }

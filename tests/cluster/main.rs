@@ -142,6 +142,6 @@ fn inside(stays: bool, arguments: &Arguments) -> Result<ExitCode> {
 fn impossible(parts: &Parts) -> Vec<(&'static str, &'static str)> {
     let policies = enforcer::lacking(parts).map(|why| ("policies::", why));
     let certificates = cert_manager::lacking(parts).map(|why| ("certificates::", why));
-    let alerts = prometheus::program().is_none().then_some(("on_call::alerts", "no program `prometheus`"));
+    let alerts = prometheus::program().is_none().then_some(("on_call::alerts", "DKRON_HA_PROMETHEUS names no program"));
     policies.into_iter().chain(certificates).chain(alerts).collect()
 }

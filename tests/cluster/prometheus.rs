@@ -19,11 +19,9 @@ use crate::kubernetes::process::Process;
 
 const PORT: u16 = 19_090;
 
-/// Where it is on the `PATH`.
+/// Named, and not looked for: Debian's is built without the discovery of pods.
 pub fn program() -> Option<PathBuf> {
-    std::env::split_paths(&std::env::var_os("PATH")?)
-        .map(|folder| folder.join("prometheus"))
-        .find(|file| file.is_file())
+    std::env::var_os("DKRON_HA_PROMETHEUS").map(PathBuf::from).filter(|file| file.is_file())
 }
 
 /// A file of `deploy/monitoring`.

@@ -29,7 +29,7 @@ pub fn status(cluster: &Cluster) -> Result<()> {
     servers.until_rolled_out(seconds(240))?;
     servers.until_whole(3, FORMED_WITHIN)?;
     lose_the_quorum(&servers)?;
-    shows(&servers, &["NO LEADER, so no job runs; 1 of 3 voters answer, a quorum is 2", "exit 1"])
+    shows(&servers, &["NO LEADER, so no job runs; 1 of 3 voters answer, a quorum is 2", "  electing  ", "exit 1"])
 }
 
 /// As the plugin of kubectl.

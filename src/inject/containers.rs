@@ -78,6 +78,8 @@ impl Injected<'_> {
         for (name, port) in ports {
             variables.extend(port.map(|port| json!({"name": name, "value": port.to_string()})));
         }
+        // Its allocator would keep what a copy of many jobs has freed for a second, 5 MiB beside what comes next.
+        variables.push(json!({"name": "MIMALLOC_PURGE_DELAY", "value": "0"}));
         variables.extend(self.of_pro.iter().filter_map(|entry| serde_json::from_str(entry).ok()));
         let mut container = self.base(injected::LABEL_UPDATER);
         container["command"] = json!([path::IMAGE_DKRON_HA, "label"]);

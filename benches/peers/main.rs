@@ -9,6 +9,7 @@
 //!
 //! Each round asks every server once more, in turn, over one connection. What counts is the clock of the server's process, and the ratio
 //! to the floor of the same round, so that a busy machine slows all of them alike. `--rounds N`, `--requests N` (of 20 KB) make it short.
+//! Servers have one processor, and the client another. `DKRON_HA_PROGRAM` names another build: the shipped one, or an older one.
 
 mod floor;
 mod measure;
@@ -19,6 +20,8 @@ mod typed;
 use std::path::Path;
 use std::process::Command;
 
+use tokio::runtime::Runtime;
+
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -28,14 +31,18 @@ fn number(name: &str, otherwise: usize) -> usize {
     words.nth(1).and_then(|number| number.parse().ok()).unwrap_or(otherwise)
 }
 
-#[tokio::main]
-async fn main() -> anyhow::Result<()> {
+fn main() -> anyhow::Result<()> {
     let words: Vec<String> = std::env::args().collect();
     match words.get(1).map(String::as_str) {
-        Some("floor") => return floor::serve(&words[2..]).await,
-        Some("typed") => return typed::serve(&words[2..]).await,
-        _ => {}
+        // On the runtime that the webhook has.
+        Some("floor") => Runtime::new()?.block_on(floor::serve(&words[2..])),
+        Some("typed") => Runtime::new()?.block_on(typed::serve(&words[2..])),
+        _ => client(),
     }
+}
+
+#[tokio::main(flavor = "current_thread")]
+async fn client() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
     let go = controller_runtime(directory.path());
     if go.is_none() {

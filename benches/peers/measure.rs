@@ -5,6 +5,7 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 use hyper::body::Bytes;
+use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
 use super::reviews::{content, review};
 use super::server::Server;
@@ -15,7 +16,12 @@ const SIZES: [(&str, usize, f64); 4] =
 
 /// Measures all peers, and prints the table.
 pub async fn table(directory: &Path, go: Option<&Path>, rounds: usize, requests: usize) -> Result<()> {
+    let allowed = sched_getaffinity(None)?;
+    let processors: Vec<usize> = (0..CpuSet::MAX_CPU).filter(|number| allowed.is_set(*number)).collect();
+    // Servers inherit it.
+    run_on(processors[0])?;
     let mut servers = start(directory, go, &[]).await?;
+    run_on(processors[processors.len() - 1])?;
     println!(
         "µs of processor time for a review, median of {rounds} rounds, how often the floor's, and resident memory\n"
     );
@@ -47,6 +53,12 @@ pub async fn table(directory: &Path, go: Option<&Path>, rounds: usize, requests:
     Ok(())
 }
 
+fn run_on(processor: usize) -> Result<()> {
+    let mut only = CpuSet::new();
+    only.set(processor);
+    Ok(sched_setaffinity(None, &only)?)
+}
+
 /// Instructions for a review of the two usual sizes, by callgrind: the same on a busy machine. Go's runtime does not run under it.
 pub async fn instructions(directory: &Path) -> Result<()> {
     const REVIEWS: u64 = 100;
@@ -73,7 +85,7 @@ pub async fn instructions(directory: &Path) -> Result<()> {
 /// The floor, the project, and the peers, which add what the project adds.
 async fn start(directory: &Path, go: Option<&Path>, under: &[String]) -> Result<Vec<Server>> {
     let at = |name: &str| directory.join(name).to_string_lossy().into_owned();
-    let project = env!("CARGO_BIN_EXE_dkron-ha");
+    let project = &std::env::var("DKRON_HA_PROGRAM").unwrap_or_else(|_| env!("CARGO_BIN_EXE_dkron-ha").into());
     ensure!(Command::new(project).args(["certs", &at("certs")]).output()?.status.success(), "no certificates");
     let authority = std::fs::read_to_string(directory.join("certs/ca.crt")).context("the authority")?;
     let port = || Ok::<_, std::io::Error>(std::net::TcpListener::bind("127.0.0.1:0")?.local_addr()?.port());

@@ -338,3 +338,13 @@ fn faults_of_the_template_are_said_when_the_set_is_applied() {
     set["metadata"]["annotations"] = json!({"dkron-ha.io/grace": "600"});
     assert_eq!(reviewed(&engine(), &set, None).outcome, Outcome::Rejected);
 }
+
+#[test]
+fn a_token_that_a_person_mounts_keeps_its_volume() {
+    let mut set = plain();
+    let spec = &mut set["spec"]["template"]["spec"];
+    spec["volumes"] = json!(["x", "y"].map(|end| json!({"name": format!("kube-api-access-{end}"), "projected": {}})));
+    spec["containers"][0]["volumeMounts"] = json!([{"name": "kube-api-access-x", "mountPath": "/token"}]);
+    let kept = json!([spec["volumes"][0]]);
+    assert_eq!(created(&set)["spec"]["template"]["spec"]["volumes"], kept);
+}

@@ -9,7 +9,8 @@ use crate::inject::{Decision, Engine, Kind, Object, Request};
 pub fn why_plain(engine: &Engine, namespace: &str, set: &StatefulSet) -> Option<String> {
     let text = serde_json::to_string(set).ok()?;
     let object = serde_json::from_str::<Object<'_>>(&text).ok()?;
-    let verdict = engine.decide(&Request { kind: Kind::StatefulSet, namespace, object: &object, old: None });
+    let verdict =
+        engine.decide(&Request { kind: Kind::StatefulSet, namespace, object: &object, old: None, templates: None });
     match verdict.decision {
         Decision::Skip(_) => verdict.warnings.first().map(ToString::to_string),
         Decision::Reject(rejection) => Some(format!("older than the opt-in, and would be refused now: {rejection}")),

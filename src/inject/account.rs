@@ -7,11 +7,12 @@ use crate::contract::{object, path};
 use crate::json::{Pointer, quoted};
 use crate::options::Role;
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 
-/// The pod spec's account as the user left it.
+/// The account that somebody chose; `default` is nobody's choice.
 pub fn account<'n>(spec: &Spec<'n>) -> Option<Cow<'n, str>> {
     // `serviceAccount` is the old spelling; the API server fills both from either.
-    spec.account.text().or_else(|| spec.old_account.text())
+    spec.account.text().or_else(|| spec.old_account.text()).filter(|name| name != "default")
 }
 
 /// The account that dkron-ha uses for a role.
@@ -24,10 +25,8 @@ pub fn ours(role: Role) -> &'static str {
 
 /// The account of ours that a pod will have, unless its author chose another, or it is an agent that has no use for one.
 pub fn needed(workload: &Workload<'_>, role: Role) -> Option<&'static str> {
-    let (ours, account) = (ours(role), account(workload.spec()));
-    let is_free = account.as_deref().is_none_or(|name| name == "default");
     let wants = role == Role::Server || workload.asks_here;
-    (is_free && wants || account.as_deref() == Some(ours)).then_some(ours)
+    workload.account.as_deref().map_or(wants, |chosen| chosen == ours(role)).then_some(ours(role))
 }
 
 /// Gives the pod spec at `at` the account of its role where the user chose none.
@@ -53,14 +52,15 @@ pub fn swap(edit: &mut Edit, workload: &Workload<'_>, at: &Pointer, role: Role) 
 fn unmount(edit: &mut Edit, spec: &Spec<'_>, at: &Pointer) {
     const AUTOMATIC: &str = "kube-api-access-";
     let goes = |mount: &Mount<'_>| *mount.path == *path::SERVICE_ACCOUNT && mount.name.starts_with(AUTOMATIC);
-    for (list, containers) in [("containers", &spec.containers), ("initContainers", &spec.init_containers)] {
-        for (number, container) in containers.iter().enumerate() {
-            if container.mounts.iter().any(|mount| goes(mount)) {
-                let place = [list, "/", &container.name, "/volumeMounts/", path::SERVICE_ACCOUNT];
-                edit.remove_items(&at.key(list).index(number).key("volumeMounts"), &place, &container.mounts, goes);
-            }
-        }
+    for (list, number, container) in spec.all_containers() {
+        let place = [list, "/", &container.name, "/volumeMounts/", path::SERVICE_ACCOUNT];
+        edit.remove_items(|| at.key(list).index(number).key("volumeMounts"), &place, &container.mounts, goes);
     }
-    let goes = |volume: &Volume<'_>| volume.name.starts_with(AUTOMATIC) && volume.projected.0;
-    edit.remove_items(&at.key("volumes"), &["volumes/kube-api-access"], &spec.volumes, goes);
+    // One that a person has mounted elsewhere is that person's.
+    let mounts = spec.all_containers().flat_map(|(.., container)| container.mounts.iter());
+    let used: BTreeSet<&str> =
+        mounts.filter(|mount| mount.name.starts_with(AUTOMATIC) && !goes(mount)).map(|mount| &*mount.name).collect();
+    let goes =
+        |volume: &Volume<'_>| volume.name.starts_with(AUTOMATIC) && volume.projected.0 && !used.contains(&*volume.name);
+    edit.remove_items(|| at.key("volumes"), &["volumes/kube-api-access"], &spec.volumes, goes);
 }

@@ -19,8 +19,9 @@ pub struct Annotations {
 }
 
 impl Annotations {
-    /// Reads all options. `path` is where the annotations stand.
-    pub fn of(annotations: &Map<'_>, path: &Pointer) -> Self {
+    /// Reads all options. `at` is where the object stands.
+    pub fn of(annotations: &Map<'_>, at: &Pointer) -> Self {
+        let path = |key| at.key("metadata").key("annotations").key(key);
         let mut said = Self { options: Options::default(), fault: None };
         for (key, text) in annotations.iter() {
             let Some(name) = key.strip_prefix(DOMAIN).and_then(|rest| rest.strip_prefix('/')) else { continue };
@@ -28,11 +29,11 @@ impl Annotations {
                 continue;
             }
             let Some(row) = TABLE.iter().find(|row| row.name == name) else {
-                said.fault.get_or_insert_with(|| unknown(path.key(key), name));
+                said.fault.get_or_insert_with(|| unknown(path(key), name));
                 continue;
             };
             if let Err(allowed) = row.read(&mut said.options, text) {
-                said.fault.get_or_insert_with(|| malformed(path.key(key), text, &allowed));
+                said.fault.get_or_insert_with(|| malformed(path(key), text, &allowed));
             }
         }
         said
@@ -67,8 +68,7 @@ mod tests {
     use crate::options::Role;
 
     fn reading(text: &str) -> Result<Options, Rejection> {
-        let path = Pointer::of("/metadata/annotations");
-        let Annotations { options, fault } = Annotations::of(&serde_json::from_str(text).unwrap(), &path);
+        let Annotations { options, fault } = Annotations::of(&serde_json::from_str(text).unwrap(), &Pointer::root());
         fault.map_or(Ok(options), Err)
     }
 

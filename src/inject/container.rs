@@ -4,8 +4,8 @@ use super::command::{self, Flags, Runs};
 use super::said::{By, Said};
 use super::{image, object};
 use crate::contract::{LONGEST_TEXT, path, port};
-use crate::json::{Pointer, Text};
-use crate::words::{AGENT, variable};
+use crate::json::{Pointer, Text, step};
+use crate::words::{AGENT, is_variable_of};
 use foldhash::fast::RandomState;
 use std::borrow::Cow;
 use std::cell::{Cell, OnceCell};
@@ -13,6 +13,9 @@ use std::collections::HashMap;
 
 /// How much text variables may put into the words of a pod, or into one setting, in bytes: none of them could be longer.
 pub const MOST_PUT_IN: usize = LONGEST_TEXT;
+
+/// Targets of joining that are looked at: ten for each server of the largest cluster.
+const MOST_JOINED: usize = 1_000;
 
 /// Endings of configuration files that dkron's reader knows.
 const FILE_FORMATS: [&str; 9] = ["yml", "yaml", "json", "toml", "hcl", "ini", "properties", "props", "env"];
@@ -30,13 +33,15 @@ pub struct Container<'n> {
     pub command: Words<'n>,
     /// Whether the wrapper already stands in its command.
     pub wrapped: bool,
+    /// Whether the image is called dkron.
+    pub has_dkron_image: bool,
     /// `args`.
     pub args: Words<'n>,
     /// What its words run, Kubernetes' variables put in where the manifest has their values.
     pub runs: Runs,
     /// Something was longer than anybody writes, and counts as unknown.
     pub overfull: Cell<bool>,
-    /// `env` by name. Most containers are never asked for a variable.
+    /// `env` by name, for words that refer to variables: there may be any number of both.
     variables: OnceCell<HashMap<&'n str, &'n object::Variable<'n>, RandomState>>,
 }
 
@@ -46,16 +51,13 @@ impl<'n> Container<'n> {
         let words = |list: &[Text<'n>]| list.iter().map(|word| word.0.clone()).collect();
         let (command, args, wrapped) = unwrapped(words(&json.command), words(&json.args));
         let (overfull, variables) = (Cell::new(false), OnceCell::new());
-        let mut container = Self { json, path, command, wrapped, args, runs: Runs::Unknown, overfull, variables };
+        let has_dkron_image = image::is_dkron(&json.image);
+        let mut container =
+            Self { json, path, command, wrapped, has_dkron_image, args, runs: Runs::Unknown, overfull, variables };
         let words: Vec<_> =
             container.command.iter().chain(&container.args).map(|word| container.known(word, room)).collect();
-        container.runs = command::runs(&words, !container.command.is_empty(), container.has_dkron_image());
+        container.runs = command::runs(&words, !container.command.is_empty(), has_dkron_image);
         container
-    }
-
-    /// Whether the image is called dkron.
-    pub fn has_dkron_image(&self) -> bool {
-        image::is_dkron(&self.json.image)
     }
 
     /// Whether it may be dkron under another name: somebody's own image, whose words name an agent.
@@ -76,19 +78,21 @@ impl<'n> Container<'n> {
         !readable || self.flags().is_partial() || self.may_have_configuration()
     }
 
-    /// The entry of `env` of that name.
+    /// The entry of `env` of that name. The last of two counts for the kubelet, as it does in a map.
     pub fn variable(&self, name: &str) -> Option<&'n object::Variable<'n>> {
-        let variables = || {
-            // The last of two entries with one name counts for the kubelet, as it does in a map.
-            self.json.env.iter().map(|variable| (&*variable.name, variable)).collect()
-        };
-        self.variables.get_or_init(variables).get(name).copied()
+        step(self.json.env.len());
+        self.json.env.iter().rfind(|variable| *variable.name == *name)
+    }
+
+    /// The entry by which dkron reads that flag.
+    fn variable_of(&self, flag: &str) -> Option<&'n object::Variable<'n>> {
+        self.json.env.iter().rfind(|variable| is_variable_of(flag, &variable.name))
     }
 
     /// The value of a variable, with those that it refers to.
-    pub fn value(&self, name: &str) -> Said<String> {
-        let by = self.variable(name).map_or(By::Nobody, |_| By::Variable);
-        let variable = self.variable(name).filter(|variable| variable.from.is_null());
+    pub fn value(&self, variable: Option<&object::Variable<'_>>) -> Said<String> {
+        let by = variable.map_or(By::Nobody, |_| By::Variable);
+        let variable = variable.filter(|variable| variable.from.is_null());
         Said { value: variable.and_then(|variable| self.expanded(&variable.value, &mut { MOST_PUT_IN })), by }
     }
 
@@ -96,25 +100,26 @@ impl<'n> Container<'n> {
     pub fn setting(&self, name: &str) -> Said<String> {
         match self.flags().get(name) {
             Some(text) => Said { value: self.expanded(text, &mut { MOST_PUT_IN }), by: By::CommandLine },
-            None => self.value(&variable(name)),
+            None => self.value(self.variable_of(name)),
         }
     }
 
     /// Whom dkron is told to join, one by one; without a text where that cannot be seen, or is looked up.
     pub fn joins(&self) -> Vec<Option<String>> {
-        let mut all = Vec::new();
+        let (mut all, mut room) = (Vec::new(), MOST_PUT_IN);
         for name in ["join", "retry-join"] {
-            let flags = self.flags().all(name).map(|text| self.expanded(text, &mut { MOST_PUT_IN }));
             let before = all.len();
-            all.extend(flags);
-            let variable = self.value(&variable(name));
+            all.extend(self.flags().all(name).map(|text| self.expanded(text, &mut room)));
+            let variable = self.value(self.variable_of(name));
             all.extend((all.len() == before && variable.by != By::Nobody).then_some(variable.value));
         }
-        let apart = |text: Option<String>| match text.filter(|text| !text.contains("provider=")) {
-            Some(text) => text.split(',').map(|one| Some(one.trim_matches(['"', ' ']).to_owned())).collect(),
-            None => vec![None],
-        };
-        all.into_iter().flat_map(apart).filter(|one| one.as_deref() != Some("")).collect()
+        let seen = all
+            .iter()
+            .map(|text| text.as_deref().filter(|text| text.len() <= LONGEST_TEXT && !text.contains("provider=")));
+        let apart = seen.flat_map(|text| {
+            text.unwrap_or_default().split(',').map(move |one| text.and(Some(one.trim_matches(['"', ' ']))))
+        });
+        apart.filter(|one| *one != Some("")).take(MOST_JOINED).map(|one| one.map(str::to_owned)).collect()
     }
 
     /// Whether dkron's discovery asks for pods of this namespace, or may: where nobody says how it joins, or that cannot be seen.
@@ -167,7 +172,8 @@ impl<'n> Container<'n> {
         while let Some(at) = rest.find('$') {
             out.push_str(&rest[..at]);
             let (name, behind) = rest[at..].strip_prefix("$(")?.split_once(')')?;
-            let variable = self.variable(name).filter(|variable| variable.from.is_null())?;
+            let by_name = || self.json.env.iter().map(|variable| (&*variable.name, variable)).collect();
+            let variable = self.variables.get_or_init(by_name).get(name).filter(|variable| variable.from.is_null())?;
             let Some(left) = room.checked_sub(variable.value.len()) else {
                 self.overfull.set(true);
                 return None;

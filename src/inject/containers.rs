@@ -8,25 +8,16 @@ use serde_json::{Value, json};
 /// The image's own user, nobody's: written only where the pod's is root, since platforms assign others.
 const UID: u32 = 65_532;
 
-/// JSON of a variable that has a field of the pod.
-macro_rules! field {
-    ($name:literal, $field:literal) => {
-        concat!(
-            r#"{"name":""#,
-            $name,
-            r#"","valueFrom":{"fieldRef":{"apiVersion":"v1","fieldPath":""#,
-            $field,
-            r#""}}}"#
-        )
-    };
-}
-
-/// Variables that say who a pod is, for dkron's container and the label updater alike.
-pub const FIELDS: [(&str, &str); 3] = [
-    (env::POD_NAME, field!("POD_NAME", "metadata.name")),
-    (env::POD_IP, field!("POD_IP", "status.podIP")),
-    (env::STATEFULSET_NAMESPACE, field!("STATEFULSET_NAMESPACE", "metadata.namespace")),
+/// Variables that say who a pod is, for dkron's container and the label updater alike: names, and JSON in pieces.
+pub const FIELDS: [(&str, [&str; 5]); 3] = [
+    field(env::POD_NAME, "metadata.name"),
+    field(env::POD_IP, "status.podIP"),
+    field(env::STATEFULSET_NAMESPACE, "metadata.namespace"),
 ];
+
+const fn field<'a>(name: &'a str, path: &'a str) -> (&'a str, [&'a str; 5]) {
+    (name, [r#"{"name":""#, name, r#"","valueFrom":{"fieldRef":{"apiVersion":"v1","fieldPath":""#, path, r#""}}}"#])
+}
 
 /// What the two containers depend on; equal inputs give equal text.
 #[derive(Clone, Debug)]
@@ -38,7 +29,7 @@ pub struct Injected<'a> {
     /// dkron's HTTP port, where it is known and not 8080.
     pub dkron_port: Option<u16>,
     /// Variables by which the label updater speaks with dkron Pro, as JSON.
-    pub of_pro: Vec<String>,
+    pub of_pro: &'a [String],
 }
 
 impl Injected<'_> {
@@ -68,22 +59,21 @@ impl Injected<'_> {
 
     /// JSON of the label updater: an init container that goes on running, or a plain one.
     pub fn label_updater(&self, settings: &Settings) -> String {
-        let mut variables: Vec<Value> =
-            FIELDS.iter().filter_map(|(_, entry)| serde_json::from_str(entry).ok()).collect();
+        let mut variables = FIELDS.map(|(_, entry)| entry.concat()).to_vec();
         let ports = [
             (env::DKRON_HTTP_PORT, self.dkron_port),
             (env::WRAPPER_PORT, changed(settings.ports.wrapper, port::WRAPPER)),
             (env::LABEL_PORT, changed(settings.ports.label, port::LABEL)),
         ];
         for (name, port) in ports {
-            variables.extend(port.map(|port| json!({"name": name, "value": port.to_string()})));
+            variables.extend(port.map(|port| json!({"name": name, "value": port.to_string()}).to_string()));
         }
         // Its allocator would keep what a copy of many jobs has freed for a second, 5 MiB beside what comes next.
-        variables.push(json!({"name": "MIMALLOC_PURGE_DELAY", "value": "0"}));
-        variables.extend(self.of_pro.iter().filter_map(|entry| serde_json::from_str(entry).ok()));
+        variables.push(json!({"name": "MIMALLOC_PURGE_DELAY", "value": "0"}).to_string());
+        variables.extend_from_slice(self.of_pro);
         let mut container = self.base(injected::LABEL_UPDATER);
         container["command"] = json!([path::IMAGE_DKRON_HA, "label"]);
-        container["env"] = Value::Array(variables);
+        container["env"] = Value::Null;
         container["readinessProbe"] =
             json!({"httpGet": {"path": path::READYZ, "port": settings.ports.label}, "periodSeconds": 2});
         container["volumeMounts"] = json!([
@@ -93,7 +83,8 @@ impl Injected<'_> {
         if self.options.sidecar_mode == Some(SidecarMode::Native) {
             container["restartPolicy"] = json!("Always");
         }
-        container.to_string()
+        // As texts: some are a person's, of any length.
+        container.to_string().replacen(r#""env":null"#, &format!(r#""env":[{}]"#, variables.join(",")), 1)
     }
 
     /// What both have: image, resources (quotas and limit ranges ask for both kinds), the restricted profile.

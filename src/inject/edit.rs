@@ -2,8 +2,7 @@
 
 use super::object::Metadata;
 use crate::contract::annotation;
-use crate::json::{Map, Operation, Part, Patch, Pointer, Raw, quoted};
-use std::borrow::Cow;
+use crate::json::{Map, Operation, Part, Patch, Pointer, Raw, escaped, quoted};
 
 /// How much text of changed and removed parts is recorded, in bytes. Kubernetes takes 256 KiB of annotations for one object, its
 /// author's included.
@@ -55,18 +54,24 @@ impl Edit {
     }
 
     /// Removes those items of the list at `at` that `goes` picks. `place` names each of them.
-    pub fn remove_items<T>(&mut self, at: &Pointer, place: &[&str], list: &[Part<'_, T>], goes: impl Fn(&T) -> bool) {
-        let (gone, kept): (Vec<_>, Vec<_>) = list.iter().enumerate().partition(|(_, item)| goes(item));
+    pub fn remove_items<T>(
+        &mut self,
+        at: impl Fn() -> Pointer,
+        place: &[&str],
+        list: &[Part<'_, T>],
+        goes: impl Fn(&T) -> bool,
+    ) {
+        let gone: Vec<_> = list.iter().enumerate().filter(|(_, item)| goes(item)).collect();
         match gone.as_slice() {
             [] => {}
-            [(number, item)] => self.remove(at, &number.to_string(), place, item.text.0),
+            [(number, item)] => self.remove(&at(), &number.to_string(), place, item.text.0),
             // One by one, each removal would move all items behind it.
             several => {
                 for (_, item) in several {
                     self.remember(place, item.text.0);
                 }
-                let kept: Vec<&str> = kept.iter().map(|(_, item)| item.text.0).collect();
-                self.patch.push(Operation::Replace, &[at.as_str()], &["[", &kept.join(","), "]"]);
+                let kept: Vec<&str> = list.iter().filter(|item| !goes(item)).map(|item| item.text.0).collect();
+                self.patch.push(Operation::Replace, &[at().as_str()], &["[", &kept.join(","), "]"]);
             }
         }
     }
@@ -74,41 +79,43 @@ impl Edit {
     /// Adds the entries that the map `name` of the metadata at `at` lacks or holds with another value.
     pub fn merge(&mut self, map: &Map<'_>, at: &Pointer, name: &str, entries: &[(&str, &str)]) {
         let missing = entries.iter().filter(|(key, value)| map.get(key) != Some(value));
-        if map.is_empty() {
-            let members: Vec<_> =
-                missing.clone().map(|(key, value)| [&quoted(key), ":", &quoted(value)].concat()).collect();
-            if !members.is_empty() {
-                missing.for_each(|(key, _)| self.record(&[name, "/", key]));
-                self.patch.push(Operation::Add, &[at.as_str(), "/", name], &["{", &members.join(","), "}"]);
+        for (number, (key, value)) in missing.enumerate() {
+            if !map.is_empty() {
+                let old = map.get(key).map(quoted).unwrap_or_default();
+                self.put(Raw(&old), &at.key(name), &Pointer::step(key), &[name, "/", key], &quoted(value));
+                continue;
             }
-            return;
-        }
-        let at = at.key(name);
-        for (key, value) in missing {
-            let old = map.get(key).map(quoted).unwrap_or_default();
-            self.put(Raw(&old), &at, &Pointer::step(key), &[name, "/", key], &quoted(value));
+            if number == 0 {
+                self.object(false, &at.key(name));
+            }
+            self.record(&[name, "/", key]);
+            self.patch.push_into_last(&[&quoted(key), ":", &quoted(value)]);
         }
     }
 
     /// Appends items to the list `name` of what stands at `at`; it may be absent. Each has a name, which stands behind `place` in the record.
-    pub fn append(&mut self, at: &Pointer, name: &str, is_empty: bool, place: &str, items: &[(&str, Cow<'_, str>)]) {
-        if is_empty && !items.is_empty() {
-            for (item, _) in items {
-                self.record(&[place, "/", item]);
-            }
-            let values: Vec<&str> = items.iter().map(|(_, value)| &**value).collect();
-            return self.patch.push(Operation::Add, &[at.as_str(), "/", name], &["[", &values.join(","), "]"]);
-        }
-        for (item, value) in items {
+    pub fn append<'i, const PIECES: usize>(
+        &mut self,
+        at: &Pointer,
+        name: &str,
+        is_empty: bool,
+        place: &str,
+        items: impl IntoIterator<Item = (&'i str, [&'i str; PIECES])>,
+    ) {
+        for (number, (item, value)) in items.into_iter().enumerate() {
             self.record(&[place, "/", item]);
-            self.patch.push(Operation::Add, &[at.as_str(), "/", name, "/-"], &[value]);
+            if !is_empty {
+                self.patch.push(Operation::Add, &[at.as_str(), "/", name, "/-"], &value);
+                continue;
+            }
+            if number == 0 {
+                self.patch.push(Operation::Add, &[at.as_str(), "/", name], &["[]"]);
+            }
+            self.patch.push_into_last(&value);
         }
     }
 
     fn record(&mut self, place: &[&str]) {
-        if self.added.is_empty() {
-            self.added.reserve(1024);
-        }
         push_place(&mut self.added, place);
     }
 
@@ -116,8 +123,7 @@ impl Edit {
     fn remember(&mut self, place: &[&str], old: &str) {
         if self.was.len() + old.len() <= MOST_RECORDED {
             push_place(&mut self.was, place);
-            let old = quoted(old);
-            self.was.extend([":", &old[1..old.len() - 1]]);
+            self.was.extend([":", &escaped(old)]);
         }
     }
 
@@ -140,14 +146,17 @@ impl Edit {
 
 /// Appends a place to a list of them, in quotes within a text.
 fn push_place(list: &mut String, place: &[&str]) {
+    if list.is_empty() {
+        list.reserve(1024);
+    }
     list.push_str(if list.is_empty() { r#"\""# } else { r#",\""# });
     // Names of containers are a person's, and were looked at.
     list.extend(place.iter().copied());
     list.push_str(r#"\""#);
 }
 
-/// Whether two JSON texts mean the same; numbers and structures may be written in several ways, but not in any length.
+/// Whether two JSON texts mean the same. Long ones have to be written alike, as an API server does: read, they take 50 times the memory.
 pub fn same(old: &str, text: &str) -> bool {
     let parsed = |text| serde_json::from_str::<serde_json::Value>(text).ok();
-    old == text || (!old.is_empty() && old.len() < 1024 + 16 * text.len() && parsed(old) == parsed(text))
+    old == text || (!old.is_empty() && old.len() + text.len() < 16 * 1024 && parsed(old) == parsed(text))
 }

@@ -20,7 +20,7 @@ impl Engine {
     pub fn explain(&self, namespace: &str, json: &str) -> Option<String> {
         let object: Object<'_> = serde_json::from_str(json).ok()?;
         let (pod, at, kind) = match &object.spec.template {
-            Some(template) => (&***template, Pointer::of("/spec/template"), Kind::StatefulSet),
+            Some(template) => (&**template, Pointer::of("/spec/template"), Kind::StatefulSet),
             None => (&object, Pointer::root(), Kind::Pod),
         };
         let wishes = [&object, pod].map(|object| opted(&object.metadata.labels));
@@ -35,7 +35,7 @@ impl Engine {
             // A table is written into memory.
             _ = writeln!(table, "  {what:<16} {is:<24} {by}");
         }
-        let verdict = self.decide(&Request { kind, namespace, object: &object, old: None });
+        let verdict = self.decide(&Request { kind, namespace, object: &object, old: None, templates: None });
         for warning in verdict.warnings.iter().filter(|warning| QUIET.contains(&warning.code)) {
             _ = writeln!(table, "  {warning}");
         }
@@ -69,7 +69,7 @@ impl Workload<'_> {
             "account",
             match account::needed(self, role) {
                 Some(ours) => Said::is(ours.into(), By::Nobody),
-                None => Said::is(account::account(self.spec()).unwrap_or("default".into()).into_owned(), By::Manifest),
+                None => Said::is(self.account.as_deref().unwrap_or("default").into(), By::Manifest),
             },
         );
         for probe in &self.probes {

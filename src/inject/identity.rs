@@ -65,8 +65,11 @@ impl Identity {
         if self.ordinal.is_none() {
             return self.cluster.clone() + &behind;
         }
-        let peer = |ordinal: u32| [&self.cluster, "-", &ordinal.to_string(), &behind].concat();
-        (start..start.saturating_add(size)).map(peer).collect::<Vec<_>>().join(",")
+        let mut peers = String::with_capacity(256);
+        for ordinal in start..start.saturating_add(size) {
+            peers.extend([if ordinal == start { "" } else { "," }, &self.cluster, "-", &ordinal.to_string(), &behind]);
+        }
+        peers
     }
 }
 

@@ -3,7 +3,11 @@
 /// Whether the image's last path segment is `dkron` or `dkron-pro`, whatever registry, tag or digest stands around it.
 pub fn is_dkron(image: &str) -> bool {
     let (repository, _) = split(image);
-    matches!(repository.rsplit('/').next(), Some("dkron" | "dkron-pro"))
+    ends_in(repository, "dkron") || ends_in(repository, "dkron-pro")
+}
+
+fn ends_in(repository: &str, segments: &str) -> bool {
+    repository.strip_suffix(segments).is_some_and(|before| before.is_empty() || before.ends_with('/'))
 }
 
 /// Whether that segment has dkron in it.
@@ -14,9 +18,7 @@ pub fn is_like_dkron(image: &str) -> bool {
 /// Whether it is called as the project's own, in whatever registry: nobody else's entry point is in it.
 pub fn is_the_projects(image: &str) -> bool {
     let (repository, _) = split(image);
-    let registry = repository.strip_suffix("dkron/dkron");
-    registry.is_some_and(|registry| registry.is_empty() || registry.ends_with('/'))
-        || repository.ends_with("/dkron-pro")
+    ends_in(repository, "dkron/dkron") || repository.ends_with("/dkron-pro")
 }
 
 /// Path of the program in an image of the dkron project itself, where tag and repository tell.
@@ -50,10 +52,9 @@ pub fn working_directory(image: &str) -> &'static str {
 /// Repository and tag; a digest is dropped. A colon before the last slash belongs to a registry's port.
 fn split(image: &str) -> (&str, Option<&str>) {
     let (name, digest) = image.split_once('@').map_or((image, None), |(name, digest)| (name, Some(digest)));
-    let last = name.rfind('/').map_or(0, |slash| slash + 1);
-    match name[last..].find(':') {
+    match name.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')) {
         // A digest decides what is pulled, so the tag beside it proves nothing.
-        Some(colon) => (&name[..last + colon], Some(&name[last + colon + 1..]).filter(|_| digest.is_none())),
+        Some((repository, tag)) => (repository, digest.is_none().then_some(tag)),
         None => (name, None),
     }
 }

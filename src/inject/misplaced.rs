@@ -9,19 +9,20 @@ use crate::words::{AGENT, is_dkron, is_shell, split_flag};
 pub fn misplaced(command: &[Cow<'_, str>], args: &[Cow<'_, str>]) -> Option<String> {
     let words: Vec<&str> = command.iter().chain(args).map(AsRef::as_ref).collect();
     // Whoever runs a shell may write what that takes.
-    if words.iter().any(|word| is_shell(OsStr::new(word))) {
-        return None;
-    }
+    fault(&words, !command.is_empty()).filter(|_| !words.iter().any(|word| is_shell(OsStr::new(word))))
+}
+
+fn fault(words: &[&str], has_command: bool) -> Option<String> {
     let first = *words.first()?;
     let begins = first.split_whitespace().next()?;
     if begins != first && (begins == AGENT || is_dkron(OsStr::new(begins))) {
-        let list = if command.is_empty() { "args" } else { "command" };
+        let list = if has_command { "command" } else { "args" };
         return Some(format!("{list} takes one word an item"));
     }
-    if !command.is_empty() && first == AGENT {
+    if has_command && first == AGENT {
         return Some("command replaces the image's program; these words belong into args".into());
     }
-    let mut words = words.into_iter().skip_while(|word| *word != AGENT);
+    let mut words = words.iter().copied().skip_while(|word| *word != AGENT);
     while let Some(word) = words.next() {
         match word.strip_prefix("--") {
             Some(flag) if split_flag(flag).2 == 2 => drop(words.next()),

@@ -64,6 +64,8 @@ pub struct Request<'n> {
     pub object: &'n Object<'n>,
     /// The object before an UPDATE; `None` at CREATE.
     pub old: Option<&'n Object<'n>>,
+    /// Texts of a set's template before and after an UPDATE.
+    pub templates: Option<(&'n str, &'n str)>,
 }
 
 /// Texts of the injected containers.
@@ -91,7 +93,7 @@ impl Engine {
     /// Prepares an engine.
     pub fn new(settings: Settings, clusters: Box<dyn Clusters>) -> Self {
         let text = |is_root| {
-            let plain = Injected { options: &settings.options, is_root, dkron_port: None, of_pro: Vec::new() };
+            let plain = Injected { options: &settings.options, is_root, dkron_port: None, of_pro: &[] };
             ContainerTexts { install: plain.install(), label_updater: plain.label_updater(&settings) }
         };
         let prepared = [text(false), text(true)];

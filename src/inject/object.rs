@@ -46,7 +46,7 @@ objects! {
         mounts_token: Raw<'a> = "automountServiceAccountToken",
         grace: Raw<'a> = "terminationGracePeriodSeconds",
 
-        template: Option<Part<'a, Box<Object<'a>>>> = "template",
+        template: Option<Box<Object<'a>>> = "template",
         replicas: Raw<'a> = "replicas",
         ordinals: Ordinals<'a> = "ordinals",
         pod_management: Raw<'a> = "podManagementPolicy",
@@ -92,9 +92,9 @@ objects! {
         ports: List<Port<'a>> = "ports",
         mounts: List<Part<'a, Mount<'a>>> = "volumeMounts",
         working_directory: Text<'a> = "workingDir",
-        liveness: Raw<'a> = "livenessProbe",
-        readiness: Raw<'a> = "readinessProbe",
-        startup: Raw<'a> = "startupProbe",
+        liveness: Handler<'a> = "livenessProbe",
+        readiness: Handler<'a> = "readinessProbe",
+        startup: Handler<'a> = "startupProbe",
         lifecycle: Raw<'a> = "lifecycle",
     }
 
@@ -133,4 +133,12 @@ objects! {
 
     /// What it runs.
     Exec { command: List<Text<'a>> = "command", }
+}
+
+impl<'a> Spec<'a> {
+    /// Containers of both kinds, each with its list and its number there.
+    pub fn all_containers(&self) -> impl Iterator<Item = (&'static str, usize, &Container<'a>)> {
+        let lists = [("containers", &self.containers), ("initContainers", &self.init_containers)];
+        lists.into_iter().flat_map(|(list, all)| all.iter().enumerate().map(move |(number, one)| (list, number, one)))
+    }
 }

@@ -12,12 +12,11 @@ use super::stateful_set::{grace, is_injected, raise_grace, same_service};
 use super::verdict::{Decision, Outcome, Rejection, Verdict, Warning};
 use super::warnings::Part;
 use super::workload::Workload;
-use super::{Engine, Request, account, labels, opted, pro, volumes};
+use super::{Engine, Request, account, labels, opted, volumes};
 use crate::code;
 use crate::contract::{annotation, env, injected, label, path, port};
-use crate::json::{Pointer, quoted};
+use crate::json::{Pointer, escaped, quoted};
 use crate::options::{JobsCopy, Role, SidecarMode, Storage, is_name};
-use std::borrow::Cow;
 
 /// The pod under review.
 struct Pod<'r, 'n> {
@@ -98,8 +97,6 @@ fn is_numbered(name: &str) -> bool {
     Identity::of_bare_pod(name).1.is_some()
 }
 
-type Variables<'v> = Vec<(&'static str, Cow<'v, str>)>;
-
 impl Pod<'_, '_> {
     /// Which server of which cluster it is; nothing for an agent.
     fn server_of(&self) -> Outcome<Option<Identity>> {
@@ -112,7 +109,7 @@ impl Pod<'_, '_> {
             Owner::StatefulSet(set) if serves => Ok(Some(self.identity(set, ordinal)?)),
             Owner::None if self.again && !serves => Ok(None),
             Owner::None if is_server || (self.workload.role.value.is_none() && is_numbered(name)) => {
-                identity::usable(name)?;
+                identity::usable(name).and(identity::usable(cluster))?;
                 Ok(Some(self.identity(cluster, ordinal)?))
             }
             Owner::Other(owner) if is_server => {
@@ -150,20 +147,17 @@ impl Pod<'_, '_> {
         // Of a set that was made without replicas nobody knows yet how many there will be; the own name tells how they are named.
         let (start, count) = size.map_or((identity.ordinal.unwrap_or(start), 1), |size| (start, size));
 
-        let mut variables = Variables::new();
-        if let Some(size) = size.map(|size| size.to_string()) {
-            let theirs = self.workload.container.variable(env::INITIAL_CLUSTER_SIZE).is_some();
-            if theirs && sizes.variable.map(|size| size.to_string()).as_ref() != Some(&size) {
-                variables.push((env::SIZE, size.clone().into()));
-            }
-            variables.insert(0, (env::INITIAL_CLUSTER_SIZE, size.into()));
-        }
-        variables.push((env::STATEFULSET_NAME, identity.cluster.as_str().into()));
-        variables.push((env::PEERS, identity.peers(self.request.namespace, start, count).into()));
-        variables.push((env::CLUSTER, identity.cluster.as_str().into()));
-        variables
-            .extend((!pro::variables(&self.workload.container).is_empty()).then_some((env::DOOR, path::DOOR.into())));
-        self.variables(&mut edit, variables, self.workload.storage.value);
+        let overrules = self.workload.container.variable(env::INITIAL_CLUSTER_SIZE).is_some() && sizes.variable != size;
+        let (size, peers) = (size.map(|size| size.to_string()), identity.peers(self.request.namespace, start, count));
+        let variables = [
+            (env::INITIAL_CLUSTER_SIZE, size.as_deref()),
+            (env::SIZE, size.as_deref().filter(|_| overrules)),
+            (env::STATEFULSET_NAME, Some(&identity.cluster)),
+            (env::PEERS, Some(&peers)),
+            (env::CLUSTER, Some(&identity.cluster)),
+            (env::DOOR, (!self.workload.of_pro.is_empty()).then_some(path::DOOR)),
+        ];
+        self.variables(&mut edit, &variables, self.workload.storage.value);
 
         // On a later pass a probe may be another injector's work already.
         if !self.again {
@@ -192,13 +186,13 @@ impl Pod<'_, '_> {
         };
         let mut edit = self.common(Role::Agent)?;
         self.warnings.extend(self.workload.warnings(Part::Agent(by.is_some()), self.engine.settings.ports));
-        let mut variables = Variables::new();
-        variables.extend(by.map(|(variable, value)| (variable, value.into())));
-        if let Some(cluster) = cluster {
-            let servers = format!("{}.{}.svc", cluster.service, self.request.namespace);
-            variables.extend([(env::CLUSTER, cluster.name.into()), (env::SERVERS, servers.into())]);
-        }
-        self.variables(&mut edit, variables, None);
+        let servers = cluster.as_ref().map(|cluster| format!("{}.{}.svc", cluster.service, self.request.namespace));
+        let mut variables = Vec::from_iter(by.as_ref().map(|(variable, value)| (*variable, Some(&**value))));
+        variables.extend([
+            (env::CLUSTER, cluster.as_ref().map(|cluster| &*cluster.name)),
+            (env::SERVERS, servers.as_deref()),
+        ]);
+        self.variables(&mut edit, &variables, None);
         Ok(self.finish(edit, &[(label::INJECTED, "true")], Role::Agent))
     }
 
@@ -227,10 +221,11 @@ impl Pod<'_, '_> {
     /// Points probes of dkron's HTTP port at the wrapper, and takes out a hook that leaves. Timing fields stay.
     fn probes(&self, edit: &mut Edit) {
         let container = &self.workload.container;
-        for probe in &self.workload.probes {
+        for probe in self.workload.probes.iter().filter(|probe| !matches!(probe.asks, Asks::Other)) {
             let at = container.path.key(probe.name);
             let place = |handler| ["container/", probe.name, handler];
-            let target = format!(r#"{{"path":"{}","port":{}}}"#, probe.answer, self.engine.settings.ports.wrapper);
+            let port = self.engine.settings.ports.wrapper.to_string();
+            let target = [r#"{"path":""#, probe.answer, r#"","port":"#, &port, "}"].concat();
             match probe.asks {
                 Asks::Http(old) => edit.put(old, &at, "httpGet", &place("/httpGet"), &target),
                 Asks::Tcp(old) => {
@@ -258,25 +253,22 @@ impl Pod<'_, '_> {
             options: &self.workload.options,
             is_root: user == Some(0),
             dkron_port: self.changed_dkron_port(),
-            of_pro: if role == Role::Server { pro::variables(&self.workload.container) } else { Vec::new() },
+            of_pro: if role == Role::Server { &self.workload.of_pro } else { &[] },
         });
-        let (inits, mains) = (&spec.init_containers, &spec.containers);
-        let there = |name: &str| inits.iter().chain(mains.iter()).any(|container| *container.name == *name);
+        let inits = &spec.init_containers;
+        let there = |name: &str| spec.all_containers().any(|(.., container)| *container.name == *name);
         let native = self.workload.options.sidecar_mode == Some(SidecarMode::Native);
-        let (mut new_inits, mut new_mains) = (Vec::new(), Vec::new());
-        if role == Role::Server && !there(injected::LABEL_UPDATER) {
-            // Last: the user's own init containers need no label and are not to wait for it.
-            let list = if native { &mut new_inits } else { &mut new_mains };
-            list.push((injected::LABEL_UPDATER, Cow::Borrowed(&*text.label_updater)));
+        let missing = |name, text| (!there(name)).then_some((name, [text]));
+        let mut install = missing(injected::INSTALL, &*text.install);
+        let mut updater = missing(injected::LABEL_UPDATER, &*text.label_updater).filter(|_| role == Role::Server);
+        // First: it needs nothing, and another init container may already be wrapped dkron one day.
+        if let Some((name, [text])) = install.take_if(|_| !inits.is_empty()) {
+            edit.add(&at.key("initContainers"), "0", &["initContainers/", name], text);
         }
-        match there(injected::INSTALL) {
-            true => {}
-            false if inits.is_empty() => new_inits.insert(0, (injected::INSTALL, Cow::Borrowed(&*text.install))),
-            // First: it needs nothing, and another init container may already be wrapped dkron one day.
-            false => edit.add(&at.key("initContainers"), "0", &["initContainers/", injected::INSTALL], &text.install),
-        }
-        edit.append(&at, "initContainers", inits.is_empty(), "initContainers", &new_inits);
-        edit.append(&at, "containers", false, "containers", &new_mains);
+        // Last: the user's own init containers need no label and are not to wait for it.
+        let new_inits = install.into_iter().chain(updater.take_if(|_| native));
+        edit.append(&at, "initContainers", inits.is_empty(), "initContainers", new_inits);
+        edit.append(&at, "containers", false, "containers", updater);
     }
 
     /// dkron's HTTP port, where it is known and not the usual one.
@@ -285,25 +277,24 @@ impl Pod<'_, '_> {
     }
 
     /// Variables of every dkron container, and those that the role adds. Only names that the user left free are written.
-    fn variables(&self, edit: &mut Edit, more: Variables<'_>, storage: Option<Storage>) {
+    fn variables(&self, edit: &mut Edit, more: &[(&str, Option<&str>)], storage: Option<Storage>) {
         let Workload { container, options, .. } = &self.workload;
         let grace = grace(self.workload.spec()).max(options.grace.unwrap_or_default().into());
         let wrapper_port = changed(self.engine.settings.ports.wrapper, port::WRAPPER);
-        let mut all: Variables<'_> =
-            vec![(env::ROLE, role::text(self.workload.role.value).into()), (env::GRACE, grace.to_string().into())];
-        all.extend(storage.map(|storage| (env::STORAGE, storage.text().into())));
-        all.extend(options.cluster_domain.as_deref().map(|domain| (env::CLUSTER_DOMAIN, domain.into())));
-        all.extend(wrapper_port.map(|port| (env::WRAPPER_PORT, port.to_string().into())));
-        all.extend(self.changed_dkron_port().map(|port| (env::DKRON_HTTP_PORT, port.to_string().into())));
-        all.extend(more);
-
-        let value = |(name, text): (&'static str, Cow<'_, str>)| {
-            (name, Cow::Owned([r#"{"name":""#, name, r#"","value":"#, &quoted(&text), "}"].concat()))
-        };
-        let fields = FIELDS.into_iter().map(|(name, entry)| (name, Cow::Borrowed(entry)));
-        let entries = fields.chain(all.into_iter().map(value));
-        let missing: Vec<_> = entries.filter(|(name, _)| container.variable(name).is_none()).collect();
-        edit.append(&container.path, "env", container.json.env.is_empty(), "container/env", &missing);
+        let usual = [
+            (env::ROLE, Some(role::text(self.workload.role.value).into())),
+            (env::GRACE, Some(grace.to_string().into())),
+            (env::STORAGE, storage.map(|storage| storage.text().into())),
+            (env::CLUSTER_DOMAIN, options.cluster_domain.as_deref().map(escaped)),
+            (env::WRAPPER_PORT, wrapper_port.map(|port| port.to_string().into())),
+            (env::DKRON_HTTP_PORT, self.changed_dkron_port().map(|port| port.to_string().into())),
+        ];
+        let more: Vec<_> = more.iter().map(|(name, text)| (*name, text.map(escaped))).collect();
+        let values = usual.iter().chain(&more).filter_map(|(name, text)| {
+            Some((*name, [r#"{"name":""#, name, r#"","value":""#, text.as_deref()?, r#""}"#]))
+        });
+        let missing = FIELDS.into_iter().chain(values).filter(|(name, _)| container.variable(name).is_none());
+        edit.append(&container.path, "env", container.json.env.is_empty(), "container/env", missing);
     }
 
     /// Spreads the servers of a cluster over zones and nodes as far as possible, where the user said nothing of the kind: three on one
@@ -313,13 +304,11 @@ impl Pod<'_, '_> {
         if !spec.affinity.near.is_empty() || !spec.affinity.apart.is_empty() || !spec.spread.is_empty() {
             return;
         }
-        let over = |key: &str| {
-            let spread = r#""whenUnsatisfiable":"ScheduleAnyway","labelSelector":{"matchLabels":{"#;
-            let selected = [&quoted(label::CLUSTER), ":", &quoted(cluster)].concat();
-            [r#"{"maxSkew":1,"topologyKey":""#, key, r#"","#, spread, &selected, "}}}"].concat()
-        };
+        let spread = r#""whenUnsatisfiable":"ScheduleAnyway","labelSelector":{"matchLabels":{""#;
+        let rest = [spread, label::CLUSTER, r#"":""#, &escaped(cluster), r#""}}}"#].concat();
+        let zones = r#"[{"maxSkew":1,"topologyKey":"topology.kubernetes.io/zone","#;
         let constraints =
-            ["[", &over("topology.kubernetes.io/zone"), ",", &over("kubernetes.io/hostname"), "]"].concat();
+            [zones, &rest, r#",{"maxSkew":1,"topologyKey":"kubernetes.io/hostname","#, &rest, "]"].concat();
         edit.set(spec.spread, &Pointer::of("/spec"), "topologySpreadConstraints", &constraints);
     }
 
@@ -351,10 +340,7 @@ impl Pod<'_, '_> {
 
 /// JSON of the wrapped command. `args` of the container follow it, as they followed the original.
 fn wrapped(program: &Program<'_>) -> String {
-    let mut words = vec![path::WRAPPER, "run"];
-    words.extend(program.value.is_none().then_some("--find-dkron"));
-    words.push("--");
-    words.extend(program.value.iter().flatten());
-    let words: Vec<String> = words.into_iter().map(quoted).collect();
-    ["[", &words.join(","), "]"].concat()
+    let find = if program.value.is_none() { r#""--find-dkron","# } else { "" };
+    let words: String = program.value.iter().flatten().map(|word| [",\"", &escaped(word), "\""].concat()).collect();
+    ["[\"", path::WRAPPER, r#"","run","#, find, r#""--""#, &words, "]"].concat()
 }

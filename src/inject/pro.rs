@@ -4,10 +4,11 @@
 use std::collections::BTreeSet;
 
 use super::container::Container;
+use super::object::Variable;
 use super::said::By;
 use crate::contract::{env, path};
 use crate::json::{Raw, quoted};
-use crate::words::{truth, variable};
+use crate::words::{is_variable_of, truth};
 
 /// Flags that dkron alone does not have.
 const OF_PRO: [&str; 4] = ["username", "cert-file", "auto-tls", "disable-http-tls"];
@@ -21,13 +22,13 @@ pub fn variables(container: &Container<'_>) -> Vec<String> {
         return Vec::new();
     }
     let mut entries = vec![entry(env::DOOR, &quoted(path::DOOR), Raw(""))];
-    let mut copied = BTreeSet::new();
+    let (all, mut copied) = (&*container.json.env, BTreeSet::new());
     for (name, ours) in [("username", env::DKRON_USERNAME), ("password", env::DKRON_PASSWORD)] {
         if let Some(text) = container.flags().get(name) {
-            copy(container, text, &mut copied, &mut entries);
+            copy(all, text, &mut copied, &mut entries);
             entries.push(entry(ours, &quoted(text), Raw("")));
-        } else if let Some(theirs) = container.variable(&variable(name)) {
-            copy(container, &theirs.value, &mut copied, &mut entries);
+        } else if let Some((at, theirs)) = all.iter().enumerate().rfind(|(_, one)| is_variable_of(name, &one.name)) {
+            copy(&all[..at], &theirs.value, &mut copied, &mut entries);
             entries.push(entry(ours, &quoted(&theirs.value), theirs.from));
         }
     }
@@ -35,17 +36,38 @@ pub fn variables(container: &Container<'_>) -> Vec<String> {
 }
 
 /// The variables that a text refers to, and before each those that it refers to itself: so Kubernetes can put them in.
-fn copy<'n>(container: &Container<'n>, text: &str, copied: &mut BTreeSet<&'n str>, entries: &mut Vec<String>) {
-    let names = text.split("$(").skip(1).filter_map(|rest| Some(rest.split_once(')')?.0));
-    for variable in names.filter_map(|name| container.variable(name)) {
-        if copied.insert(&variable.name) {
-            copy(container, &variable.value, copied, entries);
+fn copy(all: &[Variable<'_>], text: &str, copied: &mut BTreeSet<usize>, entries: &mut Vec<String>) {
+    let mut wanted: BTreeSet<&str> = referred(text).collect();
+    let before = entries.len();
+    // A variable can only refer to those in front of it.
+    for (at, variable) in all.iter().enumerate().rev() {
+        if wanted.remove(&*variable.name) && copied.insert(at) {
+            wanted.extend(referred(&variable.value));
             entries.push(entry(&variable.name, &quoted(&variable.value), variable.from));
         }
     }
+    entries[before..].reverse();
+}
+
+fn referred(text: &str) -> impl Iterator<Item = &str> {
+    text.split("$(").skip(1).filter_map(|rest| Some(rest.split_once(')')?.0))
 }
 
 fn entry(name: &str, value: &str, from: Raw<'_>) -> String {
     let (member, value) = if from.is_null() { ("value", value) } else { ("valueFrom", from.0) };
     [r#"{"name":"#, &quoted(name), ",\"", member, "\":", value, "}"].concat()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reference_means_the_last_of_that_name_in_front_of_it() {
+        let all = [("A", "1"), ("C", "2"), ("B", "$(A)$(D)"), ("A", "3"), ("D", "4")];
+        let all = all.map(|(name, value)| entry(name, &quoted(value), Raw("")));
+        let mut entries = Vec::new();
+        copy(&all.each_ref().map(|text| Raw(text).read()), "$(A)$(B)", &mut BTreeSet::new(), &mut entries);
+        assert_eq!(entries, [0, 2, 3].map(|at| &*all[at]));
+    }
 }

@@ -35,18 +35,15 @@ pub enum Asks<'n> {
 pub fn probes<'n>(container: &Container<'n>, http_port: Option<u16>) -> [Probe<'n>; 3] {
     let json = container.json;
     [
-        ("livenessProbe", path::PROBE_LIVE, json.liveness),
-        ("readinessProbe", path::PROBE_READY, json.readiness),
-        ("startupProbe", path::PROBE_START, json.startup),
+        ("livenessProbe", path::PROBE_LIVE, &json.liveness),
+        ("readinessProbe", path::PROBE_READY, &json.readiness),
+        ("startupProbe", path::PROBE_START, &json.startup),
     ]
     .map(|(name, answer, probe)| Probe { name, answer, asks: asks(probe, container, http_port) })
 }
 
-fn asks<'n>(probe: Raw<'n>, container: &Container<'_>, http_port: Option<u16>) -> Asks<'n> {
-    if probe.is_null() {
-        return Asks::Other;
-    }
-    let Handler { http, tcp, exec, .. } = probe.read();
+fn asks<'n>(probe: &Handler<'n>, container: &Container<'_>, http_port: Option<u16>) -> Asks<'n> {
+    let Handler { http, tcp, exec, .. } = *probe;
     if !exec.is_null() {
         return Asks::Late("exec");
     }

@@ -53,19 +53,19 @@ pub fn recognise<'n>(spec: &'n Spec<'n>, path: &Pointer, view: View<'_>) -> Outc
         }
         let fault = misplaced(&container.command, &container.args);
         let name = &*json.name;
-        if let Some(fault) = fault.filter(|_| container.has_dkron_image() && view.options.command.is_none()) {
+        if let Some(fault) = fault.filter(|_| container.has_dkron_image && view.options.command.is_none()) {
             let text = format!("container {name:?} is left as it is: {fault}");
             wrong.get_or_insert_with(|| Verdict::left(code::MISPLACED_WORDS, text));
         } else if view.takes(&container) || view.wanted && all.len() == 1 {
             found.push(container);
-        } else if container.has_dkron_image() || container.is_like_dkron() {
+        } else if container.has_dkron_image || container.is_like_dkron() {
             let text =
                 format!("container {name:?} runs no visible dkron agent; label dkron-ha.io/inject=true wraps it");
             other.get_or_insert_with(|| Verdict::left(code::NO_AGENT_COMMAND, text));
         }
     }
-    if found.iter().any(Container::has_dkron_image) {
-        found.retain(Container::has_dkron_image);
+    if found.iter().any(|container| container.has_dkron_image) {
+        found.retain(|container| container.has_dkron_image);
     }
     match (found.len(), wrong) {
         (1, _) => Ok(found.remove(0)),
@@ -87,7 +87,7 @@ pub fn recognise<'n>(spec: &'n Spec<'n>, path: &Pointer, view: View<'_>) -> Outc
 impl View<'_> {
     /// Whether a container may be dkron, by its words and its image.
     fn takes(self, container: &Container<'_>) -> bool {
-        let dkron_image = container.has_dkron_image();
+        let dkron_image = container.has_dkron_image;
         match container.runs {
             Runs::Agent(_) | Runs::FlagsFirst(_) => true,
             // The annotation says what such an image runs.

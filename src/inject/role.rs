@@ -27,7 +27,7 @@ pub fn role(container: &Container<'_>, options: &Options) -> Known {
         Some(variable) if !variable.from.is_null() => Said::unseen(By::Variable),
         Some(variable) => Said { value: truth(&variable.value).map(of), by: By::Variable },
         // One baked into an image that is not dkron's own, too.
-        None if container.hides() || !container.has_dkron_image() => Said::unseen(By::File),
+        None if container.hides() || !container.has_dkron_image => Said::unseen(By::File),
         None => Said::is(Role::Agent, By::Nobody),
     }
 }

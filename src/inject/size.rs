@@ -29,16 +29,16 @@ impl Sizes {
     /// # Errors
     /// A [`Rejection`] for a number that is none.
     pub fn read(self, container: &Container<'_>) -> Result<Self, Rejection> {
-        let number = |text: Option<String>, path: Pointer, what: &str| match text {
-            Some(text) => cluster_size(&text).map(Some).ok_or_else(|| malformed(path, what, &text)),
-            None => Ok(None),
+        let number = |text: Option<String>, path: fn(&Pointer) -> Pointer, what: &str| {
+            text.map(|text| cluster_size(&text).ok_or_else(|| malformed(path(&container.path), what, &text)))
+                .transpose()
         };
-        let variable = container.value(env::INITIAL_CLUSTER_SIZE).value;
-        let variable = number(variable, container.path.key("env"), env::INITIAL_CLUSTER_SIZE)?;
+        let variable = container.value(container.variable(env::INITIAL_CLUSTER_SIZE)).value;
+        let variable = number(variable, |at| at.key("env"), env::INITIAL_CLUSTER_SIZE)?;
         // Where another one counts, nobody reads the flag.
         let asked = self.annotation.or(variable).is_none();
         let expect = container.setting("bootstrap-expect").value.filter(|text| asked && text != "0");
-        let expect = number(expect, container.path.clone(), "--bootstrap-expect")?;
+        let expect = number(expect, Pointer::clone, "--bootstrap-expect")?;
         Ok(Self { variable, expect, ..self })
     }
 

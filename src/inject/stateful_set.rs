@@ -40,9 +40,9 @@ pub fn stateful_set(engine: &Engine, request: &Request<'_>) -> Outcome<Verdict> 
     if both.iter().any(|labels| opted(labels) == Some(false)) {
         return Ok(Verdict::skip());
     }
-    let old = request.old.and_then(|old| old.spec.template.as_ref());
-    let stamped: Option<&Object<'_>> = old.map(|old| &***old).filter(|old| is_injected(&old.metadata));
-    if stamped.is_none() && old.is_some_and(|old| same(old.text.0, template.text.0)) {
+    let old = request.old.and_then(|old| old.spec.template.as_deref());
+    let stamped = old.filter(|old| is_injected(&old.metadata));
+    if stamped.is_none() && request.templates.is_some_and(|(old, new)| same(old, new)) {
         // A set from before the opt-in is stamped when its template changes anyway; stamping it now would roll it.
         return Ok(Verdict::skip());
     }
@@ -303,7 +303,7 @@ fn at_template() -> Pointer {
 /// Options on the set itself would be ignored in silence: pods never see them.
 fn misplaced(metadata: &Metadata<'_>) -> Result<(), Rejection> {
     let path = Pointer::of("/metadata/annotations");
-    let Annotations { options, fault } = Annotations::of(&metadata.annotations, &path);
+    let Annotations { options, fault } = Annotations::of(&metadata.annotations, &Pointer::root());
     if let Some(fault) = fault {
         return Err(fault);
     }

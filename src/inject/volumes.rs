@@ -2,12 +2,11 @@
 
 use super::container::Container;
 use super::edit::Edit;
-use super::object::{self, Spec};
+use super::object::Spec;
 use super::verdict::Rejection;
 use crate::code;
 use crate::contract::{injected, path};
 use crate::json::Pointer;
-use std::borrow::Cow;
 
 /// Wrapper and `desired.json`: half a megabyte and little more. A limit keeps a fault from filling the node's disk.
 const SHARED: &str = r#"{"name":"dkron-ha","emptyDir":{"sizeLimit":"16Mi"}}"#;
@@ -32,26 +31,23 @@ pub fn add(edit: &mut Edit, spec: &Spec<'_>, at: &Pointer, token: bool) {
     let wanted = [(injected::VOLUME, SHARED), (injected::RUN_VOLUME, RUN), (injected::TOKEN_VOLUME, TOKEN)];
     let wanted = &wanted[..if token { 3 } else { 2 }];
     let missing = wanted.iter().filter(|(name, _)| !spec.volumes.iter().any(|volume| *volume.name == **name));
-    let items: Vec<_> = missing.map(|(name, volume)| (*name, Cow::Borrowed(*volume))).collect();
-    edit.append(at, "volumes", spec.volumes.is_empty(), "volumes", &items);
+    edit.append(at, "volumes", spec.volumes.is_empty(), "volumes", missing.map(|(name, volume)| (*name, [*volume])));
 }
 
 /// The volumes that keep no node from being taken away, in the cluster autoscaler's words: somebody's own, and those that are added.
 pub fn evictable(theirs: Option<&str>) -> String {
-    let theirs = theirs.into_iter().flat_map(|names| names.split(','));
-    let ours = [injected::VOLUME, injected::RUN_VOLUME];
-    let mut names: Vec<&str> = theirs.collect();
-    names.extend(ours.iter().filter(|ours| !names.contains(ours)).copied().collect::<Vec<_>>());
+    let is_theirs = |ours: &str| theirs.is_some_and(|names| names.split(',').any(|name| name == ours));
+    let ours = [injected::VOLUME, injected::RUN_VOLUME].into_iter().filter(|ours| !is_theirs(ours));
+    let names: Vec<&str> = theirs.into_iter().chain(ours).collect();
     names.join(",")
 }
 
 /// Mounts the wrapper (read-only: jobs run in this container) and the configuration volume in the dkron container.
 pub fn mount(edit: &mut Edit, container: &Container<'_>) {
     let mounts = &container.json.mounts;
-    let wanted = [(injected::VOLUME, SHARED_MOUNT), (injected::RUN_VOLUME, RUN_MOUNT)];
+    let wanted = [(injected::VOLUME, [SHARED_MOUNT]), (injected::RUN_VOLUME, [RUN_MOUNT])];
     let missing = wanted.into_iter().filter(|(name, _)| !mounts.iter().any(|mount| *mount.name == **name));
-    let items: Vec<_> = missing.map(|(name, mount)| (name, Cow::Borrowed(mount))).collect();
-    edit.append(&container.path, "volumeMounts", mounts.is_empty(), "container/volumeMounts", &items);
+    edit.append(&container.path, "volumeMounts", mounts.is_empty(), "container/volumeMounts", missing);
 }
 
 /// Whether a name or a path that dkron-ha needs is used by somebody else.
@@ -59,24 +55,12 @@ pub fn mount(edit: &mut Edit, container: &Container<'_>) {
 /// # Errors
 /// A [`Rejection`] that names the place. Not to be asked of a pod that is already injected.
 pub fn free(spec: &Spec<'_>, at: &Pointer, container: &Container<'_>) -> Result<(), Rejection> {
-    let names = |list: &'static str, names: Vec<&str>| {
-        let ours = if list == "volumes" { VOLUMES.as_slice() } else { &CONTAINERS };
-        let number = names.iter().position(|name| ours.contains(name))?;
-        Some(Rejection {
-            code: code::NAME_TAKEN,
-            path: at.key(list).index(number),
-            problem: format!("the name {:?} is needed by dkron-ha", names[number]),
-            fix: "rename it".into(),
-        })
-    };
-    let of = |list: &'static str, containers: &[object::Container<'_>]| {
-        names(list, containers.iter().map(|container| &*container.name).collect())
-    };
-    let taken = names("volumes", spec.volumes.iter().map(|volume| &*volume.name).collect());
-    let taken =
-        taken.or_else(|| of("containers", &spec.containers)).or_else(|| of("initContainers", &spec.init_containers));
-    if let Some(rejection) = taken {
-        return Err(rejection);
+    let volumes = spec.volumes.iter().enumerate().map(|(number, volume)| ("volumes", number, &*volume.name));
+    let containers = spec.all_containers().map(|(list, number, container)| (list, number, &*container.name));
+    let taken = volumes.filter(|(.., name)| VOLUMES.contains(name));
+    if let Some((list, number, name)) = taken.chain(containers.filter(|(.., name)| CONTAINERS.contains(name))).next() {
+        let (path, problem) = (at.key(list).index(number), format!("the name {name:?} is needed by dkron-ha"));
+        return Err(Rejection { code: code::NAME_TAKEN, path, problem, fix: "rename it".into() });
     }
     let is_ours = |place: &str| {
         [path::SHARED, path::RUN]

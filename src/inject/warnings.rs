@@ -2,7 +2,7 @@
 //!
 //! A set's pods are made by its controller, and nobody reads what is said to a controller: so all of it is said of the set, too.
 
-use super::account::{account, needed, ours};
+use super::account::{needed, ours};
 use super::container::Container;
 use super::image;
 use super::probes::Asks;
@@ -72,17 +72,14 @@ impl Workload<'_> {
     }
 
     fn of_account(&self, role: Role, all: &mut Vec<Warning>) {
-        let account = account(self.spec());
-        let is_free = account.as_deref().is_none_or(|name| name == "default");
-        match needed(self, role) {
-            Some(_) if is_free && role == Role::Agent && self.spec().containers.len() > 1 => {
+        match (needed(self, role), &self.account) {
+            (Some(_), None) if role == Role::Agent && self.spec().containers.len() > 1 => {
                 let text =
                     "every container of this pod now acts as dkron-ha-agent; set serviceAccountName if one needs more";
                 all.push(Warning::new(code::TOKEN_TAKEN_AWAY, text));
             }
-            None if !is_free => {
-                let (name, ours) = (account.unwrap_or_default(), ours(role));
-                let text = format!("service account {name:?} stays; the role {ours} has to be bound to it");
+            (None, Some(name)) => {
+                let text = format!("service account {name:?} stays; the role {} has to be bound to it", ours(role));
                 all.push(Warning::new(code::ACCOUNT_KEPT, text));
             }
             _ => {}
@@ -109,9 +106,7 @@ impl Workload<'_> {
             all.push(Warning::new(code::LEAVING_HOOK_REMOVED, text));
         }
     }
-}
 
-impl Workload<'_> {
     /// Somebody's own image, called dkron, may do something before it starts dkron.
     fn skips_entry_point(&self) -> bool {
         let Container { command, args, json, .. } = &self.container;

@@ -1,6 +1,5 @@
 //! What was understood of a pod that runs dkron. Injection, warnings and `inject --explain` read it; nothing here edits.
 
-use super::Engine;
 use super::annotations::Annotations;
 use super::container::Container;
 use super::object::{Object, Spec};
@@ -12,10 +11,12 @@ use super::size::Sizes;
 use super::stateful_set::is_injected;
 use super::storage::storage;
 use super::verdict::{Decision, Outcome, Rejection, Verdict};
+use super::{Engine, account, pro};
 use crate::code;
 use crate::contract::annotation;
 use crate::json::{Pointer, Raw};
 use crate::options::{JobsCopy, Options, Storage, is_name};
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 /// A pod, or the template of one, that runs dkron.
@@ -41,6 +42,10 @@ pub struct Workload<'n> {
     pub probes: [Probe<'n>; 3],
     /// Its discovery asks the API server for pods of its own namespace, or may: the account of agents is for that.
     pub asks_here: bool,
+    /// The service account that somebody chose.
+    pub account: Option<Cow<'n, str>>,
+    /// Variables by which the label updater speaks with dkron Pro, as JSON.
+    pub of_pro: Vec<String>,
     /// The preStop hook, if it makes dkron leave, and whether there are other hooks.
     pub leaving_hook: Option<(Raw<'n>, bool)>,
 }
@@ -57,7 +62,7 @@ impl<'n> Workload<'n> {
         defaults: &Options,
         (wanted, lasting): (bool, bool),
     ) -> Outcome<Self> {
-        let annotations = Annotations::of(&object.metadata.annotations, &at.key("metadata").key("annotations"));
+        let annotations = Annotations::of(&object.metadata.annotations, &at);
         let options = annotations.options.clone().over(defaults);
         let view = View { annotations: &annotations.options, options: &options, wanted, lasting };
         let found = recognise(&object.spec, &at.key("spec"), view);
@@ -66,7 +71,11 @@ impl<'n> Workload<'n> {
             return Err(left.into());
         }
         let container = found?;
-        names_fit(&object.spec, &at.key("spec"))?;
+        // Containers are called by name in the record of what was changed.
+        if let Some((list, number, _)) = object.spec.all_containers().find(|(.., one)| !is_name(&one.name)) {
+            let path = at.key("spec").key(list).index(number).key("name");
+            return Err(Rejection::misfit(path, "the name of a container").into());
+        }
         let hooks: BTreeMap<String, Raw<'n>> = container.json.lifecycle.read();
         let hook = hooks.get("preStop").copied().filter(|hook| leaves(*hook));
         let http_port = container.http_port();
@@ -77,6 +86,8 @@ impl<'n> Workload<'n> {
             http_port,
             leaving_hook: hook.map(|hook| (hook, hooks.len() > 1)),
             asks_here: container.asks_in(namespace),
+            account: account::account(&object.spec),
+            of_pro: pro::variables(&container),
             object,
             at,
             annotations,
@@ -123,16 +134,6 @@ impl<'n> Workload<'n> {
             })
         })
     }
-}
-
-/// Containers are called by name in the record of what was changed.
-fn names_fit(spec: &Spec<'_>, at: &Pointer) -> Result<(), Rejection> {
-    let lists = [("containers", &spec.containers), ("initContainers", &spec.init_containers)];
-    let wrong = lists.iter().find_map(|(list, containers)| {
-        let number = containers.iter().position(|container| !is_name(&container.name))?;
-        Some(at.key(list).index(number).key("name"))
-    });
-    wrong.map_or(Ok(()), |path| Err(Rejection::misfit(path, "the name of a container")))
 }
 
 /// The verdict of a pod for nodes on which no wrapper runs.

@@ -6,6 +6,8 @@ mod pointer;
 mod read;
 mod steps;
 
+use std::borrow::Cow;
+
 pub use patch::{Operation, Patch};
 pub use places::Place;
 pub use pointer::Pointer;
@@ -15,10 +17,15 @@ pub use steps::{step, steps};
 
 /// JSON text of a string.
 pub fn quoted(text: &str) -> String {
-    // Most texts need no escapes, and counting takes several bytes at once.
-    if text.bytes().filter(|byte| matches!(byte, ..b' ' | b'"' | b'\\')).count() > 0 {
-        // Text is always written into memory.
-        return serde_json::to_string(text).unwrap_or_default();
+    ["\"", &escaped(text), "\""].concat()
+}
+
+/// The same without its quotes.
+pub fn escaped(text: &str) -> Cow<'_, str> {
+    // Most texts need no escapes, and a fold takes many bytes at once.
+    if !text.bytes().fold(false, |any, byte| any || byte < b' ' || byte == b'"' || byte == b'\\') {
+        return text.into();
     }
-    ["\"", text, "\""].concat()
+    // Text is always written into memory.
+    serde_json::to_string(text).map(|json| json[1..json.len() - 1].to_owned()).unwrap_or_default().into()
 }

@@ -45,6 +45,17 @@ impl Patch {
         self.text.push('}');
     }
 
+    /// Puts one more item into the list, or member into the object, that is the value of the last operation.
+    pub fn push_into_last(&mut self, pieces: &[&str]) {
+        let end = if self.text.ends_with("]}") { "]}" } else { "}}" };
+        self.text.truncate(self.text.len().saturating_sub(end.len()));
+        if !self.text.ends_with(['[', '{']) {
+            self.text.push(',');
+        }
+        self.text.extend(pieces.iter().copied());
+        self.text.push_str(end);
+    }
+
     /// What is done, and where.
     pub fn paths(&self) -> impl Iterator<Item = (Operation, &str)> {
         self.paths.iter().map(|(operation, path)| (*operation, &self.text[path.clone()]))

@@ -24,12 +24,16 @@ impl Patch {
     /// # Errors
     /// The first path that leads nowhere.
     pub fn fits(&self, object: &dyn Place) -> Result<(), &str> {
-        // Most operations have the place of the one before.
+        // Most operations have the place of the one before, or one in it.
         let mut before = ("", Some(object));
         for (number, (operation, path)) in self.paths().enumerate() {
-            let (parent, last) = path.rsplit_once('/').ok_or(path)?;
+            let slash = memchr::memrchr(b'/', path.as_bytes()).ok_or(path)?;
+            let (parent, last) = (&path[..slash], &path[slash + 1..]);
             if parent != before.0 {
-                before = (parent, parent.split('/').skip(1).try_fold(object, |place, step| place.part(step)));
+                let below =
+                    |(at, place): (&str, Option<_>)| Some((parent.strip_prefix(at)?.strip_prefix('/')?, place?));
+                let (steps, from) = below(before).unwrap_or((parent.trim_start_matches('/'), object));
+                before = (parent, steps.split_terminator('/').try_fold(from, |place, step| place.part(step)));
             }
             let fits = |place: &dyn Place| match operation {
                 Operation::Add => last.parse::<usize>().map_or(place.is_there(), |number| number <= place.length()),

@@ -65,7 +65,7 @@ pub(crate) use objects;
 /// Something that is read member by member.
 pub trait Members<'a>: Default {
     /// It is there, even if it has no members.
-    fn found(&mut self) {}
+    fn found(&mut self);
 
     /// Reads the value of the member that is next.
     ///
@@ -120,7 +120,7 @@ pub fn misfit(error: &serde_json::Error) -> Option<(Pointer, String)> {
     let error = error.to_string();
     let (path, why) = error.split_once(": ").filter(|_| error.starts_with('/'))?;
     let (_, expected) = why.strip_prefix("invalid type: ")?.rsplit_once("expected ")?;
-    Some((Pointer::of(path), expected.split(" at line ").next().unwrap_or_default().to_owned()))
+    Some((Pointer::of(path.to_owned()), expected.split(" at line ").next().unwrap_or_default().to_owned()))
 }
 
 /// A text; null is an empty one.
@@ -185,6 +185,10 @@ impl Map<'_> {
 }
 
 impl<'a> Members<'a> for Map<'a> {
+    fn found(&mut self) {
+        self.0.reserve(16);
+    }
+
     fn read<M: MapAccess<'a>>(&mut self, name: &Name<'a>, members: &mut M) -> Result<(), M::Error> {
         self.0.push((name.clone(), members.next_value()?));
         Ok(())
@@ -271,7 +275,8 @@ impl<'a> Raw<'a> {
 
     /// What it says, unless it says nothing.
     pub fn text(self) -> Option<Cow<'a, str>> {
-        let text = if self.0.starts_with('"') { self.read::<Text<'a>>().0 } else { Cow::default() };
+        let text = self.0.strip_prefix('"')?.strip_suffix('"')?;
+        let text = if text.contains('\\') { self.read::<Text<'a>>().0 } else { text.into() };
         Some(text).filter(|text| !text.is_empty())
     }
 }
@@ -282,7 +287,7 @@ impl<'a> Deserialize<'a> for Raw<'a> {
     }
 }
 
-/// A part that may be changed as a whole, with its text.
+/// A part that may be changed as a whole, with its text. It is read anew, and so is its depth: never for a type that holds itself.
 #[derive(Clone, Debug, Default)]
 pub struct Part<'a, T> {
     /// The author's words.

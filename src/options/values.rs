@@ -115,12 +115,11 @@ pub fn is_cluster_size(number: u32) -> bool {
 
 /// RFC 1123 label or subdomain: what Kubernetes takes as the name of a container, a set or a Service.
 pub fn is_name(text: &str) -> bool {
-    let label = |part: &str| {
-        let inner = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-';
-        let ends = part.starts_with('-') || part.ends_with('-');
-        !part.is_empty() && part.len() <= 63 && part.bytes().all(inner) && !ends
+    let label = |part: &[u8]| {
+        let letters = part.iter().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'));
+        letters && part.len() <= 63 && !matches!(part, [] | [b'-', ..] | [.., b'-'])
     };
-    text.len() <= 253 && text.split('.').all(label)
+    text.len() <= 253 && text.as_bytes().split(|byte| *byte == b'.').all(label)
 }
 
 fn whole(text: &str) -> Option<u32> {

@@ -3,7 +3,7 @@
 use super::{Account, Outcome, ReviewError, Reviewed, Reviewer, Tally};
 use crate::code::{self, QUIET};
 use crate::inject::{Decision, Engine, Kind, Object, Rejection, Request, Verdict, Warning};
-use crate::json::{Patch, Pointer, Text, misfit, objects, quoted};
+use crate::json::{Patch, Pointer, Raw, Text, escaped, misfit, objects};
 use base64::Engine as _;
 use base64::engine::Simd;
 use base64::engine::general_purpose::PAD;
@@ -36,8 +36,8 @@ objects! {
         sub_resource: Text<'a> = "subResource",
         namespace: Text<'a> = "namespace",
         operation: Text<'a> = "operation",
-        object: Option<Object<'a>> = "object",
-        old: Option<Object<'a>> = "oldObject",
+        object: Option<Box<Object<'a>>> = "object",
+        old: Option<Box<Object<'a>>> = "oldObject",
     }
 
     /// An `AdmissionReview` whose object cannot be read.
@@ -45,6 +45,18 @@ objects! {
 
     /// Whom to answer.
     Sender { uid: Text<'a> = "uid", }
+
+    /// An UPDATE of a set once more, for all that its templates say.
+    Update { request: Sets<'a> = "request", }
+
+    /// After and before.
+    Sets { new: Set<'a> = "object", old: Set<'a> = "oldObject", }
+
+    /// One of them.
+    Set { spec: SetSpec<'a> = "spec", }
+
+    /// Its spec.
+    SetSpec { template: Raw<'a> = "template", }
 
     /// A kind of objects.
     GroupVersionKind {
@@ -70,7 +82,7 @@ impl Reviewer for Engine {
         if uid.is_empty() || uid.len() > MAX_UID {
             return Err(malformed("request.uid is missing, empty, or too long"));
         }
-        answer(self, &review.request)
+        answer(self, &review.request, text)
     }
 }
 
@@ -96,7 +108,7 @@ fn unreadable(text: &str, error: &serde_json::Error) -> Result<Reviewed, ReviewE
     let (path, expected) = misfit(error).ok_or_else(|| ReviewError::Malformed(error.to_string()))?;
     match path.as_str().strip_prefix("/request/object") {
         Some(path) if !envelope.request.uid.is_empty() => {
-            let rejection = Rejection::misfit(Pointer::of(path), &expected);
+            let rejection = Rejection::misfit(Pointer::of(path.to_owned()), &expected);
             Ok(refused(
                 &envelope.request.uid,
                 &rejection,
@@ -107,7 +119,7 @@ fn unreadable(text: &str, error: &serde_json::Error) -> Result<Reviewed, ReviewE
     }
 }
 
-fn answer(engine: &Engine, asked: &Asked<'_>) -> Result<Reviewed, ReviewError> {
+fn answer(engine: &Engine, asked: &Asked<'_>, text: &str) -> Result<Reviewed, ReviewError> {
     let uid = &*asked.uid;
     let kind = match (&*asked.kind.group, &*asked.kind.version, &*asked.kind.kind) {
         ("", "v1", "Pod") => Some(Kind::Pod),
@@ -125,10 +137,12 @@ fn answer(engine: &Engine, asked: &Asked<'_>) -> Result<Reviewed, ReviewError> {
         (Some(kind), "CREATE") | (Some(kind @ Kind::StatefulSet), "UPDATE") if asked.sub_resource.is_empty() => kind,
         _ => return Ok(allowed(uid, None, &[], kind_of(Outcome::Skipped, None))),
     };
-    let object = asked.object.as_ref().ok_or_else(|| ReviewError::Malformed("request.object is missing".into()))?;
-    let old = asked.old.as_ref().filter(|_| operation == "UPDATE");
+    let object = asked.object.as_deref().ok_or_else(|| ReviewError::Malformed("request.object is missing".into()))?;
+    let old = asked.old.as_deref().filter(|_| operation == "UPDATE");
+    let sets = old.map(|_| Raw(text).read::<Update<'_>>().request);
+    let templates = sets.map(|Sets { old, new, .. }| (old.spec.template.0, new.spec.template.0));
     let Verdict { decision, warnings, account } =
-        engine.decide(&Request { kind: reviewed, namespace: &asked.namespace, object, old });
+        engine.decide(&Request { kind: reviewed, namespace: &asked.namespace, object, old, templates });
     let answer = match decision {
         Decision::Patch(patch) if patch.is_empty() => allowed(uid, None, &warnings, kind_of(Outcome::Unchanged, None)),
         Decision::Patch(patch) => {
@@ -161,7 +175,7 @@ fn allowed(uid: &str, patch: Option<Patch>, warnings: &[Warning], tally: Tally) 
     let patch = patch.map(Patch::into_json).unwrap_or_default();
     let mut body = String::with_capacity(512 + patch.len() * 4 / 3);
     body.push_str(r#"{"apiVersion":"admission.k8s.io/v1","kind":"AdmissionReview","response":{"allowed":true,"uid":"#);
-    body.push_str(&quoted(uid));
+    body.extend(["\"", &escaped(uid), "\""]);
     if !warnings.is_empty() {
         let text = |warning: &Warning| warning.to_string();
         let told: Vec<_> = warnings.iter().filter(|warning| !QUIET.contains(&warning.code)).map(text).collect();
@@ -169,13 +183,19 @@ fn allowed(uid: &str, patch: Option<Patch>, warnings: &[Warning], tally: Tally) 
         let audit = json!({ "warnings": warnings.iter().map(text).collect::<Vec<_>>().join("; ") });
         body.extend([r#","warnings":"#, &json!(told).to_string(), r#","auditAnnotations":"#, &audit.to_string()]);
     }
+    let mut body = body.into_bytes();
     if !patch.is_empty() {
-        body.push_str(r#","patchType":"JSONPatch","patch":""#);
-        BASE64.encode_string(patch, &mut body);
-        body.push('"');
+        body.extend(br#","patchType":"JSONPatch","patch":""#);
+        // Three bytes are four letters, so each piece has its room, and only the last one is padded.
+        let mut letters = [0; 4 * 400];
+        for piece in patch.as_bytes().chunks(3 * 400) {
+            let length = BASE64.encode_slice(piece, &mut letters).unwrap_or_default();
+            body.extend(&letters[..length]);
+        }
+        body.push(b'"');
     }
-    body.push_str("}}");
-    Reviewed { body: body.into_bytes(), tally, account: None }
+    body.extend(b"}}");
+    Reviewed { body, tally, account: None }
 }
 
 fn refused(uid: &str, rejection: &Rejection, tally: Tally) -> Reviewed {

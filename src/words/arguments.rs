@@ -64,10 +64,21 @@ static WITH_VALUE: LazyLock<Vec<&str>> = LazyLock::new(|| {
         .collect()
 });
 
+/// Of dkron's variables.
+const PREFIX: &str = "DKRON_";
+
 /// The variable by which dkron reads the flag `name`.
 pub fn variable(name: &str) -> String {
-    let letters = name.chars().map(|letter| if letter == '-' { '_' } else { letter.to_ascii_uppercase() });
-    "DKRON_".chars().chain(letters).collect()
+    letters_of_variable(name).map(char::from).collect()
+}
+
+/// Whether it is that one, without making its name.
+pub fn is_variable_of(name: &str, variable: &str) -> bool {
+    variable.len() == PREFIX.len() + name.len() && variable.bytes().eq(letters_of_variable(name))
+}
+
+fn letters_of_variable(name: &str) -> impl Iterator<Item = u8> {
+    PREFIX.bytes().chain(name.bytes().map(|letter| if letter == b'-' { b'_' } else { letter.to_ascii_uppercase() }))
 }
 
 /// Go's `strconv.ParseBool`, which dkron's flags and variables obey.

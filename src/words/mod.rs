@@ -10,6 +10,8 @@ mod arguments;
 mod environment;
 mod text;
 
-pub use arguments::{AGENT, Arguments, UNKNOWN, Word, flag, is_dkron, is_shell, split_flag, truth, variable};
+pub use arguments::{
+    AGENT, Arguments, UNKNOWN, Word, flag, is_dkron, is_shell, is_variable_of, split_flag, truth, variable,
+};
 pub use environment::Environment;
 pub use text::{Token, commands};

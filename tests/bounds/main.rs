@@ -10,6 +10,7 @@ use dkron_ha::review::{ReviewError, Reviewer as _};
 use dkron_ha::server::Limits;
 use dkron_ha::settings::Settings;
 use fills::{FILLS, Fill, review};
+use serde_json::{Value, json};
 
 /// The installation allows 256 MiB; the program itself, threads and what an allocator keeps for itself need the rest.
 const MEMORY: u64 = 200 << 20;
@@ -99,4 +100,49 @@ fn short_references_are_looked_up_and_not_searched_for() {
     let review = reviewed(&body);
     println!("{} bytes, {} steps", body.len(), review.steps);
     assert!(review.steps < 20 * body.len() as u64, "{}", review.steps);
+}
+
+/// The label updater gets dkron Pro's password, and all that it refers to.
+#[test]
+fn a_chain_of_variables_takes_no_stack() {
+    let link = |number: u32| format!(r#"{{"name":"V{}","value":"$(V{number})"}},"#, number + 1);
+    let chain: String = (0..50_000).map(link).collect();
+    let body = review(&[(Fill("args", r#","--username=a","--password=$(V50000)""#), 1)]);
+    let review = reviewed(&body.replace(r#""env":["#, &format!(r#""env":[{chain}"#)));
+    assert!(review.answer.len() > chain.len(), "{}", review.answer);
+}
+
+#[test]
+fn templates_within_templates_are_refused() {
+    let nested = [r#""template":{"spec":{"#.repeat(20_000), "}}".repeat(20_000)].concat();
+    let review = reviewed(&review(&[]).replace(r#""subdomain":"dkron""#, &nested));
+    assert!(review.answer.contains("recursion limit"), "{}", review.answer);
+}
+
+/// What is read of sets alone, and of dkron Pro.
+#[test]
+fn joining_templates_and_passwords_take_little_memory() {
+    let pod = |args: Vec<String>, env: Value| {
+        let command = ["dkron", "agent", "--server"];
+        let container = json!({"name": "d", "image": "dkron", "command": command, "args": args, "env": env});
+        json!({"metadata": {"name": "d-0"}, "spec": {"containers": [container]}})
+    };
+    let set = |args, env| json!({"metadata": {"name": "d"}, "spec": {"template": pod(args, env)}});
+    let many = json!(vec![json!({"name": "a"}); 30_000]);
+    let list = json!([{"name": "A", "value": "a,".repeat(7_500)}]);
+    let password = json!([{"name": "DKRON_PASSWORD", "valueFrom": many}]);
+    for (what, object, old) in [
+        ("references", set(vec!["--join=$(A)".into(); 500], list), None),
+        ("commas", set(vec![format!("--join={}", "a,".repeat(50_000)); 4], Value::Null), None),
+        ("templates", set(vec!["--a".into()], many.clone()), Some(set(Vec::new(), many))),
+        ("password", pod(vec!["--username=a".into()], password), None),
+    ] {
+        let (group, kind) = if what == "password" { ("", "Pod") } else { ("apps", "StatefulSet") };
+        let request = json!({"uid": "1", "operation": if old.is_some() { "UPDATE" } else { "CREATE" },
+            "kind": {"group": group, "version": "v1", "kind": kind}, "object": object, "oldObject": old});
+        let body = json!({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "request": request});
+        let review = reviewed(&body.to_string());
+        assert!(review.answer.contains("JSONPatch"), "{what}: {}", review.answer);
+        assert!(review.memory.bytes_max < 6 << 20, "{what}: {:?}", review.memory);
+    }
 }

@@ -104,7 +104,8 @@ impl Status {
         let revision = self.set["status"]["updateRevision"].as_str()?;
         let pods = self.servers.iter().map(|server| &server.pod["metadata"]);
         let new: Vec<_> = pods.filter(|pod| pod["labels"]["controller-revision-hash"] == revision).collect();
-        if new.len() == self.servers.len() {
+        // A pod that is missing has no revision, and is no sign of a rollout.
+        if new.len() == self.servers.iter().filter(|server| !server.pod.is_null()).count() {
             let since = new.iter().filter_map(|pod| pod["creationTimestamp"].as_str()).min()?;
             return Some(format!("Rollout: all have {revision}, the oldest pod since {since}"));
         }

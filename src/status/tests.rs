@@ -42,3 +42,13 @@ fn long_names_and_reasons_keep_to_the_columns() {
     assert!(table.lines().all(|line| line.len() <= COLUMNS), "{table}");
     assert!(table.contains("xx-12  electing") && !table.contains('\u{1b}'), "{table}");
 }
+
+#[test]
+fn an_old_pod_is_a_rollout_and_a_missing_one_is_none() {
+    let pod = |hash| json!({"metadata": {"creationTimestamp": "noon", "labels": {"controller-revision-hash": hash}}});
+    for (other, said) in [(pod("old"), "Rollout: 1 of 2 have new"), (Value::Null, "Rollout: all have new")] {
+        let servers = [pod("new"), other].map(|pod| Server { pod, ..server("d-0", &json!({})) });
+        let table = Status { set: json!({"status": {"updateRevision": "new"}}), ..of(servers) }.to_string();
+        assert!(table.contains(said), "{table}");
+    }
+}

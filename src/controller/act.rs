@@ -136,11 +136,8 @@ impl Actor {
 
     /// Where objects of this kind are, and the name of this one.
     fn api<'o>(&self, namespace: &str, object: &'o Value) -> (Api<DynamicObject>, &'o str) {
-        let text = |value: &'o Value| value.as_str().unwrap_or_default();
-        let (group, version) =
-            text(&object["apiVersion"]).rsplit_once('/').unwrap_or(("", text(&object["apiVersion"])));
-        let resource = ApiResource::from_gvk(&GroupVersionKind::gvk(group, version, text(&object["kind"])));
-        (Api::namespaced_with(self.client.clone(), namespace, &resource), text(&object["metadata"]["name"]))
+        let name = object["metadata"]["name"].as_str().unwrap_or_default();
+        (Api::namespaced_with(self.client.clone(), namespace, &resource(object)), name)
     }
 
     /// Writes an Event. One that cannot be written is lost: it is no more than a word about what was done.
@@ -169,4 +166,11 @@ impl Actor {
             Err(error) => tracing::warn!(%error, remark.reason, "Event not written"),
         }
     }
+}
+
+/// Where an API server has objects of this one's kind.
+pub fn resource(object: &Value) -> ApiResource {
+    let [api, kind] = ["apiVersion", "kind"].map(|name| object[name].as_str().unwrap_or_default());
+    let (group, version) = api.split_once('/').unwrap_or(("", api));
+    ApiResource::from_gvk(&GroupVersionKind::gvk(group, version, kind))
 }

@@ -38,4 +38,5 @@ mod lease;
 mod read;
 mod run;
 
+pub use act::resource;
 pub use run::{Controller, run};

@@ -4,7 +4,7 @@ use futures_util::future::join_all;
 use hyper::Method;
 use k8s_openapi::jiff::Timestamp;
 use kube::Client;
-use kube::api::{ApiResource, GroupVersionKind};
+use kube::api::ApiResource;
 use serde_json::{Value, json};
 
 use super::status::with_kind;
@@ -13,6 +13,7 @@ use crate::check::namespace::{self, Namespace};
 use crate::check::{Answer, Line, Outcome, Refusal, installation, items, name, text};
 use crate::contract::object::INSTALLATION;
 use crate::contract::{label, path};
+use crate::controller::resource;
 use crate::install;
 use crate::rehearsal::pods_of;
 use crate::uninject::is_injected;
@@ -156,11 +157,6 @@ async fn dry_run(client: &Client, namespace: &str, object: &Value) -> Answer {
 
 fn place(object: &Value) -> &str {
     text(&object["metadata"]["namespace"])
-}
-
-fn resource(object: &Value) -> ApiResource {
-    let (group, version) = text(&object["apiVersion"]).split_once('/').unwrap_or(("", "v1"));
-    ApiResource::from_gvk(&GroupVersionKind::gvk(group, version, text(&object["kind"])))
 }
 
 /// Where objects of this kind are.

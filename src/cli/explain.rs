@@ -29,9 +29,9 @@ impl Explain {
         let section =
             number.and_then(|number| PAGE.split("\n## ").find(|text| text.starts_with(&format!("DKHA-{number:03}\n"))));
         let section = section.with_context(|| format!("there is no code {said}; `dkron-ha explain` lists all"))?;
-        // Without the example: who asks has one.
-        let prose: String = section.split("\n```").step_by(2).collect();
-        for paragraph in prose.replacen("\n\n", ": ", 1).trim().split("\n\n") {
+        for paragraph in section.replacen("\n\n", ": ", 1).trim().split("\n\n") {
+            // Who asks has one.
+            let paragraph = paragraph.split(" [Example]").next().unwrap_or_default();
             writeln!(out, "{}", crate::wrap::wrap(&plain(paragraph), ""))?;
         }
         Ok(Done::Well)

@@ -60,11 +60,16 @@ enum Command {
     Completion { shell: clap_complete::Shell },
 }
 
+/// All commands and flags; completions and the reference are made of it.
+pub fn command() -> clap::Command {
+    Cli::command()
+}
+
 /// Reads the command line and runs it.
 pub fn main() -> ExitCode {
     // kubectl finds `kubectl dkron-ha` and `kubectl dkron_ha` under this name.
     let is_plugin = std::env::args_os().next().is_some_and(|program| Path::new(&program).ends_with("kubectl-dkron_ha"));
-    let matches = Cli::command().bin_name(if is_plugin { "kubectl dkron-ha" } else { "dkron-ha" }).get_matches();
+    let matches = command().bin_name(if is_plugin { "kubectl dkron-ha" } else { "dkron-ha" }).get_matches();
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let done = match cli.command {
         Command::Demo(command) => command.run(),
@@ -86,7 +91,7 @@ pub fn main() -> ExitCode {
 /// Into memory first: the generator panics where a reader has gone.
 fn completion(shell: clap_complete::Shell) -> anyhow::Result<exit::Done> {
     let mut script = Vec::new();
-    clap_complete::generate(shell, &mut Cli::command(), "dkron-ha", &mut script);
+    clap_complete::generate(shell, &mut command(), "dkron-ha", &mut script);
     io::stdout().write_all(&script)?;
     Ok(exit::Done::Well)
 }

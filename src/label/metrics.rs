@@ -1,8 +1,5 @@
 //! What the label updater counts.
 
-use std::sync::atomic::AtomicI64;
-
-use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -14,24 +11,17 @@ use crate::code::Code;
 /// Content type of [`Metrics::text`].
 pub(super) const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-#[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
-struct Answer {
-    answer: &'static str,
-}
-
-#[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
-struct Outcome {
-    outcome: &'static str,
-}
+/// One series for each value of a label.
+type Counters = Family<[(&'static str, &'static str); 1], Counter>;
 
 /// Everything that is counted.
-pub(super) struct Metrics {
+pub struct Metrics {
     registry: Registry,
-    leader: Gauge<i64, AtomicI64>,
-    polls: Family<Answer, Counter>,
-    patches: Family<Outcome, Counter>,
-    reads: Family<Outcome, Counter>,
-    events: Family<Outcome, Counter>,
+    leader: Gauge,
+    polls: Counters,
+    patches: Counters,
+    reads: Counters,
+    events: Counters,
     copies: Counter,
     copy_size: Gauge,
     copy_problem: Family<[(&'static str, String); 1], Gauge>,
@@ -57,47 +47,47 @@ impl Default for Metrics {
 
 impl Metrics {
     /// dkron answered with this status, or not at all.
-    pub(super) fn polled(&self, status: Option<u16>) {
+    pub fn polled(&self, status: Option<u16>) {
         let answer = match status {
             Some(200) => "leader",
             Some(404) => "follower",
             Some(_) => "other",
             None => "none",
         };
-        self.polls.get_or_create(&Answer { answer }).inc();
+        self.polls.get_or_create(&[("answer", answer)]).inc();
     }
 
     /// A patch was tried.
-    pub(super) fn patched(&self, leads: bool, accepted: bool) {
+    pub fn patched(&self, leads: bool, accepted: bool) {
         let outcome = if accepted { "written" } else { "failed" };
-        self.patches.get_or_create(&Outcome { outcome }).inc();
+        self.patches.get_or_create(&[("outcome", outcome)]).inc();
         if accepted {
             self.leader.set(leads.into());
         }
     }
 
     /// The set and its pods were read, or could not be.
-    pub(super) fn read(&self, done: bool) {
-        self.reads.get_or_create(&Outcome { outcome: if done { "read" } else { "failed" } }).inc();
+    pub fn read(&self, done: bool) {
+        self.reads.get_or_create(&[("outcome", if done { "read" } else { "failed" })]).inc();
     }
 
     /// An Event was `written`, `refused` for good, or has `failed`, and is tried again.
-    pub(super) fn told(&self, outcome: &'static str) {
-        self.events.get_or_create(&Outcome { outcome }).inc();
+    pub fn told(&self, outcome: &'static str) {
+        self.events.get_or_create(&[("outcome", outcome)]).inc();
     }
 
     /// A copy of the jobs was written.
-    pub(super) fn copied(&self) {
+    pub fn copied(&self) {
         self.copies.inc();
     }
 
     /// The jobs take so many bytes, whether or not there is room for them.
-    pub(super) fn copy_size(&self, bytes: usize) {
+    pub fn copy_size(&self, bytes: usize) {
         self.copy_size.set(bytes.try_into().unwrap_or(i64::MAX));
     }
 
     /// What keeps the jobs from being copied or put back at present.
-    pub(super) fn copy_problem(&self, code: Option<Code>) {
+    pub fn copy_problem(&self, code: Option<Code>) {
         self.copy_problem.clear();
         if let Some(code) = code {
             self.copy_problem.get_or_create(&[("code", code.to_string())]).set(1);
@@ -105,7 +95,10 @@ impl Metrics {
     }
 
     /// All of it as `OpenMetrics` text.
-    pub(super) fn text(&self) -> Result<String, std::fmt::Error> {
+    ///
+    /// # Errors
+    /// Never in practice: writing to a string.
+    pub fn text(&self) -> Result<String, std::fmt::Error> {
         let mut text = String::new();
         encode(&mut text, &self.registry)?;
         Ok(text)

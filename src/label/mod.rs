@@ -43,7 +43,7 @@ pub use neighbours::DkronApi;
 
 use crate::contract::path;
 use labels::Labels;
-use metrics::Metrics;
+pub use metrics::Metrics;
 use neighbours::AskError;
 
 /// What dkron answers: 200 where this server leads, 404 where it does not.

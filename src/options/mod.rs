@@ -61,7 +61,7 @@ options! {
     cluster_domain: String = domain, "cluster-domain", "a DNS domain, such as cluster.local",
         "DNS domain of the Kubernetes cluster";
     command: Vec<String> = words, "command", "a JSON list of strings, such as [\"/opt/dkron/dkron\",\"agent\"]",
-        "entry point and arguments of an image that dkron-ha does not know";
+        "entry point of an image that dkron-ha does not know; the args of the container follow it";
     storage: Storage = Storage::read, "storage", "persistent | ephemeral", "what lies under dkron's data directory";
     grace: u32 = seconds, "grace", "seconds, a whole number from 30 to 86400", "least terminationGracePeriodSeconds";
     rollout: Rollout = Rollout::read, "rollout", "statefulset | leader-last", "who replaces pods when the template changes";

@@ -1,8 +1,7 @@
-//! `docs/codes.md` has every code, and its examples are what is said.
+//! `docs/codes.md` has every code, and its examples lead to it.
 
 use crate::{files, mentions, program, read, root};
 use dkron_ha::code;
-use dkron_ha::init::procedure::{Reason, Why};
 use dkron_ha::inject::{Engine, NoClusters};
 use dkron_ha::install::{Install, installation};
 use dkron_ha::review::Reviewer;
@@ -44,7 +43,7 @@ fn every_section_says_what_happens_why_and_what_to_do() {
         };
         let first = text.trim().split("\n\n").nth(1).unwrap_or_default();
         assert!(begins.iter().any(|begin| first.starts_with(begin)), "{heading}: {first}");
-        let said = crate::prose(&text[text.find(first).expect("its place")..]);
+        let said = &text[text.find(first).expect("its place")..];
         assert!(said.split_whitespace().count() <= 60, "{heading} is too long");
         let explained =
             Command::new(env!("CARGO_BIN_EXE_dkron-ha")).args(["explain", &heading]).output().expect("runs");
@@ -86,37 +85,19 @@ fn every_code_is_raised() {
 }
 
 #[test]
-fn examples_are_what_the_program_prints() {
-    let said = said();
-    let mut ran = 0;
-    // What `check` finds it says itself, in the cluster's own words.
-    for (heading, text) in sections().into_iter().filter(|(heading, _)| !heading.starts_with("DKHA-5")) {
-        let example =
-            text.split("```console\n").nth(1).and_then(|rest| rest.split("\n```").next()).expect("an example");
-        let (command, output) = match example.strip_prefix("$ dkron-ha ") {
-            Some(rest) => rest.split_once('\n').expect("an output"),
-            None => ("", example),
-        };
-        assert!(output.contains(&format!("{heading}: ")), "{heading}: {output}");
-        if code::RETIRED.iter().any(|code| code.to_string() == heading) {
-            continue;
-        }
-        if !command.is_empty() {
-            let run =
-                Command::new(env!("CARGO_BIN_EXE_dkron-ha")).args(command.split(' ')).current_dir(root()).output();
-            let printed = String::from_utf8(run.expect("runs").stderr).expect("UTF-8");
-            assert!(output.lines().all(|line| printed.lines().any(|have| have == line)), "{heading}: {printed}");
-            ran += 1;
-        } else if let Some(code) = code::ALL.iter().find(|code| code.number() > 400 && code.to_string() == heading) {
-            let said = dkron_ha::jobs::Problem::new(*code, "\n").to_string();
-            assert!(said.lines().all(|part| output.contains(part)), "{heading}: {said}");
-        } else if !heading.starts_with("DKHA-2") {
-            // Our own faults cannot be brought about from outside.
-            let message = &output[output.find("DKHA-").expect("a code")..];
-            assert!(said.contains(message), "{heading}: not among {said:#?}");
-        }
+fn each_refusal_and_warning_is_brought_about() {
+    let said = said().into_iter().collect::<String>();
+    let of_admission = |heading: &str| code::ALL.iter().any(|code| code.number() < 200 && code.to_string() == heading);
+    for (heading, text) in sections().into_iter().filter(|(heading, _)| of_admission(heading)) {
+        let example = text.split_once("[Example](../").and_then(|(_, rest)| rest.split_once(')'));
+        let printed = example.map(|(file, _)| {
+            let mut inject = Command::new(env!("CARGO_BIN_EXE_dkron-ha"));
+            let run = inject.args(["inject", "--pods", "--explain", "-f", file]).current_dir(root()).output();
+            String::from_utf8(run.expect("runs").stderr).expect("UTF-8")
+        });
+        let printed = printed.as_ref().unwrap_or(&said);
+        assert!(printed.contains(&format!("{heading}: ")), "{heading}: {printed}");
     }
-    assert!(ran * 3 > 2 * code::ALL.iter().filter(|code| code.number() < 200).count(), "only {ran} examples were run");
 }
 
 /// What the engine says of objects that are in no manifest of the corpus.
@@ -165,22 +146,11 @@ fn said() -> BTreeSet<String> {
     };
     let answers = answers.flat_map(lines).filter_map(|line| line.as_str().map(str::to_owned));
     // What the API server says for us.
-    answers.chain(said_at_run_time()).chain([guard_message()]).collect()
+    answers.chain([guard_message()]).collect()
 }
 
 fn guard_message() -> String {
     let objects = installation(&Install::default());
     let (_, guard) = objects.iter().find(|(stem, _)| *stem == "guard").expect("a guard");
     guard["spec"]["validations"][0]["message"].as_str().expect("a message").to_owned()
-}
-
-/// What the wrapper says under a code, with the values of the examples.
-fn said_at_run_time() -> impl Iterator<Item = String> {
-    let reasons = [
-        Reason::DiskOfAnother("billing/old".into()),
-        Reason::NoLeader(vec!["dkron-1 (no longer wanted)".into()]),
-        Reason::Starting(Why::Vote),
-        Reason::Holding(1, 2),
-    ];
-    reasons.into_iter().map(|reason| reason.to_string())
 }

@@ -1,9 +1,10 @@
 //! What the documentation says is what the program does: codes, options, names, examples, links.
 
 mod codes;
+mod reference;
 
 use dkron_ha::code::{self, Code};
-use dkron_ha::options::{Options, TABLE};
+use dkron_ha::options::TABLE;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -84,30 +85,6 @@ fn table(text: &str, head: &str) -> Vec<Vec<String>> {
 }
 
 #[test]
-fn every_option_has_its_row_and_every_row_its_option() {
-    let rows = table(&read("docs/reference.md"), "| name | allowed | variable |");
-    let written: Vec<_> = rows.iter().map(|row| row[..3].to_vec()).collect();
-    let options =
-        TABLE.iter().map(|row| [format!("`{}`", row.name), row.allowed.into(), format!("`{}`", row.variable())]);
-    assert_eq!(written, options.map(|row| row.to_vec()).collect::<Vec<_>>());
-    let Options { grace, cpu_request, cpu_limit, memory_request, memory_limit, image_pull_policy, .. } =
-        Options::builtin();
-    let built_in = [
-        ("grace", grace.map(|seconds| seconds.to_string())),
-        ("image-pull-policy", image_pull_policy),
-        ("cpu-request", cpu_request),
-        ("cpu-limit", cpu_limit),
-        ("memory-request", memory_request),
-        ("memory-limit", memory_limit),
-    ];
-    for (name, value) in built_in {
-        let row = rows.iter().find(|row| row[0] == format!("`{name}`")).expect("a row");
-        let value = format!("`{}`", value.expect("a value"));
-        assert!(row[4].starts_with(&value), "{name}: built in is {value}, written is {}", row[4]);
-    }
-}
-
-#[test]
 fn every_shared_name_is_in_the_reference() {
     let page = read("docs/reference.md");
     let source = program(&read("src/contract.rs"));
@@ -138,21 +115,6 @@ fn names_in_the_documentation_exist() {
             let known = variables.iter().any(|variable| variable == name) || mentions(&source, name);
             assert!(known, "{}: {name}", file.display());
         }
-    }
-}
-
-#[test]
-fn every_flag_of_serve_is_in_the_reference() {
-    let help = Command::new(env!("CARGO_BIN_EXE_dkron-ha")).args(["serve", "--help"]).output().expect("runs");
-    let help = String::from_utf8(help.stdout).expect("UTF-8");
-    let lines = help.lines().map(str::trim_start).filter(|line| line.starts_with('-'));
-    let flags: Vec<_> = lines.flat_map(|line| words(line, "--", |c| c.is_ascii_lowercase() || c == '-')).collect();
-    assert!(flags.len() > TABLE.len(), "{flags:?}");
-    let page = read("docs/reference.md");
-    for flag in flags {
-        let of_an_option = TABLE.iter().any(|row| flag == format!("--{}", row.name));
-        let usual = ["--help", "--version"].contains(&flag);
-        assert!(of_an_option || usual || page.contains(&format!("`{flag}`")), "{flag}");
     }
 }
 

@@ -23,7 +23,7 @@ pub async fn table(directory: &Path, go: Option<&Path>, rounds: usize, requests:
     let mut servers = start(directory, go, &[]).await?;
     run_on(processors[processors.len() - 1])?;
     println!(
-        "µs of processor time for a review, median of {rounds} rounds, how often the floor's, and resident memory\n"
+        "µs of processor time for a review, median of {rounds} rounds, how often the floor's, and resident memory (not of files)\n"
     );
     println!("| review | {} |", servers.iter().map(|server| server.name).collect::<Vec<_>>().join(" | "));
     println!("| --- |{}", " --- |".repeat(servers.len()));
@@ -46,7 +46,8 @@ pub async fn table(directory: &Path, go: Option<&Path>, rounds: usize, requests:
         let floor = took[0].clone();
         let cells = took.iter().zip(&servers).map(|(took, server)| {
             let ratio = median(took.iter().zip(&floor).map(|(took, floor)| took / floor).collect());
-            Ok(format!("{:.1} ({ratio:.1} x), {:.1} MiB", median(took.clone()), server.memory()?))
+            let (resident, own) = (server.memory("VmRSS:")?, server.memory("RssAnon:")?);
+            Ok(format!("{:.1} ({ratio:.1} x), {resident:.1} MiB ({own:.1})", median(took.clone())))
         });
         println!("| {name} | {} |", cells.collect::<Result<Vec<_>>>()?.join(" | "));
     }

@@ -55,10 +55,10 @@ impl Server {
         Ok(Duration::from(clock.now()?).as_secs_f64() * 1e6)
     }
 
-    /// Resident memory, in MiB.
-    pub fn memory(&self) -> Result<f64> {
+    /// A kind of its memory, such as `VmRSS:`, in MiB.
+    pub fn memory(&self, kind: &str) -> Result<f64> {
         let status = std::fs::read_to_string(Path::new("/proc").join(self.process.id().to_string()).join("status"))?;
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).context("VmRSS")?;
+        let line = status.lines().find_map(|line| line.strip_prefix(kind)).context("no such memory")?;
         Ok(line.trim_end_matches("kB").trim().parse::<f64>()? / 1024.0)
     }
 }

@@ -92,7 +92,8 @@ pub fn main() -> ExitCode {
 fn completion(shell: clap_complete::Shell) -> anyhow::Result<exit::Done> {
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut command(), "dkron-ha", &mut script);
-    io::stdout().write_all(&script)?;
+    // For bash it spells the dash of the program's name in two ways, so that no command would find its flags.
+    io::stdout().write_all(String::from_utf8(script)?.replace("dkron__subcmd__ha", "dkron__ha").as_bytes())?;
     Ok(exit::Done::Well)
 }
 

@@ -99,3 +99,11 @@ fn demo_shows_a_difference_and_ends_well() {
     assert_eq!(refused.status.code(), Some(1));
     assert!(text(&refused.stdout).contains("refused: DKHA-003"), "{}", text(&refused.stdout));
 }
+
+#[test]
+fn bash_completes_the_flags_of_a_command() {
+    let typed = r#"eval "$("$0" completion bash)"; COMP_WORDS=(dkron-ha jobs restore --mi) COMP_CWORD=3
+        _dkron__ha dkron-ha --mi restore; echo "${COMPREPLY[*]}""#;
+    let bash = Command::new("bash").args(["-c", typed, env!("CARGO_BIN_EXE_dkron-ha")]).output().expect("bash");
+    assert_eq!(String::from_utf8_lossy(&bash.stdout), "--missing\n", "{bash:?}");
+}

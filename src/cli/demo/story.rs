@@ -155,7 +155,7 @@ fn next(out: &mut impl Write, namespace: &str) -> io::Result<()> {
     writeln!(
         out,
         "
-Next, with an image built as image/README.md says (--full: all that changed):
+Next, with the image of a release or your own (--full: all that changed):
   dkron-ha manifests --image IMAGE | kubectl apply -f -
   kubectl label namespace {namespace} dkron-ha.io/injection=enabled"
     )

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::io::{self, ErrorKind};
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
 use std::path::{Path, PathBuf};
 
 use serde::Serialize;
@@ -58,11 +59,12 @@ impl DataDir {
         }
     }
 
-    /// Writes the marker.
+    /// Writes the marker, also before dkron has made the directory.
     ///
     /// # Errors
     /// What the system says.
     pub fn mark(&self, marker: &Marker) -> io::Result<()> {
+        make(&std::path::absolute(&self.path)?)?;
         marker::write(&self.path, marker)
     }
 
@@ -108,6 +110,18 @@ impl DataDir {
     }
 }
 
+/// Makes a directory for all who could have made it themselves: a command may start dkron as another user.
+fn make(directory: &Path) -> io::Result<()> {
+    let Some(parent) = directory.parent().filter(|_| !directory.exists()) else { return Ok(()) };
+    make(parent)?;
+    fs::create_dir(directory)?;
+    let like = fs::metadata(parent)?;
+    // Where these are refused, nobody becomes another user, or the volume has no owners.
+    _ = fs::set_permissions(directory, fs::Permissions::from_mode(like.mode() | 0o700));
+    _ = chown(directory, Some(like.uid()), Some(like.gid()));
+    Ok(())
+}
+
 /// Whether raft has ever run in `directory`.
 fn has_run(directory: &Path) -> io::Result<bool> {
     let entries = match fs::read_dir(directory) {
@@ -138,6 +152,16 @@ mod tests {
 
     fn server(id: &str, voter: bool) -> Server {
         Server { id: id.into(), address: "10.0.0.1:6868".into(), voter }
+    }
+
+    #[test]
+    fn the_first_marker_comes_before_the_directory() {
+        let (volume, _) = with(&[]);
+        fs::set_permissions(volume.path(), fs::Permissions::from_mode(0o770)).expect("a mode");
+        let path = volume.path().join("state/dkron.data");
+        DataDir::at(&path).mark(&marker(0)).expect("written");
+        assert_eq!(marker::read(&path).expect("a marker"), Some(marker(0)));
+        assert_eq!(fs::metadata(&path).expect("made").mode() & 0o777, 0o770);
     }
 
     /// A data directory with these files, or directories where the name ends in a slash.

@@ -240,7 +240,14 @@ impl<'c> Servers<'c> {
         for pod in pods {
             self.type_in(&format!("kill -STOP {}", self.process(pod, "dkron-ha-init\0run")?))?;
         }
-        self.run(&[&["delete", "pod", "--grace-period=1"], pods].concat()).map(drop)
+        self.delete_and_wait(&[&["--grace-period=1"], pods].concat())
+    }
+
+    /// Until the pods are gone. kubectl itself waits for a name, and for ever where the set has just made its next pod.
+    pub fn delete_and_wait(&self, words: &[&str]) -> Result<()> {
+        self.run(&[&["delete", "pods", "--wait=false"], words].concat())?;
+        let are_gone = || Ok(self.all()?.iter().all(|server| !server.terminating).then_some(()));
+        wait_until("the end of deleted pods", Duration::from_secs(60), are_gone)
     }
 
     /// Creates a job that runs on any one server each second.

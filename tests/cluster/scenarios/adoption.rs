@@ -265,7 +265,7 @@ fn starts_until_one_stalls(servers: &Servers<'_>) -> Result<Option<usize>> {
         }
         let stalled = (1..=STARTS).find_map(|tries| match is_stalled(servers) {
             Ok(true) => Some(Ok(tries)),
-            Ok(false) => servers.run(&["delete", "pods", "--all", "--force", "--grace-period=0"]).err().map(Err),
+            Ok(false) => servers.delete_and_wait(&["--all", "--force", "--grace-period=0"]).err().map(Err),
             Err(error) => Some(Err(error)),
         });
         over.store(true, Ordering::Relaxed);

@@ -147,7 +147,7 @@ impl<'c> Subject<'c> {
 
     /// Until another cluster has a leader.
     fn lose_all(&self) -> Result<()> {
-        self.servers.run(&["delete", "pods", "--all"])?;
+        self.servers.delete_and_wait(&["--all"])?;
         leader(&self.servers).map(drop)
     }
 

@@ -159,10 +159,15 @@ fn parsed(format: Format, text: &str) -> Option<Map<String, Json>> {
         Format::Json => serde_json::from_str(text).ok()?,
         _ => serde_json::to_value(toml::from_str::<toml::Table>(text).ok()?).ok()?,
     };
-    match read {
-        Json::Object(map) => Some(map),
-        _ => None,
+    let Json::Object(mut map) = read else { return None };
+    // For kubectl `<<` replaces keys in front of it, for dkron it does not.
+    if text.contains("<<:")
+        && let Some(mut own) = parsed(format, &text.replace("<<:", "merged:"))
+        && own.remove("merged").is_some()
+    {
+        map.extend(own);
     }
+    Some(map)
 }
 
 /// Whether the wrapper's reading of a value is the parser's.
@@ -259,6 +264,11 @@ fn judge_many(format: Format, texts: &impl Strategy<Value = String>) {
 #[test]
 fn yaml_is_read_and_merged_as_a_parser_would() {
     judge_many(Format::Yaml, &lines(&YAML));
+}
+
+#[test]
+fn a_key_of_its_own_goes_before_a_merged_one() {
+    assert_eq!(judge(Format::Yaml, "server: true\nbase: &b\n  server: false\n<<: *b\n"), Found::Merged);
 }
 
 #[test]

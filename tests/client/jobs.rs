@@ -19,6 +19,9 @@ const LEADERLESS: Duration = Duration::from_secs(30);
 pub struct Execution {
     /// The second in which its run was due, since 1970: dkron numbers runs by the nanosecond.
     pub due: u64,
+    /// Identifies the dispatch. A run that dkron sends again keeps its group.
+    pub group: u64,
+    pub output: String,
     /// dkron writes the year 1 while it has not ended, as far as it knows.
     pub finished: bool,
     pub success: bool,
@@ -64,8 +67,11 @@ pub fn executions(at: Ipv4Addr, name: &str, known: &mut Executions) -> Result<()
     let list = answer.and_then(|answer| answer.json()).with_context(|| format!("executions of {name}"))?;
     for execution in list.as_array().into_iter().flatten() {
         let text = |field: &str| execution[field].as_str().unwrap_or_default().to_owned();
+        let group = execution["group"].as_u64().context("an execution without a group")?;
         let read = Execution {
-            due: execution["group"].as_u64().context("an execution without a group")? / 1_000_000_000,
+            due: group / 1_000_000_000,
+            group,
+            output: text("output"),
             finished: !text("finished_at").is_empty() && !text("finished_at").starts_with("0001"),
             success: execution["success"] == true,
         };

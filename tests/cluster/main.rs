@@ -30,6 +30,8 @@ mod servers;
 mod story;
 mod tier;
 mod watcher;
+#[path = "../workload/mod.rs"]
+mod workload;
 
 use std::fs;
 use std::process::ExitCode;

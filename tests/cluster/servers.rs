@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::net::{Ipv4Addr, TcpStream};
+use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
@@ -18,6 +19,9 @@ use crate::installed::{BILLING, Cluster};
 use crate::kubernetes::command::Output;
 use crate::kubernetes::kubectl::Kubectl;
 use crate::kubernetes::wait::{Overdue, wait_until};
+use crate::network::CONTROL_PLANE;
+use crate::workload::jobs::{Job, Tag};
+use crate::workload::{self, Workload};
 
 /// For one answer of dkron.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -235,6 +239,15 @@ impl<'c> Servers<'c> {
             .with_context(|| format!("no {words:?} in {pod}"))
     }
 
+    /// The process ID of a server's dkron, whether or not its pod is injected.
+    pub fn dkron_process(&self, server: &Server) -> Result<String> {
+        let read = |id: &str, file| fs::read_to_string(format!("/proc/{id}/{file}")).unwrap_or_default();
+        let is_dkron = |id: &str| read(id, "cmdline").split('\0').nth(1) == Some("agent");
+        let mut all = fs::read_dir("/proc")?.flatten().flat_map(|entry| entry.file_name().into_string());
+        all.find(|id| is_dkron(id) && read(id, "mountinfo").contains(&server.uid))
+            .with_context(|| format!("no dkron in {} of {}", server.name, self.namespace))
+    }
+
     /// Ends pods without a farewell, in which they would leave, or wait for each other.
     pub fn kill(&self, pods: &[&str]) -> Result<()> {
         for pod in pods {
@@ -248,6 +261,25 @@ impl<'c> Servers<'c> {
         self.run(&[&["delete", "pods", "--wait=false"], words].concat())?;
         let are_gone = || Ok(self.all()?.iter().all(|server| !server.terminating).then_some(()));
         wait_until("the end of deleted pods", Duration::from_secs(60), are_gone)
+    }
+
+    /// Starts the job workload with these jobs.
+    pub fn workload(&self, jobs: Vec<Job>) -> Result<Workload> {
+        let (kubectl, namespace) = (self.kubectl.clone(), self.namespace.clone());
+        let known = Mutex::new(Vec::new());
+        Workload::start(CONTROL_PLANE, jobs, move || {
+            let mut known = known.lock().unwrap_or_else(PoisonError::into_inner);
+            // While the API server is down, the last known addresses are used.
+            if let Ok(pods) = kubectl.list_json("pods", &namespace) {
+                *known = pods.into_iter().filter_map(|pod| server(pod).address).collect();
+            }
+            known.clone()
+        })
+    }
+
+    /// Starts the short workload with all jobs on the servers, for scenarios that have no agents of their own.
+    pub fn short_workload(&self) -> Result<Workload> {
+        self.workload(workload::jobs::short(&Tag::server()))
     }
 
     /// Creates a job that runs on any one server each second.
@@ -284,8 +316,12 @@ impl<'c> Servers<'c> {
 
     /// Waits until so many servers and agents are alive for the leader.
     pub fn until_members(&self, count: usize, within: Duration) -> Result<()> {
-        let leader = self.leader_service()?;
-        wait_until(&format!("{count} members that are alive"), within, || {
+        self.until_members_at(self.leader_service()?, count, within)
+    }
+
+    /// Waits until the server at `leader` sees this many live servers and agents.
+    pub fn until_members_at(&self, leader: Ipv4Addr, count: usize, within: Duration) -> Result<()> {
+        wait_until(&format!("{count} members that are alive in {}", self.namespace), within, || {
             let Ok(answer) = client::get((leader, DKRON_HTTP), "/v1/members", PATIENCE) else { return Ok(None) };
             let members = answer.json()?;
             let alive = members.as_array().into_iter().flatten().filter(|member| member["Status"] == 1).count();

@@ -4,19 +4,24 @@ use std::time::Duration;
 
 use libtest_mimic::{Failed, Trial};
 
+use crate::client::jobs::{Execution, Executions};
 use crate::client::raft;
 use crate::cluster::Timeline;
 use crate::figures::Times;
+use crate::workload::Report;
+use crate::workload::jobs::{Job, Schedule, Tag};
+use crate::workload::ledger::Run;
 
 /// One check.
 type Check = fn();
 
-const ALL: [(&str, Check); 6] = [
+const ALL: [(&str, Check); 7] = [
     ("a gap is what lies between two reigns", a_gap_is_what_lies_between_two_reigns),
     ("a gap that lasts until the end counts", a_gap_that_lasts_until_the_end_counts),
     ("time before the first leader is no gap", time_before_the_first_leader_is_no_gap),
     ("two that lead at once are seen", two_that_lead_at_once_are_seen),
     ("the table of peers is read", the_table_of_peers_is_read),
+    ("the workload counts each kind of damage", the_workload_counts_each_kind_of_damage),
     ("times are ordered", times_are_ordered),
 ];
 
@@ -94,4 +99,33 @@ fn times_are_ordered() {
     }
     assert_eq!((times.median(), times.longest(), times.within(ms(200))), (ms(200), ms(300), 2));
     assert_eq!(times.to_string(), "0.10 / 0.20 / 0.30 s");
+}
+
+fn the_workload_counts_each_kind_of_damage() {
+    let jobs = [Job::new("a", Schedule::Every { period: 10, offset: 0 }, 1, &Tag::server())];
+    let mut runs = Vec::new();
+    let mut executions = Executions::new();
+    let mut add = |due: u64, started: u64, ended: bool, success: bool| {
+        let id = format!("run-{}", runs.len());
+        let output = if success { id.clone() } else { String::new() };
+        executions.insert(id.clone(), Execution { due, group: due, output, finished: success, success });
+        runs.push(Run { id, job: "a".to_owned(), started: Duration::from_secs(started), ended });
+    };
+    add(600, 600, true, true);
+    // The run of 610 is missing. The run of 620 starts late, and is then sent a second time.
+    add(620, 623, true, true);
+    add(620, 625, true, true);
+    add(630, 630, false, false);
+    add(640, 640, true, false);
+    let records = [("a".to_owned(), executions)].into();
+
+    let report = Report::count(&jobs, &runs, &records, &(600..650));
+    assert_eq!((report.due, report.longest_gap), (5, ms(23_000)));
+    assert_eq!(report.missed, ["a at 00:10:10"]);
+    assert_eq!(report.duplicated, ["a at 00:10:20"]);
+    assert_eq!(report.killed, ["a at 00:10:30"]);
+    assert_eq!(report.unrecorded, ["a at 00:10:40"]);
+    assert_eq!(report.blocked, ["a at 00:10:40"]);
+    assert!(report.damage().is_some());
+    assert_eq!(Report::count(&jobs, &runs, &records, &(600..610)).damage(), None);
 }

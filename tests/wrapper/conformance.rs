@@ -16,6 +16,7 @@ mod jobs;
 mod names;
 mod node;
 mod returns;
+mod runs;
 mod sources;
 mod starts;
 mod subject;
@@ -42,6 +43,7 @@ pub fn trials() -> Vec<Trial> {
             names::CHECKS,
             returns::CHECKS,
             jobs::CHECKS,
+            runs::CHECKS,
         ]
         .concat()
     };

@@ -19,6 +19,9 @@ mod pro;
 mod pro_end;
 mod scenarios;
 mod standin;
+#[path = "../workload/mod.rs"]
+#[allow(dead_code, reason = "shared with another suite, which uses the rest")]
+mod workload;
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -60,9 +63,11 @@ fn measure(arguments: &Arguments) -> ExitCode {
         return ExitCode::FAILURE;
     }
     let conclusion = libtest_mimic::run(arguments, scenarios::trials());
+    // Separately, because an election on an overloaded machine loses job results whatever the wrapper does.
+    let job_runs = libtest_mimic::run(arguments, scenarios::job_run_trials());
     if let Err(error) = figures::print_table() {
         eprintln!("{error:#}");
         return ExitCode::FAILURE;
     }
-    conclusion.exit_code()
+    if conclusion.has_failed() { conclusion.exit_code() } else { job_runs.exit_code() }
 }

@@ -45,7 +45,8 @@ pub fn main(mut words: Vec<String>) -> ExitCode {
         // Called as this one is.
         Command::new(own).args([END, &name, &password]).spawn().expect("its end of the API");
     }
-    eprintln!("{}", Command::new(DKRON).args(words).exec());
+    // Pro always has TLS on Raft. Only the fake dkron can imitate that; a real one ignores the variable.
+    eprintln!("{}", Command::new(DKRON).args(words).env("DKRON_STANDIN_RAFT_TLS", "1").exec());
     ExitCode::FAILURE
 }
 

@@ -20,11 +20,11 @@ use crate::watcher::Watcher;
 use super::{FORMED_WITHIN, seconds};
 
 const PAGE: &str = include_str!("../../../docs/operations.md");
-const RUNNING: &str = include_str!("../manifests/running.yaml");
+pub const RUNNING: &str = include_str!("../manifests/running.yaml");
 const CHART: &str = include_str!("../manifests/running-chart.yaml");
 
 /// What is added to the manifest of a set whose disks are kept.
-const MOUNT: &str = "        volumeMounts:
+pub const MOUNT: &str = "        volumeMounts:
         - {name: data, mountPath: /data}
   volumeClaimTemplates:
   - metadata: {name: data}
@@ -81,7 +81,7 @@ pub fn chart(cluster: &Cluster) -> Result<()> {
     opt_in(cluster, CHART, "a chart: a Service that is not headless, a hook that leaves, a configuration file")
 }
 
-fn in_parallel(manifest: &str) -> String {
+pub fn in_parallel(manifest: &str) -> String {
     manifest.replace("OrderedReady", "Parallel")
 }
 
@@ -89,10 +89,11 @@ fn opt_in(cluster: &Cluster, manifest: &str, shape: &str) -> Result<()> {
     let servers = plain(cluster, manifest)?;
     let leader = until_led(&servers, seconds(120))?;
     keep_jobs(leader)?;
+    let mut workload = servers.short_workload()?;
     let watcher = Watcher::of_pods(&servers);
     let took = label_and_restart(&servers)?;
     let seen = watcher.seen()?;
-    let kept = names_of_jobs(until_led(&servers, seconds(30))?)?.len();
+    let kept = names_of_jobs(until_led(&servers, seconds(30))?)?.len().saturating_sub(workload.job_count());
     Row::new(
         cluster,
         &format!("a running cluster is opted in: {shape}"),
@@ -105,6 +106,8 @@ fn opt_in(cluster: &Cluster, manifest: &str, shape: &str) -> Result<()> {
     .at_most(took, WITHIN, "the rollout")
     .at_most(seen.longest_gap, seconds(5), "a time without a leader")
     .claim(kept == JOBS, "jobs are gone")
+    // The pods that stop are still plain, so they lose runs as plain dkron does.
+    .no_run_duplicated(&workload.report()?)
     .finish()
 }
 
@@ -130,7 +133,7 @@ fn label_and_restart(servers: &Servers<'_>) -> Result<Duration> {
 
 /// Applies it where nobody has opted in. Those of a Parallel set that start at the same moment may never find a leader, so that people
 /// who have one have started them one after another.
-fn plain<'c>(cluster: &'c Cluster, manifest: &str) -> Result<Servers<'c>> {
+pub fn plain<'c>(cluster: &'c Cluster, manifest: &str) -> Result<Servers<'c>> {
     let servers = Servers::apply_plain(cluster, "running", &manifest.replace("replicas: 3", "replicas: 1"))?;
     for replicas in 1..=3 {
         servers.run(&["scale", "statefulset/dkron", &format!("--replicas={replicas}")])?;
@@ -151,7 +154,7 @@ fn leads(address: Ipv4Addr) -> bool {
 }
 
 /// The address of the server that leads, injected or not, which all others know.
-fn until_led(servers: &Servers<'_>, within: Duration) -> Result<Ipv4Addr> {
+pub fn until_led(servers: &Servers<'_>, within: Duration) -> Result<Ipv4Addr> {
     wait_until("a leader of plain servers", within, || {
         let addresses: Vec<Ipv4Addr> = servers.all()?.iter().filter_map(|server| server.address).collect();
         let all_know = addresses.len() == 3 && addresses.iter().all(|at| client::leader(*at, PATIENCE).is_some());

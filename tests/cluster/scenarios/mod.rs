@@ -3,6 +3,8 @@
 mod adoption;
 mod certificates;
 mod check;
+mod comparison;
+mod job_runs;
 mod jobs;
 mod nodes;
 mod on_call;
@@ -33,7 +35,7 @@ pub const BESIDE_OTHERS: [(&str, Scenario); 19] = [
     ("on_call::status", on_call::status),
     ("plain::apply", plain::apply),
     ("plain::tokens", plain::tokens),
-    ("scale::up_and_down", scale::up_and_down),
+    ("job_runs::kill_is_reported", job_runs::kill_is_reported),
     ("scale::to_zero_and_back", scale::to_zero_and_back),
     ("scale::deleted_and_applied_again", scale::deleted_and_applied_again),
     ("shapes::official_chart", shapes::official_chart),
@@ -66,11 +68,16 @@ pub const SLOW: [(&str, Scenario); 11] = [
 
 /// Those that have the cluster for themselves, since they count moments or stop what others need, in this order: the last one takes
 /// dkron-ha away.
-pub const ALONE: [(&str, Scenario); 14] = [
+pub const ALONE: [(&str, Scenario); 19] = [
     ("quick_start::as_written", quick_start::as_written),
     ("restart::deleted", restart::deleted),
     ("rollout::restarted", rollout::restarted),
     ("rollout::leader_last", rollout::leader_last),
+    ("scale::up_and_down", scale::up_and_down),
+    ("job_runs::long_run_on_a_follower", job_runs::long_run_on_a_follower),
+    ("job_runs::run_longer_than_the_grace_period", job_runs::run_longer_than_the_grace_period),
+    ("comparison::plain_and_injected", comparison::plain_and_injected),
+    ("job_runs::routine_operations", job_runs::routine_operations),
     ("jobs::ten_thousand", jobs::ten_thousand),
     ("policies::enforced", policies::enforced),
     ("outage::of_the_webhook", outage::of_the_webhook),

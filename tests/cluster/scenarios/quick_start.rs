@@ -16,15 +16,22 @@ const README: &str = include_str!("../../../README.md");
 /// Where the README has the image.
 const IMAGE: &str = "registry.example/dkron-ha:0.1.0";
 
-pub fn as_written(cluster: &Cluster) -> Result<()> {
+/// Follows the quick start, and calls `body` with its servers and the output of its last command.
+pub fn with_servers<T>(cluster: &Cluster, body: impl FnOnce(&Servers<'_>, String) -> Result<T>) -> Result<T> {
     cluster.tag(images::DKRON_HA, IMAGE)?;
     cluster.will_be_made(BILLING);
     let servers = Servers::of(cluster, BILLING)?;
-    let outcome =
-        follow(cluster).and_then(|shown| Ok((shown, servers.applied.elapsed(), servers.until_whole(3, seconds(5))?)));
-    // For whoever comes next.
+    let outcome = follow(cluster).and_then(|shown| {
+        servers.until_whole(3, seconds(5))?;
+        body(&servers, shown)
+    });
+    // Later scenarios expect the usual image.
     cluster.install_instead(images::DKRON_HA)?;
-    let (shown, took, ()) = outcome?;
+    outcome
+}
+
+pub fn as_written(cluster: &Cluster) -> Result<()> {
+    let (shown, took) = with_servers(cluster, |servers, shown| Ok((shown, servers.applied.elapsed())))?;
     let must = "its last command shows three servers, one of them the leader; <= 120 s";
     Row::new(cluster, "the README's quick start, as it is written", must)
         .took("all of it", took)

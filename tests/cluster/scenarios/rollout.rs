@@ -10,6 +10,7 @@ use crate::figures::Row;
 use crate::installed::Cluster;
 use crate::servers::Servers;
 use crate::watcher::{Seen, Watcher};
+use crate::workload::Report;
 
 use super::{FORMED_WITHIN, PLAIN, seconds};
 
@@ -48,6 +49,7 @@ struct Rollout {
     took: Duration,
     seen: Seen,
     ticks: Ticks,
+    runs: Report,
 }
 
 impl Rollout {
@@ -55,6 +57,7 @@ impl Rollout {
         let servers = Servers::apply(cluster, "rollout", manifest)?;
         servers.until_whole(3, FORMED_WITHIN)?;
         servers.job_each_second("tick")?;
+        let mut workload = servers.short_workload()?;
         let watcher = Watcher::of(&servers)?;
         let begun = Instant::now();
         servers.run(&["rollout", "restart", "statefulset/dkron"])?;
@@ -62,7 +65,7 @@ impl Rollout {
         servers.until_whole(3, seconds(60))?;
         let took = begun.elapsed();
         thread::sleep(seconds(2));
-        Ok(Self { took, seen: watcher.seen()?, ticks: servers.ticks("tick")? })
+        Ok(Self { took, seen: watcher.seen()?, ticks: servers.ticks("tick")?, runs: workload.report()? })
     }
 
     fn row(&self, row: Row) -> Row {
@@ -72,6 +75,7 @@ impl Rollout {
             .never_long_without_a_leader(seen)
             .shows("answers of followers", format!("{} of {}", seen.of_followers, seen.asked))
             .ticks(ticks)
+            .jobs_undisturbed(&self.runs)
             .claim(ticks.missed_at_most(3), "too many ticks were missed")
             .claim(ticks.doubled == 0, "a tick was run twice")
     }

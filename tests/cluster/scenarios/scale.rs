@@ -22,6 +22,7 @@ const JOB: &str = "kept";
 pub fn up_and_down(cluster: &Cluster) -> Result<()> {
     let servers = Servers::apply(cluster, "scale", PLAIN)?;
     servers.until_whole(3, FORMED_WITHIN)?;
+    let mut workload = servers.short_workload()?;
     let up = scale(&servers, 5)?;
     let down = scale(&servers, 3)?;
     Row::new(cluster, "`kubectl scale` 3 to 5 to 3", "raft has the wanted servers, all ready, <= 30 s")
@@ -29,6 +30,7 @@ pub fn up_and_down(cluster: &Cluster) -> Result<()> {
         .took("down", down)
         .at_most(up, seconds(30), "scaling up")
         .at_most(down, seconds(30), "scaling down")
+        .jobs_undisturbed(&workload.report()?)
         .finish()
 }
 
@@ -78,7 +80,7 @@ pub fn deleted_and_applied_again(cluster: &Cluster) -> Result<()> {
         .finish()
 }
 
-fn scale(servers: &Servers<'_>, replicas: usize) -> Result<Duration> {
+pub fn scale(servers: &Servers<'_>, replicas: usize) -> Result<Duration> {
     let begun = Instant::now();
     servers.run(&["scale", "statefulset/dkron", &format!("--replicas={replicas}")])?;
     servers.until_whole(replicas, seconds(90))?;

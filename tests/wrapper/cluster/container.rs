@@ -67,10 +67,10 @@ impl Container {
         }
     }
 
-    /// Sends KILL to the dkron that the wrapper started; says whether there was one.
-    pub fn kill_dkron(&self) -> bool {
+    /// Sends a signal to the dkron that the wrapper started; says whether there was one.
+    pub fn signal_dkron(&self, signal: Signal) -> bool {
         let found = dkron_below(self.init);
-        found.is_some_and(|dkron| kill_process(dkron, Signal::KILL).is_ok())
+        found.is_some_and(|dkron| kill_process(dkron, signal).is_ok())
     }
 
     /// Sends KILL to the plugins that dkron runs; says whether there were some.

@@ -23,6 +23,7 @@ pub struct Dkron {
     kind: Kind,
     program: PathBuf,
     version: String,
+    raft_tls: bool,
 }
 
 impl Dkron {
@@ -42,6 +43,11 @@ impl Dkron {
         Ok(dkron)
     }
 
+    /// The fake dkron with TLS on its Raft port, like Dkron Pro. Open-source dkron has no such option.
+    pub fn with_raft_tls() -> Result<Self> {
+        Ok(Self { raft_tls: true, ..Self::stand_in("4")? })
+    }
+
     /// Those that `DKRON_BINS` names, separated by colons, the oldest first.
     pub fn releases() -> Result<Vec<Self>> {
         let programs = std::env::var_os("DKRON_BINS").unwrap_or_default();
@@ -51,12 +57,12 @@ impl Dkron {
 
     fn real(program: &Path) -> Result<Self> {
         let program = program.canonicalize().with_context(|| format!("{}", program.display()))?;
-        Ok(Self { kind: Kind::Real, version: version(&program)?, program })
+        Ok(Self { kind: Kind::Real, version: version(&program)?, program, raft_tls: false })
     }
 
     fn stand_in(generation: &str) -> Result<Self> {
         let program = std::env::current_exe().context("finding this program")?;
-        Ok(Self { kind: Kind::StandIn, program, version: generation.to_owned() })
+        Ok(Self { kind: Kind::StandIn, program, version: generation.to_owned(), raft_tls: false })
     }
 
     /// How much a figure is worth that was measured on it.
@@ -88,7 +94,9 @@ impl Dkron {
         std::fs::create_dir_all(&named).with_context(|| format!("creating {}", named.display()))?;
         let named = named.join("dkron");
         symlink(&self.program, &named).with_context(|| format!("linking {}", named.display()))?;
-        let script = format!("#!/bin/sh\nDKRON_STANDIN_GENERATION={} exec {} \"$@\"\n", self.version, named.display());
+        let variables =
+            format!("DKRON_STANDIN_GENERATION={} DKRON_STANDIN_RAFT_TLS={}", self.version, u8::from(self.raft_tls));
+        let script = format!("#!/bin/sh\n{variables} exec {} \"$@\"\n", named.display());
         std::fs::write(&program, script).with_context(|| format!("writing {}", program.display()))?;
         let mode = Permissions::from_mode(0o755);
         std::fs::set_permissions(&program, mode).with_context(|| format!("making {} a program", program.display()))?;

@@ -5,7 +5,7 @@ use std::fs::{File, OpenOptions};
 use std::net::Ipv4Addr;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use anyhow::{Context, Result};
 
@@ -13,7 +13,7 @@ use anyhow::{Context, Result};
 pub struct Hosts {
     path: PathBuf,
     file: File,
-    names: Mutex<BTreeMap<String, Ipv4Addr>>,
+    names: Arc<Mutex<BTreeMap<String, Ipv4Addr>>>,
 }
 
 impl Hosts {
@@ -21,7 +21,7 @@ impl Hosts {
     pub fn create(path: &Path) -> Result<Self> {
         let file = OpenOptions::new().create(true).write(true).truncate(true).open(path);
         let file = file.with_context(|| format!("creating {}", path.display()))?;
-        let hosts = Self { path: path.to_owned(), file, names: Mutex::default() };
+        let hosts = Self { path: path.to_owned(), file, names: Arc::default() };
         hosts.change(|_| ())?;
         Ok(hosts)
     }
@@ -29,6 +29,12 @@ impl Hosts {
     /// Where it is.
     pub fn path(&self) -> &Path {
         &self.path
+    }
+
+    /// Returns a function that lists the current addresses.
+    pub fn addresses(&self) -> impl Fn() -> Vec<Ipv4Addr> + use<> {
+        let names = Arc::clone(&self.names);
+        move || names.lock().unwrap_or_else(PoisonError::into_inner).values().copied().collect()
     }
 
     /// The name leads to this address from now on.

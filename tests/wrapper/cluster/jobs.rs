@@ -6,11 +6,18 @@ use anyhow::{Context, Result};
 use serde_json::json;
 
 use crate::client::jobs::{self, EACH_SECOND, Executions};
+use crate::workload::Workload;
+use crate::workload::jobs::Job;
 
 use super::plan::NAME;
 use super::{Cluster, Ordinal, pod_name};
 
 impl Cluster {
+    /// Starts the job workload with these jobs.
+    pub fn workload(&self, jobs: Vec<Job>) -> Result<Workload> {
+        Workload::start(super::OWN, jobs, self.hosts.addresses())
+    }
+
     /// Creates a job that runs on any one server each second.
     pub fn job_each_second(&self, name: &str) -> Result<()> {
         jobs::create(self.any()?, name, EACH_SECOND, "true", &json!({"any": format!("{NAME}:1")}))

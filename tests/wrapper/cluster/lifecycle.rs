@@ -128,9 +128,18 @@ impl Cluster {
 
     /// dkron is killed and nothing else.
     pub fn kill_dkron(&self, ordinal: Ordinal) -> Result<()> {
+        self.signal_dkron(ordinal, Signal::KILL)
+    }
+
+    /// Stops dkron with SIGSTOP: its ports stay open, but it answers nothing.
+    pub fn freeze_dkron(&self, ordinal: Ordinal) -> Result<()> {
+        self.signal_dkron(ordinal, Signal::STOP)
+    }
+
+    fn signal_dkron(&self, ordinal: Ordinal, signal: Signal) -> Result<()> {
         let pod = self.pod(ordinal)?;
-        self.log.line(format_args!("dkron of {} is killed", pod.name()));
-        if pod.container()?.kill_dkron() { Ok(()) } else { Err(anyhow!("{} runs no dkron", pod.name())) }
+        self.log.line(format_args!("dkron of {} gets {signal:?}", pod.name()));
+        if pod.container()?.signal_dkron(signal) { Ok(()) } else { Err(anyhow!("{} runs no dkron", pod.name())) }
     }
 
     /// The plugins of its dkron are killed and nothing else.

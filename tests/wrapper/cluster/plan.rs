@@ -161,7 +161,7 @@ pub fn agent_words(plan: &Plan, pod: &str, address: Ipv4Addr, places: &Places<'_
     let mut words: Vec<OsString> = vec![wrapper().into()];
     words.extend(["run", "--", "dkron", "agent"].map(OsString::from));
     words.push(format!("--data-dir={}", places.data.display()).into());
-    words.push(format!("--tag=pod={pod}").into());
+    words.extend([format!("--tag=pod={pod}").into(), "--tag=worker=cron".into()]);
     words.extend(plan.key());
     words.extend((0..plan.size).map(|peer| format!("--retry-join={}", host_name(&pod_name(peer))).into()));
     let injected: [(&str, OsString); 6] = [

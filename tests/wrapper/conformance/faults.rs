@@ -13,6 +13,7 @@ use super::subject::Subject;
 pub const CHECKS: &[Check] = &[
     ("dies when it hands over, on request", 3, 4, crash),
     ("refuses to take over, on request", 3, 4, refusal),
+    ("rejects a plain-text TimeoutNow, on request", 4, 4, raft_tls),
     ("does not end by TERM, on request", 3, 4, deaf),
     ("never ends its leave, on request", 3, 4, endless),
 ];
@@ -49,6 +50,15 @@ fn refusal(subject: &Subject) -> Result<(), Failed> {
     let ground = Ground::new(subject);
     let nodes = cluster(&ground, "DKRON_STANDIN_REFUSE_HANDOVER")?;
     assert_eq!(timeout_now(&nodes[1])?.first(), Some(&0xa0));
+    thread::sleep(seconds(1));
+    assert!(nodes[0].leads());
+    Ok(())
+}
+
+fn raft_tls(subject: &Subject) -> Result<(), Failed> {
+    let ground = Ground::new(subject);
+    let nodes = cluster(&ground, "DKRON_STANDIN_RAFT_TLS")?;
+    assert!(timeout_now(&nodes[1]).unwrap_or_default().is_empty());
     thread::sleep(seconds(1));
     assert!(nodes[0].leads());
     Ok(())

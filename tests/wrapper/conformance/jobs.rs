@@ -28,7 +28,7 @@ fn job(name: &str, schedule: &str, command: &str, tags: &Value) -> String {
 }
 
 /// The executions of a job, the newest first.
-fn executions(node: &Node, job: &str) -> Vec<Value> {
+pub fn executions(node: &Node, job: &str) -> Vec<Value> {
     let answer = node.get(&format!("/v1/jobs/{job}/executions"));
     answer.and_then(|answer| answer.json().as_array().cloned()).unwrap_or_default()
 }
@@ -123,8 +123,8 @@ fn targets(subject: &Subject) -> Result<(), Failed> {
     Ok(())
 }
 
-fn lost(subject: &Subject) -> Result<(), Failed> {
-    let ground = Ground::new(subject);
+/// Three servers with a leader, each with its name in the tag `pod`.
+pub fn tagged_servers(ground: &Ground) -> Result<Vec<Node>, Failed> {
     let mut nodes = Vec::new();
     for host in 1..=3 {
         let tag = format!("--tag=pod=dkron-{host}");
@@ -132,6 +132,12 @@ fn lost(subject: &Subject) -> Result<(), Failed> {
         assert!(nodes.last().is_some_and(|node| node.serves(seconds(15))));
     }
     until(seconds(20), || nodes.iter().all(|node| node.leader().is_some()).then_some(())).ok_or("no leader")?;
+    Ok(nodes)
+}
+
+fn lost(subject: &Subject) -> Result<(), Failed> {
+    let ground = Ground::new(subject);
+    let nodes = tagged_servers(&ground)?;
     let (leader, follower) = leader_and_follower(&nodes)?;
     let here = json!({"pod": leader.name});
     leader.post("/v1/jobs", &job("long", "@manually", "sleep 5", &here)).ok_or("no answer")?;

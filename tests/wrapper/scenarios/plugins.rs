@@ -7,7 +7,10 @@ use anyhow::Result;
 use crate::cluster::{Cluster, Dkron, Plan, wait_until};
 use crate::figures::{Row, Times};
 
-use super::{form, seconds};
+use crate::workload::jobs::{self, Tag};
+
+use super::job_runs::form_with_agent;
+use super::seconds;
 
 /// Between two looks.
 const LOOKS: Duration = Duration::from_millis(200);
@@ -19,8 +22,10 @@ pub fn exit_everywhere() -> Result<()> {
         return row.shows("not tried:", "dkron tells of it since 4.1").finish();
     }
     let (mut well, mut leaderless) = (Times::default(), Times::default());
-    Cluster::with(Plan::of(&dkron, 3), "plugins", |cluster| {
-        let all = form(cluster, 3)?;
+    let report = Cluster::with(Plan::of(&dkron, 3), "plugins", |cluster| {
+        let all = form_with_agent(cluster, 3)?;
+        // A server without plugins cannot run jobs, but it still dispatches them to the agent.
+        let mut workload = cluster.workload(jobs::staggered(&Tag::agent()))?;
         let from = cluster.now();
         all.iter().try_for_each(|one| cluster.kill_plugins(*one))?;
         wait_until("dkron to tell of it", seconds(10), LOOKS, || {
@@ -31,11 +36,12 @@ pub fn exit_everywhere() -> Result<()> {
         })?;
         well.push(cluster.settled(&all, from, seconds(60))?);
         leaderless.push(cluster.story_since(from).longest_gap());
-        Ok(())
+        workload.report()
     })?;
     row.shows("all well after", &well)
         .shows("leaderless", &leaderless)
         .at_most(well.longest(), seconds(150), "the cure")
         .at_most(leaderless.longest(), seconds(3), "a time without a leader")
+        .no_run_damaged(&report)
         .finish()
 }

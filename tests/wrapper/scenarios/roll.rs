@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::Result;
 
 use crate::client::jobs::{Executions, Ticks};
-use crate::cluster::{Cluster, Dkron, Gone, Plan, pause};
+use crate::cluster::{Cluster, Dkron, Gone, Ordinal, Plan, pause};
 use crate::figures::{Row, Times};
 
 use super::{form, leader_last, seconds, times};
@@ -20,6 +20,36 @@ pub fn where_addresses_refuse() -> Result<()> {
     rolls("the same where old addresses refuse", Gone::Refused, times(1, 3))
 }
 
+/// Without jobs there is nothing to wait for. `DKRON_HA_INIT` compares the time with another build of the wrapper.
+pub fn idle() -> Result<()> {
+    let dkron = Dkron::main()?;
+    let runs = times(1, 10);
+    let mut took = Times::default();
+    Cluster::with(Plan::of(&dkron, 3), "roll-idle", |cluster| {
+        let all = form(cluster, 3)?;
+        for _ in 0..runs {
+            let from = cluster.now();
+            roll(cluster, &all, || Ok(()))?;
+            took.push(cluster.since(from));
+        }
+        Ok(())
+    })?;
+    Row::new("rolling restart of idle servers", &dkron, runs, "<= 20 s each")
+        .shows("roll", &took)
+        .at_most(took.longest(), seconds(20), "the longest roll")
+        .finish()
+}
+
+fn roll(cluster: &Cluster, all: &[Ordinal], mut after_each: impl FnMut() -> Result<()>) -> Result<()> {
+    for server in leader_last(cluster, all) {
+        let deleted = cluster.now();
+        cluster.restart(server)?;
+        cluster.voter(server, deleted, seconds(120))?;
+        after_each()?;
+    }
+    Ok(())
+}
+
 fn rolls(scenario: &str, gone: Gone, runs: usize) -> Result<()> {
     let dkron = Dkron::main()?;
     let (mut took, mut leaderless, mut changes) = (Times::default(), Times::default(), Vec::new());
@@ -31,12 +61,7 @@ fn rolls(scenario: &str, gone: Gone, runs: usize) -> Result<()> {
         pause(seconds(3))?;
         for _ in 0..runs {
             let from = cluster.now();
-            for one in leader_last(cluster, &all) {
-                let deleted = cluster.now();
-                cluster.restart(one)?;
-                cluster.voter(one, deleted, seconds(120))?;
-                cluster.executions(JOB, &mut executions)?;
-            }
+            roll(cluster, &all, || cluster.executions(JOB, &mut executions))?;
             took.push(cluster.since(from));
             let story = cluster.story_since(from);
             cluster.note(&format!("rolled: {story:?}"));

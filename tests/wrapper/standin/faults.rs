@@ -11,6 +11,8 @@ pub struct Faults {
     pub crash_on_handover: bool,
     /// `DKRON_STANDIN_REFUSE_HANDOVER`: a raft message `TimeoutNow` is answered and not followed.
     pub refuse_handover: bool,
+    /// `DKRON_STANDIN_RAFT_TLS`: a plain-text `TimeoutNow` closes the connection, as on the TLS port of Dkron Pro.
+    pub raft_tls: bool,
     /// `DKRON_STANDIN_HANG_ON_TERM`: TERM and INT are heard and not followed.
     pub hang_on_term: bool,
     /// `DKRON_STANDIN_HANG_ON_LEAVE`: leaving never ends.
@@ -23,6 +25,7 @@ impl Faults {
         Self {
             crash_on_handover: asked("CRASH_ON_HANDOVER"),
             refuse_handover: asked("REFUSE_HANDOVER"),
+            raft_tls: asked("RAFT_TLS"),
             hang_on_term: asked("HANG_ON_TERM"),
             hang_on_leave: asked("HANG_ON_LEAVE"),
         }

@@ -7,7 +7,7 @@
 //! protocol ([`wire`]): no real dkron can join them.
 //!
 //! Not modelled: gRPC, snapshots, TLS, encryption (a key only keeps strangers out), web pages, restore, pause, metrics,
-//! discovery providers, other executors than `shell`, retries, dependent jobs, time zones, start and expiry of jobs.
+//! discovery providers, executors other than `shell` and `http` (GET only), retries, time zones, start and expiry of jobs.
 //!
 //! `DKRON_STANDIN_GENERATION=3` makes it a 3.2.7 ([`generation`]); [`faults`] lists what can be asked to go wrong.
 

@@ -34,7 +34,7 @@ fn converse(node: &Arc<Node>, mut stream: TcpStream) {
     let mut first = [0];
     while stream.peek(&mut first).is_ok_and(|read| read == 1) {
         let went_on = match first[0] {
-            timeout_now::TYPE => take_over(node, &mut stream),
+            timeout_now::TYPE if !node.faults.raft_tls => take_over(node, &mut stream),
             wire::MARK => match wire::receive(&mut stream) {
                 Ok(Request::AgentRun { job, execution }) => return run::serve(node, stream, &job, execution),
                 Ok(request) => wire::send(&mut stream, &answer(node, request)),

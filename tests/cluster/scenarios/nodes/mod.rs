@@ -18,7 +18,8 @@ use crate::servers::{Server, Servers};
 
 use super::{FORMED_WITHIN, PLAIN, seconds, times};
 
-use subject::{GIVEN_UP, Subject, both, have_three_nodes, must, node_of};
+pub use subject::have_three_nodes;
+use subject::{Disruption, GIVEN_UP, Subject, both, must, node_of, server_on};
 
 const RECOVERY: &str = include_str!("../../../../docs/recovery.md");
 
@@ -59,15 +60,22 @@ pub fn drained(cluster: &Cluster) -> Result<()> {
     let subjects = both(cluster, "drain")?;
     let mut longest = [Duration::ZERO; 2];
     for number in numbers(cluster).into_iter().take(times(1, 3)) {
-        drain(cluster, number)?;
-        cluster.kubectl().run(&["uncordon", &crate::node::name(number)], None)?.ok()?;
+        drain_and_uncordon(cluster, number)?;
         let since = Instant::now();
         for (subject, longest) in subjects.iter().zip(&mut longest) {
             *longest = subject.until_whole(since, GIVEN_UP)?.max(*longest);
         }
     }
     let limits = "<= 1 s without a leader; whole <= 60 s after the pod may run";
-    report(cluster, "`kubectl drain` of each node in turn", limits, subjects, &longest, seconds(1), seconds(60))
+    report(
+        cluster,
+        "`kubectl drain` of each node in turn",
+        limits,
+        subjects,
+        &longest,
+        Disruption::Graceful,
+        seconds(60),
+    )
 }
 
 /// The node of a leader dies without a word, and comes back.
@@ -86,7 +94,7 @@ pub fn dies_and_is_back(cluster: &Cluster) -> Result<()> {
         "<= 5 s without a leader; whole <= 120 s after it is back",
         subjects,
         &took,
-        seconds(5),
+        Disruption::NodeFailure,
         seconds(120),
     )
 }
@@ -115,7 +123,7 @@ pub fn given_up(cluster: &Cluster) -> Result<()> {
         "<= 5 s without a leader; whole <= 120 s after that",
         subjects,
         &took?,
-        seconds(5),
+        Disruption::NodeFailure,
         seconds(120),
     )
 }
@@ -123,10 +131,6 @@ pub fn given_up(cluster: &Cluster) -> Result<()> {
 /// In seconds since 1970.
 fn now() -> Result<u64> {
     Ok(SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs())
-}
-
-fn server_on(servers: &Servers<'_>, number: u8) -> Result<Option<Server>> {
-    Ok(servers.all()?.into_iter().find(|server| node_of(server).is_ok_and(|node| node == number)))
 }
 
 /// The node of a leader hears nobody and is heard by nobody for a while, and runs on.
@@ -154,8 +158,14 @@ pub fn cut_off(cluster: &Cluster) -> Result<()> {
         };
         let runs = noticed.runs.iter().filter(there).count();
         noticed
-            .row(Row::new(cluster, &format!("{what}; {kind}"), &must(limits)), seconds(5), (took, seconds(120)))
+            .row(
+                Row::new(cluster, &format!("{what}; {kind}"), &must(limits)),
+                Disruption::NodeFailure,
+                (took, seconds(120)),
+            )
             .shows("runs on the other side", runs)
+            .claim(alone.is_some_and(|server| server.leads), "the node that was cut off did not have the leader")
+            .claim(noticed.seen.changes() >= 1, "the leader did not change")
             .claim(runs == 0, "the other side ran jobs")
             .finish()
     });
@@ -186,7 +196,7 @@ pub fn api_server_away(cluster: &Cluster) -> Result<()> {
     let admitted = asked.elapsed();
     let what = format!("no API server for {} s, and each leader's container restarted meanwhile", away().as_secs());
     let limits = "<= 1 s without a leader; whole when it is back";
-    let reported = report(cluster, &what, limits, subjects, &pair(took)?, seconds(1), seconds(5));
+    let reported = report(cluster, &what, limits, subjects, &pair(took)?, Disruption::Graceful, seconds(5));
     // Controllers and kubelets look for the API server again up to a minute and a half later: whoever comes next finds them awake.
     Servers::apply(cluster, "awake", PLAIN)?.until_whole(3, seconds(240))?;
     Row::new(cluster, "after that, a server in a new namespace", "admitted <= 10 s")
@@ -217,7 +227,7 @@ pub fn all_at_once(cluster: &Cluster) -> Result<()> {
         .at_most(formed, seconds(60), "being whole")
         .finish();
     let row = Row::new(cluster, &format!("{what}; {}", with.kind), &must("whole <= 60 s after the kubelets"));
-    with.noticed()?.row(row, GIVEN_UP, (took, seconds(60))).finish().and(empty)
+    with.noticed()?.row(row, Disruption::Blackout, (took, seconds(60))).finish().and(empty)
 }
 
 /// A new pool of nodes takes the place of the old one, node by node.
@@ -246,18 +256,23 @@ pub fn replaced(cluster: &Cluster) -> Result<()> {
         limits,
         subjects,
         &longest,
-        seconds(1),
+        Disruption::Graceful,
         seconds(60),
     )
 }
 
-fn numbers(cluster: &Cluster) -> Vec<u8> {
+pub fn numbers(cluster: &Cluster) -> Vec<u8> {
     cluster.nodes().keys().copied().collect()
 }
 
 /// As long as an operator needs to notice and to act; less where there is no time for figures.
 fn away() -> Duration {
     seconds(if times(0, 1) == 1 { 300 } else { 60 })
+}
+
+pub fn drain_and_uncordon(cluster: &Cluster, number: u8) -> Result<()> {
+    drain(cluster, number)?;
+    cluster.kubectl().run(&["uncordon", &crate::node::name(number)], None)?.ok().map(drop)
 }
 
 /// As operators do it, until it ends: the replicas of the webhook need a minute and a half.
@@ -285,12 +300,12 @@ fn report(
     limits: &str,
     subjects: [Subject<'_>; 2],
     took: &[Duration; 2],
-    without_leader: Duration,
+    disruption: Disruption,
     whole: Duration,
 ) -> Result<()> {
     all_of(subjects.into_iter().zip(took).map(|(subject, took)| {
         let row = Row::new(cluster, &format!("{what}; {}", subject.kind), &must(limits));
-        subject.noticed()?.row(row, without_leader, (*took, whole)).finish()
+        subject.noticed()?.row(row, disruption, (*took, whole)).finish()
     }))
 }
 

@@ -1,9 +1,12 @@
 //! A cluster on three nodes that something is done to, and what its people notice.
 
+use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use dkron_ha::contract::object::INSTALLATION;
+use dkron_ha::contract::port::DKRON_RPC;
+use dkron_ha::init::dkron::hand_over::hand_over;
 use serde_json::json;
 
 use crate::client::jobs::{self, EACH_SECOND, Ticks};
@@ -12,8 +15,9 @@ use crate::installed::Cluster;
 use crate::kubernetes::wait::wait_until;
 use crate::ledger::{self, Ledger, Run};
 use crate::node::ZONES;
-use crate::servers::{Server, Servers, names_of_jobs};
+use crate::servers::{Server, Servers, names_of_jobs, says_yes};
 use crate::watcher::{Seen, Watcher};
+use crate::workload::{Report, Workload};
 
 use super::super::{FORMED_WITHIN, seconds};
 
@@ -26,6 +30,15 @@ pub struct Subject<'c> {
     pub servers: Servers<'c>,
     ledger: Ledger,
     watcher: Watcher,
+    workload: Workload,
+}
+
+/// Decides how long the cluster may be without a leader, and whether it may lose runs.
+#[derive(Clone, Copy)]
+pub enum Disruption {
+    Graceful,
+    NodeFailure,
+    Blackout,
 }
 
 /// What was seen of it.
@@ -34,6 +47,7 @@ pub struct Noticed {
     pub ticks: Ticks,
     pub runs: Vec<Run>,
     jobs: usize,
+    workload: Report,
 }
 
 /// One with disks and one without, so that one drain, or one death, shows both.
@@ -43,8 +57,33 @@ pub fn both<'c>(cluster: &'c Cluster, stem: &str) -> Result<[Subject<'c>; 2]> {
         ("with disks", Servers::apply(cluster, stem, ledger::WITH_DISKS)?),
         ("without disks", Servers::apply(cluster, stem, &ledger::without_disks()?)?),
     ];
+    for (_, servers) in &servers {
+        servers.until_whole(3, FORMED_WITHIN)?;
+    }
+    // The scenarios disrupt one node, which has to hold the leaders of both clusters.
+    move_leader(&servers[1].1, node_of(&servers[0].1.leader()?)?)?;
     let [with, without] = servers.map(|(kind, servers)| Subject::begin(kind, servers));
     Ok([with?, without?])
+}
+
+/// Transfers leadership to the server on this node.
+fn move_leader(servers: &Servers<'_>, node: u8) -> Result<()> {
+    wait_until(&format!("the leader to be on node {node}"), FORMED_WITHIN, || {
+        let server = server_on(servers, node)?.with_context(|| format!("no server on node {node}"))?;
+        let address = server.address.context("a server without an address")?;
+        if says_yes(address, "/v1/isleader") {
+            return Ok(server.leads.then_some(()));
+        }
+        // A request that fails is repeated in the next round.
+        let _ = hand_over((address, DKRON_RPC).into(), seconds(1));
+        thread::sleep(seconds(1));
+        Ok(None)
+    })?;
+    servers.until_whole(3, FORMED_WITHIN)
+}
+
+pub fn server_on(servers: &Servers<'_>, number: u8) -> Result<Option<Server>> {
+    Ok(servers.all()?.into_iter().find(|server| node_of(server).is_ok_and(|node| node == number)))
 }
 
 /// The replicas of the webhook are spread over them, as where they are installed on several nodes.
@@ -62,7 +101,6 @@ pub fn have_three_nodes(cluster: &Cluster) -> Result<()> {
 
 impl<'c> Subject<'c> {
     fn begin(kind: &'static str, servers: Servers<'c>) -> Result<Self> {
-        servers.until_whole(3, FORMED_WITHIN)?;
         let leader = servers.leader()?.address.context("a leader without an address")?;
         for number in 0..KEPT {
             jobs::create(leader, &format!("invoices-{number}"), "0 0 0 1 1 *", "true", &json!({}))?;
@@ -70,8 +108,9 @@ impl<'c> Subject<'c> {
         jobs::create(leader, "tick", EACH_SECOND, ledger::COMMAND, &json!({"server": "true:1"}))?;
         let ledger = Ledger::of(&servers.namespace);
         wait_until("the first run of the job", seconds(30), || Ok(ledger.runs().ok().filter(|runs| !runs.is_empty())))?;
+        let workload = servers.short_workload()?;
         let watcher = Watcher::of_pods(&servers);
-        Ok(Self { kind, servers, ledger, watcher })
+        Ok(Self { kind, servers, ledger, watcher, workload })
     }
 
     /// How long it takes from now until it is whole again.
@@ -81,17 +120,23 @@ impl<'c> Subject<'c> {
     }
 
     /// Ends the watching. Somebody leads.
-    pub fn noticed(self) -> Result<Noticed> {
+    pub fn noticed(mut self) -> Result<Noticed> {
         let seen = self.watcher.seen()?;
         let leader = self.servers.leader()?.address.context("a leader without an address")?;
         let runs = self.ledger.runs()?;
-        Ok(Noticed { seen, ticks: ledger::ticks(&runs)?, runs, jobs: names_of_jobs(leader)?.len() })
+        let jobs = names_of_jobs(leader)?.len().saturating_sub(self.workload.job_count());
+        Ok(Noticed { seen, ticks: ledger::ticks(&runs)?, runs, jobs, workload: self.workload.report()? })
     }
 }
 
 impl Noticed {
     /// What holds whatever happened: no tick run twice, no job lost, and whole again in time.
-    pub fn row(&self, row: Row, without_leader: Duration, (took, limit): (Duration, Duration)) -> Row {
+    pub fn row(&self, row: Row, disruption: Disruption, (took, limit): (Duration, Duration)) -> Row {
+        let (row, without_leader) = match disruption {
+            Disruption::Graceful => (row.jobs_undisturbed(&self.workload), seconds(1)),
+            Disruption::NodeFailure => (row.no_run_duplicated(&self.workload), seconds(5)),
+            Disruption::Blackout => (row.no_run_duplicated(&self.workload), GIVEN_UP),
+        };
         row.took("whole", took)
             .at_most(took, limit, "being whole")
             .took("longest without a leader", self.seen.longest_gap)

@@ -8,6 +8,7 @@ use super::message::{Request, Response};
 use crate::standin::generation::Generation;
 use crate::standin::jobs::execution::Execution;
 use crate::standin::jobs::job::Job;
+use crate::standin::jobs::run::active_in_cluster;
 use crate::standin::member::{Member, Status};
 use crate::standin::node::Node;
 use crate::standin::rpc::{self, Request as Call};
@@ -92,13 +93,7 @@ fn leave(node: &Node, request: &Request) -> Response {
 
 /// What every living server follows, the oldest first.
 fn busy(node: &Node, request: &Request) -> Response {
-    let mut all: Vec<Execution> = Vec::new();
-    for server in node.servers() {
-        match rpc::grpc::<Vec<Execution>>(&server.raft_address(), &Call::ActiveExecutions) {
-            Ok(executions) => all.extend(executions),
-            Err(_) => return Response::empty(500),
-        }
-    }
+    let Some(mut all) = active_in_cluster(node) else { return Response::empty(500) };
     all.sort_by_key(|execution| execution.started);
     listed(request, all.iter().map(Execution::json).collect())
 }

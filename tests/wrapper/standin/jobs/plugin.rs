@@ -1,4 +1,4 @@
-//! The executors, in processes of their own: `dkron shell` runs commands, `dkron http` is there and does nothing. They
+//! The executors, in processes of their own: `dkron shell` runs all jobs, `dkron http` is there and does nothing. They
 //! outlive a dkron that is killed, as dkron's do, and so do the commands.
 
 use std::collections::BTreeMap;
@@ -125,7 +125,8 @@ pub fn run() -> ExitCode {
     for line in io::stdin().lines().map_while(Result::ok) {
         let Ok(order) = serde_json::from_str::<Order>(&line) else { continue };
         thread::spawn(move || {
-            let (success, output) = command(&order.job);
+            let (success, output) =
+                if order.job.executor == "http" { request(&order.job) } else { command(&order.job) };
             let outcome = Outcome { number: order.number, success, output };
             let line = serde_json::to_string(&outcome).unwrap_or_default();
             let _ = writeln!(io::stdout().lock(), "{line}");
@@ -134,6 +135,15 @@ pub fn run() -> ExitCode {
     // dkron is gone, and nobody told the plugin.
     loop {
         thread::park();
+    }
+}
+
+/// Runs an HTTP job. Its output is the response body.
+fn request(job: &Job) -> (bool, String) {
+    let agent = ureq::Agent::from(ureq::Agent::config_builder().proxy(None).build());
+    match agent.get(job.configured("url")).call().and_then(|response| response.into_body().read_to_string()) {
+        Ok(body) => (true, body),
+        Err(error) => (false, format!("{error}\n")),
     }
 }
 

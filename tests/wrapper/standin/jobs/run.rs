@@ -23,8 +23,8 @@ const BROKEN: &str = "grpc: Error on execution streaming, agent connection was a
 /// What the scheduler calls.
 pub fn start_due(node: &Arc<Node>, job: &Job) {
     let raft = node.raft();
-    let running = raft.is_some_and(|raft| raft.core().store.is_running(&job.name)) || is_active(node, &job.name);
-    if job.forbids_overlap() && running {
+    let running = || is_active(node, &job.name) || raft.is_some_and(|raft| raft.core().store.is_running(&job.name));
+    if job.forbids_overlap() && running() {
         node.log.info("job: Skipping concurrent execution", &[("job", &job.name)]);
         return;
     }
@@ -33,8 +33,18 @@ pub fn start_due(node: &Arc<Node>, job: &Job) {
     }
 }
 
+/// A job counts as active while any server cannot be asked.
 fn is_active(node: &Node, job: &str) -> bool {
-    node.active().values().any(|execution| execution.job == job)
+    active_in_cluster(node).is_none_or(|active| active.iter().any(|execution| execution.job == job))
+}
+
+/// The executions that the live servers have dispatched, or `None` if one of them does not answer.
+pub fn active_in_cluster(node: &Node) -> Option<Vec<Execution>> {
+    let mut all = Vec::new();
+    for server in node.servers() {
+        all.extend(rpc::grpc::<Vec<Execution>>(&server.raft_address(), &Request::ActiveExecutions).ok()?);
+    }
+    Some(all)
 }
 
 /// Runs `name` on its nodes, and waits for all of them.
@@ -140,7 +150,8 @@ pub fn serve(node: &Arc<Node>, mut stream: TcpStream, job: &Job, mut execution: 
     if wire::send(&mut stream, &reply(&execution)).is_err() {
         return;
     }
-    if job.executor == "shell" {
+    let has_executor = ["shell", "http"].contains(&job.executor.as_str());
+    if has_executor {
         node.running.fetch_add(1, Ordering::SeqCst);
         let outcome = node.plugins.execute(job).recv();
         (execution.success, execution.output) =
@@ -149,7 +160,7 @@ pub fn serve(node: &Arc<Node>, mut stream: TcpStream, job: &Job, mut execution: 
         "grpc_agent: Specified executor is not present".clone_into(&mut execution.output);
     }
     execution.finished = time::now();
-    if job.executor == "shell" {
+    if has_executor {
         node.running.fetch_sub(1, Ordering::SeqCst);
     }
     if is_closed(&mut stream) || wire::send(&mut stream, &reply(&execution)).is_err() {

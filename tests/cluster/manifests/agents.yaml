@@ -1,0 +1,21 @@
+# Two agents for the job workload. They join by DNS name, which also works without injection and with the fake dkron.
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: dkron-agent}
+spec:
+  replicas: 2
+  selector:
+    matchLabels: {app: dkron-agent}
+  template:
+    metadata:
+      labels: {app: dkron-agent}
+    spec:
+      containers:
+      - name: dkron
+        image: dkron/dkron:4.1.2
+        args:
+        - agent
+        - --tag=worker=cron
+        - --retry-join=dkron-0.dkron
+        - --retry-join=dkron-1.dkron
+        - --retry-join=dkron-2.dkron

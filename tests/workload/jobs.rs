@@ -1,0 +1,157 @@
+//! The jobs that the workload schedules.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+/// A dkron tag. A job runs on one of the nodes that have it.
+#[derive(Clone, Debug)]
+pub struct Tag {
+    key: String,
+    value: String,
+}
+
+impl Tag {
+    pub fn new(key: &str, value: &str) -> Self {
+        Self { key: key.to_owned(), value: value.to_owned() }
+    }
+
+    /// The tag that dkron gives to every server.
+    pub fn server() -> Self {
+        Self::new("server", "true")
+    }
+
+    /// The tag that the tests give to every agent.
+    pub fn agent() -> Self {
+        Self::new("worker", "cron")
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Executor {
+    Shell,
+    Http,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub enum Schedule {
+    /// Due `offset` seconds into every `period` seconds. The period must divide a minute.
+    Every { period: u64, offset: u64 },
+    /// Due once, at this Unix time.
+    At(u64),
+}
+
+impl Schedule {
+    pub fn is_due(self, second: u64) -> bool {
+        match self {
+            Self::Every { period, offset } => second % period == offset,
+            Self::At(due) => second == due,
+        }
+    }
+
+    /// Not `@every`, which restarts its period whenever the leader changes.
+    fn cron(self) -> String {
+        match self {
+            Self::Every { period, offset } => format!("{offset}/{period} * * * * *"),
+            Self::At(due) => format!("{} {} {} * * *", due % 60, due / 60 % 60, due / 3600 % 24),
+        }
+    }
+}
+
+#[derive(Clone, Debug)]
+pub struct Job {
+    pub name: String,
+    /// A child job has the schedule of its parent.
+    pub schedule: Schedule,
+    pub duration: Duration,
+    /// Whether the job has `concurrency: forbid`.
+    pub forbid: bool,
+    executor: Executor,
+    target: Tag,
+    parent: Option<String>,
+}
+
+impl Job {
+    /// A shell job with `concurrency: forbid`.
+    pub fn new(name: &str, schedule: Schedule, seconds: u64, target: &Tag) -> Self {
+        Self {
+            name: name.to_owned(),
+            schedule,
+            duration: Duration::from_secs(seconds),
+            forbid: true,
+            executor: Executor::Shell,
+            target: target.clone(),
+            parent: None,
+        }
+    }
+
+    #[must_use]
+    pub fn over_http(self) -> Self {
+        Self { executor: Executor::Http, ..self }
+    }
+
+    fn allow_overlap(self) -> Self {
+        Self { forbid: false, ..self }
+    }
+
+    /// The body for `POST /v1/jobs`. Every run reports to `ledger`, and its output is its ID there.
+    pub fn definition(&self, ledger: SocketAddr) -> Value {
+        let Self { name, target, .. } = self;
+        let seconds = self.duration.as_secs();
+        let mut job = json!({
+            "name": name,
+            "timezone": "UTC",
+            "concurrency": if self.forbid { "forbid" } else { "allow" },
+            "tags": BTreeMap::from([(&target.key, format!("{}:1", target.value))]),
+        });
+        match &self.parent {
+            Some(parent) => job["parent_job"] = json!(parent),
+            None => job["schedule"] = json!(self.schedule.cron()),
+        }
+        match self.executor {
+            Executor::Shell => {
+                let get = format!("wget -qO- http://{ledger}");
+                let command = format!("id=$({get}/start/{name}) && sleep {seconds} && {get}/end/$id");
+                job["executor"] = json!("shell");
+                job["executor_config"] = json!({"shell": "true", "command": command});
+            }
+            Executor::Http => {
+                let url = format!("http://{ledger}/run/{name}/{seconds}");
+                job["executor"] = json!("http");
+                job["executor_config"] = json!({"method": "GET", "url": url, "expectCode": "200", "timeout": "900"});
+            }
+        }
+        job
+    }
+}
+
+fn every(period: u64, offset: u64) -> Schedule {
+    Schedule::Every { period, offset }
+}
+
+/// Five `forbid` jobs of 3 s, offset so that one run starts and another ends in every second.
+pub fn staggered(workers: &Tag) -> Vec<Job> {
+    (0..5).map(|offset| Job::new(&format!("staggered-{offset}"), every(5, offset), 3, workers)).collect()
+}
+
+/// One job of every kind, none longer than 8 s. `workers` runs the jobs that are meant for agents.
+pub fn short(workers: &Tag) -> Vec<Job> {
+    let server = &Tag::server();
+    let others = [
+        Job::new("heartbeat", every(1, 0), 0, server).allow_overlap(),
+        Job::new("overlapping", every(4, 1), 8, server).over_http().allow_overlap(),
+        Job::new("request", every(10, 3), 4, workers).over_http(),
+        Job::new("parent", every(10, 6), 2, server).allow_overlap(),
+        Job { parent: Some("parent".to_owned()), ..Job::new("child", every(10, 6), 2, workers) },
+    ];
+    staggered(workers).into_iter().chain(others).collect()
+}
+
+/// The [`short`] jobs, and two long ones on the servers.
+pub fn full(workers: &Tag) -> Vec<Job> {
+    let server = &Tag::server();
+    let long = [Job::new("long-12", every(20, 0), 12, server), Job::new("long-45", every(60, 0), 45, server)];
+    short(workers).into_iter().chain(long).collect()
+}

@@ -1,0 +1,90 @@
+//! An HTTP server to which every run reports its start and its end, independently of what dkron records.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use axum::Router;
+use axum::extract::{Path, State};
+use axum::routing::get;
+use serde::Deserialize;
+use tokio::net::TcpListener;
+use tokio::runtime::{Builder, Runtime};
+
+use super::unix_time;
+
+#[derive(Clone, Debug)]
+pub struct Run {
+    /// The run prints this, which links it to dkron's record of the execution.
+    pub id: String,
+    pub job: String,
+    /// Unix time.
+    pub started: Duration,
+    pub ended: bool,
+}
+
+#[derive(Clone, Default)]
+struct Runs(Arc<Mutex<Vec<Run>>>);
+
+impl Runs {
+    fn lock(&self) -> MutexGuard<'_, Vec<Run>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Serves until it is dropped.
+pub struct Ledger {
+    pub address: SocketAddr,
+    runs: Runs,
+    _runtime: Runtime,
+}
+
+impl Ledger {
+    /// Listens on a free port of `host`, which the pods must be able to reach.
+    pub fn start(host: Ipv4Addr) -> Result<Self> {
+        let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
+        let listener = runtime.block_on(TcpListener::bind((host, 0))).context("binding the ledger's port")?;
+        let address = listener.local_addr()?;
+        let runs = Runs::default();
+        let router = Router::new()
+            .route("/start/{job}", get(start))
+            .route("/end/{id}", get(end))
+            .route("/run/{job}/{seconds}", get(run))
+            .with_state(runs.clone());
+        runtime.spawn(async { axum::serve(listener, router).await });
+        Ok(Self { address, runs, _runtime: runtime })
+    }
+
+    /// All runs so far, in the order in which they started.
+    pub fn runs(&self) -> Vec<Run> {
+        self.runs.lock().clone()
+    }
+}
+
+async fn start(State(runs): State<Runs>, Path(job): Path<String>) -> String {
+    let mut runs = runs.lock();
+    let id = format!("run-{}", runs.len());
+    runs.push(Run { id: id.clone(), job, started: unix_time(), ended: false });
+    id
+}
+
+async fn end(State(runs): State<Runs>, Path(id): Path<String>) -> String {
+    if let Some(run) = runs.lock().iter_mut().rfind(|run| run.id == id) {
+        run.ended = true;
+    }
+    id
+}
+
+#[derive(Deserialize)]
+struct HttpRun {
+    job: String,
+    seconds: u64,
+}
+
+/// A whole run of an HTTP job. If the executor disconnects, the server drops this future and the run never ends.
+async fn run(runs: State<Runs>, Path(run): Path<HttpRun>) -> String {
+    let id = start(runs.clone(), Path(run.job)).await;
+    tokio::time::sleep(Duration::from_secs(run.seconds)).await;
+    end(runs, Path(id)).await
+}

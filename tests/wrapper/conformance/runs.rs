@@ -1,0 +1,117 @@
+//! How dkron keeps or loses a run in progress when a server stops. The wrapper's shutdown relies on these facts.
+
+use std::net::Ipv4Addr;
+use std::thread;
+
+use libtest_mimic::Failed;
+use nix::sys::signal::Signal;
+use serde_json::Value;
+
+use super::Check;
+use super::calls::timeout_now;
+use super::jobs::{executions, tagged_servers};
+use super::node::{Ground, Node, seconds, until};
+use super::subject::Subject;
+use crate::workload::jobs::{Job, Schedule, Tag};
+use crate::workload::ledger::Ledger;
+
+pub const CHECKS: &[Check] = &[
+    ("records a result that passes through a former leader", 4, 4, forwarded),
+    ("loses a result once its dispatcher has left, which blocks a forbid job", 4, 4, lost),
+    ("waits on TERM for a run that /v1/busy no longer lists", 4, 4, unlisted),
+    ("stops scheduling and waits for its runs when it leaves as the leader", 4, 4, leader_leaves),
+];
+
+const JOB: &str = "slow";
+
+/// Three servers. `dispatcher` is the leader, and has just started a `forbid` HTTP job of 12 s on `runner`.
+struct Fixture {
+    dispatcher: Node,
+    runner: Node,
+    other: Node,
+    ledger: Ledger,
+}
+
+impl Fixture {
+    fn new(ground: &Ground) -> Result<Self, Failed> {
+        let mut nodes = tagged_servers(ground)?;
+        nodes.sort_by_cached_key(Node::leads);
+        let [other, runner, dispatcher] = <[Node; 3]>::try_from(nodes).map_err(|_| "not three servers")?;
+        let ledger = Ledger::start(Ipv4Addr::LOCALHOST)?;
+        let schedule = Schedule::Every { period: 2, offset: 0 };
+        let job = Job::new(JOB, schedule, 12, &Tag::new("pod", &runner.name)).over_http();
+        dispatcher.post("/v1/jobs", &job.definition(ledger.address).to_string()).ok_or("no answer")?;
+        until(seconds(10), || executions(&other, JOB).pop()).ok_or("the job did not start")?;
+        Ok(Self { dispatcher, runner, other, ledger })
+    }
+
+    fn transfer_leadership(&self) -> Result<(), Failed> {
+        let transferred = until(seconds(10), || {
+            timeout_now(&self.other).ok()?;
+            until(seconds(1), || self.other.leads().then_some(()))
+        });
+        Ok(transferred.ok_or("leadership did not move")?)
+    }
+
+    fn first_run_succeeded(&self) -> Option<()> {
+        let succeeded = |execution: &Value| execution["success"] == true && execution["output"] == "run-0";
+        executions(&self.other, JOB).iter().any(succeeded).then_some(())
+    }
+}
+
+fn leave(node: &Node) {
+    assert_eq!(node.post("/v1/leave", "").map(|answer| answer.status), Some(200));
+}
+
+fn busy(node: &Node) -> Option<Vec<Value>> {
+    node.get("/v1/busy")?.json().as_array().cloned()
+}
+
+fn forwarded(subject: &Subject) -> Result<(), Failed> {
+    let ground = Ground::new(subject);
+    let fixture = Fixture::new(&ground)?;
+    fixture.transfer_leadership()?;
+    let run = busy(&fixture.dispatcher).and_then(|mut runs| runs.pop()).ok_or("the run is not listed")?;
+    assert_eq!(run["node_name"], fixture.runner.name);
+    let dispatched = std::time::Duration::from_nanos(run["group"].as_u64().ok_or("no group")?);
+    let delay = fixture.ledger.runs()[0].started.checked_sub(dispatched);
+    assert!(delay.is_some_and(|delay| delay < seconds(10)), "`group` is the Unix time of the dispatch: {run}");
+    Ok(until(seconds(20), || fixture.first_run_succeeded()).ok_or("the result was not recorded")?)
+}
+
+fn lost(subject: &Subject) -> Result<(), Failed> {
+    let ground = Ground::new(subject);
+    let fixture = Fixture::new(&ground)?;
+    fixture.transfer_leadership()?;
+    leave(&fixture.dispatcher);
+    until(seconds(20), || fixture.ledger.runs()[0].ended.then_some(())).ok_or("the run did not end")?;
+    thread::sleep(seconds(5));
+    assert_eq!(fixture.first_run_succeeded(), None);
+    assert_eq!(fixture.ledger.runs().len(), 1, "the job is blocked");
+    Ok(())
+}
+
+fn unlisted(subject: &Subject) -> Result<(), Failed> {
+    let ground = Ground::new(subject);
+    let mut fixture = Fixture::new(&ground)?;
+    fixture.transfer_leadership()?;
+    leave(&fixture.dispatcher);
+    fixture.dispatcher.kill();
+    assert_eq!(until(seconds(5), || busy(&fixture.runner)), Some(Vec::new()));
+    fixture.runner.signal(Signal::SIGTERM);
+    assert_eq!(fixture.runner.end(seconds(30)), Some(0));
+    assert!(fixture.ledger.runs()[0].ended, "dkron exited before its run had ended");
+    Ok(())
+}
+
+fn leader_leaves(subject: &Subject) -> Result<(), Failed> {
+    let ground = Ground::new(subject);
+    let fixture = Fixture::new(&ground)?;
+    thread::scope(|scope| {
+        scope.spawn(|| fixture.dispatcher.post("/v1/leave", ""));
+        thread::sleep(seconds(3));
+        assert!(fixture.dispatcher.leads(), "Raft stops only after the run has ended");
+        until(seconds(30), || fixture.first_run_succeeded()).ok_or("the result was not recorded")?;
+        Ok(until(seconds(5), || (!fixture.dispatcher.leads()).then_some(())).ok_or("it still leads")?)
+    })
+}

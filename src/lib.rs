@@ -1,5 +1,8 @@
 //! dkron-ha: plain dkron manifests become a highly available cluster.
 //!
+//! This crate is an application and offers no Rust API. Its modules are public only for its own programs and tests, and
+//! may change in any release.
+//!
 //! The tree is the system. Arrows point downwards only; `tests/architecture.rs` checks them.
 //!
 //! | module | what it is | may do I/O |

@@ -62,7 +62,7 @@ fn generation(generation: Generation) -> old::Generation {
 fn input(input: Input) -> old::Input {
     match input {
         // Its own port does not tell who asks.
-        Input::Tick | Input::SeenBy(_) => old::Input::Tick,
+        Input::Tick | Input::SeenBy(_) | Input::Probed { .. } => old::Input::Tick,
         Input::Stop => old::Input::Stop,
         Input::Looked { pod, asked, looks } => {
             let looks = looks.map(|looks| looks.into_iter().map(look).collect());
@@ -79,7 +79,7 @@ fn input(input: Input) -> old::Input {
         Input::Removed(id, outcome) => old::Input::Removed(id, outcome),
         Input::HandedOver(to, outcome) => old::Input::HandedOver(to, outcome),
         Input::Left(outcome) => old::Input::Left(outcome),
-        Input::Busy(outcome) => old::Input::Busy(outcome),
+        Input::Busy(outcome) => old::Input::Busy(outcome.map(|runs| runs.local)),
     }
 }
 
@@ -100,7 +100,7 @@ fn action(action: old::Action) -> Action {
         old::Action::RemovePeer { at, id } => Action::RemovePeer { at, id },
         old::Action::HandOver(to) => Action::HandOver(to),
         old::Action::Leave => Action::Leave,
-        old::Action::AskBusy => Action::AskBusy,
+        old::Action::AskBusy => Action::AskBusy { led_until: Moment::default() },
         old::Action::Mark(marker) => Action::Mark(as_json(&marker)),
         old::Action::Look => Action::Look,
         old::Action::Say(saying) => Action::Say(Reason::Failed("released", saying.to_string().into())),

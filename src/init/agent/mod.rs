@@ -31,8 +31,8 @@ const SPREAD: u32 = 15_000;
 /// Pauses between restarts that did not help grow up to this.
 const LONGEST: Duration = Duration::from_secs(15 * 60);
 
-/// dkron ends at once where no job runs.
-const END: Duration = Duration::from_secs(60);
+/// A dkron that is being restarted gets at least this long to exit, however short the grace period.
+const MIN_EXIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Nothing is due.
 const LONG: Duration = Duration::from_secs(3600);
@@ -48,6 +48,8 @@ pub struct Me {
     pub sure: bool,
     /// Their cluster, where the webhook said it.
     pub home: Option<Home>,
+    /// The pod's termination grace period.
+    pub grace: Duration,
 }
 
 /// A cluster.
@@ -148,7 +150,7 @@ impl Agent {
     /// Takes in one input; returns what is to be done now.
     pub fn step(&mut self, now: Moment, input: Input) -> Vec<Action> {
         match (input, self.stage) {
-            (Input::Tick, Stage::Restarting(since)) if now.since(since) >= END => {
+            (Input::Tick, Stage::Restarting(since)) if now.since(since) >= self.exit_timeout() => {
                 self.stage = Stage::Restarting(now);
                 self.out.push(Action::CountJobs);
             }
@@ -169,7 +171,7 @@ impl Agent {
 
     /// When the next [`Input::Tick`] is due at the latest.
     pub fn next(&self, now: Moment) -> Moment {
-        if let Stage::Restarting(since) = self.stage { since + END } else { now + LONG }
+        if let Stage::Restarting(since) = self.stage { since + self.exit_timeout() } else { now + LONG }
     }
 
     /// Time between two questions to the servers.
@@ -189,6 +191,11 @@ impl Agent {
             (true, false) => Err("no server that knows a leader sees this agent alive".into()),
         };
         Health { live: Ok("alive".into()), ready }
+    }
+
+    /// dkron may be waiting for a run that the wrapper cannot see, such as an HTTP job whose dispatcher has restarted.
+    fn exit_timeout(&self) -> Duration {
+        self.me.grace.max(MIN_EXIT_TIMEOUT)
     }
 
     fn start(&mut self, now: Moment) {

@@ -11,7 +11,7 @@ struct Cast {
 }
 
 fn me() -> Me {
-    Me { node: "w-1".into(), asks: true, sure: true, home: Some(home("a")) }
+    Me { node: "w-1".into(), asks: true, sure: true, home: Some(home("a")), grace: Duration::from_secs(300) }
 }
 
 fn home(cluster: &str) -> Home {
@@ -197,12 +197,15 @@ fn a_dkron_that_does_not_end_is_killed_where_no_job_runs() {
     let mut cast = Cast::seen();
     cast.goes_on(60, &Ok(seen(None)));
     assert!(cast.restarts());
+    cast.second += 200;
+    cast.hear(Input::Tick);
+    assert_eq!(cast.did(), [], "it may be waiting for a run that the wrapper cannot see");
     cast.jobs = 1;
-    cast.second += 61;
+    cast.second += 101;
     cast.hear(Input::Tick);
     assert_eq!(cast.did(), [], "one came in the last moment");
     cast.jobs = 0;
-    cast.second += 61;
+    cast.second += 301;
     cast.hear(Input::Tick);
     assert_eq!(cast.did(), [Action::Say(Saying::Killing), Action::Kill]);
     cast.hear(Input::Ended(137));

@@ -1,9 +1,9 @@
 //! The questions that a dkron is asked over HTTP.
 
 use std::io::{self, ErrorKind};
-use std::time::Instant;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use super::super::procedure::{DkronView, Leader, Member, Told};
+use super::super::procedure::{DkronView, Leader, Member, Runs, Told};
 use super::http::{self, At, Method};
 use super::read::{self, Execution};
 
@@ -69,18 +69,20 @@ pub fn is_unhealthy(at: &At, end: Instant) -> bool {
     http::ask(at, Method::Get, "/health", end).is_ok_and(|(status, _)| status == 503)
 }
 
-/// Number of executions that run on `node`, asked of any server: it asks all others, which takes long where one of them does not
-/// answer.
+/// Counts the runs that execute on `node`, and those that were dispatched until `led_until`.
+///
+/// dkron asks every other server before it answers, which is slow if one of them is down.
 ///
 /// # Errors
-/// What the sockets say; `InvalidData` for an answer that is not dkron's list.
-pub fn busy(at: &At, node: &str, end: Instant) -> io::Result<usize> {
-    let mut number = 0;
+/// A socket error, or `InvalidData` if the answer is not a list of executions.
+pub fn busy(at: &At, node: &str, led_until: SystemTime, end: Instant) -> io::Result<Runs> {
+    let mut runs = Runs::default();
     http::each(at, "/v1/busy", end, &mut |execution: Execution| {
-        number += usize::from(execution.node_name.as_deref() == Some(node));
+        runs.local += usize::from(execution.node_name.as_deref() == Some(node));
+        runs.dispatched += usize::from(UNIX_EPOCH + Duration::from_nanos(execution.group) <= led_until);
         Ok(())
     })?;
-    Ok(number)
+    Ok(runs)
 }
 
 /// Makes dkron leave serf and stop raft; it answers when that is done, and runs on.

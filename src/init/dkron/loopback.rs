@@ -109,7 +109,7 @@ pub fn follower(line: &str) -> Option<(u16, String)> {
             (200, format!("[{leader},{agent},{}]", member("a-0", "127.0.0.2", &server_tags("127.0.0.2"), 4)))
         }
         "GET /v1/busy" => {
-            (200, r#"[{"id":"1","node_name":"a-0"},{"id":"2","node_name":"a-1"},{"node_name":"a-0"}]"#.into())
+            (200, r#"[{"group":9,"node_name":"a-0"},{"group":5,"node_name":"a-1"},{"node_name":"a-0"}]"#.into())
         }
         "POST /v1/leave" => (200, "null".into()),
         _ => return None,

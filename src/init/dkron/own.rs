@@ -1,14 +1,14 @@
 //! The own dkron: it listens on all addresses, or on the pod's alone where the user said so.
 
-use std::io;
+use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
-use super::super::procedure::{DkronView, Member, Name, Outcome, Told};
+use super::super::procedure::{DkronView, Member, Name, Outcome, Runs, Told};
 use super::api;
-use super::http::At;
+use super::http::{self, At, Method};
 
 /// Where the own dkron may listen.
 #[derive(Debug)]
@@ -16,15 +16,18 @@ pub struct OwnDkron {
     addresses: Vec<At>,
     /// Which of them answered last.
     last: AtomicUsize,
+    /// dkron's own TCP addresses, even if other requests go through the sidecar.
+    direct: Vec<SocketAddr>,
 }
 
 impl OwnDkron {
     /// A dkron whose HTTP API listens at `port`, here or at `pod_ip`; or is asked through a `door` alone.
     pub fn new(port: u16, pod_ip: Option<IpAddr>, door: Option<&Path>) -> Self {
         let hosts = [Some(IpAddr::from(Ipv4Addr::LOCALHOST)), pod_ip];
-        let by_network = hosts.into_iter().flatten().map(|ip| SocketAddr::new(ip, port).into()).collect();
+        let direct: Vec<_> = hosts.into_iter().flatten().map(|ip| SocketAddr::new(ip, port)).collect();
+        let by_network = direct.iter().copied().map(At::from).collect();
         let addresses = door.map_or(by_network, |door| vec![At::Door(door.to_owned())]);
-        Self { addresses, last: AtomicUsize::new(0) }
+        Self { addresses, last: AtomicUsize::new(0), direct }
     }
 
     /// What it shows; `None` where it does not answer, or not as dkron does. `everybody` gets each member that its serf knows, more
@@ -43,12 +46,24 @@ impl OwnDkron {
         None
     }
 
-    /// Number of executions that run on it; its node name is `node`.
+    /// Counts the runs that execute on `node`, and those that were dispatched until `led_until`.
     ///
     /// # Errors
-    /// Why it could not be learned.
-    pub fn busy(&self, node: &str, within: Duration) -> Outcome<usize> {
-        words(api::busy(self.at(), node, Instant::now() + within))
+    /// Why `/v1/busy` could not be read.
+    pub fn busy(&self, node: &str, led_until: SystemTime, within: Duration) -> Outcome<Runs> {
+        words(api::busy(self.at(), node, led_until, Instant::now() + within))
+    }
+
+    /// Whether dkron's port is open but does not respond to a request.
+    ///
+    /// The probe bypasses the sidecar, which may be down. Any response shows that dkron is alive, including a TLS error or
+    /// a demand for credentials.
+    pub fn probe_times_out(&self, within: Duration) -> bool {
+        let end = Instant::now() + within;
+        let error =
+            |address: &SocketAddr| http::ask(*address, Method::Get, "/v1/leader", end).err().map(|error| error.kind());
+        let open_port = self.direct.iter().map(error).find(|error| *error != Some(ErrorKind::ConnectionRefused));
+        open_port == Some(Some(ErrorKind::TimedOut))
     }
 
     /// Makes it leave the cluster. It runs on afterwards.

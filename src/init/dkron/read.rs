@@ -61,6 +61,9 @@ impl Shown {
 pub struct Execution {
     /// The node that it runs on.
     pub node_name: Option<Name>,
+    /// When it was dispatched, in nanoseconds of Unix time on the dispatching leader's clock.
+    #[serde(default)]
+    pub group: u64,
 }
 
 /// Reads an answer of `/v1/isleader`, whose status says it: 200, 404, or 500 while raft is not there yet.

@@ -1,9 +1,13 @@
 //! What the port tells: written by the main loop, read by the threads of the connections.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::time::Duration;
 
 use super::super::notices::Notices;
 use super::super::procedure::{Health, Member, Name, State};
+
+/// Time for the thread that has fetched the notices to send them.
+const RESPONSE_TIME: Duration = Duration::from_millis(200);
 
 /// Everything that the port tells, of one moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,9 +45,18 @@ pub struct Counters {
 #[derive(Debug)]
 pub struct Board {
     shown: Mutex<Arc<Snapshot>>,
-    noted: Mutex<Option<Arc<Notices>>>,
+    noted: Mutex<Noted>,
+    notices_read: Condvar,
     members: Mutex<Option<Vec<Member>>>,
     asked_by: Mutex<Option<Name>>,
+}
+
+/// The notices, and whether the sidecar has fetched them.
+#[derive(Debug, Default)]
+struct Noted {
+    notices: Option<Arc<Notices>>,
+    has_reader: bool,
+    unread: bool,
 }
 
 impl Board {
@@ -52,6 +65,7 @@ impl Board {
         Self {
             shown: Mutex::new(Arc::new(snapshot)),
             noted: Mutex::default(),
+            notices_read: Condvar::new(),
             members: Mutex::default(),
             asked_by: Mutex::default(),
         }
@@ -66,12 +80,27 @@ impl Board {
 
     /// From now on people are told this.
     pub fn note(&self, notices: &Notices) {
-        *self.noted.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(notices.clone()));
+        let mut noted = self.noted.lock().unwrap_or_else(PoisonError::into_inner);
+        noted.notices = Some(Arc::new(notices.clone()));
+        noted.unread = true;
     }
 
     /// What people are told; `None` of an agent, which has nobody to tell it to.
     pub fn noted(&self) -> Option<Arc<Notices>> {
-        self.noted.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        let mut noted = self.noted.lock().unwrap_or_else(PoisonError::into_inner);
+        noted.has_reader = true;
+        noted.unread = false;
+        self.notices_read.notify_all();
+        noted.notices.clone()
+    }
+
+    /// Lets a sidecar fetch the last notices before the wrapper exits. They would otherwise never become Events.
+    pub fn wait_until_notices_are_read(&self, timeout: Duration) {
+        let noted = self.noted.lock().unwrap_or_else(PoisonError::into_inner);
+        if noted.has_reader && noted.unread {
+            drop(self.notices_read.wait_timeout_while(noted, timeout, |noted| noted.unread));
+            std::thread::sleep(RESPONSE_TIME);
+        }
     }
 
     /// From now on the own dkron's serf has these members; `None` if that are not all.

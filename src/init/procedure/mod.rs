@@ -9,13 +9,18 @@
 //! | `input`, `action`, `state`, `moment` | what is learned, what is wanted, what wrappers tell each other, and when |
 //! | `known` | what is known, and plain questions about it |
 //! | `start`, `watch`, `stop` | what is decided while dkron does not run, while it runs, and after TERM |
+//! | `transfer`, `drain`, `full_stop` | how a stop protects job runs, with and without servers that remain |
+//! | `liveness` | when dkron is killed |
 //! | `raft`, `quorum`, `recovery` | raft's configuration: read, counted, and written anew where it can never elect again |
 //! | `reason` | why: what people read |
 //! | `times` | every time, with its reason |
 
 mod action;
+mod drain;
+mod full_stop;
 mod input;
 mod known;
+mod liveness;
 mod moment;
 mod quorum;
 mod raft;
@@ -25,6 +30,7 @@ mod start;
 mod state;
 mod stop;
 mod times;
+mod transfer;
 mod watch;
 
 use std::mem;
@@ -33,17 +39,18 @@ use std::time::Duration;
 
 pub use action::{Action, Launch, Prepare, TERMINATED};
 pub use input::{
-    Configuration, Desired, DesiredPod, DkronView, Generation, Input, Look, Marker, Me, Outcome, PeerName, Storage,
-    Told,
+    Configuration, Desired, DesiredPod, DkronView, Generation, Input, Look, Marker, Me, Outcome, PeerName, Runs,
+    Storage, Told,
 };
 pub use moment::{Moment, Now};
 pub use reason::{Cure, Reason, Why};
 pub use state::{Disk, Leader, Member, Name, Owner, PROTOCOL, Phase, Server, State, Status};
+pub use times::{EVENT_RESERVE, PROBE_TIMEOUT};
 
 use known::{Known, Peer};
 use moment::{Since, millis};
 use start::Wait;
-use stop::{Step, Stop};
+use stop::Stop;
 use watch::Child;
 
 /// How often the edges look, while nothing asks for more.
@@ -88,8 +95,8 @@ pub struct Procedure {
     child: Child,
     /// Why it does what it does, in words, and when that was told last.
     reason: (Reason, Name, Moment),
-    /// When dkron was told to end, and whether it was killed since.
-    ending: Option<(Moment, bool)>,
+    /// When dkron was told to end.
+    ending: Option<Moment>,
     /// When the wrapper restarted dkron last.
     restarted: Option<Moment>,
     /// When dkron died by itself.
@@ -131,11 +138,7 @@ impl Procedure {
         self.known.begun.get_or_insert(now.at);
         self.learn(input);
         self.known.compare();
-        if let Some((since, false)) = self.ending.filter(|(since, _)| now.at.since(*since) >= times::KILL) {
-            self.ending = Some((since, true));
-            self.note(Reason::Killing);
-            self.out.push(Action::Kill);
-        }
+        self.check_liveness();
         if matches!(self.stage, Stage::Waiting(_) | Stage::Running) {
             self.read_plain();
         }
@@ -155,7 +158,7 @@ impl Procedure {
             Input::Stop => self.term(),
             Input::Looked { pod, asked, looks } => self.known.look(&pod, asked, looks),
             Input::SeenBy(pod) => self.known.seen_by(&pod),
-            Input::Own(view) => self.known.look_at_own(view),
+            Input::Own(view) => self.observe_own(view),
             Input::Desired(desired, written) => self.known.want(desired, written),
             Input::Generation(generation) => self.known.me.generation = generation,
             Input::Ended(code) => self.ended(code),
@@ -166,16 +169,27 @@ impl Procedure {
                 }
             }
             Input::Removed(id, outcome) => self.removed(&id, outcome),
-            Input::HandedOver(_, Err(why)) => self.note(Reason::Failed("handing over", why)),
-            Input::Left(_) => self.left(),
-            Input::Busy(jobs) => self.busy(&jobs),
+            Input::HandedOver(_, Err(why)) => self.transfer_rejected(why),
+            Input::Left(outcome) => self.left(outcome.is_ok()),
+            Input::Busy(runs) => self.busy(runs),
+            Input::Probed { timed_out } => self.child.liveness.probed(timed_out),
         }
+    }
+
+    fn observe_own(&mut self, view: Option<DkronView>) {
+        if let Some(view) = &view {
+            self.child.dispatches.observe(view, self.known.now.at);
+        }
+        // While dkron waits for its last jobs, its API still shows the members as they were when it left. Peers must not
+        // rely on that.
+        self.known.look_at_own(view.filter(|view| self.ending.is_none() || view.leader.is_some()));
     }
 
     /// When the next [`Input::Tick`] is due at the latest.
     pub fn next(&self, now: Now) -> Moment {
         let wait = match &self.stage {
             Stage::Stopping(_) => times::STOP,
+            Stage::Running if self.phase() == Phase::Going => times::STOP,
             Stage::Waiting(_) => times::HURRY,
             Stage::Running | Stage::Over => times::CALM,
         };
@@ -184,13 +198,15 @@ impl Procedure {
 
     /// How often the edges are to look.
     pub fn pace(&self) -> Pace {
+        let fast = Pace { peers: times::OWN, own: times::OWN };
         match &self.stage {
+            // Both of these must react faster than Raft's election timeout.
+            _ if self.child.transfer.is_pending(self.known.now.at) => fast,
+            Stage::Stopping(stop) if stop.full.is_some() => fast,
             Stage::Running if self.voter.begun().is_some() && self.child.unseen.begun().is_none() => {
                 Pace { peers: times::CALM, own: times::CALM }
             }
             Stage::Waiting(_) => Pace { peers: times::HURRY, own: times::CALM },
-            // Whether the hand-over was a success is known at once.
-            Stage::Stopping(stop) if stop.handed.is_some() => Pace { peers: times::OWN, own: times::OWN },
             _ => Pace { peers: times::HURRY, own: times::OWN },
         }
     }
@@ -237,7 +253,7 @@ impl Procedure {
             Stage::Running if self.child.goes.begun().is_some() => Phase::Going,
             Stage::Running if self.known.own.is_some() && self.ending.is_none() => Phase::Serving,
             Stage::Running => Phase::Starting,
-            Stage::Stopping(stop) if stop.step == Step::Hold => Phase::Holding,
+            Stage::Stopping(stop) if stop.is_holding() => Phase::Holding,
             Stage::Stopping(_) | Stage::Over => Phase::Leaving,
         }
     }

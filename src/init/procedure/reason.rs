@@ -59,13 +59,21 @@ pub enum Reason {
     Silent,
     /// The server there is asked to lead.
     HandingOver(SocketAddr),
-    /// So many jobs run here.
-    Jobs(usize),
+    /// No follower took over, so this server leaves as the leader.
+    TransferFailed,
+    /// This many runs that the server dispatched have not ended yet.
+    WaitingForRuns(usize),
+    /// No server will remain, and the leader is waiting for its runs.
+    FinishingRuns,
     /// dkron leaves the cluster.
     Leaving,
     /// The leader took this server up again while it left.
     TakenUpAgain,
-    /// dkron does not end.
+    /// dkron's API has answered before, but does not now.
+    Unreachable,
+    /// dkron has failed its liveness probes.
+    Hung,
+    /// dkron is still running at the end of the grace period.
     Killing,
     /// Something was asked of dkron, and failed.
     Failed(&'static str, Name),
@@ -145,17 +153,25 @@ impl fmt::Display for Reason {
                 write!(f, "{code}: {title}: {stay} would stay, {need} are needed; serving on")
             }
             Self::GraceOver => f.write_str("the grace period is used up: ending dkron without a leave"),
-            Self::NobodyStays => {
-                f.write_str("no server remains: ending dkron without a leave, so that the cluster keeps its voters")
-            }
+            Self::NobodyStays => f.write_str("no server remains: stopping dkron, which stays a Raft voter"),
             Self::Silent => f.write_str("dkron does not serve: ending it without a leave"),
             Self::HandingOver(to) => write!(f, "asking {to} to lead"),
-            Self::Jobs(number) => write!(f, "waiting for {number} running jobs"),
+            Self::TransferFailed => {
+                f.write_str("leadership transfer failed: no job starts until the other servers elect a leader")
+            }
+            Self::WaitingForRuns(count) => write!(f, "waiting for job runs that this server dispatched: {count} left"),
+            Self::FinishingRuns => f.write_str("all servers are stopping: waiting for the running jobs to finish"),
+            Self::Unreachable => f.write_str("dkron's API has stopped answering"),
+            Self::Hung => {
+                f.write_str("dkron has not responded for 30 s: killing it; check the pod's CPU and memory limits")
+            }
             Self::Leaving => f.write_str("dkron leaves the cluster"),
             Self::TakenUpAgain => f.write_str(
                 "the leader took this server up again before it had left: starting dkron once more to leave",
             ),
-            Self::Killing => f.write_str("dkron does not end: killing it"),
+            Self::Killing => f.write_str(
+                "the grace period is over: killing dkron; if a job was running, raise terminationGracePeriodSeconds",
+            ),
             Self::Failed(what, why) => write!(f, "{what} failed: {why}"),
         }
     }

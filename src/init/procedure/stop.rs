@@ -1,11 +1,12 @@
 //! How a server stops: it stays until its going harms nobody, hands over what it does, leaves and ends.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::action::{Action, Launch, Prepare, TERMINATED};
-use super::input::{Outcome, Storage};
-use super::known::{Known, Peer};
+use super::full_stop::FullStop;
+use super::input::{Outcome, Runs, Storage};
+use super::known::Known;
 use super::moment::{Moment, Since};
 use super::quorum::Going;
 use super::reason::{Reason, Why};
@@ -13,13 +14,10 @@ use super::state::Phase;
 use super::watch::Child;
 use super::{Procedure, Stage, times};
 
-/// The part of a second at whose end nobody begins a job: leadership changes hands there.
-const QUIET: std::ops::Range<u16> = 600..800;
-
 /// How far a stop is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Step {
-    /// Its going would harm the others, or jobs run here.
+    /// Its going would harm the others, or runs that it dispatched have not ended.
     #[default]
     Hold,
     /// The leader takes this server out.
@@ -40,9 +38,9 @@ pub enum Step {
 #[derive(Debug, Default)]
 pub struct Stop {
     /// When TERM came.
-    since: Moment,
+    pub since: Moment,
     /// How far it is.
-    pub step: Step,
+    step: Step,
     /// When that began.
     at: Moment,
     /// The leader does not list this server any more, or yet.
@@ -53,18 +51,21 @@ pub struct Stop {
     again: bool,
     /// Where that leader is.
     leader: Option<SocketAddr>,
-    /// So many jobs run here.
-    jobs: Option<usize>,
-    /// When that was asked last.
-    asked: Option<Moment>,
-    /// Who can be asked to lead, the best last.
-    heirs: Vec<IpAddr>,
-    /// When somebody was last.
-    pub handed: Option<Moment>,
-    /// Nobody leads.
-    unled: Since,
-    /// Since when staying would help nobody.
-    in_vain: Option<Moment>,
+    /// dkron gets SIGTERM at this moment even if its leave has not finished.
+    leave_deadline: Moment,
+    /// Since when there has been no leader.
+    leaderless: Since,
+    /// Since when dkron's API has not answered.
+    unreachable: Since,
+    /// Set once it is clear that no server will remain.
+    pub full: Option<FullStop>,
+}
+
+impl Stop {
+    /// Whether the server still takes part in the cluster as usual.
+    pub fn is_holding(&self) -> bool {
+        self.step == Step::Hold && self.full.as_ref().is_none_or(|full| full.leave_requested.is_none())
+    }
 }
 
 impl Procedure {
@@ -104,7 +105,8 @@ impl Procedure {
             }
             Step::Out if lasts >= times::LOOKS => self.turn_to(Step::Leave),
             Step::Out => self.read_raft(times::STOP),
-            Step::Leave if lasts >= times::ANSWER => self.end_for_good(),
+            Step::Leave if known.now.at >= stop.leave_deadline => self.end_for_good(),
+            Step::Leave if self.child.dispatches.leading => drop(self.poll_runs()),
             Step::Check if lasts >= times::REMOVAL => self.end_for_good(),
             _ => {}
         }
@@ -116,6 +118,7 @@ impl Procedure {
         let left = stop.leader;
         match step {
             Step::Leave => {
+                stop.leave_deadline = stop.at + times::ANSWER;
                 self.because(Reason::Leaving);
                 self.out.push(Action::Leave);
             }
@@ -132,7 +135,7 @@ impl Procedure {
     }
 
     /// Ends dkron without a leave.
-    fn go(&mut self, reason: Reason) {
+    pub(super) fn go(&mut self, reason: Reason) {
         self.because(reason);
         self.end_for_good();
     }
@@ -146,60 +149,46 @@ impl Procedure {
     fn hold(&mut self) {
         let Stage::Stopping(stop) = &mut self.stage else { return };
         let now = self.known.now.at;
-        let known = &mut self.known;
-        let unled = stop.unled.track(known.leader().is_none(), now);
+        let known = &self.known;
+        let unled = stop.leaderless.track(known.leader().is_none(), now);
         let (lasts, grace) = (now.since(stop.since), known.grace());
         let heard = known.has_heard_all(stop.since);
         let told = known.has_news_since(stop.since) || lasts >= times::WORD;
         if heard && known.stays_in_vain(told, unled) {
-            stop.in_vain.get_or_insert(now);
+            stop.full.get_or_insert_with(|| FullStop::new(now));
         }
-        if let Some(since) = stop.in_vain {
-            // Most others may commit something more: the highest goes first, and the lowest, which may come back alone, has everything.
-            let lacks = known.most_run(|_| true);
-            let higher = known.serving().any(|(peer, _)| !known.is_before_me(peer));
-            if lacks && higher && now.since(since) < times::ORDER {
-                return;
-            }
-            // A marker without members would say that raft has none: it may have them since a moment ago.
-            if !known.marker.members.is_empty() {
-                known.marker.complete = known.is_complete && !lacks;
-                self.write_marker();
-            }
-            return self.go(Reason::NobodyStays);
+        let out_of_time = lasts + times::LAST >= grace;
+        if stop.full.is_some() {
+            return self.stop_with_cluster(out_of_time);
         }
-        if lasts + times::LAST >= grace {
+        if out_of_time {
             return self.go(Reason::GraceOver);
         }
-        if known.own.is_none() {
-            // Whoever ends in its start leaves its name blocked.
-            if lasts >= times::START {
+        if let Some(unreachable) = stop.unreachable.track(known.own.is_none(), now) {
+            // A dkron that exits without a leave blocks its node name, so it gets time to start or to recover.
+            if unreachable >= times::START {
                 self.go(Reason::Silent);
             }
             return;
         }
-        // Who was asked to lead and lacks the last entry is refused: one that has it can take over at once.
-        let missed = |handed: Moment| now.since(handed) >= times::MISSED && known.has_heard_since(handed + times::OWN);
-        if unled.is_some() && stop.handed.is_some_and(missed) {
-            self.ask_heir();
-        }
+        self.retry_lost_election();
         // Of those who cannot say it themselves Kubernetes says who goes.
         if heard && (told || self.known.others().all(|peer| peer.state().is_some())) {
-            self.go_if_harmless(lasts + times::FAREWELL.min(grace / 2) >= grace);
+            self.go_if_harmless(lasts);
         }
     }
 
     /// Goes if that harms nobody: leadership is handed over, jobs end, and the leader's last word decides how.
-    fn go_if_harmless(&mut self, over: bool) {
+    fn go_if_harmless(&mut self, elapsed: Duration) {
         let Stage::Stopping(stop) = &mut self.stage else { return };
         let (known, now) = (&self.known, self.known.now.at);
         let going = known.going(stop.again);
         match going {
             Going::Unknown => return self.read_raft(times::READ),
-            Going::Harms(..) if over => return self.go(Reason::GraceOver),
+            Going::Harms(..) if elapsed >= known.wait_limit() => return self.go(Reason::GraceOver),
             Going::Harms(stay, need) => {
                 // Who came back a moment ago follows in the next one.
-                if now.since(stop.since) >= times::NEWS {
+                if elapsed >= times::NEWS {
                     self.because(Reason::Holding(stay, need));
                 }
                 self.remove_surplus();
@@ -207,57 +196,35 @@ impl Procedure {
             }
             Going::Removed | Going::Fine => {}
         }
-        if known.leads() {
-            return self.hand_over();
-        }
-        if stop.jobs != Some(0) && !over {
-            if stop.asked.is_none_or(|asked| now.since(asked) >= times::CALM) {
-                stop.asked = Some(now);
-                self.out.push(Action::AskBusy);
-            }
+        if !self.drain(elapsed) {
             return;
         }
+        let Stage::Stopping(stop) = &mut self.stage else { return };
+        let known = &self.known;
         if known.raft.as_ref().is_none_or(|raft| now.since(raft.at) > times::STOP) {
             return self.read_raft(times::STOP);
         }
         (stop.removed, stop.looked, stop.again) = (!known.is_voter(), false, false);
         stop.leader = known.leader_address();
-        self.turn_to(if going == Going::Removed && !known.is_deaf() { Step::Remove } else { Step::Leave });
+        // A leader that removes itself can leave the cluster unable to elect another one.
+        let remove_first = going == Going::Removed && !known.is_deaf() && !known.leads();
+        if known.leads() {
+            self.note(Reason::TransferFailed);
+        }
+        self.turn_to(if remove_first { Step::Remove } else { Step::Leave });
     }
 
-    /// Asks the others to lead, who has voted longest first, at the end of a second: jobs begin at its start.
-    fn hand_over(&mut self) {
-        let Stage::Stopping(stop) = &mut self.stage else { return };
-        let (known, now) = (&self.known, self.known.now);
-        if stop.handed.is_some_and(|handed| now.at.since(handed) < times::HAND_OVER) || !QUIET.contains(&now.in_second)
+    /// Handles the answer of `/v1/busy`.
+    pub(super) fn busy(&mut self, runs: Outcome<Runs>) {
+        // A server that leaves as the leader keeps Raft running until its runs end. SIGTERM would cut that short, and
+        // dkron would still wait for its local runs, but drop their results.
+        if let Stage::Stopping(stop) = &mut self.stage
+            && !runs.as_ref().is_ok_and(|runs| runs.local == 0)
         {
-            return;
+            let latest = stop.since + self.known.grace().saturating_sub(times::LAST);
+            stop.leave_deadline = stop.leave_deadline.max(latest.min(self.known.now.at + times::IDLE_LEAVE_TIMEOUT));
         }
-        let heir = |peer: &Peer| Some((peer.state().and_then(|state| state.voter_for), peer.seen.as_ref()?.ip));
-        let mut heirs: Vec<_> = known.staying().filter_map(heir).collect();
-        heirs.sort_unstable();
-        // This server has every entry: where no other one can take over, it leads again, until the next try.
-        stop.heirs = known.me.ip.into_iter().chain(heirs.into_iter().map(|(_, ip)| ip)).collect();
-        self.ask_heir();
-    }
-
-    fn ask_heir(&mut self) {
-        let Stage::Stopping(stop) = &mut self.stage else { return };
-        let Some(ip) = stop.heirs.pop() else { return };
-        stop.handed = Some(self.known.now.at);
-        let to = (ip, self.known.me.rpc_port).into();
-        self.because(Reason::HandingOver(to));
-        self.out.push(Action::HandOver(to));
-    }
-
-    /// The number of jobs that run here was told.
-    pub(super) fn busy(&mut self, jobs: &Outcome<usize>) {
-        let Stage::Stopping(stop) = &mut self.stage else { return };
-        let jobs = *jobs.as_ref().unwrap_or(&0);
-        stop.jobs = Some(jobs);
-        if jobs > 0 {
-            self.because(Reason::Jobs(jobs));
-        }
+        self.child.dispatches.answered(runs);
     }
 
     /// The leader has taken this server out, or has not.
@@ -270,10 +237,17 @@ impl Procedure {
         }
     }
 
-    /// dkron has left.
-    pub(super) fn left(&mut self) {
-        let Stage::Stopping(stop) = &self.stage else { return };
-        if stop.step == Step::Leave {
+    /// The leave request has returned.
+    pub(super) fn left(&mut self, succeeded: bool) {
+        let Stage::Stopping(stop) = &mut self.stage else { return };
+        let requested = stop.full.as_ref().and_then(|full| full.leave_requested).unwrap_or(stop.at);
+        // The request times out while a leader waits for long runs, but the leave goes on.
+        if !succeeded && self.known.now.at.since(requested) >= times::ANSWER {
+            return;
+        }
+        if let Some(full) = &mut stop.full {
+            full.leave_over = true;
+        } else if stop.step == Step::Leave {
             if stop.removed { self.turn_to(Step::Check) } else { self.end_for_good() }
         }
     }
@@ -312,11 +286,6 @@ impl Known {
         let now = self.now.at;
         let twice = |asked: Moment| now.since(since) >= times::NEWS || asked >= since + times::HURRY;
         self.others().all(|peer| peer.asked.is_some_and(|asked| now.since(asked) < times::NEWS && twice(asked)))
-    }
-
-    /// All others that answer were looked at since then.
-    fn has_heard_since(&self, since: Moment) -> bool {
-        self.others().filter(|peer| peer.seen.is_some()).all(|peer| peer.asked >= Some(since))
     }
 
     /// Staying would help nobody: nobody is wanted; or this server comes back, and all others go too, or nobody leads.

@@ -60,5 +60,13 @@ pub const ORDER: Duration = ms(3_000);
 pub const FAREWELL: Duration = ms(30_000);
 /// The last of it, for TERM and KILL alone.
 pub const LAST: Duration = ms(10_000);
-/// dkron ends 0.1 s after TERM.
-pub const KILL: Duration = ms(5_000);
+/// dkron gets at least this long between SIGTERM and SIGKILL, however short the grace period. An idle one exits in 0.1 s.
+pub const MIN_EXIT_TIMEOUT: Duration = ms(5_000);
+/// dkron is killed this long before the grace period ends, so that the sidecar, which polls every 2 s, can write the Event.
+pub const EVENT_RESERVE: Duration = ms(3_000);
+/// The timeout of one liveness probe, and the interval between two.
+pub const PROBE_TIMEOUT: Duration = ms(5_000);
+/// The interval between two requests to `/v1/busy`, each of which makes dkron call every server.
+pub const RUNS_POLL_INTERVAL: Duration = ms(500);
+/// A leave that has no runs to wait for takes about 1.7 s.
+pub const IDLE_LEAVE_TIMEOUT: Duration = ms(3_000);

@@ -3,9 +3,12 @@
 use std::time::Duration;
 
 use super::action::Action;
+use super::drain::Dispatches;
+use super::liveness::Liveness;
 use super::moment::{Moment, Since};
 use super::reason::{self, Cure, Reason, Why};
 use super::start::Wait;
+use super::transfer::Transfer;
 use super::{Known, Procedure, Stage, times};
 
 /// So many deaths within [`times::DEATHS`] are too many.
@@ -19,7 +22,7 @@ pub struct Child {
     /// Why.
     why: Option<Why>,
     /// It has served.
-    served: bool,
+    pub served: bool,
     /// It has named a leader.
     pub led: bool,
     /// The others do not show it.
@@ -36,6 +39,12 @@ pub struct Child {
     pub surplus: Since,
     /// The others are told that it is about to be restarted.
     pub goes: Since,
+    /// The transfer of its leadership.
+    pub transfer: Transfer,
+    /// The runs that it dispatched as the leader.
+    pub dispatches: Dispatches,
+    /// Its liveness probes.
+    pub liveness: Liveness,
 }
 
 impl Child {
@@ -54,6 +63,9 @@ impl Procedure {
     /// Looks after a dkron that runs.
     pub(super) fn watch(&mut self) {
         if self.known.own.is_none() {
+            if self.child.served {
+                self.because(Reason::Unreachable);
+            }
             return;
         }
         if !std::mem::replace(&mut self.child.served, true) {
@@ -64,8 +76,16 @@ impl Procedure {
         self.read_raft(if settled { times::READ_CALM } else { times::READ });
         self.remove_surplus();
         let standing = self.child.standing(&self.known);
+        let cure = self.child.cure(&self.known, self.restarted);
+        // Of the servers that need a restart, only an unhealthy one is still a working member that can forward results.
+        if cure == Some(Cure::Unhealthy) {
+            self.retry_lost_election();
+            if !self.drain(self.child.goes.lasts(self.known.now.at).unwrap_or_default()) {
+                return;
+            }
+        }
         self.because(standing);
-        if let Some(cure) = self.child.cure(&self.known, self.restarted) {
+        if let Some(cure) = cure {
             if cure == Cure::Empty {
                 self.known.forget_cluster();
             }
@@ -77,7 +97,7 @@ impl Procedure {
 
     /// Ends dkron, whatever comes after that.
     pub(super) fn end(&mut self) {
-        self.ending = Some((self.known.now.at, false));
+        self.ending = Some(self.known.now.at);
         self.out.push(Action::Term);
     }
 

@@ -4,13 +4,14 @@
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
+use super::super::clock;
 use super::super::command::generation;
 use super::super::dkron::hand_over;
 use super::super::dkron::own::OwnDkron;
 use super::super::dkron::raft_table;
-use super::super::procedure::{Generation, Input, Name, Outcome};
+use super::super::procedure::{Generation, Input, Moment, Name, Outcome, PROBE_TIMEOUT};
 use super::super::threads;
 use super::super::tools::{self, Output};
 
@@ -47,10 +48,18 @@ impl Requests {
         self.ask(move || Input::Left(own.leave(LEAVE)));
     }
 
-    /// Counts the jobs that run here.
-    pub fn busy(&self) {
+    /// Counts the runs that concern this server.
+    pub fn busy(&self, led_until: Moment) {
         let (own, node) = (Arc::clone(&self.own), Name::clone(&self.node));
-        self.ask(move || Input::Busy(own.busy(&node, BUSY)));
+        let age = clock::now().at.since(led_until);
+        let led_until = SystemTime::now() - age;
+        self.ask(move || Input::Busy(own.busy(&node, led_until, BUSY)));
+    }
+
+    /// Sends one liveness probe.
+    pub fn probe(&self) {
+        let own = Arc::clone(&self.own);
+        self.ask(move || Input::Probed { timed_out: own.probe_times_out(PROBE_TIMEOUT) });
     }
 
     /// Asks the server at `at` for its raft configuration, by this `dkron`.

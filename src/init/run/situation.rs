@@ -122,7 +122,7 @@ impl Situation {
         }
         let hosts: Vec<Name> = hosts.into_iter().map(|host| absolute(host, self.domain.as_deref()).into()).collect();
         let node = node.unwrap_or_default();
-        (agent::Me { node, asks: !hosts.is_empty(), sure, home }, hosts)
+        (agent::Me { node, asks: !hosts.is_empty(), sure, home, grace: settings.grace.unwrap_or(GRACE) }, hosts)
     }
 
     /// dkron's node name of a server: its pod's, where nobody said another one.

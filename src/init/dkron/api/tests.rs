@@ -81,8 +81,9 @@ fn the_own_dkron_is_asked_where_it_listens() {
     assert_eq!(own.view(SOON, &mut drop), None);
     let server = Loopback::at(18, port, follower);
     assert!(own.view(SOON, &mut drop).is_some_and(|view| view.leader.is_some()));
-    assert_eq!(own.busy("a-0", SOON), Ok(2));
-    assert_eq!(own.busy("a-9", SOON), Ok(0));
+    let led_until = |nanos| UNIX_EPOCH + Duration::from_nanos(nanos);
+    assert_eq!(own.busy("a-0", led_until(9), SOON), Ok(Runs { dispatched: 3, local: 2 }));
+    assert_eq!(own.busy("a-9", led_until(8), SOON), Ok(Runs { dispatched: 2, local: 0 }));
     assert_eq!(own.leave(SOON), Ok(()));
     assert_eq!(server.asked().last().map(String::as_str), Some("POST /v1/leave"));
     drop(server);
@@ -94,5 +95,20 @@ fn the_own_dkron_is_asked_where_it_listens() {
     assert!(own.view(SOON, &mut drop).is_some(), "it was started anew with another address");
     let failed: Outcome<()> = own.leave(SOON);
     assert_eq!(failed, Err("dkron answers 500".into()));
-    assert_eq!(own.busy("a-0", SOON), Err("dkron answers 500".into()));
+    assert_eq!(own.busy("a-0", led_until(9), SOON), Err("dkron answers 500".into()));
+}
+
+#[test]
+fn a_probe_times_out_only_at_an_open_port_that_stays_silent() {
+    let port = free_port();
+    let own = OwnDkron::new(port, Some(ip(19)), Some("/no/sidecar".as_ref()));
+    assert!(!own.probe_times_out(SOON), "the port is closed");
+    let wants_credentials = Loopback::at(19, port, |_| Some((401, String::new())));
+    assert_eq!(own.view(SOON, &mut drop), None);
+    assert!(!own.probe_times_out(SOON));
+    assert_eq!(wants_credentials.asked(), ["GET /v1/leader"]);
+
+    let frozen = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+    let own = OwnDkron::new(frozen.local_addr().expect("its address").port(), None, None);
+    assert!(own.probe_times_out(Duration::from_millis(200)));
 }

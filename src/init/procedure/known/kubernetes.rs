@@ -112,6 +112,11 @@ impl Known {
         desired.wanted().any(|wanted| wanted > own && !is_there(wanted))
     }
 
+    /// How long a stopping server may wait for quorum or for runs. The rest of the grace period is for leaving.
+    pub fn wait_limit(&self) -> Duration {
+        self.grace().saturating_sub(times::FAREWELL).max(self.grace() / 2)
+    }
+
     /// Time between TERM and KILL.
     pub fn grace(&self) -> Duration {
         let told = self.desired().and_then(|desired| desired.grace_seconds);

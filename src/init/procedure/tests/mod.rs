@@ -2,6 +2,8 @@
 
 #![allow(clippy::cast_possible_truncation, reason = "ordinals are small")]
 
+mod job_runs;
+mod liveness;
 mod scene;
 mod start;
 mod stop;

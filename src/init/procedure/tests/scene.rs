@@ -92,6 +92,9 @@ pub struct Scene {
     pub only_own: Option<IpAddr>,
     /// Everything that was said.
     pub said: Vec<Reason>,
+    /// What `/v1/busy` answers.
+    pub runs: Outcome<Runs>,
+    pub probes_time_out: bool,
     me: u32,
     wanted: Vec<Action>,
 }
@@ -130,6 +133,8 @@ impl Scene {
             desired: None,
             only_own: None,
             said: Vec::new(),
+            runs: Ok(Runs::default()),
+            probes_time_out: false,
             me: ordinal,
             wanted: Vec::new(),
         };
@@ -187,7 +192,8 @@ impl Scene {
                     let unknown = "rpc error: code = Unimplemented desc = unknown service types.v1.Dkron";
                     self.hear(Input::Raft(*at, if known { Ok(told) } else { Err(unknown.into()) }));
                 }
-                Action::AskBusy => self.hear(Input::Busy(Ok(0))),
+                Action::AskBusy { .. } => self.hear(Input::Busy(self.runs.clone())),
+                Action::Probe => self.hear(Input::Probed { timed_out: self.probes_time_out }),
                 Action::Say(reason) => self.said.push(reason.clone()),
                 _ => {}
             }
@@ -221,7 +227,9 @@ impl Scene {
 
     /// What was wanted since this was asked last, without what is said and read.
     pub fn wants(&mut self) -> Vec<Action> {
-        let passes = |action: &Action| matches!(action, Action::Say(_) | Action::ListRaft(_) | Action::AskBusy);
+        let passes = |action: &Action| {
+            matches!(action, Action::Say(_) | Action::ListRaft(_) | Action::AskBusy { .. } | Action::Probe)
+        };
         std::mem::take(&mut self.wanted).into_iter().filter(|action| !passes(action)).collect()
     }
 

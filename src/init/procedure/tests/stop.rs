@@ -3,12 +3,12 @@
 use super::super::*;
 use super::scene::{Scene, follows, holds, ip, leader, marker, name, servers};
 
-fn at(ordinal: u32) -> std::net::SocketAddr {
+pub fn at(ordinal: u32) -> std::net::SocketAddr {
     leader(ordinal).rpc_addr.parse().expect("an address")
 }
 
 /// It hears TERM, and goes as far as it can for so many milliseconds.
-fn stopped(mut scene: Scene, time: u64) -> Scene {
+pub fn stopped(mut scene: Scene, time: u64) -> Scene {
     scene.hear(Input::Stop);
     assert_eq!(scene.wants(), [Action::Look]);
     assert!(!scene.is_ready());
@@ -151,6 +151,7 @@ fn who_was_elected_a_moment_ago_knows_that_nobody_has_more() {
     scene.hear(Input::Own(scene.own.clone()));
     scene.others.remove(&2);
     scene.pass(500);
+    scene.hear(Input::Left(Ok(())));
     let marked = scene.marked().expect("a marker");
     assert!(marked.complete, "it may come back alone");
 }
@@ -174,7 +175,9 @@ fn a_dkron_that_does_not_serve_is_not_waited_for_and_one_that_does_not_end_is_ki
     assert_eq!(scene.wants(), []);
     scene.pass(2_000);
     assert_eq!((scene.wants(), scene.reason()), (vec![Action::Term], &Reason::Silent));
-    scene.pass(6_000);
+    scene.pass(285_000);
+    assert_eq!(scene.wants(), []);
+    scene.pass(2_000);
     assert_eq!(scene.wants(), [Action::Kill]);
 }
 

@@ -1,0 +1,63 @@
+//! When dkron is killed: if it hangs, or if it still runs at the end of the grace period.
+//!
+//! Injection points the user's liveness probe at the wrapper, so the wrapper has to detect a hung dkron itself.
+
+use super::action::Action;
+use super::moment::Moment;
+use super::reason::Reason;
+use super::{Procedure, Stage, times};
+
+/// dkron counts as hung after this many probes in a row have timed out. That takes 30 s, like a default Kubernetes probe.
+const FAILURE_THRESHOLD: u8 = 6;
+
+/// The liveness probes of the current dkron process.
+#[derive(Debug, Default)]
+pub struct Liveness {
+    next_probe: Moment,
+    timeouts: u8,
+    killed: bool,
+}
+
+impl Liveness {
+    /// Records the result of a probe.
+    pub fn probed(&mut self, timed_out: bool) {
+        self.timeouts = if timed_out { self.timeouts.saturating_add(1) } else { 0 };
+    }
+}
+
+impl Procedure {
+    /// Probes a dkron whose API has stopped answering, and kills one that is hung or out of time.
+    pub(super) fn check_liveness(&mut self) {
+        if self.child.liveness.killed || matches!(self.stage, Stage::Waiting(_) | Stage::Over) {
+            return;
+        }
+        let now = self.known.now.at;
+        if self.kill_deadline().is_some_and(|deadline| now >= deadline) {
+            return self.kill(Reason::Killing);
+        }
+        let liveness = &mut self.child.liveness;
+        if self.known.own.is_some() || !self.child.served {
+            liveness.timeouts = 0;
+        } else if liveness.timeouts >= FAILURE_THRESHOLD {
+            self.kill(Reason::Hung);
+        } else if now >= liveness.next_probe {
+            liveness.next_probe = now + times::PROBE_TIMEOUT;
+            self.out.push(Action::Probe);
+        }
+    }
+
+    /// After SIGTERM dkron waits for its own jobs, which the wrapper cannot all see. So it is killed as late as possible.
+    fn kill_deadline(&self) -> Option<Moment> {
+        let signalled = self.ending?;
+        let since = if let Stage::Stopping(stop) = &self.stage { stop.since } else { signalled };
+        let deadline = since + self.known.grace().saturating_sub(times::EVENT_RESERVE);
+        Some(deadline.max(signalled + times::MIN_EXIT_TIMEOUT))
+    }
+
+    fn kill(&mut self, reason: Reason) {
+        self.child.liveness.killed = true;
+        self.ending.get_or_insert(self.known.now.at);
+        self.because(reason);
+        self.out.push(Action::Kill);
+    }
+}

@@ -33,7 +33,8 @@ fn decisions_do_no_io() {
         "SystemTime",
         "std::env",
         "TcpStream",
-        "kill_",
+        "rustix::",
+        "nix::sys",
     ];
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/init");
     // These are pure as a whole.

@@ -28,11 +28,13 @@ pub fn an_idle_set_costs_little(cluster: &Cluster) -> Result<()> {
     wait(SETTLED_AFTER)?;
 
     let usage = || -> Result<Vec<_>> { servers.members.iter().map(|member| member.updater()?.usage()).collect() };
+    // Counting the requests in the audit log takes seconds on a busy machine, and that time is part of the interval.
+    let started = Instant::now();
     let (before, asked_before) = (usage()?, servers.requests()?);
-    wait(LOOKED_AT_FOR)?;
+    wait(LOOKED_AT_FOR.saturating_sub(started.elapsed()))?;
+    let minutes = started.elapsed().as_secs_f64() / 60.0;
     let (after, asked) = (usage()?, servers.requests()?);
 
-    let minutes = LOOKED_AT_FOR.as_secs_f64() / 60.0;
     let each_minute = |all: f64| all / minutes / UPDATERS;
     let a_minute = each_minute(f64::from(asked.others - asked_before.others));
     let watches = each_minute(f64::from(asked.watches - asked_before.watches));
@@ -44,7 +46,7 @@ pub fn an_idle_set_costs_little(cluster: &Cluster) -> Result<()> {
         .shows("CPU", format!("{cpu:.0} ms a minute"))
         .shows("requests", format!("{a_minute:.1} a minute"))
         .shows("watches begun", format!("{watches:.1} a minute"))
-        .claim(a_minute > 0.0 && a_minute < 10.0, "not fewer than 10 requests a minute")
+        .claim(a_minute > 0.0 && a_minute < 10.0, &format!("{a_minute:.1} requests a minute"))
         .claim_of_the_shipped(resident < 16 * 1024, "16 MiB or more are resident")
         .finish()
 }

@@ -62,7 +62,7 @@ fn generation(generation: Generation) -> old::Generation {
 fn input(input: Input) -> old::Input {
     match input {
         // Its own port does not tell who asks.
-        Input::Tick | Input::SeenBy(_) | Input::Probed { .. } => old::Input::Tick,
+        Input::Tick | Input::SeenBy(_) | Input::Probed { .. } | Input::Logs(_) => old::Input::Tick,
         Input::Stop => old::Input::Stop,
         Input::Looked { pod, asked, looks } => {
             let looks = looks.map(|looks| looks.into_iter().map(look).collect());

@@ -7,11 +7,13 @@
 //! | `api` | the questions that dkron is asked | sockets |
 //! | `own` | the own dkron, wherever it listens | sockets |
 //! | `hand_over` | raft's request to take over | sockets |
+//! | `log_position` | a server's Raft term and log length | sockets |
 //! | `raft_table` | the words of `dkron raft` | no |
 
 pub mod api;
 pub mod hand_over;
 pub mod http;
+pub mod log_position;
 #[cfg(test)]
 pub(super) mod loopback;
 pub mod own;

@@ -39,8 +39,8 @@ use std::time::Duration;
 
 pub use action::{Action, Launch, Prepare, TERMINATED};
 pub use input::{
-    Configuration, Desired, DesiredPod, DkronView, Generation, Input, Look, Marker, Me, Outcome, PeerName, Runs,
-    Storage, Told,
+    Configuration, Desired, DesiredPod, DkronView, Generation, Input, LogPosition, Look, Marker, Me, Outcome, PeerName,
+    Runs, Storage, Told,
 };
 pub use moment::{Moment, Now};
 pub use reason::{Cure, Reason, Why};
@@ -169,6 +169,7 @@ impl Procedure {
                 }
             }
             Input::Removed(id, outcome) => self.removed(&id, outcome),
+            Input::Logs(logs) => self.child.transfer.logs_read(logs, self.known.now.at),
             Input::HandedOver(_, Err(why)) => self.transfer_rejected(why),
             Input::Left(outcome) => self.left(outcome.is_ok()),
             Input::Busy(runs) => self.busy(runs),
@@ -198,11 +199,9 @@ impl Procedure {
 
     /// How often the edges are to look.
     pub fn pace(&self) -> Pace {
-        let fast = Pace { peers: times::OWN, own: times::OWN };
         match &self.stage {
-            // Both of these must react faster than Raft's election timeout.
-            _ if self.child.transfer.is_pending(self.known.now.at) => fast,
-            Stage::Stopping(stop) if stop.full.is_some() => fast,
+            // The followers must exit within Raft's election timeout after the leader has left.
+            Stage::Stopping(stop) if stop.full.is_some() => Pace { peers: times::OWN, own: times::OWN },
             Stage::Running if self.voter.begun().is_some() && self.child.unseen.begun().is_none() => {
                 Pace { peers: times::CALM, own: times::CALM }
             }

@@ -48,8 +48,12 @@ pub const UNLED: Duration = ms(60_000);
 pub const AGAIN: Duration = ms(75_000);
 /// dkron died five times within this time: something is wrong that a restart does not mend.
 pub const DEATHS: Duration = ms(60_000);
-/// Who takes over does so after 10 to 60 ms.
-pub const MISSED: Duration = ms(200);
+/// The interval between two readings of the Raft logs during a leadership transfer. An election takes 10 to 60 ms.
+pub const LOG_POLL_INTERVAL: Duration = ms(25);
+/// How long a transfer waits for a moment at which the preferred follower has the leader's whole log.
+pub const CATCH_UP_TIMEOUT: Duration = ms(3_000);
+/// A server that has been a voter for this long is assumed to have replayed its log, and could start the scheduler at once.
+pub const SETTLING_TIME: Duration = ms(60_000);
 /// An election after a hand-over that missed takes 1 to 2 s.
 pub const HAND_OVER: Duration = ms(2_500);
 /// The leader looks each second for who has come, or each second one: whom it has taken out and sees alive it takes up again by then.

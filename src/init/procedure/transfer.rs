@@ -1,17 +1,23 @@
 //! Leadership transfer: before a leader stops, it asks a follower to start an election at once.
+//!
+//! dkron drops the result of any run that ends while there is no leader, so the election has to be short. Raft servers only
+//! vote for a candidate whose log is at least as long as their own. The wrapper therefore reads the length of each log: before
+//! the election, to ask a follower that will win, and during it, to tell a lost election from a slow one. Asking a second
+//! follower during a slow election would depose the winner.
 
-use std::net::IpAddr;
+use std::net::SocketAddr;
 use std::ops::Range;
 
 use super::action::Action;
-use super::known::Peer;
-use super::moment::Moment;
+use super::input::LogPosition;
+use super::known::{Known, Peer};
+use super::moment::{Moment, millis};
 use super::reason::Reason;
 use super::state::Name;
 use super::{Procedure, times};
 
 /// The milliseconds of each second in which a transfer may start. dkron starts jobs on the full second.
-const TRANSFER_WINDOW: Range<u16> = 600..800;
+const TRANSFER_WINDOW: Range<u16> = 500..800;
 
 /// The transfer is given up after this many rounds. Each round can ask every follower.
 const MAX_ROUNDS: u8 = 3;
@@ -19,55 +25,95 @@ const MAX_ROUNDS: u8 = 3;
 /// The progress of a leadership transfer.
 #[derive(Debug, Default)]
 pub struct Transfer {
-    /// The servers that this round has not asked yet, the best one last.
-    targets: Vec<IpAddr>,
-    /// When the latest request was sent.
-    requested: Option<Moment>,
-    next_round: Moment,
+    started: Option<Moment>,
     rounds: u8,
+    next_round: Moment,
+    /// The number of Raft voters when this round began.
+    voters: usize,
+    /// The followers that may take over in this round, the preferred one first.
+    followers: Vec<SocketAddr>,
+    /// The servers that this round has not asked yet.
+    targets: Vec<SocketAddr>,
+    /// The election that the latest request started.
+    election: Option<Election>,
+    /// The latest log positions. A server that did not answer is missing.
+    logs: Vec<LogPosition>,
+    logs_read: Moment,
+    next_read: Moment,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Election {
+    candidate: SocketAddr,
+    term: u64,
 }
 
 impl Transfer {
-    /// Whether the election that the latest request started may still be running.
-    pub fn is_pending(&self, now: Moment) -> bool {
-        self.requested.is_some_and(|requested| now.since(requested) < times::HAND_OVER)
+    /// Records the answer to [`Action::ReadLogs`].
+    pub fn logs_read(&mut self, logs: Vec<LogPosition>, now: Moment) {
+        (self.logs, self.logs_read, self.next_read) = (logs, now, now + times::LOG_POLL_INTERVAL);
+    }
+
+    fn log(&self, server: SocketAddr) -> Option<&LogPosition> {
+        self.logs.iter().find(|log| log.server == server)
+    }
+
+    fn has_caught_up(&self, follower: SocketAddr, leader: SocketAddr) -> bool {
+        self.log(follower).zip(self.log(leader)).is_some_and(|(follower, leader)| follower.index >= leader.index)
+    }
+
+    /// Whether so many voters have a longer log than `candidate` that the others are no majority.
+    fn cannot_win(&self, candidate: SocketAddr) -> bool {
+        let Some(candidate) = self.log(candidate) else { return false };
+        let refusals = self.logs.iter().filter(|log| log.index > candidate.index).count();
+        self.voters.saturating_sub(refusals) <= self.voters / 2
+    }
+
+    /// In an earlier term the logs may still grow, and a later term belongs to another election.
+    fn is_lost(&self, election: Election) -> bool {
+        self.logs.iter().all(|log| log.term == election.term) && self.cannot_win(election.candidate)
     }
 }
 
 impl Procedure {
     /// Advances the transfer while this server leads. Returns false once it has been given up.
     pub(super) fn transfer_leadership(&mut self) -> bool {
-        let (known, transfer) = (&self.known, &mut self.child.transfer);
-        if known.now.at < transfer.next_round {
+        let (now, transfer) = (self.known.now, &mut self.child.transfer);
+        if now.at < transfer.next_round {
             return true;
         }
-        if transfer.rounds >= MAX_ROUNDS {
-            return false;
+        let Some(own) = self.known.own_address().filter(|_| transfer.rounds < MAX_ROUNDS) else { return false };
+        transfer.election = None;
+        transfer.followers = self.known.transfer_targets();
+        let overdue = now.at.since(*transfer.started.get_or_insert(now.at)) >= times::CATCH_UP_TIMEOUT;
+        if !TRANSFER_WINDOW.contains(&now.in_second) {
+            return true;
         }
-        if TRANSFER_WINDOW.contains(&known.now.in_second) {
-            // Prefer a server that is not terminating, and then the longest-serving voter, whose log is least likely to lag.
-            let mut followers: Vec<&Peer> = known.staying().collect();
-            followers.sort_by_key(|peer| (!known.goes(peer), peer.state().and_then(|state| state.voter_for)));
-            let followers = followers.iter().filter_map(|peer| Some(peer.seen.as_ref()?.ip));
-            // If every follower loses, this server stands again. It has every entry, and leads until the next round.
-            transfer.targets = known.me.ip.into_iter().chain(followers).collect();
+        let caught_up = transfer.followers.first().is_some_and(|follower| transfer.has_caught_up(*follower, own));
+        let just_read = now.at.since(transfer.logs_read) < times::LOG_POLL_INTERVAL;
+        if just_read && caught_up || overdue {
             transfer.rounds += 1;
+            transfer.voters = self.known.raft.as_ref().map_or(0, |raft| raft.servers.len());
+            transfer.targets.clone_from(&transfer.followers);
             self.ask_next_target();
+        } else {
+            self.read_logs(own);
         }
         true
     }
 
-    /// A target that lacks the last log entry loses its election. Asking the next one saves an election timeout.
+    /// Watches the election, and asks the next server if the candidate cannot win. That saves an election timeout.
     pub(super) fn retry_lost_election(&mut self) {
-        let known = &self.known;
-        let is_lost = |requested: Moment| {
-            let mut reachable = known.others().filter(|peer| peer.seen.is_some());
-            known.now.at.since(requested) >= times::MISSED
-                && reachable.all(|peer| peer.asked >= Some(requested + times::OWN))
-        };
-        let transfer = &self.child.transfer;
-        if known.leader().is_none() && transfer.is_pending(known.now.at) && transfer.requested.is_some_and(is_lost) {
+        let (known, transfer) = (&self.known, &mut self.child.transfer);
+        let Some(election) = transfer.election else { return };
+        if known.now.at >= transfer.next_round || known.hears_leader() && !known.leads() {
+            transfer.election = None;
+        } else if transfer.is_lost(election) {
+            // The former leader has every entry. If no follower can win, it leads again until the next round.
+            transfer.targets.extend(known.own_address());
             self.ask_next_target();
+        } else {
+            self.read_logs(election.candidate);
         }
     }
 
@@ -75,19 +121,50 @@ impl Procedure {
     pub(super) fn transfer_rejected(&mut self, error: Name) {
         self.note(Reason::Failed("handing over", error));
         let transfer = &mut self.child.transfer;
+        transfer.election = None;
         transfer.next_round = self.known.now.at + times::HURRY;
-        if self.known.leads() && transfer.targets.last().copied() != self.known.me.ip {
+        if self.known.leads() {
             self.ask_next_target();
         }
     }
 
+    /// Polls the logs of the followers and of this server, one request at a time.
+    ///
+    /// The servers are read one after another while their logs grow. `last` is read last, so that it never looks shorter than it is.
+    fn read_logs(&mut self, last: SocketAddr) {
+        let (now, transfer) = (self.known.now.at, &mut self.child.transfer);
+        if now >= transfer.next_read {
+            transfer.next_read = now + times::HAND_OVER;
+            let servers = transfer.followers.iter().copied().chain(self.known.own_address());
+            self.out.push(Action::ReadLogs(servers.filter(|server| *server != last).chain([last]).collect()));
+        }
+    }
+
+    /// Asks the first target that can win, or else the first one.
     fn ask_next_target(&mut self) {
         let (now, transfer) = (self.known.now.at, &mut self.child.transfer);
-        let Some(ip) = transfer.targets.pop() else { return };
-        transfer.requested = Some(now);
+        let best = transfer.targets.iter().copied().min_by_key(|target| transfer.cannot_win(*target));
+        let Some(target) = best else { return };
+        transfer.targets.retain(|other| *other != target);
+        transfer.election =
+            transfer.log(target).map(|log| Election { candidate: target, term: log.term.saturating_add(1) });
         transfer.next_round = now + times::HAND_OVER;
-        let target = (ip, self.known.me.rpc_port).into();
         self.because(Reason::HandingOver(target));
         self.out.push(Action::HandOver(target));
+    }
+}
+
+impl Known {
+    /// The Raft addresses of the followers that may take over, the preferred one first.
+    ///
+    /// A terminating server comes last, and a server that has just joined may still be replaying its log. Among the others the
+    /// lowest ordinal comes first, because a rolling update replaces it last.
+    fn transfer_targets(&self) -> Vec<SocketAddr> {
+        let settling = |peer: &Peer| {
+            millis(times::SETTLING_TIME).saturating_sub(peer.state().and_then(|state| state.voter_for).unwrap_or(0))
+        };
+        let mut followers: Vec<&Peer> = self.staying().collect();
+        followers.sort_by_key(|peer| (self.goes(peer), settling(peer), super::known::ordinal(&peer.name.pod)));
+        followers.iter().filter_map(|peer| Some(SocketAddr::new(peer.seen.as_ref()?.ip, self.me.rpc_port))).collect()
     }
 }

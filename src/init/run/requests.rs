@@ -8,9 +8,8 @@ use std::time::{Duration, SystemTime};
 
 use super::super::clock;
 use super::super::command::generation;
-use super::super::dkron::hand_over;
 use super::super::dkron::own::OwnDkron;
-use super::super::dkron::raft_table;
+use super::super::dkron::{hand_over, log_position, raft_table};
 use super::super::procedure::{Generation, Input, Moment, Name, Outcome, PROBE_TIMEOUT};
 use super::super::threads;
 use super::super::tools::{self, Output};
@@ -24,6 +23,9 @@ const BUSY: Duration = Duration::from_secs(5);
 /// The follower answers at once or not at all.
 const HAND_OVER: Duration = Duration::from_secs(1);
 
+/// Raft answers within milliseconds, unless it is writing to a slow disk.
+const LOG_POSITION_TIMEOUT: Duration = Duration::from_millis(400);
+
 /// Whom requests are sent to and who hears of the answers.
 pub struct Requests {
     own: Arc<OwnDkron>,
@@ -35,6 +37,12 @@ impl Requests {
     /// Requests to the own dkron, whose node name is `node`.
     pub fn new(own: Arc<OwnDkron>, node: Name, tell: Arc<dyn Fn(Input) + Send + Sync>) -> Self {
         Self { own, node, tell }
+    }
+
+    /// Reads the log positions of these Raft servers, one after another.
+    pub fn read_logs(&self, servers: Vec<SocketAddr>) {
+        let read = |server| log_position::read(server, LOG_POSITION_TIMEOUT).ok();
+        self.ask(move || Input::Logs(servers.into_iter().filter_map(read).collect()));
     }
 
     /// Asks the follower at `to` to lead.

@@ -2,8 +2,10 @@
 
 use std::thread;
 
+use dkron_ha::init::dkron::log_position;
 use libtest_mimic::Failed;
 use nix::sys::signal::Signal;
+use serde_json::json;
 
 use super::Check;
 use super::calls::{self, peers, remove_peer, voters};
@@ -14,6 +16,7 @@ pub const CHECKS: &[Check] = &[
     ("lists its peers in a table", 3, 4, table),
     ("removes a peer at the leader only", 3, 4, removal),
     ("hands over by TimeoutNow", 3, 4, hand_over),
+    ("reports its term and log length to an outdated AppendEntries, and keeps its leader", 3, 4, log_positions),
     ("does not hand over to who lacks an entry", 3, 4, refusal),
     ("shows everybody alive, from every server", 3, 4, members),
 ];
@@ -118,6 +121,26 @@ fn hand_over(subject: &Subject) -> Result<(), Failed> {
         thread::sleep(seconds(3));
     }
     Err("no hand-over in four attempts".into())
+}
+
+fn log_positions(subject: &Subject) -> Result<(), Failed> {
+    let ground = Ground::new(subject);
+    let nodes = formed(&ground, 3, &[])?;
+    let read = |node: &Node| log_position::read(node.rpc().parse().ok()?, seconds(5)).ok();
+    // A busy machine may cause an election of its own: then the next attempt counts.
+    for attempt in 0..4 {
+        let (leader, follower) = leader_and_follower(&nodes)?;
+        let before = read(leader).ok_or("the leader did not respond")?;
+        let job = json!({"name": format!("entry-{attempt}"), "schedule": "@yearly", "executor": "shell"});
+        leader.post("/v1/jobs", &job.to_string());
+        let after = until(seconds(5), || read(follower).filter(|after| after.index > before.index));
+        if after.is_some_and(|after| after.term == before.term) && follower.leader().as_ref() == Some(&leader.name) {
+            calls::timeout_now(follower)?;
+            let raised = until(seconds(5), || read(leader).filter(|now| now.term > before.term));
+            return Ok(raised.map(drop).ok_or("an election did not raise the term")?);
+        }
+    }
+    Err("the follower's log did not grow within one term, in four attempts".into())
 }
 
 fn refusal(subject: &Subject) -> Result<(), Failed> {

@@ -1,4 +1,4 @@
-//! The RPC port: calls of other stand-ins and of the command line, and raft's `TimeoutNow` of anybody.
+//! The RPC port: calls of other stand-ins and of the command line, and the wrapper's Raft messages.
 
 use std::io::Write;
 use std::net::{TcpListener, TcpStream};
@@ -13,7 +13,7 @@ use super::jobs::job::Job;
 use super::jobs::run;
 use super::jobs::store::Command;
 use super::node::Node;
-use super::raft::{Raft, timeout_now};
+use super::raft::{Raft, real_protocol};
 use super::rpc::{self, Reply, Request};
 use super::wire;
 
@@ -34,7 +34,8 @@ fn converse(node: &Arc<Node>, mut stream: TcpStream) {
     let mut first = [0];
     while stream.peek(&mut first).is_ok_and(|read| read == 1) {
         let went_on = match first[0] {
-            timeout_now::TYPE if !node.faults.raft_tls => take_over(node, &mut stream),
+            real_protocol::APPEND_ENTRIES if !node.faults.raft_tls => reject_entries(node, &mut stream),
+            real_protocol::TIMEOUT_NOW if !node.faults.raft_tls => take_over(node, &mut stream),
             wire::MARK => match wire::receive(&mut stream) {
                 Ok(Request::AgentRun { job, execution }) => return run::serve(node, stream, &job, execution),
                 Ok(request) => wire::send(&mut stream, &answer(node, request)),
@@ -48,10 +49,18 @@ fn converse(node: &Arc<Node>, mut stream: TcpStream) {
     }
 }
 
+fn reject_entries(node: &Node, stream: &mut TcpStream) -> std::io::Result<()> {
+    real_protocol::read_request(stream)?;
+    let core = node.raft().ok_or(std::io::ErrorKind::NotConnected)?.core();
+    let response = real_protocol::rejection(core.journal.term, core.journal.last_index());
+    drop(core);
+    stream.write_all(&response)
+}
+
 fn take_over(node: &Arc<Node>, stream: &mut TcpStream) -> std::io::Result<()> {
-    timeout_now::read(stream)?;
+    real_protocol::read_request(stream)?;
     let Some(raft) = node.raft() else { return Err(std::io::ErrorKind::NotConnected.into()) };
-    stream.write_all(timeout_now::ANSWER)?;
+    stream.write_all(real_protocol::TIMEOUT_NOW_RESPONSE)?;
     if !node.faults.refuse_handover {
         raft.take_over();
     }

@@ -72,23 +72,6 @@ fn after_sigterm_dkron_has_the_rest_of_the_grace_period() {
 }
 
 #[test]
-fn a_transfer_that_has_no_effect_is_given_up() {
-    let mut scene = stopped(Scene::in_cluster(0, 0, &ALL), 9_000);
-    assert_eq!(scene.wants().last(), Some(&Action::Leave));
-    assert!(scene.said.contains(&Reason::TransferFailed));
-}
-
-#[test]
-fn a_rejected_transfer_goes_to_the_next_follower() {
-    let mut scene = stopped(Scene::in_cluster(0, 0, &ALL), 500);
-    for target in [2, 1] {
-        assert_eq!(scene.wants(), [Action::HandOver(at(target))]);
-        scene.hear(Input::HandedOver(at(target), Err("raft closed the connection".into())));
-    }
-    assert_eq!(scene.wants(), [], "a leader does not ask itself");
-}
-
-#[test]
 fn a_server_that_leaves_as_the_leader_waits_long_only_for_local_runs() {
     let mut scene = Scene::in_cluster(0, 0, &ALL);
     scene.runs = LOCAL_RUN;
@@ -129,7 +112,7 @@ fn an_unhealthy_leader_is_drained_before_its_restart() {
     scene.runs = REMOTE_RUN;
     scene.own.as_mut().expect("dkron runs").unhealthy = true;
     scene.pass(32_000);
-    assert_eq!(scene.wants(), [Action::HandOver(at(2))]);
+    assert_eq!(scene.wants(), [Action::HandOver(at(1))]);
     elect_server_1(&mut scene);
     scene.pass(60_000);
     assert_eq!(scene.wants(), []);

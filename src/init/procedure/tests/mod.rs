@@ -7,4 +7,5 @@ mod liveness;
 mod scene;
 mod start;
 mod stop;
+mod transfer;
 mod watch;

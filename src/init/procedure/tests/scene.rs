@@ -1,7 +1,7 @@
 //! One server among others that are played: all are looked at, and Kubernetes speaks, as the edges have it.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use super::super::*;
@@ -95,6 +95,10 @@ pub struct Scene {
     /// What `/v1/busy` answers.
     pub runs: Outcome<Runs>,
     pub probes_time_out: bool,
+    /// The Raft term of every server.
+    pub term: u64,
+    /// How many log entries the servers with these ordinals lack.
+    pub lag: BTreeMap<u32, u64>,
     me: u32,
     wanted: Vec<Action>,
 }
@@ -135,6 +139,8 @@ impl Scene {
             said: Vec::new(),
             runs: Ok(Runs::default()),
             probes_time_out: false,
+            term: 1,
+            lag: BTreeMap::new(),
             me: ordinal,
             wanted: Vec::new(),
         };
@@ -193,12 +199,20 @@ impl Scene {
                     self.hear(Input::Raft(*at, if known { Ok(told) } else { Err(unknown.into()) }));
                 }
                 Action::AskBusy { .. } => self.hear(Input::Busy(self.runs.clone())),
+                Action::ReadLogs(servers) => {
+                    self.hear(Input::Logs(servers.iter().map(|server| self.log(*server)).collect()));
+                }
                 Action::Probe => self.hear(Input::Probed { timed_out: self.probes_time_out }),
                 Action::Say(reason) => self.said.push(reason.clone()),
                 _ => {}
             }
         }
         self.wanted.extend(wanted);
+    }
+
+    fn log(&self, server: SocketAddr) -> LogPosition {
+        let lag = self.lag.iter().find(|(ordinal, _)| ip(**ordinal) == server.ip()).map_or(0, |(_, lag)| *lag);
+        LogPosition { server, term: self.term, index: 100 - lag }
     }
 
     /// So many milliseconds pass, with a round of looks each quarter of a second.
@@ -228,7 +242,10 @@ impl Scene {
     /// What was wanted since this was asked last, without what is said and read.
     pub fn wants(&mut self) -> Vec<Action> {
         let passes = |action: &Action| {
-            matches!(action, Action::Say(_) | Action::ListRaft(_) | Action::AskBusy { .. } | Action::Probe)
+            matches!(
+                action,
+                Action::Say(_) | Action::ListRaft(_) | Action::ReadLogs(_) | Action::AskBusy { .. } | Action::Probe
+            )
         };
         std::mem::take(&mut self.wanted).into_iter().filter(|action| !passes(action)).collect()
     }

@@ -50,11 +50,8 @@ fn a_leader_hands_over_to_who_has_voted_longest_and_then_leaves() {
     scene.now.in_second = 700;
     scene.pass(250);
     assert_eq!(scene.wants(), [Action::HandOver(at(2))]);
-    scene.serve(None, &[0, 1, 2]);
-    scene.pass(250);
-    assert_eq!(scene.wants(), [Action::HandOver(at(1))], "that one lacked an entry");
-    scene.others = [1, 2].map(|other| (other, follows(other, 1, &[0, 1, 2]))).into();
-    scene.serve(Some(1), &[0, 1, 2]);
+    scene.others = [1, 2].map(|other| (other, follows(other, 2, &[0, 1, 2]))).into();
+    scene.serve(Some(2), &[0, 1, 2]);
     scene.pass(1_000);
     assert_eq!(scene.wants(), [Action::Leave]);
 }

@@ -3,8 +3,8 @@
 mod core;
 pub mod journal;
 pub mod message;
+pub mod real_protocol;
 mod replicate;
-pub mod timeout_now;
 
 use std::collections::BTreeMap;
 use std::io;

@@ -1,0 +1,47 @@
+//! The two messages of hashicorp/raft's wire protocol that the wrapper sends. Among themselves the fakes speak JSON.
+//!
+//! A request is one byte for its type and a MessagePack map. A response is an error string and a MessagePack map.
+
+use std::io::{self, Read};
+use std::net::TcpStream;
+
+use serde::{Deserialize, Serialize};
+
+pub const APPEND_ENTRIES: u8 = 0;
+pub const TIMEOUT_NOW: u8 = 3;
+
+pub const TIMEOUT_NOW_RESPONSE: &[u8] = b"\xa0\x83\xa4Addr\xc0\xa2ID\xc0\xafProtocolVersion\x00";
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Request {
+    protocol_version: u8,
+    #[serde(default)]
+    term: u64,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct AppendEntriesResponse {
+    last_log: u64,
+    success: bool,
+    term: u64,
+}
+
+/// Reads one request, including its type.
+///
+/// # Errors
+/// The connection's, or `InvalidData`. That includes a request with a term, which real Raft might act on.
+pub fn read_request(stream: &mut TcpStream) -> io::Result<()> {
+    stream.read_exact(&mut [0])?;
+    match rmp_serde::from_read(stream) {
+        Ok(Request { protocol_version: 3, term: 0 }) => Ok(()),
+        _ => Err(io::ErrorKind::InvalidData.into()),
+    }
+}
+
+/// The response to an `AppendEntries` request from an outdated term.
+pub fn rejection(term: u64, last_log: u64) -> Vec<u8> {
+    let response = rmp_serde::to_vec_named(&AppendEntriesResponse { last_log, success: false, term });
+    [b"\xa0".to_vec(), response.expect("numbers can be encoded")].concat()
+}

@@ -59,7 +59,10 @@ fn nodes_of(servers: &Servers<'_>) -> Result<BTreeSet<u8>> {
 pub fn drained(cluster: &Cluster) -> Result<()> {
     let subjects = both(cluster, "drain")?;
     let mut longest = [Duration::ZERO; 2];
-    for number in numbers(cluster).into_iter().take(times(1, 3)) {
+    // The short run drains only the first node, so that is the one with the leaders.
+    let (mut order, leaders) = (numbers(cluster), node_of(&subjects[0].servers.leader()?)?);
+    order.sort_by_key(|number| *number != leaders);
+    for number in order.into_iter().take(times(1, 3)) {
         drain_and_uncordon(cluster, number)?;
         let since = Instant::now();
         for (subject, longest) in subjects.iter().zip(&mut longest) {

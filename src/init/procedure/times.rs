@@ -50,8 +50,12 @@ pub const AGAIN: Duration = ms(75_000);
 pub const DEATHS: Duration = ms(60_000);
 /// The interval between two readings of the Raft logs during a leadership transfer. An election takes 10 to 60 ms.
 pub const LOG_POLL_INTERVAL: Duration = ms(25);
-/// How long a transfer waits for a moment at which the preferred follower has the leader's whole log.
-pub const CATCH_UP_TIMEOUT: Duration = ms(3_000);
+/// If the leader's log has not grown for this long, the dispatches of the current second are taken to be complete.
+pub const MIN_LOG_PAUSE: Duration = ms(200);
+/// How long a transfer waits for such a pause. Jobs keep running meanwhile, but a very busy leader may never pause.
+pub const LOG_PAUSE_TIMEOUT: Duration = ms(20_000);
+/// How long a transfer waits if the logs cannot be read at all.
+pub const LOG_READ_TIMEOUT: Duration = ms(3_000);
 /// A server that has been a voter for this long is assumed to have replayed its log, and could start the scheduler at once.
 pub const SETTLING_TIME: Duration = ms(60_000);
 /// An election after a hand-over that missed takes 1 to 2 s.

@@ -4,6 +4,9 @@
 //! vote for a candidate whose log is at least as long as their own. The wrapper therefore reads the length of each log: before
 //! the election, to ask a follower that will win, and during it, to tell a lost election from a slow one. Asking a second
 //! follower during a slow election would depose the winner.
+//!
+//! The leader's log also shows when it is busy. Every dispatch and every result appends an entry, which fails if leadership moves at
+//! that moment, and dkron 4.0 can then exit with a fatal error. So the transfer waits for a pause in which the log does not grow.
 
 use std::net::SocketAddr;
 use std::ops::Range;
@@ -16,8 +19,8 @@ use super::reason::Reason;
 use super::state::Name;
 use super::{Procedure, times};
 
-/// The milliseconds of each second in which a transfer may start. dkron starts jobs on the full second.
-const TRANSFER_WINDOW: Range<u16> = 500..800;
+/// The milliseconds of each second in which the wrapper looks for a pause. dkron starts jobs on the full second.
+const TRANSFER_WINDOW: Range<u16> = 300..800;
 
 /// The transfer is given up after this many rounds. Each round can ask every follower.
 const MAX_ROUNDS: u8 = 3;
@@ -40,6 +43,16 @@ pub struct Transfer {
     logs: Vec<LogPosition>,
     logs_read: Moment,
     next_read: Moment,
+    pause: Option<Pause>,
+    /// Whether this server's Raft port has ever answered. It never does with Dkron Pro.
+    readable: bool,
+}
+
+/// The leader's log has ended at `index` in every reading since `since`.
+#[derive(Clone, Copy, Debug)]
+struct Pause {
+    index: u64,
+    since: Moment,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -58,8 +71,14 @@ impl Transfer {
         self.logs.iter().find(|log| log.server == server)
     }
 
-    fn has_caught_up(&self, follower: SocketAddr, leader: SocketAddr) -> bool {
-        self.log(follower).zip(self.log(leader)).is_some_and(|(follower, leader)| follower.index >= leader.index)
+    /// Whether the leader's log has stopped growing, and the preferred follower has all of it.
+    fn is_good_moment(&mut self, leader: SocketAddr, now: Moment) -> bool {
+        let just_read = now.since(self.logs_read) < times::LOG_POLL_INTERVAL;
+        let Some(index) = self.log(leader).filter(|_| just_read).map(|log| log.index) else { return false };
+        let pause = self.pause.filter(|pause| pause.index == index).unwrap_or(Pause { index, since: self.logs_read });
+        (self.pause, self.readable) = (Some(pause), true);
+        let follower = self.followers.first().and_then(|follower| self.log(*follower));
+        self.logs_read.since(pause.since) >= times::MIN_LOG_PAUSE && follower.is_some_and(|log| log.index >= index)
     }
 
     /// Whether so many voters have a longer log than `candidate` that the others are no majority.
@@ -85,13 +104,13 @@ impl Procedure {
         let Some(own) = self.known.own_address().filter(|_| transfer.rounds < MAX_ROUNDS) else { return false };
         transfer.election = None;
         transfer.followers = self.known.transfer_targets();
-        let overdue = now.at.since(*transfer.started.get_or_insert(now.at)) >= times::CATCH_UP_TIMEOUT;
+        let waited = now.at.since(*transfer.started.get_or_insert(now.at));
         if !TRANSFER_WINDOW.contains(&now.in_second) {
+            transfer.pause = None;
             return true;
         }
-        let caught_up = transfer.followers.first().is_some_and(|follower| transfer.has_caught_up(*follower, own));
-        let just_read = now.at.since(transfer.logs_read) < times::LOG_POLL_INTERVAL;
-        if just_read && caught_up || overdue {
+        let timeout = if transfer.readable { times::LOG_PAUSE_TIMEOUT } else { times::LOG_READ_TIMEOUT };
+        if transfer.is_good_moment(own, now.at) || waited >= timeout {
             transfer.rounds += 1;
             transfer.voters = self.known.raft.as_ref().map_or(0, |raft| raft.servers.len());
             transfer.targets.clone_from(&transfer.followers);

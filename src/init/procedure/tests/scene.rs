@@ -97,6 +97,8 @@ pub struct Scene {
     pub probes_time_out: bool,
     /// The Raft term of every server.
     pub term: u64,
+    /// The index of the last entry in the leader's log.
+    pub last_index: u64,
     /// How many log entries the servers with these ordinals lack.
     pub lag: BTreeMap<u32, u64>,
     me: u32,
@@ -140,6 +142,7 @@ impl Scene {
             runs: Ok(Runs::default()),
             probes_time_out: false,
             term: 1,
+            last_index: 100,
             lag: BTreeMap::new(),
             me: ordinal,
             wanted: Vec::new(),
@@ -212,7 +215,7 @@ impl Scene {
 
     fn log(&self, server: SocketAddr) -> LogPosition {
         let lag = self.lag.iter().find(|(ordinal, _)| ip(**ordinal) == server.ip()).map_or(0, |(_, lag)| *lag);
-        LogPosition { server, term: self.term, index: 100 - lag }
+        LogPosition { server, term: self.term, index: self.last_index - lag }
     }
 
     /// So many milliseconds pass, with a round of looks each quarter of a second.

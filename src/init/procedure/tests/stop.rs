@@ -48,7 +48,7 @@ fn a_leader_hands_over_to_who_has_voted_longest_and_then_leaves() {
     let mut scene = stopped(scene, 2_000);
     assert_eq!(scene.wants(), [], "jobs begin now");
     scene.now.in_second = 700;
-    scene.pass(250);
+    scene.pass(500);
     assert_eq!(scene.wants(), [Action::HandOver(at(2))]);
     scene.others = [1, 2].map(|other| (other, follows(other, 2, &[0, 1, 2]))).into();
     scene.serve(Some(2), &[0, 1, 2]);

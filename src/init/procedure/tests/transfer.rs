@@ -8,7 +8,7 @@ const ALL: [u32; 3] = [0, 1, 2];
 
 /// Server 0 has asked server 1 to take over, and has stepped down.
 fn during_election(members: &[u32]) -> Scene {
-    let mut scene = stopped(Scene::in_cluster(0, 0, members), 500);
+    let mut scene = stopped(Scene::in_cluster(0, 0, members), 750);
     assert_eq!(scene.wants(), [Action::HandOver(at(1))]);
     scene.term += 1;
     scene.serve(None, members);
@@ -20,7 +20,7 @@ fn among_settled_followers_the_one_that_a_rollout_replaces_last_is_preferred() {
     let mut scene = Scene::in_cluster(2, 2, &ALL);
     scene.others.insert(0, State { voter_for: Some(100_000), ..follows(0, 2, &ALL) });
     scene.others.insert(1, State { voter_for: Some(200_000), ..follows(1, 2, &ALL) });
-    assert_eq!(stopped(scene, 500).wants(), [Action::HandOver(at(0))]);
+    assert_eq!(stopped(scene, 750).wants(), [Action::HandOver(at(0))]);
 }
 
 #[test]
@@ -35,10 +35,22 @@ fn the_transfer_waits_until_the_follower_has_the_whole_log() {
 }
 
 #[test]
+fn the_transfer_waits_until_the_leader_has_stopped_writing() {
+    let mut scene = stopped(Scene::in_cluster(0, 0, &ALL), 0);
+    for _ in 0..40 {
+        scene.last_index += 1;
+        scene.pass(250);
+    }
+    assert_eq!(scene.wants(), []);
+    scene.pass(250);
+    assert_eq!(scene.wants(), [Action::HandOver(at(1))]);
+}
+
+#[test]
 fn if_the_logs_never_match_a_follower_that_can_win_is_asked() {
     let mut scene = Scene::in_cluster(0, 0, &ALL);
     scene.lag = [(1, 5), (2, 1)].into();
-    assert_eq!(stopped(scene, 4_000).wants(), [Action::HandOver(at(2))]);
+    assert_eq!(stopped(scene, 21_000).wants(), [Action::HandOver(at(2))]);
 }
 
 #[test]
@@ -84,7 +96,7 @@ fn a_transfer_that_has_no_effect_is_given_up() {
 
 #[test]
 fn a_rejected_transfer_goes_to_the_next_follower() {
-    let mut scene = stopped(Scene::in_cluster(0, 0, &ALL), 500);
+    let mut scene = stopped(Scene::in_cluster(0, 0, &ALL), 750);
     for target in [1, 2] {
         assert_eq!(scene.wants(), [Action::HandOver(at(target))]);
         scene.hear(Input::HandedOver(at(target), Err("raft closed the connection".into())));

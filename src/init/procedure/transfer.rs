@@ -2,11 +2,11 @@
 //!
 //! dkron drops the result of any run that ends while there is no leader, so the election has to be short. Raft servers only
 //! vote for a candidate whose log is at least as long as their own. The wrapper therefore reads the length of each log: before
-//! the election, to ask a follower that will win, and during it, to tell a lost election from a slow one. Asking a second
-//! follower during a slow election would depose the winner.
+//! the election, to ask a follower that will win, and during it, to tell a lost election from a slow one. Asking another
+//! server during a slow election would depose the winner.
 //!
-//! The leader's log also shows when it is busy. Every dispatch and every result appends an entry, which fails if leadership moves at
-//! that moment, and dkron 4.0 can then exit with a fatal error. So the transfer waits for a pause in which the log does not grow.
+//! The leader's log also shows when it is busy. Every dispatch and every result appends an entry. The append fails if leadership
+//! moves at that moment, and dkron 4.0 can then exit with a fatal error. So the transfer waits until the log has stopped growing.
 
 use std::net::SocketAddr;
 use std::ops::Range;
@@ -81,13 +81,15 @@ impl Transfer {
         self.logs_read.since(pause.since) >= times::MIN_LOG_PAUSE && follower.is_some_and(|log| log.index >= index)
     }
 
-    /// Whether so many voters have a longer log than `candidate` that the others are no majority.
+    /// Whether too many voters have a longer log for `candidate` to win.
     fn cannot_win(&self, candidate: SocketAddr) -> bool {
         let Some(candidate) = self.log(candidate) else { return false };
         let refusals = self.logs.iter().filter(|log| log.index > candidate.index).count();
         self.voters.saturating_sub(refusals) <= self.voters / 2
     }
 
+    /// Whether every server that answered is in the term of this election, and the candidate cannot win it.
+    ///
     /// In an earlier term the logs may still grow, and a later term belongs to another election.
     fn is_lost(&self, election: Election) -> bool {
         self.logs.iter().all(|log| log.term == election.term) && self.cannot_win(election.candidate)
@@ -121,15 +123,21 @@ impl Procedure {
         true
     }
 
-    /// Watches the election, and asks the next server if the candidate cannot win. That saves an election timeout.
+    /// Watches the election. If the candidate cannot win, this server takes leadership back and tries again in the next round.
+    ///
+    /// That saves an election timeout. Another follower might win too, but if it has just restarted, it would replay its log for
+    /// seconds before it starts the scheduler.
     pub(super) fn retry_lost_election(&mut self) {
         let (known, transfer) = (&self.known, &mut self.child.transfer);
         let Some(election) = transfer.election else { return };
         if known.now.at >= transfer.next_round || known.hears_leader() && !known.leads() {
             transfer.election = None;
         } else if transfer.is_lost(election) {
-            // The former leader has every entry. If no follower can win, it leads again until the next round.
-            transfer.targets.extend(known.own_address());
+            // The transfer works, and only the moment was bad. While there is time, the round does not count.
+            if transfer.started.is_some_and(|started| known.now.at.since(started) < times::LOG_PAUSE_TIMEOUT) {
+                transfer.rounds = transfer.rounds.saturating_sub(1);
+            }
+            transfer.targets = known.own_address().into_iter().collect();
             self.ask_next_target();
         } else {
             self.read_logs(election.candidate);
@@ -159,10 +167,11 @@ impl Procedure {
         }
     }
 
-    /// Asks the first target that can win, or else the first one.
+    /// Asks the first target that has answered and can win, or else the first one.
     fn ask_next_target(&mut self) {
         let (now, transfer) = (self.known.now.at, &mut self.child.transfer);
-        let best = transfer.targets.iter().copied().min_by_key(|target| transfer.cannot_win(*target));
+        let is_unlikely = |target: &SocketAddr| transfer.log(*target).is_none() || transfer.cannot_win(*target);
+        let best = transfer.targets.iter().copied().min_by_key(is_unlikely);
         let Some(target) = best else { return };
         transfer.targets.retain(|other| *other != target);
         transfer.election =

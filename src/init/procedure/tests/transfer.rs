@@ -62,19 +62,30 @@ fn a_slow_election_is_not_disturbed() {
 }
 
 #[test]
-fn after_a_lost_election_the_next_follower_is_asked_at_once() {
-    let mut scene = during_election(&ALL);
-    scene.lag = [(1, 1)].into();
-    scene.pass(250);
-    assert_eq!(scene.wants(), [Action::HandOver(at(2))]);
+fn after_a_lost_election_the_former_leader_stands_again_at_once() {
+    for members in [&ALL[..], &[0, 1]] {
+        let mut scene = during_election(members);
+        scene.lag = [(1, 1)].into();
+        scene.pass(250);
+        assert_eq!(scene.wants(), [Action::HandOver(at(0))]);
+    }
 }
 
 #[test]
-fn if_no_follower_can_win_the_former_leader_stands_again() {
-    let mut scene = during_election(&[0, 1]);
-    scene.lag = [(1, 1)].into();
-    scene.pass(250);
-    assert_eq!(scene.wants(), [Action::HandOver(at(0))]);
+fn a_few_lost_elections_do_not_end_the_transfer() {
+    let mut scene = during_election(&ALL);
+    for _ in 0..4 {
+        scene.lag = [(1, 1)].into();
+        scene.pass(250);
+        assert_eq!(scene.wants(), [Action::HandOver(at(0))]);
+        scene.term += 1;
+        scene.lag.clear();
+        scene.serve(Some(0), &ALL);
+        scene.pass(3_000);
+        assert_eq!(scene.wants(), [Action::HandOver(at(1))]);
+        scene.term += 1;
+        scene.serve(None, &ALL);
+    }
 }
 
 #[test]

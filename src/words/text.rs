@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn no_text_is_too_odd() {
+    fn no_combination_of_special_characters_panics() {
         let letters = ["'", "\"", "\\", "$", "(", ")", "{", "}", "`", "#", "ä", " ", "\n", ";", "a", "="];
         for first in letters {
             for second in letters {

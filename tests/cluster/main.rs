@@ -19,6 +19,9 @@ mod installed;
 #[path = "../kubernetes/mod.rs"]
 mod kubernetes;
 mod ledger;
+#[path = "../support/markdown.rs"]
+#[allow(dead_code, reason = "shared with another suite, which uses the rest")]
+mod markdown;
 mod network;
 mod node;
 mod parts;

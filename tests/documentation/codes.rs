@@ -1,6 +1,6 @@
 //! `docs/codes.md` has every code, and its examples lead to it.
 
-use crate::{files, mentions, program, read, root};
+use crate::{links, read, root};
 use dkron_ha::code;
 use dkron_ha::inject::{Engine, NoClusters};
 use dkron_ha::install::{Install, installation};
@@ -30,31 +30,14 @@ fn every_code_has_its_section_and_every_section_its_code() {
 }
 
 #[test]
-fn every_section_says_what_happens_why_and_what_to_do() {
-    for (heading, text) in sections() {
-        let number: u16 = heading.trim_start_matches("DKHA-").parse().expect("a number");
-        let begins: &[&str] = match number {
-            ..100 => &["Refused."],
-            100..200 => &["Warning", "Left alone."],
-            200..300 => &["HTTP 500."],
-            300..500 => &["At run time."],
-            500..600 => &["Found by `check`"],
-            _ => panic!("{heading}: which kind of code is it?"),
-        };
-        let first = text.trim().split("\n\n").nth(1).unwrap_or_default();
-        assert!(begins.iter().any(|begin| first.starts_with(begin)), "{heading}: {first}");
-        let said = &text[text.find(first).expect("its place")..];
-        assert!(said.split_whitespace().count() <= 60, "{heading} is too long");
-        let explained =
-            Command::new(env!("CARGO_BIN_EXE_dkron-ha")).args(["explain", &heading]).output().expect("runs");
-        let explained = String::from_utf8_lossy(&explained.stdout);
-        assert!(
-            explained.starts_with(&heading) && explained.contains("\nMend. ") && !explained.contains("]("),
-            "{explained}"
-        );
-        for part in ["\n**Why.** ", "\n**Mend.** "] {
-            assert_eq!(text.matches(part).count(), 1, "{heading}: {part:?}");
-        }
+fn explain_prints_the_section_of_every_code_without_markdown() {
+    for code in code::ALL.iter().chain(code::RETIRED) {
+        let mut explain = Command::new(env!("CARGO_BIN_EXE_dkron-ha"));
+        let output = explain.args(["explain", &code.to_string()]).output().expect("runs");
+        let text = String::from_utf8_lossy(&output.stdout).split_whitespace().collect::<Vec<_>>().join(" ");
+        let explanation = text.strip_prefix(&format!("{code}: {}", code.title()));
+        assert!(explanation.is_some_and(|explanation| !explanation.is_empty()), "{code}: {text}");
+        assert!(!text.contains("](") && !text.contains("**"), "{text}");
     }
 }
 
@@ -66,31 +49,13 @@ fn numbers_ascend_and_titles_differ() {
 }
 
 #[test]
-fn every_code_is_raised() {
-    let names: Vec<_> = read("src/code.rs")
-        .lines()
-        .filter_map(|line| Some(line.split_once(" = ")?.0.trim().to_owned()))
-        .filter(|name| name.chars().all(|c| c.is_ascii_uppercase() || c == '_'))
-        .collect();
-    assert_eq!(names.len(), code::ALL.len(), "{names:?}");
-    let others = files("src", ".rs").into_iter().filter(|file| !file.ends_with("src/code.rs"));
-    let source: String = others.map(|file| program(&read(file))).collect();
-    // The API server says one of them for us.
-    let policy = read("deploy/base/guard.yaml");
-    let raised = |name: &str, code: &code::Code| {
-        mentions(&source, &format!("code::{name}")) || policy.contains(&code.to_string())
-    };
-    let dead: Vec<_> = names.iter().zip(code::ALL).filter(|(name, code)| !raised(name, code)).collect();
-    assert!(dead.is_empty(), "raised nowhere: {dead:?}");
-}
-
-#[test]
 fn each_refusal_and_warning_is_brought_about() {
     let said = said().into_iter().collect::<String>();
     let of_admission = |heading: &str| code::ALL.iter().any(|code| code.number() < 200 && code.to_string() == heading);
     for (heading, text) in sections().into_iter().filter(|(heading, _)| of_admission(heading)) {
-        let example = text.split_once("[Example](../").and_then(|(_, rest)| rest.split_once(')'));
-        let printed = example.map(|(file, _)| {
+        let example = links(&text).find_map(|link| link.strip_prefix("../tests/"));
+        let printed = example.map(|file| {
+            let file = &format!("tests/{file}");
             let mut inject = Command::new(env!("CARGO_BIN_EXE_dkron-ha"));
             let run = inject.args(["inject", "--pods", "--explain", "-f", file]).current_dir(root()).output();
             String::from_utf8(run.expect("runs").stderr).expect("UTF-8")

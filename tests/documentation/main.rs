@@ -1,7 +1,12 @@
 //! What the documentation says is what the program does: codes, options, names, examples, links.
 
 mod codes;
+#[path = "../support/expositions.rs"]
+mod expositions;
+#[path = "../support/markdown.rs"]
+mod markdown;
 mod reference;
+mod wrapper;
 
 use dkron_ha::code::{self, Code};
 use dkron_ha::options::TABLE;
@@ -49,6 +54,11 @@ fn prose(text: &str) -> String {
     text.split("\n```").step_by(2).collect()
 }
 
+/// The targets of the links in a Markdown text.
+fn links(text: &str) -> impl Iterator<Item = &str> {
+    text.split("](").skip(1).filter_map(|rest| rest.split(')').next())
+}
+
 /// Texts between double quotes.
 fn quoted(line: &str) -> impl Iterator<Item = &str> {
     line.split('"').skip(1).step_by(2)
@@ -71,17 +81,6 @@ fn words<'t>(text: &'t str, start: &'t str, goes_on: fn(char) -> bool) -> impl I
         let length = rest.find(|c| !goes_on(c)).unwrap_or(rest.len());
         &text[at..at + start.len() + length]
     })
-}
-
-/// Cells of the Markdown table whose head begins with `head`.
-fn table(text: &str, head: &str) -> Vec<Vec<String>> {
-    let rows = text.lines().skip_while(|line| !line.starts_with(head)).skip(2).take_while(|line| line.starts_with('|'));
-    // A bar within a cell is escaped.
-    let cells = |row: &str| {
-        let row = row.replace("\\|", "\u{1}");
-        row.trim_matches('|').split('|').map(|cell| cell.trim().replace('\u{1}', "|")).collect()
-    };
-    rows.map(cells).collect()
 }
 
 #[test]
@@ -119,52 +118,38 @@ fn names_in_the_documentation_exist() {
 }
 
 #[test]
-fn every_metric_is_in_the_reference() {
-    let page = read("docs/reference.md");
-    for file in ["src/server/metrics.rs", "src/label/metrics.rs"] {
-        let source = program(&read(file));
-        let first = |text: &str| quoted(text).next().expect("a text").to_owned();
-        let prefix = first(source.split("with_prefix(").nth(1).expect("a prefix"));
-        let source = source.replace("registry.register(\"", "all,\"");
-        let names: Vec<_> = source.split("all,").skip(1).map(first).collect();
-        assert!(names.len() > 4, "{names:?}");
-        for name in names {
-            let name = format!("`{prefix}_{name}");
-            assert!(["`", "_total`", "_info`"].iter().any(|end| page.contains(&format!("{name}{end}"))), "{name}");
-        }
-    }
-}
-
-/// Commands of the first page that somebody types as they stand, those of its tests, and its figures.
-#[test]
-fn the_first_page_is_true() {
-    let page = read("README.md");
-    let typed = page.lines().filter_map(|line| line.strip_prefix("$ ")).flat_map(str::split_whitespace);
-    let manifest = typed.clone().find(|word| word.starts_with("deploy/")).expect("a manifest to apply");
-    let set = typed.clone().find_map(|word| word.strip_prefix("statefulset/")).expect("its set");
+fn the_quick_start_applies_a_manifest_that_gets_injected() {
+    let commands = markdown::commands(&read("README.md"), "quick-start").expect("the quick start");
+    let arguments = commands.iter().flat_map(|command| command.split_whitespace());
+    let manifest = arguments.clone().find(|word| word.starts_with("deploy/")).expect("a manifest to apply");
+    let set = arguments.clone().find_map(|word| word.strip_prefix("statefulset/")).expect("its StatefulSet");
     let inject =
         Command::new(env!("CARGO_BIN_EXE_dkron-ha")).args(["inject", "-f", manifest]).current_dir(root()).output();
-    let stored = String::from_utf8(inject.expect("runs").stdout).expect("UTF-8");
-    assert!(stored.contains(&format!("dkron-ha.io/server-of: {set}\n")), "{stored}");
+    let injected = String::from_utf8(inject.expect("runs").stdout).expect("UTF-8");
+    assert!(injected.contains(&format!("dkron-ha.io/server-of: {set}\n")), "{injected}");
+}
 
-    let ci = read(".ci/run");
-    let tiers = table(&page, "| tests | command |");
-    assert!(tiers.len() > 5, "{tiers:?}");
-    for command in tiers.iter().map(|row| row[1].trim_matches('`')) {
-        // A script by its name, a test of cargo by its own.
+#[test]
+fn ci_runs_the_test_commands_of_the_readme() {
+    let (readme, ci) = (read("README.md"), read(".ci/run"));
+    let rows = markdown::table(&readme, "test-commands").expect("the table");
+    for command in rows.iter().map(|row| row[1].trim_matches('`')) {
+        // CI sets other variables and adds flags, so only the script or the name of the test target is compared.
         let words: Vec<_> = command.split(' ').skip_while(|word| word.contains('=')).collect();
         let called = words.join(" ");
         let name = called.strip_prefix("cargo test").map_or(&*called, str::trim);
         let name = name.split(" -- ").next().expect("a first part");
         assert!(command == ".ci/run" || ci.contains(name), ".ci/run does not run {command}");
     }
+}
 
-    let measured = read("docs/measured.md");
-    let figures = page.split("## Figures").nth(1).and_then(|rest| rest.split("\n## ").next()).expect("figures");
-    let times: Vec<_> = figures.split(' ').filter(|word| word.contains('.') && word.parse::<f64>().is_ok()).collect();
-    assert!(times.len() > 2, "{times:?}");
-    let unknown: Vec<_> = times.iter().filter(|time| !mentions(&measured, time)).collect();
-    assert!(unknown.is_empty(), "not in docs/measured.md: {unknown:?}");
+#[test]
+fn the_readme_repeats_whole_rows_of_the_measurements() {
+    let table = |page| markdown::table(&read(page), "comparison").expect("the table");
+    let measured = table("docs/measured.md");
+    for row in table("README.md") {
+        assert!(measured.contains(&row), "not in docs/measured.md: {row:?}");
+    }
 }
 
 #[test]
@@ -172,7 +157,7 @@ fn links_lead_somewhere() {
     let mut followed = 0;
     for file in files("", ".md") {
         let text = prose(&read(&file));
-        for link in text.split("](").skip(1).filter_map(|rest| rest.split(')').next()) {
+        for link in links(&text) {
             if link.contains("://") {
                 continue;
             }

@@ -1,14 +1,10 @@
 //! Tables of `docs/reference.md` that are made from the program: `UPDATE_GOLDEN=1 cargo test --test documentation`. The last column of
 //! each is the page's own, and stays with its row.
 
-use std::time::Duration;
-
-use dkron_ha::authority::Observer as _;
+use dkron_ha::cli;
 use dkron_ha::options::{Options, TABLE};
-use dkron_ha::review::{Outcome, Tally};
-use dkron_ha::{cli, code, label, server};
 
-use crate::{read, root, table};
+use crate::{expositions, markdown, read, root};
 
 const PAGE: &str = "docs/reference.md";
 
@@ -17,13 +13,13 @@ type Rows = Vec<Vec<String>>;
 #[test]
 fn its_tables_are_those_of_the_program() {
     let tables = [
-        ("| command |", commands()),
-        ("| name | allowed |", options()),
-        ("| flag of `serve` |", flags()),
-        ("| metric of `serve` |", metrics(&of_serve())),
-        ("| metric of the label updater |", metrics(&of_label_updater())),
+        ("commands", commands()),
+        ("options", options()),
+        ("serve-flags", flags()),
+        ("webhook-metrics", metrics(&expositions::webhook())),
+        ("sidecar-metrics", metrics(&expositions::sidecar())),
     ];
-    let made = tables.into_iter().fold(read(PAGE), |page, (head, rows)| filled(&page, head, rows));
+    let made = tables.into_iter().fold(read(PAGE), |page, (marker, rows)| filled(&page, marker, rows));
     if std::env::var_os("UPDATE_GOLDEN").is_some() {
         std::fs::write(root().join(PAGE), &made).expect("the page");
     }
@@ -32,15 +28,15 @@ fn its_tables_are_those_of_the_program() {
     assert!(page == made, "UPDATE_GOLDEN=1 would write:\n{}", difference.unified_diff());
 }
 
-/// The page with these rows in the table that begins with `head`.
-fn filled(page: &str, head: &str, rows: Rows) -> String {
-    let old = table(page, head);
+/// The page with these rows in the table after `marker`.
+fn filled(page: &str, marker: &str, rows: Rows) -> String {
+    let old = markdown::table(page, marker).expect("the table");
     let line = |mut row: Vec<String>| {
         row.push(old.iter().find(|old| old[0] == row[0]).and_then(|old| old.last().cloned()).unwrap_or_default());
         row.iter().map(|cell| format!("| {} ", cell.replace('|', "\\|"))).collect::<String>().replace("|  ", "| ") + "|"
     };
     let mut lines: Vec<String> = page.lines().map(str::to_owned).collect();
-    let first = lines.iter().position(|line| line.starts_with(head)).expect(head) + 2;
+    let first = markdown::first_row(page, marker).expect("the table");
     lines.splice(first..first + old.len(), rows.into_iter().map(line));
     lines.join("\n") + "\n"
 }
@@ -89,27 +85,4 @@ fn metrics(exposition: &str) -> Rows {
         vec![listed(name), help.trim_end_matches('.').into()]
     });
     rows.collect()
-}
-
-/// A family shows once it has counted something.
-fn of_serve() -> String {
-    let metrics = server::Metrics::new();
-    metrics
-        .answered(&Tally { kind: "Pod", operation: "CREATE", outcome: Outcome::Patched, code: None }, Duration::ZERO);
-    metrics.refused(hyper::StatusCode::NOT_FOUND);
-    metrics.handshake_failed("tls");
-    metrics.authority(0);
-    metrics.readiness(None);
-    metrics.asked("read_secret", "done");
-    metrics.text().expect("a text")
-}
-
-fn of_label_updater() -> String {
-    let metrics = label::Metrics::default();
-    metrics.polled(None);
-    metrics.patched(true, true);
-    metrics.read(true);
-    metrics.told("written");
-    metrics.copy_problem(Some(code::COPY_TOO_LARGE));
-    metrics.text().expect("a text")
 }

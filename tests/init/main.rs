@@ -6,7 +6,6 @@ mod agents;
 mod architecture;
 mod child_state;
 mod deaths;
-mod documentation;
 mod exit_codes;
 mod fake_dkron;
 mod figures;

@@ -10,5 +10,5 @@
 
 pub mod answer;
 pub mod board;
-mod metrics;
+pub mod metrics;
 pub mod serve;

@@ -14,6 +14,7 @@ use crate::console;
 use crate::figures::Row;
 use crate::installed::Cluster;
 use crate::kubernetes::wait::wait_until;
+use crate::markdown;
 use crate::servers::{Servers, names_of_jobs, says_yes};
 use crate::watcher::Watcher;
 
@@ -112,8 +113,8 @@ fn opt_in(cluster: &Cluster, manifest: &str, shape: &str) -> Result<()> {
 }
 
 /// As the documentation says it.
-fn type_in(servers: &Servers<'_>, heading: &str) -> Result<()> {
-    for command in console::commands(PAGE, heading)? {
+fn type_in(servers: &Servers<'_>, marker: &str) -> Result<()> {
+    for command in markdown::commands(PAGE, marker)? {
         console::type_in(servers.cluster, &servers.kubectl, &command.replace("billing", &servers.namespace))?;
     }
     Ok(())
@@ -121,7 +122,7 @@ fn type_in(servers: &Servers<'_>, heading: &str) -> Result<()> {
 
 fn label_and_restart(servers: &Servers<'_>) -> Result<Duration> {
     let begun = Instant::now();
-    type_in(servers, "## Opt in")?;
+    type_in(servers, "opt-in")?;
     servers.until_rolled_out(WITHIN * 2)?;
     servers.until_whole(3, WITHIN)?;
     let took = begun.elapsed();
@@ -198,7 +199,7 @@ fn opt_out(cluster: &Cluster, manifest: &str, shape: &str) -> Result<()> {
     keep_jobs(leader)?;
     let watcher = Watcher::of_pods(&servers);
     let begun = Instant::now();
-    type_in(&servers, "## Opt out")?;
+    type_in(&servers, "opt-out")?;
     servers.until_rolled_out(WITHIN * 2)?;
     until_led(&servers, WITHIN)?;
     let took = begun.elapsed();
@@ -235,7 +236,7 @@ pub fn stalled(cluster: &Cluster) -> Result<()> {
         return row.shows("not tried:", format!("of {STARTS} plain starts none stalled")).finish();
     };
     let begun = Instant::now();
-    type_in(&servers, "## Opt in")?;
+    type_in(&servers, "opt-in")?;
     wait_until("the first injected server", WITHIN, || {
         Ok(servers.all()?.iter().any(|server| server.pod["metadata"]["labels"][INJECTED] == "true").then_some(()))
     })?;

@@ -16,6 +16,7 @@ use crate::figures::Row;
 use crate::images;
 use crate::installed::Cluster;
 use crate::kubernetes::wait::wait_until;
+use crate::markdown;
 use crate::reviews::{self, Reviews};
 
 use super::seconds;
@@ -42,7 +43,7 @@ pub fn of_cert_manager(cluster: &Cluster) -> Result<()> {
     let answers = asking.answers();
     // For whoever comes next, whatever became of it.
     let asking = Reviews::begin(cluster, &place);
-    let back = type_all(cluster, "### From cert-manager to its own authority");
+    let back = type_all(cluster, "from-cert-manager");
     let on_the_way_back = asking.and_then(Reviews::answers);
     let gone = manager.uninstall();
     cluster.install_instead(images::DKRON_HA)?;
@@ -66,12 +67,12 @@ pub fn of_cert_manager(cluster: &Cluster) -> Result<()> {
 /// How long it took until the first certificate was served, and the last one.
 fn tried(cluster: &Cluster, manager: &mut CertManager<'_>) -> Result<(Duration, Duration)> {
     let begun = Instant::now();
-    type_all(cluster, "## cert-manager")?;
+    type_all(cluster, "to-cert-manager")?;
     until_served(cluster).context("the first certificate")?;
     let issued = begun.elapsed();
 
     let old = content(cluster, SERVED, "ca.crt")?;
-    type_all(cluster, "### Another key for cert-manager's authority")?;
+    type_all(cluster, "new-ca-key")?;
     until_served(cluster).context("the certificate of another authority")?;
     ensure!(content(cluster, SERVED, "ca.crt")? != old, "the authority is the old one");
     ensure!(trusted(cluster)? == BTreeSet::from([content(cluster, SERVED, "ca.crt")?]), "others are trusted too");
@@ -85,9 +86,9 @@ fn tried(cluster: &Cluster, manager: &mut CertManager<'_>) -> Result<(Duration, 
     Ok((issued, begun.elapsed()))
 }
 
-/// Types every command below this heading.
-fn type_all(cluster: &Cluster, heading: &str) -> Result<()> {
-    console::commands(PAGE, heading)?
+/// Types every command of the marked block.
+fn type_all(cluster: &Cluster, marker: &str) -> Result<()> {
+    markdown::commands(PAGE, marker)?
         .iter()
         .try_for_each(|command| console::type_in(cluster, cluster.kubectl(), command).map(drop))
 }

@@ -17,6 +17,7 @@ use crate::figures::Row;
 use crate::images::DKRON;
 use crate::installed::{BILLING, Cluster};
 use crate::kubernetes::wait::wait_until;
+use crate::markdown;
 use crate::network::{API_SERVICE, CONTROL_PLANE};
 use crate::servers::Servers;
 
@@ -100,7 +101,7 @@ pub fn enforced(cluster: &Cluster) -> Result<()> {
 
 /// As the page says it, and as narrow as can be: without an address the same ports are open to all.
 fn allow(servers: &Servers<'_>) -> Result<()> {
-    for command in console::commands(PAGE, "### Namespaces that deny by default")? {
+    for command in markdown::commands(PAGE, "default-deny")? {
         let narrow = command
             .replace(BILLING, &servers.namespace)
             .replace("both", &format!("both --api-server-address {CONTROL_PLANE}"));

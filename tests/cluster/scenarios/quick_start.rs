@@ -7,6 +7,7 @@ use crate::figures::Row;
 use crate::images;
 use crate::installed::{BILLING, Cluster};
 use crate::kubernetes::wait::wait_until;
+use crate::markdown;
 use crate::servers::Servers;
 
 use super::seconds;
@@ -45,7 +46,7 @@ pub fn as_written(cluster: &Cluster) -> Result<()> {
 
 /// Types every command, and gives what the last one printed. That is typed again until it shows the leader.
 fn follow(cluster: &Cluster) -> Result<String> {
-    let mut commands = console::commands(README, "## Quick start")?;
+    let mut commands = markdown::commands(README, "quick-start")?;
     let last = commands.pop().context("no commands")?;
     for command in commands {
         console::type_in(cluster, cluster.kubectl(), &command)?;

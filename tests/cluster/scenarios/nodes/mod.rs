@@ -14,6 +14,7 @@ use crate::figures::Row;
 use crate::installed::Cluster;
 use crate::kubernetes::wait::wait_until;
 use crate::ledger::Run;
+use crate::markdown;
 use crate::servers::{Server, Servers};
 
 use super::{FORMED_WITHIN, PLAIN, seconds, times};
@@ -113,7 +114,7 @@ pub fn given_up(cluster: &Cluster) -> Result<()> {
     thread::sleep(seconds(60));
     cluster.scrap_node(number)?;
     let since = Instant::now();
-    for command in console::commands(RECOVERY, "## Servers are down, disks are kept")? {
+    for command in markdown::commands(RECOVERY, "lost-node")? {
         let command = command.replace("worker-1", &crate::node::name(number));
         let command = command.replace("billing", &servers.namespace).replace("dkron-1", &lost.name);
         console::type_in(cluster, &servers.kubectl, &command)?;

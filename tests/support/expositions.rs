@@ -1,0 +1,49 @@
+//! The `/metrics` page of each component, with every metric on it. A metric only appears once it has a sample.
+
+use std::time::Duration;
+
+use dkron_ha::authority::Observer as _;
+use dkron_ha::init::port::board::{Counters, Snapshot};
+use dkron_ha::init::procedure::Health;
+use dkron_ha::review::{Outcome, Tally};
+use dkron_ha::{code, label, server};
+use serde_json::json;
+
+pub fn webhook() -> String {
+    let metrics = server::Metrics::new();
+    metrics
+        .answered(&Tally { kind: "Pod", operation: "CREATE", outcome: Outcome::Patched, code: None }, Duration::ZERO);
+    metrics.refused(hyper::StatusCode::NOT_FOUND);
+    metrics.handshake_failed("tls");
+    metrics.authority(0);
+    metrics.readiness(None);
+    metrics.asked("read_secret", "done");
+    metrics.text().expect("a text")
+}
+
+pub fn sidecar() -> String {
+    let metrics = label::Metrics::default();
+    metrics.polled(None);
+    metrics.patched(true, true);
+    metrics.read(true);
+    metrics.told("written");
+    metrics.copy_problem(Some(code::COPY_TOO_LARGE));
+    metrics.text().expect("a text")
+}
+
+pub fn wrapper() -> String {
+    let state = json!({
+        "protocol": 1, "version": "0", "namespace": "billing", "cluster": "dkron", "pod": "dkron-0", "node": "dkron-0",
+        "phase": "serving", "disk": "state", "formed": true, "up": true, "voterFor": 1000, "raft": [],
+    });
+    dkron_ha::init::port::metrics::text(&Snapshot {
+        health: Health { live: Ok(String::new()), ready: Ok(String::new()) },
+        state: Some(serde_json::from_value(state).expect("a state")),
+        counters: Counters::default(),
+    })
+}
+
+/// The metric names of a page, as a query spells them.
+pub fn names(page: &str) -> impl Iterator<Item = &str> {
+    page.lines().filter(|line| !line.starts_with('#')).filter_map(|line| line.split([' ', '{']).next())
+}

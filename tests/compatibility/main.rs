@@ -1,0 +1,98 @@
+//! Everything that users of a release depend on still exists, and the data that it stored can still be read.
+//!
+//! The directory `7f75ea3` was recorded from that commit, which has all the interfaces of the earlier release 43cc76b. Its files must
+//! never be edited to make a test pass. `README.md` explains how they were made.
+
+#![allow(clippy::expect_used, clippy::panic, reason = "test helpers fail by panicking")]
+
+#[path = "../support/expositions.rs"]
+mod expositions;
+mod observe;
+mod record;
+#[path = "../support/source.rs"]
+mod source;
+mod stored_data;
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use dkron_ha::contract::port;
+use dkron_ha::options::TABLE;
+
+use observe::Build;
+
+fn recorded(file: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/compatibility/7f75ea3").join(file)
+}
+
+fn read(file: impl AsRef<Path>) -> String {
+    fs::read_to_string(&file).unwrap_or_else(|error| panic!("{}: {error}", file.as_ref().display()))
+}
+
+/// The lines of a recorded list.
+fn released(list: &str) -> Vec<String> {
+    let lines: Vec<_> = read(recorded(list)).lines().map(str::to_owned).collect();
+    assert!(!lines.is_empty(), "{list} is empty");
+    lines
+}
+
+#[track_caller]
+fn assert_nothing_removed(list: &str, current: impl IntoIterator<Item = String>) {
+    let current: BTreeSet<_> = current.into_iter().collect();
+    let removed: Vec<_> = released(list).into_iter().filter(|line| !current.contains(line)).collect();
+    assert!(removed.is_empty(), "users of the release depend on these entries of {list}: {removed:#?}");
+}
+
+#[test]
+fn commands_flags_and_their_variables() {
+    assert_nothing_removed("command-line.txt", Build::current().command_line());
+}
+
+#[test]
+fn exit_codes() {
+    assert_nothing_removed("exit-codes.txt", Build::current().exit_codes());
+}
+
+#[test]
+fn json_output_of_check() {
+    assert_nothing_removed("check-json.txt", Build::current().check_json());
+}
+
+#[test]
+fn error_codes() {
+    assert_nothing_removed("codes.txt", Build::current().codes());
+}
+
+#[test]
+fn chart_values() {
+    assert_nothing_removed("chart-values.txt", Build::current().chart_values());
+}
+
+#[test]
+fn annotations_that_users_set() {
+    assert_nothing_removed("annotations.txt", TABLE.iter().map(|row| format!("dkron-ha.io/{}", row.name)));
+}
+
+#[test]
+fn metrics() {
+    let pages = [expositions::webhook(), expositions::sidecar(), expositions::wrapper()];
+    let names = pages.iter().flat_map(|page| expositions::names(page));
+    // The manual lists a histogram without the suffixes of its series.
+    assert_nothing_removed("metrics.txt", names.map(|name| name.trim_end_matches("_bucket").to_owned()));
+}
+
+#[test]
+fn default_ports() {
+    let ports =
+        [port::WEBHOOK, port::ADMIN, port::WRAPPER, port::LABEL, port::DKRON_HTTP, port::DKRON_RPC, port::DKRON_SERF];
+    assert_nothing_removed("ports.txt", ports.map(|port| port.to_string()));
+}
+
+/// The programs cannot list these, so the test only shows that none was renamed or removed. Other suites test what they do.
+#[test]
+fn labels_variables_routes_object_names_and_event_reasons() {
+    let strings = || source::modules(&Build::current().checkout).into_iter().flat_map(|module| module.strings);
+    assert_nothing_removed("names.txt", strings());
+    assert_nothing_removed("event-reasons.txt", strings());
+}

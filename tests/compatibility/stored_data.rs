@@ -1,0 +1,117 @@
+//! Files, annotations and Secrets that the release wrote are read completely, and are written back in a form that it can read.
+
+use std::fs;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use dkron_ha::authority::authorities::{self, Authorities};
+use dkron_ha::certs::issue::{AUTHORITY_LIFE, Authority};
+use dkron_ha::documents;
+use dkron_ha::init::agent::Seen;
+use dkron_ha::init::disk::{desired, marker};
+use dkron_ha::init::notices::Notices;
+use dkron_ha::init::procedure::{Moment, State};
+use dkron_ha::jobs::copies::{self, Copies, Live, Next, Version};
+use dkron_ha::jobs::list::{self, Packer};
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use crate::observe::Build;
+use crate::{read, recorded};
+
+fn json_file(name: &str) -> Value {
+    serde_json::from_str(&read(recorded(name))).expect("JSON")
+}
+
+/// Later releases may add fields, but must not change or drop any.
+#[track_caller]
+fn assert_keeps(before: &Value, after: &impl Serialize) {
+    let difference = json_patch::diff(before, &serde_json::to_value(after).expect("JSON"));
+    assert!(difference.iter().all(|change| matches!(change, json_patch::PatchOperation::Add(_))), "{difference}");
+}
+
+#[test]
+fn the_file_beside_the_raft_state() {
+    let directory = tempfile::tempdir().expect("a directory");
+    fs::copy(recorded("dkron-ha.json"), directory.path().join("dkron-ha.json")).expect("a copy");
+    assert_keeps(&json_file("dkron-ha.json"), &marker::read(directory.path()).expect("readable").expect("found"));
+}
+
+#[test]
+fn the_desired_state_from_the_sidecar() {
+    let before = json_file("desired.json");
+    let boot = before["written"]["boot"].as_str().expect("a boot ID");
+    let (state, written) = desired::from_json(&before.to_string(), boot, Moment(u64::MAX)).expect("readable");
+    let after = desired::to_json(&state, boot, written).expect("JSON");
+    assert_keeps(&before, &serde_json::from_str::<Value>(&after).expect("JSON"));
+}
+
+#[test]
+fn the_responses_of_the_wrapper() {
+    let [state, member, notices] = ["state.json", "member.json", "notices.json"].map(json_file);
+    assert_keeps(&state, &serde_json::from_value::<State>(state.clone()).expect("a state"));
+    assert_keeps(&member, &serde_json::from_value::<Seen>(member.clone()).expect("a member"));
+    assert_keeps(&notices, &serde_json::from_value::<Notices>(notices.clone()).expect("notices"));
+}
+
+fn stateful_set(yaml: &str) -> Value {
+    let documents = documents::read(yaml.as_bytes()).expect("YAML");
+    let mut objects = documents.iter().map(|document| serde_json::from_str::<Value>(&document.json).expect("JSON"));
+    objects.find(|object| object["kind"] == "StatefulSet").expect("a StatefulSet")
+}
+
+fn run_on_injected_set(command: &str) -> Value {
+    let file = recorded("injected.yaml");
+    let file = file.strip_prefix(env!("CARGO_MANIFEST_DIR")).expect("a file of the project");
+    stateful_set(&Build::current().stdout(&format!("dkron-ha {command} -f {}", file.display())))
+}
+
+#[test]
+fn injecting_an_injected_set_again_does_not_roll_it() {
+    assert_eq!(run_on_injected_set("inject")["spec"], stateful_set(&read(recorded("injected.yaml")))["spec"]);
+}
+
+#[test]
+fn the_status_annotation_restores_the_plain_set() {
+    assert_eq!(run_on_injected_set("uninject")["spec"], stateful_set(&read(recorded("plain.yaml")))["spec"]);
+}
+
+/// The keys are generated here, so that the repository holds no private key.
+#[test]
+fn the_secret_with_the_ca() {
+    let create = |name| Arc::new(Authority::create(name, SystemTime::now(), AUTHORITY_LIFE).expect("a CA"));
+    let [previous, current, next] = ["previous", "current", "next"].map(create);
+    let before = authorities::Data::from([
+        ("ca.crt".to_owned(), current.pem().into()),
+        ("ca.key".to_owned(), current.key_pem().into()),
+        ("next.crt".to_owned(), next.pem().into()),
+        ("next.key".to_owned(), next.key_pem().into()),
+        ("previous.crt".to_owned(), previous.pem().into()),
+    ]);
+    let mut after = authorities::Data::new();
+    Authorities::read(&before).expect("readable").write(&mut after);
+    assert_eq!(after, before);
+}
+
+#[test]
+fn the_secret_with_the_job_backup() {
+    let mut data: copies::Data = serde_json::from_value(json_file("jobs-secret.json")).expect("the data of a Secret");
+    let names = |json: &[u8]| -> Value {
+        let jobs: Vec<Value> = serde_json::from_slice(json).expect("a list of jobs");
+        jobs.iter().map(|job| job["name"].clone()).collect()
+    };
+    for (version, expected) in [(Version::Previous, json!(["invoices"])), (Version::Kept, json!(["deleted"]))] {
+        let unpacked = list::unpack(&data[&copies::key("dkron", version)].0, list::LONGEST).expect("gzip");
+        assert_eq!(names(&unpacked), expected);
+    }
+    let record = |data: &copies::Data| serde_json::from_slice::<Value>(&data["dkron_record.json"].0).expect("JSON");
+    let mut expected = record(&data);
+    let no_jobs = Packer::new(list::LONGEST).finish().expect("a list");
+    let new_cluster = Live { id: "new".into(), bootstrapped: true, list: no_jobs };
+    let now = "2026-12-25T12:00:00Z".parse().expect("a time");
+    let backup = Copies::open(&mut data, "billing", "dkron").expect("readable");
+    let Ok(Next::Restore(jobs, _)) = backup.reconcile(&new_cluster, now, Duration::ZERO) else { panic!("no restore") };
+    assert_eq!(names(&jobs), json!(["invoices", "reminders"]));
+    json_patch::merge(&mut expected, &json!({"clusterId": "new", "restoring": true}));
+    assert_keeps(&expected, &record(&data));
+}

@@ -1,96 +1,51 @@
-//! dkron-ha: plain dkron manifests become a highly available cluster.
+//! dkron-ha turns plain dkron manifests into a highly available cluster.
 //!
 //! This crate is an application and offers no Rust API. Its modules are public only for its own programs and tests, and
 //! may change in any release.
 //!
-//! The tree is the system. Arrows point downwards only; `tests/architecture.rs` checks them.
+//! There are five components. Only [`cli`] may use another component.
 //!
-//! | module | what it is | may do I/O |
+//! | component | runs | job |
 //! | --- | --- | --- |
-//! | [`cli`] | a person's commands and the programs' command lines | yes |
-//! | [`remote`] | a cluster as a terminal reaches it, through the API server | yes |
-//! | [`check`] | whether all is well; pure itself, and beside the controller's rules | yes |
-//! | [`status`] | how a dkron cluster is, in one table; pure itself, and of the wrapper's types | yes |
-//! | [`server`] | the HTTPS admission server and its admin port | yes |
-//! | [`client`] | an HTTPS client that behaves as an API server does | yes |
-//! | [`controller`] | accounts, Services and budgets around dkron pods, and their rollouts with the leader last | yes |
-//! | [`clusters`] | the clusters of this Kubernetes cluster, watched | yes |
-//! | [`authority`] | the authority that is kept in a Secret, and the registration that is made to trust it | yes |
-//! | [`certs`] | certificates: made, read, judged, served | yes |
-//! | [`label`] | the sidecar: the leader label, and what Kubernetes wants | yes |
-//! | [`jobs`] | the copy of a cluster's jobs, and the way back | yes |
-//! | [`watches`] | watches of the API server that go on | yes |
-//! | [`init`] | PID 1 of the dkron container: std and a few small crates | yes |
-//! | [`install`] | the manifests that install all this | no |
-//! | [`rehearsal`] | the API server and the controllers, played on files | no |
-//! | [`documents`] | YAML and JSON files, read as kubectl reads them | no |
-//! | [`review`] | `AdmissionReview` in, `AdmissionReview` out | no |
-//! | [`inject`] | the decision: what to add to which object, or why not | no |
-//! | [`uninject`] | the same undone | no |
-//! | [`wrap`] | sentences in the lines of a terminal | no |
-//! | [`words`] | a command line, as webhook and wrapper read it | no |
-//! | [`json`] | a borrowed JSON document, pointers, patches | no |
-//! | [`settings`] | what an operator chose for the whole server | no |
-//! | [`options`] | what annotations, flags and variables share | no |
-//! | [`quantity`] | Kubernetes quantities | no |
-//! | [`code`] | every `DKHA-nnn` with its fix | no |
-//! | [`contract`] | every shared name | no |
+//! | [`webhook`] | in the `dkron-ha` Deployment | answers the API server's admission requests |
+//! | [`controller`] | in the same process | creates service accounts, Services and disruption budgets, and runs leader-last rollouts |
+//! | [`wrapper`] | as PID 1 of each dkron container | starts, watches and stops dkron |
+//! | [`sidecar`] | in each server pod | labels the leader, passes Kubernetes' state to the wrapper, and backs up the jobs |
+//! | [`cli`] | everywhere | the command line of `dkron-ha`, including `check`, `status` and `demo` |
 //!
+//! They build on five libraries.
+//!
+//! | library | job |
+//! | --- | --- |
+//! | [`injection`] | decides what to add to a Pod or StatefulSet, and how to undo it |
+//! | [`pki`] | the webhook's certificates and its built-in CA |
+//! | [`job_backup`] | the format of the job backup, and when to write or restore it |
+//! | [`install`] | the manifests that install dkron-ha |
+//! | [`common`] | names, error codes, settings and data types that several parts share |
+//!
+//! `tests/lint/architecture.rs` enforces these boundaries.
 
-// A test says what it expects by panicking; a program never does.
+// Tests may panic; the programs must not.
 #![cfg_attr(not(test), warn(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
-pub mod code;
-pub mod contract;
-pub mod init;
-pub mod words;
+// `dkron-ha-init` is built from these two alone, without the feature `webhook`.
+pub mod common;
+pub mod wrapper;
 
-#[cfg(feature = "webhook")]
-pub mod authority;
-#[cfg(feature = "webhook")]
-pub mod certs;
-#[cfg(feature = "webhook")]
-pub mod check;
 #[cfg(feature = "webhook")]
 pub mod cli;
 #[cfg(feature = "webhook")]
-pub mod client;
-#[cfg(feature = "webhook")]
-pub mod clusters;
-#[cfg(feature = "webhook")]
 pub mod controller;
 #[cfg(feature = "webhook")]
-pub mod documents;
-#[cfg(feature = "webhook")]
-pub mod inject;
+pub mod injection;
 #[cfg(feature = "webhook")]
 pub mod install;
 #[cfg(feature = "webhook")]
-pub mod jobs;
+pub mod job_backup;
 #[cfg(feature = "webhook")]
-pub mod json;
+pub mod pki;
 #[cfg(feature = "webhook")]
-pub mod label;
+pub mod sidecar;
 #[cfg(feature = "webhook")]
-pub mod options;
-#[cfg(feature = "webhook")]
-pub mod quantity;
-#[cfg(feature = "webhook")]
-pub mod rehearsal;
-#[cfg(feature = "webhook")]
-pub mod remote;
-#[cfg(feature = "webhook")]
-pub mod review;
-#[cfg(feature = "webhook")]
-pub mod server;
-#[cfg(feature = "webhook")]
-pub mod settings;
-#[cfg(feature = "webhook")]
-pub mod status;
-#[cfg(feature = "webhook")]
-pub mod uninject;
-#[cfg(feature = "webhook")]
-pub mod watches;
-#[cfg(feature = "webhook")]
-pub mod wrap;
+pub mod webhook;

@@ -1,8 +1,8 @@
 //! `dkron-ha manifests` renders what `deploy/` holds, so that kustomize, Helm and the program never disagree. What the overlays and
 //! the chart come to is compared where kubectl and helm are: `tests/apiserver/run rendered:: chart::`.
 
-use dkron_ha::documents;
-use dkron_ha::options::TABLE;
+use dkron_ha::common::k8s::manifest;
+use dkron_ha::common::config::options::TABLE;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -30,7 +30,7 @@ fn rendered(flags: &[&str]) -> BTreeMap<String, String> {
 }
 
 fn object(text: &str) -> Value {
-    let documents = documents::read(text.as_bytes()).expect("YAML");
+    let documents = manifest::read(text.as_bytes()).expect("YAML");
     assert_eq!(documents.len(), 1);
     serde_json::from_str(&documents[0].json).expect("JSON")
 }
@@ -77,7 +77,7 @@ fn the_chart_takes_every_value_that_it_has_and_every_setting_of_manifests() {
     let keys = |value: &Value| value.as_object().expect("properties").keys().cloned().collect::<BTreeSet<_>>();
 
     let values = fs::read(chart.join("values.yaml")).expect("values");
-    let values = documents::read(&values).expect("YAML").remove(0).json;
+    let values = manifest::read(&values).expect("YAML").remove(0).json;
     let values = keys(&serde_json::from_str(&values).expect("JSON"));
     let mut known = keys(&schema["properties"]);
     assert!(known.remove("global"), "Helm's own");

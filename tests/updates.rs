@@ -2,10 +2,10 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use dkron_ha::inject::{Engine, NoClusters};
-use dkron_ha::options::{Options, Rollout};
-use dkron_ha::review::{Outcome, Reviewer};
-use dkron_ha::settings::Settings;
+use dkron_ha::injection::{Engine, NoClusters};
+use dkron_ha::common::config::options::{Options, Rollout};
+use dkron_ha::webhook::admission::{Outcome, Reviewer};
+use dkron_ha::common::config::settings::Settings;
 use serde_json::{Value, json};
 
 fn engine() -> Engine {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use dkron_ha::client::Client;
+use dkron_ha::cli::demo::client::Client;
 use hyper::body::Bytes;
 use nix::time::{ClockId, clock_getcpuclockid};
 use nix::unistd::Pid;

@@ -1,7 +1,7 @@
 //! `dkron-ha certs`: certificates for development.
 
 use super::exit::Done;
-use crate::certs::development;
+use crate::pki::development;
 use clap::Args;
 use std::io::{self, Write as _};
 use std::path::PathBuf;

@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use clap::Args;
 
 use super::exit::Done;
-use crate::code;
+use crate::common::diagnostics;
 
 const PAGE: &str = include_str!("../../docs/codes.md");
 
@@ -22,7 +22,7 @@ impl Explain {
     pub fn run(self) -> anyhow::Result<Done> {
         let mut out = io::stdout().lock();
         let Some(said) = self.code else {
-            code::ALL.iter().try_for_each(|code| writeln!(out, "{code}  {}", code.title()))?;
+            diagnostics::ALL.iter().try_for_each(|code| writeln!(out, "{code}  {}", code.title()))?;
             return Ok(Done::Well);
         };
         let number = said.to_uppercase().trim_start_matches("DKHA").trim_matches(['-', ':']).parse::<u16>().ok();
@@ -32,7 +32,7 @@ impl Explain {
         for paragraph in section.replacen("\n\n", ": ", 1).trim().split("\n\n") {
             // Who asks has one.
             let paragraph = paragraph.split(" [Example]").next().unwrap_or_default();
-            writeln!(out, "{}", crate::wrap::wrap(&plain(paragraph), ""))?;
+            writeln!(out, "{}", crate::cli::text_wrap::wrap(&plain(paragraph), ""))?;
         }
         Ok(Done::Well)
     }
@@ -43,7 +43,7 @@ fn plain(markdown: &str) -> String {
     let mut text = markdown.replace("**", "").replace("](#", "](codes.md#");
     while let Some((before, page)) = text.split_once("](") {
         let (before, words) = before.rsplit_once('[').unwrap_or(("", before));
-        text = format!("{before}{words} ({}/{page}", code::MANUAL);
+        text = format!("{before}{words} ({}/{page}", diagnostics::MANUAL);
     }
     text
 }

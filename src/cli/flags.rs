@@ -1,8 +1,8 @@
 //! Flags that several commands share, and the settings they make.
 
-use crate::contract::{object, port};
-use crate::options::{Options, TABLE};
-use crate::settings::{Ports, Settings};
+use crate::common::config::options::{Options, TABLE};
+use crate::common::config::settings::{Ports, Settings};
+use crate::common::names::{object, port};
 use clap::builder::{NonEmptyStringValueParser, TypedValueParser};
 use clap::error::ErrorKind;
 use clap::{Arg, ArgMatches, Args, Command, Error, FromArgMatches, ValueEnum};

@@ -2,10 +2,10 @@
 
 use super::exit::Done;
 use super::flags::PodFlags;
-use crate::documents::{self, Document};
-use crate::inject::Engine;
-use crate::rehearsal::{Act, Played, Shared, Stage, play};
-use crate::review::{ReviewError, Reviewer};
+use crate::cli::offline::{Act, Played, Shared, Stage, play};
+use crate::common::k8s::manifest::{self, Document};
+use crate::injection::Engine;
+use crate::webhook::admission::{ReviewError, Reviewer};
 use anyhow::Context as _;
 use clap::Args;
 use std::io::{self, Read as _, Write as _};
@@ -46,7 +46,7 @@ impl Inject {
         let played = play(&documents, &stage, &mut ask)?;
         let done = report(played.iter().flat_map(|played| &played.acts), explain)?;
         let stored: Vec<Document> = played.into_iter().flat_map(stored).collect();
-        io::stdout().write_all(documents::write(&stored)?.as_bytes()).context("standard output")?;
+        io::stdout().write_all(manifest::write(&stored)?.as_bytes()).context("standard output")?;
         Ok(done)
     }
 }
@@ -56,7 +56,7 @@ pub fn read(files: &[PathBuf]) -> anyhow::Result<Vec<Document>> {
     let mut documents = Vec::new();
     for file in files {
         let (name, text) = content(file)?;
-        documents.extend(documents::read(&text).context(name)?);
+        documents.extend(manifest::read(&text).context(name)?);
     }
     Ok(documents)
 }

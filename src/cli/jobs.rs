@@ -12,11 +12,12 @@ use super::exit::Done;
 use super::inject::content;
 use super::kubernetes::ClusterFlags;
 use super::progress::showing;
-use crate::contract::object;
-use crate::jobs::copies::{self, Version};
-use crate::jobs::{Problem, dkron, list, order};
-use crate::remote::{self, Proxy};
-use crate::{code, documents};
+use crate::cli::api_client::{self, Proxy};
+use crate::common::diagnostics;
+use crate::common::k8s::manifest;
+use crate::common::names::object;
+use crate::job_backup::copies::{self, Version};
+use crate::job_backup::{Problem, dkron, list, order};
 
 /// Jobs into a file and back, through the API server. The format is dkron's own; executions are not part of it.
 #[derive(Debug, Args)]
@@ -71,13 +72,13 @@ impl Jobs {
 
     fn restore(&self, set: Option<&str>, file: &Path, missing: bool) -> anyhow::Result<()> {
         let (name, bytes) = content(file)?;
-        let text = documents::decoded(&bytes).with_context(|| name.clone())?;
+        let text = manifest::decoded(&bytes).with_context(|| name.clone())?;
         let jobs = order::ordered(text.trim_start_matches('\u{feff}').as_bytes()).context(name)?;
         self.cluster.run(async |client| {
             let leader = Proxy::to_leader(&client, set).await?;
             let there = dkron::read(&leader, usize::MAX).await?.names;
             let has_jobs = format!("{} are there, and --missing adds the others", there.len());
-            ensure!(missing || there.is_empty(), Problem::new(code::CLUSTER_HAS_JOBS, has_jobs));
+            ensure!(missing || there.is_empty(), Problem::new(diagnostics::CLUSTER_HAS_JOBS, has_jobs));
             let refused = showing("creating the jobs", dkron::restore(&leader, &jobs, &there))
                 .await
                 .context("interrupted; --missing goes on")?;
@@ -92,8 +93,8 @@ impl Jobs {
 async fn copied(client: Client, set: Option<&str>, version: Version) -> anyhow::Result<Vec<u8>> {
     let what = format!("cluster with such a copy in the Secret {}/{}", client.default_namespace(), object::JOBS);
     let path = format!("/api/v1/namespaces/{}/secrets/{}", client.default_namespace(), object::JOBS);
-    let mut data = serde_json::from_value::<Secret>(remote::get(&client, &path).await?)?.data.unwrap_or_default();
+    let mut data = serde_json::from_value::<Secret>(api_client::get(&client, &path).await?)?.data.unwrap_or_default();
     let found = data.keys().filter_map(|key| key.strip_suffix(&copies::key("", version))).collect();
-    let cluster = remote::choose(set, &found, &what)?;
+    let cluster = api_client::choose(set, &found, &what)?;
     Ok(data.remove(&copies::key(&cluster, version)).unwrap_or_default().0)
 }

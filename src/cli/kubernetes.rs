@@ -8,7 +8,7 @@ use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::{Client, Config};
 use tokio::runtime::Builder;
 
-use crate::certs::install_provider;
+use crate::pki::install_provider;
 
 /// kubectl's flags.
 #[derive(Debug, Args)]

@@ -2,9 +2,9 @@
 
 use super::exit::Done;
 use super::log;
-use crate::certs::install_provider;
-use crate::label::{self, LabelConfig};
-use crate::server::Shutdown;
+use crate::pki::install_provider;
+use crate::sidecar::{self, LabelConfig};
+use crate::webhook::server::Shutdown;
 use clap::Args;
 use rustix::thread::disable_transparent_huge_pages;
 use tokio::runtime::Builder;
@@ -28,7 +28,7 @@ impl Label {
         Builder::new_current_thread().enable_all().build()?.block_on(async {
             let config = LabelConfig::in_cluster(|name| std::env::var(name).ok()).await?;
             let mut shutdown = Shutdown::on_signals()?;
-            label::run(config, async move { shutdown.drain().await }).await?;
+            sidecar::run(config, async move { shutdown.drain().await }).await?;
             Ok(Done::Well)
         })
     }

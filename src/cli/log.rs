@@ -29,7 +29,7 @@ fn filter(text: &str) -> Result<String, String> {
         return Err(format!("{word:?} is none of {}", levels.join(", ")));
     }
     EnvFilter::builder().parse(text).map_err(|error| error.to_string())?;
-    Ok(text.to_owned())
+    Ok(super::log_targets::translate(text))
 }
 
 impl LogFlags {

@@ -2,11 +2,11 @@
 
 use super::exit::Done;
 use super::flags::{Act, SettingsFlags};
-use crate::certs::files::{AUTHORITY_FILE, CHAIN_FILE, KEY_FILE};
-use crate::certs::{Bundle, Pair, service_names};
-use crate::contract::object;
-use crate::documents::{self, Document, Format};
+use crate::common::k8s::manifest::{self, Document, Format};
+use crate::common::names::object;
 use crate::install::{self, API_SERVER_PORTS, Allowed, ApiServers, Certificates, Guard, Install, Pem};
+use crate::pki::files::{AUTHORITY_FILE, CHAIN_FILE, KEY_FILE};
+use crate::pki::{Bundle, Pair, service_names};
 use anyhow::{Context as _, bail};
 use clap::{Args, ValueEnum};
 use serde_json::{Value, json};
@@ -152,7 +152,7 @@ fn read(directory: &Path, namespace: &str) -> anyhow::Result<Pem> {
 
 fn print(objects: Vec<(&'static str, Value)>) -> anyhow::Result<Done> {
     let documents: Vec<_> = objects.into_iter().map(|(_, object)| document(&object)).collect();
-    io::stdout().write_all(documents::write(&documents)?.as_bytes()).context("standard output")?;
+    io::stdout().write_all(manifest::write(&documents)?.as_bytes()).context("standard output")?;
     Ok(Done::Well)
 }
 
@@ -166,7 +166,7 @@ fn write_base(directory: &Path, objects: &[(&'static str, Value)]) -> anyhow::Re
         objects.iter().map(|(stem, object)| (*stem, object)).chain([("kustomization", &kustomization)])
     {
         let file = directory.join(format!("{stem}.yaml"));
-        let text = documents::write(&[document(object)])?;
+        let text = manifest::write(&[document(object)])?;
         // One of them may be a Secret.
         let mode = if stem == "secret" { 0o600 } else { 0o644 };
         let open = OpenOptions::new().write(true).create(true).truncate(true).mode(mode).open(&file);

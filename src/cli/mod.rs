@@ -1,9 +1,10 @@
 //! Command lines: flags become settings here, and nowhere else. What is printed is printed here.
 
+mod api_client;
 mod certificates;
 mod certs;
-mod check;
-mod demo;
+pub mod check;
+pub mod demo;
 mod diff;
 mod exit;
 mod explain;
@@ -13,10 +14,13 @@ mod jobs;
 mod kubernetes;
 mod label;
 mod log;
+pub mod log_targets;
 mod manifests;
+pub mod offline;
 mod progress;
 mod serve;
 mod status;
+mod text_wrap;
 mod uninject;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
@@ -41,9 +45,9 @@ enum Command {
     /// Print everything that installs dkron-ha in a cluster
     Manifests(manifests::Manifests),
     /// Check a cluster before or after the installation, and say how to mend it
-    Check(check::Check),
+    Check(check::command::Check),
     /// Show who leads, who votes, and who waits for whom
-    Status(status::Status),
+    Status(status::command::Status),
     /// Say what a code such as DKHA-301 means
     Explain(explain::Explain),
     /// Undo an injection, in files or of a StatefulSet

@@ -12,8 +12,9 @@ use serde_json::{Value, json};
 use super::exit::Done;
 use super::inject::read;
 use super::kubernetes::ClusterFlags;
-use crate::uninject::{is_injected, joins_by_itself, uninject, uninject_live};
-use crate::{documents, remote};
+use crate::cli::api_client;
+use crate::common::k8s::manifest;
+use crate::injection::uninject::{is_injected, joins_by_itself, uninject, uninject_live};
 
 /// Takes out what was injected, and puts back what was replaced. What is not known any more is named on standard error.
 #[derive(Debug, Args)]
@@ -39,7 +40,7 @@ impl Uninject {
     /// Runs the command.
     pub fn run(self) -> anyhow::Result<Done> {
         let (text, warnings) = match &self.set {
-            Some(set) => self.cluster.run(async |client| self.live(&client, remote::bare_name(set)).await)?,
+            Some(set) => self.cluster.run(async |client| self.live(&client, api_client::bare_name(set)).await)?,
             None => self.files()?,
         };
         warnings.iter().try_for_each(|warning| writeln!(io::stderr(), "Warning: {warning}"))?;
@@ -54,13 +55,13 @@ impl Uninject {
             warnings.extend(uninject(&mut object));
             document.json = object.to_string();
         }
-        Ok((documents::write(&documents)?, warnings))
+        Ok((manifest::write(&documents)?, warnings))
     }
 
     /// Untyped, so that fields of a newer Kubernetes survive.
     async fn live(&self, client: &Client, name: &str) -> anyhow::Result<(String, Vec<String>)> {
         let path = format!("/apis/apps/v1/namespaces/{}/statefulsets/{name}", client.default_namespace());
-        let mut set = remote::get(client, &path).await?;
+        let mut set = api_client::get(client, &path).await?;
         ensure!(is_injected(&set), "statefulset.apps/{name} is not injected");
         ensure!(
             self.force || self.dry_run || joins_by_itself(&set),
@@ -74,11 +75,11 @@ impl Uninject {
         let patch =
             [unchanged].into_iter().chain(json_patch::diff(&before, &set).iter().map(|one| json!(one))).collect();
         let path = format!("{path}?fieldManager=dkron-ha{}", if self.dry_run { "&dryRun=All" } else { "" });
-        let mut stored = remote::ask(client, Method::PATCH, &path, &patch).await?;
+        let mut stored = api_client::ask(client, Method::PATCH, &path, &patch).await?;
         if !self.dry_run {
             return Ok((format!("statefulset.apps/{name} uninjected\n"), warnings));
         }
         json_patch::merge(&mut stored, &json!({"metadata": {"managedFields": null}, "status": null}));
-        Ok((documents::to_yaml(&stored.to_string())?, warnings))
+        Ok((manifest::to_yaml(&stored.to_string())?, warnings))
     }
 }

@@ -7,7 +7,7 @@ use kube::ResourceExt as _;
 use serde_json::Value;
 
 use super::world::World;
-use crate::contract::{label, object};
+use crate::common::names::{label, object};
 use crate::install::accounts;
 
 /// Both accounts and the bindings of their roles, as `manifests --for-namespace` prints them; accounts that people chose

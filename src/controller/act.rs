@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use super::plan::{Plan, Progress, Remark};
 use super::rollout::Replace;
-use crate::contract::{annotation, object};
+use crate::common::names::{annotation, object};
 
 /// What was said is not said again so soon: Kubernetes keeps Events for an hour.
 const SAID: Duration = Duration::from_secs(50 * 60);

@@ -6,7 +6,7 @@ use serde::Deserialize as _;
 use serde_json::{Value, json};
 
 use super::cluster::{Cluster, Labels};
-use crate::contract::label;
+use crate::common::names::label;
 
 /// One server may be missing on purpose. One that is not ready anyway never holds up a drain.
 pub fn budget(namespace: &str, cluster: &Cluster) -> Value {

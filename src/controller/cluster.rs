@@ -8,7 +8,7 @@ use kube::{Resource as _, ResourceExt as _};
 use serde_json::{Value, json};
 
 use super::world::{World, name};
-use crate::contract::{env, label, port};
+use crate::common::names::{env, label, port};
 
 /// Labels, as Kubernetes has them.
 pub type Labels = BTreeMap<String, String>;

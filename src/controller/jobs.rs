@@ -9,8 +9,8 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
 
 use super::world::World;
-use crate::contract::label;
-use crate::jobs::wish::{shares_token_with, wants_copy};
+use crate::common::names::label;
+use crate::job_backup::eligibility::{shares_token_with, wants_copy};
 
 /// Accounts of servers that are to keep a copy.
 pub fn copying(world: &World) -> BTreeSet<&str> {

@@ -6,19 +6,19 @@ use kube::runtime::reflector::ObjectRef;
 use kube::runtime::watcher::Config;
 use kube::{Api, Client};
 
-use crate::contract::object;
-use crate::review::Account;
-use crate::watches;
+use crate::common::k8s::watch;
+use crate::common::names::object;
+use crate::webhook::admission::Account;
 
 /// Begins to watch, within a runtime. The result says whether an account is there, and yes while nobody knows: nobody is to wait then.
 pub fn accounts(client: &Client) -> impl Fn(&Account) -> bool + Send + Sync + use<> {
     let called = |name: &str| {
         let which = Config::default().fields(&format!("metadata.name={name}"));
-        watches::keep(Api::<PartialObjectMeta<ServiceAccount>>::all(client.clone()), which)
+        watch::keep(Api::<PartialObjectMeta<ServiceAccount>>::all(client.clone()), which)
     };
     let (servers, agents) = (called(object::SERVER_ACCOUNT), called(object::AGENT_ACCOUNT));
     move |account| {
         let known = if account.name == object::SERVER_ACCOUNT { &servers } else { &agents };
-        !watches::is_known(known) || known.get(&ObjectRef::new(account.name).within(&account.namespace)).is_some()
+        !watch::is_known(known) || known.get(&ObjectRef::new(account.name).within(&account.namespace)).is_some()
     }
 }

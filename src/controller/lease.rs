@@ -13,7 +13,7 @@ use kube::api::PostParams;
 use kube::{Api, Client};
 use tokio::time::{sleep, timeout};
 
-use crate::contract::object;
+use crate::common::names::object;
 
 /// How long a lease holds without being renewed.
 const HOLDS: Duration = Duration::from_secs(15);

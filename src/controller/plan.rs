@@ -11,7 +11,7 @@ use super::difference::holds;
 use super::rollout::Replace;
 use super::world::{World, is_ours};
 use super::{accounts, budget, jobs, services};
-use crate::contract::{label, object};
+use crate::common::names::{label, object};
 use crate::install;
 
 /// Everything that is to be done, in this order.

@@ -18,8 +18,8 @@ use serde_json::Value;
 
 use super::rollout::is_leader_last;
 use super::world::World;
-use crate::contract::label;
-use crate::options::Rollout;
+use crate::common::config::options::Rollout;
+use crate::common::names::label;
 
 /// Lists what there is in a namespace. `why_plain` tells why a StatefulSet is not stamped, if it has to do with dkron; `default` who replaces pods where nobody
 /// says so.

@@ -13,8 +13,8 @@ use serde_json::{Value, json};
 
 use self::server::Server;
 use super::world::name;
-use crate::contract::{annotation, label};
-use crate::options::Rollout as By;
+use crate::common::config::options::Rollout as By;
+use crate::common::names::{annotation, label};
 
 /// A server counts once it has been ready for so long, or for the set's `minReadySeconds` if that is longer: raft may still be
 /// bringing it what it missed.

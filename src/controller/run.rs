@@ -19,10 +19,10 @@ use super::act::Actor;
 use super::plan::plan;
 use super::unstamped::why_plain;
 use super::{lease, read};
-use crate::contract::{EXCLUDED_NAMESPACES, label, object};
-use crate::inject::{Engine, NoClusters};
-use crate::settings::Settings;
-use crate::watches;
+use crate::common::config::settings::Settings;
+use crate::common::k8s::watch;
+use crate::common::names::{EXCLUDED_NAMESPACES, label, object};
+use crate::injection::{Engine, NoClusters};
 
 /// A namespace is looked at again after this, whatever was missed: somebody else's Service is not watched.
 const AGAIN: Duration = Duration::from_secs(120);
@@ -105,7 +105,7 @@ async fn follow(client: Client, controller: Controller) {
     watches = watched!(watches, Service, ours);
     watches = watched!(watches, PodDisruptionBudget, ours);
     watches
-        .trigger_backoff(watches::pauses())
+        .trigger_backoff(watch::pauses())
         .run(look, |_, _, _| Action::requeue(AFTER_ERROR), context)
         .for_each(|outcome| async move {
             if let Err(error) = outcome {

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::cluster::Cluster;
-use crate::contract::{label, port};
+use crate::common::names::{label, port};
 
 /// Name of the Service that leads to the leader.
 pub fn leader_name(cluster: &str) -> String {

@@ -3,7 +3,7 @@
 use k8s_openapi::api::apps::v1::StatefulSet;
 use kube::ResourceExt as _;
 
-use crate::inject::{Decision, Engine, Kind, Object, Request};
+use crate::injection::{Decision, Engine, Kind, Object, Request};
 
 /// The reason for people; nothing of a set that the webhook would pass over without a word.
 pub fn why_plain(engine: &Engine, namespace: &str, set: &StatefulSet) -> Option<String> {
@@ -26,8 +26,8 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::inject::NoClusters;
-    use crate::settings::Settings;
+    use crate::common::config::settings::Settings;
+    use crate::injection::NoClusters;
 
     fn why(image: &str, args: &Value, labels: &Value) -> Option<String> {
         let template = json!({

@@ -8,7 +8,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::Value;
 
-use crate::contract::{label, object};
+use crate::common::names::{label, object};
 
 /// A namespace as it was read.
 #[derive(Clone, Debug, Default)]

@@ -3,7 +3,7 @@
 
 use serde_json::{Value, json};
 
-use crate::contract::object::{AGENT_ACCOUNT, INSTALLATION, JOBS, JOBS_TYPE, SERVER_ACCOUNT};
+use crate::common::names::object::{AGENT_ACCOUNT, INSTALLATION, JOBS, JOBS_TYPE, SERVER_ACCOUNT};
 
 /// Each with the stem of its file.
 pub fn for_namespace(namespace: &str) -> Vec<(&'static str, Value)> {

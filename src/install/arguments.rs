@@ -1,8 +1,8 @@
 //! Settings back into the flags of `serve`, so that the Deployment says what `manifests` was told and nothing more.
 
 use super::{CERT_DIR, Install};
-use crate::options::TABLE;
-use crate::settings::{Ports, Settings};
+use crate::common::config::options::TABLE;
+use crate::common::config::settings::{Ports, Settings};
 
 /// The arguments of the webhook's container: `serve`, where its certificate lies if it is in files, and a flag for each setting
 /// that differs from the built-in one.
@@ -41,8 +41,8 @@ fn flag(name: &str, value: impl std::fmt::Display) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::common::config::options::{Options, Role, Rollout, SidecarMode, Storage};
     use crate::install::Certificates;
-    use crate::options::{Options, Role, Rollout, SidecarMode, Storage};
 
     fn everything() -> Options {
         Options {
@@ -56,7 +56,7 @@ mod tests {
             storage: Some(Storage::Ephemeral),
             grace: Some(600),
             rollout: Some(Rollout::LeaderLast),
-            jobs_copy: Some(crate::options::JobsCopy::None),
+            jobs_copy: Some(crate::common::config::options::JobsCopy::None),
             sidecar_mode: Some(SidecarMode::Container),
             image: Some("registry.example/dkron-ha:1".into()),
             image_pull_policy: Some("Always".into()),

@@ -5,9 +5,9 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
 use super::{CERT_DIR, Certificates, Guard, Install, Pem, TLS_SECRET, arguments};
-use crate::contract::{EXCLUDED_NAMESPACES, object};
-use crate::documents;
-use crate::options::Options;
+use crate::common::config::options::Options;
+use crate::common::k8s::manifest;
+use crate::common::names::{EXCLUDED_NAMESPACES, object};
 
 /// Files by their stems.
 macro_rules! files {
@@ -48,10 +48,10 @@ pub fn installation(install: &Install) -> Vec<(&'static str, Value)> {
 }
 
 fn object(stem: &str, text: &str, install: &Install) -> Value {
-    let text = text.replace("(docs/", &format!("({}/", crate::code::MANUAL));
+    let text = text.replace("(docs/", &format!("({}/", crate::common::diagnostics::MANUAL));
     // A test reads them all.
     let read =
-        documents::read(text.as_bytes()).ok().and_then(|documents| serde_json::from_str(&documents.first()?.json).ok());
+        manifest::read(text.as_bytes()).ok().and_then(|documents| serde_json::from_str(&documents.first()?.json).ok());
     let mut object: Value = read.unwrap_or_default();
     let namespace = &install.settings.namespace;
     move_to(&mut object, namespace);

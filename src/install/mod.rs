@@ -8,7 +8,7 @@ mod arguments;
 mod deploy;
 mod namespace_network;
 
-use crate::settings::Settings;
+use crate::common::config::settings::Settings;
 
 pub use accounts::{accounts, binding, for_namespace, jobs_secret};
 pub use arguments::arguments;

@@ -6,7 +6,7 @@
 use serde_json::{Value, json};
 
 use super::accounts::metadata;
-use crate::contract::{label, port};
+use crate::common::names::{label, port};
 
 /// Name servers; those of `OpenShift` listen at the second behind their Service, and most networks look behind Services.
 const DNS: [u16; 2] = [53, 5353];

@@ -7,7 +7,7 @@ use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use dkron_ha::contract::label::{INJECTION, INJECTION_ENABLED};
+use dkron_ha::common::names::label::{INJECTION, INJECTION_ENABLED};
 use serde_json::json;
 use tempfile::TempDir;
 

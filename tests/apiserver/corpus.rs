@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
-use dkron_ha::documents;
+use dkron_ha::common::k8s::manifest;
 use serde_json::Value;
 
 use crate::command::Output;
@@ -50,7 +50,7 @@ pub fn files() -> Result<Vec<PathBuf>> {
 /// The objects of a text, those of a List one by one, as dkron-ha reads them.
 pub fn objects(text: &[u8]) -> Result<Vec<Value>> {
     let mut objects = Vec::new();
-    for document in documents::read(text)? {
+    for document in manifest::read(text)? {
         flatten(serde_json::from_str(&document.json)?, &mut objects)?;
     }
     Ok(objects)

@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-use dkron_ha::contract::object::INSTALLATION;
-use dkron_ha::contract::path::MUTATE;
+use dkron_ha::common::names::object::INSTALLATION;
+use dkron_ha::common::names::path::MUTATE;
 use serde_json::Value;
 
 use crate::kubectl::Kubectl;

@@ -6,8 +6,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use dkron_ha::contract::object::{AUTHORITY_SECRET, INSTALLATION};
-use dkron_ha::contract::path::{METRICS, MUTATE, READYZ};
+use dkron_ha::common::names::object::{AUTHORITY_SECRET, INSTALLATION};
+use dkron_ha::common::names::path::{METRICS, MUTATE, READYZ};
 use serde_json::Value;
 
 use crate::cluster::Cluster;

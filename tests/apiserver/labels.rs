@@ -8,7 +8,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use dkron_ha::contract::label;
+use dkron_ha::common::names::label;
 use serde_json::Value;
 
 use crate::interrupt;

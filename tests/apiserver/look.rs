@@ -1,7 +1,7 @@
 //! Looking at stored objects.
 
 use anyhow::{Result, ensure};
-use dkron_ha::contract::{DOMAIN, annotation, injected, label, path};
+use dkron_ha::common::names::{DOMAIN, annotation, injected, label, path};
 use serde_json::Value;
 
 /// Found and expected must be the same; an error shows both.

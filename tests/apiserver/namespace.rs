@@ -1,7 +1,7 @@
 //! A fresh namespace: what a scenario does there, and looks at.
 
 use anyhow::{Context, Result, bail};
-use dkron_ha::contract::label::{INJECTION, INJECTION_ENABLED};
+use dkron_ha::common::names::label::{INJECTION, INJECTION_ENABLED};
 use serde_json::{Value, json};
 
 use crate::cluster::CONTROLLERS_ACT_WITHIN;

@@ -8,12 +8,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use dkron_ha::contract::label::SERVER_OF;
-use dkron_ha::contract::object::SERVER_ACCOUNT;
-use dkron_ha::contract::path::{NOTICES, STATE};
-use dkron_ha::init::clock;
-use dkron_ha::init::notices::Notices;
-use dkron_ha::init::procedure::Reason;
+use dkron_ha::common::names::label::SERVER_OF;
+use dkron_ha::common::names::object::SERVER_ACCOUNT;
+use dkron_ha::common::names::path::{NOTICES, STATE};
+use dkron_ha::wrapper::clock;
+use dkron_ha::wrapper::notices::Notices;
+use dkron_ha::wrapper::state_machine::Reason;
 use serde_json::json;
 use tempfile::TempDir;
 

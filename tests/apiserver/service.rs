@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 
 use anyhow::{Context, Result};
-use dkron_ha::contract::path::READYZ;
+use dkron_ha::common::names::path::READYZ;
 
 use crate::http;
 

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use dkron_ha::contract::env;
-use dkron_ha::contract::path::METRICS;
+use dkron_ha::common::names::env;
+use dkron_ha::common::names::path::METRICS;
 
 use crate::control_plane::LOGS;
 use crate::http;

@@ -6,7 +6,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use dkron_ha::contract::path::{METRICS, READYZ};
+use dkron_ha::common::names::path::{METRICS, READYZ};
 
 use crate::control_plane::LOGS;
 use crate::counts::Counts;

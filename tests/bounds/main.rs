@@ -4,11 +4,11 @@
 mod fills;
 
 use allocation_counter::{AllocationInfo, measure};
-use dkron_ha::inject::{Engine, MAX_CONTAINERS, NoClusters};
-use dkron_ha::json::{MAX_ITEMS, steps};
-use dkron_ha::review::{ReviewError, Reviewer as _};
-use dkron_ha::server::Limits;
-use dkron_ha::settings::Settings;
+use dkron_ha::injection::{Engine, MAX_CONTAINERS, NoClusters};
+use dkron_ha::injection::json::{MAX_ITEMS, steps};
+use dkron_ha::webhook::admission::{ReviewError, Reviewer as _};
+use dkron_ha::webhook::server::Limits;
+use dkron_ha::common::config::settings::Settings;
 use fills::{FILLS, Fill, review};
 use serde_json::{Value, json};
 

@@ -2,10 +2,10 @@
 
 use std::fmt::Write as _;
 
-use dkron_ha::authority::RegistrationState;
-use dkron_ha::authority::authorities::Authorities;
-use dkron_ha::authority::registration::{Registration, Webhook};
-use dkron_ha::authority::step::{Secret, Step, Stored};
+use dkron_ha::pki::ca::RegistrationState;
+use dkron_ha::pki::ca::authorities::Authorities;
+use dkron_ha::pki::ca::registration::{Registration, Webhook};
+use dkron_ha::pki::ca::step::{Secret, Step, Stored};
 
 pub const SERVICE: &str = "dkron-ha";
 pub const NAMESPACE: &str = "dkron-ha";

@@ -4,8 +4,8 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use dkron_ha::certs::restore::Credential;
-use dkron_ha::certs::{Bundle, Standing, provider};
+use dkron_ha::pki::restore::Credential;
+use dkron_ha::pki::{Bundle, Standing, provider};
 use rustls::pki_types::{ServerName, UnixTime};
 use rustls::time_provider::TimeProvider;
 use rustls::{ClientConfig, RootCertStore};

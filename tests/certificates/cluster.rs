@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use dkron_ha::authority::authorities::Authorities;
-use dkron_ha::authority::rotation::{AUTHORITY_NAME, KEPT_LIFE};
-use dkron_ha::authority::step::{Step, Why};
-use dkron_ha::certs::Authority;
+use dkron_ha::pki::ca::authorities::Authorities;
+use dkron_ha::pki::ca::rotation::{AUTHORITY_NAME, KEPT_LIFE};
+use dkron_ha::pki::ca::step::{Step, Why};
+use dkron_ha::pki::Authority;
 use rustls::pki_types::CertificateDer;
 
 use crate::api::Api;

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use dkron_ha::authority::authorities::MOST_PREVIOUS;
-use dkron_ha::authority::step::{Observed, Secret, Step, Stored};
-use dkron_ha::authority::{RegistrationState, Rotation};
-use dkron_ha::certs::Jitter;
+use dkron_ha::pki::ca::authorities::MOST_PREVIOUS;
+use dkron_ha::pki::ca::step::{Observed, Secret, Step, Stored};
+use dkron_ha::pki::ca::{RegistrationState, Rotation};
+use dkron_ha::pki::Jitter;
 
 use crate::api::{Api, NAMESPACE, SERVICE};
 use crate::cluster::Cluster;

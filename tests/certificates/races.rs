@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use dkron_ha::authority::authorities::KEY;
+use dkron_ha::pki::ca::authorities::KEY;
 
 use crate::api::Api;
 use crate::cluster::{Cluster, Pace};

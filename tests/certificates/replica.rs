@@ -3,10 +3,10 @@
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use dkron_ha::authority::step::{Observed, Step};
-use dkron_ha::authority::{Board, Moment as Clocks, RegistrationState, Rotation};
-use dkron_ha::certs::{Jitter, Served};
-use dkron_ha::server::tls;
+use dkron_ha::pki::ca::step::{Observed, Step};
+use dkron_ha::pki::ca::{Board, Moment as Clocks, RegistrationState, Rotation};
+use dkron_ha::pki::{Jitter, Served};
+use dkron_ha::webhook::server::tls;
 use tokio_rustls::TlsAcceptor;
 
 use crate::api::{Api, NAMESPACE, Refusal, SERVICE};
@@ -97,7 +97,7 @@ impl Replica {
                 self.next = at + travel(random);
             }
             Stage::Seen(registration) => {
-                let secret = if self.cut_off { dkron_ha::authority::step::Secret::Unread } else { api.secret() };
+                let secret = if self.cut_off { dkron_ha::pki::ca::step::Secret::Unread } else { api.secret() };
                 let away = self.cut_off || api.away;
                 match self.rotation.next(&Observed { registration, secret }, clocks(at, self.skew)).expect("a step") {
                     Step::Serve(pair) => {
@@ -182,7 +182,7 @@ impl Replica {
         self.bad_probes.is_some_and(|bad| bad < 2)
     }
 
-    pub fn pair(&self) -> Arc<dkron_ha::certs::Pair> {
+    pub fn pair(&self) -> Arc<dkron_ha::pki::Pair> {
         self.served.pair()
     }
 }

@@ -8,7 +8,7 @@
 
 use std::time::{Duration, Instant};
 
-use dkron_ha::authority::authorities::MOST_PREVIOUS;
+use dkron_ha::pki::ca::authorities::MOST_PREVIOUS;
 
 use crate::api::Api;
 use crate::cluster::{Cluster, Pace};

@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
-use dkron_ha::authority::authorities::{CERTIFICATE, Data, KEY, PREVIOUS};
-use dkron_ha::authority::registration::{Registration, Webhook};
-use dkron_ha::authority::rotation::{AUTHORITY_NAME, KEPT_LIFE};
-use dkron_ha::certs::Authority;
-use dkron_ha::certs::issue::LEAF_LIFE;
+use dkron_ha::pki::ca::authorities::{CERTIFICATE, Data, KEY, PREVIOUS};
+use dkron_ha::pki::ca::registration::{Registration, Webhook};
+use dkron_ha::pki::ca::rotation::{AUTHORITY_NAME, KEPT_LIFE};
+use dkron_ha::pki::Authority;
+use dkron_ha::pki::issue::LEAF_LIFE;
 
 use crate::api::{Api, HOST};
 use crate::cluster::Cluster;

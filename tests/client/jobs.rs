@@ -6,7 +6,7 @@ use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result};
-use dkron_ha::contract::port::DKRON_HTTP;
+use dkron_ha::common::names::port::DKRON_HTTP;
 use serde_json::{Value, json};
 
 const PATIENCE: Duration = Duration::from_secs(5);

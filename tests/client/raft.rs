@@ -7,7 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use dkron_ha::contract::port::DKRON_RPC;
+use dkron_ha::common::names::port::DKRON_RPC;
 
 /// Longest time for one call.
 const PATIENCE: Duration = Duration::from_secs(3);

@@ -4,8 +4,8 @@ use std::net::Ipv4Addr;
 use std::path::Path;
 use std::time::Duration;
 
-use dkron_ha::contract::path::{PROBE_LIVE, PROBE_READY, STATE};
-use dkron_ha::contract::port::{DKRON_HTTP, WRAPPER};
+use dkron_ha::common::names::path::{PROBE_LIVE, PROBE_READY, STATE};
+use dkron_ha::common::names::port::{DKRON_HTTP, WRAPPER};
 
 use super::{get, raft};
 

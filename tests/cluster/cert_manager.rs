@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use dkron_ha::contract::object::INSTALLATION;
+use dkron_ha::common::names::object::INSTALLATION;
 use serde_json::{Value, json};
 
 use crate::control_plane::LOGS;

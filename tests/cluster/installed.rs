@@ -9,7 +9,7 @@ use std::thread::{self, ThreadId};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use dkron_ha::contract::object::INSTALLATION;
+use dkron_ha::common::names::object::INSTALLATION;
 use serde_json::{Value, json};
 
 use crate::control_plane::ControlPlane;

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use dkron_ha::check::{each, text};
-use dkron_ha::documents;
+use dkron_ha::cli::check::{each, text};
+use dkron_ha::common::k8s::manifest;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -27,7 +27,7 @@ pub fn program() -> Option<PathBuf> {
 /// A file of `deploy/monitoring`.
 pub fn shipped(file: &str) -> Result<Value> {
     let text = fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join("deploy/monitoring").join(file))?;
-    Ok(serde_json::from_str(&documents::read(&text)?[0].json)?)
+    Ok(serde_json::from_str(&manifest::read(&text)?[0].json)?)
 }
 
 /// Scrapes each second while it lives, and its alerts wait for two.

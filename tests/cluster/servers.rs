@@ -7,9 +7,9 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use dkron_ha::contract::label::{INJECTION, INJECTION_ENABLED, LEADER, SERVER_OF};
-use dkron_ha::contract::path;
-use dkron_ha::contract::port::{DKRON_HTTP, WRAPPER};
+use dkron_ha::common::names::label::{INJECTION, INJECTION_ENABLED, LEADER, SERVER_OF};
+use dkron_ha::common::names::path;
+use dkron_ha::common::names::port::{DKRON_HTTP, WRAPPER};
 use serde_json::{Value, json};
 
 use crate::client::jobs::{self, EACH_SECOND, Executions, Ticks};

@@ -4,8 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-use dkron_ha::contract::label::SERVER_OF;
-use dkron_ha::contract::object::INSTALLATION;
+use dkron_ha::common::names::label::SERVER_OF;
+use dkron_ha::common::names::object::INSTALLATION;
 
 use crate::client::says;
 use crate::control_plane::LOGS;

@@ -8,7 +8,7 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Result, anyhow};
-use dkron_ha::contract::port::DKRON_HTTP;
+use dkron_ha::common::names::port::DKRON_HTTP;
 
 use crate::client;
 use crate::servers::Servers;

@@ -17,8 +17,8 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use dkron_ha::contract::port;
-use dkron_ha::options::TABLE;
+use dkron_ha::common::names::port;
+use dkron_ha::common::config::options::TABLE;
 
 use observe::Build;
 
@@ -87,6 +87,17 @@ fn default_ports() {
     let ports =
         [port::WEBHOOK, port::ADMIN, port::WRAPPER, port::LABEL, port::DKRON_HTTP, port::DKRON_RPC, port::DKRON_SERF];
     assert_nothing_removed("ports.txt", ports.map(|port| port.to_string()));
+}
+
+#[test]
+fn module_names_in_log_directives() {
+    let modules = source::modules(&Build::current().checkout);
+    for target in released("log-targets.txt") {
+        let translated = dkron_ha::cli::log_targets::translate(&format!("{target}=debug"));
+        let name = translated.trim_end_matches("=debug").replacen("dkron_ha", "crate", 1);
+        let logs = modules.iter().any(|module| module.name == name && module.uses("tracing"));
+        assert!(logs, "{target} becomes {translated}, which does not log; see src/cli/log_targets.rs");
+    }
 }
 
 /// The programs cannot list these, so the test only shows that none was renamed or removed. Other suites test what they do.

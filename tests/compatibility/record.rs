@@ -31,7 +31,7 @@ fn record_source(release: &Build) {
     write_list("names.txt", names.strings.iter().filter(|name| !name.is_empty() && !name.contains(' ')));
     let contract = read(release.checkout.join("src/contract.rs"));
     write_list("ports.txt", contract.lines().filter_map(|line| line.split_once(": u16 = ")?.1.strip_suffix(';')));
-    let logs = |module: &&source::Module| module.references.iter().any(|path| source::is_within(path, "tracing"));
+    let logs = |module: &&source::Module| module.uses("tracing");
     write_list(
         "log-targets.txt",
         modules.iter().filter(logs).map(|module| module.name.replacen("crate", "dkron_ha", 1)),

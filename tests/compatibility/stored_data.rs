@@ -4,15 +4,15 @@ use std::fs;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use dkron_ha::authority::authorities::{self, Authorities};
-use dkron_ha::certs::issue::{AUTHORITY_LIFE, Authority};
-use dkron_ha::documents;
-use dkron_ha::init::agent::Seen;
-use dkron_ha::init::disk::{desired, marker};
-use dkron_ha::init::notices::Notices;
-use dkron_ha::init::procedure::{Moment, State};
-use dkron_ha::jobs::copies::{self, Copies, Live, Next, Version};
-use dkron_ha::jobs::list::{self, Packer};
+use dkron_ha::pki::ca::authorities::{self, Authorities};
+use dkron_ha::pki::issue::{AUTHORITY_LIFE, Authority};
+use dkron_ha::common::k8s::manifest;
+use dkron_ha::wrapper::agent::Seen;
+use dkron_ha::wrapper::disk::{desired, marker};
+use dkron_ha::wrapper::notices::Notices;
+use dkron_ha::wrapper::state_machine::{Moment, State};
+use dkron_ha::job_backup::copies::{self, Copies, Live, Next, Version};
+use dkron_ha::job_backup::list::{self, Packer};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -55,7 +55,7 @@ fn the_responses_of_the_wrapper() {
 }
 
 fn stateful_set(yaml: &str) -> Value {
-    let documents = documents::read(yaml.as_bytes()).expect("YAML");
+    let documents = manifest::read(yaml.as_bytes()).expect("YAML");
     let mut objects = documents.iter().map(|document| serde_json::from_str::<Value>(&document.json).expect("JSON"));
     objects.find(|object| object["kind"] == "StatefulSet").expect("a StatefulSet")
 }

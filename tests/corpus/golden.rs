@@ -3,11 +3,11 @@
 use crate::{is_refused, manifests, stem};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use dkron_ha::documents;
-use dkron_ha::inject::Engine;
-use dkron_ha::rehearsal::{Act, Played, Shared, Stage, play};
-use dkron_ha::review::{ReviewError, Reviewer};
-use dkron_ha::settings::Settings;
+use dkron_ha::common::k8s::manifest;
+use dkron_ha::injection::Engine;
+use dkron_ha::cli::offline::{Act, Played, Shared, Stage, play};
+use dkron_ha::webhook::admission::{ReviewError, Reviewer};
+use dkron_ha::common::config::settings::Settings;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -45,7 +45,7 @@ fn verdicts_are_the_golden_ones() {
 
 /// The verdict for every object of a file, and for the first pod of every workload.
 fn verdicts(file: &Path) -> String {
-    let documents = documents::read(&std::fs::read(file).expect("reads")).expect("YAML or JSON");
+    let documents = manifest::read(&std::fs::read(file).expect("reads")).expect("YAML or JSON");
     let clusters = Shared::default();
     let engine = Engine::new(Settings::default(), Box::new(clusters.clone()));
     let stage = Stage { namespace: "default".into(), pods: true, clusters };

@@ -2,7 +2,7 @@
 //! is served as ever.
 
 use crate::serving::serve;
-use dkron_ha::rehearsal::Shared;
+use dkron_ha::cli::offline::Shared;
 use hyper::StatusCode;
 use hyper::body::Bytes;
 use serde_json::{Value, json};

@@ -5,9 +5,9 @@ use crate::manifests;
 use crate::serving::serve;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use dkron_ha::client::ClientError;
-use dkron_ha::documents::{self, Document};
-use dkron_ha::rehearsal::{Shared, Stage, play};
+use dkron_ha::cli::demo::client::ClientError;
+use dkron_ha::common::k8s::manifest::{self, Document};
+use dkron_ha::cli::offline::{Shared, Stage, play};
 use serde_json::Value;
 use std::process::Command;
 use tokio::runtime::Runtime;
@@ -20,7 +20,7 @@ fn the_command_line_prints_what_the_server_would_have_stored() {
     let mut client = runtime.block_on(served.connect());
     let mut compared = 0;
     for file in manifests() {
-        let documents = documents::read(&std::fs::read(&file).expect("reads")).expect("YAML or JSON");
+        let documents = manifest::read(&std::fs::read(&file).expect("reads")).expect("YAML or JSON");
         // Clusters of one file are no business of the next.
         clusters.clear();
         let stage = Stage { namespace: "default".into(), pods: true, clusters: clusters.clone() };
@@ -54,7 +54,7 @@ fn the_command_line_prints_what_the_server_would_have_stored() {
             .arg(&file)
             .output()
             .expect("dkron-ha runs");
-        let printed = documents::read(&command.stdout).expect("its own output");
+        let printed = manifest::read(&command.stdout).expect("its own output");
         let printed: Vec<Value> = printed.iter().map(|document| value(&document.json)).collect();
         assert_eq!(printed, stored, "{}", file.display());
         compared += stored.len();

@@ -1,11 +1,11 @@
 //! The real HTTPS server with the real engine, and one connection to it.
 
-use dkron_ha::certs::{self, Source};
-use dkron_ha::client::Client;
-use dkron_ha::inject::Engine;
-use dkron_ha::rehearsal::Shared;
-use dkron_ha::server::{Config, Drain, Shutdown, Trigger};
-use dkron_ha::settings::Settings;
+use dkron_ha::pki::{self, Source};
+use dkron_ha::cli::demo::client::Client;
+use dkron_ha::injection::Engine;
+use dkron_ha::cli::offline::Shared;
+use dkron_ha::webhook::server::{Config, Drain, Shutdown, Trigger};
+use dkron_ha::common::config::settings::Settings;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -22,7 +22,7 @@ pub struct Served {
 
 impl Served {
     pub async fn connect(&self) -> Client {
-        Client::connect(self.address, NAME, &self.authority, certs::provider()).await.expect("connects")
+        Client::connect(self.address, NAME, &self.authority, pki::provider()).await.expect("connects")
     }
 
     /// Ends the server, which must not have panicked.

@@ -1,20 +1,20 @@
 //! `uninject(inject(x))` is `x`.
 
 use crate::manifests;
-use dkron_ha::contract::annotation::{LAST_APPLIED, STATUS};
-use dkron_ha::documents;
-use dkron_ha::inject::Engine;
-use dkron_ha::rehearsal::{Shared, Stage, play};
-use dkron_ha::review::Reviewer as _;
-use dkron_ha::settings::Settings;
-use dkron_ha::uninject::{is_injected, uninject};
+use dkron_ha::common::names::annotation::{LAST_APPLIED, STATUS};
+use dkron_ha::common::k8s::manifest;
+use dkron_ha::injection::Engine;
+use dkron_ha::cli::offline::{Shared, Stage, play};
+use dkron_ha::webhook::admission::Reviewer as _;
+use dkron_ha::common::config::settings::Settings;
+use dkron_ha::injection::uninject::{is_injected, uninject};
 use serde_json::{Value, json};
 
 /// Every object of the corpus that gets a record, and every such pod that follows from one: before, and after.
 fn injected() -> Vec<[Value; 2]> {
     let mut all = Vec::new();
     for file in manifests() {
-        let documents = documents::read(&std::fs::read(file).expect("reads")).expect("YAML or JSON");
+        let documents = manifest::read(&std::fs::read(file).expect("reads")).expect("YAML or JSON");
         let clusters = Shared::default();
         let engine = Engine::new(Settings::default(), Box::new(clusters.clone()));
         let stage = Stage { namespace: "default".into(), pods: true, clusters };

@@ -1,11 +1,11 @@
 //! `docs/codes.md` has every code, and its examples lead to it.
 
 use crate::{links, read, root};
-use dkron_ha::code;
-use dkron_ha::inject::{Engine, NoClusters};
+use dkron_ha::common::diagnostics;
+use dkron_ha::injection::{Engine, NoClusters};
 use dkron_ha::install::{Install, installation};
-use dkron_ha::review::Reviewer;
-use dkron_ha::settings::Settings;
+use dkron_ha::webhook::admission::Reviewer;
+use dkron_ha::common::config::settings::Settings;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -20,7 +20,7 @@ fn sections() -> Vec<(String, String)> {
 #[test]
 fn every_code_has_its_section_and_every_section_its_code() {
     let line = |heading: String, title: &str| format!("{heading}: {title}");
-    let mut codes: Vec<_> = code::ALL.iter().chain(code::RETIRED).collect();
+    let mut codes: Vec<_> = diagnostics::ALL.iter().chain(diagnostics::RETIRED).collect();
     codes.sort();
     let codes: Vec<_> = codes.iter().map(|code| line(code.to_string(), &format!("**{}**", code.title()))).collect();
     let written = sections().into_iter();
@@ -31,7 +31,7 @@ fn every_code_has_its_section_and_every_section_its_code() {
 
 #[test]
 fn explain_prints_the_section_of_every_code_without_markdown() {
-    for code in code::ALL.iter().chain(code::RETIRED) {
+    for code in diagnostics::ALL.iter().chain(diagnostics::RETIRED) {
         let mut explain = Command::new(env!("CARGO_BIN_EXE_dkron-ha"));
         let output = explain.args(["explain", &code.to_string()]).output().expect("runs");
         let text = String::from_utf8_lossy(&output.stdout).split_whitespace().collect::<Vec<_>>().join(" ");
@@ -43,15 +43,15 @@ fn explain_prints_the_section_of_every_code_without_markdown() {
 
 #[test]
 fn numbers_ascend_and_titles_differ() {
-    assert!(code::ALL.windows(2).all(|pair| pair[0].number() < pair[1].number()));
-    let titles: BTreeSet<_> = code::ALL.iter().map(|code| code.title()).collect();
-    assert_eq!(titles.len(), code::ALL.len());
+    assert!(diagnostics::ALL.windows(2).all(|pair| pair[0].number() < pair[1].number()));
+    let titles: BTreeSet<_> = diagnostics::ALL.iter().map(|code| code.title()).collect();
+    assert_eq!(titles.len(), diagnostics::ALL.len());
 }
 
 #[test]
 fn each_refusal_and_warning_is_brought_about() {
     let said = said().into_iter().collect::<String>();
-    let of_admission = |heading: &str| code::ALL.iter().any(|code| code.number() < 200 && code.to_string() == heading);
+    let of_admission = |heading: &str| diagnostics::ALL.iter().any(|code| code.number() < 200 && code.to_string() == heading);
     for (heading, text) in sections().into_iter().filter(|(heading, _)| of_admission(heading)) {
         let example = links(&text).find_map(|link| link.strip_prefix("../tests/"));
         let printed = example.map(|file| {
@@ -87,7 +87,7 @@ fn said() -> BTreeSet<String> {
     overfull[0]["env"] = json!([{"name": "LONG", "value": "x".repeat(1000)}]);
     overfull[0]["args"] = json!(["agent", "--server", format!("--node-name={}", "$(LONG)".repeat(200))]);
     let mut ordered = set("image", "", servers.clone());
-    ordered["metadata"]["annotations"] = json!({dkron_ha::contract::annotation::LAST_APPLIED: ordered.to_string()});
+    ordered["metadata"]["annotations"] = json!({dkron_ha::common::names::annotation::LAST_APPLIED: ordered.to_string()});
     let objects = [
         (ordered, Value::Null),
         (set("image", "long", overfull), Value::Null),

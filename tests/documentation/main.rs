@@ -8,8 +8,8 @@ mod markdown;
 mod reference;
 mod wrapper;
 
-use dkron_ha::code::{self, Code};
-use dkron_ha::options::TABLE;
+use dkron_ha::common::diagnostics::{self, Code};
+use dkron_ha::common::config::options::TABLE;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -86,21 +86,21 @@ fn words<'t>(text: &'t str, start: &'t str, goes_on: fn(char) -> bool) -> impl I
 #[test]
 fn every_shared_name_is_in_the_reference() {
     let page = read("docs/reference.md");
-    let source = program(&read("src/contract.rs"));
+    let source = program(&read("src/common/names.rs"));
     let mut names: Vec<&str> = source.lines().flat_map(quoted).collect();
     let ports = source.lines().filter_map(|line| line.split_once(": u16 = ")?.1.strip_suffix(';'));
     names.extend(ports);
     assert!(names.len() > 50, "only {names:?}");
     let missing: Vec<_> = names.iter().filter(|name| **name != "dkron-ha.io" && !mentions(&page, name)).collect();
-    assert!(missing.is_empty(), "src/contract.rs has, docs/reference.md has not: {missing:?}");
+    assert!(missing.is_empty(), "src/common/names.rs has, docs/reference.md has not: {missing:?}");
 }
 
 #[test]
 fn names_in_the_documentation_exist() {
-    let contract = program(&read("src/contract.rs"));
+    let contract = program(&read("src/common/names.rs"));
     let source: String =
         [files("src", ".rs"), files("tests", ".rs"), files("tests", "run")].into_iter().flatten().map(read).collect();
-    let variables: Vec<String> = TABLE.iter().map(dkron_ha::options::Row::variable).collect();
+    let variables: Vec<String> = TABLE.iter().map(dkron_ha::common::config::options::Row::variable).collect();
     for file in files("", ".md") {
         let text = prose(&read(&file));
         for name in words(&text, "dkron-ha.io/", |c| c.is_ascii_lowercase() || c == '-') {
@@ -173,7 +173,7 @@ fn links_lead_somewhere() {
     assert!(followed > 20, "only {followed} links");
     let anchors = anchors(&read("docs/codes.md"));
     let lost = |code: &&Code| !anchors.contains(code.anchor().trim_start_matches("docs/codes.md#"));
-    assert_eq!(code::ALL.iter().find(lost), None, "the anchor that messages name");
+    assert_eq!(diagnostics::ALL.iter().find(lost), None, "the anchor that messages name");
 }
 
 /// Anchors of the headings, as the usual renderers make them.

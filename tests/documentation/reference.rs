@@ -2,7 +2,7 @@
 //! each is the page's own, and stays with its row.
 
 use dkron_ha::cli;
-use dkron_ha::options::{Options, TABLE};
+use dkron_ha::common::config::options::{Options, TABLE};
 
 use crate::{expositions, markdown, read, root};
 

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::iter::successors;
 use std::time::Duration;
 
-use dkron_ha::contract::{env, path};
-use dkron_ha::init::agent::{Saying, Seen};
-use dkron_ha::init::disk::desired;
-use dkron_ha::init::notices::{self, Notices};
-use dkron_ha::init::procedure::{Cure, Desired, Marker, Moment, Reason, Server, State, Why};
+use dkron_ha::common::names::{env, path};
+use dkron_ha::wrapper::agent::{Saying, Seen};
+use dkron_ha::wrapper::disk::desired;
+use dkron_ha::wrapper::notices::{self, Notices};
+use dkron_ha::wrapper::state_machine::{Cure, Desired, Marker, Moment, Reason, Server, State, Why};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;

@@ -5,7 +5,7 @@
 use std::ffi::OsString;
 use std::process::{Command, Stdio};
 
-use dkron_ha::documents::{read, to_yaml};
+use dkron_ha::common::k8s::manifest::{read, to_yaml};
 use serde_json::Value;
 
 use crate::forms::{DROPPED, FILES, REFUSED, accepted};

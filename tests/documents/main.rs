@@ -5,11 +5,11 @@ mod kubectl;
 mod reading;
 mod writing;
 
-use dkron_ha::documents::{self, Document, ReadError};
+use dkron_ha::common::k8s::manifest::{self, Document, ReadError};
 use serde_json::Value;
 
 fn read(text: &str) -> Result<Vec<Document>, ReadError> {
-    documents::read(text.as_bytes())
+    manifest::read(text.as_bytes())
 }
 
 fn value(json: &str) -> Value {

@@ -1,6 +1,6 @@
 //! What the reader makes of forms, and what it says of what it refuses.
 
-use dkron_ha::documents::{Document, Format};
+use dkron_ha::common::k8s::manifest::{Document, Format};
 use proptest::prelude::*;
 use serde_json::Value;
 
@@ -72,7 +72,7 @@ fn errors_name_the_place() {
         let error = read(text).unwrap_err().to_string();
         assert!(error.contains(place), "{text:?}: {error}");
     }
-    let error = dkron_ha::documents::read(b"a: 1\nb: \xc3\xa9\xff").unwrap_err();
+    let error = dkron_ha::common::k8s::manifest::read(b"a: 1\nb: \xc3\xa9\xff").unwrap_err();
     assert_eq!(error.to_string(), "line 2: this is neither UTF-8 nor UTF-16 text: save it as UTF-8");
 }
 
@@ -83,8 +83,8 @@ fn files_as_editors_and_pages_give_them_are_read_or_told_apart() {
     let saved = |order: fn(u16) -> [u8; 2]| -> Vec<u8> {
         std::iter::once(0xfeff).chain(text.encode_utf16()).flat_map(order).collect()
     };
-    assert_eq!(dkron_ha::documents::read(&saved(u16::to_le_bytes)).unwrap(), plain);
-    assert_eq!(dkron_ha::documents::read(&saved(u16::to_be_bytes)).unwrap(), plain);
+    assert_eq!(dkron_ha::common::k8s::manifest::read(&saved(u16::to_le_bytes)).unwrap(), plain);
+    assert_eq!(dkron_ha::common::k8s::manifest::read(&saved(u16::to_be_bytes)).unwrap(), plain);
     let fault = |text: String| read(&text).unwrap_err().to_string();
     assert!(fault(format!("```yaml\n{text}```\n")).starts_with("line 1: a fence of Markdown"));
     assert!(fault(text.replace("  ", "\u{a0}\u{a0}")).starts_with("line 4: YAML takes a non-breaking space"));
@@ -107,7 +107,7 @@ fn what_grows_beyond_all_bounds_is_refused() {
 proptest! {
     #[test]
     fn no_bytes_make_the_reader_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
-        let _ = dkron_ha::documents::read(&bytes);
+        let _ = dkron_ha::common::k8s::manifest::read(&bytes);
     }
 
     /// Pieces of syntax in any order.

@@ -1,6 +1,6 @@
 //! What is written reads back the same, to this reader and to others.
 
-use dkron_ha::documents::{Document, Format, read, to_yaml, write};
+use dkron_ha::common::k8s::manifest::{Document, Format, read, to_yaml, write};
 use proptest::prelude::*;
 use serde_json::{Map, Value};
 

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use dkron_ha::certs::{Authority, Source};
-use dkron_ha::server::{Config, ServeError};
+use dkron_ha::pki::{Authority, Source};
+use dkron_ha::webhook::server::{Config, ServeError};
 
 use crate::support::raw;
 use crate::support::reviewer::Script;

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
-use dkron_ha::certs::{Authority, Leaf, Source};
+use dkron_ha::pki::{Authority, Leaf, Source};
 
 use crate::support::client;
 use crate::support::server::{HOST, Server, config_of};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use dkron_ha::server::{Drain, Ended};
+use dkron_ha::webhook::server::{Drain, Ended};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 

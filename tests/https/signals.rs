@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use dkron_ha::server::{Drain, Ended, Shutdown};
+use dkron_ha::webhook::server::{Drain, Ended, Shutdown};
 use rustix::process::Signal;
 
 use crate::support::child::Process;

@@ -3,10 +3,10 @@
 use std::fs;
 use std::path::PathBuf;
 
-use dkron_ha::init::agent::Seen;
-use dkron_ha::init::disk::{desired, marker};
-use dkron_ha::init::notices::Notices;
-use dkron_ha::init::procedure::{Disk, Moment, Phase, State};
+use dkron_ha::wrapper::agent::Seen;
+use dkron_ha::wrapper::disk::{desired, marker};
+use dkron_ha::wrapper::notices::Notices;
+use dkron_ha::wrapper::state_machine::{Disk, Moment, Phase, State};
 
 use serde_json::{Value, json};
 

@@ -3,7 +3,6 @@
 #![allow(clippy::expect_used, clippy::print_stdout, reason = "helpers of tests are tests")]
 
 mod agents;
-mod architecture;
 mod child_state;
 mod deaths;
 mod exit_codes;

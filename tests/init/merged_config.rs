@@ -4,8 +4,8 @@
 //! Texts are put together from lines that are easy and lines that are traps; most of them are broken, and then nothing may
 //! panic.
 
-use dkron_ha::documents;
-use dkron_ha::init::config::{Format, INTERVAL, KEY, Merged, Value, merge};
+use dkron_ha::common::k8s::manifest;
+use dkron_ha::wrapper::config::{Format, INTERVAL, KEY, Merged, Value, merge};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -150,7 +150,7 @@ fn parsed(format: Format, text: &str) -> Option<Map<String, Json>> {
             // kubectl takes a file that begins with a brace for JSON, dkron does not.
             let begin =
                 if text.trim_start_matches(['\u{feff}', ' ', '\r', '\n']).starts_with('{') { "---\n" } else { "" };
-            let documents = documents::read([begin, text].concat().as_bytes()).ok()?;
+            let documents = manifest::read([begin, text].concat().as_bytes()).ok()?;
             match documents.first() {
                 Some(first) => serde_json::from_str(&first.json).ok()?,
                 None => Json::Object(Map::new()),

@@ -6,8 +6,8 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use dkron_ha::init::command::{Form, LAUNCH};
-use dkron_ha::words::Environment;
+use dkron_ha::wrapper::command::{Form, LAUNCH};
+use dkron_ha::common::dkron_args::Environment;
 
 use crate::fake_dkron::program;
 

@@ -4,7 +4,7 @@
 use std::fs;
 use std::time::{Duration, Instant};
 
-use dkron_ha::contract::port;
+use dkron_ha::common::names::port;
 use rustix::process::Signal;
 use serde_json::json;
 

@@ -1,6 +1,6 @@
 //! Who may do what.
 
-use dkron_ha::contract::{annotation, label, object};
+use dkron_ha::common::names::{annotation, label, object};
 use dkron_ha::install::for_namespace;
 use serde_json::{Value, json};
 

@@ -1,8 +1,8 @@
 //! The guard: what it shares with the registration, and what it hangs on.
 
-use dkron_ha::contract::{label, object, path};
+use dkron_ha::common::names::{label, object, path};
 use dkron_ha::install::{Guard, Install};
-use dkron_ha::settings::Settings;
+use dkron_ha::common::config::settings::Settings;
 use serde_json::{Value, json};
 
 use crate::registration::webhooks;

@@ -6,9 +6,9 @@ mod policies;
 mod registration;
 mod workload;
 
-use dkron_ha::contract::object;
+use dkron_ha::common::names::object;
 use dkron_ha::install::{Certificates, Install, for_namespace, installation};
-use dkron_ha::settings::{Ports, Settings};
+use dkron_ha::common::config::settings::{Ports, Settings};
 use serde_json::Value;
 
 use registration::{excluded, webhooks};

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use dkron_ha::documents;
+use dkron_ha::common::k8s::manifest;
 use dkron_ha::install::for_namespace;
 use serde_json::{Value, json};
 
@@ -15,7 +15,7 @@ fn printed(flags: &[&str]) -> Result<Vec<Value>, String> {
     if !output.status.success() {
         return Err(String::from_utf8_lossy(&output.stderr).into_owned());
     }
-    let documents = documents::read(&output.stdout).expect("YAML");
+    let documents = manifest::read(&output.stdout).expect("YAML");
     Ok(documents.iter().map(|document| serde_json::from_str(&document.json).expect("JSON")).collect())
 }
 

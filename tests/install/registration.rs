@@ -1,6 +1,6 @@
 //! What is sent, where, and what is never sent.
 
-use dkron_ha::contract::{EXCLUDED_NAMESPACES, annotation, label, object, path};
+use dkron_ha::common::names::{EXCLUDED_NAMESPACES, annotation, label, object, path};
 use dkron_ha::install::{Certificates, Install, Pem};
 use serde_json::{Value, json};
 

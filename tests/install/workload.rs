@@ -1,9 +1,9 @@
 //! The Deployment and what stands around it.
 
-use dkron_ha::contract::{object, path, port};
+use dkron_ha::common::names::{object, path, port};
 use dkron_ha::install::{API_SERVER_PORTS, CERT_DIR, Certificates, Install, TLS_SECRET, installation};
-use dkron_ha::server::Drain;
-use dkron_ha::settings::Settings;
+use dkron_ha::webhook::server::Drain;
+use dkron_ha::common::config::settings::Settings;
 use serde_json::{Value, json};
 use std::time::Duration;
 

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
-use dkron_ha::certs::{development, install_provider};
-use dkron_ha::label::{DkronApi, LabelConfig};
+use dkron_ha::pki::{development, install_provider};
+use dkron_ha::sidecar::{DkronApi, LabelConfig};
 use rustls::ServerConfig;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};

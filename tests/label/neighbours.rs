@@ -11,7 +11,7 @@ use axum::body::{Bytes, to_bytes};
 use axum::extract::{Request, State};
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Response};
-use dkron_ha::label::{DkronApi, LabelConfig, LabelError, Pace, run};
+use dkron_ha::sidecar::{DkronApi, LabelConfig, LabelError, Pace, run};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;

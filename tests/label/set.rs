@@ -4,10 +4,10 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use dkron_ha::init::clock;
-use dkron_ha::init::disk::desired;
-use dkron_ha::init::procedure::{Desired, Moment};
-use dkron_ha::label::{LabelConfig, Pace};
+use dkron_ha::wrapper::clock;
+use dkron_ha::wrapper::disk::desired;
+use dkron_ha::wrapper::state_machine::{Desired, Moment};
+use dkron_ha::sidecar::{LabelConfig, Pace};
 use serde_json::json;
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep};

@@ -11,9 +11,9 @@ mod survive;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use dkron_ha::inject::{Engine, NoClusters};
-use dkron_ha::review::{Outcome, ReviewError, Reviewer};
-use dkron_ha::settings::Settings;
+use dkron_ha::injection::{Engine, NoClusters};
+use dkron_ha::webhook::admission::{Outcome, ReviewError, Reviewer};
+use dkron_ha::common::config::settings::Settings;
 use generate::{Generator, Workload};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;

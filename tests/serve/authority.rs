@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use anyhow::{Context, Result};
-use dkron_ha::certs::{self, development};
+use dkron_ha::pki::{self, development};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::{ClientConfig, RootCertStore};
@@ -22,7 +22,7 @@ pub fn write(directory: &Path) -> Result<TlsConnector> {
     for certificate in CertificateDer::pem_file_iter(&written.authority)? {
         roots.add(certificate?)?;
     }
-    let mut config = ClientConfig::builder_with_provider(certs::provider())
+    let mut config = ClientConfig::builder_with_provider(pki::provider())
         .with_safe_default_protocol_versions()
         .context("TLS")?
         .with_root_certificates(roots)

@@ -3,11 +3,11 @@
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
-use dkron_ha::documents;
-use dkron_ha::inject::{Engine, NoClusters};
-use dkron_ha::rehearsal::{Shared, Stage, play};
-use dkron_ha::review::{ReviewError, Reviewer};
-use dkron_ha::settings::Settings;
+use dkron_ha::common::k8s::manifest;
+use dkron_ha::injection::{Engine, NoClusters};
+use dkron_ha::cli::offline::{Shared, Stage, play};
+use dkron_ha::webhook::admission::{ReviewError, Reviewer};
+use dkron_ha::common::config::settings::Settings;
 use hyper::body::Bytes;
 
 /// A review and its only right answer.
@@ -30,7 +30,7 @@ pub fn reviews() -> Result<Vec<Review>> {
     for entry in folder.read_dir().context("tests/manifests")? {
         let file = entry?.path();
         if file.extension().is_some_and(|extension| extension == "yaml" || extension == "json") {
-            let documents = documents::read(&std::fs::read(&file)?)?;
+            let documents = manifest::read(&std::fs::read(&file)?)?;
             let stage = Stage { namespace: "default".into(), pods: true, clusters: Shared::default() };
             play(&documents, &stage, &mut ask).with_context(|| file.display().to_string())?;
         }

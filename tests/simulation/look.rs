@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use dkron_ha::init::procedure::{Input, Look, Name, PROTOCOL, Phase, Told};
+use dkron_ha::wrapper::state_machine::{Input, Look, Name, PROTOCOL, Phase, Told};
 
 use crate::coverage::Seen;
 use crate::driver::{Wrapper, clock};

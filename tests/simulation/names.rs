@@ -4,8 +4,8 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
-use dkron_ha::contract::port;
-use dkron_ha::init::procedure::Name;
+use dkron_ha::common::names::port;
+use dkron_ha::wrapper::state_machine::Name;
 
 /// Places of the set that is watched: as many ordinals as it can be scaled out to.
 pub const PLACES: usize = 7;

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use dkron_ha::init::procedure::{Action, Health, Input, Me, Moment, Now, Pace, PeerName, Procedure, State};
+use dkron_ha::wrapper::state_machine::{Action, Health, Input, Me, Moment, Now, Pace, PeerName, Procedure, State};
 
 #[cfg(feature = "released")]
 use crate::released::Released;

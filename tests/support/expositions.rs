@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
-use dkron_ha::authority::Observer as _;
-use dkron_ha::init::port::board::{Counters, Snapshot};
-use dkron_ha::init::procedure::Health;
-use dkron_ha::review::{Outcome, Tally};
-use dkron_ha::{code, label, server};
+use dkron_ha::pki::ca::Observer as _;
+use dkron_ha::wrapper::http_server::board::{Counters, Snapshot};
+use dkron_ha::wrapper::state_machine::Health;
+use dkron_ha::webhook::admission::{Outcome, Tally};
+use dkron_ha::common::diagnostics;
+use dkron_ha::sidecar;
+use dkron_ha::webhook::server;
 use serde_json::json;
 
 pub fn webhook() -> String {
@@ -22,12 +24,12 @@ pub fn webhook() -> String {
 }
 
 pub fn sidecar() -> String {
-    let metrics = label::Metrics::default();
+    let metrics = sidecar::Metrics::default();
     metrics.polled(None);
     metrics.patched(true, true);
     metrics.read(true);
     metrics.told("written");
-    metrics.copy_problem(Some(code::COPY_TOO_LARGE));
+    metrics.copy_problem(Some(diagnostics::COPY_TOO_LARGE));
     metrics.text().expect("a text")
 }
 
@@ -36,7 +38,7 @@ pub fn wrapper() -> String {
         "protocol": 1, "version": "0", "namespace": "billing", "cluster": "dkron", "pod": "dkron-0", "node": "dkron-0",
         "phase": "serving", "disk": "state", "formed": true, "up": true, "voterFor": 1000, "raft": [],
     });
-    dkron_ha::init::port::metrics::text(&Snapshot {
+    dkron_ha::wrapper::http_server::metrics::text(&Snapshot {
         health: Health { live: Ok(String::new()), ready: Ok(String::new()) },
         state: Some(serde_json::from_value(state).expect("a state")),
         counters: Counters::default(),

@@ -52,6 +52,11 @@ impl Module {
         module
     }
 
+    /// Whether it refers to `prefix` or anything below it.
+    pub fn uses(&self, prefix: &str) -> bool {
+        self.references.iter().any(|path| is_within(path, prefix))
+    }
+
     fn add_path(&mut self, segments: &[String]) {
         if segments.len() < 2 {
             return;

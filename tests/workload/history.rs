@@ -7,7 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use dkron_ha::contract::port::DKRON_HTTP;
+use dkron_ha::common::names::port::DKRON_HTTP;
 
 use crate::client;
 use crate::client::jobs::{self, Executions};

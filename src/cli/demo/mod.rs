@@ -1,6 +1,7 @@
 //! `dkron-ha demo`: the real HTTPS server on this machine, and the API server's part played for a manifest.
 
 mod changes;
+pub mod client;
 mod story;
 mod summary;
 #[cfg(test)]
@@ -9,13 +10,13 @@ mod tests;
 use super::exit::Done;
 use super::flags::PodFlags;
 use super::inject;
-use crate::certs::{self, Source, service_names};
-use crate::client::Client;
-use crate::contract::object;
-use crate::documents;
-use crate::inject::Engine;
-use crate::rehearsal::{Shared, Stage, play};
-use crate::server::{Config, Drain, Shutdown};
+use crate::cli::demo::client::Client;
+use crate::cli::offline::{Shared, Stage, play};
+use crate::common::k8s::manifest;
+use crate::common::names::object;
+use crate::injection::Engine;
+use crate::pki::{self, Source, service_names};
+use crate::webhook::server::{Config, Drain, Shutdown};
 use clap::Args;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
@@ -48,7 +49,7 @@ impl Demo {
     /// Runs the command.
     pub fn run(self) -> anyhow::Result<Done> {
         let documents =
-            if self.filename.is_empty() { documents::read(PLAIN.as_bytes())? } else { inject::read(&self.filename)? };
+            if self.filename.is_empty() { manifest::read(PLAIN.as_bytes())? } else { inject::read(&self.filename)? };
         let clusters = Shared::default();
         let engine = Engine::new(self.settings.settings(), Box::new(clusters.clone()));
         let stage = Stage { namespace: self.namespace, pods: true, clusters };
@@ -66,7 +67,7 @@ impl Demo {
         let bound = runtime.block_on(config.bind(Arc::new(engine)))?;
         let address = bound.local_addr()?;
         let server = runtime.spawn(bound.run(shutdown));
-        let mut client = runtime.block_on(Client::connect(address, &name, &authority, certs::provider()))?;
+        let mut client = runtime.block_on(Client::connect(address, &name, &authority, pki::provider()))?;
         let ready = began.elapsed();
 
         let mut times = Vec::new();

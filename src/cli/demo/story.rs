@@ -3,8 +3,8 @@
 use super::summary;
 use crate::cli::diff;
 use crate::cli::exit::Done;
-use crate::documents::to_yaml;
-use crate::rehearsal::{Act, Played};
+use crate::cli::offline::{Act, Played};
+use crate::common::k8s::manifest::to_yaml;
 use anstyle::{AnsiColor, Style};
 use std::collections::BTreeSet;
 use std::io::{self, Write};

@@ -2,11 +2,11 @@
 
 use super::{PLAIN, story, summary};
 use crate::cli::exit::Done;
-use crate::documents;
-use crate::inject::Engine;
-use crate::rehearsal::{Played, Shared, Stage, play};
-use crate::review::{ReviewError, Reviewer};
-use crate::settings::Settings;
+use crate::cli::offline::{Played, Shared, Stage, play};
+use crate::common::config::settings::Settings;
+use crate::common::k8s::manifest;
+use crate::injection::Engine;
+use crate::webhook::admission::{ReviewError, Reviewer};
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
@@ -17,7 +17,7 @@ fn played(manifest: &[u8]) -> Vec<Played> {
     let engine = Engine::new(Settings::default(), Box::new(clusters.clone()));
     let mut ask = |review: &str| -> Result<Vec<u8>, ReviewError> { Ok(engine.review(review.as_bytes())?.body) };
     let stage = Stage { namespace: "default".into(), pods: true, clusters };
-    play(&documents::read(manifest).expect("YAML or JSON"), &stage, &mut ask).expect("answers")
+    play(&manifest::read(manifest).expect("YAML or JSON"), &stage, &mut ask).expect("answers")
 }
 
 /// Without colours.

@@ -5,7 +5,7 @@ use k8s_openapi::api::core::v1::{ObjectReference, Pod};
 use kube::{Resource as _, ResourceExt as _};
 
 use super::{Plan, Progress, Remark};
-use crate::contract::annotation;
+use crate::common::names::annotation;
 use crate::controller::rollout::{Rollout, Step, rollout};
 use crate::controller::world::{World, name};
 
@@ -58,7 +58,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::contract::label;
+    use crate::common::names::label;
     use crate::controller::plan::plan;
 
     /// Set `dkron` in the middle of a rollout to revision `b`: two servers, with these revisions; the first leads.

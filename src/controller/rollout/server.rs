@@ -6,7 +6,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt as _;
 
 use super::STUCK;
-use crate::contract::{annotation, env, label};
+use crate::common::names::{annotation, env, label};
 use crate::controller::world::name;
 
 /// A pod that its set owns.

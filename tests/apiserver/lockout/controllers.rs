@@ -1,6 +1,6 @@
 //! What makes pods, and the pods that it makes.
 
-use dkron_ha::contract::label::{INJECTED, SERVER_OF};
+use dkron_ha::common::names::label::{INJECTED, SERVER_OF};
 use serde_json::{Value, json};
 
 use super::calls::{container, create, of, pod, pod_spec, template};

@@ -1,6 +1,6 @@
 //! What is dkron: by image, by command, by label.
 
-use dkron_ha::contract::label::{INJECT, INJECTED, SERVER_OF};
+use dkron_ha::common::names::label::{INJECT, INJECTED, SERVER_OF};
 use serde_json::{Value, json};
 
 use super::calls::{container, create, create_both, merge, of, pod, set};

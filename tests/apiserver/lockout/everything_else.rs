@@ -1,7 +1,7 @@
 //! Everything that has nothing to do with pods of dkron, called dkron.
 
-use dkron_ha::contract::label::{INJECT, INJECTED};
-use dkron_ha::contract::object::INSTALLATION;
+use dkron_ha::common::names::label::{INJECT, INJECTED};
+use dkron_ha::common::names::object::INSTALLATION;
 use serde_json::{Value, json};
 
 use super::calls::{create, delete, get, merge, of, pod_spec, root, set, template};

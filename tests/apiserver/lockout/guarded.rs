@@ -1,8 +1,8 @@
 //! What the guard has to tell apart while there is no registration: servers that were to be injected, and everything else
 //! that the webhook would be asked about.
 
-use dkron_ha::contract::label::{INJECTED, SERVER_OF};
-use dkron_ha::contract::path;
+use dkron_ha::common::names::label::{INJECTED, SERVER_OF};
+use dkron_ha::common::names::path;
 use serde_json::{Value, json};
 
 use super::calls::{container, create, of, pod, set};

@@ -1,8 +1,8 @@
 //! What keeps a cluster alive, and the way out.
 
-use dkron_ha::contract::EXCLUDED_NAMESPACES;
-use dkron_ha::contract::label::{INJECT, INJECTED, INJECTION, INJECTION_ENABLED, SERVER_OF};
-use dkron_ha::contract::object::{INSTALLATION, SERVER_ACCOUNT};
+use dkron_ha::common::names::EXCLUDED_NAMESPACES;
+use dkron_ha::common::names::label::{INJECT, INJECTED, INJECTION, INJECTION_ENABLED, SERVER_OF};
+use dkron_ha::common::names::object::{INSTALLATION, SERVER_ACCOUNT};
 use serde_json::{Value, json};
 
 use super::calls::{container, create, create_both, delete, merge, of, pod, root, set, strategic};

@@ -1,6 +1,6 @@
 //! What is not dkron and nearly looks like it, in namespaces that are opted in.
 
-use dkron_ha::contract::label::{INJECT, INJECTED, SERVER_OF};
+use dkron_ha::common::names::label::{INJECT, INJECTED, SERVER_OF};
 use serde_json::{Value, json};
 
 use super::calls::{container, create, merge, of, pod, replace, set, strategic};

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use anyhow::{Context, Result, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use dkron_ha::contract::EXCLUDED_NAMESPACES;
-use dkron_ha::contract::label::{INJECTION, INJECTION_ENABLED};
+use dkron_ha::common::names::EXCLUDED_NAMESPACES;
+use dkron_ha::common::names::label::{INJECTION, INJECTION_ENABLED};
 use serde_json::{Value, json};
 
 use super::calls::{container, pod, set};

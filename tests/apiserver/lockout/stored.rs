@@ -1,6 +1,6 @@
 //! What is there already: pods that run, sets that stand, and what is done to them all day.
 
-use dkron_ha::contract::annotation::MIRROR_POD;
+use dkron_ha::common::names::annotation::MIRROR_POD;
 use serde_json::{Value, json};
 
 use super::calls::{apply, container, create, delete, get, merge, of, pod, replace, strategic};

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, ensure};
-use dkron_ha::contract::object::{AGENT_ACCOUNT, INSTALLATION, SERVER_ACCOUNT};
-use dkron_ha::contract::{annotation, injected, label, path};
+use dkron_ha::common::names::object::{AGENT_ACCOUNT, INSTALLATION, SERVER_ACCOUNT};
+use dkron_ha::common::names::{annotation, injected, label, path};
 
 use super::plain::{SERVERS, server_pod};
 use crate::cluster::{CONTROLLERS_ACT_WITHIN, Cluster};

@@ -1,9 +1,9 @@
 //! Agents, whoever makes their pods.
 
 use anyhow::{Context, Result, ensure};
-use dkron_ha::code;
-use dkron_ha::contract::object::AGENT_ACCOUNT;
-use dkron_ha::contract::{annotation, env, injected, label, path};
+use dkron_ha::common::diagnostics;
+use dkron_ha::common::names::object::AGENT_ACCOUNT;
+use dkron_ha::common::names::{annotation, env, injected, label, path};
 use serde_json::{Value, json};
 
 use super::plain::{SERVERS, agent_deployment, agent_pod, agent_template, servers_called};
@@ -31,7 +31,7 @@ pub fn agents_join_the_cluster_that_they_name(cluster: &Cluster) -> Result<()> {
 pub fn agents_join_the_only_cluster(cluster: &Cluster) -> Result<()> {
     let namespace = cluster.opted_in("agents-one")?;
     let refused = namespace.kubectl.apply(&agent_pod("alone"), &[])?.refused()?;
-    ensure!(refused.contains(&code::WHICH_CLUSTER.to_string()), "{refused}");
+    ensure!(refused.contains(&diagnostics::WHICH_CLUSTER.to_string()), "{refused}");
 
     namespace.apply(SERVERS)?;
     namespace.pods("dkron", 3)?;
@@ -60,7 +60,7 @@ pub fn agents_among_several_clusters_are_refused(cluster: &Cluster) -> Result<()
         Ok(tried.stderr.contains("several dkron clusters: dkron, nightly").then_some(()))
     })?;
     let refused = namespace.kubectl.apply(&agent_pod("lost"), &[])?.refused()?;
-    for part in [&code::WHICH_CLUSTER.to_string(), "annotation dkron-ha.io/cluster", &code::WHICH_CLUSTER.anchor()] {
+    for part in [&diagnostics::WHICH_CLUSTER.to_string(), "annotation dkron-ha.io/cluster", &diagnostics::WHICH_CLUSTER.anchor()] {
         ensure!(refused.contains(part), "no {part:?} in {refused}");
     }
     ensure!(namespace.kubectl.find("pod", &namespace.name, "lost")?.is_none(), "stored although refused");

@@ -1,7 +1,7 @@
 //! Servers as bare pods, by vanilla `kubectl apply`.
 
 use anyhow::{Context, Result, ensure};
-use dkron_ha::contract::{annotation, env, label, path};
+use dkron_ha::common::names::{annotation, env, label, path};
 use serde_json::{Value, json};
 
 use super::plain::server_pod;

@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use dkron_ha::contract::label::{INJECTION, INJECTION_ENABLED, MANAGED_BY};
-use dkron_ha::contract::object::{AGENT_ACCOUNT, CONTROLLER, INSTALLATION, SERVER_ACCOUNT};
+use dkron_ha::common::names::label::{INJECTION, INJECTION_ENABLED, MANAGED_BY};
+use dkron_ha::common::names::object::{AGENT_ACCOUNT, CONTROLLER, INSTALLATION, SERVER_ACCOUNT};
 use serde_json::{Value, json};
 
 use super::plain::{SERVERS, server_pod, servers_called};

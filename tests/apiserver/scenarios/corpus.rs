@@ -5,8 +5,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-use dkron_ha::contract::object::{AGENT_ACCOUNT, SERVER_ACCOUNT};
-use dkron_ha::rehearsal::pods_of;
+use dkron_ha::common::names::object::{AGENT_ACCOUNT, SERVER_ACCOUNT};
+use dkron_ha::cli::offline::pods_of;
 use serde_json::{Value, json};
 
 use super::same_object::normal;

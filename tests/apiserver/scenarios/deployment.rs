@@ -1,8 +1,8 @@
 //! Installing and taking away, on a cluster where nothing was installed. No pod runs there: no replica is ever ready.
 
 use anyhow::{Result, ensure};
-use dkron_ha::contract::label::{INJECTION, INJECTION_ENABLED};
-use dkron_ha::contract::object::{GUARD, INSTALLATION};
+use dkron_ha::common::names::label::{INJECTION, INJECTION_ENABLED};
+use dkron_ha::common::names::object::{GUARD, INSTALLATION};
 use serde_json::Value;
 
 use super::plain::{SERVERS, WEB_SET, server_pod, web_pod};

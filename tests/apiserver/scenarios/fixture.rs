@@ -1,7 +1,7 @@
 //! The fixture itself: a real API server answers, real controllers act.
 
 use anyhow::{Result, ensure};
-use dkron_ha::contract::label::{INJECTION, INJECTION_ENABLED};
+use dkron_ha::common::names::label::{INJECTION, INJECTION_ENABLED};
 
 use crate::cluster::{CONTROLLERS_ACT_WITHIN, Cluster};
 use crate::look::is_controlled_by;

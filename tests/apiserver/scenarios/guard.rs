@@ -1,8 +1,8 @@
 //! The registration is gone: what the guard does, and what the operator has it do.
 
 use anyhow::{Context, Result, ensure};
-use dkron_ha::code::SERVER_WITHOUT_WRAPPER;
-use dkron_ha::contract::label::INJECT;
+use dkron_ha::common::diagnostics::SERVER_WITHOUT_WRAPPER;
+use dkron_ha::common::names::label::INJECT;
 use serde_json::Value;
 
 use super::plain::{SERVERS, server_pod};

@@ -1,7 +1,7 @@
 //! The Secret with the copies of jobs: who makes it, and who may read it.
 
 use anyhow::{Result, ensure};
-use dkron_ha::contract::object::{INSTALLATION, JOBS, JOBS_TYPE, SERVER_ACCOUNT};
+use dkron_ha::common::names::object::{INSTALLATION, JOBS, JOBS_TYPE, SERVER_ACCOUNT};
 use serde_json::json;
 
 use super::access::user;

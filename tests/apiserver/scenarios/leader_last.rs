@@ -5,7 +5,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use dkron_ha::contract::{annotation, label};
+use dkron_ha::common::names::{annotation, label};
 use serde_json::{Value, json};
 
 use super::plain::SERVERS;

@@ -1,8 +1,8 @@
 //! What the API server never sends: whoever owns it is never held up by dkron-ha, and never changed.
 
 use anyhow::{Result, ensure};
-use dkron_ha::contract::label::{INJECT, INJECTION, INJECTION_ENABLED};
-use dkron_ha::contract::{EXCLUDED_NAMESPACES, annotation};
+use dkron_ha::common::names::label::{INJECT, INJECTION, INJECTION_ENABLED};
+use dkron_ha::common::names::{EXCLUDED_NAMESPACES, annotation};
 use serde_json::Value;
 
 use super::plain::{SERVERS, WEB_SET, agent_deployment, server_pod, web_pod};

@@ -1,8 +1,8 @@
 //! A set that ran before its namespace was opted in.
 
 use anyhow::{Result, ensure};
-use dkron_ha::code;
-use dkron_ha::contract::{annotation, env};
+use dkron_ha::common::diagnostics;
+use dkron_ha::common::names::{annotation, env};
 use serde_json::Value;
 
 use super::plain::SERVERS;
@@ -24,7 +24,7 @@ pub fn set_from_before_is_left_alone_until_restarted(cluster: &Cluster) -> Resul
     })?;
     ensure!(uid(&replaced) != uid(&first), "the pod was not replaced");
     ensure!(is_untouched(&replaced[0]), "touched: {}", replaced[0]);
-    let skipped = code::SET_NOT_STAMPED.to_string();
+    let skipped = diagnostics::SET_NOT_STAMPED.to_string();
     ensure!(counts.with(&[("kind", "Pod"), ("outcome", "skipped"), ("code", &skipped)]) > 0, "{counts}");
 
     // Sent, since the spec changes, and still no reason to roll the set.
@@ -34,7 +34,7 @@ pub fn set_from_before_is_left_alone_until_restarted(cluster: &Cluster) -> Resul
     ensure!(is_untouched(&before) && namespace.revisions(&before)? == 1, "stamped too early: {before}");
 
     let restarted = namespace.run(&["rollout", "restart", "statefulset/dkron"])?;
-    let warning = format!("Warning: {}: ", code::ORDERED_READY_KEPT);
+    let warning = format!("Warning: {}: ", diagnostics::ORDERED_READY_KEPT);
     ensure!(restarted.stderr.contains(&warning), "{restarted}");
     restamped(&namespace, &before)
 }

@@ -1,7 +1,7 @@
 //! A namespace whose label goes while a cluster lives there.
 
 use anyhow::{Result, ensure};
-use dkron_ha::contract::label::INJECT;
+use dkron_ha::common::names::label::INJECT;
 
 use super::plain::{SERVERS, servers_called};
 use crate::cluster::Cluster;

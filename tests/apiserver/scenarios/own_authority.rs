@@ -6,7 +6,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use dkron_ha::contract::object::{AUTHORITY_SECRET, BUNDLE_MANAGER, INSTALLATION};
+use dkron_ha::common::names::object::{AUTHORITY_SECRET, BUNDLE_MANAGER, INSTALLATION};
 use serde_json::{Value, json};
 
 use super::access::{LEASES, ensure_rights, of_the_webhook};

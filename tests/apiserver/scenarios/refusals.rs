@@ -1,7 +1,7 @@
 //! What a person reads who has made a mistake.
 
 use anyhow::{Result, ensure};
-use dkron_ha::code::{self, Code};
+use dkron_ha::common::diagnostics::{self, Code};
 
 use super::plain::{SERVERS, server_pod};
 use crate::cluster::Cluster;
@@ -13,14 +13,14 @@ pub fn unknown_annotation_is_answered_with_the_nearest_name(cluster: &Cluster) -
     let namespace = cluster.opted_in("refusals")?;
     let slip = ("dkron-ha.io/initial-cluster-siz", "3");
     let hints = ["did you mean dkron-ha.io/initial-cluster-size?", slip.0];
-    refused(&namespace, &annotated_set(slip), code::UNKNOWN_ANNOTATION, &hints)?;
-    refused(&namespace, &annotated_pod(slip), code::UNKNOWN_ANNOTATION, &hints)?;
+    refused(&namespace, &annotated_set(slip), diagnostics::UNKNOWN_ANNOTATION, &hints)?;
+    refused(&namespace, &annotated_pod(slip), diagnostics::UNKNOWN_ANNOTATION, &hints)?;
     nothing_is_stored(&namespace)?;
 
     namespace.apply(SERVERS)?;
     namespace.pods("dkron", 3)?;
     let before = namespace.get("statefulset", "dkron")?["spec"].clone();
-    refused(&namespace, &annotated_set(slip), code::UNKNOWN_ANNOTATION, &hints)?;
+    refused(&namespace, &annotated_set(slip), diagnostics::UNKNOWN_ANNOTATION, &hints)?;
     ensure!(namespace.get("statefulset", "dkron")?["spec"] == before, "changed although refused");
     Ok(())
 }
@@ -30,8 +30,8 @@ pub fn malformed_annotation_is_answered_with_what_is_allowed(cluster: &Cluster) 
     let namespace = cluster.opted_in("refusals")?;
     let slip = ("dkron-ha.io/role", "leader");
     let hints = ["\"leader\" is not allowed", "allowed: server | agent", slip.0];
-    refused(&namespace, &annotated_set(slip), code::MALFORMED_ANNOTATION, &hints)?;
-    refused(&namespace, &annotated_pod(slip), code::MALFORMED_ANNOTATION, &hints)?;
+    refused(&namespace, &annotated_set(slip), diagnostics::MALFORMED_ANNOTATION, &hints)?;
+    refused(&namespace, &annotated_pod(slip), diagnostics::MALFORMED_ANNOTATION, &hints)?;
     nothing_is_stored(&namespace)
 }
 

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use dkron_ha::contract::{annotation, path};
+use dkron_ha::common::names::{annotation, path};
 use serde_json::{Value, json};
 
 /// The API server mounts tokens under such names, with a random end.

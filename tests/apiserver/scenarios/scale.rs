@@ -1,7 +1,7 @@
 //! More servers, fewer servers: no set is rolled for it, and the size of the first bootstrap stays what it was.
 
 use anyhow::{Context, Result, ensure};
-use dkron_ha::contract::env;
+use dkron_ha::common::names::env;
 use serde_json::Value;
 
 use super::plain::SERVERS;

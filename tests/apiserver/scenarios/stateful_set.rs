@@ -1,8 +1,8 @@
 //! A plain set of servers, by vanilla `kubectl apply`.
 
 use anyhow::{Context, Result, ensure};
-use dkron_ha::contract::object::SERVER_ACCOUNT;
-use dkron_ha::contract::{annotation, env, injected, label, path};
+use dkron_ha::common::names::object::SERVER_ACCOUNT;
+use dkron_ha::common::names::{annotation, env, injected, label, path};
 use serde_json::{Value, json};
 
 use super::plain::SERVERS;

@@ -1,8 +1,8 @@
 //! What a person reads whose manifest works, but not as it stands.
 
 use anyhow::{Result, ensure};
-use dkron_ha::code::{self, Code};
-use dkron_ha::inject::WARNING_LENGTH;
+use dkron_ha::common::diagnostics::{self, Code};
+use dkron_ha::injection::WARNING_LENGTH;
 
 use super::plain::{SERVERS, server_pod};
 use crate::cluster::Cluster;
@@ -41,8 +41,8 @@ pub fn an_even_number_of_servers(cluster: &Cluster) -> Result<()> {
     let namespace = cluster.opted_in("warnings")?;
     let manifest = SERVERS.replace("replicas: 3", "replicas: 4");
     let tried = namespace.kubectl.apply(&manifest, &["--dry-run=server"])?.ok()?;
-    warned(&tried, code::EVEN_SIZE)?;
-    warned(&namespace.apply(&manifest)?, code::EVEN_SIZE)?;
+    warned(&tried, diagnostics::EVEN_SIZE)?;
+    warned(&namespace.apply(&manifest)?, diagnostics::EVEN_SIZE)?;
     namespace.pods("dkron", 4)?;
     ensure!(is_stamped(&namespace.get("statefulset", "dkron")?), "not stamped");
     let again = namespace.apply(&manifest)?;
@@ -54,7 +54,7 @@ pub fn an_even_number_of_servers(cluster: &Cluster) -> Result<()> {
 pub fn how_to_opt_a_derived_image_in(cluster: &Cluster) -> Result<()> {
     let namespace = cluster.opted_in("warnings")?;
     let manifest = SERVERS.replace("dkron/dkron:4.0.9", "registry.example/etl/dkron-python:3");
-    warned(&namespace.apply(&manifest)?, code::NO_AGENT_COMMAND)?;
+    warned(&namespace.apply(&manifest)?, diagnostics::NO_AGENT_COMMAND)?;
     ensure!(!is_stamped(&namespace.get("statefulset", "dkron")?), "stamped");
     Ok(())
 }

@@ -6,7 +6,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use dkron_ha::contract::label::INJECTED;
+use dkron_ha::common::names::label::INJECTED;
 use serde_json::json;
 
 use crate::client::{self, jobs};

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use dkron_ha::certs::Pair;
-use dkron_ha::contract::object::INSTALLATION;
-use dkron_ha::contract::port::ADMIN;
+use dkron_ha::pki::Pair;
+use dkron_ha::common::names::object::INSTALLATION;
+use dkron_ha::common::names::port::ADMIN;
 use serde_json::Value;
 
 use crate::cert_manager::{CertManager, Injector, content, decoded};

@@ -1,7 +1,7 @@
 //! `dkron-ha check` names what was broken on purpose, with its mend, and nothing in a good cluster.
 
 use anyhow::{Context, Result, ensure};
-use dkron_ha::check::{each, text};
+use dkron_ha::cli::check::{each, text};
 
 use crate::figures::Row;
 use crate::images::{self, DKRON};

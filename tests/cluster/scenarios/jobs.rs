@@ -7,7 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use dkron_ha::contract::port::DKRON_HTTP;
+use dkron_ha::common::names::port::DKRON_HTTP;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
 

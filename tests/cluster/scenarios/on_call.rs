@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context, Result, ensure};
-use dkron_ha::check::{each, text};
+use dkron_ha::cli::check::{each, text};
 
 use crate::figures::Row;
 use crate::images::{self, DKRON};

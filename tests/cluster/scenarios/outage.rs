@@ -4,7 +4,7 @@ use std::thread;
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
-use dkron_ha::contract::object::INSTALLATION;
+use dkron_ha::common::names::object::INSTALLATION;
 
 use crate::figures::Row;
 use crate::installed::Cluster;

@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
-use dkron_ha::contract::path::SERVICE_ACCOUNT;
+use dkron_ha::common::names::path::SERVICE_ACCOUNT;
 use serde_json::json;
 
 use crate::client::jobs;

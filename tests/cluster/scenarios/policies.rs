@@ -5,9 +5,9 @@ use std::thread;
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
-use dkron_ha::contract::label::INJECT;
-use dkron_ha::contract::object::INSTALLATION;
-use dkron_ha::contract::port::{ADMIN, DKRON_HTTP, DKRON_RPC, DKRON_SERF, WRAPPER};
+use dkron_ha::common::names::label::INJECT;
+use dkron_ha::common::names::object::INSTALLATION;
+use dkron_ha::common::names::port::{ADMIN, DKRON_HTTP, DKRON_RPC, DKRON_SERF, WRAPPER};
 use serde_json::{Value, json};
 
 use crate::client::{self, jobs};

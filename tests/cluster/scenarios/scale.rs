@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use dkron_ha::contract::port::DKRON_HTTP;
+use dkron_ha::common::names::port::DKRON_HTTP;
 use serde_json::json;
 
 use crate::client::{self, jobs};

@@ -1,7 +1,7 @@
 //! Manifests of other shapes than the plain one, as they are met.
 
 use anyhow::{Context, Result, ensure};
-use dkron_ha::contract::label::{INJECTED, INJECTION};
+use dkron_ha::common::names::label::{INJECTED, INJECTION};
 
 use crate::figures::Row;
 use crate::images::{DKRON, PAUSE};

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
-use dkron_ha::contract::injected::LABEL_UPDATER;
-use dkron_ha::contract::object::INSTALLATION;
+use dkron_ha::common::names::injected::LABEL_UPDATER;
+use dkron_ha::common::names::object::INSTALLATION;
 use serde_json::json;
 
 use crate::figures::{Row, Times};

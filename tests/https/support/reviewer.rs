@@ -3,8 +3,8 @@
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
 
-use dkron_ha::code;
-use dkron_ha::review::{Outcome, ReviewError, Reviewed, Reviewer, Tally};
+use dkron_ha::common::diagnostics;
+use dkron_ha::webhook::admission::{Outcome, ReviewError, Reviewed, Reviewer, Tally};
 
 use super::PATIENCE;
 
@@ -48,7 +48,7 @@ impl Reviewer for Script {
             b"malformed" => return Err(ReviewError::Malformed("not a review".into())),
             b"internal" => return Err(ReviewError::Internal("DKHA-201 our fault".into())),
             b"panic" => panic!("as the body says"),
-            b"reject" => tally(Outcome::Rejected, Some(code::UNKNOWN_ANNOTATION)),
+            b"reject" => tally(Outcome::Rejected, Some(diagnostics::UNKNOWN_ANNOTATION)),
             b"wait" => {
                 self.is_waiting.store(true, Ordering::SeqCst);
                 let gate = self.gate.lock().unwrap();

@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use dkron_ha::certs::Source;
-use dkron_ha::server::{Config, Drain, Ended, Metrics, ServeError, Shutdown, Trigger};
+use dkron_ha::pki::Source;
+use dkron_ha::webhook::server::{Config, Drain, Ended, Metrics, ServeError, Shutdown, Trigger};
 use tokio::task::JoinHandle;
 
 use super::client::{self, Client};

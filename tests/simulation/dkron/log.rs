@@ -2,7 +2,7 @@
 //!
 //! raft's logs agree up to every entry of equal index and term, so that (term, index) of the last entry stands for all before it.
 
-use dkron_ha::init::procedure::Marker;
+use dkron_ha::wrapper::state_machine::Marker;
 
 use crate::names::{Ip, Mask, PLACES, bit, slots};
 

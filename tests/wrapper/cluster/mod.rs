@@ -40,7 +40,7 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
-use dkron_ha::contract::port;
+use dkron_ha::common::names::port;
 
 pub use dkron::{Dkron, Kind};
 pub use lifecycle::{Dice, each};

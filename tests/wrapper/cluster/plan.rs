@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use dkron_ha::contract::env;
+use dkron_ha::common::names::env;
 
 use super::container::Words;
 use super::dkron::Dkron;

@@ -4,7 +4,7 @@ use std::fs;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use dkron_ha::contract::path::PROBE_READY;
+use dkron_ha::common::names::path::PROBE_READY;
 use serde_json::Value;
 
 use super::pod::Pod;

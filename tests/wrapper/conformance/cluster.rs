@@ -2,7 +2,7 @@
 
 use std::thread;
 
-use dkron_ha::init::dkron::log_position;
+use dkron_ha::wrapper::dkron::log_position;
 use libtest_mimic::Failed;
 use nix::sys::signal::Signal;
 use serde_json::json;

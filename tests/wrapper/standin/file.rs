@@ -42,7 +42,7 @@ fn find() -> Result<PathBuf, String> {
 
 fn yaml(text: &str) -> Result<Map<String, Value>, String> {
     let documents =
-        dkron_ha::documents::read(text.as_bytes()).map_err(|error| format!("While parsing config: {error}"))?;
+        dkron_ha::common::k8s::manifest::read(text.as_bytes()).map_err(|error| format!("While parsing config: {error}"))?;
     let Some(document) = documents.first() else { return Ok(Map::new()) };
     serde_json::from_str(&document.json).map_err(|error| error.to_string())
 }

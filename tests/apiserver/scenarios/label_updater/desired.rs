@@ -5,9 +5,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, bail};
-use dkron_ha::init::clock;
-use dkron_ha::init::disk::desired;
-use dkron_ha::init::procedure::Desired;
+use dkron_ha::wrapper::clock;
+use dkron_ha::wrapper::disk::desired;
+use dkron_ha::wrapper::state_machine::Desired;
 use serde_json::json;
 
 use crate::cluster::Cluster;

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use dkron_ha::init::procedure::{Cure, Reason};
+use dkron_ha::wrapper::state_machine::{Cure, Reason};
 use serde_json::Value;
 
 use crate::cluster::{CONTROLLERS_ACT_WITHIN, Cluster};

@@ -4,9 +4,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use dkron_ha::contract::annotation;
-use dkron_ha::contract::label::LEADER;
-use dkron_ha::contract::path::READYZ;
+use dkron_ha::common::names::annotation;
+use dkron_ha::common::names::label::LEADER;
+use dkron_ha::common::names::path::READYZ;
 
 use crate::cluster::{CONTROLLERS_ACT_WITHIN, Cluster};
 use crate::figures::{Row, Times};

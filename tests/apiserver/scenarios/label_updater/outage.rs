@@ -5,7 +5,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use dkron_ha::contract::path::READYZ;
+use dkron_ha::common::names::path::READYZ;
 
 use crate::cluster::Cluster;
 use crate::figures::Row;

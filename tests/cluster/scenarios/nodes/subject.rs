@@ -4,9 +4,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use dkron_ha::contract::object::INSTALLATION;
-use dkron_ha::contract::port::DKRON_RPC;
-use dkron_ha::init::dkron::hand_over::hand_over;
+use dkron_ha::common::names::object::INSTALLATION;
+use dkron_ha::common::names::port::DKRON_RPC;
+use dkron_ha::wrapper::dkron::hand_over::hand_over;
 use serde_json::json;
 
 use crate::client::jobs::{self, EACH_SECOND, Ticks};

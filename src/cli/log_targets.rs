@@ -1,0 +1,47 @@
+//! Translates the module names of earlier releases in `--log` directives, which select messages by module path.
+
+/// A module that has moved. Both paths are relative to the crate.
+struct Moved {
+    from: &'static str,
+    to: &'static str,
+}
+
+/// When you move a module that logs, add it here.
+const MOVED: [Moved; 6] = [
+    Moved { from: "authority", to: "pki::ca" },
+    Moved { from: "clusters", to: "webhook::cluster_cache" },
+    Moved { from: "label", to: "sidecar" },
+    Moved { from: "label::door", to: "sidecar::api_proxy" },
+    Moved { from: "server", to: "webhook::server" },
+    Moved { from: "watches", to: "common::k8s::watch" },
+];
+
+/// Replaces old module names in comma-separated `TARGET=LEVEL` directives.
+pub fn translate(filter: &str) -> String {
+    filter.split(',').map(translate_directive).collect::<Vec<_>>().join(",")
+}
+
+fn translate_directive(directive: &str) -> String {
+    let Some(target) = directive.trim_start().strip_prefix("dkron_ha::") else { return directive.to_owned() };
+    let translations = MOVED.iter().filter_map(|moved| {
+        let rest = target.strip_prefix(moved.from).filter(|rest| rest.starts_with([':', '=', '[']))?;
+        Some((moved, rest))
+    });
+    match translations.max_by_key(|(moved, _)| moved.from.len()) {
+        Some((moved, rest)) => format!("dkron_ha::{}{rest}", moved.to),
+        None => directive.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_whole_module_names_of_this_crate_are_translated() {
+        assert_eq!(
+            translate("warn,dkron_ha::label=debug,dkron_ha::label::door=off,dkron_ha::labels=info,kube::server=trace"),
+            "warn,dkron_ha::sidecar=debug,dkron_ha::sidecar::api_proxy=off,dkron_ha::labels=info,kube::server=trace"
+        );
+    }
+}

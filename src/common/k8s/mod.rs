@@ -1,0 +1,5 @@
+//! Helpers for Kubernetes: manifest files, resource quantities and watches.
+
+pub mod manifest;
+pub mod quantity;
+pub mod watch;

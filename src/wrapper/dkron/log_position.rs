@@ -1,0 +1,98 @@
+//! Reads a server's Raft term and log length, which dkron's API does not show.
+//!
+//! Raft rejects an `AppendEntries` request from an outdated term without changing any state, and its response has both numbers.
+
+use std::io::{self, ErrorKind, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::time::{Duration, Instant};
+
+use serde::Deserialize;
+
+use crate::wrapper::deadline::{left, read_before};
+use crate::wrapper::state_machine::LogPosition;
+
+/// hashicorp/raft's message type 0, then the MessagePack map `{"ProtocolVersion": 3, "Term": 0}`.
+const OUTDATED_APPEND_ENTRIES: &[u8] = b"\x00\x82\xafProtocolVersion\x03\xa4Term\x00";
+
+/// A response has about 100 bytes and the server's node name.
+const MAX_RESPONSE_SIZE: usize = 512;
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct AppendEntriesResponse {
+    term: u64,
+    last_log: u64,
+}
+
+/// Asks the Raft port at `server`.
+///
+/// # Errors
+/// A socket error, or `InvalidData` if the response is not Raft's, as on the TLS port of Dkron Pro.
+pub fn read(server: SocketAddr, timeout: Duration) -> io::Result<LogPosition> {
+    let deadline = Instant::now() + timeout;
+    let mut stream = TcpStream::connect_timeout(&server, left(deadline)?)?;
+    stream.set_write_timeout(Some(left(deadline)?))?;
+    stream.write_all(OUTDATED_APPEND_ENTRIES)?;
+    let (mut buffer, mut length) = ([0; MAX_RESPONSE_SIZE], 0);
+    while length < buffer.len() {
+        match read_before(&mut stream, &mut buffer[length..], deadline)? {
+            0 => break,
+            received => length += received,
+        }
+        if let Some(response) = parse(&buffer[..length]) {
+            return Ok(LogPosition { server, term: response.term, index: response.last_log });
+        }
+    }
+    Err(ErrorKind::InvalidData.into())
+}
+
+/// A response begins with an error message, which is an empty string on success.
+fn parse(bytes: &[u8]) -> Option<AppendEntriesResponse> {
+    let mut deserializer = rmp_serde::Deserializer::from_read_ref(bytes.strip_prefix(b"\xa0")?);
+    // The response is a flat map. Deep nesting could overflow the small stack of this thread.
+    deserializer.set_max_depth(4);
+    AppendEntriesResponse::deserialize(&mut deserializer).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Read;
+    use std::net::{Ipv4Addr, TcpListener};
+    use std::thread;
+
+    use super::*;
+
+    const RESPONSE: &[u8] = b"\xa0\x87\xa4Addr\xad10.0.0.1:6868\xa2ID\xa7dkron-0\xa7LastLog\xcd\x01\x2c\
+        \xaeNoRetryBackoff\xc2\xafProtocolVersion\x03\xa7Success\xc2\xa4Term\x07";
+
+    /// Reads from a server that sends these parts and then closes the connection.
+    fn read_from(parts: &[&[u8]]) -> io::Result<LogPosition> {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
+        thread::scope(|scope| {
+            scope.spawn(|| {
+                let (mut stream, _) = listener.accept().expect("a connection");
+                stream.read_exact(&mut [0; OUTDATED_APPEND_ENTRIES.len()]).expect("the request");
+                for part in parts {
+                    stream.write_all(part).expect("the response");
+                    thread::sleep(Duration::from_millis(20));
+                }
+            });
+            read(listener.local_addr().expect("its address"), Duration::from_secs(20))
+        })
+    }
+
+    #[test]
+    fn a_response_may_arrive_in_parts() {
+        let position = read_from(&[&RESPONSE[..40], &RESPONSE[40..]]).expect("a position");
+        assert_eq!((position.term, position.index), (7, 300));
+    }
+
+    #[test]
+    fn other_responses_are_errors() {
+        let deeply_nested = [b"\xa0\x81\xa1x".as_slice(), &[0x91; MAX_RESPONSE_SIZE]].concat();
+        let tls_alert = b"\x15\x03\x01\x00\x02\x02\x46";
+        for response in [b"".as_slice(), &RESPONSE[..60], b"\xa4oops\x80", tls_alert, &deeply_nested] {
+            assert_eq!(read_from(&[response]).map_err(|error| error.kind()), Err(ErrorKind::InvalidData));
+        }
+    }
+}

@@ -7,6 +7,7 @@
 
 #[path = "../support/expositions.rs"]
 mod expositions;
+mod first_release;
 mod observe;
 mod record;
 #[path = "../support/source.rs"]
@@ -17,13 +18,13 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use dkron_ha::common::names::port;
 use dkron_ha::common::config::options::TABLE;
+use dkron_ha::common::names::port;
 
 use observe::Build;
 
 fn recorded(file: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/compatibility/7f75ea3").join(file)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/releases/7f75ea3").join(file)
 }
 
 fn read(file: impl AsRef<Path>) -> String {

@@ -4,15 +4,15 @@ use std::fs;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use dkron_ha::common::k8s::manifest;
+use dkron_ha::job_backup::copies::{self, Copies, Live, Next, Version};
+use dkron_ha::job_backup::list::{self, Packer};
 use dkron_ha::pki::ca::authorities::{self, Authorities};
 use dkron_ha::pki::issue::{AUTHORITY_LIFE, Authority};
-use dkron_ha::common::k8s::manifest;
 use dkron_ha::wrapper::agent::Seen;
 use dkron_ha::wrapper::disk::{desired, marker};
 use dkron_ha::wrapper::notices::Notices;
 use dkron_ha::wrapper::state_machine::{Moment, State};
-use dkron_ha::job_backup::copies::{self, Copies, Live, Next, Version};
-use dkron_ha::job_backup::list::{self, Packer};
 use serde::Serialize;
 use serde_json::{Value, json};
 

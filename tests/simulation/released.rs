@@ -4,7 +4,10 @@
 use std::cell::Cell;
 use std::net::IpAddr;
 
-use dkron_ha::wrapper::state_machine::{Action, Configuration, DkronView, Generation, Health, Input, Launch, Look, Me, Moment, Name, Now, Pace, PeerName, Prepare, Reason, State, Storage, Told};
+use dkron_ha::wrapper::state_machine::{
+    Action, Configuration, DkronView, Generation, Health, Input, Launch, Look, Me, Moment, Name, Now, Pace, PeerName,
+    Prepare, Reason, State, Storage, Told,
+};
 use released::init::procedure as old;
 use serde::Serialize;
 use serde::de::DeserializeOwned;

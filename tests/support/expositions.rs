@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use dkron_ha::common::diagnostics;
 use dkron_ha::pki::ca::Observer as _;
+use dkron_ha::sidecar;
+use dkron_ha::webhook::admission::{Outcome, Tally};
+use dkron_ha::webhook::server;
 use dkron_ha::wrapper::http_server::board::{Counters, Snapshot};
 use dkron_ha::wrapper::state_machine::Health;
-use dkron_ha::webhook::admission::{Outcome, Tally};
-use dkron_ha::common::diagnostics;
-use dkron_ha::sidecar;
-use dkron_ha::webhook::server;
 use serde_json::json;
 
 pub fn webhook() -> String {

@@ -60,7 +60,7 @@ fn in_short_it_is_one_screen_and_in_full_every_line() {
 #[test]
 fn every_change_has_its_reason_and_every_reason_a_change() {
     let mut said = BTreeSet::new();
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/manifests");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/manifests");
     let files = std::fs::read_dir(folder).expect("a folder").map(|entry| entry.expect("an entry").path());
     for file in files.filter(|file| file.extension().is_some_and(|extension| extension != "md")) {
         let played = played(&std::fs::read(&file).expect("a file"));

@@ -1,0 +1,209 @@
+//! The boundaries between the parts of `src/`: which may use which, and which must not do I/O.
+
+#![allow(clippy::panic, reason = "test helpers fail by panicking")]
+
+#[path = "../support/source.rs"]
+#[allow(dead_code, reason = "shared with another suite, which uses the rest")]
+mod source;
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+
+use source::{Module, is_within};
+
+/// A top-level module, and the others that it may use. Every module may use `common`.
+struct Part {
+    name: &'static str,
+    may_use: &'static [&'static str],
+}
+
+/// A part may only use parts further down.
+const PARTS: [Part; 10] = [
+    Part {
+        name: "cli",
+        may_use: &["webhook", "controller", "sidecar", "wrapper", "injection", "pki", "job_backup", "install"],
+    },
+    Part { name: "controller", may_use: &["webhook", "injection", "job_backup", "install"] },
+    Part { name: "webhook", may_use: &["injection", "pki"] },
+    Part { name: "sidecar", may_use: &["wrapper", "job_backup"] },
+    Part { name: "wrapper", may_use: &[] },
+    Part { name: "injection", may_use: &[] },
+    Part { name: "pki", may_use: &[] },
+    Part { name: "job_backup", may_use: &[] },
+    Part { name: "install", may_use: &[] },
+    Part { name: "common", may_use: &[] },
+];
+
+/// Modules that only make decisions, including their submodules. They do no I/O, and use only each other.
+const PURE: &[&str] = &[
+    "cli::offline",
+    "cli::text_wrap",
+    "common::config",
+    "common::diagnostics",
+    "common::dkron_args",
+    "common::k8s::manifest",
+    "common::k8s::quantity",
+    "common::names",
+    "injection",
+    "install",
+    "webhook::admission",
+    "wrapper::agent",
+    "wrapper::state_machine",
+];
+
+/// Modules that do no I/O themselves, but share types with neighbours that do.
+const WITHOUT_IO: &[&str] = &[
+    "wrapper::command",
+    "wrapper::config::format",
+    "wrapper::config::merge",
+    "wrapper::config::search",
+    "wrapper::config::values",
+    "wrapper::invocation",
+];
+
+const IO: &[&str] = &[
+    "std::env",
+    "std::fs",
+    "std::io",
+    "std::net::TcpListener",
+    "std::net::TcpStream",
+    "std::net::ToSocketAddrs",
+    "std::net::UdpSocket",
+    "std::process",
+    "std::thread",
+    "std::time::Instant",
+    "std::time::SystemTime",
+];
+
+const IO_CRATES: &[&str] = &["axum", "hyper", "kube", "nix", "rustix", "rustls", "signal_hook", "tokio", "ureq"];
+
+/// An advisory against one of these must never force users to restart dkron.
+const NOT_IN_PID_1: &[&str] =
+    &["axum", "clap", "hyper", "k8s_openapi", "kube", "reqwest", "rustls", "tokio", "tracing"];
+
+/// The modules that may talk to the API server.
+const KUBERNETES_CLIENTS: &[&str] = &[
+    "cli::api_client",
+    "cli::check::fetch",
+    "cli::jobs",
+    "cli::kubernetes",
+    "cli::serve",
+    "cli::status::fetch",
+    "cli::uninject",
+    "common::k8s::watch",
+    "controller",
+    "pki::ca",
+    "sidecar",
+    "webhook::cluster_cache",
+];
+
+fn modules() -> Vec<Module> {
+    source::modules(Path::new(env!("CARGO_MANIFEST_DIR")))
+}
+
+/// Whether `path` lies in one of these modules of the crate.
+fn is_in(path: &str, modules: &[&str]) -> bool {
+    modules.iter().any(|module| is_within(path, &format!("crate::{module}")))
+}
+
+/// Whether `path` starts with one of these crates, or a companion of it such as `tokio_rustls`.
+fn is_from(path: &str, crates: &[&str]) -> bool {
+    crates.iter().any(|name| is_within(path, name) || path.starts_with(&format!("{name}_")))
+}
+
+#[track_caller]
+fn assert_no_reference(applies: impl Fn(&str) -> bool, is_forbidden: impl Fn(&str) -> bool) {
+    let modules: Vec<_> = modules().into_iter().filter(|module| applies(&module.name)).collect();
+    assert!(!modules.is_empty(), "the rule applies to no module");
+    let mut found = Vec::new();
+    for module in modules {
+        let forbidden = module.references.iter().filter(|path| is_forbidden(path));
+        found.extend(forbidden.map(|path| format!("{} uses {path}", module.name)));
+    }
+    assert!(found.is_empty(), "{found:#?}");
+}
+
+#[test]
+fn the_rules_name_existing_modules_and_cover_all() {
+    let names: BTreeSet<_> = modules().into_iter().map(|module| module.name).collect();
+    for name in [PURE, WITHOUT_IO, KUBERNETES_CLIENTS].concat() {
+        assert!(names.contains(&format!("crate::{name}")), "there is no module {name}");
+    }
+    let top_level: BTreeSet<_> = names.iter().filter_map(|name| name.split("::").nth(1)).collect();
+    assert_eq!(top_level, PARTS.iter().map(|part| part.name).collect());
+}
+
+#[test]
+fn parts_use_only_what_they_may() {
+    for (position, part) in PARTS.iter().enumerate() {
+        let is_below = |name: &&str| PARTS[position + 1..].iter().any(|lower| lower.name == *name);
+        assert!(part.may_use.iter().all(is_below), "{} may use a part above it", part.name);
+        assert_no_reference(
+            |module| is_in(module, &[part.name]),
+            |path| is_within(path, "crate") && !is_in(path, part.may_use) && !is_in(path, &[part.name, "common"]),
+        );
+    }
+}
+
+#[test]
+fn decisions_do_no_io() {
+    assert_no_reference(
+        |module| is_in(module, PURE) || is_in(module, WITHOUT_IO),
+        |path| IO.iter().any(|io| is_within(path, io)) || is_from(path, IO_CRATES),
+    );
+    assert_no_reference(|module| is_in(module, PURE), |path| is_within(path, "crate") && !is_in(path, PURE));
+}
+
+#[test]
+fn the_wrapper_has_no_tls_async_or_kubernetes_client() {
+    assert_no_reference(
+        |module| is_in(module, &["wrapper"]),
+        |path| is_from(path, NOT_IN_PID_1) || is_in(path, &["common::config", "common::k8s"]),
+    );
+}
+
+#[test]
+fn only_designated_modules_use_the_kubernetes_client() {
+    assert_no_reference(|module| !is_in(module, KUBERNETES_CLIENTS), |path| is_within(path, "kube"));
+}
+
+/// A suite that `Cargo.toml` does not list would silently stop running.
+#[test]
+fn every_test_suite_is_listed_in_the_manifest() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let manifest = fs::read_to_string(root.join("Cargo.toml")).expect("Cargo.toml");
+    for group in ["tests/e2e", "tests/integration", "tests/lint"] {
+        for entry in fs::read_dir(root.join(group)).expect("a directory") {
+            let path = entry.expect("an entry").path();
+            let main = if path.is_dir() { path.join("main.rs") } else { path };
+            let listed = format!("path = \"{}\"", main.strip_prefix(root).expect("a file of the project").display());
+            assert!(!main.exists() || manifest.contains(&listed), "Cargo.toml lacks {listed}");
+        }
+    }
+}
+
+#[test]
+fn every_form_of_a_path_is_seen() {
+    let text = r#"
+        use crate::{a::{self, B}, c::D as E};
+        // use crate::commented;
+        use super::super::f::*;
+        #[cfg(test)]
+        mod tests { use crate::only_in_tests; }
+        #[serde(with = crate::g)]
+        fn h() -> std::io::Result<()> { println!("{}", self::i::<crate::J>(std::fs::read)) }
+    "#;
+    let expected = [
+        "crate::J",
+        "crate::a",
+        "crate::a::B",
+        "crate::c::D",
+        "crate::f::*",
+        "crate::g",
+        "crate::x::y::i",
+        "std::fs::read",
+        "std::io::Result",
+    ];
+    assert_eq!(Module::parse("crate::x::y", text).references.into_iter().collect::<Vec<_>>(), expected);
+}

@@ -1,0 +1,123 @@
+//! `docs/codes.md` has every code, and its examples lead to it.
+
+use crate::{links, read, root};
+use dkron_ha::common::config::settings::Settings;
+use dkron_ha::common::diagnostics;
+use dkron_ha::injection::{Engine, NoClusters};
+use dkron_ha::install::{Install, installation};
+use dkron_ha::webhook::admission::Reviewer;
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+use std::process::Command;
+
+/// The sections of `docs/codes.md`: heading, and everything below it.
+fn sections() -> Vec<(String, String)> {
+    let text = read("docs/codes.md");
+    let sections = text.split("\n## ").skip(1).map(|section| section.split_once('\n').expect("a heading and a text"));
+    sections.map(|(heading, text)| (heading.to_owned(), text.to_owned())).collect()
+}
+
+#[test]
+fn every_code_has_its_section_and_every_section_its_code() {
+    let line = |heading: String, title: &str| format!("{heading}: {title}");
+    let mut codes: Vec<_> = diagnostics::ALL.iter().chain(diagnostics::RETIRED).collect();
+    codes.sort();
+    let codes: Vec<_> = codes.iter().map(|code| line(code.to_string(), &format!("**{}**", code.title()))).collect();
+    let written = sections().into_iter();
+    let written: Vec<_> =
+        written.map(|(heading, text)| line(heading, text.trim().lines().next().unwrap_or(""))).collect();
+    assert_eq!(written, codes);
+}
+
+#[test]
+fn explain_prints_the_section_of_every_code_without_markdown() {
+    for code in diagnostics::ALL.iter().chain(diagnostics::RETIRED) {
+        let mut explain = Command::new(env!("CARGO_BIN_EXE_dkron-ha"));
+        let output = explain.args(["explain", &code.to_string()]).output().expect("runs");
+        let text = String::from_utf8_lossy(&output.stdout).split_whitespace().collect::<Vec<_>>().join(" ");
+        let explanation = text.strip_prefix(&format!("{code}: {}", code.title()));
+        assert!(explanation.is_some_and(|explanation| !explanation.is_empty()), "{code}: {text}");
+        assert!(!text.contains("](") && !text.contains("**"), "{text}");
+    }
+}
+
+#[test]
+fn numbers_ascend_and_titles_differ() {
+    assert!(diagnostics::ALL.windows(2).all(|pair| pair[0].number() < pair[1].number()));
+    let titles: BTreeSet<_> = diagnostics::ALL.iter().map(|code| code.title()).collect();
+    assert_eq!(titles.len(), diagnostics::ALL.len());
+}
+
+#[test]
+fn each_refusal_and_warning_is_brought_about() {
+    let said = said().into_iter().collect::<String>();
+    let of_admission =
+        |heading: &str| diagnostics::ALL.iter().any(|code| code.number() < 200 && code.to_string() == heading);
+    for (heading, text) in sections().into_iter().filter(|(heading, _)| of_admission(heading)) {
+        let example = links(&text).find_map(|link| link.strip_prefix("../tests/"));
+        let printed = example.map(|file| {
+            let file = &format!("tests/{file}");
+            let mut inject = Command::new(env!("CARGO_BIN_EXE_dkron-ha"));
+            let run = inject.args(["inject", "--pods", "--explain", "-f", file]).current_dir(root()).output();
+            String::from_utf8(run.expect("runs").stderr).expect("UTF-8")
+        });
+        let printed = printed.as_ref().unwrap_or(&said);
+        assert!(printed.contains(&format!("{heading}: ")), "{heading}: {printed}");
+    }
+}
+
+/// What the engine says of objects that are in no manifest of the corpus.
+fn said() -> BTreeSet<String> {
+    let container = |words: &[&str]| json!({"name": "dkron", "image": "dkron/dkron:4.0.9", "args": words});
+    let pod_of_set = || {
+        let owner = json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "name": "dkron", "controller": true});
+        let meta = json!({"name": "dkron-0", "labels": {"dkron-ha.io/injected": "true", "dkron-ha.io/server-of": "dkron"},
+            "annotations": {"dkron-ha.io/colour": "blue"}, "ownerReferences": [owner]});
+        let spec = json!({"containers": [container(&["agent", "--server"])]});
+        json!({"apiVersion": "v1", "kind": "Pod", "metadata": meta, "spec": spec})
+    };
+    let set = |annotation: &str, value: &str, containers: Value| {
+        let template = json!({"metadata": {"annotations": {annotation: value}}, "spec": {"containers": containers}});
+        json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": "dkron"},
+            "spec": {"podManagementPolicy": "OrderedReady", "serviceName": "dkron", "replicas": 3, "template": template}})
+    };
+    let servers = json!([container(&["agent", "--server"])]);
+    let mut sized = servers.clone();
+    sized[0]["env"] = json!([{"name": "INITIAL_CLUSTER_SIZE", "value": "5"}]);
+    let mut overfull = servers.clone();
+    overfull[0]["env"] = json!([{"name": "LONG", "value": "x".repeat(1000)}]);
+    overfull[0]["args"] = json!(["agent", "--server", format!("--node-name={}", "$(LONG)".repeat(200))]);
+    let mut ordered = set("image", "", servers.clone());
+    ordered["metadata"]["annotations"] =
+        json!({dkron_ha::common::names::annotation::LAST_APPLIED: ordered.to_string()});
+    let objects = [
+        (ordered, Value::Null),
+        (set("image", "long", overfull), Value::Null),
+        (pod_of_set(), Value::Null),
+        (set("image", "", container(&["agent", "--server"])), Value::Null),
+        (set("image", "new", servers.clone()), set("image", "old", servers)),
+        (set("dkron-ha.io/initial-cluster-size", "3", sized), Value::Null),
+    ];
+    let engine = Engine::new(Settings::default(), Box::new(NoClusters));
+    let answers = objects.into_iter().map(|(object, old)| {
+        let (group, kind) = if object["kind"] == "Pod" { ("", "Pod") } else { ("apps", "StatefulSet") };
+        let request = json!({"uid": "u", "namespace": "billing", "operation": if old.is_null() { "CREATE" } else { "UPDATE" },
+            "kind": {"group": group, "version": "v1", "kind": kind}, "object": object, "oldObject": old});
+        let review = json!({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "request": request});
+        let answer = engine.review(review.to_string().as_bytes()).expect("an answer");
+        serde_json::from_slice::<Value>(&answer.body).expect("JSON")["response"].take()
+    });
+    let lines = |response: Value| {
+        let warnings = response["warnings"].as_array().cloned().unwrap_or_default();
+        warnings.into_iter().chain([response["status"]["message"].clone()])
+    };
+    let answers = answers.flat_map(lines).filter_map(|line| line.as_str().map(str::to_owned));
+    // What the API server says for us.
+    answers.chain([guard_message()]).collect()
+}
+
+fn guard_message() -> String {
+    let objects = installation(&Install::default());
+    let (_, guard) = objects.iter().find(|(stem, _)| *stem == "guard").expect("a guard");
+    guard["spec"]["validations"][0]["message"].as_str().expect("a message").to_owned()
+}

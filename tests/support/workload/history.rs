@@ -1,0 +1,76 @@
+//! Collects dkron's own records of the runs. dkron keeps only 100 for each job, so they are copied periodically.
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use dkron_ha::common::names::port::DKRON_HTTP;
+
+use crate::pod_client;
+use crate::pod_client::jobs::{self, Executions};
+
+const COPY_INTERVAL: Duration = Duration::from_secs(15);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(120);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Executions by job name.
+pub type Records = BTreeMap<String, Executions>;
+
+pub struct History {
+    servers: Box<dyn Fn() -> Vec<Ipv4Addr> + Send + Sync>,
+    records: Mutex<Records>,
+}
+
+impl History {
+    /// Copies in the background until the result is dropped. `servers` returns the servers' current addresses.
+    pub fn start(servers: impl Fn() -> Vec<Ipv4Addr> + Send + Sync + 'static) -> Arc<Self> {
+        let history = Arc::new(Self { servers: Box::new(servers), records: Mutex::default() });
+        let weak = Arc::downgrade(&history);
+        thread::spawn(move || {
+            // Errors are expected during a disruption. The next round catches up.
+            while weak.upgrade().map(|history| history.refresh()).is_some() {
+                thread::sleep(COPY_INTERVAL);
+            }
+        });
+        history
+    }
+
+    pub fn track(&self, job: &str) {
+        self.records.lock().unwrap_or_else(PoisonError::into_inner).entry(job.to_owned()).or_default();
+    }
+
+    /// Adds the leader's current records, and returns all that were collected.
+    pub fn refresh(&self) -> Result<Records> {
+        let leader = self.leader().context("the cluster has no leader")?;
+        let mut records = self.records.lock().unwrap_or_else(PoisonError::into_inner);
+        for (job, executions) in records.iter_mut() {
+            let mut current = Executions::new();
+            jobs::executions(leader, job, &mut current)?;
+            // A leader that is replaying its log may show a finished execution as running.
+            current.retain(|id, _| !executions.get(id).is_some_and(|known| known.success));
+            executions.extend(current);
+        }
+        Ok(records.clone())
+    }
+
+    pub fn wait_for_leader(&self) -> Result<Ipv4Addr> {
+        let started = Instant::now();
+        loop {
+            if let Some(leader) = self.leader() {
+                return Ok(leader);
+            }
+            ensure!(started.elapsed() < LEADER_TIMEOUT, "no leader within {LEADER_TIMEOUT:?}");
+            thread::sleep(REQUEST_TIMEOUT);
+        }
+    }
+
+    fn leader(&self) -> Option<Ipv4Addr> {
+        (self.servers)().into_iter().find(|server| {
+            pod_client::get((*server, DKRON_HTTP), "/v1/isleader", REQUEST_TIMEOUT)
+                .is_ok_and(|answer| answer.status == 200)
+        })
+    }
+}

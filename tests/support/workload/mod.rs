@@ -1,0 +1,149 @@
+//! A job workload that measures a disruption by what happens to job runs. The wrapper and cluster suites share it.
+//!
+//! Start a [`Workload`], disrupt the cluster, and call [`Workload::report`].
+
+pub mod history;
+pub mod jobs;
+pub mod ledger;
+mod report;
+
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use std::thread;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use anyhow::{Context, Result, ensure};
+
+use crate::figures::Row;
+use crate::namespaces::interrupt;
+use crate::pod_client;
+
+use history::History;
+use jobs::{Job, Schedule};
+use ledger::{Ledger, Run};
+pub use report::Report;
+
+/// The longest scheduling gap that a graceful restart may cause.
+const MAX_GAP: Duration = Duration::from_secs(2);
+
+/// How late a run may end, or its record appear, before it counts as killed or unrecorded.
+const TOLERANCE: Duration = Duration::from_secs(5);
+
+/// A child job has started this long after its parent was due.
+const CHILD_DELAY: Duration = Duration::from_secs(3);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+pub struct Workload {
+    jobs: Vec<Job>,
+    ledger: Ledger,
+    history: Arc<History>,
+    /// The Unix time at which the next report starts.
+    since: u64,
+}
+
+impl Workload {
+    /// Creates the jobs and waits until several runs are in progress.
+    ///
+    /// `host` is an address of this process that pods can reach. `servers` returns the servers' current addresses.
+    pub fn start(
+        host: Ipv4Addr,
+        jobs: Vec<Job>,
+        servers: impl Fn() -> Vec<Ipv4Addr> + Send + Sync + 'static,
+    ) -> Result<Self> {
+        let mut workload =
+            Self { jobs: Vec::new(), ledger: Ledger::start(host)?, history: History::start(servers), since: 0 };
+        let leader = workload.history.wait_for_leader()?;
+        let warm_up = jobs.len();
+        jobs.into_iter().try_for_each(|job| workload.create(leader, job))?;
+        workload.since = unix_time().as_secs() + 1;
+        workload.wait_for_start("", warm_up)?;
+        Ok(workload)
+    }
+
+    pub fn job_count(&self) -> usize {
+        self.jobs.len()
+    }
+
+    /// Adds a job that runs once, and waits until it has started.
+    pub fn run_once(&mut self, job: impl FnOnce(Schedule) -> Job) -> Result<()> {
+        let leader = self.history.wait_for_leader()?;
+        let job = job(Schedule::At(unix_time().as_secs() + 3));
+        let name = job.name.clone();
+        self.create(leader, job)?;
+        self.wait_for_start(&name, 1)
+    }
+
+    fn create(&mut self, leader: Ipv4Addr, job: Job) -> Result<()> {
+        pod_client::jobs::send(leader, &job.definition(self.ledger.address))?;
+        self.history.track(&job.name);
+        self.jobs.push(job);
+        Ok(())
+    }
+
+    fn wait_for_start(&self, prefix: &str, count: usize) -> Result<()> {
+        let deadline = unix_time() + Duration::from_secs(60);
+        while self.ledger.runs().iter().filter(|run| run.job.starts_with(prefix)).count() < count {
+            ensure!(unix_time() < deadline, "too few runs of the jobs {prefix}* have started");
+            pause()?;
+        }
+        Ok(())
+    }
+
+    /// Waits for the runs in progress, and reports on all runs that were due since the start or the previous report.
+    pub fn report(&mut self) -> Result<Report> {
+        let interval = self.since..unix_time().as_secs();
+        self.since = interval.end;
+        let last_start = Duration::from_secs(interval.end) + CHILD_DELAY;
+        let is_pending = |run: &Run| run.started < last_start && self.may_still_end(run);
+        while unix_time() < last_start || self.ledger.runs().iter().any(is_pending) {
+            pause()?;
+        }
+        self.history.wait_for_leader()?;
+        let deadline = unix_time() + TOLERANCE;
+        loop {
+            let runs = self.ledger.runs();
+            let report = self.history.refresh().map(|records| Report::count(&self.jobs, &runs, &records, &interval));
+            if unix_time() >= deadline || report.as_ref().is_ok_and(|report| report.damage().is_none()) {
+                return report.context("reading dkron's records of the runs");
+            }
+            pause()?;
+        }
+    }
+
+    fn may_still_end(&self, run: &Run) -> bool {
+        let job = self.jobs.iter().find(|job| job.name == run.job);
+        !run.ended && job.is_some_and(|job| unix_time() < run.started + job.duration + TOLERANCE)
+    }
+}
+
+impl Row {
+    /// For a crash or a partition, in which dkron itself loses runs: shows the counts, and allows no duplicate.
+    #[must_use]
+    pub fn no_run_duplicated(self, report: &Report) -> Self {
+        self.shows("runs:", report).claim(report.duplicated.is_empty(), &format!("duplicated {:?}", report.duplicated))
+    }
+
+    /// For a planned outage: runs may be missed, but every run that starts must end and be recorded.
+    #[must_use]
+    pub fn no_run_damaged(self, report: &Report) -> Self {
+        let damage = report.damage();
+        self.shows("runs:", report).claim(damage.is_none(), &damage.unwrap_or_default())
+    }
+
+    /// For a graceful restart: no run is damaged, and scheduling continues throughout.
+    #[must_use]
+    pub fn jobs_undisturbed(self, report: &Report) -> Self {
+        let gap = format!("the longest scheduling gap (missed: {:?})", report.missed);
+        self.no_run_damaged(report).at_most(report.longest_gap, MAX_GAP, &gap)
+    }
+}
+
+fn pause() -> Result<()> {
+    thread::sleep(POLL_INTERVAL);
+    interrupt::check()
+}
+
+fn unix_time() -> Duration {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+}

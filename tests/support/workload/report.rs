@@ -1,0 +1,109 @@
+//! Compares the schedule, the ledger and dkron's records. No I/O.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::ops::Range;
+use std::time::Duration;
+
+use super::history::Records;
+use super::jobs::Job;
+use super::ledger::Run;
+use crate::pod_client::jobs::Executions;
+
+/// A run that started this many seconds after it was due still counts for that time. dkron 4.1 retries for 47 s.
+const MAX_DELAY: u64 = 60;
+
+/// What became of the runs that were due in an interval. Each list entry names a job and a time, to search logs for.
+#[derive(Clone, Debug, Default)]
+pub struct Report {
+    pub due: usize,
+    /// Due, but never started.
+    pub missed: Vec<String>,
+    /// Started more often than it was due.
+    pub duplicated: Vec<String>,
+    /// Started, but never ended.
+    pub killed: Vec<String>,
+    /// Ended, but dkron has no record of its success.
+    pub unrecorded: Vec<String>,
+    /// `forbid` jobs whose latest execution dkron still shows as running, so that it starts no further run.
+    pub blocked: Vec<String>,
+    /// The longest time in which no run started. The heartbeat job makes this 1 s in an undisturbed cluster.
+    pub longest_gap: Duration,
+}
+
+impl Report {
+    /// `interval` is in Unix seconds. Runs that were due in it must have had enough time to end.
+    pub fn count(jobs: &[Job], runs: &[Run], records: &Records, interval: &Range<u64>) -> Self {
+        let mut report = Self { longest_gap: longest_gap(runs, interval), ..Self::default() };
+        for job in jobs {
+            report.add(job, runs, records.get(&job.name).unwrap_or(&Executions::new()), interval);
+        }
+        report
+    }
+
+    fn add(&mut self, job: &Job, runs: &[Run], executions: &Executions, interval: &Range<u64>) {
+        let label =
+            |time: u64| format!("{} at {:02}:{:02}:{:02}", job.name, time / 3600 % 24, time / 60 % 60, time % 60);
+        let mut served = BTreeSet::new();
+        let mut dispatches = BTreeSet::new();
+        for run in runs.iter().filter(|run| run.job == job.name) {
+            let record = executions.values().find(|execution| execution.output.trim() == run.id);
+            let dispatched = record.map_or(run.started.as_secs(), |record| record.due);
+            let due_times = (dispatched - MAX_DELAY..=dispatched).rev().filter(|time| job.schedule.is_due(*time));
+            let due = due_times.clone().next().unwrap_or(dispatched);
+            let is_repeat = record.is_some_and(|record| !dispatches.insert(record.group));
+            // A late run counts for the latest due time that has no run yet, but not for one before the job's first run.
+            let first = served.first().copied().unwrap_or(due).min(due);
+            let is_extra = is_repeat || !due_times.filter(|time| *time >= first).any(|time| served.insert(time));
+            if !interval.contains(&due) {
+                continue;
+            }
+            if is_extra {
+                self.duplicated.push(label(due));
+            }
+            if !run.ended {
+                self.killed.push(label(due));
+            } else if !record.is_some_and(|record| record.success) {
+                self.unrecorded.push(label(due));
+            }
+        }
+        let due = interval.clone().filter(|time| job.schedule.is_due(*time));
+        self.due += due.clone().count();
+        self.missed.extend(due.filter(|time| !served.contains(time)).map(label));
+        let latest = executions.values().max_by_key(|execution| execution.group);
+        let stuck = latest.filter(|latest| job.forbid && !latest.finished && latest.due < interval.end);
+        self.blocked.extend(stuck.map(|execution| label(execution.due)));
+    }
+
+    /// Describes the runs that were duplicated, killed or unrecorded, and the jobs that are blocked.
+    pub fn damage(&self) -> Option<String> {
+        let Self { duplicated, killed, unrecorded, blocked, .. } = self;
+        let any = [duplicated, killed, unrecorded, blocked].iter().any(|list| !list.is_empty());
+        any.then(|| {
+            format!("duplicated {duplicated:?}, killed {killed:?}, unrecorded {unrecorded:?}, blocked {blocked:?}")
+        })
+    }
+}
+
+fn longest_gap(runs: &[Run], interval: &Range<u64>) -> Duration {
+    let starts = runs.iter().map(|run| run.started).filter(|started| interval.contains(&started.as_secs()));
+    let mut times: Vec<Duration> = starts.chain([interval.start, interval.end].map(Duration::from_secs)).collect();
+    times.sort();
+    times.windows(2).map(|pair| pair[1].saturating_sub(pair[0])).max().unwrap_or_default()
+}
+
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{} due, {} missed, {} duplicated, {} killed, {} unrecorded, {} jobs blocked, longest gap {:.2} s",
+            self.due,
+            self.missed.len(),
+            self.duplicated.len(),
+            self.killed.len(),
+            self.unrecorded.len(),
+            self.blocked.len(),
+            self.longest_gap.as_secs_f64(),
+        )
+    }
+}

@@ -1,8 +1,12 @@
 //! Names, error codes, settings and data types that several components share. Nothing here uses the rest of the crate.
 
+pub mod atomic_file;
+pub mod clock;
 pub mod diagnostics;
 pub mod dkron_args;
+pub mod moment;
 pub mod names;
+pub mod protocol;
 
 #[cfg(feature = "webhook")]
 pub mod config;

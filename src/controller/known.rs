@@ -6,9 +6,9 @@ use kube::runtime::reflector::ObjectRef;
 use kube::runtime::watcher::Config;
 use kube::{Api, Client};
 
+use crate::common::k8s::account::Account;
 use crate::common::k8s::watch;
 use crate::common::names::object;
-use crate::webhook::admission::Account;
 
 /// Begins to watch, within a runtime. The result says whether an account is there, and yes while nobody knows: nobody is to wait then.
 pub fn accounts(client: &Client) -> impl Fn(&Account) -> bool + Send + Sync + use<> {

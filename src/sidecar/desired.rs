@@ -6,7 +6,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::ResourceExt;
 
 use crate::common::names::{annotation, label};
-use crate::wrapper::state_machine::{Desired, DesiredPod};
+use crate::common::protocol::desired::{Desired, DesiredPod};
 
 /// The policy of a set that makes its pods one after another.
 const ORDERED_READY: &str = "OrderedReady";

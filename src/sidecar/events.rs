@@ -16,10 +16,11 @@ use tokio::time::{sleep, timeout};
 use super::metrics::Metrics;
 use super::set::Seen;
 use super::{LabelConfig, labels, neighbours};
+use crate::common::clock;
+use crate::common::moment::Moment;
 use crate::common::names::{DOMAIN, annotation, injected, path};
-use crate::wrapper::clock;
-use crate::wrapper::notices::{Notice, Notices};
-use crate::wrapper::state_machine::{Moment, Owner};
+use crate::common::protocol::notices::{Notice, Notices};
+use crate::common::protocol::state::Owner;
 
 /// What the reporter did: it looked.
 const ACTION: &str = "Watching";

@@ -24,13 +24,13 @@ use tokio::time::{sleep, timeout};
 use super::LabelConfig;
 use super::desired;
 use super::metrics::Metrics;
+use crate::common::atomic_file::{self, Kind};
+use crate::common::clock;
 use crate::common::k8s::watch::pauses;
+use crate::common::moment::Moment;
 use crate::common::names::label;
+use crate::common::protocol::desired_file as file;
 use crate::job_backup::eligibility;
-use crate::wrapper::clock;
-use crate::wrapper::disk::desired as file;
-use crate::wrapper::disk::whole_file::{self, Kind};
-use crate::wrapper::state_machine::Moment;
 
 /// Pods in one answer: the selector of a set may fit far more pods than it owns, and this program has 64 MiB.
 const PAGE: u32 = 50;
@@ -194,7 +194,7 @@ fn write(read: &Read, config: &LabelConfig, boot: Option<&str>) {
     let desired = read.set.as_ref().and_then(|set| desired::desired(set, &read.pods, &config.pod));
     let Some((desired, boot)) = desired.zip(boot) else { return };
     let text = file::to_json(&desired, boot, read.at.0).map_err(Into::into);
-    let written = text.and_then(|text| whole_file::write(&config.desired, text.as_bytes(), Kind::News));
+    let written = text.and_then(|text| atomic_file::write(&config.desired, text.as_bytes(), Kind::News));
     if let Err(error) = written {
         tracing::warn!(%error, path = %config.desired.display(), "not written: the wrapper will not know how many servers are wanted; is the volume full?");
     }

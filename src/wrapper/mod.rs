@@ -11,7 +11,7 @@
 //! | [`agent`] | the same of an agent | no |
 //! | [`command`] | what was said to dkron, and the words and variables it gets instead | no |
 //! | [`config`] | dkron's configuration file, and a copy that says one thing more | files |
-//! | [`disk`] | the raft state, the marker beside it, and `desired.json` | files |
+//! | [`disk`] | the raft state and the marker beside it | files |
 //! | [`dkron`] | questions to dkron | sockets |
 //! | [`watch`] | looks at the peers and at the own dkron, over and over | DNS, sockets |
 //! | [`notices`] | what a person must know, of what is said | no |
@@ -19,13 +19,12 @@
 //! | `find` | where the program lies | files |
 //! | `signals`, `child`, `tools`, `process_tree` | signals in; processes started, signalled, reaped, recognised | processes |
 //! | `jobs` | what an agent is busy with | files |
-//! | `clock`, `threads`, `deadline` | what time it is; how a thread begins; sockets with one deadline | clock, threads, sockets |
+//! | `threads`, `deadline` | how a thread begins; sockets with one deadline | threads, sockets |
 //! | `exit` | the table of exit codes | no |
 //! | `report`, `log` | what people read: lines to stderr | clock, stderr |
 
 pub mod agent;
 mod child;
-pub mod clock;
 pub mod command;
 pub mod config;
 mod deadline;

@@ -1,35 +1,15 @@
-//! What a person must know of a server: a selection of what is said, for the label updater to write as Events. `docs/wrapper.md`
-//! explains each.
-//!
-//! There is one notice for each reason, the last of its kind, with a count. So the list is short however long a trouble lasts, and
-//! nothing that matters is pushed out of it.
+//! Which of the wrapper's messages become Events. `docs/wrapper.md` explains each.
 
-use std::borrow::Cow;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
-
-use super::state_machine::{Cure, Moment, Name, Reason, Why};
-
-/// A wait is told every 10 s. One that was told after a longer pause is another one.
-const SAME_WAIT: Duration = Duration::from_secs(15);
+use super::state_machine::{Cure, Reason, Why};
+use crate::common::protocol::notices::{AsEvent, Sort};
 
 /// What takes a few seconds in any start is not worth a person's time.
 const LASTS: Duration = Duration::from_secs(30);
 
 /// A name that a dead process left behind is free after about 35 to 60 s by itself.
 const LASTS_LONG: Duration = Duration::from_secs(90);
-
-/// How a reason is told.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Sort {
-    /// The Event's reason.
-    pub reason: &'static str,
-    /// Whether it is a warning.
-    pub warning: bool,
-    /// It has to last for so long, repeated, before it is told.
-    pub after: Duration,
-}
 
 /// How a reason is told to people who do not read the log; `None` where the log is enough.
 pub fn sort(reason: &Reason) -> Option<Sort> {
@@ -59,82 +39,17 @@ pub fn sort(reason: &Reason) -> Option<Sort> {
     }
 }
 
-/// The last notice of one reason.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Notice {
-    /// The Event's reason.
-    pub reason: Cow<'static, str>,
-    /// Whether it is a warning.
-    pub warning: bool,
-    /// The line of the log.
-    pub text: String,
-    /// How often it was told since this program began.
-    pub count: u32,
-    /// Milliseconds of `CLOCK_MONOTONIC` when it was told last.
-    pub at: u64,
-}
-
-/// All notices of this program's life.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Notices {
-    /// Whose they are: on the network of a node the port may be another pod's.
-    namespace: Name,
-    pod: Name,
-    /// Milliseconds of `CLOCK_MONOTONIC` when this program began: counts are of this life.
-    began: u64,
-    #[serde(rename = "notices")]
-    all: Vec<Notice>,
-    /// The present wait: its reason, and when it was told first and last.
-    #[serde(skip)]
-    wait: Option<(&'static str, Moment, Moment)>,
-}
-
-impl Notices {
-    /// None yet, of a program that begins now as PID 1 of this pod.
-    pub fn new(namespace: Name, pod: Name, now: Moment) -> Self {
-        Self { namespace, pod, began: now.0, all: Vec::new(), wait: None }
-    }
-
-    /// Whether they are of this pod.
-    pub fn is_of(&self, namespace: &str, pod: &str) -> bool {
-        *self.namespace == *namespace && *self.pod == *pod
-    }
-
-    /// When the program began, in milliseconds of `CLOCK_MONOTONIC`.
-    pub fn began(&self) -> u64 {
-        self.began
-    }
-
-    /// One for each reason.
-    pub fn all(&self) -> &[Notice] {
-        &self.all
-    }
-
-    /// A reason was told. Says whether that is, or has become, something for people.
-    pub fn hear(&mut self, told: &Reason, now: Moment) -> bool {
-        let Some(Sort { reason, warning, after }) = sort(told) else { return false };
-        if after > Duration::ZERO {
-            let since = match self.wait {
-                Some((of, since, last)) if of == reason && now.since(last) <= SAME_WAIT => since,
-                _ => now,
-            };
-            self.wait = Some((reason, since, now));
-            if now.since(since) < after {
-                return false;
-            }
-        }
-        let text = told.to_string();
-        match self.all.iter_mut().find(|notice| notice.reason == reason) {
-            Some(notice) => (notice.text, notice.count, notice.at) = (text, notice.count.saturating_add(1), now.0),
-            None => self.all.push(Notice { reason: reason.into(), warning, text, count: 1, at: now.0 }),
-        }
-        true
+impl AsEvent for Reason {
+    fn as_event(&self) -> Option<Sort> {
+        sort(self)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::common::moment::Moment;
+    use crate::common::protocol::notices::Notices;
 
     fn at(seconds: u64) -> Moment {
         Moment(1_000_000 + seconds * 1000)

@@ -3,10 +3,12 @@
 use std::fs;
 use std::path::PathBuf;
 
+use dkron_ha::common::moment::Moment;
+use dkron_ha::common::protocol::desired_file;
+use dkron_ha::common::protocol::notices::Notices;
+use dkron_ha::common::protocol::state::{Disk, Phase, State};
 use dkron_ha::wrapper::agent::Seen;
-use dkron_ha::wrapper::disk::{desired, marker};
-use dkron_ha::wrapper::notices::Notices;
-use dkron_ha::wrapper::state_machine::{Disk, Moment, Phase, State};
+use dkron_ha::wrapper::disk::marker;
 
 use serde_json::{Value, json};
 
@@ -48,7 +50,7 @@ fn the_state_is_read_as_another_wrappers() {
 #[test]
 fn what_the_label_updater_and_an_agents_wrapper_exchange_is_read() {
     let boot = "6a09e667-f3bc-4c90-8b2c-2b7e151628ae";
-    let (desired, written) = desired::from_json(&read("desired.json"), boot, Moment(u64::MAX)).expect("believed");
+    let (desired, written) = desired_file::from_json(&read("desired.json"), boot, Moment(u64::MAX)).expect("believed");
     assert_eq!((desired.replicas, desired.pods.len(), written), (3, 1, Moment(5000)));
     let notices: Notices = serde_json::from_str(&read("notices.json")).expect("notices");
     assert_eq!(serde_json::to_value(notices.all()).expect("JSON")[0]["reason"], json!("WaitingForServers"));

@@ -5,14 +5,16 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use dkron_ha::common::k8s::manifest;
+use dkron_ha::common::moment::Moment;
+use dkron_ha::common::protocol::desired_file;
+use dkron_ha::common::protocol::notices::Notices;
+use dkron_ha::common::protocol::state::State;
 use dkron_ha::job_backup::copies::{self, Copies, Live, Next, Version};
 use dkron_ha::job_backup::list::{self, Packer};
 use dkron_ha::pki::ca::authorities::{self, Authorities};
 use dkron_ha::pki::issue::{AUTHORITY_LIFE, Authority};
 use dkron_ha::wrapper::agent::Seen;
-use dkron_ha::wrapper::disk::{desired, marker};
-use dkron_ha::wrapper::notices::Notices;
-use dkron_ha::wrapper::state_machine::{Moment, State};
+use dkron_ha::wrapper::disk::marker;
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -41,8 +43,8 @@ fn the_file_beside_the_raft_state() {
 fn the_desired_state_from_the_sidecar() {
     let before = json_file("desired.json");
     let boot = before["written"]["boot"].as_str().expect("a boot ID");
-    let (state, written) = desired::from_json(&before.to_string(), boot, Moment(u64::MAX)).expect("readable");
-    let after = desired::to_json(&state, boot, written).expect("JSON");
+    let (state, written) = desired_file::from_json(&before.to_string(), boot, Moment(u64::MAX)).expect("readable");
+    let after = desired_file::to_json(&state, boot, written).expect("JSON");
     assert_keeps(&before, &serde_json::from_str::<Value>(&after).expect("JSON"));
 }
 

@@ -20,13 +20,10 @@ struct Part {
 
 /// A part may only use parts further down.
 const PARTS: [Part; 10] = [
-    Part {
-        name: "cli",
-        may_use: &["webhook", "controller", "sidecar", "wrapper", "injection", "pki", "job_backup", "install"],
-    },
-    Part { name: "controller", may_use: &["webhook", "injection", "job_backup", "install"] },
+    Part { name: "cli", may_use: &["webhook", "controller", "sidecar", "injection", "pki", "job_backup", "install"] },
+    Part { name: "controller", may_use: &["injection", "job_backup", "install"] },
     Part { name: "webhook", may_use: &["injection", "pki"] },
-    Part { name: "sidecar", may_use: &["wrapper", "job_backup"] },
+    Part { name: "sidecar", may_use: &["job_backup"] },
     Part { name: "wrapper", may_use: &[] },
     Part { name: "injection", may_use: &[] },
     Part { name: "pki", may_use: &[] },
@@ -42,9 +39,14 @@ const PURE: &[&str] = &[
     "common::config",
     "common::diagnostics",
     "common::dkron_args",
+    "common::k8s::account",
     "common::k8s::manifest",
     "common::k8s::quantity",
+    "common::moment",
     "common::names",
+    "common::protocol::desired",
+    "common::protocol::notices",
+    "common::protocol::state",
     "injection",
     "install",
     "webhook::admission",

@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use dkron_ha::wrapper::state_machine::Phase;
+use dkron_ha::common::protocol::state::Phase;
 
 use crate::coverage::Seen;
 use crate::driver::clock;

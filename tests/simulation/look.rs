@@ -2,7 +2,8 @@
 
 use std::net::IpAddr;
 
-use dkron_ha::wrapper::state_machine::{Input, Look, Name, PROTOCOL, Phase, Told};
+use dkron_ha::common::protocol::state::{Name, PROTOCOL, Phase};
+use dkron_ha::wrapper::state_machine::{Input, Look, Told};
 
 use crate::coverage::Seen;
 use crate::driver::{Wrapper, clock};

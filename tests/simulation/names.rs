@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use dkron_ha::common::names::port;
-use dkron_ha::wrapper::state_machine::Name;
+use dkron_ha::common::protocol::state::Name;
 
 /// Places of the set that is watched: as many ordinals as it can be scaled out to.
 pub const PLACES: usize = 7;

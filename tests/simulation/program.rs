@@ -2,7 +2,9 @@
 
 use std::net::IpAddr;
 
-use dkron_ha::wrapper::state_machine::{Action, Health, Input, Me, Moment, Now, Pace, PeerName, Procedure, State};
+use dkron_ha::common::moment::{Moment, Now};
+use dkron_ha::common::protocol::state::State;
+use dkron_ha::wrapper::state_machine::{Action, Health, Input, Me, Pace, PeerName, Procedure};
 
 #[cfg(feature = "released")]
 use crate::released::Released;

@@ -4,9 +4,11 @@
 use std::cell::Cell;
 use std::net::IpAddr;
 
+use dkron_ha::common::moment::{Moment, Now};
+use dkron_ha::common::protocol::state::{Name, State};
 use dkron_ha::wrapper::state_machine::{
-    Action, Configuration, DkronView, Generation, Health, Input, Launch, Look, Me, Moment, Name, Now, Pace, PeerName,
-    Prepare, Reason, State, Storage, Told,
+    Action, Configuration, DkronView, Generation, Health, Input, Launch, Look, Me, Pace, PeerName, Prepare, Reason,
+    Storage, Told,
 };
 use released::init::procedure as old;
 use serde::Serialize;

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::cli::text_wrap::{COLUMNS, wrap};
 use crate::common::names::{annotation, env};
-use crate::wrapper::state_machine::{Phase, State};
+use crate::common::protocol::state::{Phase, State};
 
 /// serf's number for a member that is alive.
 const ALIVE: u8 = 1;

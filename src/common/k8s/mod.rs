@@ -1,5 +1,6 @@
 //! Helpers for Kubernetes: manifest files, resource quantities and watches.
 
+pub mod account;
 pub mod manifest;
 pub mod quantity;
 pub mod watch;

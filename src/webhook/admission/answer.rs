@@ -1,7 +1,8 @@
 //! The engine as a [`Reviewer`]: an `AdmissionReview` of `admission.k8s.io/v1` is read, decided, and answered.
 
-use super::{Account, Outcome, ReviewError, Reviewed, Reviewer, Tally};
+use super::{Outcome, ReviewError, Reviewed, Reviewer, Tally};
 use crate::common::diagnostics::{self, QUIET};
+use crate::common::k8s::account::Account;
 use crate::injection::json::{Patch, Pointer, Raw, Text, escaped, misfit, objects};
 use crate::injection::{Decision, Engine, Kind, Object, Rejection, Request, Verdict, Warning};
 use base64::Engine as _;

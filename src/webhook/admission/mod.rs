@@ -3,6 +3,7 @@
 mod answer;
 
 use crate::common::diagnostics::Code;
+use crate::common::k8s::account::Account;
 
 /// An answered review.
 #[derive(Debug)]
@@ -13,15 +14,6 @@ pub struct Reviewed {
     pub tally: Tally,
     /// What has to exist before the API server can take the object as it will be.
     pub account: Option<Account>,
-}
-
-/// A service account of ours in a namespace.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Account {
-    /// Where.
-    pub namespace: String,
-    /// One of the two names of the contract.
-    pub name: &'static str,
 }
 
 /// Labels of one request in the metrics; all from small fixed sets.

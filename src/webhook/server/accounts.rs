@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::refusal::Refusal;
-use crate::webhook::admission::Account;
+use crate::common::k8s::account::Account;
 
 /// The controller makes accounts within a fraction of a second. An API server waits for an answer for 3 s.
 const PATIENCE: Duration = Duration::from_secs(2);

@@ -4,8 +4,9 @@
 use axum::body::Body;
 use axum::http::{HeaderValue, Response, StatusCode, header};
 
+use crate::common::k8s::account::Account;
 use crate::common::names::path;
-use crate::webhook::admission::{Account, ReviewError};
+use crate::webhook::admission::ReviewError;
 
 /// Why a request gets no review.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::state_machine::{Health, Member, Moment, Name, Outcome, Status};
+use super::state_machine::{Health, Outcome};
+use crate::common::moment::Moment;
+use crate::common::protocol::state::{Member, Name, Status};
 
 pub use saying::Saying;
 

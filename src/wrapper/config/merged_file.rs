@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf, absolute};
 use super::merge::{self, Merged};
 use super::search::DIRECTORY;
 use super::user_file::{Content, UserFile};
-use crate::wrapper::disk::whole_file::{self, Kind};
+use crate::common::atomic_file::{self, Kind};
 
 /// Name of the copy, without its end.
 const NAME: &str = "dkron";
@@ -46,7 +46,7 @@ pub fn write(run: &Path, user: &UserFile) -> Result<PathBuf, NoCopy> {
     };
     let file = absolute(run)?.join(NAME).with_extension(extension);
     link_plugins(run, user.path.as_deref())?;
-    whole_file::write(&file, text.as_bytes(), Kind::Secret)?;
+    atomic_file::write(&file, text.as_bytes(), Kind::Secret)?;
     Ok(file)
 }
 

@@ -8,8 +8,9 @@ use std::path::{Path, PathBuf};
 use serde::Serialize;
 
 use super::marker::{self, MarkerError};
-use super::whole_file::{self, Kind};
-use crate::wrapper::state_machine::{Disk, Marker, Server};
+use crate::common::atomic_file::{self, Kind};
+use crate::common::protocol::state::{Disk, Server};
+use crate::wrapper::state_machine::Marker;
 
 /// Where dkron has it, in its data directory.
 const NAME: &str = "raft";
@@ -102,7 +103,7 @@ impl DataDir {
     pub fn write_peers_json(&self, servers: &[Server]) -> io::Result<()> {
         let peers: Vec<Peer<'_>> =
             servers.iter().map(|Server { id, address, voter }| Peer { id, address, non_voter: !voter }).collect();
-        whole_file::write(&self.raft().join(PEERS), &serde_json::to_vec(&peers)?, Kind::State)
+        atomic_file::write(&self.raft().join(PEERS), &serde_json::to_vec(&peers)?, Kind::State)
     }
 
     fn raft(&self) -> PathBuf {
@@ -142,7 +143,7 @@ fn has_run(directory: &Path) -> io::Result<bool> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wrapper::state_machine::Owner;
+    use crate::common::protocol::state::Owner;
 
     fn marker(members: usize) -> Marker {
         let owner =

@@ -4,7 +4,7 @@ use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use super::whole_file::{self, Kind};
+use crate::common::atomic_file::{self, Kind};
 use crate::wrapper::state_machine::Marker;
 
 /// The marker lies in dkron's data directory, so that it comes and goes with the state.
@@ -45,13 +45,13 @@ pub fn read(data_dir: &Path) -> Result<Option<Marker>, MarkerError> {
 pub fn write(data_dir: &Path, marker: &Marker) -> io::Result<()> {
     let mut text = serde_json::to_vec(marker)?;
     text.push(b'\n');
-    whole_file::write(&data_dir.join(FILE), &text, Kind::State)
+    atomic_file::write(&data_dir.join(FILE), &text, Kind::State)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wrapper::state_machine::{Owner, Server};
+    use crate::common::protocol::state::{Owner, Server};
 
     fn marker(set: &str) -> Marker {
         let owner = Owner {

@@ -5,7 +5,8 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use super::http::{self, At, Method};
 use super::read::{self, Execution};
-use crate::wrapper::state_machine::{DkronView, Leader, Member, Runs, Told};
+use crate::common::protocol::state::{Leader, Member};
+use crate::wrapper::state_machine::{DkronView, Runs, Told};
 
 /// More servers than that are refused. serf remembers those that left for a day.
 const MOST_SERVERS: usize = 1000;

@@ -5,8 +5,9 @@ use std::io::{self, ErrorKind, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
+use crate::common::protocol::state::Name;
 use crate::wrapper::deadline::{left, read_before};
-use crate::wrapper::state_machine::{Name, Outcome};
+use crate::wrapper::state_machine::Outcome;
 
 /// hashicorp/raft's number of the message (3), then its header in msgpack, a map of three: address and ID of the sender, which nobody
 /// reads, and the version of raft's protocol (3).

@@ -8,7 +8,8 @@ use std::time::{Duration, Instant, SystemTime};
 
 use super::api;
 use super::http::{self, At, Method};
-use crate::wrapper::state_machine::{DkronView, Member, Name, Outcome, Runs, Told};
+use crate::common::protocol::state::{Member, Name};
+use crate::wrapper::state_machine::{DkronView, Outcome, Runs, Told};
 
 /// Where the own dkron may listen.
 #[derive(Debug)]

@@ -1,6 +1,7 @@
 //! The words of `dkron raft list-peers` and `dkron raft remove-peer`.
 
-use crate::wrapper::state_machine::{Configuration, Name, Outcome, Server};
+use crate::common::protocol::state::{Name, Server};
+use crate::wrapper::state_machine::{Configuration, Outcome};
 
 /// Titles of the table's columns.
 const TITLES: [&str; 5] = ["Node", "ID", "Address", "State", "Voter"];

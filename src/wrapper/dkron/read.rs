@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind};
 
 use serde::Deserialize;
 
-use crate::wrapper::state_machine::{Leader, Member, Name, Status};
+use crate::common::protocol::state::{Leader, Member, Name, Status};
 
 /// Reads an answer of `/v1/leader`. A leader is a member that is alive and has an address for raft: while nobody leads, dkron takes
 /// any member without one for the leader. 500 is dkron's "nobody leads".

@@ -5,8 +5,8 @@ use serde::Serialize;
 use super::board::Board;
 use super::metrics;
 use crate::common::names::path;
+use crate::common::protocol::state::State;
 use crate::wrapper::agent::{Home, Seen};
-use crate::wrapper::state_machine::State;
 
 /// Plain text.
 const TEXT: &str = "text/plain; charset=utf-8";

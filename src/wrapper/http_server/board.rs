@@ -3,8 +3,9 @@
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
-use crate::wrapper::notices::Notices;
-use crate::wrapper::state_machine::{Health, Member, Name, State};
+use crate::common::protocol::notices::Notices;
+use crate::common::protocol::state::{Member, Name, State};
+use crate::wrapper::state_machine::Health;
 
 /// Time for the thread that has fetched the notices to send them.
 const RESPONSE_TIME: Duration = Duration::from_millis(200);

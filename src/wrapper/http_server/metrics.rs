@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use super::board::Snapshot;
-use crate::wrapper::state_machine::{Phase, State, Status};
+use crate::common::protocol::state::{Phase, State, Status};
 
 /// Beginning of every name.
 const PREFIX: &str = "dkron_ha_wrapper_";

@@ -6,11 +6,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use crate::wrapper::clock;
+use crate::common::clock;
+use crate::common::moment::Moment;
+use crate::common::protocol::state::Name;
 use crate::wrapper::command::generation;
 use crate::wrapper::dkron::own::OwnDkron;
 use crate::wrapper::dkron::{hand_over, log_position, raft_table};
-use crate::wrapper::state_machine::{Generation, Input, Moment, Name, Outcome, PROBE_TIMEOUT};
+use crate::wrapper::state_machine::{Generation, Input, Outcome, PROBE_TIMEOUT};
 use crate::wrapper::threads;
 use crate::wrapper::tools::{self, Output};
 

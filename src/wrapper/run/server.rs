@@ -10,21 +10,24 @@ use super::Failure;
 use super::events::{Event, Events};
 use super::requests::Requests;
 use super::situation::Situation;
+use crate::common::clock;
 use crate::common::dkron_args::is_dkron;
+use crate::common::protocol::desired_file::DesiredFile;
+use crate::common::protocol::notices::Notices;
+use crate::common::protocol::state::{Disk, Name};
 use crate::wrapper::child;
-use crate::wrapper::clock;
-use crate::wrapper::disk::{DataDir, DesiredFile};
+use crate::wrapper::disk::DataDir;
 use crate::wrapper::dkron::own::OwnDkron;
 use crate::wrapper::exit::Exit;
 use crate::wrapper::http_server::board::{Board, Counters, Snapshot};
 use crate::wrapper::http_server::serve::Port;
 use crate::wrapper::log::{line, warn};
-use crate::wrapper::notices::{self, Notices};
+use crate::wrapper::notices;
 use crate::wrapper::process_tree;
 use crate::wrapper::report;
 use crate::wrapper::signals::{self, Caught};
 use crate::wrapper::state_machine::{
-    Action, Cure, Disk, EVENT_RESERVE, Input, Launch, Name, Prepare, Procedure, Reason, TERMINATED,
+    Action, Cure, EVENT_RESERVE, Input, Launch, Prepare, Procedure, Reason, TERMINATED,
 };
 use crate::wrapper::watch::Watch;
 

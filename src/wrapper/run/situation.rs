@@ -10,16 +10,19 @@ use crate::common::names::label;
 
 use super::Failure;
 use super::requests::generation_of;
+use crate::common::protocol::desired_file;
+use crate::common::protocol::desired_file::DesiredFile;
+use crate::common::protocol::state::{Disk, Name};
 use crate::wrapper::agent;
 use crate::wrapper::command::{
     Effective, Form, Prepared, Reach, Said, SaidRole, Settings, absolute, cluster_domain, joined_hosts, peer_names,
 };
 use crate::wrapper::config::{self, UserFile};
-use crate::wrapper::disk::{DataDir, DesiredFile, desired};
+use crate::wrapper::disk::DataDir;
 use crate::wrapper::exit::Exit;
 use crate::wrapper::find;
 use crate::wrapper::log::{self, line, warn};
-use crate::wrapper::state_machine::{Disk, Generation, Launch, Me, Name, Storage};
+use crate::wrapper::state_machine::{Generation, Launch, Me, Storage};
 use crate::wrapper::watch::Ports;
 
 /// What the machine calls itself.
@@ -175,7 +178,7 @@ impl Situation {
 
     /// The file that the label updater writes.
     pub fn desired(&self) -> Option<DesiredFile> {
-        Some(DesiredFile::at(&self.settings.desired, desired::boot_id()?))
+        Some(DesiredFile::at(&self.settings.desired, desired_file::boot_id()?))
     }
 
     /// What the procedure is told of this server.

@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use super::action::Action;
 use super::input::{DkronView, Outcome, Runs};
-use super::moment::Moment;
 use super::reason::Reason;
 use super::{Procedure, times};
+use crate::common::moment::Moment;
 
 /// What is known about the runs that the current dkron process has dispatched.
 #[derive(Debug, Default)]

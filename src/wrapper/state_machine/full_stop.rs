@@ -6,10 +6,10 @@
 
 use super::action::Action;
 use super::known::Known;
-use super::moment::Moment;
 use super::reason::Reason;
-use super::state::Phase;
 use super::{Procedure, Stage, times};
+use crate::common::moment::Moment;
+use crate::common::protocol::state::Phase;
 
 /// The progress of a shutdown in which no server remains.
 #[derive(Debug, Default)]

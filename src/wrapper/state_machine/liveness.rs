@@ -3,9 +3,9 @@
 //! Injection points the user's liveness probe at the wrapper, so the wrapper has to detect a hung dkron itself.
 
 use super::action::Action;
-use super::moment::Moment;
 use super::reason::Reason;
 use super::{Procedure, Stage, times};
+use crate::common::moment::Moment;
 
 /// dkron counts as hung after this many probes in a row have timed out. That takes 30 s, like a default Kubernetes probe.
 const FAILURE_THRESHOLD: u8 = 6;

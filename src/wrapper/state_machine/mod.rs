@@ -6,7 +6,7 @@
 //!
 //! | module | what it is |
 //! | --- | --- |
-//! | `input`, `action`, `state`, `moment` | what is learned, what is wanted, what wrappers tell each other, and when |
+//! | `input`, `action` | what goes in, and what comes out |
 //! | `known` | what is known, and plain questions about it |
 //! | `start`, `watch`, `stop` | what is decided while dkron does not run, while it runs, and after TERM |
 //! | `transfer`, `drain`, `full_stop` | how a stop protects job runs, with and without servers that remain |
@@ -21,13 +21,11 @@ mod full_stop;
 mod input;
 mod known;
 mod liveness;
-mod moment;
 mod quorum;
 mod raft;
 mod reason;
 mod recovery;
 mod start;
-mod state;
 mod stop;
 mod times;
 mod transfer;
@@ -39,16 +37,14 @@ use std::time::Duration;
 
 pub use action::{Action, Launch, Prepare, TERMINATED};
 pub use input::{
-    Configuration, Desired, DesiredPod, DkronView, Generation, Input, LogPosition, Look, Marker, Me, Outcome, PeerName,
-    Runs, Storage, Told,
+    Configuration, DkronView, Generation, Input, LogPosition, Look, Marker, Me, Outcome, PeerName, Runs, Storage, Told,
 };
-pub use moment::{Moment, Now};
 pub use reason::{Cure, Reason, Why};
-pub use state::{Disk, Leader, Member, Name, Owner, PROTOCOL, Phase, Server, State, Status};
 pub use times::{EVENT_RESERVE, PROBE_TIMEOUT};
 
+use crate::common::moment::{Moment, Now, Since, millis};
+use crate::common::protocol::state::{self, Disk, Name, PROTOCOL, Phase, State};
 use known::{Known, Peer};
-use moment::{Since, millis};
 use start::Wait;
 use stop::Stop;
 use watch::Child;

@@ -1,8 +1,8 @@
 //! Majorities: who may go without taking one away, and who has to vote to make one.
 
 use super::known::{Known, Peer};
-use super::state::{Phase, lists};
 use super::times;
+use crate::common::protocol::state::{Phase, lists};
 
 /// What going would mean for the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,8 +7,8 @@ use super::action::Action;
 use super::input::{Configuration, Outcome};
 use super::known::{Known, Peer, Reading};
 use super::reason::Reason;
-use super::state::{Disk, Name, lists};
 use super::{Procedure, Stage, times};
+use crate::common::protocol::state::{Disk, Name, lists};
 
 /// What gRPC says where the leader's dkron has other names for its services than the own one, as across 4.0.8 and 4.0.9.
 const UNKNOWN_SERVICE: &str = "Unimplemented";
@@ -127,7 +127,7 @@ impl Procedure {
         // It is read again at once; whoever was not there to be removed is not in it either.
         if let Some(raft) = &mut self.known.raft {
             raft.servers.retain(|server| server.id != *id);
-            raft.at = super::Moment::default();
+            raft.at = crate::common::moment::Moment::default();
         }
         self.removing = None;
         if *id == self.known.me.node {

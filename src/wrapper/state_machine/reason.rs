@@ -7,8 +7,8 @@ use std::time::Duration;
 use crate::common::diagnostics;
 
 use super::known::Peer;
-use super::state::{Disk, Name, Server};
 use super::times;
+use crate::common::protocol::state::{Disk, Name, Server};
 
 /// A reason.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -4,7 +4,7 @@
 use std::net::SocketAddr;
 
 use super::known::{Known, Peer};
-use super::state::{Name, Phase, Server, lists};
+use crate::common::protocol::state::{Name, Phase, Server, lists};
 
 impl Known {
     /// dkron 3 has this server at another address.

@@ -10,11 +10,11 @@ use std::net::SocketAddr;
 use super::action::{Action, Launch, Prepare};
 use super::input::Storage;
 use super::known::{Known, Peer, ordinal};
-use super::moment::{Moment, Since};
 use super::reason::{self, Reason, Why};
-use super::state::{Disk, Name, Phase, Server, lists};
 use super::watch::Child;
 use super::{Procedure, Stage, times};
+use crate::common::moment::{Moment, Since};
+use crate::common::protocol::state::{Disk, Name, Phase, Server, lists};
 
 /// What is to be done.
 enum Next {

@@ -7,12 +7,12 @@ use super::action::{Action, Launch, Prepare, TERMINATED};
 use super::full_stop::FullStop;
 use super::input::{Outcome, Runs, Storage};
 use super::known::Known;
-use super::moment::{Moment, Since};
 use super::quorum::Going;
 use super::reason::{Reason, Why};
-use super::state::Phase;
 use super::watch::Child;
 use super::{Procedure, Stage, times};
+use crate::common::moment::{Moment, Since};
+use crate::common::protocol::state::Phase;
 
 /// How far a stop is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

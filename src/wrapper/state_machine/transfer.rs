@@ -14,10 +14,10 @@ use std::ops::Range;
 use super::action::Action;
 use super::input::LogPosition;
 use super::known::{Known, Peer};
-use super::moment::{Moment, millis};
 use super::reason::Reason;
-use super::state::Name;
 use super::{Procedure, times};
+use crate::common::moment::{Moment, millis};
+use crate::common::protocol::state::Name;
 
 /// The milliseconds of each second in which the wrapper looks for a pause. dkron starts jobs on the full second.
 const TRANSFER_WINDOW: Range<u16> = 300..800;

@@ -5,11 +5,11 @@ use std::time::Duration;
 use super::action::Action;
 use super::drain::Dispatches;
 use super::liveness::Liveness;
-use super::moment::{Moment, Since};
 use super::reason::{self, Cure, Reason, Why};
 use super::start::Wait;
 use super::transfer::Transfer;
 use super::{Known, Procedure, Stage, times};
+use crate::common::moment::{Moment, Since};
 
 /// So many deaths within [`times::DEATHS`] are too many.
 const MOST_DEATHS: usize = 5;

@@ -17,9 +17,10 @@ use std::time::{Duration, Instant};
 
 use super::dkron::own::OwnDkron;
 use super::http_server::board::Board;
-use super::state_machine::{Input, Name, Pace, PeerName};
+use super::state_machine::{Input, Pace, PeerName};
 use super::threads;
 use crate::common::names::path;
+use crate::common::protocol::state::Name;
 
 /// How long a look at the own dkron may take: a busy machine answers late, and a wrong "no answer" makes a server unready.
 const PATIENCE: Duration = Duration::from_secs(2);

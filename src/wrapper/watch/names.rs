@@ -4,7 +4,8 @@ use std::net::{IpAddr, ToSocketAddrs};
 use std::sync::mpsc::channel;
 use std::time::Duration;
 
-use crate::wrapper::state_machine::{Name, Outcome};
+use crate::common::protocol::state::Name;
+use crate::wrapper::state_machine::Outcome;
 use crate::wrapper::threads;
 
 /// A name server that is silent would hold its asker up for many seconds.

@@ -6,9 +6,10 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 
 use super::{Ports, names};
-use crate::wrapper::clock;
+use crate::common::clock;
+use crate::common::protocol::state::{Name, PROTOCOL, State};
 use crate::wrapper::dkron::{api, http};
-use crate::wrapper::state_machine::{Input, Look, Name, PROTOCOL, PeerName, State, Told};
+use crate::wrapper::state_machine::{Input, Look, PeerName, Told};
 
 /// How long one address may take. Where nobody is, two connections that do not come about take less than a second together.
 const PATIENCE: Duration = Duration::from_secs(2);

@@ -7,9 +7,10 @@ use std::time::{Duration, Instant};
 
 use super::{Ports, names};
 use crate::common::names::path;
+use crate::common::protocol::state::Name;
 use crate::wrapper::agent::Seen;
 use crate::wrapper::dkron::{api, http};
-use crate::wrapper::state_machine::{Name, Outcome};
+use crate::wrapper::state_machine::Outcome;
 
 /// How long one server may take: a dkron without a wrapper lists every agent.
 const PATIENCE: Duration = Duration::from_secs(3);

@@ -4,8 +4,9 @@ use std::net::TcpListener;
 use std::sync::mpsc::{self, Receiver};
 
 use super::*;
+use crate::common::protocol::state::PROTOCOL;
 use crate::wrapper::dkron::loopback::{Answers, Loopback, follower, free_port, ip};
-use crate::wrapper::state_machine::{Look, Outcome, PROTOCOL, Told};
+use crate::wrapper::state_machine::{Look, Outcome, Told};
 
 const SOON: Duration = Duration::from_secs(20);
 

@@ -8,11 +8,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use dkron_ha::common::clock;
 use dkron_ha::common::names::label::SERVER_OF;
 use dkron_ha::common::names::object::SERVER_ACCOUNT;
 use dkron_ha::common::names::path::{NOTICES, STATE};
-use dkron_ha::wrapper::clock;
-use dkron_ha::wrapper::notices::Notices;
+use dkron_ha::common::protocol::notices::Notices;
 use dkron_ha::wrapper::state_machine::Reason;
 use serde_json::json;
 use tempfile::TempDir;

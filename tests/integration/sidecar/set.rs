@@ -4,10 +4,11 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use dkron_ha::common::clock;
+use dkron_ha::common::moment::Moment;
+use dkron_ha::common::protocol::desired::Desired;
+use dkron_ha::common::protocol::desired_file;
 use dkron_ha::sidecar::{LabelConfig, Pace};
-use dkron_ha::wrapper::clock;
-use dkron_ha::wrapper::disk::desired;
-use dkron_ha::wrapper::state_machine::{Desired, Moment};
 use serde_json::json;
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
@@ -50,8 +51,8 @@ impl Scene {
     /// What the wrapper would read.
     fn told(&self) -> Option<(Desired, Moment)> {
         let text = fs::read_to_string(self.file()).ok()?;
-        let boot = desired::boot_id().expect("a kernel that says so");
-        Some(desired::from_json(&text, &boot, clock::now().at).expect("a file that is believed"))
+        let boot = desired_file::boot_id().expect("a kernel that says so");
+        Some(desired_file::from_json(&text, &boot, clock::now().at).expect("a file that is believed"))
     }
 
     async fn until_told(&self, what: &str, condition: impl Fn(&Desired) -> bool) {

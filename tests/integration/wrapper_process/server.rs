@@ -5,9 +5,10 @@ use std::fs;
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::PathBuf;
 
-use dkron_ha::wrapper::clock;
-use dkron_ha::wrapper::disk::desired::{boot_id, to_json};
-use dkron_ha::wrapper::state_machine::{Desired, DesiredPod, PROTOCOL};
+use dkron_ha::common::clock;
+use dkron_ha::common::protocol::desired::{Desired, DesiredPod};
+use dkron_ha::common::protocol::desired_file::{boot_id, to_json};
+use dkron_ha::common::protocol::state::PROTOCOL;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tempfile::TempDir;

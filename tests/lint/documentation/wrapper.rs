@@ -4,11 +4,15 @@ use std::collections::BTreeSet;
 use std::iter::successors;
 use std::time::Duration;
 
+use dkron_ha::common::moment::Moment;
 use dkron_ha::common::names::{env, path};
+use dkron_ha::common::protocol::desired::Desired;
+use dkron_ha::common::protocol::desired_file;
+use dkron_ha::common::protocol::notices::Notices;
+use dkron_ha::common::protocol::state::{Server, State};
 use dkron_ha::wrapper::agent::{Saying, Seen};
-use dkron_ha::wrapper::disk::desired;
-use dkron_ha::wrapper::notices::{self, Notices};
-use dkron_ha::wrapper::state_machine::{Cure, Desired, Marker, Moment, Reason, Server, State, Why};
+use dkron_ha::wrapper::notices;
+use dkron_ha::wrapper::state_machine::{Cure, Marker, Reason, Why};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -125,7 +129,7 @@ fn the_files_and_the_state_are_shown_as_they_are() {
     let mut desired = value(desired_text);
     let written = desired.as_object_mut().and_then(|fields| fields.remove("written")).expect("when it was written");
     let boot = written["boot"].as_str().expect("a text");
-    desired::from_json(desired_text, boot, Moment(u64::MAX)).expect("what the wrapper believes");
+    desired_file::from_json(desired_text, boot, Moment(u64::MAX)).expect("what the wrapper believes");
     same::<Desired>(&desired);
     same::<Marker>(&value(marker));
     same::<State>(&value(state));

@@ -1,6 +1,7 @@
 //! What dkron tells: its HTTP API and `raft list-peers`.
 
-use dkron_ha::wrapper::state_machine::{Configuration, DkronView, Leader, Member, Server, Status};
+use dkron_ha::common::protocol::state::{Leader, Member, Server, Status};
+use dkron_ha::wrapper::state_machine::{Configuration, DkronView};
 
 use crate::names::{Slot, address, place_of, set_of, slot_of};
 use crate::world::World;

@@ -1,6 +1,6 @@
 //! `desired.json`: what the label updater sees of the API server and writes for the wrapper.
 
-use dkron_ha::wrapper::state_machine::{Desired, DesiredPod};
+use dkron_ha::common::protocol::desired::{Desired, DesiredPod};
 
 use crate::names::{Slot, address, place_of, set_of};
 use crate::world::{Event, World};

@@ -5,9 +5,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use super::*;
+use crate::common::protocol::state::{Leader, Status};
 use crate::wrapper::dkron::loopback::{Loopback, follower, free_port, ip, member, server_tags};
 use crate::wrapper::dkron::own::OwnDkron;
-use crate::wrapper::state_machine::{Leader, Outcome, Status};
+use crate::wrapper::state_machine::Outcome;
 
 const SOON: Duration = Duration::from_secs(20);
 

@@ -1,12 +1,12 @@
 //! Requests and their answers.
 
 use super::*;
+use crate::common::moment::Moment;
+use crate::common::protocol::notices::Notices;
+use crate::common::protocol::state::{Disk, Leader, Member, PROTOCOL, Phase, Server, State, Status};
 use crate::wrapper::agent::{Home, Seen};
 use crate::wrapper::http_server::board::{Counters, Snapshot};
-use crate::wrapper::notices::Notices;
-use crate::wrapper::state_machine::{
-    Cure, Disk, Health, Leader, Member, Moment, PROTOCOL, Phase, Reason, Server, State, Status,
-};
+use crate::wrapper::state_machine::{Cure, Health, Reason};
 
 /// A server that follows and is ready.
 pub fn snapshot() -> Snapshot {

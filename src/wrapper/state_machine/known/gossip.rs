@@ -3,9 +3,9 @@
 use std::net::IpAddr;
 
 use super::{Known, Peer, Reading, ordinal};
+use crate::common::moment::{Moment, millis};
+use crate::common::protocol::state::{Member, Name, Status};
 use crate::wrapper::state_machine::input::DkronView;
-use crate::wrapper::state_machine::moment::{Moment, millis};
-use crate::wrapper::state_machine::state::{Member, Name, Status};
 use crate::wrapper::state_machine::times;
 
 impl Known {

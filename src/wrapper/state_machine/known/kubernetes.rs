@@ -4,9 +4,9 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use super::{Known, Peer, ordinal};
-use crate::wrapper::state_machine::input::{Desired, address_of};
-use crate::wrapper::state_machine::moment::Moment;
-use crate::wrapper::state_machine::state::{Name, Phase, Status};
+use crate::common::moment::Moment;
+use crate::common::protocol::desired::{Desired, address_of};
+use crate::common::protocol::state::{Name, Phase, Status};
 use crate::wrapper::state_machine::times;
 
 impl Known {

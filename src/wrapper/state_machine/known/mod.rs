@@ -13,9 +13,10 @@ mod peer;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
-use super::input::{Desired, DkronView, Generation, Marker, Me};
-use super::moment::{Moment, Now, Since};
-use super::state::{Disk, Leader, Member, Name, Owner, Server, lists};
+use super::input::{DkronView, Generation, Marker, Me};
+use crate::common::moment::{Moment, Now, Since};
+use crate::common::protocol::desired::Desired;
+use crate::common::protocol::state::{Disk, Leader, Member, Name, Owner, Server, lists};
 
 pub use peer::{Peer, ordinal};
 

@@ -3,9 +3,9 @@
 use std::net::{IpAddr, SocketAddr};
 
 use super::Known;
+use crate::common::moment::Moment;
+use crate::common::protocol::state::{Disk, Member, Name, PROTOCOL, Phase, Server, State};
 use crate::wrapper::state_machine::input::{DkronView, Look, Outcome, PeerName, Told};
-use crate::wrapper::state_machine::moment::Moment;
-use crate::wrapper::state_machine::state::{Disk, Member, Name, PROTOCOL, Phase, Server, State};
 
 /// Another server of the set.
 #[derive(Debug)]

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use crate::common::protocol::desired::{Desired, DesiredPod};
+use crate::common::protocol::state::{Leader, Member, Owner, Server, Status};
 use crate::wrapper::state_machine::*;
 
 /// Between two rounds of looks, milliseconds.

@@ -1,6 +1,7 @@
 //! How dkron is started.
 
 use super::scene::{Scene, empty, follows, holds, ip, leader, marker, name, server, servers};
+use crate::common::protocol::state::{Member, Server, Status};
 use crate::wrapper::state_machine::*;
 
 /// A start that joins these.

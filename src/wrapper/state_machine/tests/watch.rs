@@ -1,6 +1,7 @@
 //! What is done while dkron runs.
 
 use super::scene::{Scene, empty, follows, holds, ip, leader, marker, name, servers};
+use crate::common::protocol::state::Leader;
 use crate::wrapper::state_machine::*;
 
 #[test]

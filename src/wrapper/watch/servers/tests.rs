@@ -1,9 +1,9 @@
 //! Servers on loopback that are asked after an agent.
 
 use super::*;
+use crate::common::protocol::state::{Member, Status};
 use crate::wrapper::agent::Home;
 use crate::wrapper::dkron::loopback::{Answers, Loopback, follower, free_port, ip};
-use crate::wrapper::state_machine::{Member, Status};
 
 fn ports() -> Ports {
     Ports { wrapper: free_port(), dkron: free_port() }

@@ -9,7 +9,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use dkron_ha::wrapper::state_machine::{Desired, DesiredPod};
+use dkron_ha::common::protocol::desired::{Desired, DesiredPod};
 use rustix::time::{ClockId, clock_gettime};
 use serde::Serialize;
 

@@ -5,7 +5,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
-use dkron_ha::wrapper::state_machine::DesiredPod;
+use dkron_ha::common::protocol::desired::DesiredPod;
 use rustix::process::Signal;
 
 use super::log::Log;

@@ -5,9 +5,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, bail};
-use dkron_ha::wrapper::clock;
-use dkron_ha::wrapper::disk::desired;
-use dkron_ha::wrapper::state_machine::Desired;
+use dkron_ha::common::clock;
+use dkron_ha::common::protocol::desired::Desired;
+use dkron_ha::common::protocol::desired_file;
 use serde_json::json;
 
 use crate::cluster::Cluster;
@@ -57,11 +57,11 @@ pub fn desired_json_follows_the_set(cluster: &Cluster) -> Result<()> {
 /// Waits until the file of the first server says so, as the wrapper reads it.
 fn until(servers: &Servers<'_>, what: &str, says: impl Fn(&Desired) -> bool) -> Result<()> {
     let begun = Instant::now();
-    let boot = desired::boot_id().ok_or_else(|| anyhow!("no boot ID"))?;
+    let boot = desired_file::boot_id().ok_or_else(|| anyhow!("no boot ID"))?;
     let file = desired_file(servers.members[0].directory.path());
     loop {
         let text = fs::read_to_string(&file).unwrap_or_default();
-        let read = desired::from_json(&text, &boot, clock::now().at);
+        let read = desired_file::from_json(&text, &boot, clock::now().at);
         if read.as_ref().is_ok_and(|(desired, _)| says(desired)) {
             return Ok(());
         }

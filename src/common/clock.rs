@@ -3,7 +3,7 @@
 use nix::sys::time::TimeSpec;
 use nix::time::{ClockId, clock_gettime};
 
-use super::state_machine::{Moment, Now};
+use crate::common::moment::{Moment, Now};
 
 /// Nanoseconds of a millisecond.
 const NANOS: i64 = 1_000_000;

@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use crate::wrapper::state_machine::{Desired, Moment};
+use crate::common::moment::Moment;
+use crate::common::protocol::desired::Desired;
 
 /// Where the kernel says which start of the machine this is.
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
@@ -94,7 +95,7 @@ impl DesiredFile {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wrapper::state_machine::DesiredPod;
+    use crate::common::protocol::desired::DesiredPod;
 
     fn desired(replicas: u32) -> Desired {
         let pod = DesiredPod {

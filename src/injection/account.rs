@@ -6,14 +6,7 @@ use super::workload::Workload;
 use crate::common::config::options::Role;
 use crate::common::names::{object, path};
 use crate::injection::json::{Pointer, quoted};
-use std::borrow::Cow;
 use std::collections::BTreeSet;
-
-/// The account that somebody chose; `default` is nobody's choice.
-pub fn account<'n>(spec: &Spec<'n>) -> Option<Cow<'n, str>> {
-    // `serviceAccount` is the old spelling; the API server fills both from either.
-    spec.account.text().or_else(|| spec.old_account.text()).filter(|name| name != "default")
-}
 
 /// The account that dkron-ha uses for a role.
 pub fn ours(role: Role) -> &'static str {

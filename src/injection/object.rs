@@ -1,5 +1,8 @@
 //! What the engine reads of a Pod and of a StatefulSet. All else is passed over, and stays as it is.
 
+use std::borrow::Cow;
+
+use crate::common::names::label;
 use crate::injection::json::{Given, List, Map, Part, Raw, Text, objects};
 
 /// The most containers of a pod. Each takes a hundred times the memory of the two bytes that it may be written with.
@@ -141,4 +144,15 @@ impl<'a> Spec<'a> {
         let lists = [("containers", &self.containers), ("initContainers", &self.init_containers)];
         lists.into_iter().flat_map(|(list, all)| all.iter().enumerate().map(move |(number, one)| (list, number, one)))
     }
+}
+
+/// Whether these metadata carry the label of an injected object.
+pub fn is_injected(metadata: &Metadata<'_>) -> bool {
+    metadata.labels.get(label::INJECTED) == Some("true")
+}
+
+/// The service account that the manifest names, unless that is `default`.
+pub fn chosen_account<'n>(spec: &Spec<'n>) -> Option<Cow<'n, str>> {
+    // `serviceAccount` is the old spelling; the API server fills both from either.
+    spec.account.text().or_else(|| spec.old_account.text()).filter(|name| name != "default")
 }

@@ -3,7 +3,7 @@
 use super::annotations::Annotations;
 use super::edit::{Edit, same};
 use super::joining::belonging;
-use super::object::{Metadata, Object, Spec, Strategy};
+use super::object::{Metadata, Object, Spec, Strategy, chosen_account, is_injected};
 use super::others::{Own, joins_own};
 use super::program::program;
 use super::said::By;
@@ -57,7 +57,7 @@ pub fn stateful_set(engine: &Engine, request: &Request<'_>) -> Outcome<Verdict> 
     let mut doubt = None;
     if let Some(old) = stamped {
         // What runs stays: neither does it lose an account, nor is it refused for what was accepted.
-        workload.asks_here |= account::account(&old.spec).as_deref() == Some(account::ours(Role::Agent));
+        workload.asks_here |= chosen_account(&old.spec).as_deref() == Some(account::ours(Role::Agent));
     } else {
         labels::speak(&request.object.metadata.labels, &Pointer::of("/metadata/labels"))?;
         labels::speak(&meta.labels, &at_template().key("metadata").key("labels"))?;
@@ -289,11 +289,6 @@ pub fn raise_grace(edit: &mut Edit, spec: &Spec<'_>, at: &Pointer, floor: u32) {
     if grace(spec) < floor.into() {
         edit.set(spec.grace, at, "terminationGracePeriodSeconds", &floor.to_string());
     }
-}
-
-/// Whether these metadata carry the label of an injected object.
-pub fn is_injected(metadata: &Metadata<'_>) -> bool {
-    metadata.labels.get(label::INJECTED) == Some("true")
 }
 
 fn at_template() -> Pointer {

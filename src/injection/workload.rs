@@ -2,16 +2,15 @@
 
 use super::annotations::Annotations;
 use super::container::Container;
-use super::object::{Object, Spec};
+use super::object::{Object, Spec, chosen_account, is_injected};
 use super::probes::{Probe, leaves, probes};
 use super::recognise::{View, recognise};
 use super::role::{self, Known};
 use super::said::{By, Said};
 use super::size::Sizes;
-use super::stateful_set::is_injected;
 use super::storage::storage;
 use super::verdict::{Decision, Outcome, Rejection, Verdict};
-use super::{Engine, account, pro};
+use super::{Engine, pro};
 use crate::common::config::options::{JobsCopy, Options, Storage, is_name};
 use crate::common::diagnostics;
 use crate::common::names::annotation;
@@ -86,7 +85,7 @@ impl<'n> Workload<'n> {
             http_port,
             leaving_hook: hook.map(|hook| (hook, hooks.len() > 1)),
             asks_here: container.asks_in(namespace),
-            account: account::account(&object.spec),
+            account: chosen_account(&object.spec),
             of_pro: pro::variables(&container),
             object,
             at,

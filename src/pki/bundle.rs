@@ -7,7 +7,6 @@
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use pem::{EncodeConfig, LineEnding, Pem};
 use rustls::RootCertStore;
 use rustls::client::danger::ServerCertVerifier as _;
 use rustls::client::{WebPkiServerVerifier, verify_server_name};
@@ -15,6 +14,7 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 
+use super::encoding::to_pem;
 use super::restore::Credential;
 use super::{Pair, Standing, provider};
 
@@ -50,7 +50,7 @@ impl Bundle {
 
     /// As `caBundle` holds it: PEM, the same text each time for the same certificates.
     pub fn pem(&self) -> String {
-        self.0.iter().map(text).collect()
+        self.0.iter().map(to_pem).collect()
     }
 
     /// The certificates.
@@ -98,12 +98,6 @@ impl Bundle {
         verifier.verify_server_cert(leaf, intermediates, &name, &[], now)?;
         Ok(())
     }
-}
-
-/// One certificate as PEM.
-pub(super) fn text(certificate: &CertificateDer<'_>) -> String {
-    let lines = EncodeConfig::new().set_line_ending(LineEnding::LF);
-    pem::encode_config(&Pem::new("CERTIFICATE", certificate.to_vec()), lines)
 }
 
 impl FromIterator<CertificateDer<'static>> for Bundle {

@@ -17,6 +17,7 @@
 pub mod bundle;
 pub mod ca;
 pub mod development;
+mod encoding;
 pub mod files;
 pub mod issue;
 pub mod pair;

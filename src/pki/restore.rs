@@ -5,7 +5,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
-use super::bundle::text;
+use super::encoding::to_pem;
 use super::issue::Authority;
 use super::validity::Validity;
 
@@ -70,7 +70,7 @@ impl Authority {
             return Err(AuthorityError::Mismatch);
         }
         let issuer = Issuer::from_ca_cert_der(&der, key).map_err(unreadable)?;
-        let pem = text(&der);
+        let pem = to_pem(&der);
         Ok(Self { issuer, certificate: der, pem, validity })
     }
 }

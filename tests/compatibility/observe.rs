@@ -142,7 +142,7 @@ fn flags(help: &str) -> Vec<String> {
 fn json_keys(path: &str, value: &Value, found: &mut BTreeSet<String>) {
     match value {
         Value::Object(fields) => {
-            fields.iter().for_each(|(key, value)| json_keys(&format!("{path}.{key}"), value, found))
+            fields.iter().for_each(|(key, value)| json_keys(&format!("{path}.{key}"), value, found));
         }
         Value::Array(items) => items.iter().for_each(|item| json_keys(&format!("{path}[]"), item, found)),
         _ if path.ends_with(".outcome") => drop(found.insert(format!("{path} = {value}"))),

@@ -6,7 +6,7 @@
 #[allow(dead_code, reason = "shared with another suite, which uses the rest")]
 mod source;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 
@@ -168,6 +168,32 @@ fn the_wrapper_has_no_tls_async_or_kubernetes_client() {
 #[test]
 fn only_designated_modules_use_the_kubernetes_client() {
     assert_no_reference(|module| !is_in(module, KUBERNETES_CLIENTS), |path| is_within(path, "kube"));
+}
+
+/// A module and its submodules may use each other. Any other two files must not depend on each other, even indirectly.
+#[test]
+fn files_have_no_import_cycles() {
+    let modules = modules();
+    let file_of = |path: &String| {
+        modules.iter().map(|module| &*module.name).filter(|name| is_within(path, name)).max_by_key(|name| name.len())
+    };
+    let mut imports: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+    for module in &modules {
+        let is_unrelated = |other: &&str| !is_within(&module.name, other) && !is_within(other, &module.name);
+        imports.insert(&module.name, module.references.iter().filter_map(file_of).filter(is_unrelated).collect());
+    }
+    // A file that imports none of the remaining files, or that none of them imports, is on no cycle.
+    loop {
+        let remaining = imports.clone();
+        imports.retain(|name, used| {
+            used.retain(|other| remaining.contains_key(other));
+            !used.is_empty() && remaining.values().any(|used| used.contains(name))
+        });
+        if imports == remaining {
+            break;
+        }
+    }
+    assert!(imports.is_empty(), "{imports:#?}");
 }
 
 /// A suite that `Cargo.toml` does not list would silently stop running.

@@ -5,7 +5,7 @@
 //! | [`installation`] | Kubernetes, the objects of dkron-ha, its certificates, rights and replicas |
 //! | [`namespace`] | what dkron pods need around them, and whether they would be admitted |
 
-pub mod command;
+pub(super) mod command;
 mod fetch;
 pub mod installation;
 pub mod namespace;

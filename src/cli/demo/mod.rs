@@ -47,7 +47,7 @@ pub struct Demo {
 
 impl Demo {
     /// Runs the command.
-    pub fn run(self) -> anyhow::Result<Done> {
+    pub(super) fn run(self) -> anyhow::Result<Done> {
         let documents =
             if self.filename.is_empty() { manifest::read(PLAIN.as_bytes())? } else { inject::read(&self.filename)? };
         let clusters = Shared::default();

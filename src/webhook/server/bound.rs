@@ -1,10 +1,11 @@
 //! The order of life: serve, drain, close.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use rustix::io::Errno;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -13,27 +14,29 @@ use tokio_rustls::TlsAcceptor;
 
 use super::accept::Connections;
 use super::admin::{self, Admin};
+use super::app_state::AppState;
 use super::body::BodyBudget;
 use super::config::{Config, ServeError};
 use super::connection::ConnectionContext;
 use super::metrics::Metrics;
 use super::phase::Phase;
 use super::renewal;
-use super::router::{AppState, router};
+use super::router::router;
 use super::shutdown::Shutdown;
+use super::tls;
 use super::turn::Turns;
 use crate::pki::Served;
 use crate::webhook::admission::Reviewer;
 
 /// A server whose ports are open and which serves nothing yet.
 pub struct Bound {
-    pub(super) webhook: TcpListener,
-    pub(super) admin: TcpListener,
-    pub(super) acceptor: TlsAcceptor,
-    pub(super) served: Arc<Served>,
-    pub(super) metrics: Arc<Metrics>,
-    pub(super) reviewer: Arc<dyn Reviewer>,
-    pub(super) config: Config,
+    webhook: TcpListener,
+    admin: TcpListener,
+    acceptor: TlsAcceptor,
+    served: Arc<Served>,
+    metrics: Arc<Metrics>,
+    reviewer: Arc<dyn Reviewer>,
+    config: Config,
 }
 
 /// How the end came.
@@ -46,6 +49,37 @@ pub enum Ended {
         /// How many were still open.
         connections: usize,
     },
+}
+
+impl Config {
+    /// Opens both ports. From here on connections queue; [`Bound::run`] serves them.
+    ///
+    /// # Errors
+    /// [`ServeError`] where a port is taken.
+    pub async fn bind(self, reviewer: Arc<dyn Reviewer>) -> Result<Bound, ServeError> {
+        let pair = Arc::clone(&self.certificates.pair);
+        renewal::announce(&pair, self.certificates.files.as_ref(), "a certificate is served");
+        let metrics = Arc::new(Metrics::new());
+        let served = Arc::new(Served::new(pair));
+        let acceptor = tls::acceptor(Arc::clone(&served))?;
+        let webhook = listen("webhook", self.webhook).await?;
+        let admin = listen("admin", self.admin).await?;
+        Ok(Bound { webhook, admin, acceptor, served, metrics, reviewer, config: self })
+    }
+}
+
+async fn listen(purpose: &'static str, address: SocketAddr) -> Result<TcpListener, ServeError> {
+    let outcome = match TcpListener::bind(address).await {
+        Err(error) if address.ip() == Ipv6Addr::UNSPECIFIED && lacks_ipv6(&error) => {
+            TcpListener::bind((Ipv4Addr::UNSPECIFIED, address.port())).await
+        }
+        outcome => outcome,
+    };
+    outcome.map_err(|source| ServeError::Listen { purpose, address, source })
+}
+
+fn lacks_ipv6(error: &io::Error) -> bool {
+    matches!(Errno::from_io_error(error), Some(Errno::AFNOSUPPORT | Errno::ADDRNOTAVAIL))
 }
 
 impl Bound {

@@ -1,23 +1,15 @@
-//! What `serve` is told, and the step from there to open listeners.
+//! What `serve` is told.
 
 use std::io;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use rustix::io::Errno;
-use tokio::net::TcpListener;
-
 use super::accounts::Accounts;
-use super::bound::Bound;
 use super::limits::Limits;
-use super::metrics::Metrics;
-use super::renewal::announce;
-use super::tls;
 use crate::common::names::port;
+use crate::pki::Source;
 use crate::pki::ca::Board;
-use crate::pki::{Served, Source};
-use crate::webhook::admission::Reviewer;
 
 /// Everything that `serve` is told.
 pub struct Config {
@@ -104,33 +96,4 @@ impl Config {
             drain: Drain::default(),
         }
     }
-
-    /// Opens both ports. From here on connections queue; [`Bound::run`] serves them.
-    ///
-    /// # Errors
-    /// [`ServeError`] where a port is taken.
-    pub async fn bind(self, reviewer: Arc<dyn Reviewer>) -> Result<Bound, ServeError> {
-        let pair = Arc::clone(&self.certificates.pair);
-        announce(&pair, self.certificates.files.as_ref(), "a certificate is served");
-        let metrics = Arc::new(Metrics::new());
-        let served = Arc::new(Served::new(pair));
-        let acceptor = tls::acceptor(Arc::clone(&served))?;
-        let webhook = listen("webhook", self.webhook).await?;
-        let admin = listen("admin", self.admin).await?;
-        Ok(Bound { webhook, admin, acceptor, served, metrics, reviewer, config: self })
-    }
-}
-
-async fn listen(purpose: &'static str, address: SocketAddr) -> Result<TcpListener, ServeError> {
-    let outcome = match TcpListener::bind(address).await {
-        Err(error) if address.ip() == Ipv6Addr::UNSPECIFIED && lacks_ipv6(&error) => {
-            TcpListener::bind((Ipv4Addr::UNSPECIFIED, address.port())).await
-        }
-        outcome => outcome,
-    };
-    outcome.map_err(|source| ServeError::Listen { purpose, address, source })
-}
-
-fn lacks_ipv6(error: &io::Error) -> bool {
-    matches!(Errno::from_io_error(error), Some(Errno::AFNOSUPPORT | Errno::ADDRNOTAVAIL))
 }

@@ -20,6 +20,7 @@
 pub mod accept;
 pub mod accounts;
 pub mod admin;
+pub mod app_state;
 pub mod body;
 pub mod bound;
 pub mod config;

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::{Request, State};
-use axum::http::{HeaderValue, Response, header};
+use axum::http::{HeaderMap, HeaderValue, Response, header};
 use tokio::time::Instant;
 
+use super::app_state::AppState;
 use super::refusal::Refusal;
-use super::router::{AppState, is_json};
 use super::{deadline, metrics};
 use crate::webhook::admission::{Outcome, Reviewed};
 
@@ -50,5 +50,34 @@ fn log(reviewed: &Reviewed, micros: u128) {
         tracing::info!(kind, operation, outcome, code, micros, "reviewed");
     } else {
         tracing::debug!(kind, operation, outcome, code, micros, "reviewed");
+    }
+}
+
+/// Whether the content type is JSON, with or without parameters.
+fn is_json(headers: &HeaderMap) -> bool {
+    headers
+        .get(header::CONTENT_TYPE)
+        .and_then(|value| value.to_str().ok())
+        .and_then(|value| value.split(';').next())
+        .is_some_and(|essence| essence.trim().eq_ignore_ascii_case("application/json"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn json_is_told_by_the_type_whatever_its_parameters() {
+        for (value, json) in [
+            ("application/json", true),
+            ("Application/JSON ; charset=utf-8", true),
+            ("application/json-patch+json", false),
+            ("text/plain; a=application/json", false),
+            ("", false),
+        ] {
+            let headers = HeaderMap::from_iter([(header::CONTENT_TYPE, HeaderValue::from_static(value))]);
+            assert_eq!(is_json(&headers), json, "{value}");
+        }
+        assert!(!is_json(&HeaderMap::new()));
     }
 }

@@ -8,8 +8,8 @@ use std::net::{IpAddr, SocketAddr};
 
 use crate::common::names::port;
 
+use super::bind_address::bind_addr;
 use super::form::Reach;
-use super::launch::bind_addr;
 use super::said::Said;
 use crate::common::dkron_args::{Word, flag, variable};
 

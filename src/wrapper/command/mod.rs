@@ -12,6 +12,7 @@
 //! | `launch` | from a decision to words and variables |
 
 mod address_tag;
+mod bind_address;
 mod effective;
 mod form;
 mod launch;

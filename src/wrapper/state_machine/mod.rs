@@ -29,6 +29,7 @@ mod start;
 mod stop;
 mod times;
 mod transfer;
+mod wait;
 mod watch;
 
 use std::mem;
@@ -45,8 +46,8 @@ pub use times::{EVENT_RESERVE, PROBE_TIMEOUT};
 use crate::common::moment::{Moment, Now, Since, millis};
 use crate::common::protocol::state::{self, Disk, Name, PROTOCOL, Phase, State};
 use known::{Known, Peer};
-use start::Wait;
 use stop::Stop;
+use wait::Wait;
 use watch::Child;
 
 /// How often the edges look, while nothing asks for more.

@@ -11,9 +11,9 @@ use super::action::{Action, Launch, Prepare};
 use super::input::Storage;
 use super::known::{Known, Peer, ordinal};
 use super::reason::{self, Reason, Why};
+use super::wait::Wait;
 use super::watch::Child;
 use super::{Procedure, Stage, times};
-use crate::common::moment::{Moment, Since};
 use crate::common::protocol::state::{Disk, Name, Phase, Server, lists};
 
 /// What is to be done.
@@ -26,34 +26,6 @@ enum Next {
     Remove(SocketAddr),
     /// Start dkron.
     Start(Why),
-}
-
-/// A wait for the start of dkron.
-#[derive(Debug, Default)]
-pub struct Wait {
-    /// Since when: the first fact begins a life.
-    since: Option<Moment>,
-    /// Not before, since dkron has died.
-    pub pause: Option<Moment>,
-    /// Everybody is seen empty.
-    empty: Since,
-    /// Another server is about to start first.
-    turn: Since,
-    /// Those who hold the cluster elect nobody.
-    unled: Since,
-    /// Others have a configuration without this server.
-    out: Since,
-    /// When the removal of the own old entry was asked for.
-    removal: Option<Moment>,
-    /// How that has ended: done or not.
-    pub removed: Option<bool>,
-}
-
-impl Wait {
-    /// One that begins.
-    pub fn new(since: Option<Moment>) -> Self {
-        Self { since, ..Self::default() }
-    }
 }
 
 impl Procedure {

@@ -6,8 +6,8 @@ use super::action::Action;
 use super::drain::Dispatches;
 use super::liveness::Liveness;
 use super::reason::{self, Cure, Reason, Why};
-use super::start::Wait;
 use super::transfer::Transfer;
+use super::wait::Wait;
 use super::{Known, Procedure, Stage, times};
 use crate::common::moment::{Moment, Since};
 

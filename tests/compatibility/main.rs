@@ -1,7 +1,7 @@
 //! Everything that users of a release depend on still exists, and the data that it stored can still be read.
 //!
-//! The directory `7f75ea3` was recorded from that commit, which has all the interfaces of the earlier release 43cc76b. Its files must
-//! never be edited to make a test pass. `README.md` explains how they were made.
+//! `tests/fixtures/releases/7f75ea3` was recorded from that commit, which has all the interfaces of the earlier release 43cc76b.
+//! Its files must never be edited to make a test pass. `README.md` explains how they were made.
 
 #![allow(clippy::expect_used, clippy::panic, reason = "test helpers fail by panicking")]
 

@@ -7,9 +7,10 @@ use super::said::Said;
 use crate::common::dkron_args::{Word, flag};
 use crate::common::names::port;
 
-/// The address to bind to, or `None` where the user's own stands (or nobody knows one).
+/// The address for `--bind-addr`. `None` if the user chose a specific address, if that setting cannot be read, or if the pod's IP
+/// address is unknown.
 ///
-/// Left to itself dkron looks for a "private" address and fails where pods have others; bound to all addresses, the leader
+/// By default dkron looks for a private IP address, and fails if the pod has none. If it binds to all addresses instead, the leader
 /// does not recognise itself and answers 500 to `/v1/leader`.
 pub fn bind_addr(said: &Said<'_>, pod_ip: Option<IpAddr>) -> Option<SocketAddr> {
     let port = match said.value(flag::BIND_ADDR) {

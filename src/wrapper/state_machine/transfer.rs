@@ -71,7 +71,8 @@ impl Transfer {
         self.logs.iter().find(|log| log.server == server)
     }
 
-    /// Whether the leader's log has stopped growing, and the preferred follower has all of it.
+    /// Updates `pause` and `readable` from the latest reading. Returns whether the leader's log has stopped growing, and the
+    /// preferred follower has all of it.
     fn is_good_moment(&mut self, leader: SocketAddr, now: Moment) -> bool {
         let just_read = now.since(self.logs_read) < times::LOG_POLL_INTERVAL;
         let Some(index) = self.log(leader).filter(|_| just_read).map(|log| log.index) else { return false };

@@ -25,7 +25,7 @@ pub mod label {
     pub const SERVER_OF: &str = "dkron-ha.io/server-of";
     /// `"true"` on the one pod that leads; kept by the label updater.
     pub const LEADER: &str = "dkron-ha.io/leader";
-    /// Kubernetes' own: who made and keeps an object. [`object::CONTROLLER`](crate::object::CONTROLLER) on all that the controller
+    /// Kubernetes' own: who made and keeps an object. [`object::CONTROLLER`](super::object::CONTROLLER) on all that the controller
     /// makes.
     pub const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
 }
@@ -97,9 +97,9 @@ pub mod env {
     pub const STORAGE: &str = "DKRON_HA_STORAGE";
     /// Seconds between TERM and KILL.
     pub const GRACE: &str = "DKRON_HA_GRACE";
-    /// Directory that only the dkron container writes, where it is not [`path::RUN`](crate::path::RUN).
+    /// Directory that only the dkron container writes, where it is not [`path::RUN`](super::path::RUN).
     pub const RUN: &str = "DKRON_HA_RUN";
-    /// What the label updater tells, where it is not in [`path::DESIRED`](crate::path::DESIRED).
+    /// What the label updater tells, where it is not in [`path::DESIRED`](super::path::DESIRED).
     pub const DESIRED: &str = "DKRON_HA_DESIRED";
     /// File with whom the certificate of dkron's HTTP API must lead to (PEM); with it the label updater speaks TLS.
     pub const DKRON_AUTHORITY: &str = "DKRON_HA_DKRON_AUTHORITY";
@@ -114,7 +114,7 @@ pub mod env {
     /// The wrapper's door to such a dkron: where the label updater opens it, and the wrapper goes in.
     pub const DOOR: &str = "DKRON_HA_DOOR";
     /// Directory of the label updater's token and of the authority that vouches for the API server, where it is not
-    /// [`path::SERVICE_ACCOUNT`](crate::path::SERVICE_ACCOUNT).
+    /// [`path::SERVICE_ACCOUNT`](super::path::SERVICE_ACCOUNT).
     pub const ACCOUNT: &str = "DKRON_HA_ACCOUNT";
     /// Where the API server is: what Kubernetes sets in every container.
     pub const KUBERNETES_HOST: &str = "KUBERNETES_SERVICE_HOST";
@@ -122,11 +122,11 @@ pub mod env {
     pub const KUBERNETES_PORT: &str = "KUBERNETES_SERVICE_PORT";
     /// DNS domain of the cluster, where it is not to be read from resolv.conf.
     pub const CLUSTER_DOMAIN: &str = "DKRON_HA_CLUSTER_DOMAIN";
-    /// Port of the wrapper, where it is not [`port::WRAPPER`](crate::port::WRAPPER).
+    /// Port of the wrapper, where it is not [`port::WRAPPER`](super::port::WRAPPER).
     pub const WRAPPER_PORT: &str = "DKRON_HA_WRAPPER_PORT";
-    /// Port of the label updater, where it is not [`port::LABEL`](crate::port::LABEL).
+    /// Port of the label updater, where it is not [`port::LABEL`](super::port::LABEL).
     pub const LABEL_PORT: &str = "DKRON_HA_LABEL_PORT";
-    /// Port of dkron's HTTP API, where it is not [`port::DKRON_HTTP`](crate::port::DKRON_HTTP).
+    /// Port of dkron's HTTP API, where it is not [`port::DKRON_HTTP`](super::port::DKRON_HTTP).
     pub const DKRON_HTTP_PORT: &str = "DKRON_HA_DKRON_PORT";
     /// dkron's own variable for `--retry-join`.
     pub const DKRON_RETRY_JOIN: &str = "DKRON_RETRY_JOIN";
@@ -214,7 +214,7 @@ pub mod object {
     pub const BUNDLE_MANAGER: &str = "dkron-ha-ca-bundle";
     /// Policy against servers without their wrapper; its two bindings begin with this name.
     pub const GUARD: &str = "dkron-ha-guard";
-    /// Value of [`label::MANAGED_BY`](crate::sidecar::MANAGED_BY) on what the controller makes; also its field manager.
+    /// Value of [`label::MANAGED_BY`](super::label::MANAGED_BY) on what the controller makes; also its field manager.
     pub const CONTROLLER: &str = "dkron-ha-controller";
     /// Who reports the controller's Events.
     pub const CONTROLLER_REPORTER: &str = "dkron-ha.io/controller";

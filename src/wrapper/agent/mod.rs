@@ -1,5 +1,5 @@
 //! The life of an agent: its dkron is restarted where its servers have lost sight of it and nothing runs on it. A pure state machine as
-//! the [`procedure`](super::state_machine) of servers: [`Input`]s and the time go in, [`Action`]s come out.
+//! the [`state_machine`](super::state_machine) of servers: [`Input`]s and the time go in, [`Action`]s come out.
 
 mod saying;
 

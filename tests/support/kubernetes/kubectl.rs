@@ -10,6 +10,9 @@ use serde_json::{Value, json};
 use super::authority::PairFiles;
 use super::command::{self, Output};
 
+/// How often `kubectl replace` is repeated after it has lost a race with a controller.
+const REPLACE_RETRIES: usize = 10;
+
 /// Configuration of a user of the API server `server`, with one context. JSON is YAML to `kubectl`.
 pub fn kubeconfig(server: &str, authority: &Path, user: &str, pair: &PairFiles) -> String {
     json!({
@@ -68,7 +71,18 @@ impl Kubectl {
         let stdin = stdin.unwrap_or_default();
         // Older ones take all documents for JSON where the first one is.
         let begins = if stdin.starts_with('{') && stdin.contains("\n---\n") { "---\n" } else { "" };
-        command::run(&mut self.command(arguments), &[begins, stdin].concat(), title)
+        let run = || command::run(&mut self.command(arguments), &[begins, stdin].concat(), title.clone());
+        let mut output = run()?;
+        // `kubectl replace` reads the object's resourceVersion and then writes, without retrying. It therefore fails whenever a
+        // controller updates the status in between. That is no result of the scenario, unless the manifest pins a version.
+        let is_unconditional_replace = arguments.first() == Some(&"replace") && !stdin.contains("resourceVersion");
+        for _ in 0..REPLACE_RETRIES {
+            if !is_unconditional_replace || !output.stderr.contains("the object has been modified") {
+                break;
+            }
+            output = run()?;
+        }
+        Ok(output)
     }
 
     /// Starts one that goes on until somebody ends it; what it prints can be read.

@@ -8,9 +8,9 @@
 //! | component | runs | job |
 //! | --- | --- | --- |
 //! | [`webhook`] | in the `dkron-ha` Deployment | answers the API server's admission requests |
-//! | [`controller`] | in the same process | creates service accounts, Services and disruption budgets, and runs leader-last rollouts |
+//! | [`controller`] | in the same process | creates what dkron pods need, and runs leader-last rollouts |
 //! | [`wrapper`] | as PID 1 of each dkron container | starts, watches and stops dkron |
-//! | [`sidecar`] | in each server pod | labels the leader, passes Kubernetes' state to the wrapper, and backs up the jobs |
+//! | [`sidecar`] | in each server pod | labels the leader, relays Kubernetes state, and backs up the jobs |
 //! | [`cli`] | everywhere | the command line of `dkron-ha`, including `check`, `status` and `demo` |
 //!
 //! They build on five libraries.
@@ -29,7 +29,7 @@
 #![cfg_attr(not(test), warn(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
-// `dkron-ha-init` is built from these two alone, without the feature `webhook`.
+// `dkron-ha-init` needs only these two modules, so it can be built without the `webhook` feature.
 pub mod common;
 pub mod wrapper;
 

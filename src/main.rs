@@ -1,9 +1,9 @@
-//! `dkron-ha`: the webhook, the label updater, and a person's commands.
+//! The `dkron-ha` program: the webhook, the controller, the sidecar and the commands for users.
 
 use std::process::ExitCode;
 
-/// musl's own allocator costs the webhook three times the CPU of this one. It asks for no huge pages: the label updater, beside every
-/// server, would have 6 MiB more of them than it needs.
+/// With musl's allocator the webhook uses three times as much CPU as with mimalloc. mimalloc is built without
+/// transparent huge pages, which would add 6 MiB to the sidecar in every server pod.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -1,30 +1,33 @@
-//! `dkron-ha certs`: certificates for development.
+//! `dkron-ha certs`: generates certificates for development.
 
-use super::exit::Done;
-use crate::pki::development;
-use clap::Args;
 use std::io::{self, Write as _};
 use std::path::PathBuf;
 use std::time::SystemTime;
 
-/// Writes ca.crt, tls.crt and tls.key for development into a directory. The authority's key is thrown away.
+use clap::Args;
+
+use super::exit::Exit;
+use crate::pki::development;
+
+/// Generate TLS certificates for development
+///
+/// Writes ca.crt, tls.crt and tls.key to a directory. The CA's private key is discarded.
 #[derive(Debug, Args)]
 pub struct Certs {
-    /// Directory to write into; made if missing
+    /// Directory to write the files to; created if it does not exist
     directory: PathBuf,
-    /// Host name or address that the certificate is for; may be given several times [default: localhost and its addresses]
+    /// Host name or IP address to issue the certificate for; can be repeated [default: localhost and its addresses]
     #[arg(long = "host", value_name = "NAME")]
     hosts: Vec<String>,
 }
 
 impl Certs {
-    /// Runs the command.
-    pub fn run(self) -> anyhow::Result<Done> {
-        let written = development::write(&self.directory, &self.hosts, SystemTime::now())?;
+    pub fn run(self) -> anyhow::Result<Exit> {
+        let files = development::write(&self.directory, &self.hosts, SystemTime::now())?;
         let mut out = io::stdout().lock();
-        for file in [&written.authority, &written.chain, &written.key] {
+        for file in [&files.authority, &files.chain, &files.key] {
             writeln!(out, "{}", file.display())?;
         }
-        Ok(Done::Well)
+        Ok(Exit::Success)
     }
 }

@@ -1,27 +1,26 @@
-//! A readable difference between two texts.
+//! A colored line diff, for `dkron-ha demo --full`.
+
+use std::io::{self, Write};
 
 use anstyle::{AnsiColor, Style};
 use similar::{ChangeTag, TextDiff};
-use std::io::{self, Write};
 
-/// Lines of context around a change.
-const CONTEXT: usize = 2;
+const CONTEXT_LINES: usize = 2;
 
-/// Writes what changed, line by line, with a little context. Colours pass through `out`, which strips them where nobody
-/// would see them.
+/// Writes the changed lines with some context. Always writes color codes, so `out` must strip them if it needs to.
 pub fn write(out: &mut impl Write, before: &str, after: &str) -> io::Result<()> {
-    let gone = Style::new().fg_color(Some(AnsiColor::Red.into()));
-    let new = Style::new().fg_color(Some(AnsiColor::Green.into()));
+    let removed = Style::new().fg_color(Some(AnsiColor::Red.into()));
+    let added = Style::new().fg_color(Some(AnsiColor::Green.into()));
     let dim = Style::new().dimmed();
     let diff = TextDiff::from_lines(before, after);
-    for (at, group) in diff.grouped_ops(CONTEXT).iter().enumerate() {
-        if at > 0 {
+    for (index, hunk) in diff.grouped_ops(CONTEXT_LINES).iter().enumerate() {
+        if index > 0 {
             writeln!(out, "{dim}    ⋮{dim:#}")?;
         }
-        for change in group.iter().flat_map(|operation| diff.iter_changes(operation)) {
+        for change in hunk.iter().flat_map(|operation| diff.iter_changes(operation)) {
             let (mark, style) = match change.tag() {
-                ChangeTag::Delete => ('-', gone),
-                ChangeTag::Insert => ('+', new),
+                ChangeTag::Delete => ('-', removed),
+                ChangeTag::Insert => ('+', added),
                 ChangeTag::Equal => (' ', dim),
             };
             writeln!(out, "{style}  {mark} {}{style:#}", change.value().trim_end_matches('\n'))?;

@@ -1,29 +1,29 @@
-//! Exit codes and last words.
+//! Turns the result of a command into an exit code and, on an error, a message on stderr.
 
 use std::io::{self, Write};
 use std::process::ExitCode;
 
-/// How a command ended, when nothing broke.
+/// The result of a command that ran to completion. clap uses exit code 2 for usage errors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Done {
-    /// Everything that was asked for: 0.
-    Well,
-    /// An object was refused, or a check found something: 1.
-    Refused,
-    /// A check found nothing, and could not ask everything: 3.
-    Unsure,
+pub enum Exit {
+    /// Exit code 0.
+    Success,
+    /// Exit code 1: an object was rejected, a check failed, or a cluster does not have exactly one leader.
+    Failure,
+    /// Exit code 3: no check failed, but some could not be run.
+    Inconclusive,
 }
 
-/// Turns a result into the process's exit code: 0 well, 1 refused or failed (2 is clap's, for usage).
-pub fn code(result: anyhow::Result<Done>) -> ExitCode {
+/// Prints the error, if there is one, and returns the process's exit code. An error is exit code 1.
+pub fn report(result: anyhow::Result<Exit>) -> ExitCode {
     match result {
-        Ok(Done::Well) => ExitCode::SUCCESS,
-        Ok(Done::Refused) => ExitCode::FAILURE,
-        Ok(Done::Unsure) => ExitCode::from(3),
-        // Whoever reads our output (`| head`) may stop; that is no failure of ours.
+        Ok(Exit::Success) => ExitCode::SUCCESS,
+        Ok(Exit::Failure) => ExitCode::FAILURE,
+        Ok(Exit::Inconclusive) => ExitCode::from(3),
+        // It is not an error if the reader closes the pipe early, as `head` does.
         Err(error) if is_broken_pipe(&error) => ExitCode::SUCCESS,
         Err(error) => {
-            // Where even this cannot be written, the code has to say it.
+            // If stderr cannot be written to, the exit code still reports the failure.
             _ = writeln!(io::stderr(), "dkron-ha: {error:#}");
             ExitCode::FAILURE
         }

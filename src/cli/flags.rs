@@ -1,76 +1,82 @@
-//! Flags that several commands share, and the settings they make.
+//! Flags that several commands share, and their conversion into [`Settings`].
 
-use crate::common::config::options::{Options, TABLE};
-use crate::common::config::settings::{Ports, Settings};
-use crate::common::names::{object, port};
 use clap::builder::{NonEmptyStringValueParser, TypedValueParser};
 use clap::error::ErrorKind;
 use clap::{Arg, ArgMatches, Args, Command, Error, FromArgMatches, ValueEnum};
 
-const HEADING: &str = "Installation";
+use crate::common::config::options::{Options, TABLE};
+use crate::common::config::settings::{Ports, Settings};
+use crate::common::names::{object, port};
 
-/// Whether the controller acts.
+pub const SERVER_HEADING: &str = "Server";
+const INSTALL_HEADING: &str = "Installation";
+const DEFAULTS_HEADING: &str = "Injection defaults (a pod's dkron-ha.io/<name> annotation takes precedence)";
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Act {
-    /// Where the cluster is watched
+pub enum ControllerMode {
+    /// Run the controller whenever StatefulSets are watched
     Auto,
-    /// No: people do it
+    /// Do not run it; apply the output of `dkron-ha manifests --for-namespace` yourself
     Never,
 }
 
-/// Server-wide settings.
+/// The settings of an installation, for `serve` and `manifests`.
 #[derive(Debug, Args)]
 pub struct SettingsFlags {
-    /// Namespace of dkron-ha itself; never injected
-    #[arg(short, long, env = "DKRON_HA_NAMESPACE", default_value = object::INSTALLATION, help_heading = HEADING)]
+    /// Namespace that dkron-ha is installed in; nothing in it is injected
+    #[arg(
+        short,
+        long,
+        env = "DKRON_HA_NAMESPACE",
+        default_value = object::INSTALLATION,
+        help_heading = INSTALL_HEADING
+    )]
     namespace: String,
-    /// Port of the webhook
-    #[arg(long, env = "DKRON_HA_WEBHOOK_PORT", default_value_t = port::WEBHOOK, help_heading = HEADING)]
+    /// HTTPS port for admission requests
+    #[arg(long, env = "DKRON_HA_WEBHOOK_PORT", default_value_t = port::WEBHOOK, help_heading = INSTALL_HEADING)]
     webhook_port: u16,
-    /// Port of metrics and probes
-    #[arg(long, env = "DKRON_HA_ADMIN_PORT", default_value_t = port::ADMIN, help_heading = HEADING)]
+    /// HTTP port for metrics and health probes
+    #[arg(long, env = "DKRON_HA_ADMIN_PORT", default_value_t = port::ADMIN, help_heading = INSTALL_HEADING)]
     admin_port: u16,
     #[command(flatten)]
     pods: PodFlags,
 }
 
-/// The settings that show in injected pods.
+/// The settings that affect injected pods.
 #[derive(Debug, Args)]
 pub struct PodFlags {
-    /// Port of the wrapper in dkron pods
-    #[arg(long, env = "DKRON_HA_WRAPPER_PORT", default_value_t = port::WRAPPER, help_heading = HEADING)]
+    /// Port that the wrapper listens on in dkron pods
+    #[arg(long, env = "DKRON_HA_WRAPPER_PORT", default_value_t = port::WRAPPER, help_heading = INSTALL_HEADING)]
     wrapper_port: u16,
-    /// Port of the label updater in dkron pods
-    #[arg(long, env = "DKRON_HA_LABEL_PORT", default_value_t = port::LABEL, help_heading = HEADING)]
+    /// Port that the sidecar listens on in dkron pods
+    #[arg(long, env = "DKRON_HA_LABEL_PORT", default_value_t = port::LABEL, help_heading = INSTALL_HEADING)]
     label_port: u16,
     #[command(flatten)]
     options: OptionFlags,
 }
 
 impl SettingsFlags {
-    /// The settings that the flags and the environment make.
-    pub fn settings(&self) -> Settings {
-        let below = self.pods.settings();
-        let ports = Ports { webhook: self.webhook_port, admin: self.admin_port, ..below.ports };
-        Settings { namespace: self.namespace.clone(), ports, ..below }
+    pub fn to_settings(&self) -> Settings {
+        let pod_settings = self.pods.to_settings();
+        let ports = Ports { webhook: self.webhook_port, admin: self.admin_port, ..pod_settings.ports };
+        Settings { namespace: self.namespace.clone(), ports, ..pod_settings }
     }
 }
 
 impl PodFlags {
-    /// The settings that the flags and the environment make, in an installation under the usual name.
-    pub fn settings(&self) -> Settings {
+    /// Builds settings with the default namespace, webhook port and admin port.
+    pub fn to_settings(&self) -> Settings {
         let ports = Ports { wrapper: self.wrapper_port, label: self.label_port, ..Ports::default() };
         Settings { ports, options: self.options.0.clone().over(&Options::builtin()), ..Settings::default() }
     }
 }
 
-/// A flag and a variable for each row of [`TABLE`]: the defaults of what a pod can say by annotation.
+/// One flag and environment variable per row of the options table. Each sets the default for a pod annotation.
 #[derive(Debug, Default)]
 pub struct OptionFlags(Options);
 
 impl Args for OptionFlags {
     fn augment_args(command: Command) -> Command {
-        let heading = "Defaults of annotations (dkron-ha.io/<name> on a pod goes first)";
         TABLE.iter().fold(command, |command, row| {
             let parser = NonEmptyStringValueParser::new()
                 .try_map(move |text| row.read(&mut Options::default(), &text).map(|()| text));
@@ -81,7 +87,7 @@ impl Args for OptionFlags {
                     .env(row.variable())
                     .value_name("VALUE")
                     .help(help)
-                    .help_heading(heading)
+                    .help_heading(DEFAULTS_HEADING)
                     .value_parser(parser),
             )
         })
@@ -96,14 +102,18 @@ impl FromArgMatches for OptionFlags {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, Error> {
         let mut flags = Self::default();
         flags.update_from_arg_matches(matches)?;
-        let all = flags.0.clone().over(&Options::builtin());
-        all.above_its_limit().map_or(Ok(flags), |fault| Err(Error::raw(ErrorKind::ValueValidation, fault + "\n")))
+        // A resource request must not exceed its limit, even if one of the two is a default.
+        let effective = flags.0.clone().over(&Options::builtin());
+        match effective.above_its_limit() {
+            Some(message) => Err(Error::raw(ErrorKind::ValueValidation, message + "\n")),
+            None => Ok(flags),
+        }
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), Error> {
         for row in TABLE {
             if let Some(text) = matches.get_one::<String>(row.name) {
-                // The parser has read it once already.
+                // The flag's value parser has already validated this text, so an error is not expected.
                 row.read(&mut self.0, text).map_err(|error| Error::raw(ErrorKind::ValueValidation, error))?;
             }
         }

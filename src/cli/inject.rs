@@ -1,31 +1,34 @@
-//! `dkron-ha inject`: the webhook's engine on files.
+//! `dkron-ha inject`: runs the webhook's injection engine on manifest files.
 
-use super::exit::Done;
+use std::io::{self, Read as _, Write as _};
+use std::path::{Path, PathBuf};
+
+use anyhow::Context as _;
+use clap::Args;
+
+use super::exit::Exit;
 use super::flags::PodFlags;
 use crate::cli::offline::{Act, Played, Shared, Stage, play};
 use crate::common::k8s::manifest::{self, Document};
 use crate::injection::Engine;
 use crate::webhook::admission::{ReviewError, Reviewer};
-use anyhow::Context as _;
-use clap::Args;
-use std::io::{self, Read as _, Write as _};
-use std::path::{Path, PathBuf};
 
-/// Injects manifests from files. Reads YAML or JSON as kubectl reads it, asks the engine what the API server would ask it,
-/// and writes what the cluster would store. Comments are lost; the order is kept. A refused object is left out, its
-/// refusal goes to standard error, and the exit code is 1.
+/// Inject dkron-ha into manifest files, as the webhook would
+///
+/// Reads YAML or JSON and prints the objects as the API server would store them. Their order is kept, but comments are
+/// lost. If an object is rejected, it is omitted, the reason is printed to stderr, and the exit code is 1.
 #[derive(Debug, Args)]
 pub struct Inject {
-    /// File to read, - for standard input; may be given several times
+    /// Manifest file to inject, or - for stdin; can be repeated
     #[arg(short, long = "filename", value_name = "FILE", required = true)]
     filename: Vec<PathBuf>,
-    /// Namespace of objects that name none
+    /// Namespace for objects that do not specify one
     #[arg(short, long, value_name = "NAME", default_value = "default")]
     namespace: String,
-    /// Show the pods that controllers would make, too
+    /// Also print the pods that Kubernetes would create for each workload
     #[arg(long)]
     pods: bool,
-    /// Say on standard error what was understood of each object, and who says it
+    /// Print each object's effective settings and their sources to stderr
     #[arg(long)]
     explain: bool,
     #[command(flatten)]
@@ -33,67 +36,78 @@ pub struct Inject {
 }
 
 impl Inject {
-    /// Runs the command.
-    pub fn run(self) -> anyhow::Result<Done> {
-        let documents = read(&self.filename)?;
+    pub fn run(self) -> anyhow::Result<Exit> {
+        let documents = read_documents(&self.filename)?;
         let clusters = Shared::default();
-        let engine = Engine::new(self.settings.settings(), Box::new(clusters.clone()));
-        let explain = |act: &Act| self.explain.then(|| engine.explain(&act.namespace, &act.before.json)).flatten();
-        let stage = Stage { namespace: self.namespace, pods: self.pods, clusters };
-        let mut ask = |review: &str| -> Result<Vec<u8>, ReviewError> {
-            engine.review(review.as_bytes()).map(|reviewed| reviewed.body)
+        let engine = Engine::new(self.settings.to_settings(), Box::new(clusters.clone()));
+        let explain =
+            |record: &Act| self.explain.then(|| engine.explain(&record.namespace, &record.before.json)).flatten();
+        let cluster = Stage { namespace: self.namespace, pods: self.pods, clusters };
+        let mut call_webhook = |request: &str| -> Result<Vec<u8>, ReviewError> {
+            engine.review(request.as_bytes()).map(|response| response.body)
         };
-        let played = play(&documents, &stage, &mut ask)?;
-        let done = report(played.iter().flat_map(|played| &played.acts), explain)?;
-        let stored: Vec<Document> = played.into_iter().flat_map(stored).collect();
-        io::stdout().write_all(manifest::write(&stored)?.as_bytes()).context("standard output")?;
-        Ok(done)
+        let applied = play(&documents, &cluster, &mut call_webhook)?;
+        let exit = print_diagnostics(applied.iter().flat_map(|document| &document.acts), explain)?;
+        let output: Vec<Document> = applied.into_iter().flat_map(output_documents).collect();
+        io::stdout().write_all(manifest::write(&output)?.as_bytes()).context("standard output")?;
+        Ok(exit)
     }
 }
 
-/// Reads all documents of the files, in order.
-pub fn read(files: &[PathBuf]) -> anyhow::Result<Vec<Document>> {
+/// Reads all documents from the files, in order.
+pub fn read_documents(files: &[PathBuf]) -> anyhow::Result<Vec<Document>> {
     let mut documents = Vec::new();
     for file in files {
-        let (name, text) = content(file)?;
-        documents.extend(manifest::read(&text).context(name)?);
+        let input = read_input(file)?;
+        documents.extend(manifest::read(&input.bytes).context(input.name)?);
     }
     Ok(documents)
 }
 
-/// What messages call a file, and its bytes; `-` is standard input.
-pub fn content(file: &Path) -> anyhow::Result<(String, Vec<u8>)> {
+/// The contents of a `--filename` argument.
+pub struct InputFile {
+    /// The name to use in error messages.
+    pub name: String,
+    pub bytes: Vec<u8>,
+}
+
+/// Reads a file, or stdin if the path is `-`.
+pub fn read_input(file: &Path) -> anyhow::Result<InputFile> {
     if file.as_os_str() == "-" {
-        let mut text = Vec::new();
-        io::stdin().read_to_end(&mut text).context("standard input")?;
-        return Ok(("standard input".to_owned(), text));
+        let mut bytes = Vec::new();
+        io::stdin().read_to_end(&mut bytes).context("standard input")?;
+        return Ok(InputFile { name: "standard input".to_owned(), bytes });
     }
     let name = file.display().to_string();
-    Ok((name.clone(), std::fs::read(file).context(name)?))
+    let bytes = std::fs::read(file).with_context(|| name.clone())?;
+    Ok(InputFile { name, bytes })
 }
 
-/// A document, and the pods that were previewed for it.
-fn stored(played: Played) -> Vec<Document> {
-    let previews = played.acts.into_iter().filter(|act| act.preview && act.admitted.refusal.is_none());
-    let previews = previews.map(|act| Document { json: act.admitted.json, ..act.before });
-    played.document.into_iter().chain(previews).collect()
+/// Returns the stored document followed by its pod previews, without anything that was rejected.
+fn output_documents(applied: Played) -> Vec<Document> {
+    let previews = applied.acts.into_iter().filter(Act::is_admitted_pod_preview);
+    let previews = previews.map(|record| Document { json: record.admitted.json, ..record.before });
+    applied.document.into_iter().chain(previews).collect()
 }
 
-/// Prints warnings and refusals to standard error, as kubectl would.
-fn report<'a>(acts: impl Iterator<Item = &'a Act>, explain: impl Fn(&Act) -> Option<String>) -> io::Result<Done> {
-    let mut done = Done::Well;
+/// Prints explanations, warnings and rejections to stderr. Returns [`Exit::Failure`] if an object was rejected.
+fn print_diagnostics<'a>(
+    records: impl Iterator<Item = &'a Act>,
+    explain: impl Fn(&Act) -> Option<String>,
+) -> io::Result<Exit> {
+    let mut exit = Exit::Success;
     let mut out = io::stderr().lock();
-    for act in acts {
-        if let Some(table) = explain(act) {
-            write!(out, "{}: {table}", act.title)?;
+    for record in records {
+        if let Some(table) = explain(record) {
+            write!(out, "{}: {table}", record.title)?;
         }
-        for warning in &act.admitted.warnings {
-            writeln!(out, "Warning: {}: {warning}", act.title)?;
+        for warning in &record.admitted.warnings {
+            writeln!(out, "Warning: {}: {warning}", record.title)?;
         }
-        if let Some(refusal) = &act.admitted.refusal {
-            done = Done::Refused;
-            writeln!(out, "Error: line {}: {} is refused: {refusal}", act.line, act.title)?;
+        if let Some(rejection) = &record.admitted.refusal {
+            exit = Exit::Failure;
+            writeln!(out, "Error: line {}: {} was rejected: {rejection}", record.line, record.title)?;
         }
     }
-    Ok(done)
+    Ok(exit)
 }

@@ -1,4 +1,4 @@
-//! `dkron-ha jobs`: a cluster's jobs into a file, and back.
+//! `dkron-ha jobs`: exports a dkron cluster's jobs to a file, and restores them from one.
 
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
@@ -8,18 +8,20 @@ use clap::{Args, Subcommand};
 use k8s_openapi::api::core::v1::Secret;
 use kube::Client;
 
-use super::exit::Done;
-use super::inject::content;
+use super::exit::Exit;
+use super::inject::read_input;
 use super::kubernetes::ClusterFlags;
-use super::progress::showing;
-use crate::cli::api_client::{self, Proxy};
+use super::progress::with_progress;
+use crate::cli::api_client::{self, PodProxy};
 use crate::common::diagnostics;
 use crate::common::k8s::manifest;
 use crate::common::names::object;
 use crate::job_backup::copies::{self, Version};
 use crate::job_backup::{Problem, dkron, list, order};
 
-/// Jobs into a file and back, through the API server. The format is dkron's own; executions are not part of it.
+/// Export or restore the jobs of a dkron cluster
+///
+/// Reaches dkron through the Kubernetes API server. Jobs are in dkron's own JSON format. Executions are not included.
 #[derive(Debug, Args)]
 pub struct Jobs {
     #[command(subcommand)]
@@ -30,71 +32,77 @@ pub struct Jobs {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Print all jobs, with the passwords that they hold
+    /// Print all jobs as JSON, including any passwords in them
     Export {
-        /// The StatefulSet, or the name that bare pods share [default: the only one of the namespace]
+        /// Name of the StatefulSet, or the cluster name of bare pods [default: the only cluster in the namespace]
         set: Option<String>,
-        /// Read the copy in the Secret dkron-ha-jobs: no server has to run
-        #[arg(long, value_name = "WHICH", num_args = 0..=1, require_equals = true, default_missing_value = "latest")]
+        /// Read the job backup in the Secret dkron-ha-jobs instead, which works even if no server is running
+        #[arg(long, value_name = "VERSION", num_args = 0..=1, require_equals = true, default_missing_value = "latest")]
         copy: Option<Version>,
     },
-    /// Create the jobs of a file in a cluster that has none
+    /// Create the jobs from a file in a cluster that has no jobs
     Restore {
-        /// The StatefulSet, or the name that bare pods share [default: the only one of the namespace]
+        /// Name of the StatefulSet, or the cluster name of bare pods [default: the only cluster in the namespace]
         set: Option<String>,
-        /// What `jobs export` or dkron's GET /v1/jobs gave, - for standard input
+        /// Output of `jobs export` or of dkron's GET /v1/jobs, or - for stdin
         #[arg(short, long = "filename", value_name = "FILE")]
         filename: PathBuf,
-        /// Also where the cluster has jobs: add those that it lacks, and change none
+        /// Allow a cluster that already has jobs: create the missing jobs and leave existing ones unchanged
         #[arg(long)]
         missing: bool,
     },
 }
 
 impl Jobs {
-    /// Runs the command.
-    pub fn run(self) -> anyhow::Result<Done> {
+    pub fn run(self) -> anyhow::Result<Exit> {
         match &self.command {
-            Command::Export { set, copy } => {
-                let packed = self.cluster.run(async |client| {
-                    if let Some(version) = copy {
-                        return copied(client, set.as_deref(), *version).await;
-                    }
-                    let leader = Proxy::to_leader(&client, set.as_deref()).await?;
-                    Ok(showing("reading the jobs", dkron::read(&leader, usize::MAX)).await?.packed)
-                })?;
-                io::stdout().write_all(&list::unpack(&packed, usize::MAX)?).context("standard output")?;
-            }
+            Command::Export { set, copy } => self.export(set.as_deref(), *copy)?,
             Command::Restore { set, filename, missing } => self.restore(set.as_deref(), filename, *missing)?,
         }
-        Ok(Done::Well)
+        Ok(Exit::Success)
     }
 
-    fn restore(&self, set: Option<&str>, file: &Path, missing: bool) -> anyhow::Result<()> {
-        let (name, bytes) = content(file)?;
-        let text = manifest::decoded(&bytes).with_context(|| name.clone())?;
-        let jobs = order::ordered(text.trim_start_matches('\u{feff}').as_bytes()).context(name)?;
-        self.cluster.run(async |client| {
-            let leader = Proxy::to_leader(&client, set).await?;
-            let there = dkron::read(&leader, usize::MAX).await?.names;
-            let has_jobs = format!("{} are there, and --missing adds the others", there.len());
-            ensure!(missing || there.is_empty(), Problem::new(diagnostics::CLUSTER_HAS_JOBS, has_jobs));
-            let refused = showing("creating the jobs", dkron::restore(&leader, &jobs, &there))
+    fn export(&self, set: Option<&str>, backup_version: Option<Version>) -> anyhow::Result<()> {
+        let compressed = self.cluster.with_client(async |client| {
+            if let Some(version) = backup_version {
+                return read_backup(client, set, version).await;
+            }
+            let leader = PodProxy::to_leader(&client, set).await?;
+            Ok(with_progress("Reading jobs", dkron::read(&leader, usize::MAX)).await?.packed)
+        })?;
+        io::stdout().write_all(&list::unpack(&compressed, usize::MAX)?).context("standard output")
+    }
+
+    fn restore(&self, set: Option<&str>, file: &Path, allow_existing: bool) -> anyhow::Result<()> {
+        let input = read_input(file)?;
+        let json = manifest::decoded(&input.bytes).with_context(|| input.name.clone())?;
+        let json_without_bom = json.trim_start_matches('\u{feff}');
+        let jobs = order::ordered(json_without_bom.as_bytes()).with_context(|| input.name.clone())?;
+        self.cluster.with_client(async |client| {
+            let leader = PodProxy::to_leader(&client, set).await?;
+            let existing = dkron::read(&leader, usize::MAX).await?.names;
+            let detail = format!("found {} jobs; use --missing to create only the missing ones", existing.len());
+            ensure!(allow_existing || existing.is_empty(), Problem::new(diagnostics::CLUSTER_HAS_JOBS, detail));
+            let rejected = with_progress("Creating jobs", dkron::restore(&leader, &jobs, &existing))
                 .await
-                .context("interrupted; --missing goes on")?;
-            let left = jobs.iter().filter(|job| there.contains(&*job.name)).count();
-            writeln!(io::stdout(), "{} jobs created, {left} were there", jobs.len() - left - refused.len())?;
-            dkron::refusal(&refused).map_or(Ok(()), |problem| Err(problem.into()))
+                .context("the restore was interrupted; run it again with --missing to continue")?;
+            let skipped = jobs.iter().filter(|job| existing.contains(&*job.name)).count();
+            let created = jobs.len() - skipped - rejected.len();
+            writeln!(io::stdout(), "{created} jobs created, {skipped} already existed")?;
+            dkron::refusal(&rejected).map_or(Ok(()), |problem| Err(problem.into()))
         })
     }
 }
 
-/// Whosever it is: a person may take what a label updater refuses.
-async fn copied(client: Client, set: Option<&str>, version: Version) -> anyhow::Result<Vec<u8>> {
-    let what = format!("cluster with such a copy in the Secret {}/{}", client.default_namespace(), object::JOBS);
-    let path = format!("/api/v1/namespaces/{}/secrets/{}", client.default_namespace(), object::JOBS);
-    let mut data = serde_json::from_value::<Secret>(api_client::get(&client, &path).await?)?.data.unwrap_or_default();
-    let found = data.keys().filter_map(|key| key.strip_suffix(&copies::key("", version))).collect();
-    let cluster = api_client::choose(set, &found, &what)?;
+/// Reads a compressed job backup from the Secret. Unlike the sidecar, this does not check which cluster wrote the
+/// backup, so that a user can recover one that the sidecar refuses to restore.
+async fn read_backup(client: Client, set: Option<&str>, version: Version) -> anyhow::Result<Vec<u8>> {
+    let namespace = client.default_namespace();
+    let secret = api_client::get(&client, &format!("/api/v1/namespaces/{namespace}/secrets/{}", object::JOBS)).await?;
+    let mut data = serde_json::from_value::<Secret>(secret)?.data.unwrap_or_default();
+    let key_suffix = copies::key("", version);
+    let clusters = data.keys().filter_map(|key| key.strip_suffix(&key_suffix)).collect();
+    let description = format!("cluster with that backup version in Secret {namespace}/{}", object::JOBS);
+    let cluster = api_client::select_cluster(set, &clusters, &description)?;
     Ok(data.remove(&copies::key(&cluster, version)).unwrap_or_default().0)
 }

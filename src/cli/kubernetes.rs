@@ -1,4 +1,4 @@
-//! Which cluster a person means, said as to kubectl.
+//! The kubectl-style flags that select a Kubernetes cluster and namespace, and the client that is built from them.
 
 use std::path::PathBuf;
 
@@ -10,41 +10,44 @@ use tokio::runtime::Builder;
 
 use crate::pki::install_provider;
 
-/// kubectl's flags.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Cluster")]
 pub struct ClusterFlags {
-    /// The kubeconfig file [default: $KUBECONFIG, or ~/.kube/config]
+    /// Path to the kubeconfig file [default: $KUBECONFIG, or ~/.kube/config]
     #[arg(long, global = true, value_name = "FILE")]
     kubeconfig: Option<PathBuf>,
-    /// The context of the kubeconfig [default: its current one]
+    /// Name of the kubeconfig context to use [default: the current context]
     #[arg(long, global = true, value_name = "NAME")]
     context: Option<String>,
-    /// The namespace of dkron
+    /// Namespace that dkron runs in
     #[arg(short, long, global = true, value_name = "NAME")]
     pub namespace: Option<String>,
 }
 
 impl ClusterFlags {
-    /// Does something with a client whose default namespace is the one that is meant.
-    pub fn run<T>(&self, work: impl AsyncFnOnce(Client) -> anyhow::Result<T>) -> anyhow::Result<T> {
+    /// Runs `work` on a new runtime, with a client whose default namespace is `--namespace` or that of the context.
+    pub fn with_client<T>(&self, work: impl AsyncFnOnce(Client) -> anyhow::Result<T>) -> anyhow::Result<T> {
         install_provider();
         Builder::new_current_thread().enable_all().build()?.block_on(async {
-            let mut config = self.config().await.context("no cluster to ask; name one with --kubeconfig")?;
+            let mut config = self
+                .load_config()
+                .await
+                .context("failed to load the Kubernetes configuration; check --kubeconfig and --context")?;
             config.default_namespace = self.namespace.clone().unwrap_or(config.default_namespace);
-            // A pod that does not answer comes as 503, which kube would try again for minutes.
+            // The pod proxy returns 503 for an unreachable pod, which kube would otherwise retry for minutes.
             config.default_retry = false;
             work(Client::try_from(config)?).await
         })
     }
 
-    async fn config(&self) -> anyhow::Result<Config> {
+    /// Loads the kubeconfig. If that fails and no flag asked for it, falls back to the in-cluster configuration.
+    async fn load_config(&self) -> anyhow::Result<Config> {
         let options = KubeConfigOptions { context: self.context.clone(), ..KubeConfigOptions::default() };
-        let read = match &self.kubeconfig {
+        let loaded = match &self.kubeconfig {
             Some(file) => Kubeconfig::read_from(file),
             None => Kubeconfig::read(),
         };
-        match read {
+        match loaded {
             Ok(kubeconfig) => Ok(Config::from_custom_kubeconfig(kubeconfig, &options).await?),
             Err(error) if self.kubeconfig.is_none() && self.context.is_none() => {
                 Config::incluster().map_err(|_| anyhow::anyhow!("{error}"))

@@ -1,35 +1,39 @@
-//! `dkron-ha label`: the sidecar.
+//! `dkron-ha label`: runs the sidecar.
 
-use super::exit::Done;
-use super::log;
-use crate::pki::install_provider;
-use crate::sidecar::{self, LabelConfig};
-use crate::webhook::server::Shutdown;
 use clap::Args;
 use rustix::thread::disable_transparent_huge_pages;
 use tokio::runtime::Builder;
 
-/// Keeps the label dkron-ha.io/leader of this pod true. Everything comes from the pod: its variables, and the token of its account.
+use super::exit::Exit;
+use super::log::LogFlags;
+use crate::pki::install_provider;
+use crate::sidecar::{self, LabelConfig};
+use crate::webhook::server::Shutdown;
+
+/// Run the sidecar of a dkron server pod
+///
+/// Keeps the pod's dkron-ha.io/leader label up to date, publishes Events and backs up the jobs, until SIGTERM or
+/// SIGINT. It is configured by the pod's environment variables, and uses the pod's service account.
 #[derive(Debug, Args)]
 pub struct Label {
     #[command(flatten)]
-    log: log::LogFlags,
+    log: LogFlags,
 }
 
 impl Label {
-    /// Runs until SIGTERM or SIGINT.
-    pub fn run(self) -> anyhow::Result<Done> {
-        // In an outage of the API server it would have an error for every attempt.
-        self.log.start_without("kube_client")?;
-        // A page of 2 MiB for a few KiB, thrice, is a third of all that it needs. Without effect where the kernel has none.
+    pub fn run(self) -> anyhow::Result<Exit> {
+        // During an API server outage, kube's client would log an error for every attempt.
+        self.log.init_silencing("kube_client")?;
+        // Three 2 MiB huge pages, each holding a few KiB, would be a third of the sidecar's memory. The call has no
+        // effect on a kernel without transparent huge pages.
         let _ = disable_transparent_huge_pages(true);
-        // kube's client takes the provider of the process.
+        // kube's client uses the process-wide rustls crypto provider.
         install_provider();
         Builder::new_current_thread().enable_all().build()?.block_on(async {
             let config = LabelConfig::in_cluster(|name| std::env::var(name).ok()).await?;
             let mut shutdown = Shutdown::on_signals()?;
             sidecar::run(config, async move { shutdown.drain().await }).await?;
-            Ok(Done::Well)
+            Ok(Exit::Success)
         })
     }
 }

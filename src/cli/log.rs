@@ -1,16 +1,25 @@
-//! How programs log: text for people, JSON for collectors, to standard error.
+//! The logging flags and logger setup of the long-running commands. Logs go to stderr, as text or JSON.
+
+use std::io::{self, IsTerminal as _};
 
 use clap::{Args, ValueEnum};
-use std::io::IsTerminal as _;
 use tracing_subscriber::EnvFilter;
 
-/// Flags of logging.
+const LEVELS: [&str; 6] = ["error", "warn", "info", "debug", "trace", "off"];
+
 #[derive(Debug, Args)]
 pub struct LogFlags {
-    /// What to log: error, warn, info, debug, trace, off, or directives by module (MODULE=LEVEL,…)
-    #[arg(long, env = "DKRON_HA_LOG", default_value = "info", value_name = "FILTER", help_heading = "Logging", value_parser = filter)]
+    /// Log level (error, warn, info, debug, trace or off), or comma-separated MODULE=LEVEL directives
+    #[arg(
+        long,
+        env = "DKRON_HA_LOG",
+        default_value = "info",
+        value_name = "FILTER",
+        help_heading = "Logging",
+        value_parser = parse_filter
+    )]
     log: String,
-    /// How to write it
+    /// Log format
     #[arg(long, env = "DKRON_HA_LOG_FORMAT", default_value = "text", help_heading = "Logging")]
     log_format: LogFormat,
 }
@@ -21,39 +30,42 @@ enum LogFormat {
     Json,
 }
 
-/// A filter as the library reads it, but for a bare word that is no level: the library takes that for a module, and a
-/// misspelt level would silence everything.
-fn filter(text: &str) -> Result<String, String> {
-    let levels = ["error", "warn", "info", "debug", "trace", "off"];
-    if let Some(word) = text.split(',').find(|part| !part.contains('=') && !levels.contains(&part.trim())) {
-        return Err(format!("{word:?} is none of {}", levels.join(", ")));
+/// Validates a filter, and translates the module names of earlier releases in it.
+///
+/// A directive without `=` must be a level. [`EnvFilter`] would take any other word as a module name, so a misspelled
+/// level would silence all logs.
+fn parse_filter(filter: &str) -> Result<String, String> {
+    let is_unknown_level = |directive: &&str| !directive.contains('=') && !LEVELS.contains(&directive.trim());
+    if let Some(level) = filter.split(',').find(is_unknown_level) {
+        return Err(format!("unknown log level {level:?}; expected one of {}", LEVELS.join(", ")));
     }
-    EnvFilter::builder().parse(text).map_err(|error| error.to_string())?;
-    Ok(super::log_targets::translate(text))
+    EnvFilter::builder().parse(filter).map_err(|error| error.to_string())?;
+    Ok(super::log_targets::translate(filter))
 }
 
 impl LogFlags {
-    /// Starts logging; once in a process.
+    /// Installs the global logger. Call at most once per process.
     ///
     /// # Errors
-    /// A filter that cannot be read.
-    pub fn start(&self) -> anyhow::Result<()> {
-        self.start_with(EnvFilter::builder().parse(&self.log)?);
+    /// Fails if the filter is invalid.
+    pub fn init(&self) -> anyhow::Result<()> {
+        self.init_with_filter(EnvFilter::builder().parse(&self.log)?);
         Ok(())
     }
 
-    /// The same without a library whose errors the program tells itself, unless a directive names it.
+    /// Like [`Self::init`], but silences the crate `library` unless `--log` has a directive for it. Use this if the
+    /// program already reports that crate's errors.
     ///
     /// # Errors
-    /// A filter that cannot be read.
-    pub fn start_without(&self, library: &str) -> anyhow::Result<()> {
-        self.start_with(EnvFilter::builder().parse(format!("{library}=off,{}", self.log))?);
+    /// Fails if the filter is invalid.
+    pub fn init_silencing(&self, library: &str) -> anyhow::Result<()> {
+        self.init_with_filter(EnvFilter::builder().parse(format!("{library}=off,{}", self.log))?);
         Ok(())
     }
 
-    fn start_with(&self, filter: EnvFilter) {
-        let colours = std::io::stderr().is_terminal();
-        let logger = tracing_subscriber::fmt().with_env_filter(filter).with_ansi(colours).with_writer(std::io::stderr);
+    fn init_with_filter(&self, filter: EnvFilter) {
+        let use_color = io::stderr().is_terminal();
+        let logger = tracing_subscriber::fmt().with_env_filter(filter).with_ansi(use_color).with_writer(io::stderr);
         match self.log_format {
             LogFormat::Text => logger.init(),
             LogFormat::Json => logger.json().init(),

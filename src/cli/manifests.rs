@@ -1,15 +1,5 @@
-//! `dkron-ha manifests`: everything to install.
+//! `dkron-ha manifests`: prints the installation manifests, or writes them as a kustomize base.
 
-use super::exit::Done;
-use super::flags::{Act, SettingsFlags};
-use crate::common::k8s::manifest::{self, Document, Format};
-use crate::common::names::object;
-use crate::install::{self, API_SERVER_PORTS, Allowed, ApiServers, Certificates, Guard, Install, Pem};
-use crate::pki::files::{AUTHORITY_FILE, CHAIN_FILE, KEY_FILE};
-use crate::pki::{Bundle, Pair, service_names};
-use anyhow::{Context as _, bail};
-use clap::{Args, ValueEnum};
-use serde_json::{Value, json};
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write as _};
 use std::net::IpAddr;
@@ -17,165 +7,190 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-/// Prints everything that installs dkron-ha in a cluster, for `kubectl apply -f -`.
+use anyhow::{Context as _, bail};
+use clap::{Args, ValueEnum};
+use serde_json::{Value, json};
+
+use super::exit::Exit;
+use super::flags::{ControllerMode, SettingsFlags};
+use crate::common::k8s::manifest::{self, Document, Format};
+use crate::common::names::object;
+use crate::install::{self, API_SERVER_PORTS, AllowedTraffic, ApiServers, Certificates, Guard, Install, Pem};
+use crate::pki::files::{AUTHORITY_FILE, CHAIN_FILE, KEY_FILE};
+use crate::pki::{Bundle, Pair, service_names};
+
+/// Print the manifests that install dkron-ha
+///
+/// To install, run: dkron-ha manifests --image IMAGE | kubectl apply -f -
 #[derive(Debug, Args)]
 pub struct Manifests {
-    /// Print the accounts and rights of the dkron pods of one namespace instead
+    /// Instead of the installation, print the service accounts, role bindings and job backup Secret that dkron pods
+    /// need in this namespace
     #[arg(long, value_name = "NAMESPACE", conflicts_with_all = ["certificates", "cert_dir", "directory"])]
     for_namespace: Option<String>,
-    /// With --for-namespace: print the policies that dkron needs where this direction is denied by default, and no accounts
+    /// With --for-namespace: print only the network policies that dkron needs if the namespace denies this traffic by
+    /// default
     #[arg(long, value_name = "DIRECTION", requires = "for_namespace", conflicts_with = "no_network_policy")]
     network_policies: Option<Direction>,
-    /// Where the webhook gets its certificate [default: files with --cert-dir, else self]
+    /// Source of the webhook's serving certificate [default: files if --cert-dir is set, otherwise self]
     #[arg(long, value_name = "SOURCE")]
-    certificates: Option<Source>,
-    /// Directory with ca.crt, tls.crt and tls.key: adds the Secret that the Deployment mounts, and the caBundle
+    certificates: Option<CertificateMode>,
+    /// Directory that contains ca.crt, tls.crt and tls.key, from which to generate the TLS Secret and the caBundle
     #[arg(long, value_name = "DIR")]
     cert_dir: Option<PathBuf>,
-    /// What becomes of servers that nobody injects, should the registration be gone
+    /// What to do with dkron server pods that miss injection, for example because the webhook configuration was deleted
     #[arg(long, value_name = "ACTION", value_enum, default_value_t = Guard::Deny)]
     guard: Guard,
-    /// Whether the controller makes what dkron pods need; never leaves its rights out too
-    #[arg(long, value_name = "WHETHER", value_enum, default_value_t = Act::Auto)]
-    controller: Act,
-    /// Replicas of the webhook; with 1 there is no disruption budget
-    #[arg(long, value_name = "COUNT", default_value_t = install::REPLICAS, value_parser = clap::value_parser!(u32).range(1..))]
+    /// Whether to run the controller, which creates the objects that dkron pods need; "never" also omits its RBAC rules
+    #[arg(long, value_name = "MODE", value_enum, default_value_t = ControllerMode::Auto)]
+    controller: ControllerMode,
+    /// Number of webhook replicas; a single replica gets no PodDisruptionBudget
+    #[arg(
+        long,
+        value_name = "COUNT",
+        default_value_t = install::DEFAULT_REPLICAS,
+        value_parser = clap::value_parser!(u32).range(1..)
+    )]
     replicas: u32,
     /// Priority class of the webhook's pods, such as system-cluster-critical
     #[arg(long, value_name = "NAME")]
     priority_class: Option<String>,
-    /// Leave out the policy that narrows the network of its pods
+    /// Omit the network policy for the webhook's pods
     #[arg(long, conflicts_with = "api_server_port")]
     no_network_policy: bool,
-    /// Port at which pods may reach API servers; may be repeated [default: 443, 6443, 8443, 16443]
+    /// API server port to allow in network policies; can be repeated [default: 443, 6443, 8443, 16443]
     #[arg(long, value_name = "PORT")]
     api_server_port: Vec<u16>,
-    /// With --network-policies: address or CIDR of API servers; may be repeated [default: any]
-    #[arg(long, value_name = "ADDRESS", requires = "network_policies", value_parser = cidr)]
+    /// With --network-policies: API server IP address or CIDR to allow; can be repeated [default: any]
+    #[arg(long, value_name = "ADDRESS", requires = "network_policies", value_parser = parse_cidr)]
     api_server_address: Vec<String>,
-    /// Write a kustomize base into this directory instead of printing
+    /// Write a kustomize base to this directory instead of printing the manifests
     #[arg(long, value_name = "DIR")]
     directory: Option<PathBuf>,
     #[command(flatten)]
     settings: SettingsFlags,
 }
 
-/// What the webhook can be installed with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Source {
-    /// An authority that it keeps in a Secret of its own
+enum CertificateMode {
+    /// Use the built-in CA, which the webhook stores in a Secret
     #[value(name = "self")]
-    Own,
-    /// A Secret that is mounted: made of --cert-dir, or somebody else's, such as cert-manager's
+    BuiltInCa,
+    /// Mount the Secret dkron-ha-tls, which is generated from --cert-dir or provided by you
     Files,
-    /// The same Secret, with what asks cert-manager for it
+    /// Mount the Secret dkron-ha-tls, and add the objects that make cert-manager issue it
     CertManager,
 }
 
-/// What a namespace denies unless a policy allows it.
+/// The traffic that a namespace denies by default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Direction {
-    /// What comes in
+    /// Incoming traffic
     Ingress,
-    /// What goes out
+    /// Outgoing traffic
     Egress,
-    /// Either
+    /// Incoming and outgoing traffic
     Both,
 }
 
 impl Manifests {
-    /// Runs the command.
-    pub fn run(self) -> anyhow::Result<Done> {
-        let settings = self.settings.settings();
+    pub fn run(self) -> anyhow::Result<Exit> {
+        let settings = self.settings.to_settings();
         let ports = if self.api_server_port.is_empty() { API_SERVER_PORTS.to_vec() } else { self.api_server_port };
         if let Some(namespace) = &self.for_namespace {
-            let Some(direction) = self.network_policies else { return print(install::for_namespace(namespace)) };
-            let api_servers = ApiServers { ports, addresses: self.api_server_address };
-            let allowed = Allowed {
+            let Some(direction) = self.network_policies else {
+                return print_objects(install::for_namespace(namespace));
+            };
+            let api_servers = ApiServers { ports, cidrs: self.api_server_address };
+            let allowed = AllowedTraffic {
                 ingress: direction != Direction::Egress,
                 egress: (direction != Direction::Ingress).then_some(api_servers),
-                wrapper: settings.ports.wrapper,
+                wrapper_port: settings.ports.wrapper,
             };
-            return print(install::policies_for_namespace(namespace, &allowed));
+            return print_objects(install::network_policies(namespace, &allowed));
         }
         let certificates = match (self.certificates, self.cert_dir.as_deref()) {
-            (Some(Source::Own | Source::CertManager), Some(_)) => {
-                bail!("--cert-dir is for --certificates=files; leave one of them out")
+            (Some(CertificateMode::BuiltInCa | CertificateMode::CertManager), Some(_)) => {
+                bail!("--cert-dir can only be used with --certificates=files; remove one of the two flags")
             }
-            (Some(Source::CertManager), None) => Certificates::CertManager,
-            (Some(Source::Own) | None, None) => Certificates::Own,
-            (Some(Source::Files), None) => Certificates::Files(None),
-            (Some(Source::Files) | None, Some(dir)) => Certificates::Files(Some(read(dir, &settings.namespace)?)),
+            (Some(CertificateMode::CertManager), None) => Certificates::CertManager,
+            (Some(CertificateMode::BuiltInCa) | None, None) => Certificates::BuiltInCa,
+            (Some(CertificateMode::Files), None) => Certificates::Files(None),
+            (Some(CertificateMode::Files) | None, Some(directory)) => {
+                Certificates::Files(Some(load_certificates(directory, &settings.namespace)?))
+            }
         };
         let objects = install::installation(&Install {
             settings,
             certificates,
             guard: self.guard,
-            controller: self.controller == Act::Auto,
+            controller: self.controller == ControllerMode::Auto,
             replicas: self.replicas,
             priority_class: self.priority_class,
             network_policy: (!self.no_network_policy).then_some(ports),
         });
         match &self.directory {
-            Some(directory) => write_base(directory, &objects),
-            None => print(objects),
+            Some(directory) => write_kustomize_base(directory, &objects),
+            None => print_objects(objects),
         }
     }
 }
 
-/// An address, or a block of them, as a policy names it.
-fn cidr(text: &str) -> Result<String, &'static str> {
-    const WRONG: &str = "neither an IP address nor ADDRESS/PREFIX";
+/// Parses an IP address or a CIDR block, and returns it in CIDR notation.
+fn parse_cidr(text: &str) -> Result<String, &'static str> {
+    const INVALID: &str = "expected an IP address or a CIDR block, such as 10.0.0.0/24";
     let (address, prefix) = text.split_once('/').map_or((text, None), |(address, prefix)| (address, Some(prefix)));
-    let address: IpAddr = address.parse().map_err(|_| WRONG)?;
-    let longest = if address.is_ipv4() { 32 } else { 128 };
-    let prefix = prefix.map_or(Ok(longest), str::parse::<u8>).map_err(|_| WRONG)?;
-    if prefix <= longest { Ok(format!("{address}/{prefix}")) } else { Err(WRONG) }
+    let address: IpAddr = address.parse().map_err(|_| INVALID)?;
+    let max_prefix = if address.is_ipv4() { 32 } else { 128 };
+    let prefix = prefix.map_or(Ok(max_prefix), str::parse::<u8>).map_err(|_| INVALID)?;
+    if prefix <= max_prefix { Ok(format!("{address}/{prefix}")) } else { Err(INVALID) }
 }
 
-/// Reads what the webhook serves and what the API server is to trust, and judges it as the API server will: what it would
-/// turn away blocks every dkron pod.
-fn read(directory: &Path, namespace: &str) -> anyhow::Result<Pem> {
-    let text = |name: &str| {
+/// Reads the serving certificate, its key and its CA, and verifies them as the API server will. Installing a
+/// certificate that the API server rejects would block the creation of every dkron pod.
+fn load_certificates(directory: &Path, namespace: &str) -> anyhow::Result<Pem> {
+    let read_file = |name: &str| {
         let file = directory.join(name);
         fs::read_to_string(&file).with_context(|| file.display().to_string())
     };
-    let pem = Pem { authority: text(AUTHORITY_FILE)?, chain: text(CHAIN_FILE)?, key: text(KEY_FILE)? };
-    let context = || format!("{}: an API server would not accept these", directory.display());
-    let pair = Pair::from_pem(pem.chain.as_bytes(), pem.key.as_bytes()).with_context(context)?;
+    let pem = Pem { authority: read_file(AUTHORITY_FILE)?, chain: read_file(CHAIN_FILE)?, key: read_file(KEY_FILE)? };
+    let context = || format!("{}: the API server would not accept this certificate", directory.display());
+    let key_pair = Pair::from_pem(pem.chain.as_bytes(), pem.key.as_bytes()).with_context(context)?;
     let host = service_names(object::INSTALLATION, namespace).swap_remove(0);
     Bundle::read(pem.authority.as_bytes())
-        .vouch(&pair, &host, SystemTime::now())
+        .vouch(&key_pair, &host, SystemTime::now())
         .with_context(|| format!("{} for {host}", context()))?;
     Ok(pem)
 }
 
-fn print(objects: Vec<(&'static str, Value)>) -> anyhow::Result<Done> {
-    let documents: Vec<_> = objects.into_iter().map(|(_, object)| document(&object)).collect();
+fn print_objects(objects: Vec<(&'static str, Value)>) -> anyhow::Result<Exit> {
+    let documents: Vec<_> = objects.into_iter().map(|(_, object)| yaml_document(&object)).collect();
     io::stdout().write_all(manifest::write(&documents)?.as_bytes()).context("standard output")?;
-    Ok(Done::Well)
+    Ok(Exit::Success)
 }
 
-/// One file an object, and the kustomization that lists them.
-fn write_base(directory: &Path, objects: &[(&'static str, Value)]) -> anyhow::Result<Done> {
+/// Writes one file per object, and a `kustomization.yaml` that lists them.
+fn write_kustomize_base(directory: &Path, objects: &[(&'static str, Value)]) -> anyhow::Result<Exit> {
     fs::create_dir_all(directory).with_context(|| directory.display().to_string())?;
+    for (stem, object) in objects {
+        write_object(directory, stem, object)?;
+    }
     let resources: Vec<String> = objects.iter().map(|(stem, _)| format!("{stem}.yaml")).collect();
     let kustomization =
         json!({"apiVersion": "kustomize.config.k8s.io/v1beta1", "kind": "Kustomization", "resources": resources});
-    for (stem, object) in
-        objects.iter().map(|(stem, object)| (*stem, object)).chain([("kustomization", &kustomization)])
-    {
-        let file = directory.join(format!("{stem}.yaml"));
-        let text = manifest::write(&[document(object)])?;
-        // One of them may be a Secret.
-        let mode = if stem == "secret" { 0o600 } else { 0o644 };
-        let open = OpenOptions::new().write(true).create(true).truncate(true).mode(mode).open(&file);
-        let written = open.and_then(|mut open| open.write_all(text.as_bytes()));
-        written.with_context(|| file.display().to_string())?;
-    }
-    Ok(Done::Well)
+    write_object(directory, "kustomization", &kustomization)?;
+    Ok(Exit::Success)
 }
 
-fn document(object: &Value) -> Document {
+fn write_object(directory: &Path, stem: &str, object: &Value) -> anyhow::Result<()> {
+    let path = directory.join(format!("{stem}.yaml"));
+    let yaml = manifest::write(&[yaml_document(object)])?;
+    // `secret.yaml` contains the private key.
+    let mode = if stem == "secret" { 0o600 } else { 0o644 };
+    let file = OpenOptions::new().write(true).create(true).truncate(true).mode(mode).open(&path);
+    file.and_then(|mut file| file.write_all(yaml.as_bytes())).with_context(|| path.display().to_string())
+}
+
+fn yaml_document(object: &Value) -> Document {
     Document { json: object.to_string(), format: Format::Yaml, line: 1 }
 }

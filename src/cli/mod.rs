@@ -1,7 +1,9 @@
-//! Command lines: flags become settings here, and nowhere else. What is printed is printed here.
+//! The `dkron-ha` command line: parses flags into settings, runs the commands and prints their output.
+//!
+//! clap turns the doc comments on commands, flags and flag values into `--help` text.
 
 mod api_client;
-mod certificates;
+mod certificate_flags;
 mod certs;
 pub mod check;
 pub mod demo;
@@ -23,12 +25,15 @@ mod status;
 mod text_wrap;
 mod uninject;
 
-use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use std::io::{self, Write as _};
 use std::path::Path;
 use std::process::ExitCode;
 
-/// Plain dkron manifests become a highly available cluster.
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+
+use exit::Exit;
+
+/// dkron-ha turns plain dkron manifests into a highly available cluster on Kubernetes
 #[derive(Debug, Parser)]
 #[command(name = "dkron-ha", version, max_term_width = 100, propagate_version = true)]
 struct Cli {
@@ -36,46 +41,39 @@ struct Cli {
     command: Command,
 }
 
+// Each command's help is the doc comment of its struct. A doc comment on a variant would replace that help.
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Show on this machine, without a cluster, what the webhook does
     Demo(demo::Demo),
-    /// Inject manifests from files, as the webhook would
     Inject(inject::Inject),
-    /// Print everything that installs dkron-ha in a cluster
     Manifests(manifests::Manifests),
-    /// Check a cluster before or after the installation, and say how to mend it
     Check(check::command::Check),
-    /// Show who leads, who votes, and who waits for whom
     Status(status::command::Status),
-    /// Say what a code such as DKHA-301 means
     Explain(explain::Explain),
-    /// Undo an injection, in files or of a StatefulSet
     Uninject(uninject::Uninject),
-    /// Export a cluster's jobs, or restore them
     Jobs(jobs::Jobs),
-    /// Serve the admission webhook
     Serve(serve::Serve),
-    /// Keep the leader label of this pod (the sidecar's command)
     Label(label::Label),
-    /// Make certificates for development
     Certs(certs::Certs),
-    /// Print completions for a shell
-    Completion { shell: clap_complete::Shell },
+    /// Print a shell completion script
+    Completion {
+        /// Shell to generate the script for
+        shell: clap_complete::Shell,
+    },
 }
 
-/// All commands and flags; completions and the reference are made of it.
+/// Returns the definition of all commands and flags. Shell completions and `docs/reference.md` are generated from it.
 pub fn command() -> clap::Command {
     Cli::command()
 }
 
-/// Reads the command line and runs it.
+/// Parses the command line and runs the command.
 pub fn main() -> ExitCode {
-    // kubectl finds `kubectl dkron-ha` and `kubectl dkron_ha` under this name.
+    // kubectl runs a program with this name for both `kubectl dkron-ha` and `kubectl dkron_ha`.
     let is_plugin = std::env::args_os().next().is_some_and(|program| Path::new(&program).ends_with("kubectl-dkron_ha"));
     let matches = command().bin_name(if is_plugin { "kubectl dkron-ha" } else { "dkron-ha" }).get_matches();
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
-    let done = match cli.command {
+    let result = match cli.command {
         Command::Demo(command) => command.run(),
         Command::Inject(command) => command.run(),
         Command::Manifests(command) => command.run(),
@@ -83,22 +81,23 @@ pub fn main() -> ExitCode {
         Command::Status(command) => command.run(),
         Command::Explain(command) => command.run(),
         Command::Uninject(command) => command.run(),
-        Command::Completion { shell } => completion(shell),
+        Command::Completion { shell } => print_completion(shell),
         Command::Jobs(command) => command.run(),
         Command::Serve(command) => command.run(),
         Command::Label(command) => command.run(),
         Command::Certs(command) => command.run(),
     };
-    exit::code(done)
+    exit::report(result)
 }
 
-/// Into memory first: the generator panics where a reader has gone.
-fn completion(shell: clap_complete::Shell) -> anyhow::Result<exit::Done> {
+fn print_completion(shell: clap_complete::Shell) -> anyhow::Result<Exit> {
+    // Generate into a buffer, because `clap_complete` panics if it writes to a closed pipe.
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut command(), "dkron-ha", &mut script);
-    // For bash it spells the dash of the program's name in two ways, so that no command would find its flags.
-    io::stdout().write_all(String::from_utf8(script)?.replace("dkron__subcmd__ha", "dkron__ha").as_bytes())?;
-    Ok(exit::Done::Well)
+    // The bash script encodes the dash in `dkron-ha` in two different ways, which breaks the completion of flags.
+    let script = String::from_utf8(script)?.replace("dkron__subcmd__ha", "dkron__ha");
+    io::stdout().write_all(script.as_bytes())?;
+    Ok(Exit::Success)
 }
 
 #[cfg(test)]
@@ -106,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_command_line_is_consistent() {
+    fn command_definitions_pass_claps_consistency_checks() {
         Cli::command().debug_assert();
     }
 }

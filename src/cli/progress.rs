@@ -1,22 +1,25 @@
-//! A line on the terminal while something takes long.
+//! A progress line for slow operations.
 
 use std::io::{self, IsTerminal as _, Write as _};
 use std::pin::pin;
 use std::time::Duration;
 
-/// Says each second what is being done and for how long, and leaves nothing behind.
-pub async fn showing<T>(what: &str, work: impl Future<Output = T>) -> T {
+const CLEAR_LINE: &str = "\r\u{1b}[K";
+
+/// Awaits `work`. If stderr is a terminal, shows `message` and the elapsed seconds there, and erases them at the end.
+pub async fn with_progress<T>(message: &str, work: impl Future<Output = T>) -> T {
     if !io::stderr().is_terminal() {
         return work.await;
     }
-    let (mut work, mut seconds) = (pin!(work), 0);
+    let mut work = pin!(work);
+    let mut seconds = 0;
     loop {
-        let outcome = tokio::time::timeout(Duration::from_secs(1), &mut work).await;
-        _ = write!(io::stderr(), "\r\u{1b}[K");
-        if let Ok(outcome) = outcome {
-            return outcome;
+        let result = tokio::time::timeout(Duration::from_secs(1), &mut work).await;
+        _ = write!(io::stderr(), "{CLEAR_LINE}");
+        if let Ok(output) = result {
+            return output;
         }
         seconds += 1;
-        _ = write!(io::stderr(), "{what}… {seconds} s");
+        _ = write!(io::stderr(), "{message}… {seconds} s");
     }
 }

@@ -1,9 +1,20 @@
-//! `dkron-ha serve`: the admission webhook.
+//! `dkron-ha serve`: wires up and runs the webhook server, the certificate reconciler and the controller.
 
-use super::certificates::{CertificateFlags, Chosen};
-use super::exit::Done;
-use super::flags::{Act, SettingsFlags};
-use super::log;
+use std::fs;
+use std::io::{self, Write as _};
+use std::net::{IpAddr, Ipv6Addr};
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use anyhow::{Context as _, bail};
+use clap::{Args, ValueEnum};
+use tokio::runtime::Runtime;
+use tokio::task::{JoinHandle, JoinSet};
+
+use super::certificate_flags::{CertificateChoice, CertificateFlags};
+use super::exit::Exit;
+use super::flags::{ControllerMode, SERVER_HEADING, SettingsFlags};
+use super::log::LogFlags;
 use crate::common::config::settings::Settings;
 use crate::common::names::object;
 use crate::controller::{self, Controller};
@@ -12,168 +23,194 @@ use crate::pki::ca::{Board, Reconciler, Rotation, SelfSigned};
 use crate::pki::{Jitter, Source, install_provider, service_names};
 use crate::webhook::cluster_cache::Watched;
 use crate::webhook::server::{Accounts, Config, Drain, Limits, Shutdown};
-use anyhow::{Context as _, bail};
-use clap::{Args, ValueEnum};
-use std::fs;
-use std::io::{self, Write as _};
-use std::net::{IpAddr, Ipv6Addr};
-use std::sync::Arc;
-use std::time::{Duration, SystemTime};
-use tokio::runtime::Runtime;
-use tokio::task::{JoinHandle, JoinSet};
 
-/// Serves the admission webhook until SIGTERM or SIGINT, then drains.
+/// Run the admission webhook and the controller
+///
+/// This is the command of the dkron-ha Deployment. It serves until SIGTERM or SIGINT, and then drains its connections.
 #[derive(Debug, Args)]
 pub struct Serve {
     #[command(flatten)]
     certificates: CertificateFlags,
-    /// Address of both ports
-    #[arg(long, env = "DKRON_HA_LISTEN", default_value_t = IpAddr::V6(Ipv6Addr::UNSPECIFIED), value_name = "ADDRESS", help_heading = "Serving")]
+    /// IP address to bind the webhook and admin ports to
+    #[arg(
+        long,
+        env = "DKRON_HA_LISTEN",
+        default_value_t = IpAddr::V6(Ipv6Addr::UNSPECIFIED),
+        value_name = "ADDRESS",
+        help_heading = SERVER_HEADING
+    )]
     listen: IpAddr,
-    /// Seconds of serving on after SIGTERM, until every API server has learnt that this replica goes. With 0 their idle connections are not waited for either
-    #[arg(long, env = "DKRON_HA_DRAIN", default_value_t = 12, value_name = "SECONDS", help_heading = "Serving")]
+    /// Seconds to keep serving after SIGTERM, so that every API server can stop using this replica. 0 also skips
+    /// waiting for their idle connections to close
+    #[arg(long, env = "DKRON_HA_DRAIN", default_value_t = 12, value_name = "SECONDS", help_heading = SERVER_HEADING)]
     drain: u64,
-    /// Most connections at a time
-    #[arg(long, env = "DKRON_HA_CONNECTIONS", default_value_t = Limits::default().connections, value_name = "NUMBER", help_heading = "Serving", value_parser = clap::value_parser!(u32).range(1..))]
+    /// Maximum number of concurrent connections
+    #[arg(
+        long,
+        env = "DKRON_HA_CONNECTIONS",
+        default_value_t = Limits::default().connections,
+        value_name = "NUMBER",
+        help_heading = SERVER_HEADING,
+        value_parser = clap::value_parser!(u32).range(1..)
+    )]
     connections: u32,
-    /// Whether to watch injected StatefulSets, so that agents need not name their cluster
-    #[arg(long, env = "DKRON_HA_WATCH", default_value = "auto", help_heading = "Serving")]
-    watch: Watch,
-    /// Whether to make and keep what dkron pods need around them (accounts, Services, budgets), and to roll servers out with the leader last
-    #[arg(long, env = "DKRON_HA_CONTROLLER", default_value = "auto", help_heading = "Serving")]
-    controller: Act,
+    /// Whether to watch injected StatefulSets, so that agents do not have to name the cluster to join
+    #[arg(long, env = "DKRON_HA_WATCH", default_value = "auto", value_name = "MODE", help_heading = SERVER_HEADING)]
+    watch: WatchMode,
+    /// Whether to run the controller, which manages service accounts, Services and disruption budgets for dkron pods,
+    /// and runs leader-last rollouts
+    #[arg(
+        long,
+        env = "DKRON_HA_CONTROLLER",
+        default_value = "auto",
+        value_name = "MODE",
+        help_heading = SERVER_HEADING
+    )]
+    controller: ControllerMode,
     #[command(flatten)]
-    log: log::LogFlags,
+    log: LogFlags,
     #[command(flatten)]
     settings: SettingsFlags,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Watch {
-    /// Where this process runs in a cluster
+enum WatchMode {
+    /// Watch when running inside a Kubernetes cluster
     Auto,
-    /// Yes, by kubeconfig or account; without either it is an error
+    /// Watch using the kubeconfig or the pod's service account, and fail if there is neither
     Always,
-    /// No: every agent names its cluster
+    /// Do not watch; every agent must name its cluster
     Never,
 }
 
-/// How long the start waits for the first list of StatefulSets; an API server answers in well under a second.
-const FIRST_LIST: Duration = Duration::from_secs(10);
+/// How long startup waits for the initial list of StatefulSets. An API server normally needs well under a second.
+const INITIAL_LIST_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Serve {
-    /// Runs until it is told to stop.
-    pub fn run(self) -> anyhow::Result<Done> {
-        self.log.start()?;
+    pub fn run(self) -> anyhow::Result<Exit> {
+        self.log.init()?;
         install_provider();
         Runtime::new()?.block_on(self.serve())
     }
 
-    async fn serve(self) -> anyhow::Result<Done> {
-        let settings = self.settings.settings();
+    async fn serve(self) -> anyhow::Result<Exit> {
+        let settings = self.settings.to_settings();
         let namespace = settings.namespace.clone();
-        let client = self.client().await?;
+        let client = self.kubernetes_client().await?;
         let jitter = Jitter::random();
-        let (certificates, rotation) = self.certificates(&namespace, client.is_some(), jitter)?;
-        let board = client.is_some().then(|| Arc::new(Board::new()));
+        let (certificates, rotation) = self.set_up_certificates(&namespace, client.is_some(), jitter)?;
+        let trust_status = client.is_some().then(|| Arc::new(Board::new()));
+
         let mut config = Config::new(certificates);
-        config.board.clone_from(&board);
+        config.board.clone_from(&trust_status);
         config.webhook = (self.listen, settings.ports.webhook).into();
         config.admin = (self.listen, settings.ports.admin).into();
         config.drain = Drain::of(Duration::from_secs(self.drain));
         config.limits = Limits { connections: self.connections, ..Limits::default() };
         let shutdown = Shutdown::on_signals()?;
-        config.accounts = self.accounts(client.as_ref());
-        let controller = self.controller(&settings, client.clone(), shutdown.clone());
-        let clusters = self.clusters(client.clone()).await;
+        config.accounts = self.watch_service_accounts(client.as_ref());
+        let controller_task = self.spawn_controller(&settings, client.clone(), shutdown.clone());
+        let clusters = self.watch_clusters(client.clone()).await;
         let engine = Engine::new(settings, clusters);
-        let bound = config.bind(Arc::new(engine)).await?;
-        let (webhook, admin) = (bound.local_addr()?, bound.admin_addr()?);
+
+        let server = config.bind(Arc::new(engine)).await?;
+        let webhook = server.local_addr()?;
+        let admin = server.admin_addr()?;
         tracing::info!(%webhook, %admin, version = env!("CARGO_PKG_VERSION"), "serving");
-        let mut beside = JoinSet::new();
-        if let (Some(client), Some(board)) = (client, board) {
-            let self_signed = rotation.map(|rotation| SelfSigned { rotation, served: bound.served() });
-            beside.spawn(Reconciler::new(client, &namespace, board, self_signed, bound.metrics(), jitter).run());
+
+        let mut reconciler_task = JoinSet::new();
+        if let (Some(client), Some(trust_status)) = (client, trust_status) {
+            let built_in_ca = rotation.map(|rotation| SelfSigned { rotation, served: server.served() });
+            let reconciler = Reconciler::new(client, &namespace, trust_status, built_in_ca, server.metrics(), jitter);
+            reconciler_task.spawn(reconciler.run());
         }
         tokio::select! {
-            ended = bound.run(shutdown) => {
-                if let Some(controller) = controller {
-                    controller.await?;
+            result = server.run(shutdown) => {
+                if let Some(controller_task) = controller_task {
+                    controller_task.await?;
                 }
-                ended.map(|_| Done::Well).map_err(Into::into)
+                result.map(|_| Exit::Success).map_err(Into::into)
             }
-            // It never ends by itself, whatever the API server does.
-            Some(ended) = beside.join_next() => bail!("keeping the certificate up ended unexpectedly: {ended:?}"),
+            // The reconciler never returns, whatever errors it gets from the API server.
+            Some(result) = reconciler_task.join_next() => {
+                bail!("the certificate reconciler stopped unexpectedly: {result:?}")
+            }
         }
     }
 
-    /// Where certificates come from, and who keeps them up if they come from a Secret of our own. What an ephemeral authority means
-    /// is said on the terminal, with the certificate that the registration would need.
-    fn certificates(
+    /// Returns the source of the serving certificate and, for the built-in CA, its rotation state.
+    fn set_up_certificates(
         &self,
         namespace: &str,
         in_cluster: bool,
         jitter: Jitter,
     ) -> anyhow::Result<(Source, Option<Rotation>)> {
-        match self.certificates.chosen(in_cluster)? {
-            Chosen::Files(directory) => {
-                return Ok((Source::directory(directory).context("there is no certificate to serve")?, None));
+        match self.certificates.resolve(in_cluster)? {
+            CertificateChoice::Files(directory) => {
+                Ok((Source::directory(directory).context("failed to load the serving certificate")?, None))
             }
-            Chosen::Own => {
+            CertificateChoice::BuiltInCa => {
                 let rotation = Rotation::new(object::INSTALLATION, namespace, SystemTime::now(), jitter)?;
-                return Ok((Source::kept(Arc::clone(rotation.served())), Some(rotation)));
+                Ok((Source::kept(Arc::clone(rotation.served())), Some(rotation)))
             }
-            Chosen::Ephemeral => {}
+            CertificateChoice::Ephemeral => {
+                let mut hosts = service_names(object::INSTALLATION, namespace);
+                hosts.extend(["localhost", "127.0.0.1", "::1"].map(str::to_owned));
+                let (source, ca_pem) = Source::ephemeral(&hosts, SystemTime::now())?;
+                tracing::warn!(
+                    hosts = hosts.join(","),
+                    "using a temporary CA that is lost on exit; printing its certificate to stdout for use as caBundle"
+                );
+                io::stdout().write_all(ca_pem.as_bytes())?;
+                Ok((source, None))
+            }
         }
-        let mut hosts = service_names(object::INSTALLATION, namespace);
-        hosts.extend(["localhost", "127.0.0.1", "::1"].map(str::to_owned));
-        let (source, authority) = Source::ephemeral(&hosts, SystemTime::now())?;
-        tracing::warn!(hosts = hosts.join(","), "an authority was made that lives as long as this process");
-        // The API server has to be given this as `caBundle`; nobody else can know it.
-        io::stdout().write_all(authority.as_bytes())?;
-        Ok((source, None))
     }
 
-    /// The cluster that this process runs in, or that its kubeconfig names where a flag says that there has to be one.
-    async fn client(&self) -> anyhow::Result<Option<kube::Client>> {
-        if self.watch == Watch::Always || self.certificates.need_a_cluster() {
+    /// Returns an in-cluster client, or `None` outside a cluster. The kubeconfig is only used if a flag requires a
+    /// cluster.
+    async fn kubernetes_client(&self) -> anyhow::Result<Option<kube::Client>> {
+        if self.watch == WatchMode::Always || self.certificates.requires_cluster() {
             return Ok(Some(kube::Client::try_default().await?));
         }
         Ok(kube::Config::incluster().ok().map(kube::Client::try_from).transpose()?)
     }
 
-    /// The accounts that reviews wait for, where a controller makes them.
-    fn accounts(&self, client: Option<&kube::Client>) -> Option<Accounts> {
-        let client = client.filter(|_| self.acts())?;
+    /// Lets admission requests wait for the service accounts that the controller creates. `None` without a controller.
+    fn watch_service_accounts(&self, client: Option<&kube::Client>) -> Option<Accounts> {
+        let client = client.filter(|_| self.is_controller_enabled())?;
         Some(Accounts::new(controller::known::accounts(client)))
     }
 
-    fn acts(&self) -> bool {
-        self.controller == Act::Auto && self.watch != Watch::Never
+    fn is_controller_enabled(&self) -> bool {
+        self.controller == ControllerMode::Auto && self.watch != WatchMode::Never
     }
 
-    /// Starts the controller. It ends with the first signal, when the server only begins to drain: another replica goes on at once.
-    fn controller(
+    /// Starts the controller if it is enabled. It stops on the first signal, while the server is still draining, so
+    /// that another replica can take over immediately.
+    fn spawn_controller(
         &self,
         settings: &Settings,
         client: Option<kube::Client>,
         mut shutdown: Shutdown,
     ) -> Option<JoinHandle<()>> {
-        let client = client.filter(|_| self.acts())?;
-        let host = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-        // Two replicas on one machine, such as in a test, differ by their process.
-        let own = format!("{}-{}", host.trim(), std::process::id());
-        let controller = Controller { namespace: settings.namespace.clone(), own, settings: settings.clone() };
-        let acting = controller::run(client, controller, async move { shutdown.drain().await });
-        Some(tokio::spawn(acting))
+        let client = client.filter(|_| self.is_controller_enabled())?;
+        let hostname = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+        // The PID distinguishes replicas that run on the same host, as they do in tests.
+        let identity = format!("{}-{}", hostname.trim(), std::process::id());
+        let config = Controller { namespace: settings.namespace.clone(), own: identity, settings: settings.clone() };
+        Some(tokio::spawn(controller::run(client, config, async move { shutdown.drain().await })))
     }
 
-    async fn clusters(&self, client: Option<kube::Client>) -> Box<dyn Clusters> {
+    /// Returns the engine's source of existing dkron clusters, which is empty if StatefulSets are not watched.
+    async fn watch_clusters(&self, client: Option<kube::Client>) -> Box<dyn Clusters> {
         match (self.watch, client) {
-            (Watch::Always | Watch::Auto, Some(client)) => Box::new(Watched::start(client, FIRST_LIST).await),
-            (Watch::Never, _) => Box::new(NoClusters),
+            (WatchMode::Always | WatchMode::Auto, Some(client)) => {
+                Box::new(Watched::start(client, INITIAL_LIST_TIMEOUT).await)
+            }
+            (WatchMode::Never, _) => Box::new(NoClusters),
             (_, None) => {
-                tracing::info!("not in a cluster: agents have to name the cluster that they join");
+                tracing::info!("not running in Kubernetes, so agents must name the dkron cluster to join");
                 Box::new(NoClusters)
             }
         }

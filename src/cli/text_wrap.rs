@@ -1,9 +1,11 @@
-//! Sentences in the lines of a terminal.
+//! Word wrapping for terminal output.
 
-/// Of the narrowest one.
+/// The width of the narrowest terminal that the output has to fit.
 pub const COLUMNS: usize = 80;
 
-/// Whole lines, each behind `indent`. No word is cut: it may be a link, or a name to be copied.
+/// Wraps `text` into lines that start with `indent` and end with a newline. Empty text produces no lines.
+///
+/// Long words are never split, because they may be URLs or names that the user wants to copy.
 pub fn wrap(text: &str, indent: &str) -> String {
     let mut lines: Vec<String> = Vec::new();
     for word in text.split_whitespace() {
@@ -12,6 +14,6 @@ pub fn wrap(text: &str, indent: &str) -> String {
             None => lines.push([indent, word].concat()),
         }
     }
-    // Pods and objects have a say in these texts, and none in the terminal.
+    // The text can come from pods and other objects, so strip control characters to prevent terminal escape injection.
     lines.into_iter().map(|line| line.replace(char::is_control, "") + "\n").collect()
 }

@@ -1,4 +1,4 @@
-//! `dkron-ha uninject`: files, or a set in a cluster, as they were before.
+//! `dkron-ha uninject`: undoes the injection in manifest files or in a live StatefulSet.
 
 use std::io::{self, Write as _};
 use std::path::PathBuf;
@@ -9,77 +9,91 @@ use hyper::Method;
 use kube::Client;
 use serde_json::{Value, json};
 
-use super::exit::Done;
-use super::inject::read;
+use super::exit::Exit;
+use super::inject::read_documents;
 use super::kubernetes::ClusterFlags;
 use crate::cli::api_client;
 use crate::common::k8s::manifest;
 use crate::injection::uninject::{is_injected, joins_by_itself, uninject, uninject_live};
 
-/// Takes out what was injected, and puts back what was replaced. What is not known any more is named on standard error.
+/// Remove dkron-ha from manifest files or from a live StatefulSet
+///
+/// Removes what was injected and restores what was replaced. Prints a warning to stderr for each original value that is
+/// no longer known.
 #[derive(Debug, Args)]
-#[command(group = ArgGroup::new("what").required(true))]
+#[command(group = ArgGroup::new("input").required(true))]
 pub struct Uninject {
-    /// A StatefulSet in the cluster: it is opted out, and Kubernetes replaces its pods by plain ones
-    #[arg(group = "what")]
+    /// Name of a live StatefulSet to opt out of injection; Kubernetes then replaces its pods with uninjected ones
+    #[arg(group = "input")]
     set: Option<String>,
-    /// File to read and print, - for standard input; may be given several times
-    #[arg(short, long = "filename", value_name = "FILE", group = "what")]
+    /// Manifest file to uninject and print, or - for stdin; can be repeated
+    #[arg(short, long = "filename", value_name = "FILE", group = "input")]
     filename: Vec<PathBuf>,
-    /// Print the set as the cluster would store it, and change nothing
+    /// Print the StatefulSet as the API server would store it, without changing it
     #[arg(long, conflicts_with = "filename")]
     dry_run: bool,
-    /// Also where the set does not say whom it joins, or only in a configuration file
+    /// Proceed even if the StatefulSet has no join setting, for example because that is in a configuration file
     #[arg(long, conflicts_with = "filename")]
     force: bool,
     #[command(flatten)]
     cluster: ClusterFlags,
 }
 
+struct Output {
+    stdout: String,
+    warnings: Vec<String>,
+}
+
 impl Uninject {
-    /// Runs the command.
-    pub fn run(self) -> anyhow::Result<Done> {
-        let (text, warnings) = match &self.set {
-            Some(set) => self.cluster.run(async |client| self.live(&client, api_client::bare_name(set)).await)?,
-            None => self.files()?,
+    pub fn run(self) -> anyhow::Result<Exit> {
+        let output = match &self.set {
+            Some(set) => {
+                let name = api_client::strip_kind_prefix(set);
+                self.cluster.with_client(async |client| self.uninject_stateful_set(&client, name).await)?
+            }
+            None => self.uninject_files()?,
         };
-        warnings.iter().try_for_each(|warning| writeln!(io::stderr(), "Warning: {warning}"))?;
-        io::stdout().write_all(text.as_bytes())?;
-        Ok(Done::Well)
+        for warning in &output.warnings {
+            writeln!(io::stderr(), "Warning: {warning}")?;
+        }
+        io::stdout().write_all(output.stdout.as_bytes())?;
+        Ok(Exit::Success)
     }
 
-    fn files(&self) -> anyhow::Result<(String, Vec<String>)> {
-        let (mut documents, mut warnings) = (read(&self.filename)?, Vec::new());
+    fn uninject_files(&self) -> anyhow::Result<Output> {
+        let mut documents = read_documents(&self.filename)?;
+        let mut warnings = Vec::new();
         for document in &mut documents {
             let mut object: Value = serde_json::from_str(&document.json)?;
             warnings.extend(uninject(&mut object));
             document.json = object.to_string();
         }
-        Ok((manifest::write(&documents)?, warnings))
+        Ok(Output { stdout: manifest::write(&documents)?, warnings })
     }
 
-    /// Untyped, so that fields of a newer Kubernetes survive.
-    async fn live(&self, client: &Client, name: &str) -> anyhow::Result<(String, Vec<String>)> {
+    /// Works on untyped JSON, so that fields from a newer Kubernetes version are preserved.
+    async fn uninject_stateful_set(&self, client: &Client, name: &str) -> anyhow::Result<Output> {
         let path = format!("/apis/apps/v1/namespaces/{}/statefulsets/{name}", client.default_namespace());
         let mut set = api_client::get(client, &path).await?;
         ensure!(is_injected(&set), "statefulset.apps/{name} is not injected");
         ensure!(
             self.force || self.dry_run || joins_by_itself(&set),
-            "statefulset.apps/{name} has no --retry-join, so plain pods would not find each other; add one, or say --force"
+            "statefulset.apps/{name} has no --retry-join, so its uninjected pods would not find each other; \
+             add one, or use --force"
         );
-        let before = set.clone();
+        let original = set.clone();
         let warnings = uninject_live(&mut set);
-        // Over the spec that was read. The version changes with each word of the status.
-        let unchanged =
-            json!({"op": "test", "path": "/metadata/generation", "value": before["metadata"]["generation"]});
-        let patch =
-            [unchanged].into_iter().chain(json_patch::diff(&before, &set).iter().map(|one| json!(one))).collect();
+
+        // Fail if the spec has changed since it was read. `resourceVersion` would also change with every status update.
+        let generation = &original["metadata"]["generation"];
+        let mut patch = vec![json!({"op": "test", "path": "/metadata/generation", "value": generation})];
+        patch.extend(json_patch::diff(&original, &set).iter().map(|operation| json!(operation)));
         let path = format!("{path}?fieldManager=dkron-ha{}", if self.dry_run { "&dryRun=All" } else { "" });
-        let mut stored = api_client::ask(client, Method::PATCH, &path, &patch).await?;
+        let mut stored = api_client::send(client, Method::PATCH, &path, &Value::Array(patch)).await?;
         if !self.dry_run {
-            return Ok((format!("statefulset.apps/{name} uninjected\n"), warnings));
+            return Ok(Output { stdout: format!("statefulset.apps/{name} uninjected\n"), warnings });
         }
         json_patch::merge(&mut stored, &json!({"metadata": {"managedFields": null}, "status": null}));
-        Ok((manifest::to_yaml(&stored.to_string())?, warnings))
+        Ok(Output { stdout: manifest::to_yaml(&stored.to_string())?, warnings })
     }
 }

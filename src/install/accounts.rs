@@ -1,44 +1,50 @@
-//! Accounts of the dkron pods of one namespace, and who has which rights there: what the controller keeps in each opted-in namespace, for
-//! those who run without it.
+//! The service accounts, role bindings and job backup Secret that the dkron pods of a namespace need.
+//!
+//! The controller creates these objects in every opted-in namespace. Without the controller, users apply the output of
+//! `dkron-ha manifests --for-namespace`.
 
 use serde_json::{Value, json};
 
 use crate::common::names::object::{AGENT_ACCOUNT, INSTALLATION, JOBS, JOBS_TYPE, SERVER_ACCOUNT};
 
-/// Each with the stem of its file.
+/// Builds all objects for a namespace that runs dkron, each paired with a file stem.
 pub fn for_namespace(namespace: &str) -> Vec<(&'static str, Value)> {
-    let jobs =
-        [("jobs-secret", jobs_secret(namespace)), ("jobs-rolebinding", binding(JOBS, namespace, [SERVER_ACCOUNT]))];
-    accounts(namespace, [], []).into_iter().chain(jobs).collect()
+    let mut objects = accounts(namespace, [], []);
+    objects.push(("jobs-secret", jobs_secret(namespace)));
+    objects.push(("jobs-rolebinding", binding(JOBS, namespace, [SERVER_ACCOUNT])));
+    objects
 }
 
-/// The Secret for copies of jobs. It says nothing of its data, so that applying it again loses none.
+/// Builds the Secret for job backups. It has no `data` field, so applying it again keeps existing backups.
 pub fn jobs_secret(namespace: &str) -> Value {
     json!({ "apiVersion": "v1", "kind": "Secret", "metadata": metadata(JOBS, namespace), "type": JOBS_TYPE })
 }
 
-/// Both accounts, and the bindings of their roles: to these further accounts of `servers` and `agents` too.
+/// Builds the server and agent service accounts and their role bindings, each paired with a file stem. The bindings
+/// also list the given extra service accounts as subjects.
 pub fn accounts<'a, A: IntoIterator<Item = &'a str>>(
     namespace: &str,
-    servers: A,
-    agents: A,
+    extra_server_accounts: A,
+    extra_agent_accounts: A,
 ) -> Vec<(&'static str, Value)> {
-    let binding = |name, others| binding(name, namespace, std::iter::once(name).chain(others));
+    let bind = |name, extra_accounts| binding(name, namespace, std::iter::once(name).chain(extra_accounts));
     let account = |name| json!({ "apiVersion": "v1", "kind": "ServiceAccount", "metadata": metadata(name, namespace) });
-    let mut server = account(SERVER_ACCOUNT);
-    // The label updater mounts a token of its own; dkron, which runs other people's jobs, gets none.
-    server["automountServiceAccountToken"] = false.into();
+    let mut server_account = account(SERVER_ACCOUNT);
+    // The sidecar mounts its own token. The dkron container runs users' jobs, so it gets no token.
+    server_account["automountServiceAccountToken"] = false.into();
     vec![
-        ("server-serviceaccount", server),
-        ("server-rolebinding", binding(SERVER_ACCOUNT, servers)),
-        // dkron itself uses its token, so the automatic mount stays as Kubernetes has it.
+        ("server-serviceaccount", server_account),
+        ("server-rolebinding", bind(SERVER_ACCOUNT, extra_server_accounts)),
+        // In an agent pod dkron itself uses the token, so it stays mounted by default.
         ("agent-serviceaccount", account(AGENT_ACCOUNT)),
-        ("agent-rolebinding", binding(AGENT_ACCOUNT, agents)),
+        ("agent-rolebinding", bind(AGENT_ACCOUNT, extra_agent_accounts)),
     ]
 }
 
-/// Gives the role of this name to accounts. There is one role for all namespaces, so that the controller can give it without
-/// having any of its rights (`bind`).
+/// Builds a `RoleBinding` that grants the `ClusterRole` of the same name to the given service accounts.
+///
+/// All namespaces share one `ClusterRole`. The controller can then grant it with the `bind` verb, without holding the
+/// role's permissions itself.
 pub fn binding<'a>(name: &str, namespace: &str, accounts: impl IntoIterator<Item = &'a str>) -> Value {
     let subject = |name| json!({ "kind": "ServiceAccount", "name": name, "namespace": namespace });
     json!({
@@ -50,7 +56,7 @@ pub fn binding<'a>(name: &str, namespace: &str, accounts: impl IntoIterator<Item
     })
 }
 
-/// Name and labels of an object in a namespace.
+/// Builds the `metadata` of a namespaced object, with dkron-ha's standard labels.
 pub fn metadata(name: &str, namespace: &str) -> Value {
     let labels = json!({ "app.kubernetes.io/name": INSTALLATION, "app.kubernetes.io/part-of": INSTALLATION });
     json!({ "name": name, "namespace": namespace, "labels": labels })

@@ -1,37 +1,43 @@
-//! Settings back into the flags of `serve`, so that the Deployment says what `manifests` was told and nothing more.
+//! Converts installation options into flags of `dkron-ha serve`, for the webhook's Deployment.
 
 use super::{CERT_DIR, Install};
 use crate::common::config::options::TABLE;
 use crate::common::config::settings::{Ports, Settings};
 
-/// The arguments of the webhook's container: `serve`, where its certificate lies if it is in files, and a flag for each setting
-/// that differs from the built-in one.
-pub fn arguments(install: &Install) -> Vec<String> {
+/// Builds the `args` of the webhook's container. Only settings that differ from the defaults get a flag.
+pub fn serve_arguments(install: &Install) -> Vec<String> {
     let settings = &install.settings;
-    let builtin = Settings::default();
+    let defaults = Settings::default();
     let Ports { webhook, admin, wrapper, label } = settings.ports;
-    let mut list = vec!["serve".to_owned()];
-    if install.certificates.are_mounted() {
-        list.push(flag("cert-dir", CERT_DIR));
+    let mut args = vec!["serve".to_owned()];
+    if install.certificates.mounts_tls_secret() {
+        args.push(flag("cert-dir", CERT_DIR));
     }
     if !install.controller {
-        list.push(flag("controller", "never"));
+        args.push(flag("controller", "never"));
     }
-    if settings.namespace != builtin.namespace {
-        list.push(flag("namespace", &settings.namespace));
+    if settings.namespace != defaults.namespace {
+        args.push(flag("namespace", &settings.namespace));
     }
     let ports = [
-        ("webhook-port", webhook, builtin.ports.webhook),
-        ("admin-port", admin, builtin.ports.admin),
-        ("wrapper-port", wrapper, builtin.ports.wrapper),
-        ("label-port", label, builtin.ports.label),
+        ("webhook-port", webhook, defaults.ports.webhook),
+        ("admin-port", admin, defaults.ports.admin),
+        ("wrapper-port", wrapper, defaults.ports.wrapper),
+        ("label-port", label, defaults.ports.label),
     ];
-    list.extend(ports.iter().filter(|(_, port, builtin)| port != builtin).map(|(name, port, _)| flag(name, port)));
+    for (name, port, default_port) in ports {
+        if port != default_port {
+            args.push(flag(name, port));
+        }
+    }
 
-    let chosen = TABLE.iter().map(|row| (row.name, row.written(&settings.options), row.written(&builtin.options)));
-    let differing = chosen.filter(|(_, chosen, builtin)| chosen != builtin);
-    list.extend(differing.filter_map(|(name, text, _)| Some(flag(name, text?))));
-    list
+    for row in TABLE {
+        let value = row.written(&settings.options);
+        if value != row.written(&defaults.options) {
+            args.extend(value.map(|value| flag(row.name, value)));
+        }
+    }
+    args
 }
 
 fn flag(name: &str, value: impl std::fmt::Display) -> String {
@@ -41,10 +47,10 @@ fn flag(name: &str, value: impl std::fmt::Display) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::common::config::options::{Options, Role, Rollout, SidecarMode, Storage};
+    use crate::common::config::options::{JobsCopy, Options, Role, Rollout, SidecarMode, Storage};
     use crate::install::Certificates;
 
-    fn everything() -> Options {
+    fn all_options_set() -> Options {
         Options {
             container: Some("scheduler".into()),
             role: Some(Role::Agent),
@@ -56,7 +62,7 @@ mod tests {
             storage: Some(Storage::Ephemeral),
             grace: Some(600),
             rollout: Some(Rollout::LeaderLast),
-            jobs_copy: Some(crate::common::config::options::JobsCopy::None),
+            jobs_copy: Some(JobsCopy::None),
             sidecar_mode: Some(SidecarMode::Container),
             image: Some("registry.example/dkron-ha:1".into()),
             image_pull_policy: Some("Always".into()),
@@ -68,36 +74,38 @@ mod tests {
     }
 
     #[test]
-    fn built_in_settings_need_no_flags() {
-        assert_eq!(arguments(&Install::default()), ["serve"]);
+    fn default_settings_need_no_flags() {
+        assert_eq!(serve_arguments(&Install::default()), ["serve"]);
     }
 
     #[test]
-    fn files_are_said() {
+    fn mounted_certificates_add_the_cert_dir_flag() {
         let install = Install { certificates: Certificates::Files(None), ..Install::default() };
-        assert_eq!(arguments(&install), ["serve", "--cert-dir=/certs"]);
+        assert_eq!(serve_arguments(&install), ["serve", "--cert-dir=/certs"]);
     }
 
     #[test]
-    fn every_option_is_read_back_as_it_was() {
-        let settings = Settings { options: everything(), ..Settings::default() };
-        let mut read = Options::default();
-        for argument in &arguments(&Install { settings, ..Install::default() })[1..] {
-            let (name, text) = argument.trim_start_matches("--").split_once('=').expect("--name=text");
-            let row = TABLE.iter().find(|row| row.name == name).expect("an option of the table");
-            row.read(&mut read, text).expect("an allowed value");
+    fn every_option_round_trips_through_its_flag() {
+        let settings = Settings { options: all_options_set(), ..Settings::default() };
+        let mut parsed = Options::default();
+        for argument in &serve_arguments(&Install { settings, ..Install::default() })[1..] {
+            let (name, text) =
+                argument.trim_start_matches("--").split_once('=').expect("a flag of the form --name=value");
+            let row = TABLE.iter().find(|row| row.name == name).expect("a known option");
+            row.read(&mut parsed, text).expect("a valid value");
         }
-        assert_eq!(read, everything());
+        assert_eq!(parsed, all_options_set());
     }
 
     #[test]
-    fn changed_ports_and_namespace_are_said() {
+    fn custom_ports_and_namespace_become_flags() {
         let settings = Settings {
             namespace: "platform".into(),
             ports: Ports { webhook: 1, admin: 2, wrapper: 3, label: 4 },
             ..Settings::default()
         };
-        let said = ["--namespace=platform", "--webhook-port=1", "--admin-port=2", "--wrapper-port=3", "--label-port=4"];
-        assert_eq!(arguments(&Install { settings, ..Install::default() })[1..], said);
+        let expected =
+            ["--namespace=platform", "--webhook-port=1", "--admin-port=2", "--wrapper-port=3", "--label-port=4"];
+        assert_eq!(serve_arguments(&Install { settings, ..Install::default() })[1..], expected);
     }
 }

@@ -1,123 +1,169 @@
-//! The objects of `deploy/`, which kustomize and Helm read too, with the operator's choices set in them.
+//! Loads the objects in `deploy/`, which kustomize and Helm also use, and applies the installation options to them.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
-use super::{CERT_DIR, Certificates, Guard, Install, Pem, TLS_SECRET, arguments};
+use super::accounts::metadata;
+use super::arguments::serve_arguments;
+use super::{CERT_DIR, Certificates, Guard, Install, Pem, TLS_SECRET};
 use crate::common::config::options::Options;
+use crate::common::diagnostics;
 use crate::common::k8s::manifest;
 use crate::common::names::{EXCLUDED_NAMESPACES, object};
 
-/// Files by their stems.
-macro_rules! files {
-    ($folder:literal: $($stem:literal)*) => {
-        &[$(($stem, include_str!(concat!("../../deploy/", $folder, "/", $stem, ".yaml"))),)*]
+/// A file from `deploy/` that contains one object.
+struct Template {
+    /// The file name without `.yaml`.
+    stem: &'static str,
+    yaml: &'static str,
+}
+
+/// Embeds the files with the given stems from a directory under `deploy/`.
+macro_rules! templates {
+    ($directory:literal, [$($stem:literal),* $(,)?]) => {
+        &[$(Template { stem: $stem, yaml: include_str!(concat!("../../deploy/", $directory, "/", $stem, ".yaml")) },)*]
     };
 }
 
-type Files = &'static [(&'static str, &'static str)];
+const NAMESPACE_AND_RBAC: &[Template] = templates!(
+    "base",
+    [
+        "namespace",
+        "serviceaccount",
+        "clusterrole",
+        "clusterrolebinding",
+        "server-clusterrole",
+        "agent-clusterrole",
+        "jobs-clusterrole",
+        "role",
+        "rolebinding",
+    ]
+);
 
-const ACCESS: Files = files!("base": "namespace" "serviceaccount" "clusterrole" "clusterrolebinding" "server-clusterrole" "agent-clusterrole" "jobs-clusterrole" "role" "rolebinding");
+const CERT_MANAGER: &[Template] = templates!(
+    "overlays/cert-manager",
+    ["cert-manager-ca-issuer", "cert-manager-ca", "cert-manager-issuer", "cert-manager-certificate"]
+);
 
-const CERT_MANAGER: Files = files!("overlays/cert-manager": "cert-manager-ca-issuer" "cert-manager-ca" "cert-manager-issuer" "cert-manager-certificate");
+/// The webhook configuration comes last, so that no earlier request waits for a webhook that is still starting.
+const WEBHOOK_AND_POLICIES: &[Template] = templates!(
+    "base",
+    [
+        "networkpolicy",
+        "service",
+        "deployment",
+        "poddisruptionbudget",
+        "validatingadmissionpolicy",
+        "validatingadmissionpolicybinding",
+        "jobs-policy",
+        "jobs-policybinding",
+        "guard",
+        "guard-injection",
+        "guard-injected",
+        "mutatingwebhookconfiguration",
+    ]
+);
 
-/// The registration comes last: until then nothing waits for a webhook that is still starting.
-const SERVING: Files = files!("base":
-    "networkpolicy" "service" "deployment" "poddisruptionbudget" "validatingadmissionpolicy" "validatingadmissionpolicybinding"
-    "jobs-policy" "jobs-policybinding" "guard" "guard-injection" "guard-injected" "mutatingwebhookconfiguration");
+/// The key must be readable by whichever UID the platform assigns. The webhook is the only process in its pod.
+const TLS_FILE_MODE: u32 = 0o444;
 
-/// Whatever user a platform assigns may read the certificate's key. Nobody else is in the pod.
-const KEY_MODE: u32 = 0o444;
-
-/// The whole installation, each object with the stem of the file that it belongs in, in the order in which they are to be applied.
+/// Builds all objects of an installation in the order in which to apply them, each paired with its file stem.
 pub fn installation(install: &Install) -> Vec<(&'static str, Value)> {
-    let certificates = if let Certificates::CertManager = install.certificates { CERT_MANAGER } else { &[] };
-    let wanted = |stem: &str| match stem {
+    let cert_manager = if let Certificates::CertManager = install.certificates { CERT_MANAGER } else { &[] };
+    let is_enabled = |template: &&Template| match template.stem {
         "networkpolicy" => install.network_policy.is_some(),
         "poddisruptionbudget" => install.replicas > 1,
         "guard" | "guard-injection" | "guard-injected" => install.guard != Guard::Off,
         _ => true,
     };
-    let files = ACCESS.iter().chain(certificates).chain(SERVING).filter(|(stem, _)| wanted(stem));
-    let mut objects: Vec<_> = files.map(|(stem, text)| (*stem, object(stem, text, install))).collect();
+    let templates = NAMESPACE_AND_RBAC.iter().chain(cert_manager).chain(WEBHOOK_AND_POLICIES).filter(is_enabled);
+    let mut objects: Vec<_> = templates.map(|template| (template.stem, render(template, install))).collect();
     if let Certificates::Files(Some(pem)) = &install.certificates {
-        objects.insert(ACCESS.len(), ("secret", secret(&install.settings.namespace, pem)));
+        objects.insert(NAMESPACE_AND_RBAC.len(), ("secret", tls_secret(&install.settings.namespace, pem)));
     }
     objects
 }
 
-fn object(stem: &str, text: &str, install: &Install) -> Value {
-    let text = text.replace("(docs/", &format!("({}/", crate::common::diagnostics::MANUAL));
-    // A test reads them all.
-    let read =
-        manifest::read(text.as_bytes()).ok().and_then(|documents| serde_json::from_str(&documents.first()?.json).ok());
-    let mut object: Value = read.unwrap_or_default();
+fn render(template: &Template, install: &Install) -> Value {
+    // Policy messages refer to the manual as `(docs/…)`. Point them to the location that other messages use.
+    let yaml = template.yaml.replace("(docs/", &format!("({}/", diagnostics::MANUAL));
+    // The templates are compiled in and a test parses all of them, so parsing cannot fail here.
+    let documents = manifest::read(yaml.as_bytes()).ok();
+    let parsed = documents.and_then(|documents| serde_json::from_str(&documents.first()?.json).ok());
+    let mut object: Value = parsed.unwrap_or_default();
     let namespace = &install.settings.namespace;
-    move_to(&mut object, namespace);
-    match stem {
+    replace_namespace(&mut object, namespace);
+    match template.stem {
         "namespace" => object["metadata"]["name"] = json!(namespace),
-        "clusterrole" => cluster_role(&mut object, install),
-        "role" => role(&mut object, install),
+        "clusterrole" => configure_cluster_role(&mut object, install),
+        "role" => configure_role(&mut object, install),
         "networkpolicy" => {
             let ports = install.network_policy.iter().flatten();
             object["spec"]["egress"][0]["ports"] =
                 ports.map(|port| json!({ "protocol": "TCP", "port": port })).collect();
         }
-        "deployment" => deployment(&mut object, install),
+        "deployment" => configure_deployment(&mut object, install),
         "guard-injection" | "guard-injected" if install.guard == Guard::Warn => {
             object["spec"]["validationActions"] = json!(["Warn", "Audit"]);
         }
         "cert-manager-certificate" => {
             object["spec"]["dnsNames"] = json!([format!("{}.{namespace}.svc", object::INSTALLATION)]);
         }
-        "mutatingwebhookconfiguration" => registration(&mut object, install),
+        "mutatingwebhookconfiguration" => configure_ca_bundle(&mut object, install),
         _ => {}
     }
     object
 }
 
-/// Puts an object, and what it says of the webhook's own namespace, into another one. Selectors of namespaces leave the own one out.
-fn move_to(value: &mut Value, namespace: &str) {
+/// Replaces the default installation namespace with `namespace`, both in `namespace` fields and in the `values` of the
+/// namespace selectors that exclude it from injection.
+fn replace_namespace(value: &mut Value, namespace: &str) {
     match value {
-        Value::Object(members) => {
-            for (name, value) in members {
-                match (name.as_str(), value) {
+        Value::Object(fields) => {
+            for (key, value) in fields {
+                match (key.as_str(), value) {
                     ("namespace", value) if value == object::INSTALLATION => *value = json!(namespace),
                     ("values", Value::Array(values)) if values.iter().any(|value| value == object::INSTALLATION) => {
                         values.retain(|value| value != object::INSTALLATION);
-                        values.extend((!EXCLUDED_NAMESPACES.contains(&namespace)).then(|| json!(namespace)));
+                        // The selector already lists the namespaces that are always excluded.
+                        if !EXCLUDED_NAMESPACES.contains(&namespace) {
+                            values.push(json!(namespace));
+                        }
                     }
-                    (_, value) => move_to(value, namespace),
+                    (_, value) => replace_namespace(value, namespace),
                 }
             }
         }
-        Value::Array(items) => items.iter_mut().for_each(|item| move_to(item, namespace)),
+        Value::Array(items) => items.iter_mut().for_each(|item| replace_namespace(item, namespace)),
         _ => {}
     }
 }
 
-fn cluster_role(role: &mut Value, install: &Install) {
+/// Removes unneeded permissions. This relies on the order of the rules in `deploy/base/clusterrole.yaml`: the first two
+/// are the webhook's, the second being for the webhook configuration, and the rest are the controller's.
+fn configure_cluster_role(role: &mut Value, install: &Install) {
     let Some(rules) = role["rules"].as_array_mut() else { return };
     if !install.controller {
         rules.truncate(2);
     }
-    if install.certificates.are_mounted() {
-        // Somebody else tells the API server whom to trust.
+    if install.certificates.mounts_tls_secret() {
+        // Only the built-in CA needs to write `caBundle`.
         rules[1]["verbs"] = json!(["get", "list", "watch"]);
     }
 }
 
-fn role(role: &mut Value, install: &Install) {
+/// Removes unneeded permissions. The Lease rules are for the controller, and all others for the built-in CA.
+fn configure_role(role: &mut Value, install: &Install) {
     let Some(rules) = role["rules"].as_array_mut() else { return };
     rules.retain(|rule| match rule["resources"][0].as_str() {
         Some("leases") => install.controller,
-        _ => !install.certificates.are_mounted(),
+        _ => !install.certificates.mounts_tls_secret(),
     });
 }
 
-fn deployment(deployment: &mut Value, install: &Install) {
-    // `Options::over` fills what the operator left out, as `serve` itself does.
+fn configure_deployment(deployment: &mut Value, install: &Install) {
+    // Fill in the defaults for unset options, as `serve` does.
     let options = install.settings.options.clone().over(&Options::builtin());
     deployment["spec"]["replicas"] = json!(install.replicas);
     let pod = &mut deployment["spec"]["template"]["spec"];
@@ -127,42 +173,42 @@ fn deployment(deployment: &mut Value, install: &Install) {
     let container = &mut pod["containers"][0];
     container["image"] = json!(options.image);
     container["imagePullPolicy"] = json!(options.image_pull_policy);
-    container["args"] = json!(arguments(install));
+    container["args"] = json!(serve_arguments(install));
     container["ports"][0]["containerPort"] = json!(install.settings.ports.webhook);
     container["ports"][1]["containerPort"] = json!(install.settings.ports.admin);
-    if install.certificates.are_mounted() {
+    if install.certificates.mounts_tls_secret() {
         container["volumeMounts"] = json!([{ "name": "certs", "mountPath": CERT_DIR, "readOnly": true }]);
-        pod["volumes"] = json!([{ "name": "certs", "secret": { "secretName": TLS_SECRET, "defaultMode": KEY_MODE } }]);
+        let secret = json!({ "secretName": TLS_SECRET, "defaultMode": TLS_FILE_MODE });
+        pod["volumes"] = json!([{ "name": "certs", "secret": secret }]);
     }
 }
 
-/// `caBundle` is left out unless it is known here.
-fn registration(registration: &mut Value, install: &Install) {
+/// Sets `caBundle` in the webhook configuration if the CA is known, or asks cert-manager to set it.
+fn configure_ca_bundle(webhook_configuration: &mut Value, install: &Install) {
     match &install.certificates {
         Certificates::CertManager => {
-            let from = format!("{}/{}", install.settings.namespace, object::INSTALLATION);
-            registration["metadata"]["annotations"] = json!({ "cert-manager.io/inject-ca-from": from });
+            let certificate = format!("{}/{}", install.settings.namespace, object::INSTALLATION);
+            webhook_configuration["metadata"]["annotations"] = json!({ "cert-manager.io/inject-ca-from": certificate });
         }
         Certificates::Files(Some(pem)) => {
-            for webhook in registration["webhooks"].as_array_mut().into_iter().flatten() {
+            for webhook in webhook_configuration["webhooks"].as_array_mut().into_iter().flatten() {
                 webhook["clientConfig"]["caBundle"] = json!(STANDARD.encode(&pem.authority));
             }
         }
-        Certificates::Own | Certificates::Files(None) => {}
+        Certificates::BuiltInCa | Certificates::Files(None) => {}
     }
 }
 
-/// The serving certificate. The API server keeps data in base64.
-fn secret(namespace: &str, Pem { authority, chain, key }: &Pem) -> Value {
+fn tls_secret(namespace: &str, pem: &Pem) -> Value {
     json!({
         "apiVersion": "v1",
         "kind": "Secret",
-        "metadata": super::accounts::metadata(TLS_SECRET, namespace),
+        "metadata": metadata(TLS_SECRET, namespace),
         "type": "kubernetes.io/tls",
         "data": {
-            "ca.crt": STANDARD.encode(authority),
-            "tls.crt": STANDARD.encode(chain),
-            "tls.key": STANDARD.encode(key),
+            "ca.crt": STANDARD.encode(&pem.authority),
+            "tls.crt": STANDARD.encode(&pem.chain),
+            "tls.key": STANDARD.encode(&pem.key),
         },
     })
 }

@@ -1,48 +1,46 @@
-//! What `dkron-ha manifests` prints: every object of an installation, as values in the order in which they are to be applied.
+//! Builds the Kubernetes objects that `dkron-ha manifests` prints. Does no I/O, and its output is deterministic.
 //!
-//! Pure: the operator's choices in, objects out, the same ones each time. They are those of `deploy/`, where each is told about.
-//! `docs/install.md` says what each object is for, `SECURITY.md` why each right is given.
+//! The objects come from the YAML files in `deploy/`, which are compiled in. `docs/install.md` explains what each
+//! object is for, and `SECURITY.md` why each permission is needed.
 
 mod accounts;
 mod arguments;
 mod deploy;
-mod namespace_network;
+mod network_policies;
 
 use crate::common::config::settings::Settings;
 
 pub use accounts::{accounts, binding, for_namespace, jobs_secret};
-pub use arguments::arguments;
 pub use deploy::installation;
-pub use namespace_network::{Allowed, ApiServers, policies as policies_for_namespace};
+pub use network_policies::{AllowedTraffic, ApiServers, network_policies};
 
-/// Where API servers listen: behind a load balancer, as kubeadm and most others have it, minikube, `MicroK8s`.
+/// Common API server ports: behind a load balancer (443), kubeadm and most distributions (6443), minikube (8443) and
+/// `MicroK8s` (16443).
 pub const API_SERVER_PORTS: [u16; 4] = [443, 6443, 8443, 16443];
 
-/// Secret that holds the serving certificate (`tls.crt`), its key (`tls.key`) and, for people, its authority (`ca.crt`).
+/// The Secret with the serving certificate (`tls.crt`), its key (`tls.key`) and, for reference only, its CA (`ca.crt`).
 pub const TLS_SECRET: &str = "dkron-ha-tls";
 
-/// Where [`TLS_SECRET`] is mounted in the webhook's container; what `serve --cert-dir` is given.
+/// Where [`TLS_SECRET`] is mounted in the webhook's container. Passed to `serve --cert-dir`.
 pub const CERT_DIR: &str = "/certs";
 
-/// Replicas where nobody says how many: one is replaced while the other answers.
-pub const REPLICAS: u32 = 2;
+/// With two replicas, one keeps serving while the other is replaced.
+pub const DEFAULT_REPLICAS: u32 = 2;
 
-/// What is to be installed.
+/// The options of an installation.
 #[derive(Clone, Debug)]
 pub struct Install {
-    /// What the operator chose; becomes the flags of `serve`, the names and the ports.
+    /// Determines the namespace, the ports and the flags of `serve`.
     pub settings: Settings,
-    /// Where the webhook's certificate comes from.
     pub certificates: Certificates,
-    /// What becomes of servers that nobody injects.
     pub guard: Guard,
-    /// Whether the controller acts, and has the rights for it. Without it people make what dkron pods need: [`for_namespace`].
+    /// Whether the controller runs and gets its permissions. Without it, users apply the result of `namespace_objects`.
     pub controller: bool,
-    /// Replicas of the webhook. A single one has no disruption budget: it would hold up every drain of its node.
+    /// The number of webhook replicas. A single replica gets no PodDisruptionBudget, which would block node drains.
     pub replicas: u32,
-    /// Priority class of its pods, such as `system-cluster-critical`.
+    /// The priority class of the webhook's pods, such as `system-cluster-critical`.
     pub priority_class: Option<String>,
-    /// Ports at which its pods may reach API servers; `None` leaves the `NetworkPolicy` out.
+    /// The API server ports that the webhook's `NetworkPolicy` allows egress to. `None` omits the policy.
     pub network_policy: Option<Vec<u16>>,
 }
 
@@ -53,52 +51,52 @@ impl Default for Install {
             certificates: Certificates::default(),
             guard: Guard::default(),
             controller: true,
-            replicas: REPLICAS,
+            replicas: DEFAULT_REPLICAS,
             priority_class: None,
             network_policy: Some(API_SERVER_PORTS.to_vec()),
         }
     }
 }
 
-/// Where the webhook's certificate comes from. `caBundle` is left out of the registration unless it is known here, so that a
-/// later apply keeps the one that the webhook, or something else, has put there.
+/// Where the webhook's serving certificate comes from.
+///
+/// The webhook configuration only gets a `caBundle` if the CA is known here. Otherwise the field is omitted, so that
+/// applying the manifests again keeps the value that the webhook or another tool has written.
 #[derive(Clone, Debug, Default)]
 pub enum Certificates {
-    /// From an authority that the webhook keeps by itself: no files.
+    /// The webhook's built-in CA issues it. Nothing is mounted.
     #[default]
-    Own,
-    /// From [`TLS_SECRET`], mounted at [`CERT_DIR`]. Without texts that Secret is somebody else's, such as cert-manager's.
+    BuiltInCa,
+    /// It is read from [`TLS_SECRET`], mounted at [`CERT_DIR`]. With `None`, the user has to provide that Secret.
     Files(Option<Pem>),
-    /// The same Secret, filled by cert-manager, whose injector writes `caBundle` too.
+    /// cert-manager writes it to [`TLS_SECRET`], and its CA injector sets `caBundle`.
     CertManager,
 }
 
 impl Certificates {
-    /// Whether [`TLS_SECRET`] is mounted.
-    fn are_mounted(&self) -> bool {
-        !matches!(self, Self::Own)
+    fn mounts_tls_secret(&self) -> bool {
+        !matches!(self, Self::BuiltInCa)
     }
 }
 
-/// PEM texts of a certificate for `<service>.<namespace>.svc`.
+/// A PEM-encoded serving certificate for `<service>.<namespace>.svc`, with its key and CA.
 #[derive(Clone, Debug)]
 pub struct Pem {
-    /// Authority that the API server is to trust.
+    /// The CA certificate that the API server should trust.
     pub authority: String,
-    /// Certificate, and any between it and the authority.
+    /// The serving certificate, followed by any intermediate certificates.
     pub chain: String,
-    /// Private key.
     pub key: String,
 }
 
-/// What becomes of a server that would start without its wrapper.
+/// What the guard admission policy does with a dkron server pod that would start without its wrapper.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum Guard {
-    /// It is refused: what it was to do is left undone until somebody has looked, and nothing is done twice
+    /// Reject the pod. Jobs may be missed until injection is repaired, but none runs twice
     #[default]
     Deny,
-    /// It is let in, with a warning and an entry of the audit
+    /// Admit the pod, with a warning and an audit log entry
     Warn,
-    /// Nobody looks
+    /// Do not install the guard policy
     Off,
 }

@@ -1,4 +1,4 @@
-//! A cluster as a person's terminal reaches it: through the API server alone, without a network to the pods.
+//! Requests from CLI commands to the Kubernetes API server. The commands need no network route to the pods.
 
 mod proxy;
 
@@ -12,60 +12,63 @@ use kube::Client;
 use serde_json::Value;
 use tokio::time::timeout;
 
-pub use proxy::Proxy;
+pub use proxy::PodProxy;
 
-use crate::cli::check::{Answer, Refusal};
+use crate::cli::check::{ApiError, ApiResult};
 
-/// Longer than an API server waits for webhooks.
-const PATIENCE: Duration = Duration::from_secs(15);
+/// Longer than the API server's own timeout for admission webhooks.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// `dkron` of `statefulset/dkron`, as kubectl takes it.
-pub fn bare_name(said: &str) -> &str {
-    said.rsplit_once('/').map_or(said, |(_, name)| name)
+/// Returns the name from a kubectl-style argument: `dkron` for both `statefulset/dkron` and `dkron`.
+pub fn strip_kind_prefix(argument: &str) -> &str {
+    argument.rsplit_once('/').map_or(argument, |(_, name)| name)
 }
 
-/// The one cluster that is meant: the `named` one, or the only one that was `found`.
+/// Selects the `requested` dkron cluster from `available`, or the only available one if none was requested.
+/// `description` is a noun phrase for error messages, such as "dkron cluster in namespace billing".
 ///
 /// # Errors
-/// What there is instead.
-pub fn choose(named: Option<&str>, found: &BTreeSet<&str>, what: &str) -> anyhow::Result<String> {
-    let all = found.iter().copied().collect::<Vec<_>>().join(", ");
-    match (named.map(bare_name), found.first()) {
-        (_, None) => bail!("no {what}"),
-        (Some(name), _) if found.contains(name) => Ok(name.to_owned()),
-        (Some(name), _) => bail!("no {what} is called {name}; there is {all}"),
-        (None, Some(only)) if found.len() == 1 => Ok((*only).to_owned()),
-        (None, _) => bail!("more than one {what}; name one of {all}"),
+/// Fails if there is no match or the choice is ambiguous. The message lists the available clusters.
+pub fn select_cluster(
+    requested: Option<&str>,
+    available: &BTreeSet<&str>,
+    description: &str,
+) -> anyhow::Result<String> {
+    let names = available.iter().copied().collect::<Vec<_>>().join(", ");
+    match (requested.map(strip_kind_prefix), available.first()) {
+        (_, None) => bail!("found no {description}"),
+        (Some(name), _) if available.contains(name) => Ok(name.to_owned()),
+        (Some(name), _) => bail!("no {description} is named {name}; available: {names}"),
+        (None, Some(only)) if available.len() == 1 => Ok((*only).to_owned()),
+        (None, _) => bail!("found more than one {description}; specify one of: {names}"),
     }
 }
 
-/// What the API server has at a path.
-///
-/// # Errors
-/// What it says instead.
-pub async fn get(client: &Client, path: &str) -> Answer {
-    ask(client, Method::GET, path, &Value::Null).await
+/// Sends a GET request. See [`send`] for the result.
+pub async fn get(client: &Client, path: &str) -> ApiResult {
+    send(client, Method::GET, path, &Value::Null).await
 }
 
-/// One request. An answer that is no JSON, as pods give them, is a string.
+/// Sends one request; a null `body` means no body. A response that is not JSON, such as a pod's metrics, is returned as
+/// a JSON string.
 ///
 /// # Errors
-/// What the API server says instead, or that it says nothing.
-pub async fn ask(client: &Client, method: Method, path: &str, body: &Value) -> Answer {
+/// Fails if the API server returns an error status, is unreachable or times out.
+pub async fn send(client: &Client, method: Method, path: &str, body: &Value) -> ApiResult {
     let exchange = async {
         let body = if body.is_null() { String::new() } else { body.to_string() };
-        anyhow::Ok(client.request_text(request(method, path, body.into_bytes())?).await?)
+        anyhow::Ok(client.request_text(build_request(method, path, body.into_bytes())?).await?)
     };
-    match timeout(PATIENCE, exchange).await.unwrap_or_else(|late| Err(late.into())) {
+    match timeout(REQUEST_TIMEOUT, exchange).await.unwrap_or_else(|elapsed| Err(elapsed.into())) {
         Ok(text) => Ok(serde_json::from_str(&text).unwrap_or(Value::String(text))),
         Err(error) => Err(match error.downcast_ref() {
-            Some(kube::Error::Api(status)) => Refusal { status: status.code, message: status.message.trim().into() },
-            _ => Refusal { status: 0, message: format!("the API server does not answer: {}", error.root_cause()) },
+            Some(kube::Error::Api(status)) => ApiError { status: status.code, message: status.message.trim().into() },
+            _ => ApiError { status: 0, message: format!("cannot reach the API server: {}", error.root_cause()) },
         }),
     }
 }
 
-fn request(method: Method, path: &str, json: Vec<u8>) -> hyper::http::Result<Request<Vec<u8>>> {
-    let kind = if method == Method::PATCH { "application/json-patch+json" } else { "application/json" };
-    Request::builder().method(method).uri(path).header(CONTENT_TYPE, kind).body(json)
+fn build_request(method: Method, path: &str, json: Vec<u8>) -> hyper::http::Result<Request<Vec<u8>>> {
+    let content_type = if method == Method::PATCH { "application/json-patch+json" } else { "application/json" };
+    Request::builder().method(method).uri(path).header(CONTENT_TYPE, content_type).body(json)
 }

@@ -1,4 +1,4 @@
-//! A port of a pod, through the API server's proxy.
+//! HTTP requests to a pod through the API server's `pods/proxy` subresource.
 
 use std::time::Duration;
 
@@ -9,75 +9,73 @@ use kube::Client;
 use serde_json::Value;
 use tokio::time::timeout;
 
-use crate::cli::check::{Answer, Refusal, each, name, text};
-use crate::cli::status::variable;
+use crate::cli::check::{ApiError, ApiResult, each, object_name, text};
+use crate::cli::status::env_value;
 use crate::common::names::{env, label, port};
 use crate::job_backup::dkron::Dkron;
 
-/// The API server itself would wait half a minute for a pod on a dead node.
-const PATIENCE: Duration = Duration::from_secs(4);
+/// Without this limit, the API server would wait 30 seconds for a pod on a dead node.
+const POD_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// The way there.
-pub struct Proxy<'a> {
+/// A client for one port of one pod.
+pub struct PodProxy<'a> {
     client: &'a Client,
-    base: String,
+    base_path: String,
 }
 
-impl<'a> Proxy<'a> {
-    /// To this port.
-    pub fn at(client: &'a Client, pod: &Value, port: &str) -> Self {
+impl<'a> PodProxy<'a> {
+    pub fn new(client: &'a Client, pod: &Value, port: &str) -> Self {
         let namespace = text(&pod["metadata"]["namespace"]);
-        Self { client, base: format!("/api/v1/namespaces/{namespace}/pods/{}:{port}/proxy", name(pod)) }
+        Self { client, base_path: format!("/api/v1/namespaces/{namespace}/pods/{}:{port}/proxy", object_name(pod)) }
     }
 
-    /// To a server's wrapper.
+    /// Targets the wrapper in a server pod.
     pub fn to_wrapper(client: &'a Client, pod: &Value) -> Self {
-        Self::at(client, pod, &said_port(pod, env::WRAPPER_PORT).unwrap_or(port::WRAPPER).to_string())
+        Self::new(client, pod, &port_from_env(pod, env::WRAPPER_PORT).unwrap_or(port::WRAPPER).to_string())
     }
 
-    /// To the HTTP API of its dkron.
+    /// Targets dkron's HTTP API in a server pod.
     pub fn to_dkron(client: &'a Client, pod: &Value) -> Self {
-        Self::at(client, pod, &said_port(pod, env::DKRON_HTTP_PORT).unwrap_or(port::DKRON_HTTP).to_string())
+        Self::new(client, pod, &port_from_env(pod, env::DKRON_HTTP_PORT).unwrap_or(port::DKRON_HTTP).to_string())
     }
 
-    /// To the dkron that leads this cluster, or the only one of the namespace.
+    /// Targets dkron's HTTP API on the leader of `cluster`, or of the only cluster in the namespace.
     ///
     /// # Errors
-    /// There is no such cluster, or nobody leads it.
+    /// Fails if the cluster cannot be found, or none of its pods has the leader label.
     pub async fn to_leader(client: &'a Client, cluster: Option<&str>) -> anyhow::Result<Self> {
         let namespace = client.default_namespace();
-        let pods =
-            super::get(client, &format!("/api/v1/namespaces/{namespace}/pods?labelSelector={}", label::SERVER_OF))
-                .await?;
-        let found = each(&pods["items"]).map(|pod| text(&pod["metadata"]["labels"][label::SERVER_OF])).collect();
-        let cluster = super::choose(cluster, &found, &format!("running dkron cluster in the namespace {namespace}"))?;
-        let leads = |labels: &Value| labels[label::SERVER_OF] == cluster && labels[label::LEADER] == "true";
-        let leader = each(&pods["items"]).find(|pod| leads(&pod["metadata"]["labels"]));
-        Ok(Self::to_dkron(
-            client,
-            leader.with_context(|| format!("nobody leads {cluster}; `dkron-ha status` says why"))?,
-        ))
+        let path = format!("/api/v1/namespaces/{namespace}/pods?labelSelector={}", label::SERVER_OF);
+        let pods = super::get(client, &path).await?;
+        let clusters = each(&pods["items"]).map(|pod| text(&pod["metadata"]["labels"][label::SERVER_OF])).collect();
+        let description = format!("running dkron cluster in namespace {namespace}");
+        let cluster = super::select_cluster(cluster, &clusters, &description)?;
+        let is_leader = |labels: &Value| labels[label::SERVER_OF] == cluster && labels[label::LEADER] == "true";
+        let leader = each(&pods["items"])
+            .find(|pod| is_leader(&pod["metadata"]["labels"]))
+            .with_context(|| format!("cluster {cluster} has no leader; run `dkron-ha status` to see why"))?;
+        Ok(Self::to_dkron(client, leader))
     }
 
-    /// What is answered there.
+    /// Sends a GET request to the pod.
     ///
     /// # Errors
-    /// What the API server or the pod says instead.
-    pub async fn get(&self, path: &str) -> Answer {
-        let answer = timeout(PATIENCE, super::get(self.client, &format!("{}{path}", self.base))).await;
-        answer.unwrap_or_else(|_| Err(Refusal { status: 0, message: format!("no answer within {PATIENCE:?}") }))
+    /// Fails if the API server or the pod returns an error status, or the request times out.
+    pub async fn get(&self, path: &str) -> ApiResult {
+        let result = timeout(POD_TIMEOUT, super::get(self.client, &format!("{}{path}", self.base_path))).await;
+        result.unwrap_or_else(|_| Err(ApiError { status: 0, message: format!("no response within {POD_TIMEOUT:?}") }))
     }
 }
 
-fn said_port(pod: &Value, name: &str) -> Option<u16> {
-    variable(pod, name)?.parse().ok()
+fn port_from_env(pod: &Value, variable: &str) -> Option<u16> {
+    env_value(pod, variable)?.parse().ok()
 }
 
-impl Dkron for Proxy<'_> {
+impl Dkron for PodProxy<'_> {
     async fn request(&self, method: Method, path: &str, json: Vec<u8>) -> Result<Response<Body>, String> {
-        let request =
-            super::request(method, &format!("{}{path}", self.base), json).map_err(|error| error.to_string())?;
-        let answer = self.client.send(request.map(Into::into)).await;
-        answer.map(|answer| answer.map(Body::new)).map_err(|error| error.to_string())
+        let path = format!("{}{path}", self.base_path);
+        let request = super::build_request(method, &path, json).map_err(|error| error.to_string())?;
+        let response = self.client.send(request.map(Into::into)).await.map_err(|error| error.to_string())?;
+        Ok(response.map(Body::new))
     }
 }

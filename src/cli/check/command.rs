@@ -1,52 +1,55 @@
-//! `dkron-ha check`: whether all is well, and how to mend what is not.
+//! The flags and output of `dkron-ha check`.
 
 use std::io::{self, Write as _};
 
 use clap::{Args, ValueEnum};
 use serde_json::json;
 
-use crate::cli::check::Outcome;
-use crate::cli::check::fetch;
-use crate::cli::exit::Done;
+use crate::cli::check::{Outcome, fetch};
+use crate::cli::exit::Exit;
 use crate::cli::kubernetes::ClusterFlags;
-use crate::cli::progress::showing;
+use crate::cli::progress::with_progress;
 
-/// Checks the installation and the namespaces that are opted in, or the one of --namespace. Nothing is changed: what is tried is a dry
-/// run. Exit code 0: all is well; 1: something is not; 3: nothing was found, but not all could be asked.
+/// Check the dkron-ha installation for problems, and suggest fixes
+///
+/// Checks the installation and every opted-in namespace, or only the namespace given with --namespace. Nothing in the
+/// cluster is changed: objects are only created as dry runs.
+///
+/// The exit code is 0 if all checks pass, 1 if any fails, and 3 if none fails but some could not be run.
 #[derive(Debug, Args)]
 pub struct Check {
-    /// Before the installation: whether it would work here, in the namespace dkron-ha or that of --namespace
+    /// Run pre-installation checks instead: whether dkron-ha can be installed in the namespace dkron-ha, or in the one
+    /// given with --namespace
     #[arg(long)]
     pre: bool,
-    /// For people, or for programs
+    /// Output format
     #[arg(short, long, value_name = "FORMAT", default_value = "text")]
-    output: Format,
+    output: OutputFormat,
     #[command(flatten)]
     cluster: ClusterFlags,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
-enum Format {
+enum OutputFormat {
     Text,
     Json,
 }
 
 impl Check {
-    /// Runs the command.
-    pub fn run(self) -> anyhow::Result<Done> {
+    pub fn run(self) -> anyhow::Result<Exit> {
         let namespace = self.cluster.namespace.as_deref();
-        let lines = self
-            .cluster
-            .run(async |client| Ok(showing("checking", fetch::all(&client, self.pre, namespace)).await?))?;
-        let worst = lines.iter().map(|line| line.outcome).max().unwrap_or(Outcome::Ok);
+        let results = self.cluster.with_client(async |client| {
+            Ok(with_progress("Running checks", fetch::run_checks(&client, self.pre, namespace)).await?)
+        })?;
+        let overall = results.iter().map(|result| result.outcome).max().unwrap_or(Outcome::Ok);
         match self.output {
-            Format::Json => writeln!(io::stdout(), "{:#}", json!({"outcome": worst, "checks": lines}))?,
-            Format::Text => lines.iter().try_for_each(|line| write!(io::stdout(), "{line}"))?,
+            OutputFormat::Json => writeln!(io::stdout(), "{:#}", json!({"outcome": overall, "checks": results}))?,
+            OutputFormat::Text => results.iter().try_for_each(|result| write!(io::stdout(), "{result}"))?,
         }
-        Ok(match worst {
-            Outcome::Ok => Done::Well,
-            Outcome::Unknown => Done::Unsure,
-            Outcome::Failed => Done::Refused,
+        Ok(match overall {
+            Outcome::Ok => Exit::Success,
+            Outcome::Unknown => Exit::Inconclusive,
+            Outcome::Failed => Exit::Failure,
         })
     }
 }

@@ -1,168 +1,235 @@
-//! Asks what `check` judges. All that creates is a dry run, or a review that nobody stores.
+//! Sends the API requests of `dkron-ha check`, and passes the responses to the checks.
+//!
+//! Nothing is changed in the cluster. Every POST is a dry run or an access review, and neither is stored.
 
 use futures_util::future::join_all;
 use hyper::Method;
 use k8s_openapi::jiff::Timestamp;
-use kube::Client;
-use kube::api::ApiResource;
+use kube::api::DynamicObject;
+use kube::{Client, Resource as _};
 use serde_json::{Value, json};
 
-use crate::cli::api_client::{Proxy, ask, get};
-use crate::cli::check::namespace::{self, Namespace};
-use crate::cli::check::{Answer, Line, Outcome, Refusal, installation, items, name, text};
+use crate::cli::api_client::{PodProxy, get, send};
+use crate::cli::check::installation::{FIX_INSTALL_AS_ADMIN, FIX_REINSTALL};
+use crate::cli::check::namespace::{self, NamespaceSnapshot};
+use crate::cli::check::{ApiError, ApiResult, CheckResult, Outcome, installation, list_items, object_name, text};
 use crate::cli::offline::pods_of;
-use crate::cli::status::fetch::with_kind;
+use crate::cli::status::fetch::with_stateful_set_kind;
 use crate::common::names::object::INSTALLATION;
 use crate::common::names::{label, path};
 use crate::controller::resource;
 use crate::injection::uninject::is_injected;
 use crate::install;
 
-const REGISTRATIONS: &str = "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations";
+const WEBHOOK_CONFIGURATIONS: &str = "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations";
 
-/// Every line, `before` an installation or after it; of the `named` namespace, or of all that are opted in.
+/// Runs all checks.
+///
+/// With `pre_install`, `namespace` is where dkron-ha would be installed. Otherwise it is the only dkron namespace to
+/// check, and `None` checks all opted-in namespaces.
 ///
 /// # Errors
-/// The API server does not even tell its version.
-pub async fn all(client: &Client, before: bool, named: Option<&str>) -> Result<Vec<Line>, Refusal> {
-    let mut lines = vec![installation::version(&get(client, "/version").await?)];
-    if before {
-        lines.extend(before_installing(client, named.unwrap_or(INSTALLATION)).await);
-        return Ok(lines);
+/// Fails if even the API server's version cannot be read.
+pub async fn run_checks(
+    client: &Client,
+    pre_install: bool,
+    namespace: Option<&str>,
+) -> Result<Vec<CheckResult>, ApiError> {
+    let mut results = vec![installation::check_version(&get(client, "/version").await?)];
+    if pre_install {
+        results.extend(check_before_install(client, namespace.unwrap_or(INSTALLATION)).await);
+        return Ok(results);
     }
-    let registration = get(client, &format!("{REGISTRATIONS}/{INSTALLATION}")).await.unwrap_or_default();
-    let home = registration["webhooks"][0]["clientConfig"]["service"]["namespace"].as_str().unwrap_or(INSTALLATION);
-    lines.extend(installed(client, home, &registration).await);
-    if let Some(named) = named {
-        lines.extend(of_namespace(client, named, home).await);
-        return Ok(lines);
+    let configuration = get(client, &format!("{WEBHOOK_CONFIGURATIONS}/{INSTALLATION}")).await.unwrap_or_default();
+    let service = &configuration["webhooks"][0]["clientConfig"]["service"];
+    let install_namespace = service["namespace"].as_str().unwrap_or(INSTALLATION);
+    results.extend(check_installation(client, install_namespace, &configuration).await);
+    results.extend(match namespace {
+        Some(namespace) => check_namespace(client, namespace, install_namespace).await,
+        None => check_opted_in_namespaces(client, install_namespace).await,
+    });
+    Ok(results)
+}
+
+async fn check_before_install(client: &Client, install_namespace: &str) -> Vec<CheckResult> {
+    let objects = required_objects(install_namespace, &Value::Null);
+    let review_create = |object| {
+        let kind = resource(object);
+        let permission =
+            json!({"verb": "create", "group": kind.group, "resource": kind.plural, "namespace": install_namespace});
+        review_access(client, None, permission)
+    };
+    let reviews = join_all(objects.iter().map(review_create)).await;
+    let permissions = CheckResult::new(
+        "you can create all dkron-ha objects",
+        "you lack permissions to install dkron-ha",
+        installation::check_permissions(reviews, FIX_INSTALL_AS_ADMIN),
+    );
+    if permissions.outcome != Outcome::Ok {
+        return vec![permissions];
     }
-    let opted_in = format!("/api/v1/namespaces?labelSelector={}%3D{}", label::INJECTION, label::INJECTION_ENABLED);
-    let opted_in = get(client, &opted_in).await;
-    let names: Vec<_> = items(&opted_in).into_iter().flatten().filter(|one| stays(one)).map(name).collect();
-    lines.push(Line::new(
-        format!("namespaces that are opted in: {}", names.len()),
-        items(&opted_in).map(|_| Vec::new()),
+    // A dry run fails in a namespace that does not exist yet, so in that case only cluster-scoped objects are tried.
+    let namespace_exists = get(client, &format!("/api/v1/namespaces/{install_namespace}")).await.is_ok();
+    let testable = objects.iter().filter(|object| namespace_exists || namespace_of(object).is_empty());
+    let responses = join_all(testable.map(|object| dry_run_create(client, namespace_of(object), object))).await;
+    let faults: Result<Vec<_>, _> = responses.into_iter().map(namespace::check_dry_run).collect();
+    let admission = CheckResult::new(
+        "admission policies accept the dkron-ha objects",
+        "the API server would reject some dkron-ha objects",
+        faults.map(|per_object| per_object.into_iter().flatten().collect()),
+    );
+    vec![permissions, admission]
+}
+
+/// `webhook_configuration` is null if it could not be read.
+async fn check_installation(client: &Client, namespace: &str, webhook_configuration: &Value) -> Vec<CheckResult> {
+    let deployment_path = format!("/apis/apps/v1/namespaces/{namespace}/deployments/{INSTALLATION}");
+    let deployment = get(client, &deployment_path).await.unwrap_or_default();
+    let objects = required_objects(namespace, &deployment);
+    let now = Timestamp::now().as_second();
+    let get_stored = async |object| {
+        let object_path = format!("{}/{}", collection_path(object, namespace_of(object)), object_name(object));
+        (object, get(client, &object_path).await)
+    };
+    let stored = join_all(objects.iter().map(get_stored)).await;
+    let mut results = vec![CheckResult::new(
+        format!("dkron-ha is fully installed in namespace {namespace}"),
+        format!("the installation in namespace {namespace} is missing or incomplete"),
+        installation::check_objects_exist(&stored),
+    )];
+    if !webhook_configuration.is_null() {
+        results.push(installation::check_ca_bundle(webhook_configuration, now));
+    }
+    if deployment.is_null() {
+        return results;
+    }
+
+    // The webhook's Role and ClusterRole are the only objects with this name that have rules.
+    let roles = objects.iter().filter(|object| object_name(object) == INSTALLATION);
+    let permissions = roles.flat_map(installation::role_permissions);
+    let user = format!("system:serviceaccount:{namespace}:{INSTALLATION}");
+    let reviews = join_all(permissions.map(|permission| review_access(client, Some(&user), permission))).await;
+    results.push(CheckResult::new(
+        "the webhook has the RBAC permissions that it needs",
+        "the webhook lacks RBAC permissions",
+        installation::check_permissions(reviews, FIX_REINSTALL),
     ));
+    results.extend(check_webhook_pods(client, namespace, &deployment, now).await);
+    results
+}
+
+async fn check_webhook_pods(client: &Client, namespace: &str, deployment: &Value, now: i64) -> Vec<CheckResult> {
+    let selector = format!("app.kubernetes.io/name%3D{INSTALLATION}");
+    let response = get(client, &format!("/api/v1/namespaces/{namespace}/pods?labelSelector={selector}")).await;
+    let pods = list_items(&response).into_iter().flatten().filter(|pod| !is_terminating(pod));
+    let admin_port = |pod: &Value| {
+        PodProxy::new(client, pod, &pod["spec"]["containers"][0]["ports"][1]["containerPort"].to_string())
+    };
+    let readiness = join_all(pods.map(async |pod| (pod, admin_port(pod).get(path::READYZ).await))).await;
+    let mut results = vec![CheckResult::new(
+        "all webhook replicas are ready",
+        "the webhook Deployment is unhealthy",
+        Ok(installation::replica_faults(deployment, &readiness)),
+    )];
+    for (pod, _) in readiness.iter().filter(|(pod, _)| pod["status"]["phase"] == "Running") {
+        results.push(installation::check_serving_certificate(pod, admin_port(pod).get(path::METRICS).await, now));
+    }
+    results
+}
+
+async fn check_opted_in_namespaces(client: &Client, install_namespace: &str) -> Vec<CheckResult> {
+    let selector = format!("{}%3D{}", label::INJECTION, label::INJECTION_ENABLED);
+    let response = get(client, &format!("/api/v1/namespaces?labelSelector={selector}")).await;
+    let namespaces = list_items(&response).into_iter().flatten();
+    let names: Vec<_> = namespaces.filter(|namespace| !is_terminating(namespace)).map(object_name).collect();
+    let description = format!("opted-in namespaces: {}", names.len());
+    let mut results = vec![match &response {
+        Ok(_) => CheckResult::passed(description),
+        Err(error) => CheckResult::unknown(description, error.clone()),
+    }];
     if names.is_empty() {
-        lines.push(Line::new(
-            "the webhook answers",
-            namespace::answered(dry_run(client, "default", &namespace::sample()).await),
+        // No namespace check will call the webhook, so test it with a dry run in `default`.
+        let dry_run = dry_run_create(client, "default", &namespace::sample_pod()).await;
+        results.push(CheckResult::new(
+            "the webhook responds to admission requests",
+            "the webhook is not injecting pods",
+            namespace::check_webhook_responds(dry_run),
         ));
     }
     for name in names {
-        lines.extend(of_namespace(client, name, home).await);
+        results.extend(check_namespace(client, name, install_namespace).await);
     }
-    Ok(lines)
+    results
 }
 
-fn stays(object: &Value) -> bool {
-    object["metadata"]["deletionTimestamp"].is_null()
-}
+async fn check_namespace(client: &Client, name: &str, install_namespace: &str) -> Vec<CheckResult> {
+    let read = async |api: &str, suffix: &str| get(client, &format!("{api}/namespaces/{name}{suffix}")).await;
+    let snapshot = NamespaceSnapshot {
+        name,
+        install_namespace,
+        stateful_sets: read("/apis/apps/v1", "/statefulsets").await,
+        injected_pods: read("/api/v1", &format!("/pods?labelSelector={}", label::INJECTED)).await,
+        service_accounts: read("/api/v1", "/serviceaccounts").await,
+        role_bindings: read("/apis/rbac.authorization.k8s.io/v1", "/rolebindings").await,
+        services: read("/api/v1", "/services").await,
+        namespace_object: read("/api/v1", "").await,
+    };
+    let mut results = snapshot.run_checks();
 
-fn objects(home: &str, deployment: &Value) -> Vec<Value> {
-    install::installation(&installation::needed(home, deployment)).into_iter().map(|(_, object)| object).collect()
-}
-
-async fn before_installing(client: &Client, home: &str) -> Vec<Line> {
-    let objects = objects(home, &Value::Null);
-    let create = |resource: ApiResource| json!({"verb": "create", "group": resource.group, "resource": resource.plural, "namespace": home});
-    let reviews = join_all(objects.iter().map(|object| may(client, None, create(resource(object))))).await;
-    let mut lines = vec![Line::new("you may create all its objects", installation::rights(reviews, true))];
-    if lines[0].outcome == Outcome::Ok {
-        // Nothing can be tried in a namespace that is not there yet.
-        let is_there = get(client, &format!("/api/v1/namespaces/{home}")).await.is_ok();
-        let tried = objects.iter().filter(|object| is_there || place(object).is_empty());
-        let answers = join_all(tried.map(|object| dry_run(client, place(object), object))).await;
-        let faults: Result<Vec<_>, _> = answers.into_iter().map(namespace::admitted).collect();
-        lines.push(Line::new("no policy refuses them", faults.map(|all| all.into_iter().flatten().collect())));
-    }
-    lines
-}
-
-async fn installed(client: &Client, home: &str, registration: &Value) -> Vec<Line> {
-    let deployment =
-        get(client, &format!("/apis/apps/v1/namespaces/{home}/deployments/{INSTALLATION}")).await.unwrap_or_default();
-    let (objects, now) = (objects(home, &deployment), Timestamp::now().as_second());
-    let stored =
-        async |object| (object, get(client, &format!("{}/{}", collection(object, place(object)), name(object))).await);
-    let stored = join_all(objects.iter().map(stored)).await;
-    let mut lines = vec![Line::new(format!("all objects are installed, in {home}"), installation::objects(&stored))];
-    lines.extend((!registration.is_null()).then(|| installation::bundle(registration, now)));
-    if deployment.is_null() {
-        return lines;
-    }
-    let account = format!("system:serviceaccount:{home}:{INSTALLATION}");
-    let rights = objects.iter().filter(|role| name(role) == INSTALLATION).flat_map(installation::rights_of);
-    let reviews = join_all(rights.map(|right| may(client, Some(&account), right))).await;
-    lines.push(Line::new("the webhook has its rights", installation::rights(reviews, false)));
-
-    let pods =
-        get(client, &format!("/api/v1/namespaces/{home}/pods?labelSelector=app.kubernetes.io/name%3D{INSTALLATION}"))
-            .await;
-    let admin =
-        |pod: &Value| Proxy::at(client, pod, &pod["spec"]["containers"][0]["ports"][1]["containerPort"].to_string());
-    let pods = items(&pods).into_iter().flatten().filter(|one| stays(one));
-    let pods = join_all(pods.map(async |pod| (pod, admin(pod).get(path::READYZ).await))).await;
-    lines.push(Line::new("its replicas are ready", Ok(installation::replicas(&deployment, &pods))));
-    for (pod, _) in pods.iter().filter(|(pod, _)| pod["status"]["phase"] == "Running") {
-        lines.push(installation::served(pod, admin(pod).get(path::METRICS).await, now));
-    }
-    lines
-}
-
-async fn of_namespace(client: &Client, called: &str, home: &str) -> Vec<Line> {
-    let list = async |api: &str, kind: &str| get(client, &format!("{api}/namespaces/{called}{kind}")).await;
-    let lists = [
-        list("/apis/apps/v1", "/statefulsets").await,
-        list("/api/v1", &format!("/pods?labelSelector={}", label::INJECTED)).await,
-        list("/api/v1", "/serviceaccounts").await,
-        list("/apis/rbac.authorization.k8s.io/v1", "/rolebindings").await,
-        list("/api/v1", "/services").await,
-    ];
-    let seen = Namespace { name: called, home, itself: list("/api/v1", "").await, lists };
-    let (mut lines, [sets, pods, ..]) = (seen.lines(), &seen.lists);
-    let exists = |pod: &Value| items(pods).into_iter().flatten().any(|there| name(there) == name(pod));
-    // Of each set a pod that is missing, if there is one.
-    let next_pod = |set: &Value| {
-        let mut pod = pods_of(&with_kind(set)).into_iter().min_by_key(exists)?;
+    let pod_exists = |pod: &Value| {
+        let mut existing_pods = list_items(&snapshot.injected_pods).into_iter().flatten();
+        existing_pods.any(|existing| object_name(existing) == object_name(pod))
+    };
+    // Dry-run one pod per StatefulSet, preferring one that is missing, because Kubernetes will create that one next.
+    let pod_to_test = |set: &Value| {
+        let mut pod = pods_of(&with_stateful_set_kind(set)).into_iter().min_by_key(pod_exists)?;
         pod["metadata"]["ownerReferences"][0]["uid"] = set["metadata"]["uid"].clone();
         Some(pod).filter(|pod| pod["metadata"]["labels"][label::INJECT] != "false")
     };
-    let mut tried: Vec<_> =
-        items(sets).into_iter().flatten().filter(|set| is_injected(set)).filter_map(next_pod).collect();
-    if tried.is_empty() && seen.is_in_use() {
-        tried.push(namespace::sample());
+    let injected_sets = list_items(&snapshot.stateful_sets).into_iter().flatten().filter(|set| is_injected(set));
+    let mut test_pods: Vec<_> = injected_sets.filter_map(pod_to_test).collect();
+    if test_pods.is_empty() && snapshot.may_run_dkron() {
+        test_pods.push(namespace::sample_pod());
     }
-    for pod in tried {
-        let asked = format!(
-            "{called}: {} passes the webhook, quotas and policies",
-            pod["metadata"]["name"].as_str().unwrap_or("a pod")
-        );
-        lines.push(Line::new(asked, namespace::injected(dry_run(client, called, &pod).await, exists(&pod))));
+    for pod in test_pods {
+        let pod_name = pod["metadata"]["name"].as_str().unwrap_or("a sample pod");
+        results.push(CheckResult::new(
+            format!("{name}: {pod_name} passes the webhook, quotas and policies"),
+            format!("{name}: {pod_name} would be rejected or left uninjected"),
+            namespace::check_pod_dry_run(dry_run_create(client, name, &pod).await, pod_exists(&pod)),
+        ));
     }
-    lines
+    results
 }
 
-/// Whether this user may, or whoever asks.
-async fn may(client: &Client, user: Option<&str>, right: Value) -> Answer {
-    let path =
-        format!("/apis/authorization.k8s.io/v1/{}subjectaccessreviews", if user.is_none() { "self" } else { "" });
-    ask(client, Method::POST, &path, &json!({"spec": {"user": user, "resourceAttributes": right}})).await
+/// Returns the objects that an installation with this webhook Deployment must have. A null `deployment` stands for the
+/// default flags.
+fn required_objects(install_namespace: &str, deployment: &Value) -> Vec<Value> {
+    let options = installation::minimal_options(install_namespace, deployment);
+    install::installation(&options).into_iter().map(|(_, object)| object).collect()
 }
 
-async fn dry_run(client: &Client, namespace: &str, object: &Value) -> Answer {
-    ask(client, Method::POST, &format!("{}?dryRun=All", collection(object, namespace)), object).await
+/// Asks the API server whether `user` has a permission. `None` stands for the user who runs this command.
+async fn review_access(client: &Client, user: Option<&str>, permission: Value) -> ApiResult {
+    let collection = if user.is_none() { "selfsubjectaccessreviews" } else { "subjectaccessreviews" };
+    let review = json!({"spec": {"user": user, "resourceAttributes": permission}});
+    send(client, Method::POST, &format!("/apis/authorization.k8s.io/v1/{collection}"), &review).await
 }
 
-fn place(object: &Value) -> &str {
+async fn dry_run_create(client: &Client, namespace: &str, object: &Value) -> ApiResult {
+    send(client, Method::POST, &format!("{}?dryRun=All", collection_path(object, namespace)), object).await
+}
+
+fn is_terminating(object: &Value) -> bool {
+    !object["metadata"]["deletionTimestamp"].is_null()
+}
+
+/// Returns `""` for a cluster-scoped object.
+fn namespace_of(object: &Value) -> &str {
     text(&object["metadata"]["namespace"])
 }
 
-/// Where objects of this kind are.
-fn collection(object: &Value, namespace: &str) -> String {
-    <kube::api::DynamicObject as kube::Resource>::url_path(
-        &resource(object),
-        Some(namespace).filter(|name| !name.is_empty()),
-    )
+/// Returns the API path for objects of the same kind as `object`. An empty `namespace` means cluster scope.
+fn collection_path(object: &Value, namespace: &str) -> String {
+    DynamicObject::url_path(&resource(object), Some(namespace).filter(|name| !name.is_empty()))
 }

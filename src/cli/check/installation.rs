@@ -1,45 +1,56 @@
-//! Kubernetes, the objects of dkron-ha, its certificates, rights and replicas. Pure.
-#![allow(clippy::missing_errors_doc, reason = "each error is the answer that was not given")]
+//! Checks of the installation: the Kubernetes version, and dkron-ha's objects, certificates, permissions and replicas.
+//! Does no I/O.
+#![allow(clippy::missing_errors_doc, reason = "every error is the failed API request that prevented the check")]
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 use x509_parser::pem::Pem;
 
-use super::{Answer, Fault, Judged, Line, each, found, name, text};
+use super::namespace::image_pull_faults;
+use super::{ApiResult, CheckResult, Fault, Findings, each, object_name, optional_object, text};
 use crate::common::config::settings::Settings;
 use crate::common::diagnostics;
 use crate::install::{Certificates, Guard, Install};
 
-const APPLY: &str = "dkron-ha manifests | kubectl apply -f -  # with your flags; or helm upgrade";
+pub const FIX_REINSTALL: &str = "dkron-ha manifests | kubectl apply -f -  # add your usual flags, or use helm upgrade";
+pub const FIX_INSTALL_AS_ADMIN: &str = "install as a cluster administrator";
 
-/// `matchConditions` and admission policies are stable since.
-const OLDEST: (u32, u32) = (1, 30);
+/// The major and minor version from which `matchConditions` and admission policies are stable.
+const MIN_KUBERNETES_VERSION: (u32, u32) = (1, 30);
 
-const DAY: i64 = 86_400;
+const SECONDS_PER_DAY: i64 = 86_400;
 
-/// A leaf of our own is renewed with 2.3 days left, an authority with a week at the latest.
-const LEAF_DAYS: i64 = 2;
-const AUTHORITY_DAYS: i64 = 6;
+/// The built-in CA renews a serving certificate when it has 2.3 days left, so a healthy one stays above this limit.
+const MIN_SERVING_CERTIFICATE_DAYS: i64 = 2;
 
-/// Of `/version`.
-pub fn version(told: &Value) -> Line {
-    let version = text(&told["gitVersion"]);
+/// The built-in CA is replaced while it has at least a week left, so a healthy one stays above this limit.
+const MIN_CA_DAYS: i64 = 6;
+
+/// Checks the response of the API server's `/version`.
+pub fn check_version(version_info: &Value) -> CheckResult {
+    let version = text(&version_info["gitVersion"]);
     let mut numbers = version.trim_start_matches('v').split('.').map(|number| number.parse().unwrap_or(0));
-    let is_old = numbers.next().zip(numbers.next()).is_none_or(|version| version < OLDEST);
-    let fault =
-        is_old.then(|| Fault::new(diagnostics::OLD_KUBERNETES, format!("it is {version}"), "upgrade Kubernetes"));
-    Line::new(format!("Kubernetes {version} is {}.{} or newer", OLDEST.0, OLDEST.1), Ok(Vec::from_iter(fault)))
+    let major_and_minor = numbers.next().zip(numbers.next());
+    let minimum = format!("{}.{}", MIN_KUBERNETES_VERSION.0, MIN_KUBERNETES_VERSION.1);
+    let mut faults = Vec::new();
+    if major_and_minor.is_none_or(|version| version < MIN_KUBERNETES_VERSION) {
+        let problem = format!("the API server reports version {version}");
+        let fix = format!("upgrade Kubernetes to {minimum} or newer");
+        faults.push(Fault::new(diagnostics::OLD_KUBERNETES, problem, fix));
+    }
+    CheckResult::new(format!("Kubernetes {version} is {minimum} or newer"), "Kubernetes is too old", Ok(faults))
 }
 
-/// What must be there beside this Deployment; what an operator may leave out is left out.
-pub fn needed(namespace: &str, deployment: &Value) -> Install {
-    let flags = each(&deployment["spec"]["template"]["spec"]["containers"][0]["args"]);
-    let has = |flag| flags.clone().any(|said| text(said).starts_with(flag));
+/// Infers installation options from the flags of the webhook's Deployment. All optional objects are turned off, so the
+/// options produce only the objects that must exist.
+pub fn minimal_options(namespace: &str, deployment: &Value) -> Install {
+    let args = each(&deployment["spec"]["template"]["spec"]["containers"][0]["args"]);
+    let has_flag = |flag| args.clone().any(|arg| text(arg).starts_with(flag));
     Install {
         settings: Settings { namespace: namespace.into(), ..Settings::default() },
-        certificates: if has("--cert-dir") { Certificates::Files(None) } else { Certificates::Own },
-        controller: !has("--controller=never"),
+        certificates: if has_flag("--cert-dir") { Certificates::Files(None) } else { Certificates::BuiltInCa },
+        controller: !has_flag("--controller=never"),
         guard: Guard::Off,
         replicas: 1,
         network_policy: None,
@@ -47,125 +58,158 @@ pub fn needed(namespace: &str, deployment: &Value) -> Install {
     }
 }
 
-/// Each object that is wanted, with the one that is stored.
-pub fn objects(objects: &[(&Value, Answer)]) -> Judged {
+/// Checks that each desired object exists, given the response to a get request for it. A webhook configuration must
+/// also contain each desired webhook.
+pub fn check_objects_exist(objects: &[(&Value, ApiResult)]) -> Findings {
     let mut missing = Vec::new();
-    for (wanted, stored) in objects {
-        let Some(stored) = found(stored)? else {
-            missing.push(format!("{} {}", text(&wanted["kind"]), name(wanted)));
+    for (desired, response) in objects {
+        let Some(stored) = optional_object(response)? else {
+            missing.push(format!("{} {}", text(&desired["kind"]), object_name(desired)));
             continue;
         };
-        let lacks = |entry: &&Value| !each(&stored["webhooks"]).any(|has| has["name"] == entry["name"]);
-        missing
-            .extend(each(&wanted["webhooks"]).filter(lacks).map(|entry| format!("webhook {}", text(&entry["name"]))));
+        for webhook in each(&desired["webhooks"]) {
+            if !each(&stored["webhooks"]).any(|existing| existing["name"] == webhook["name"]) {
+                missing.push(format!("webhook {}", text(&webhook["name"])));
+            }
+        }
     }
-    let fault = || Fault::new(diagnostics::NOT_INSTALLED, format!("missing: {}", missing.join(", ")), APPLY);
-    Ok(Vec::from_iter((!missing.is_empty()).then(fault)))
+    if missing.is_empty() {
+        return Ok(Vec::new());
+    }
+    Ok(vec![Fault::new(diagnostics::NOT_INSTALLED, format!("missing: {}", missing.join(", ")), FIX_REINSTALL)])
 }
 
-/// `caBundle` of each webhook; `now` in seconds since 1970.
-pub fn bundle(registration: &Value, now: i64) -> Line {
-    let end = |webhook: &Value| {
+/// Checks that every webhook's `caBundle` has a certificate that is not about to expire. `now` is a Unix timestamp.
+pub fn check_ca_bundle(webhook_configuration: &Value, now: i64) -> CheckResult {
+    let latest_expiry = |webhook: &Value| {
         let pem = STANDARD.decode(text(&webhook["clientConfig"]["caBundle"])).ok()?;
         let certificates = Pem::iter_from_buffer(&pem).map_while(Result::ok);
         certificates.filter_map(|pem| Some(pem.parse_x509().ok()?.validity().not_after.timestamp())).max()
     };
-    lasts("caBundle", each(&registration["webhooks"]).map(end).min().flatten(), now, AUTHORITY_DAYS)
+    // `None` sorts first, so a single webhook without a certificate fails the check.
+    let expiry = each(&webhook_configuration["webhooks"]).map(latest_expiry).min().flatten();
+    check_expiry("the webhook's caBundle", expiry, now, MIN_CA_DAYS)
 }
 
-/// What a replica serves, by its `/metrics`.
-pub fn served(pod: &Value, metrics: Answer, now: i64) -> Line {
-    let what = format!("the certificate of {}", name(pod));
-    let end = |line: &str| line.strip_prefix("dkron_ha_certificate_expiry_seconds ")?.parse().ok();
+/// Checks the expiry of a webhook pod's serving certificate, as its `/metrics` report it. `now` is a Unix timestamp.
+pub fn check_serving_certificate(pod: &Value, metrics: ApiResult, now: i64) -> CheckResult {
+    let subject = format!("the certificate of {}", object_name(pod));
+    let parse_expiry = |line: &str| line.strip_prefix("dkron_ha_certificate_expiry_seconds ")?.parse().ok();
     match metrics {
-        Ok(metrics) => lasts(&what, text(&metrics).lines().find_map(end), now, LEAF_DAYS),
-        Err(refusal) => Line::new(format!("{what} is valid"), Err(refusal)),
+        Ok(metrics) => {
+            let expiry = text(&metrics).lines().find_map(parse_expiry);
+            check_expiry(&subject, expiry, now, MIN_SERVING_CERTIFICATE_DAYS)
+        }
+        Err(error) => CheckResult::unknown(format!("{subject} is valid"), error),
     }
 }
 
-fn lasts(what: &str, end: Option<i64>, now: i64, least: i64) -> Line {
-    let found = match end.map(|end| end - now) {
+fn check_expiry(subject: &str, expiry: Option<i64>, now: i64, min_days: i64) -> CheckResult {
+    let problem = match expiry.map(|expiry| expiry - now) {
         None => "there is no certificate".into(),
-        Some(..0) => "it has expired".into(),
-        Some(left) if left < least * DAY => format!("it expires in {} hours", left / 3600),
-        Some(left) => return Line::new(format!("{what} is valid, for {} more days", left / DAY), Ok(Vec::new())),
+        Some(..0) => "the certificate has expired".into(),
+        Some(seconds_left) if seconds_left < min_days * SECONDS_PER_DAY => {
+            format!("the certificate expires in {} hours", seconds_left / 3600)
+        }
+        Some(seconds_left) => {
+            return CheckResult::passed(format!("{subject} is valid for {} more days", seconds_left / SECONDS_PER_DAY));
+        }
     };
-    let mend = "renew your files; a running replica renews its own, or logs why not";
-    Line::new(format!("{what} is valid"), Ok(vec![Fault::new(diagnostics::CERTIFICATE, found, mend)]))
+    let fix = "renew your certificate files; with the built-in CA, see the webhook's log for why renewal fails";
+    CheckResult::new(
+        format!("{subject} is valid"),
+        format!("{subject} is missing, expired or about to expire"),
+        Ok(vec![Fault::new(diagnostics::CERTIFICATE, problem, fix)]),
+    )
 }
 
-/// The Deployment, and what each of its pods answers at `/readyz`.
-pub fn replicas(deployment: &Value, pods: &[(&Value, Answer)]) -> Vec<Fault> {
+/// Finds faults in the webhook's Deployment, given each of its pods and that pod's response to `/readyz`.
+pub fn replica_faults(deployment: &Value, pods: &[(&Value, ApiResult)]) -> Vec<Fault> {
     let kubectl = format!("kubectl -n {}", text(&deployment["metadata"]["namespace"]));
-    let number = |value: &Value| value.as_u64().unwrap_or(0);
-    let (wanted, ready) = (number(&deployment["spec"]["replicas"]), number(&deployment["status"]["readyReplicas"]));
-    if wanted == 0 {
-        let mend = format!("{kubectl} scale deployment/{} --replicas=2", name(deployment));
-        return vec![Fault::new(diagnostics::WEBHOOK_AWAY, "it is scaled to 0", mend)];
+    let desired = deployment["spec"]["replicas"].as_u64().unwrap_or(0);
+    let ready = deployment["status"]["readyReplicas"].as_u64().unwrap_or(0);
+    if desired == 0 {
+        let fix = format!("{kubectl} scale deployment/{} --replicas=2", object_name(deployment));
+        return vec![Fault::new(diagnostics::WEBHOOK_AWAY, "the Deployment is scaled to 0", fix)];
     }
-    let mut faults = super::namespace::pulls(pods.iter().map(|(pod, _)| *pod));
-    if ready < wanted {
-        let why = pods.iter().filter_map(|(pod, ready)| Some(format!("; {}: {}", name(pod), ready.as_ref().err()?)));
-        let found = format!("{ready} of {wanted} are ready{}", why.collect::<String>());
-        faults.push(Fault::new(diagnostics::WEBHOOK_AWAY, found, format!("{kubectl} describe replicasets,pods")));
+    let mut faults = image_pull_faults(pods.iter().map(|(pod, _)| *pod));
+    if ready < desired {
+        let reasons: String = pods
+            .iter()
+            .filter_map(|(pod, readiness)| Some(format!("; {}: {}", object_name(pod), readiness.as_ref().err()?)))
+            .collect();
+        let problem = format!("{ready} of {desired} replicas are ready{reasons}");
+        faults.push(Fault::new(diagnostics::WEBHOOK_AWAY, problem, format!("{kubectl} describe replicasets,pods")));
     }
     faults
 }
 
-/// Each right of a role, as access reviews ask for it.
-pub fn rights_of(role: &Value) -> Vec<Value> {
-    let mut rights = Vec::new();
+/// Expands a role's rules into the `resourceAttributes` of access reviews: one per resource, name and verb.
+pub fn role_permissions(role: &Value) -> Vec<Value> {
+    let mut permissions = Vec::new();
     for rule in each(&role["rules"]) {
+        // A rule without `resourceNames` applies to all objects, which an access review expresses by omitting the name.
         let names = rule["resourceNames"].as_array().map_or(&[Value::Null][..], Vec::as_slice);
-        for (resource, name) in
-            each(&rule["resources"]).flat_map(|resource| names.iter().map(move |name| (text(resource), name)))
-        {
-            let (resource, part) = resource.split_once('/').unwrap_or((resource, ""));
-            rights.extend(each(&rule["verbs"]).map(|verb| {
-                json!({
-                    "verb": verb, "group": rule["apiGroups"][0], "resource": resource, "subresource": part,
-                    "name": name, "namespace": role["metadata"]["namespace"],
-                })
-            }));
+        for resource in each(&rule["resources"]).map(text) {
+            let (resource, subresource) = resource.split_once('/').unwrap_or((resource, ""));
+            for name in names {
+                permissions.extend(each(&rule["verbs"]).map(|verb| {
+                    json!({
+                        "verb": verb,
+                        "group": rule["apiGroups"][0],
+                        "resource": resource,
+                        "subresource": subresource,
+                        "name": name,
+                        "namespace": role["metadata"]["namespace"],
+                    })
+                }));
+            }
         }
     }
-    rights
+    permissions
 }
 
-/// Access reviews of an account, or of the person who asks.
-pub fn rights(reviews: Vec<Answer>, of_person: bool) -> Judged {
+/// Checks that all access reviews were allowed, and suggests `fix` if not.
+pub fn check_permissions(access_reviews: Vec<ApiResult>, fix: &str) -> Findings {
     let mut denied = Vec::new();
-    for review in reviews {
+    for review in access_reviews {
         let review = review?;
-        let right = &review["spec"]["resourceAttributes"];
-        denied.extend(
-            (review["status"]["allowed"] != true)
-                .then(|| format!("{} {}", text(&right["verb"]), text(&right["resource"]))),
-        );
+        if review["status"]["allowed"] != true {
+            let permission = &review["spec"]["resourceAttributes"];
+            denied.push(format!("{} {}", text(&permission["verb"]), text(&permission["resource"])));
+        }
     }
     denied.dedup();
-    let mend = if of_person { "install as an administrator of the cluster" } else { APPLY };
-    let fault = || Fault::new(diagnostics::RIGHTS, format!("denied: {}", denied.join(", ")), mend);
-    Ok(Vec::from_iter((!denied.is_empty()).then(fault)))
+    if denied.is_empty() {
+        return Ok(Vec::new());
+    }
+    Ok(vec![Fault::new(diagnostics::RIGHTS, format!("not allowed to {}", denied.join(", ")), fix)])
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::check::{Outcome, Refusal};
+    use crate::cli::check::{ApiError, Outcome};
 
     #[test]
-    fn versions_as_providers_write_them() {
-        for (told, is_ok) in [("v1.29.9-eks-1", false), ("v1.30.0+k3s1", true), ("v1.100.1", true), ("", false)] {
-            assert_eq!(version(&json!({"gitVersion": told})).outcome == Outcome::Ok, is_ok, "{told}");
+    fn compares_versions_with_provider_suffixes() {
+        for (version, is_ok) in [("v1.29.9-eks-1", false), ("v1.30.0+k3s1", true), ("v1.100.1", true), ("", false)] {
+            assert_eq!(check_version(&json!({"gitVersion": version})).outcome == Outcome::Ok, is_ok, "{version}");
         }
     }
 
     #[test]
-    fn what_may_not_be_read_is_not_missing() {
+    fn an_unreadable_object_is_unknown_rather_than_missing() {
         for (status, outcome) in [(404, Outcome::Failed), (403, Outcome::Unknown), (0, Outcome::Unknown)] {
-            let judged = objects(&[(&json!({}), Err(Refusal { status, message: String::new() }))]);
-            assert_eq!(Line::new("", judged).outcome, outcome);
+            let findings = check_objects_exist(&[(&json!({}), Err(ApiError { status, message: String::new() }))]);
+            assert_eq!(CheckResult::new("", "", findings).outcome, outcome);
         }
+    }
+
+    #[test]
+    fn a_failed_check_prints_the_problem_but_keeps_its_description_in_json() {
+        let result = check_version(&json!({"gitVersion": "v1.29.0"}));
+        assert!(result.to_string().starts_with("FAILED   Kubernetes is too old\n"), "{result}");
+        assert_eq!(json!(result)["asked"], "Kubernetes v1.29.0 is 1.30 or newer");
     }
 }

@@ -1,9 +1,7 @@
-//! Whether all is well: answers of the API server in, lines for people out. Pure; `fetch` asks.
+//! `dkron-ha check`: finds problems in an installation and in the namespaces that run dkron.
 //!
-//! | module | judges |
-//! | --- | --- |
-//! | [`installation`] | Kubernetes, the objects of dkron-ha, its certificates, rights and replicas |
-//! | [`namespace`] | what dkron pods need around them, and whether they would be admitted |
+//! `fetch` sends the API requests. [`installation`] and [`namespace`] evaluate the responses, and do no I/O. This file
+//! has the result types, whose serialized form is the stable output of `check -o json`, and helpers for untyped JSON.
 
 pub(super) mod command;
 mod fetch;
@@ -18,117 +16,150 @@ use serde_json::Value;
 use crate::cli::text_wrap::wrap;
 use crate::common::diagnostics::Code;
 
-/// What the API server says.
-pub type Answer = Result<Value, Refusal>;
+/// The response body of an API request, or the reason why it failed.
+pub type ApiResult = Result<Value, ApiError>;
 
-/// What it says instead.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{message}")]
-pub struct Refusal {
-    /// Of HTTP; 0 without an answer.
+pub struct ApiError {
+    /// The HTTP status code, or 0 if there was no response.
     pub status: u16,
-    /// In its own words.
+    /// The API server's message, or a description of the connection failure.
     pub message: String,
 }
 
-/// What is wrong; or why that is not known.
-pub type Judged = Result<Vec<Fault>, Refusal>;
+/// The faults that a check found, which are none if it passed, or the API error that prevented the check.
+pub type Findings = Result<Vec<Fault>, ApiError>;
 
-/// Something that a person can mend.
+/// A problem that a check found, and how to fix it.
 #[derive(Debug, PartialEq, Eq, Serialize)]
 pub struct Fault {
     code: String,
-    found: String,
-    mend: String,
-    page: String,
+    #[serde(rename = "found")]
+    problem: String,
+    #[serde(rename = "mend")]
+    fix: String,
+    #[serde(rename = "page")]
+    docs_url: String,
 }
 
 impl Fault {
-    fn new(code: Code, found: impl Into<String>, mend: impl Into<String>) -> Self {
-        Self { code: code.to_string(), found: found.into(), mend: mend.into(), page: code.anchor() }
+    fn new(code: Code, problem: impl Into<String>, fix: impl Into<String>) -> Self {
+        Self { code: code.to_string(), problem: problem.into(), fix: fix.into(), docs_url: code.anchor() }
     }
 }
 
-/// From good to bad.
+/// Ordered from best to worst, so the maximum is the overall outcome.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Outcome {
-    /// It holds.
     Ok,
-    /// It could not be asked.
+    /// The check could not be run, for example for lack of permissions.
     Unknown,
-    /// It does not hold.
     Failed,
 }
 
-/// One question, and what became of it.
+/// The result of one check.
 #[derive(Debug, Serialize)]
-pub struct Line {
-    asked: String,
-    /// Whether it holds.
+pub struct CheckResult {
+    /// The condition that was checked, as a statement that is true if the check passes.
+    #[serde(rename = "asked")]
+    description: String,
+    /// What the text output prints after `FAILED` instead of the description, so that the line states the problem.
+    #[serde(skip)]
+    failure_summary: String,
     pub outcome: Outcome,
     faults: Vec<Fault>,
-    #[serde(skip_serializing_if = "String::is_empty")]
-    why: String,
+    /// Why the outcome is unknown. Empty for other outcomes.
+    #[serde(rename = "why", skip_serializing_if = "String::is_empty")]
+    error: String,
 }
 
-impl Line {
-    /// A fault that several objects have is told once.
-    pub fn new(asked: impl Into<String>, judged: Judged) -> Self {
-        let (outcome, mut faults, why) = match judged {
-            Ok(faults) => (if faults.is_empty() { Outcome::Ok } else { Outcome::Failed }, faults, String::new()),
-            Err(refusal) => (Outcome::Unknown, Vec::new(), refusal.message),
+impl CheckResult {
+    /// Consecutive equal faults, such as those of the pods of one workload, are reported once.
+    pub fn new(description: impl Into<String>, failure_summary: impl Into<String>, findings: Findings) -> Self {
+        let mut result = Self {
+            description: description.into(),
+            failure_summary: failure_summary.into(),
+            outcome: Outcome::Ok,
+            faults: Vec::new(),
+            error: String::new(),
         };
-        faults.dedup();
-        Self { asked: asked.into(), outcome, faults, why }
+        match findings {
+            Ok(faults) if faults.is_empty() => {}
+            Ok(faults) => {
+                result.outcome = Outcome::Failed;
+                result.faults = faults;
+                result.faults.dedup();
+            }
+            Err(error) => {
+                result.outcome = Outcome::Unknown;
+                result.error = error.message;
+            }
+        }
+        result
+    }
+
+    fn passed(description: String) -> Self {
+        Self::new(description, "", Ok(Vec::new()))
+    }
+
+    fn unknown(description: String, error: ApiError) -> Self {
+        Self::new(description, "", Err(error))
     }
 }
 
-impl fmt::Display for Line {
+impl fmt::Display for CheckResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        /// As wide as the outcome column.
         const INDENT: &str = "         ";
-        let word = match self.outcome {
-            Outcome::Ok => "ok",
-            Outcome::Unknown => "unknown",
-            Outcome::Failed => "FAILED",
+        let (outcome, summary) = match self.outcome {
+            Outcome::Ok => ("ok", &self.description),
+            Outcome::Unknown => ("unknown", &self.description),
+            Outcome::Failed => ("FAILED", &self.failure_summary),
         };
-        write!(f, "{word:9}{}{}", wrap(&self.asked, INDENT).trim_start(), wrap(&self.why, INDENT))?;
-        for Fault { code, found, mend, page } in &self.faults {
-            // A mend stays on one line, to be copied.
-            writeln!(f, "{}{INDENT}mend: {mend}\n{INDENT}see:  {page}", wrap(&format!("{code}: {found}"), INDENT))?;
+        write!(f, "{outcome:9}{}", wrap(summary, INDENT).trim_start())?;
+        if !self.error.is_empty() {
+            f.write_str(&wrap(&format!("could not check: {}", self.error), INDENT))?;
+        }
+        for Fault { code, problem, fix, docs_url } in &self.faults {
+            f.write_str(&wrap(&format!("{code}: {problem}"), INDENT))?;
+            // The fix is not wrapped, because it is often a command to copy.
+            writeln!(f, "{INDENT}fix:  {fix}")?;
+            writeln!(f, "{INDENT}see:  {docs_url}")?;
         }
         Ok(())
     }
 }
 
-/// The items of what should be a list.
-pub fn each(list: &Value) -> impl Iterator<Item = &Value> + Clone {
-    list.as_array().into_iter().flatten()
+/// Iterates over a JSON array. Any other value counts as an empty array.
+pub fn each(array: &Value) -> impl Iterator<Item = &Value> + Clone {
+    array.as_array().into_iter().flatten()
 }
 
-/// What should be a string.
+/// Returns the contents of a JSON string, or `""` for any other value.
 pub fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
-/// Of an object.
-pub fn name(object: &Value) -> &str {
+/// Returns `metadata.name`, or `""` if it is not set.
+pub fn object_name(object: &Value) -> &str {
     text(&object["metadata"]["name"])
 }
 
-/// The objects of a list that was asked for.
+/// Iterates over the objects in the response to a list request.
 ///
 /// # Errors
-/// Why it was not told.
-pub fn items(list: &Answer) -> Result<impl Iterator<Item = &Value> + Clone, Refusal> {
-    list.as_ref().map(|list| each(&list["items"])).map_err(Refusal::clone)
+/// Returns the request's error if it failed.
+pub fn list_items(response: &ApiResult) -> Result<impl Iterator<Item = &Value> + Clone, ApiError> {
+    response.as_ref().map(|list| each(&list["items"])).map_err(ApiError::clone)
 }
 
-/// An object that was asked for, if it exists.
-fn found(object: &Answer) -> Result<Option<&Value>, Refusal> {
-    match object {
+/// Returns the object in the response to a get request, or `None` for HTTP 404.
+fn optional_object(response: &ApiResult) -> Result<Option<&Value>, ApiError> {
+    match response {
         Ok(object) => Ok(Some(object)),
-        Err(Refusal { status: 404, .. }) => Ok(None),
-        Err(refusal) => Err(refusal.clone()),
+        Err(ApiError { status: 404, .. }) => Ok(None),
+        Err(error) => Err(error.clone()),
     }
 }

@@ -1,12 +1,13 @@
-//! What dkron pods need around them, and whether they would be admitted. Pure.
-#![allow(clippy::missing_errors_doc, reason = "each error is the answer that was not given")]
+//! Checks of a namespace that runs dkron: whether the objects that dkron pods need exist, and whether the API server
+//! would admit those pods. Does no I/O.
+#![allow(clippy::missing_errors_doc, reason = "every error is the failed API request that prevented the check")]
 
 use std::collections::BTreeSet;
 
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::{Answer, Fault, Judged, Line, Refusal, each, found, items, name, text};
+use super::{ApiError, ApiResult, CheckResult, Fault, Findings, each, list_items, object_name, optional_object, text};
 use crate::common::config::options::Options;
 use crate::common::config::settings::Settings;
 use crate::common::diagnostics;
@@ -18,165 +19,228 @@ use crate::controller::{jobs, services};
 use crate::injection::uninject::is_injected;
 use crate::injection::{Engine, NoClusters};
 
-/// What the API server says of one namespace.
+/// The API server's responses for one namespace and the objects in it.
 #[derive(Debug)]
-pub struct Namespace<'a> {
-    /// What it is called.
+pub struct NamespaceSnapshot<'a> {
     pub name: &'a str,
-    /// That of the installation.
-    pub home: &'a str,
-    /// The Namespace.
-    pub itself: Answer,
-    /// Lists: StatefulSets, injected pods, accounts, bindings of roles, Services.
-    pub lists: [Answer; 5],
+    /// The namespace that dkron-ha is installed in.
+    pub install_namespace: &'a str,
+    pub stateful_sets: ApiResult,
+    pub injected_pods: ApiResult,
+    pub service_accounts: ApiResult,
+    pub role_bindings: ApiResult,
+    pub services: ApiResult,
+    pub namespace_object: ApiResult,
 }
 
-impl Namespace<'_> {
-    /// All that can be told without trying anything.
-    pub fn lines(&self) -> Vec<Line> {
-        let [_, pods, ..] = &self.lists;
-        let line = |asked: &str, judged| Line::new(format!("{}: {asked}", self.name), judged);
-        let mut lines = vec![line("it is opted in", self.opted_in())];
-        if self.is_in_use() {
-            lines.extend([
-                line("accounts and their bindings are there", self.accounts()),
-                line("Services are there, and name the servers", self.services()),
-                line("all sets of dkron are injected", self.plain_sets()),
-                line("accounts allow the copies of jobs that are wanted", self.copies()),
-                line("images can be pulled", items(pods).map(pulls)),
+impl NamespaceSnapshot<'_> {
+    /// Runs all checks of the namespace that need no dry run.
+    pub fn run_checks(&self) -> Vec<CheckResult> {
+        let result = |description: &str, failure_summary: &str, findings| {
+            let namespace = self.name;
+            CheckResult::new(format!("{namespace}: {description}"), format!("{namespace}: {failure_summary}"), findings)
+        };
+        let mut results =
+            vec![result("namespace is opted in to injection", "namespace is not opted in", self.check_opt_in())];
+        if self.may_run_dkron() {
+            results.extend([
+                result(
+                    "ServiceAccounts and RoleBindings exist",
+                    "a ServiceAccount or RoleBinding is missing",
+                    self.check_service_accounts(),
+                ),
+                result(
+                    "Services exist and give the servers DNS names",
+                    "a Service is missing or misconfigured",
+                    self.check_services(),
+                ),
+                result(
+                    "all dkron StatefulSets are injected",
+                    "a dkron StatefulSet is not injected",
+                    self.check_sets_are_injected(),
+                ),
+                result(
+                    "ServiceAccounts are safe to use for job backup",
+                    "job backup is off because jobs could read the backup Secret",
+                    self.check_job_backup(),
+                ),
+                result(
+                    "images can be pulled",
+                    "an image cannot be pulled",
+                    list_items(&self.injected_pods).map(image_pull_faults),
+                ),
             ]);
         }
-        lines
+        results
     }
 
-    /// It is opted in, may be, or has injected pods all the same.
-    pub fn is_in_use(&self) -> bool {
-        self.opted_in().unwrap_or_default().is_empty() || self.world().is_ok_and(|world| world.is_inhabited())
+    /// Whether the namespace is opted in, could not be read, or has injected workloads without being opted in.
+    pub fn may_run_dkron(&self) -> bool {
+        let may_be_opted_in = self.check_opt_in().unwrap_or_default().is_empty();
+        may_be_opted_in || self.observed_state().is_ok_and(|observed| observed.is_inhabited())
     }
 
-    fn opted_in(&self) -> Judged {
-        let (name, wanted) = (self.name, format!("{}={}", label::INJECTION, label::INJECTION_ENABLED));
-        let relabel = format!("kubectl label --overwrite namespace {name} {wanted}");
-        let (found, mend) =
-            match found(&self.itself)?.map(|itself| itself["metadata"]["labels"][label::INJECTION].as_str()) {
-                None => ("there is no such namespace".into(), format!("kubectl create namespace {name}")),
-                _ if name == self.home || EXCLUDED_NAMESPACES.contains(&name) => {
-                    ("nothing is ever injected here".into(), "run dkron in another namespace".into())
-                }
-                Some(Some(label::INJECTION_ENABLED)) => return Ok(Vec::new()),
-                Some(Some(other)) => (format!("its label says {other:?}"), relabel),
-                Some(None) => (format!("it lacks the label {wanted}"), relabel),
-            };
-        Ok(vec![Fault::new(diagnostics::NOT_OPTED_IN, found, mend)])
-    }
-
-    /// As the controller sees it.
-    fn world(&self) -> Result<World, Refusal> {
-        let [sets, pods, ..] = &self.lists;
-        let sets = typed(items(sets)?.filter(|set| is_injected(set)));
-        Ok(World { sets, pods: typed(items(pods)?), ..World::default() })
-    }
-
-    fn accounts(&self) -> Judged {
-        let ([_, pods, accounts, bindings, _], world) = (&self.lists, self.world()?);
-        let (accounts, bindings) = (items(accounts)?, items(bindings)?);
-        let mut needed = BTreeSet::from([object::SERVER_ACCOUNT, object::AGENT_ACCOUNT].map(|name| (name, name)));
-        let servers = items(pods)?.filter(|pod| pod["metadata"]["labels"][label::SERVER_OF].is_string());
-        needed.extend(servers.map(|pod| (text(&pod["spec"]["serviceAccountName"]), object::SERVER_ACCOUNT)));
-        needed.extend(jobs::readers(&world).into_iter().map(|account| (account, object::JOBS)));
-        let fault = |(account, role): (&str, &str)| {
-            let here = self.name;
-            if !accounts.clone().any(|there| name(there) == account) {
-                let mend = format!("dkron-ha manifests --for-namespace {here} | kubectl apply -f -");
-                return Some(Fault::new(
-                    diagnostics::NO_ACCOUNT,
-                    format!("there is no ServiceAccount {account}"),
-                    mend,
-                ));
-            }
-            let of_role = bindings.clone().filter(|binding| binding["roleRef"]["name"] == role);
-            let is_bound = of_role.flat_map(|binding| each(&binding["subjects"])).any(|one| one["name"] == account);
-            let mend = format!(
-                "kubectl -n {here} create rolebinding {role}:{account} --clusterrole={role} --serviceaccount={here}:{account}"
-            );
-            (!is_bound).then(|| Fault::new(diagnostics::NO_ACCOUNT, format!("{account} lacks the role {role}"), mend))
+    fn check_opt_in(&self) -> Findings {
+        let name = self.name;
+        let fault = |problem: &str, fix: &str| vec![Fault::new(diagnostics::NOT_OPTED_IN, problem, fix)];
+        let Some(namespace) = optional_object(&self.namespace_object)? else {
+            return Ok(fault("the namespace does not exist", &format!("kubectl create namespace {name}")));
         };
-        Ok(needed.into_iter().filter_map(fault).collect())
+        if name == self.install_namespace || EXCLUDED_NAMESPACES.contains(&name) {
+            return Ok(fault("this namespace is always excluded from injection", "run dkron in another namespace"));
+        }
+        let opt_in_label = format!("{}={}", label::INJECTION, label::INJECTION_ENABLED);
+        let problem = match namespace["metadata"]["labels"][label::INJECTION].as_str() {
+            Some(label::INJECTION_ENABLED) => return Ok(Vec::new()),
+            Some(value) => format!("the label {} is {value:?}, not {:?}", label::INJECTION, label::INJECTION_ENABLED),
+            None => format!("the namespace lacks the label {opt_in_label}"),
+        };
+        Ok(fault(&problem, &format!("kubectl label --overwrite namespace {name} {opt_in_label}")))
     }
 
-    fn copies(&self) -> Judged {
-        let mend = "say automountServiceAccountToken: false there, or annotate the servers dkron-ha.io/jobs-copy: none";
-        let fault =
-            |account| Fault::new(diagnostics::COPY_EXPOSED, format!("dkron pods mount the token of {account}"), mend);
-        let world = self.world()?;
-        Ok(jobs::copying(&world).difference(&jobs::readers(&world)).map(fault).collect())
+    /// Returns the injected StatefulSets and pods in the form that the controller uses, so that the checks can reuse
+    /// the controller's logic.
+    fn observed_state(&self) -> Result<World, ApiError> {
+        let sets = deserialize_all(list_items(&self.stateful_sets)?.filter(|set| is_injected(set)));
+        let pods = deserialize_all(list_items(&self.injected_pods)?);
+        Ok(World { sets, pods, ..World::default() })
     }
 
-    fn services(&self) -> Judged {
-        let ([.., there], mut faults) = (&self.lists, Vec::new());
-        for cluster in clusters(&self.world()?) {
-            for wanted in [&cluster.service, &services::leader_name(&cluster.name)] {
-                let (found, mend) = match items(there)?.find(|service| name(service) == wanted) {
-                    None => {
-                        (vec!["it is missing".into()], "bring the controller back, or write one of your own".into())
-                    }
-                    Some(service) if *wanted == cluster.service => {
-                        (services::faults(service, &cluster), format!("kubectl -n {} edit service {wanted}", self.name))
-                    }
-                    Some(_) => continue,
-                };
-                faults.extend(
-                    found.iter().map(|found| Fault::new(diagnostics::SERVICE, format!("{wanted}: {found}"), &mend)),
+    fn check_service_accounts(&self) -> Findings {
+        let observed = self.observed_state()?;
+        let accounts = list_items(&self.service_accounts)?;
+        let bindings = list_items(&self.role_bindings)?;
+
+        // dkron-ha's own ServiceAccounts each need the ClusterRole of the same name.
+        let own_accounts = [object::SERVER_ACCOUNT, object::AGENT_ACCOUNT];
+        let mut required = BTreeSet::from(own_accounts.map(|name| Grant { account: name, role: name }));
+        for pod in list_items(&self.injected_pods)? {
+            if pod["metadata"]["labels"][label::SERVER_OF].is_string() {
+                let account = text(&pod["spec"]["serviceAccountName"]);
+                required.insert(Grant { account, role: object::SERVER_ACCOUNT });
+            }
+        }
+        required.extend(jobs::readers(&observed).into_iter().map(|account| Grant { account, role: object::JOBS }));
+
+        let namespace = self.name;
+        let mut faults = Vec::new();
+        for Grant { account, role } in required {
+            let exists = accounts.clone().any(|existing| object_name(existing) == account);
+            let is_bound = bindings
+                .clone()
+                .filter(|binding| binding["roleRef"]["name"] == role)
+                .flat_map(|binding| each(&binding["subjects"]))
+                .any(|subject| subject["name"] == account);
+            if !exists {
+                let problem = format!("ServiceAccount {account} does not exist");
+                let fix = format!("dkron-ha manifests --for-namespace {namespace} | kubectl apply -f -");
+                faults.push(Fault::new(diagnostics::NO_ACCOUNT, problem, fix));
+            } else if !is_bound {
+                let problem = format!("ServiceAccount {account} lacks the role {role}");
+                let fix = format!(
+                    "kubectl -n {namespace} create rolebinding {role}:{account} --clusterrole={role} \
+                     --serviceaccount={namespace}:{account}"
                 );
+                faults.push(Fault::new(diagnostics::NO_ACCOUNT, problem, fix));
             }
         }
         Ok(faults)
     }
 
-    fn plain_sets(&self) -> Judged {
-        let ([sets, ..], engine) = (&self.lists, Engine::new(Settings::default(), Box::new(NoClusters)));
-        let fault = |set: &Value| {
-            let why = why_plain(&engine, self.name, &serde_json::from_value(set.clone()).ok()?)?;
-            let mend = format!("do as it says, or label the set {}=false to keep it plain", label::INJECT);
-            Some(Fault::new(diagnostics::SET_NOT_STAMPED, format!("{}: {why}", name(set)), mend))
+    /// Finds the service accounts that are denied access to the backup Secret because jobs can read their token.
+    fn check_job_backup(&self) -> Findings {
+        let fix = "set automountServiceAccountToken: false on those pods, or annotate the servers with \
+                   dkron-ha.io/jobs-copy: none";
+        let fault = |account| {
+            Fault::new(
+                diagnostics::COPY_EXPOSED,
+                format!("dkron pods mount the token of ServiceAccount {account}"),
+                fix,
+            )
         };
-        Ok(items(sets)?.filter(|set| !is_injected(set)).filter_map(fault).collect())
+        let observed = self.observed_state()?;
+        Ok(jobs::copying(&observed).difference(&jobs::readers(&observed)).map(fault).collect())
+    }
+
+    /// Checks that each cluster's peer and leader Services exist, and that the peer Service is configured correctly.
+    fn check_services(&self) -> Findings {
+        let mut faults = Vec::new();
+        for cluster in clusters(&self.observed_state()?) {
+            for name in [&cluster.service, &services::leader_name(&cluster.name)] {
+                match list_items(&self.services)?.find(|service| object_name(service) == name) {
+                    None => {
+                        let fix = "make sure that the dkron-ha controller is running, or create the Service yourself";
+                        faults.push(Fault::new(diagnostics::SERVICE, format!("Service {name} does not exist"), fix));
+                    }
+                    Some(service) if *name == cluster.service => {
+                        let fix = format!("kubectl -n {} edit service {name}", self.name);
+                        for problem in services::faults(service, &cluster) {
+                            faults.push(Fault::new(diagnostics::SERVICE, format!("Service {name}: {problem}"), &fix));
+                        }
+                    }
+                    Some(_) => {}
+                }
+            }
+        }
+        Ok(faults)
+    }
+
+    fn check_sets_are_injected(&self) -> Findings {
+        let engine = Engine::new(Settings::default(), Box::new(NoClusters));
+        let fault = |set: &Value| {
+            let reason = why_plain(&engine, self.name, &serde_json::from_value(set.clone()).ok()?)?;
+            let problem = format!("StatefulSet {}: {reason}", object_name(set));
+            let fix = format!("follow the message, or label the StatefulSet {}=false to opt it out", label::INJECT);
+            Some(Fault::new(diagnostics::SET_NOT_STAMPED, problem, fix))
+        };
+        Ok(list_items(&self.stateful_sets)?.filter(|set| !is_injected(set)).filter_map(fault).collect())
     }
 }
 
-fn typed<'a, T: DeserializeOwned>(objects: impl Iterator<Item = &'a Value>) -> Vec<T> {
+/// A ServiceAccount and a role that must be bound to it.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Grant<'a> {
+    account: &'a str,
+    role: &'a str,
+}
+
+/// Skips objects that fail to deserialize.
+fn deserialize_all<'a, T: DeserializeOwned>(objects: impl Iterator<Item = &'a Value>) -> Vec<T> {
     objects.flat_map(T::deserialize).collect()
 }
 
-/// Images that kubelets do not get.
-pub fn pulls<'a>(pods: impl Iterator<Item = &'a Value>) -> Vec<Fault> {
+/// Returns a fault for each container that is waiting for its image, such as with `ImagePullBackOff`.
+pub fn image_pull_faults<'a>(pods: impl Iterator<Item = &'a Value>) -> Vec<Fault> {
+    let fix = "correct the image name, or add a pull secret to imagePullSecrets in the pod template";
     let mut faults = Vec::new();
     for pod in pods {
         let secrets: Vec<_> = each(&pod["spec"]["imagePullSecrets"]).map(|secret| text(&secret["name"])).collect();
-        let secrets = if secrets.is_empty() { "no pull secret".into() } else { secrets.join(", ") };
-        let containers = each(&pod["status"]["initContainerStatuses"]).chain(each(&pod["status"]["containerStatuses"]));
-        faults.extend(containers.filter(|one| text(&one["state"]["waiting"]["reason"]).contains("Image")).map(|one| {
-            let found = format!("{} is not pulled, with {secrets}", text(&one["image"]));
-            Fault::new(
-                diagnostics::IMAGE,
-                found,
-                "correct its name, or name a pull secret in the template's imagePullSecrets",
-            )
-        }));
+        let secrets = if secrets.is_empty() { "none".into() } else { secrets.join(", ") };
+        let statuses = each(&pod["status"]["initContainerStatuses"]).chain(each(&pod["status"]["containerStatuses"]));
+        for status in statuses.filter(|status| text(&status["state"]["waiting"]["reason"]).contains("Image")) {
+            let problem = format!("cannot pull image {} (pull secrets: {secrets})", text(&status["image"]));
+            faults.push(Fault::new(diagnostics::IMAGE, problem, fix));
+        }
     }
     faults
 }
 
-/// An agent that every usual policy admits, and that needs no account. By its label it is sent from any namespace.
-pub fn sample() -> Value {
+/// Builds a dkron agent pod for dry runs. It passes common admission policies and needs no special ServiceAccount. Its
+/// label makes the API server send it to the webhook even from a namespace that is not opted in.
+pub fn sample_pod() -> Value {
     let Options { cpu_request, cpu_limit, memory_request, memory_limit, .. } = Options::builtin();
     let container = json!({
-        "name": "dkron", "image": "dkron/dkron:4.1.2", "args": ["agent", "--retry-join=dkron"],
+        "name": "dkron",
+        "image": "dkron/dkron:4.1.2",
+        "args": ["agent", "--retry-join=dkron"],
         "resources": {
-            "requests": {"cpu": cpu_request, "memory": memory_request}, "limits": {"cpu": cpu_limit, "memory": memory_limit},
+            "requests": {"cpu": cpu_request, "memory": memory_request},
+            "limits": {"cpu": cpu_limit, "memory": memory_limit},
         },
         "securityContext": {
-            "allowPrivilegeEscalation": false, "capabilities": {"drop": ["ALL"]}, "runAsNonRoot": true,
+            "allowPrivilegeEscalation": false,
+            "capabilities": {"drop": ["ALL"]},
+            "runAsNonRoot": true,
             "seccompProfile": {"type": "RuntimeDefault"},
         },
     });
@@ -184,48 +248,51 @@ pub fn sample() -> Value {
     json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": {"containers": [container]}})
 }
 
-/// The dry run of a pod that is to be injected. One that `exists` has its share of the quota already.
-pub fn injected(answer: Answer, exists: bool) -> Judged {
-    match answer {
+/// Evaluates the dry run of a pod that should be both injected and admitted.
+///
+/// If the pod already exists, an exceeded quota is not a fault, because the quota already counts that pod.
+pub fn check_pod_dry_run(response: ApiResult, pod_exists: bool) -> Findings {
+    match response {
         Ok(pod) if pod["metadata"]["annotations"][annotation::STATUS].is_null() => Ok(vec![Fault::new(
             diagnostics::WEBHOOK_AWAY,
-            "it came back plain",
+            "the pod was admitted without being injected",
             "apply the MutatingWebhookConfiguration again",
         )]),
-        Err(refusal) if exists && refusal.message.contains("exceeded quota") => Ok(Vec::new()),
-        answer => admitted(answer),
+        Err(error) if pod_exists && error.message.contains("exceeded quota") => Ok(Vec::new()),
+        response => check_dry_run(response),
     }
 }
 
-/// Of such a dry run, only whether the webhook has answered.
-pub fn answered(answer: Answer) -> Judged {
-    let mut faults = injected(answer, false)?;
+/// Evaluates the dry run of a pod only for whether the webhook responded. If anything else rejected the pod, the
+/// outcome is unknown.
+pub fn check_webhook_responds(response: ApiResult) -> Findings {
+    let mut faults = check_pod_dry_run(response, false)?;
     match faults.pop_if(|fault| fault.code != diagnostics::WEBHOOK_AWAY.to_string()) {
-        Some(other) => Err(Refusal { status: 403, message: other.found }),
+        Some(unrelated) => Err(ApiError { status: 403, message: unrelated.problem }),
         None => Ok(faults),
     }
 }
 
-/// A dry run of a creation. The API server tells who refused by its words alone.
-pub fn admitted(answer: Answer) -> Judged {
-    // Whether the name is taken is asked after all admission.
-    let Some(refusal) = answer.err().filter(|refusal| refusal.status != 409) else { return Ok(Vec::new()) };
-    let says = |words: &[&str]| words.iter().any(|words| refusal.message.contains(words));
-    let (code, mend) = if [0, 401, 429, 503, 504].contains(&refusal.status)
-        || says(&["cannot create resource", "etcdserver"])
-    {
-        return Err(refusal);
-    } else if says(&["dkron-ha.io\": failed", "dkron-ha.io\": could not", "DKHA-013"]) {
-        (diagnostics::WEBHOOK_AWAY, "mend the installation; if that is well, open the webhook's port to the API server")
-    } else if says(&["quota", " usage per ", " ratio per "]) {
-        (
-            diagnostics::QUOTA,
-            "raise it, or annotate the template: dkron-ha.io/cpu-request, cpu-limit, memory-request, memory-limit",
-        )
-    } else if says(&["error looking up service account"]) {
-        (diagnostics::NO_ACCOUNT, "create that account")
+/// Evaluates the dry run of a create request. Only the API server's message shows which admission step rejected it.
+pub fn check_dry_run(response: ApiResult) -> Findings {
+    // HTTP 409 means that the name is taken, which the API server only checks after admission has passed.
+    let Some(error) = response.err().filter(|error| error.status != 409) else { return Ok(Vec::new()) };
+    let mentions = |phrases: &[&str]| phrases.iter().any(|phrase| error.message.contains(phrase));
+    // The user may not create the object, or the API server is unavailable. Neither says anything about admission.
+    if [0, 401, 429, 503, 504].contains(&error.status) || mentions(&["cannot create resource", "etcdserver"]) {
+        return Err(error);
+    }
+    let (code, fix) = if mentions(&["dkron-ha.io\": failed", "dkron-ha.io\": could not", "DKHA-013"]) {
+        let fix = "fix any failed installation checks, then make sure that the API server can reach the webhook's port";
+        (diagnostics::WEBHOOK_AWAY, fix)
+    } else if mentions(&["quota", " usage per ", " ratio per "]) {
+        let fix = "adjust the ResourceQuota or LimitRange, or annotate the pod template with \
+                   dkron-ha.io/cpu-request, cpu-limit, memory-request or memory-limit";
+        (diagnostics::QUOTA, fix)
+    } else if mentions(&["error looking up service account"]) {
+        (diagnostics::NO_ACCOUNT, "create the missing ServiceAccount")
     } else {
-        (diagnostics::POLICY, "give the template what is asked for, or have the policy make an exception")
+        (diagnostics::POLICY, "change the pod template to satisfy the policy, or add an exception to the policy")
     };
-    Ok(vec![Fault::new(code, refusal.message, mend)])
+    Ok(vec![Fault::new(code, error.message, fix)])
 }

@@ -1,70 +1,75 @@
-//! What differs between two objects, place by place.
+//! A structural diff of two Kubernetes objects, which matches list items by name rather than by position.
 
 use serde_json::Value;
 
-/// A place where something was added, replaced or taken out.
+/// A missing value at a path with one of these suffixes counts as an empty collection. Each entry that is added there
+/// is then a change of its own.
+const COLLECTION_PATHS: [&str; 8] =
+    ["/metadata", "/labels", "/annotations", "/volumes", "/volumeMounts", "/env", "/initContainers", "/containers"];
+
+/// A value that was added, replaced or removed.
 #[derive(Debug, PartialEq)]
 pub struct Change<'a> {
-    /// Names from the root, with slashes; an item of a list by its own name.
-    pub place: String,
-    /// What stood there; null for nothing.
+    /// The slash-separated path, in which a list item appears as its name: `/spec/containers/dkron/image`.
+    pub path: String,
+    /// Null if the value was added.
     pub old: &'a Value,
-    /// What stands there now; null for nothing.
+    /// Null if the value was removed.
     pub new: &'a Value,
 }
 
-/// All of them, in the order of the new object.
-pub fn between<'a>(old: &'a Value, new: &'a Value) -> Vec<Change<'a>> {
+/// Returns all changes in the order of the new object. At each level, removed values come last.
+pub fn find_changes<'a>(old: &'a Value, new: &'a Value) -> Vec<Change<'a>> {
     let mut changes = Vec::new();
-    walk(String::new(), old, new, &mut changes);
+    collect_changes(String::new(), old, new, &mut changes);
     changes
 }
 
-fn walk<'a>(place: String, old: &'a Value, new: &'a Value, changes: &mut Vec<Change<'a>>) {
+fn collect_changes<'a>(path: String, old: &'a Value, new: &'a Value, changes: &mut Vec<Change<'a>>) {
     if old == new {
         return;
     }
-    let (before, after) = (members(&place, old), members(&place, new));
-    let (Some(before), Some(after)) = (before, after) else {
-        changes.push(Change { place, old, new });
+    let (Some(old_children), Some(new_children)) = (named_children(&path, old), named_children(&path, new)) else {
+        changes.push(Change { path, old, new });
         return;
     };
-    let find = |list: &[(&str, &'a Value)], name: &str| {
-        list.iter().find(|(other, _)| *other == name).map_or(&Value::Null, |(_, value)| *value)
+    let find = |children: &[(&str, &'a Value)], name: &str| {
+        children.iter().find(|(other, _)| *other == name).map_or(&Value::Null, |(_, value)| *value)
     };
-    let gone = before.iter().filter(|(name, _)| after.iter().all(|(other, _)| other != name));
-    for (name, _) in after.iter().chain(gone) {
-        walk(format!("{place}/{name}"), find(&before, name), find(&after, name), changes);
+    let removed = old_children.iter().filter(|(name, _)| new_children.iter().all(|(other, _)| other != name));
+    for (name, _) in new_children.iter().chain(removed) {
+        collect_changes(format!("{path}/{name}"), find(&old_children, name), find(&new_children, name), changes);
     }
 }
 
-/// The parts of a value that are compared one by one; `None` if it counts as a whole. What is absent has no parts where the
-/// other side would be a list, or a map of labels or annotations.
-fn members<'a>(place: &str, value: &'a Value) -> Option<Vec<(&'a str, &'a Value)>> {
+/// Returns an object's fields, or a list's items if all of them have a `name`. `None` means that the value is compared
+/// as a whole.
+fn named_children<'a>(path: &str, value: &'a Value) -> Option<Vec<(&'a str, &'a Value)>> {
     match value {
         Value::Object(map) => Some(map.iter().map(|(name, value)| (name.as_str(), value)).collect()),
         Value::Array(items) => items.iter().map(|item| Some((item["name"].as_str()?, item))).collect(),
-        Value::Null => LISTS.iter().any(|list| place.ends_with(list)).then(Vec::new),
+        Value::Null => COLLECTION_PATHS.iter().any(|suffix| path.ends_with(suffix)).then(Vec::new),
         _ => None,
     }
 }
 
-const LISTS: [&str; 8] =
-    ["/metadata", "/labels", "/annotations", "/volumes", "/volumeMounts", "/env", "/initContainers", "/containers"];
-
 #[cfg(test)]
 mod tests {
-    use super::*;
     use serde_json::json;
 
+    use super::*;
+
     #[test]
-    fn items_are_found_by_name_and_new_ones_count_as_a_whole() {
+    fn matches_list_items_by_name_and_reports_a_new_item_as_one_change() {
         let old = json!({"containers": [{"name": "a", "image": "x", "args": ["1"]}], "kept": {"b": 1}, "gone": 2});
-        let new = json!({"containers": [{"name": "new", "image": "z"}, {"name": "a", "image": "y", "args": ["1", "2"]}],
-            "env": [{"name": "V", "value": "v"}], "kept": {"b": 1}});
-        let changes = between(&old, &new);
-        let places: Vec<_> = changes.iter().map(|change| change.place.as_str()).collect();
-        assert_eq!(places, ["/containers/new", "/containers/a/image", "/containers/a/args", "/env/V", "/gone"]);
+        let new = json!({
+            "containers": [{"name": "new", "image": "z"}, {"name": "a", "image": "y", "args": ["1", "2"]}],
+            "env": [{"name": "V", "value": "v"}],
+            "kept": {"b": 1},
+        });
+        let changes = find_changes(&old, &new);
+        let paths: Vec<_> = changes.iter().map(|change| change.path.as_str()).collect();
+        assert_eq!(paths, ["/containers/new", "/containers/a/image", "/containers/a/args", "/env/V", "/gone"]);
         assert_eq!((changes[1].old, changes[1].new), (&json!("x"), &json!("y")));
         assert_eq!((changes[4].old, changes[4].new), (&json!(2), &Value::Null));
     }

@@ -1,8 +1,10 @@
-//! An HTTPS client that behaves as an API server does: one verified connection, kept alive, HTTP/1.1.
+//! An HTTPS client that calls the webhook as an API server does: over one verified, persistent HTTP/1.1 connection.
 //!
-//! For `demo` and for tests; nothing that runs in a cluster uses it.
+//! Only `dkron-ha demo`, tests and benchmarks use it.
 
-use crate::common::names::path;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Bytes;
 use hyper::client::conn::http1::{SendRequest, handshake};
@@ -13,93 +15,87 @@ use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
-use std::net::SocketAddr;
-use std::sync::Arc;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
+use crate::common::names::path;
+
 /// A connection to the webhook.
 pub struct Client {
-    requests: SendRequest<Full<Bytes>>,
+    sender: SendRequest<Full<Bytes>>,
     host: String,
-    tls: String,
+    tls_version: String,
 }
 
-/// No connection, or a review that got no answer.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    /// Nobody listens, or the connection broke off.
     #[error("the connection failed: {0}")]
     Connection(#[from] std::io::Error),
-    /// The certificate cannot be trusted, or TLS cannot be set up.
-    #[error("TLS: {0}")]
+    #[error("TLS setup failed: {0}")]
     Tls(#[from] rustls::Error),
-    /// The authority's PEM, or the server's name, cannot be read.
-    #[error("whom to trust cannot be read: {0}")]
-    Authority(String),
-    /// The connection failed.
+    #[error("invalid CA certificate or server name: {0}")]
+    InvalidTlsInput(String),
     #[error("the connection failed: {0}")]
     Http(#[from] hyper::Error),
-    /// The request could not be made.
-    #[error("the request could not be made: {0}")]
+    #[error("failed to build the request: {0}")]
     Request(#[from] hyper::http::Error),
-    /// The server refused it.
+    /// The server responded with this status, which is not 200, and this body.
     #[error("HTTP {0}: {1}")]
     Status(StatusCode, String),
 }
 
 impl Client {
-    /// Connects, and verifies the server's certificate for `name` against `authority` (PEM) alone.
+    /// Connects, and verifies the server's certificate for `server_name`. Only the CAs in `ca_pem` are trusted.
     ///
     /// # Errors
-    /// Where there is no connection, or it cannot be trusted.
+    /// Fails if the server is unreachable or its certificate cannot be verified.
     pub async fn connect(
         address: SocketAddr,
-        name: &str,
-        authority: &str,
+        server_name: &str,
+        ca_pem: &str,
         provider: Arc<CryptoProvider>,
     ) -> Result<Self, ClientError> {
         let mut roots = RootCertStore::empty();
-        for certificate in CertificateDer::pem_slice_iter(authority.as_bytes()) {
-            roots.add(certificate.map_err(|error| ClientError::Authority(error.to_string()))?)?;
+        for certificate in CertificateDer::pem_slice_iter(ca_pem.as_bytes()) {
+            roots.add(certificate.map_err(|error| ClientError::InvalidTlsInput(error.to_string()))?)?;
         }
         let config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()?
             .with_root_certificates(roots)
             .with_no_client_auth();
         let stream = TcpStream::connect(address).await?;
-        // A review is one small write and one small answer; Go's clients set this too.
+        // Requests and responses are small, so disable Nagle's algorithm, as the API server's Go client does.
         stream.set_nodelay(true)?;
-        let server =
-            ServerName::try_from(name.to_owned()).map_err(|error| ClientError::Authority(error.to_string()))?;
+        let server = ServerName::try_from(server_name.to_owned())
+            .map_err(|error| ClientError::InvalidTlsInput(error.to_string()))?;
         let stream = TlsConnector::from(Arc::new(config)).connect(server, stream).await?;
-        let tls = stream.get_ref().1.protocol_version().map(|version| format!("{version:?}")).unwrap_or_default();
-        let (requests, connection) = handshake(TokioIo::new(stream)).await?;
-        // It ends with the last request handle, or with the server; what it says then is of no use.
+        let tls_version =
+            stream.get_ref().1.protocol_version().map(|version| format!("{version:?}")).unwrap_or_default();
+        let (sender, connection) = handshake(TokioIo::new(stream)).await?;
+        // The task ends when the sender is dropped or the server closes the connection. Its result is not needed.
         tokio::spawn(async move { drop(connection.await) });
-        Ok(Self { requests, host: name.into(), tls })
+        Ok(Self { sender, host: server_name.into(), tls_version })
     }
 
-    /// The negotiated protocol version.
-    pub fn tls(&self) -> &str {
-        &self.tls
+    pub fn tls_version(&self) -> &str {
+        &self.tls_version
     }
 
-    /// Sends a review and reads its answer.
+    /// Sends an `AdmissionReview` request, and returns the response body.
     ///
     /// # Errors
-    /// [`ClientError`] where there is no answer of status 200.
-    pub async fn review(&mut self, review: &str) -> Result<Vec<u8>, ClientError> {
-        match self.post(Bytes::copy_from_slice(review.as_bytes())).await? {
+    /// Fails unless the server responds with HTTP 200.
+    pub async fn review(&mut self, request: &str) -> Result<Vec<u8>, ClientError> {
+        match self.post(Bytes::copy_from_slice(request.as_bytes())).await? {
             (StatusCode::OK, body) => Ok(body.to_vec()),
             (status, body) => Err(ClientError::Status(status, String::from_utf8_lossy(&body).into_owned())),
         }
     }
 
-    /// Sends a body, whatever it is, where reviews go.
+    /// Posts an arbitrary body to the admission endpoint, and returns the response's status and body.
     ///
     /// # Errors
-    /// [`ClientError`] where the connection ends before an answer.
+    /// Fails if the connection closes before the response is complete.
     pub async fn post(&mut self, body: Bytes) -> Result<(StatusCode, Bytes), ClientError> {
         let request = Request::builder()
             .method(Method::POST)
@@ -107,8 +103,8 @@ impl Client {
             .header(HOST, &self.host)
             .header(CONTENT_TYPE, "application/json")
             .body(Full::new(body))?;
-        self.requests.ready().await?;
-        let response = self.requests.send_request(request).await?;
+        self.sender.ready().await?;
+        let response = self.sender.send_request(request).await?;
         Ok((response.status(), response.into_body().collect().await?.to_bytes()))
     }
 }

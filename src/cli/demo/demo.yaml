@@ -1,4 +1,4 @@
-# A plain dkron cluster, as its users write it: nothing here knows of dkron-ha.
+# The built-in example of `dkron-ha demo`: an ordinary dkron deployment with no dkron-ha settings.
 apiVersion: v1
 kind: Service
 metadata:

@@ -1,77 +1,84 @@
-//! What was added to an object and why, a line each.
+//! Describes the changes that injection made to an object, with one line and a reason for each kind of change.
 
-use super::changes::{Change, between};
+use std::collections::BTreeMap;
+
 use serde_json::Value;
 
-/// One line for all changes at certain places.
-pub(super) struct Reason {
-    /// Parts of `place=new value`, one of which fits. The first row that fits counts.
-    at: &'static [&'static str],
-    /// What it is, and why. `{new}` is the value of the first such change, `{old}` what it replaced. Without a text it needs none.
-    pub(super) text: &'static str,
+use super::changes::{Change, find_changes};
+
+/// The summary line for one kind of change.
+pub(super) struct SummaryRule {
+    /// The rule matches a change if `<path>=<new value>` contains one of these strings.
+    patterns: &'static [&'static str],
+    /// The line to print, or `""` to print nothing. `{new}` and `{old}` refer to the first matching change.
+    pub(super) template: &'static str,
 }
 
-const fn reason(at: &'static [&'static str], text: &'static str) -> Reason {
-    Reason { at, text }
+const fn rule(patterns: &'static [&'static str], template: &'static str) -> SummaryRule {
+    SummaryRule { patterns, template }
 }
 
-pub(super) const REASONS: [Reason; 20] = [
-    reason(&["/podManagementPolicy"], "podManagementPolicy {new}: who bootstraps together starts together"),
-    reason(&["/serviceName"], "serviceName {new}: gives the servers their names in DNS"),
-    reason(&["/updateStrategy"], "updateStrategy OnDelete: dkron-ha replaces the pods, the leader last"),
-    reason(&["/command="], "/dkron-ha/bin/dkron-ha-init as PID 1: starts, watches and stops dkron"),
-    reason(&["/dkron-ha-install"], "init container dkron-ha-install: brings that program into the pod"),
-    reason(&["/dkron-ha-label-updater"], "sidecar dkron-ha-label-updater: keeps the label dkron-ha.io/leader true"),
-    reason(
+/// The first matching rule wins, and lines are printed in this order. Each line must fit an 80-column terminal.
+pub(super) const SUMMARY_RULES: [SummaryRule; 20] = [
+    rule(&["/podManagementPolicy"], "podManagementPolicy {new}: all servers must be running to bootstrap"),
+    rule(&["/serviceName"], "serviceName {new}: gives each server a stable DNS name"),
+    rule(&["/updateStrategy"], "updateStrategy OnDelete: dkron-ha replaces the pods itself, the leader last"),
+    rule(&["/command="], "wrapper dkron-ha-init as PID 1: starts, monitors and safely stops dkron"),
+    rule(&["/dkron-ha-install"], "init container dkron-ha-install: copies the wrapper into the pod"),
+    rule(&["/dkron-ha-label-updater"], "sidecar dkron-ha-label-updater: keeps the dkron-ha.io/leader label current"),
+    rule(
         &["/env/DKRON_RETRY_JOIN", "/env/DKRON_HA_JOIN"],
-        "retry-join by label: finds the servers whatever their addresses are",
+        "retry-join by pod label: finds the servers even after their IPs change",
     ),
-    reason(&["/env/"], "variables: its role, its peers, how many servers bootstrap the cluster"),
-    reason(&["/livenessProbe"], "livenessProbe{old}: asks the wrapper; dkron is up later"),
-    reason(&["/readinessProbe"], "readinessProbe{old}: asks the wrapper; dkron is up later"),
-    reason(&["/startupProbe"], "startupProbe{old}: asks the wrapper; dkron is up later"),
-    reason(&["/lifecycle"], "preStop hook taken out: it leaves before another server leads"),
-    reason(
+    rule(&["/env/"], "environment variables: set the pod's role, peers and initial cluster size"),
+    rule(&["/livenessProbe"], "livenessProbe{old}: sent to the wrapper, which starts first"),
+    rule(&["/readinessProbe"], "readinessProbe{old}: sent to the wrapper, which starts first"),
+    rule(&["/startupProbe"], "startupProbe{old}: sent to the wrapper, which starts first"),
+    rule(&["/lifecycle"], "preStop hook removed: dkron would leave before another server is the leader"),
+    rule(
         &["/terminationGracePeriodSeconds"],
-        "terminationGracePeriodSeconds {new}: time for running jobs, then to leave",
+        "terminationGracePeriodSeconds {new}: time to finish jobs and leave the cluster",
     ),
-    reason(&["/serviceAccountName=dkron-ha-agent"], "serviceAccountName {new}: may list pods, which joining needs"),
-    reason(
+    rule(&["/serviceAccountName=dkron-ha-agent"], "serviceAccountName {new}: lets the agent list pods to find servers"),
+    rule(
         &["/serviceAccountName", "/automountServiceAccountToken"],
-        "account dkron-ha-server: dkron and its jobs get no token of the cluster",
+        "ServiceAccount dkron-ha-server: dkron and its jobs get no Kubernetes token",
     ),
-    reason(&["/topologySpreadConstraints"], "topologySpreadConstraints: spread over nodes and zones where possible"),
-    reason(&["/hostname", "/subdomain"], "hostname, subdomain: a name that stays when the address changes"),
-    reason(
+    rule(
+        &["/topologySpreadConstraints"],
+        "topologySpreadConstraints: prefer a different node and zone for each server",
+    ),
+    rule(&["/hostname", "/subdomain"], "hostname and subdomain: give the pod a DNS name that survives IP changes"),
+    rule(
         &["/labels/", "/annotations/dkron-ha.io/initial-cluster-size"],
-        "labels, annotations: which cluster it is, and how many servers bootstrap it",
+        "labels and annotations: record the cluster's name and initial size",
     ),
-    // The record of all this, and what was frozen beside the size.
-    reason(&["/annotations/"], ""),
-    // Room for the programs; tokens that are no longer mounted.
-    reason(&["/volumes/", "/volumeMounts"], ""),
+    // The remaining annotations only record what was injected and which settings are frozen.
+    rule(&["/annotations/"], ""),
+    // Volumes and mounts only support other changes: they hold the wrapper, or remove a token mount.
+    rule(&["/volumes/", "/volumeMounts"], ""),
 ];
 
-/// The lines for an object, in the order of the table. A place that the table does not know is named at the end.
-pub fn lines(before: &Value, after: &Value) -> Vec<String> {
-    let mut lines: Vec<(usize, String)> = Vec::new();
-    for change in between(before, after) {
-        let place = format!("{}={}", change.place, change.new.as_str().unwrap_or_default());
-        let row = REASONS.iter().position(|reason| reason.at.iter().any(|part| place.contains(part)));
-        let line = row.map_or_else(|| change.place.clone(), |row| fill(REASONS[row].text, &change));
-        let row = row.unwrap_or(REASONS.len());
-        let said = row < REASONS.len() && lines.iter().any(|(other, _)| *other == row);
-        if !said && !line.is_empty() {
-            lines.push((row, line));
+/// Returns one line for each rule that matches a change, followed by the path of each change that no rule matches.
+pub fn describe_changes(before: &Value, after: &Value) -> Vec<String> {
+    let mut lines_by_rule = BTreeMap::new();
+    let mut unexplained_paths = Vec::new();
+    for change in find_changes(before, after) {
+        let subject = format!("{}={}", change.path, change.new.as_str().unwrap_or_default());
+        match SUMMARY_RULES.iter().position(|rule| rule.patterns.iter().any(|pattern| subject.contains(pattern))) {
+            Some(index) => {
+                lines_by_rule.entry(index).or_insert_with(|| fill_template(SUMMARY_RULES[index].template, &change));
+            }
+            None => unexplained_paths.push(change.path),
         }
     }
-    lines.sort_by_key(|(row, _)| *row);
-    lines.into_iter().map(|(_, line)| line).collect()
+    lines_by_rule.into_values().chain(unexplained_paths).filter(|line| !line.is_empty()).collect()
 }
 
-fn fill(text: &str, change: &Change<'_>) -> String {
-    let name = change.place.rsplit('/').next().unwrap_or_default();
-    let old = change.old.as_str().map(|old| format!(" ({name}: {old})")).unwrap_or_default();
+/// Replaces `{new}` with the new value, and `{old}` with ` (<field>: <old value>)` if the old value is a string.
+fn fill_template(template: &str, change: &Change<'_>) -> String {
+    let field = change.path.rsplit('/').next().unwrap_or_default();
+    let old = change.old.as_str().map(|old| format!(" ({field}: {old})")).unwrap_or_default();
     let new = change.new.as_str().map_or_else(|| change.new.to_string(), str::to_owned);
-    text.replace("{old}", &old).replace("{new}", &new)
+    template.replace("{old}", &old).replace("{new}", &new)
 }

@@ -1,4 +1,5 @@
-//! The API server's part of an admission: the review it sends, and what it does with the answer.
+//! Simulates the API server's side of admission: validates an object's schema, builds the `AdmissionReview` request,
+//! and applies the webhook's response.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -13,30 +14,30 @@ use serde_path_to_error::Segment;
 use crate::injection::Rejection;
 use crate::injection::json::Pointer;
 
-/// What became of an object.
+/// The outcome of admission for one object.
 #[derive(Debug)]
-pub struct Admitted {
-    /// The object as it would be stored, JSON text; the author's own where nothing was changed.
+pub struct AdmissionOutcome {
+    /// The object as it would be stored. If nothing was patched, this is exactly the input text.
     pub json: String,
-    /// Operations that were applied.
+    /// The number of JSON Patch operations that were applied.
     pub operations: usize,
-    /// Lines that kubectl would print.
+    /// The warnings that kubectl would print.
     pub warnings: Vec<String>,
-    /// The refusal, if it was refused; the object is then the author's.
+    /// The error message if the object was rejected. `json` is then the unchanged input.
     pub refusal: Option<String>,
 }
 
-impl Admitted {
-    /// As its author wrote it.
+impl AdmissionOutcome {
+    /// The outcome for an object that is admitted without changes or warnings.
     pub fn unchanged(json: &str) -> Self {
         Self { json: json.to_owned(), operations: 0, warnings: Vec::new(), refusal: None }
     }
 }
 
-/// The part of an `AdmissionReview` that an API server reads.
+/// The fields of an `AdmissionReview`'s response that the API server acts on.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Answer {
+struct WebhookResponse {
     uid: String,
     allowed: bool,
     #[serde(default)]
@@ -47,74 +48,74 @@ struct Answer {
     status: Option<Value>,
 }
 
-/// An answer that an API server would not take.
+/// A webhook response that the API server would treat as a failed call.
 #[derive(Debug, thiserror::Error)]
-pub enum FaultyAnswer {
-    /// Not an `AdmissionReview` with a response.
-    #[error("the answer is no AdmissionReview: {0}")]
-    NotAReview(#[from] serde_json::Error),
-    /// A response to somebody else's request.
-    #[error("the answer is for request {0:?}")]
+pub enum InvalidResponse {
+    #[error("the response is not a valid AdmissionReview: {0}")]
+    Malformed(#[from] serde_json::Error),
+    #[error("the response has the UID of another request: {0:?}")]
     WrongUid(String),
-    /// A patch that cannot be read or applied.
-    #[error("the patch cannot be applied: {0}")]
+    #[error("the response's patch cannot be applied: {0}")]
     Patch(String),
 }
 
-/// Why an API server would not take an object that dkron is made of: a value is of another kind than its field.
-pub fn misfit(object: &Value) -> Option<Rejection> {
-    fn read<K: DeserializeOwned>(object: Value) -> Option<Rejection> {
+/// Finds a field with a value of the wrong type, which the API server would reject before it calls any webhook. Only
+/// the kinds that typically appear in dkron manifests are checked.
+pub fn find_schema_error(object: &Value) -> Option<Rejection> {
+    fn validate_as<K: DeserializeOwned>(object: Value) -> Option<Rejection> {
         let error = serde_path_to_error::deserialize::<_, K>(object).err()?;
-        let path = error.path().iter().fold(Pointer::root(), |path, step| match step {
+        let path = error.path().iter().fold(Pointer::root(), |path, segment| match segment {
             Segment::Seq { index } => path.index(*index),
             Segment::Map { key } => path.key(key),
             Segment::Enum { .. } | Segment::Unknown => path,
         });
-        let why = error.inner().to_string();
-        Some(match why.rsplit_once("expected ") {
+        let message = error.inner().to_string();
+        Some(match message.rsplit_once("expected ") {
             Some((_, "i32" | "i64")) => Rejection::misfit(path, "a whole number"),
             Some((_, expected)) => Rejection::misfit(path, expected),
-            None => Rejection { problem: why, ..Rejection::misfit(path, "") },
+            None => Rejection { problem: message, ..Rejection::misfit(path, "") },
         })
     }
-    let read = match (object["apiVersion"].as_str()?, object["kind"].as_str()?) {
-        ("v1", "Pod") => read::<Pod>,
-        ("v1", "Service") => read::<Service>,
-        ("v1", "ConfigMap") => read::<ConfigMap>,
-        ("apps/v1", "StatefulSet") => read::<StatefulSet>,
-        ("apps/v1", "Deployment") => read::<Deployment>,
-        ("apps/v1", "DaemonSet") => read::<DaemonSet>,
-        ("batch/v1", "Job") => read::<Job>,
-        ("batch/v1", "CronJob") => read::<CronJob>,
+    let validate = match (object["apiVersion"].as_str()?, object["kind"].as_str()?) {
+        ("v1", "Pod") => validate_as::<Pod>,
+        ("v1", "Service") => validate_as::<Service>,
+        ("v1", "ConfigMap") => validate_as::<ConfigMap>,
+        ("apps/v1", "StatefulSet") => validate_as::<StatefulSet>,
+        ("apps/v1", "Deployment") => validate_as::<Deployment>,
+        ("apps/v1", "DaemonSet") => validate_as::<DaemonSet>,
+        ("batch/v1", "Job") => validate_as::<Job>,
+        ("batch/v1", "CronJob") => validate_as::<CronJob>,
         _ => return None,
     };
     let mut object = object.clone();
-    write_quantities(&mut object);
-    read(object)
+    stringify_quantities(&mut object);
+    validate(object)
 }
 
-/// Quantities may be written as numbers, and are texts for everybody else.
-fn write_quantities(value: &mut Value) {
-    const MAPS: [&str; 2] = ["limits", "requests"];
-    let as_text = |value: &mut Value| {
+/// Converts numeric resource quantities to strings. The API server accepts both, but the Rust types only strings.
+fn stringify_quantities(value: &mut Value) {
+    const QUANTITY_MAPS: [&str; 2] = ["limits", "requests"];
+    let stringify = |value: &mut Value| {
         if value.is_number() {
             *value = value.to_string().into();
         }
     };
     match value {
-        Value::Object(members) => members.iter_mut().for_each(|(name, value)| match value {
-            Value::Object(amounts) if MAPS.contains(&&**name) => amounts.values_mut().for_each(as_text),
-            _ if name == "sizeLimit" => as_text(value),
-            _ => write_quantities(value),
+        Value::Object(fields) => fields.iter_mut().for_each(|(name, value)| match value {
+            Value::Object(quantities) if QUANTITY_MAPS.contains(&&**name) => {
+                quantities.values_mut().for_each(stringify);
+            }
+            _ if name == "sizeLimit" => stringify(value),
+            _ => stringify_quantities(value),
         }),
-        Value::Array(items) => items.iter_mut().for_each(write_quantities),
+        Value::Array(items) => items.iter_mut().for_each(stringify_quantities),
         _ => {}
     }
 }
 
-/// What a kind was probably meant to be that no API server knows.
-pub fn unknown_kind(object: &Value) -> Option<String> {
-    const KNOWN: [(&str, &str); 7] = [
+/// Returns a warning if the object's `kind` or `apiVersion` looks like a misspelling of a built-in workload.
+pub fn unknown_kind_warning(object: &Value) -> Option<String> {
+    const WORKLOAD_KINDS: [(&str, &str); 7] = [
         ("v1", "Pod"),
         ("apps/v1", "StatefulSet"),
         ("apps/v1", "Deployment"),
@@ -123,21 +124,28 @@ pub fn unknown_kind(object: &Value) -> Option<String> {
         ("batch/v1", "Job"),
         ("batch/v1", "CronJob"),
     ];
-    let (version, kind) = (object["apiVersion"].as_str().unwrap_or_default(), object["kind"].as_str()?);
-    // Groups of others have a dot in them, and kinds of their own.
-    if version.contains('.') || KNOWN.contains(&(version, kind)) {
+    let version = object["apiVersion"].as_str().unwrap_or_default();
+    let kind = object["kind"].as_str()?;
+    // API groups with a dot, such as those of custom resources, define their own kinds.
+    if version.contains('.') || WORKLOAD_KINDS.contains(&(version, kind)) {
         return None;
     }
     if !kind.is_ascii() {
-        return Some("its kind has letters that are not ASCII, as no kind has, and it is left as it is".into());
+        return Some(
+            "the kind contains non-ASCII characters and cannot be valid, so the object is left unchanged".into(),
+        );
     }
-    let is_near = |known: &str| strsim::damerau_levenshtein(&known.to_lowercase(), &kind.to_lowercase()) <= 1;
-    let (api, near) = KNOWN.iter().find(|(_, known)| kind.len() < 32 && is_near(known))?;
-    Some(format!("apiVersion {version:?} has no kind {kind:?}, and it is left as it is; {api} {near} is meant?"))
+    let is_similar = |known: &str| strsim::damerau_levenshtein(&known.to_lowercase(), &kind.to_lowercase()) <= 1;
+    let (suggested_version, suggested_kind) =
+        WORKLOAD_KINDS.iter().find(|(_, known)| kind.len() < 32 && is_similar(known))?;
+    Some(format!(
+        "apiVersion {version:?} has no kind {kind:?}, so the object is left unchanged; \
+         did you mean {suggested_version} {suggested_kind}?"
+    ))
 }
 
-/// The review that an API server would send for the creation of an object; `None` for kinds that are never sent.
-pub fn review_of(json: &str, namespace: &str, uid: &str) -> Option<String> {
+/// Builds the `AdmissionReview` for creating an object. Returns `None` for kinds that the webhook never receives.
+pub fn build_request(json: &str, namespace: &str, uid: &str) -> Option<String> {
     let object: Value = serde_json::from_str(json).ok()?;
     let (group, kind, resource) = match (object["apiVersion"].as_str()?, object["kind"].as_str()?) {
         ("v1", "Pod") => ("", "Pod", "pods"),
@@ -157,92 +165,93 @@ pub fn review_of(json: &str, namespace: &str, uid: &str) -> Option<String> {
     Some(json!({"kind": "AdmissionReview", "apiVersion": "admission.k8s.io/v1", "request": request}).to_string())
 }
 
-/// Reads an answer and does what it says with the object.
+/// Applies the webhook's response to the object `json`. `uid` is the UID of the request.
 ///
 /// # Errors
-/// [`FaultyAnswer`] where an API server would call the webhook broken.
-pub fn admit(json: &str, uid: &str, answer: &[u8]) -> Result<Admitted, FaultyAnswer> {
+/// Fails if the API server would treat the response as a failed webhook call.
+pub fn apply_response(json: &str, uid: &str, body: &[u8]) -> Result<AdmissionOutcome, InvalidResponse> {
     #[derive(Deserialize)]
     struct Review {
-        response: Answer,
+        response: WebhookResponse,
     }
-    let Review { response } = serde_json::from_slice(answer)?;
+    let Review { response } = serde_json::from_slice(body)?;
     if response.uid != uid {
-        return Err(FaultyAnswer::WrongUid(response.uid));
+        return Err(InvalidResponse::WrongUid(response.uid));
     }
-    let mut admitted = Admitted { warnings: response.warnings, ..Admitted::unchanged(json) };
+    let mut outcome = AdmissionOutcome { warnings: response.warnings, ..AdmissionOutcome::unchanged(json) };
     if !response.allowed {
         let status = response.status.unwrap_or_default();
-        admitted.refusal = Some(status["message"].as_str().unwrap_or("denied without a reason").to_owned());
+        outcome.refusal = Some(status["message"].as_str().unwrap_or("denied without a reason").to_owned());
     } else if let Some(patch) = response.patch {
-        let patch = STANDARD.decode(patch).map_err(|error| FaultyAnswer::Patch(error.to_string()))?;
+        let patch = STANDARD.decode(patch).map_err(|error| InvalidResponse::Patch(error.to_string()))?;
         let patch: json_patch::Patch = serde_json::from_slice(&patch)?;
         let mut object: Value = serde_json::from_str(json)?;
-        json_patch::patch(&mut object, &patch).map_err(|error| FaultyAnswer::Patch(error.to_string()))?;
-        admitted.operations = patch.len();
-        admitted.json = object.to_string();
+        json_patch::patch(&mut object, &patch).map_err(|error| InvalidResponse::Patch(error.to_string()))?;
+        outcome.operations = patch.len();
+        outcome.json = object.to_string();
     }
-    Ok(admitted)
+    Ok(outcome)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn answer(response: &Value) -> Vec<u8> {
+    fn response_body(response: &Value) -> Vec<u8> {
         json!({"response": response}).to_string().into_bytes()
     }
 
     #[test]
-    fn a_patch_is_applied() {
+    fn applies_the_patch_and_keeps_warnings() {
         let patch = STANDARD.encode(r#"[{"op":"add","path":"/spec","value":{"a":1.5}}]"#);
-        let answer = answer(&json!({"uid": "u", "allowed": true, "patch": patch, "warnings": ["w"]}));
-        let admitted = admit(r#"{"n":1.1}"#, "u", &answer).unwrap();
-        assert_eq!(admitted.json, r#"{"n":1.1,"spec":{"a":1.5}}"#);
-        assert_eq!((admitted.operations, admitted.warnings), (1, vec!["w".into()]));
+        let body = response_body(&json!({"uid": "u", "allowed": true, "patch": patch, "warnings": ["w"]}));
+        let outcome = apply_response(r#"{"n":1.1}"#, "u", &body).unwrap();
+        assert_eq!(outcome.json, r#"{"n":1.1,"spec":{"a":1.5}}"#);
+        assert_eq!((outcome.operations, outcome.warnings), (1, vec!["w".into()]));
     }
 
     #[test]
-    fn refusals_and_faults_are_told_apart() {
-        let refused = answer(&json!({"uid": "u", "allowed": false, "status": {"message": "no"}}));
-        assert_eq!(admit("{}", "u", &refused).unwrap().refusal.as_deref(), Some("no"));
-        assert!(matches!(admit("{}", "v", &refused), Err(FaultyAnswer::WrongUid(_))));
+    fn distinguishes_rejections_from_invalid_responses() {
+        let rejected = response_body(&json!({"uid": "u", "allowed": false, "status": {"message": "no"}}));
+        assert_eq!(apply_response("{}", "u", &rejected).unwrap().refusal.as_deref(), Some("no"));
+        assert!(matches!(apply_response("{}", "v", &rejected), Err(InvalidResponse::WrongUid(_))));
         let broken = STANDARD.encode(r#"[{"op":"remove","path":"/x"}]"#);
-        let broken = answer(&json!({"uid": "u", "allowed": true, "patch": broken}));
-        assert!(matches!(admit("{}", "u", &broken), Err(FaultyAnswer::Patch(_))));
-        assert!(matches!(admit("{}", "u", b"{}"), Err(FaultyAnswer::NotAReview(_))));
+        let broken = response_body(&json!({"uid": "u", "allowed": true, "patch": broken}));
+        assert!(matches!(apply_response("{}", "u", &broken), Err(InvalidResponse::Patch(_))));
+        assert!(matches!(apply_response("{}", "u", b"{}"), Err(InvalidResponse::Malformed(_))));
     }
 
     #[test]
-    fn only_pods_and_sets_are_sent() {
+    fn builds_a_request_for_a_pod_but_not_for_a_service_or_invalid_json() {
         let pod = r#"{"apiVersion":"v1","kind":"Pod","metadata":{"name":"p"}}"#;
-        let review = review_of(pod, "n", "u").unwrap();
+        let review = build_request(pod, "n", "u").unwrap();
         let parsed: Value = serde_json::from_str(&review).unwrap();
         assert_eq!(parsed["request"]["object"]["metadata"]["name"], "p");
         assert_eq!(parsed["request"]["uid"], "u");
-        assert!(review_of(r#"{"apiVersion":"v1","kind":"Service"}"#, "n", "u").is_none());
-        assert!(review_of("{", "n", "u").is_none());
+        assert!(build_request(r#"{"apiVersion":"v1","kind":"Service"}"#, "n", "u").is_none());
+        assert!(build_request("{", "n", "u").is_none());
     }
 
     #[test]
-    fn kinds_that_no_api_server_knows_are_named_and_others_left() {
-        let named = |version: &str, kind: &str| unknown_kind(&json!({"apiVersion": version, "kind": kind}));
-        assert!(named("apps/v1", "Statefulset").unwrap().contains("apps/v1 StatefulSet is meant"));
-        assert!(named("apps/v1beta1", "StatefulSet").is_some());
-        assert!(named("v1", "Deployment").is_some());
+    fn warns_only_about_misspelled_workload_kinds() {
+        let warning = |version: &str, kind: &str| unknown_kind_warning(&json!({"apiVersion": version, "kind": kind}));
+        assert!(warning("apps/v1", "Statefulset").unwrap().contains("did you mean apps/v1 StatefulSet"));
+        assert!(warning("apps/v1beta1", "StatefulSet").is_some());
+        assert!(warning("v1", "Deployment").is_some());
         for (version, kind) in [("apps/v1", "StatefulSet"), ("apps.kruise.io/v1", "StatefulSet"), ("v1", "Node")] {
-            assert_eq!(named(version, kind), None, "{version} {kind}");
+            assert_eq!(warning(version, kind), None, "{version} {kind}");
         }
     }
 
     #[test]
-    fn quantities_may_be_numbers_and_texts_may_not() {
+    fn accepts_numbers_for_quantities_but_not_for_strings() {
         let pod = |resources: Value, value: Value| {
             let container = json!({"name": "a", "resources": resources, "env": [{"name": "A", "value": value}]});
-            json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"labels": null}, "spec": {"containers": [container]}})
+            let spec = json!({"containers": [container]});
+            json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"labels": null}, "spec": spec})
         };
-        assert_eq!(misfit(&pod(json!({"limits": {"cpu": 2, "memory": "1Gi"}}), json!("3"))), None);
-        let fault = misfit(&pod(json!({}), json!(3))).unwrap();
-        assert_eq!(fault.path.for_people(), "spec.containers[0].env[0].value");
+        assert_eq!(find_schema_error(&pod(json!({"limits": {"cpu": 2, "memory": "1Gi"}}), json!("3"))), None);
+        let error = find_schema_error(&pod(json!({}), json!(3))).unwrap();
+        assert_eq!(error.path.for_people(), "spec.containers[0].env[0].value");
     }
 }

@@ -1,22 +1,21 @@
-//! The clusters that a set of files makes: what a watch would know in a real cluster.
+//! An in-memory list of dkron clusters, which replaces the webhook's StatefulSet watch in an offline run.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
 
 use crate::injection::{Clusters, KnownCluster, KnownClusters};
 
-/// Clusters by namespace and name, known to the player and to the engine alike.
+/// dkron clusters by namespace and name. Clones share their contents: the offline run writes, and the engine reads.
 #[derive(Clone, Debug, Default)]
 pub struct Shared(Arc<RwLock<BTreeMap<(String, String), KnownCluster>>>);
 
 impl Shared {
-    /// Notes a cluster.
     pub fn insert(&self, namespace: &str, cluster: KnownCluster) {
         let mut clusters = self.0.write().unwrap_or_else(PoisonError::into_inner);
         clusters.insert((namespace.into(), cluster.name.clone()), cluster);
     }
 
-    /// Forgets all, for the next play.
+    /// Removes all clusters, so that the same engine can be used for another run.
     pub fn clear(&self) {
         self.0.write().unwrap_or_else(PoisonError::into_inner).clear();
     }
@@ -25,7 +24,7 @@ impl Shared {
 impl Clusters for Shared {
     fn of(&self, namespace: &str, name: Option<&str>) -> KnownClusters {
         let clusters = self.0.read().unwrap_or_else(PoisonError::into_inner);
-        let there = clusters.iter().filter(|((of, _), _)| of == namespace).map(|(_, cluster)| cluster.clone());
-        KnownClusters::among(there, name)
+        let in_namespace = clusters.iter().filter(|((cluster_namespace, _), _)| cluster_namespace == namespace);
+        KnownClusters::among(in_namespace.map(|(_, cluster)| cluster.clone()), name)
     }
 }

@@ -1,14 +1,14 @@
-//! A cluster played on files: what the API server and the controllers would make of a manifest.
+//! Simulates what the API server and Kubernetes' workload controllers do with a manifest. Does no I/O itself.
 //!
-//! `dkron-ha inject` asks the engine in its own process, `dkron-ha demo` the real HTTPS server; both go through [`play`],
-//! so that what a person sees on a terminal is what a cluster would store. No I/O of its own.
+//! `dkron-ha inject` and `dkron-ha demo` both use `apply_documents`, so both show what a real cluster would store.
+//! `inject` sends the admission requests straight to the injection engine, and `demo` to the real HTTPS server.
 
 mod admission;
+mod apply;
 mod clusters;
-mod play;
 mod pods;
 
-pub use admission::{Admitted, FaultyAnswer, admit, review_of};
+pub use admission::{AdmissionOutcome, InvalidResponse};
+pub use apply::{Act, ApplyError, Played, Stage, play};
 pub use clusters::Shared;
-pub use play::{Act, PlayError, Played, Stage, play};
 pub use pods::pods_of;

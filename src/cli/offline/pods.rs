@@ -1,36 +1,42 @@
-//! The pods that controllers would make of a workload.
+//! Builds the pods that Kubernetes' controllers would create for a workload.
 
 use serde_json::{Map, Value, json};
 
-/// Pods of a workload: all of a StatefulSet, one of anything else that has a pod template; none of other kinds.
+const MAX_PODS: u64 = 99;
+
+/// Returns all pods of a StatefulSet (up to `MAX_PODS`), one pod for any other workload, and none for other kinds.
 pub fn pods_of(workload: &Value) -> Vec<Value> {
     let spec = &workload["spec"];
     match (workload["apiVersion"].as_str(), workload["kind"].as_str()) {
         (Some("apps/v1"), Some("StatefulSet")) => {
             let first = spec["ordinals"]["start"].as_u64().unwrap_or(0);
-            let replicas = spec["replicas"].as_u64().unwrap_or(1).min(99);
-            (first..first.saturating_add(replicas)).map(|ordinal| of_set(workload, ordinal)).collect()
+            let replicas = spec["replicas"].as_u64().unwrap_or(1).min(MAX_PODS);
+            (first..first.saturating_add(replicas)).map(|ordinal| stateful_set_pod(workload, ordinal)).collect()
         }
-        // The Deployment's ReplicaSet owns the pods; its name ends in a hash that cannot be known here.
-        (Some("apps/v1"), Some("Deployment")) => vec![owned(workload, &spec["template"], "ReplicaSet")],
-        (Some("apps/v1"), Some(kind @ ("DaemonSet" | "ReplicaSet"))) => vec![owned(workload, &spec["template"], kind)],
-        (Some("batch/v1"), Some("Job")) => vec![owned(workload, &spec["template"], "Job")],
-        (Some("batch/v1"), Some("CronJob")) => vec![owned(workload, &spec["jobTemplate"]["spec"]["template"], "Job")],
+        // A ReplicaSet owns a Deployment's pods. Its name ends in a hash that is unknown here, so the hash is omitted.
+        (Some("apps/v1"), Some("Deployment")) => vec![pod_from_template(workload, &spec["template"], "ReplicaSet")],
+        (Some("apps/v1"), Some(kind @ ("DaemonSet" | "ReplicaSet"))) => {
+            vec![pod_from_template(workload, &spec["template"], kind)]
+        }
+        (Some("batch/v1"), Some("Job")) => vec![pod_from_template(workload, &spec["template"], "Job")],
+        (Some("batch/v1"), Some("CronJob")) => {
+            vec![pod_from_template(workload, &spec["jobTemplate"]["spec"]["template"], "Job")]
+        }
         _ => Vec::new(),
     }
 }
 
-/// Name, labels, owner, host name and claims, as the StatefulSet controller writes them.
-fn of_set(set: &Value, ordinal: u64) -> Value {
-    let mut pod = owned(set, &set["spec"]["template"], "StatefulSet");
+/// Builds a pod with the name, labels, owner, hostname and volume claims that the StatefulSet controller would set.
+fn stateful_set_pod(set: &Value, ordinal: u64) -> Value {
+    let mut pod = pod_from_template(set, &set["spec"]["template"], "StatefulSet");
     let name = format!("{}-{ordinal}", set["metadata"]["name"].as_str().unwrap_or_default());
-    let meta = &mut pod["metadata"];
-    if let Some(meta) = meta.as_object_mut() {
-        meta.remove("generateName");
-        meta.shift_insert(0, "name".into(), json!(name));
+    let metadata = &mut pod["metadata"];
+    if let Some(metadata) = metadata.as_object_mut() {
+        metadata.remove("generateName");
+        metadata.shift_insert(0, "name".into(), json!(name));
     }
-    meta["labels"]["statefulset.kubernetes.io/pod-name"] = json!(name);
-    meta["labels"]["apps.kubernetes.io/pod-index"] = json!(ordinal.to_string());
+    metadata["labels"]["statefulset.kubernetes.io/pod-name"] = json!(name);
+    metadata["labels"]["apps.kubernetes.io/pod-index"] = json!(ordinal.to_string());
     pod["spec"]["hostname"] = json!(name);
     if let Some(service) = set["spec"]["serviceName"].as_str().filter(|service| !service.is_empty()) {
         pod["spec"]["subdomain"] = json!(service);
@@ -43,29 +49,36 @@ fn of_set(set: &Value, ordinal: u64) -> Value {
                 volumes.retain(|volume| volume["name"] != claim);
                 volumes.push(volume);
             }
-            none => *none = json!([volume]),
+            missing => *missing = json!([volume]),
         }
     }
     pod
 }
 
-fn owned(owner: &Value, template: &Value, kind: &str) -> Value {
+fn pod_from_template(owner: &Value, template: &Value, owner_kind: &str) -> Value {
     let name = owner["metadata"]["name"].as_str().unwrap_or_default();
-    let mut meta = Map::new();
-    meta.insert("generateName".into(), json!(format!("{name}-")));
+    let mut metadata = Map::new();
+    metadata.insert("generateName".into(), json!(format!("{name}-")));
     if let Some(namespace) = owner["metadata"].get("namespace") {
-        meta.insert("namespace".into(), namespace.clone());
+        metadata.insert("namespace".into(), namespace.clone());
     }
-    for part in ["labels", "annotations"] {
-        if let Some(Value::Object(map)) = template["metadata"].get(part) {
-            meta.insert(part.into(), json!(map));
+    for field in ["labels", "annotations"] {
+        if let Some(Value::Object(map)) = template["metadata"].get(field) {
+            metadata.insert(field.into(), json!(map));
         }
     }
-    let group = if kind == "Job" { "batch/v1" } else { "apps/v1" };
-    // A uid is the API server's to give; a rehearsal has none.
-    let reference = json!([{"apiVersion": group, "kind": kind, "name": name, "uid": "", "controller": true, "blockOwnerDeletion": true}]);
-    meta.insert("ownerReferences".into(), reference);
-    json!({"apiVersion": "v1", "kind": "Pod", "metadata": meta, "spec": template["spec"]})
+    let api_version = if owner_kind == "Job" { "batch/v1" } else { "apps/v1" };
+    let owner_references = json!([{
+        "apiVersion": api_version,
+        "kind": owner_kind,
+        "name": name,
+        // Only a real API server assigns UIDs.
+        "uid": "",
+        "controller": true,
+        "blockOwnerDeletion": true,
+    }]);
+    metadata.insert("ownerReferences".into(), owner_references);
+    json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": template["spec"]})
 }
 
 #[cfg(test)]
@@ -73,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_set_makes_numbered_pods() {
+    fn a_stateful_set_gets_one_pod_per_ordinal() {
         let set = json!({
             "apiVersion": "apps/v1", "kind": "StatefulSet",
             "metadata": {"name": "d", "namespace": "n"},
@@ -95,9 +108,11 @@ mod tests {
     }
 
     #[test]
-    fn others_make_one_pod_with_a_generated_name() {
+    fn other_workloads_get_one_pod_with_a_generated_name() {
         let template = json!({"metadata": {"labels": {"a": "b"}}, "spec": {"containers": []}});
-        let deployment = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "d"}, "spec": {"template": template}});
+        let deployment = json!({
+            "apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "d"}, "spec": {"template": template},
+        });
         let pods = pods_of(&deployment);
         assert_eq!(pods[0]["metadata"]["generateName"], "d-");
         assert_eq!(pods[0]["metadata"]["ownerReferences"][0]["kind"], "ReplicaSet");

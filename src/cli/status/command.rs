@@ -1,24 +1,27 @@
-//! `dkron-ha status`: who leads, who votes, who waits for whom.
+//! The flags and the watch loop of `dkron-ha status`.
 
 use std::io::{self, IsTerminal as _, Write as _};
 use std::time::Duration;
 
 use clap::Args;
 
-use crate::cli::exit::Done;
+use crate::cli::exit::Exit;
 use crate::cli::kubernetes::ClusterFlags;
-use crate::cli::progress::showing;
-use crate::cli::status::fetch::read;
+use crate::cli::progress::with_progress;
+use crate::cli::status::fetch::fetch_clusters;
 
-/// Between two tables of `--watch`.
-const PAUSE: Duration = Duration::from_secs(2);
+const WATCH_INTERVAL: Duration = Duration::from_secs(2);
+const CLEAR_SCREEN: &str = "\u{1b}[H\u{1b}[J";
 
-/// Shows the servers of a cluster, asked through the API server's proxy. The exit code is 1 unless exactly one of them leads.
+/// Show the leader, quorum and servers of a dkron cluster
+///
+/// Queries each server through the Kubernetes API server's pod proxy, and shows what any of them is waiting for. The
+/// exit code is 1 unless every cluster shown has exactly one leader.
 #[derive(Debug, Args)]
 pub struct Status {
-    /// The StatefulSet, or the name that bare pods share [default: all of the namespace]
+    /// Name of the StatefulSet, or the cluster name of bare pods [default: all clusters in the namespace]
     set: Option<String>,
-    /// Draw it anew every two seconds, until Ctrl-C
+    /// Refresh every two seconds until interrupted
     #[arg(short, long)]
     watch: bool,
     #[command(flatten)]
@@ -26,24 +29,26 @@ pub struct Status {
 }
 
 impl Status {
-    /// Runs the command.
-    pub fn run(self) -> anyhow::Result<Done> {
-        self.cluster.run(async |client| {
-            let look = async || {
-                let all = showing("asking the servers", read(&client, self.set.as_deref())).await?;
-                let done = if all.iter().all(|status| status.leader().is_some()) { Done::Well } else { Done::Refused };
-                anyhow::Ok((all.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"), done))
+    pub fn run(self) -> anyhow::Result<Exit> {
+        self.cluster.with_client(async |client| {
+            let poll = async || {
+                let clusters = with_progress("Querying servers", fetch_clusters(&client, self.set.as_deref())).await?;
+                let all_have_leader = clusters.iter().all(|cluster| cluster.leader().is_some());
+                let exit = if all_have_leader { Exit::Success } else { Exit::Failure };
+                let output = clusters.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n");
+                anyhow::Ok((output, exit))
             };
-            let (mut tables, done) = look().await?;
+            let (mut output, exit) = poll().await?;
             if !self.watch {
-                return Ok(write!(io::stdout(), "{tables}").map(|()| done)?);
+                write!(io::stdout(), "{output}")?;
+                return Ok(exit);
             }
-            let clear = if io::stdout().is_terminal() { "\u{1b}[H\u{1b}[J" } else { "" };
+            let clear = if io::stdout().is_terminal() { CLEAR_SCREEN } else { "" };
             loop {
-                writeln!(io::stdout(), "{clear}{tables}")?;
-                tokio::time::sleep(PAUSE).await;
-                // An outage is what people watch for.
-                tables = look().await.map_or_else(|error| format!("{error:#}\n"), |(tables, _)| tables);
+                writeln!(io::stdout(), "{clear}{output}")?;
+                tokio::time::sleep(WATCH_INTERVAL).await;
+                // Show errors and keep polling, because an outage is exactly when users watch.
+                output = poll().await.map_or_else(|error| format!("{error:#}\n"), |(output, _)| output);
             }
         })
     }

@@ -1,4 +1,4 @@
-//! Asks Kubernetes, each wrapper and one dkron how a cluster is.
+//! Collects the data for `dkron-ha status` from the API server, every server's wrapper and one dkron per cluster.
 
 use std::collections::BTreeSet;
 
@@ -6,66 +6,75 @@ use futures_util::future::join_all;
 use kube::Client;
 use serde_json::{Value, json};
 
-use crate::cli::api_client::{Proxy, choose, get};
-use crate::cli::check::{each, name};
+use crate::cli::api_client::{PodProxy, get, select_cluster, strip_kind_prefix};
+use crate::cli::check::{each, object_name};
 use crate::cli::offline::pods_of;
-use crate::cli::status::{Server, Status};
+use crate::cli::status::{ClusterStatus, ServerStatus};
 use crate::common::names::{label, path};
 
-/// The named cluster, or all of the namespace.
+/// Fetches the status of the `requested` dkron cluster, or of all clusters in the namespace.
 ///
 /// # Errors
-/// There is none, or the API server does not tell.
-pub async fn read(client: &Client, named: Option<&str>) -> anyhow::Result<Vec<Status>> {
+/// Fails if there is no such cluster, or if the StatefulSets or pods cannot be listed.
+pub async fn fetch_clusters(client: &Client, requested: Option<&str>) -> anyhow::Result<Vec<ClusterStatus>> {
     let namespace = client.default_namespace();
-    let sets = get(client, &format!("/apis/apps/v1/namespaces/{namespace}/statefulsets")).await?;
-    let pods = get(client, &format!("/api/v1/namespaces/{namespace}/pods")).await?;
-    let (sets, pods) = (&sets["items"], &pods["items"]);
+    let set_list = get(client, &format!("/apis/apps/v1/namespaces/{namespace}/statefulsets")).await?;
+    let pod_list = get(client, &format!("/api/v1/namespaces/{namespace}/pods")).await?;
+    let sets = &set_list["items"];
+    let pods = &pod_list["items"];
     let templates = each(sets).map(|set| &set["spec"]["template"]);
-    let mut found: BTreeSet<_> = templates.chain(each(pods)).filter_map(server_of).collect();
-    if named.is_some() || found.is_empty() {
-        // Also one that is older than the opt-in.
-        found.extend(each(sets).map(name).filter(|set| named.map(crate::cli::api_client::bare_name) == Some(set)));
-        let one = choose(named, &found, &format!("injected dkron cluster in the namespace {namespace}"))?;
-        found.retain(|cluster| *cluster == one);
+    let mut clusters: BTreeSet<_> = templates.chain(each(pods)).filter_map(cluster_of_server).collect();
+    if requested.is_some() || clusters.is_empty() {
+        // A StatefulSet that predates the namespace's opt-in has no labels, but can still be requested by name.
+        clusters.extend(each(sets).map(object_name).filter(|name| requested.map(strip_kind_prefix) == Some(name)));
+        let description = format!("injected dkron cluster in namespace {namespace}");
+        let selected = select_cluster(requested, &clusters, &description)?;
+        clusters.retain(|cluster| *cluster == selected);
     }
-    let set = |cluster| each(sets).find(|set| name(set) == cluster).map(with_kind).unwrap_or_default();
-    Ok(join_all(found.iter().map(|cluster| status(client, cluster, set(*cluster), pods))).await)
+    let find_set =
+        |name| each(sets).find(|set| object_name(set) == name).map(with_stateful_set_kind).unwrap_or_default();
+    Ok(join_all(clusters.iter().map(|cluster| fetch_cluster(client, cluster, find_set(*cluster), pods))).await)
 }
 
-/// Items of a list do not say what they are.
-pub fn with_kind(set: &Value) -> Value {
+/// Adds `apiVersion` and `kind` to a StatefulSet. The API server omits them from the items of a list.
+pub fn with_stateful_set_kind(set: &Value) -> Value {
     let mut set = set.clone();
     json_patch::merge(&mut set, &json!({"apiVersion": "apps/v1", "kind": "StatefulSet"}));
     set
 }
 
-fn server_of(pod: &Value) -> Option<&str> {
+/// Returns the name of the cluster if a pod or pod template is labelled as a dkron server and has not opted out.
+fn cluster_of_server(pod: &Value) -> Option<&str> {
     let labels = &pod["metadata"]["labels"];
     labels[label::SERVER_OF].as_str().filter(|_| labels[label::INJECT] != "false")
 }
 
-async fn status(client: &Client, cluster: &str, set: Value, pods: &Value) -> Status {
-    let wanted = pods_of(&set);
-    let there = each(pods).filter(|pod| server_of(pod) == Some(cluster));
-    // By length first: `dkron-10` comes after `dkron-9`.
-    let names: BTreeSet<_> = there.chain(&wanted).map(name).map(|name| (name.len(), name)).collect();
-    let server = async |(_, called): (usize, &str)| {
-        let pod = each(pods).find(|pod| name(pod) == called).cloned().unwrap_or_default();
-        let state = match server_of(&pod) {
-            Some(_) => Proxy::to_wrapper(client, &pod).get(path::STATE).await.map_err(|refusal| refusal.message),
-            None => Err("it has none".into()),
-        };
-        let state = state.and_then(|state| serde_json::from_value(state).map_err(|_| "it tells no state".into()));
-        Server { name: called.into(), pod, state }
+async fn fetch_cluster(client: &Client, cluster: &str, set: Value, pods: &Value) -> ClusterStatus {
+    let desired_pods = pods_of(&set);
+    let existing_pods = each(pods).filter(|pod| cluster_of_server(pod) == Some(cluster));
+    // Sort by length first, so that `dkron-10` comes after `dkron-9`.
+    let names: BTreeSet<_> =
+        existing_pods.chain(&desired_pods).map(object_name).map(|name| (name.len(), name)).collect();
+    let servers = join_all(names.into_iter().map(|(_, name)| fetch_server(client, name, pods))).await;
+    let members = fetch_members(client, &servers).await;
+    ClusterStatus { title: format!("{}/{cluster}", client.default_namespace()), set, servers, members }
+}
+
+async fn fetch_server(client: &Client, name: &str, pods: &Value) -> ServerStatus {
+    let pod = each(pods).find(|pod| object_name(pod) == name).cloned().unwrap_or_default();
+    let response = match cluster_of_server(&pod) {
+        Some(_) => PodProxy::to_wrapper(client, &pod).get(path::STATE).await.map_err(|error| error.message),
+        None => Err("the pod is not labelled as an injected server".into()),
     };
-    let servers = join_all(names.into_iter().map(server)).await;
-    let serving =
+    let state = response.and_then(|body| serde_json::from_value(body).map_err(|_| "invalid response".into()));
+    ServerStatus { name: name.into(), pod, state }
+}
+
+/// Fetches the Serf members from one running dkron, preferably the leader.
+async fn fetch_members(client: &Client, servers: &[ServerStatus]) -> Option<Vec<Value>> {
+    let running =
         servers.iter().filter_map(|server| Some((server, server.state.as_ref().ok().filter(|state| state.up)?)));
-    let members = match serving.max_by_key(|(_, state)| state.leads) {
-        Some((server, _)) => Proxy::to_dkron(client, &server.pod).get("/v1/members").await.ok(),
-        None => None,
-    };
-    let members = members.and_then(|members| serde_json::from_value(members).ok());
-    Status { title: format!("{}/{cluster}", client.default_namespace()), set, servers, members }
+    let (server, _) = running.max_by_key(|(_, state)| state.leads)?;
+    let members = PodProxy::to_dkron(client, &server.pod).get("/v1/members").await.ok()?;
+    serde_json::from_value(members).ok()
 }

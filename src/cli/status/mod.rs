@@ -1,4 +1,6 @@
-//! How a dkron cluster is, in one table: from what Kubernetes, the wrappers and dkron say. Pure.
+//! `dkron-ha status`: shows the leader, quorum and servers of a dkron cluster.
+//!
+//! `fetch` collects the data from Kubernetes, the wrappers and dkron. This file formats it, and does no I/O.
 
 pub mod command;
 pub mod fetch;
@@ -11,119 +13,131 @@ use crate::cli::text_wrap::{COLUMNS, wrap};
 use crate::common::names::{annotation, env};
 use crate::common::protocol::state::{Phase, State};
 
-/// serf's number for a member that is alive.
-const ALIVE: u8 = 1;
+/// The `Status` of a Serf member that is alive.
+const SERF_STATUS_ALIVE: u8 = 1;
 
-/// All that was seen of one cluster.
+/// The width that the table's other columns and their separators leave for the server name.
+const MAX_NAME_WIDTH: usize = COLUMNS - 56;
+
+/// Everything that was observed about one dkron cluster.
 #[derive(Debug, Default)]
-pub struct Status {
+pub struct ClusterStatus {
     /// `namespace/name`.
     pub title: String,
-    /// Its StatefulSet; null for bare pods.
+    /// The StatefulSet, or null for a cluster of bare pods.
     pub set: Value,
-    /// Those that are there or are wanted.
-    pub servers: Vec<Server>,
-    /// dkron's `/v1/members`, if any server tells them.
+    /// The server pods that exist or should exist.
+    pub servers: Vec<ServerStatus>,
+    /// The response of dkron's `/v1/members`, or `None` if it could not be fetched.
     pub members: Option<Vec<Value>>,
 }
 
-/// One server.
 #[derive(Debug)]
-pub struct Server {
-    /// Of its pod.
+pub struct ServerStatus {
+    /// The name of the pod.
     pub name: String,
-    /// Null where it is missing.
+    /// The Pod object, or null if it does not exist.
     pub pod: Value,
-    /// What its wrapper says, or why that is not known.
+    /// The state that the pod's wrapper reports, or why it could not be fetched.
     pub state: Result<State, String>,
 }
 
-impl Status {
-    /// Those who say that they lead.
-    pub fn leaders(&self) -> Vec<&State> {
-        self.states().filter(|state| state.leads).collect()
-    }
-
-    /// Exactly one leads: by its own word, or by that of others where it cannot be asked.
+impl ClusterStatus {
+    /// Returns the leader's name if there is exactly one leader.
+    ///
+    /// If no server claims leadership, the leader that a follower names counts, provided that its pod exists and its
+    /// wrapper could not be queried. That is the case for a leader that is not injected yet.
     pub fn leader(&self) -> Option<&str> {
-        let is_unasked = |name: &&str| {
+        let exists_without_state = |name: &&str| {
             self.servers.iter().any(|server| server.name == *name && !server.pod.is_null() && server.state.is_err())
         };
-        match self.leaders()[..] {
+        match self.claimed_leaders()[..] {
             [leader] => Some(&leader.pod),
-            [] => self.states().filter_map(|state| Some(&*state.leader.as_ref()?.name)).find(is_unasked),
+            [] => self.states().filter_map(|state| Some(&*state.leader.as_ref()?.name)).find(exists_without_state),
             _ => None,
         }
+    }
+
+    /// Returns the states of the servers that report themselves as the leader.
+    fn claimed_leaders(&self) -> Vec<&State> {
+        self.states().filter(|state| state.leads).collect()
     }
 
     fn states(&self) -> impl Iterator<Item = &State> {
         self.servers.iter().flat_map(|server| &server.state)
     }
 
-    /// raft's voters, by the leader's word if there is one.
+    /// Returns the IDs of the Raft voters, preferring the leader's view of the configuration.
     fn voters(&self) -> Vec<&str> {
-        let raft = self.leaders().into_iter().chain(self.states()).find_map(State::configuration).unwrap_or_default();
-        raft.iter().filter(|server| server.voter).map(|server| &*server.id).collect()
+        let mut leaders_first = self.claimed_leaders().into_iter().chain(self.states());
+        let configuration = leaders_first.find_map(State::configuration).unwrap_or_default();
+        configuration.iter().filter(|server| server.voter).map(|server| &*server.id).collect()
     }
 
     fn headline(&self) -> String {
-        let (leaders, voters) = (self.leaders(), self.voters());
-        let run = self.states().filter(|state| state.up && voters.contains(&&*state.node)).count();
-        let quorum = format!("{run} of {} voters answer, a quorum is {}", voters.len(), voters.len() / 2 + 1);
+        let claimed_leaders = self.claimed_leaders();
+        let voters = self.voters();
+        let voters_up = self.states().filter(|state| state.up && voters.contains(&&*state.node)).count();
+        let quorum = format!("{voters_up} of {} voters are up (quorum is {})", voters.len(), voters.len() / 2 + 1);
         match self.leader() {
-            Some(leader) if leaders.is_empty() => format!("{leader} leads, by the word of its followers"),
-            Some(leader) if self.servers.iter().any(Server::is_plain) => {
-                format!("{leader} leads, beside plain servers")
+            Some(leader) if claimed_leaders.is_empty() => format!("{leader} is the leader, according to its followers"),
+            Some(leader) if self.servers.iter().any(ServerStatus::is_uninjected) => {
+                format!("{leader} is the leader; some servers are not injected")
             }
-            Some(leader) => format!("{leader} leads; {quorum}"),
-            None if leaders.len() > 1 => {
-                let names: Vec<_> = leaders.iter().map(|state| &*state.pod).collect();
-                format!("MORE THAN ONE LEADER ({}): if that lasts, jobs run twice", names.join(", "))
+            Some(leader) => format!("{leader} is the leader; {quorum}"),
+            None if claimed_leaders.len() > 1 => {
+                let names: Vec<_> = claimed_leaders.iter().map(|state| &*state.pod).collect();
+                format!("MORE THAN ONE LEADER ({}); if this persists, jobs will run twice", names.join(", "))
             }
-            None if self.servers.is_empty() => "scaled to 0, so no job runs".into(),
-            None if self.states().next().is_none() => "no wrapper answers, so no leader is known".into(),
-            None if voters.is_empty() => "NO LEADER, so no job runs: not bootstrapped yet".into(),
-            None => format!("NO LEADER, so no job runs; {quorum}"),
+            None if self.servers.is_empty() => "scaled to 0, so no jobs are scheduled".into(),
+            None if self.states().next().is_none() => "the leader is unknown because no wrapper is reachable".into(),
+            None if voters.is_empty() => "NO LEADER, so no jobs are scheduled; not bootstrapped yet".into(),
+            None => format!("NO LEADER, so no jobs are scheduled; {quorum}"),
         }
     }
 
-    fn row(&self, server: &Server) -> [String; 7] {
+    fn row(&self, server: &ServerStatus) -> TableRow {
         let state = server.state.as_ref().ok();
         let node = state.map_or(&*server.name, |state| &state.node);
         let member = self.members.iter().flatten().find(|member| member["Name"] == node);
-        [
-            Some(&*server.name),
-            Some(server.role()),
-            Some(if self.voters().contains(&node) { "yes" } else { "no" }),
-            state.and_then(|state| state.voter_for).map(age).as_deref(),
-            variable(&server.pod, env::STORAGE),
-            member.and_then(|member| member["Tags"]["version"].as_str()),
-            state.map(|state| &*state.version),
-        ]
-        .map(|cell| cell.unwrap_or("-").replace(char::is_control, ""))
+        // Values come from pods, so strip control characters to prevent terminal escape injection.
+        let cell = |value: Option<&str>| value.unwrap_or("-").replace(char::is_control, "");
+        TableRow {
+            name: cell(Some(&server.name)),
+            role: server.role(),
+            voter: if self.voters().contains(&node) { "yes" } else { "no" },
+            since: cell(state.and_then(|state| state.voter_for).map(format_age).as_deref()),
+            storage: cell(env_value(&server.pod, env::STORAGE)),
+            dkron: cell(member.and_then(|member| member["Tags"]["version"].as_str())),
+            wrapper: cell(state.map(|state| &*state.version)),
+        }
     }
 
-    fn rollout(&self) -> Option<String> {
+    fn rollout_summary(&self) -> Option<String> {
         let revision = self.set["status"]["updateRevision"].as_str()?;
-        let pods = self.servers.iter().map(|server| &server.pod["metadata"]);
-        let new: Vec<_> = pods.filter(|pod| pod["labels"]["controller-revision-hash"] == revision).collect();
-        // A pod that is missing has no revision, and is no sign of a rollout.
-        if new.len() == self.servers.iter().filter(|server| !server.pod.is_null()).count() {
-            let since = new.iter().filter_map(|pod| pod["creationTimestamp"].as_str()).min()?;
-            return Some(format!("Rollout: all have {revision}, the oldest pod since {since}"));
+        let pod_metadata = self.servers.iter().map(|server| &server.pod["metadata"]);
+        let updated: Vec<_> =
+            pod_metadata.filter(|metadata| metadata["labels"]["controller-revision-hash"] == revision).collect();
+        // Compare with existing pods only. A missing pod does not mean that a rollout is in progress.
+        let existing = self.servers.iter().filter(|server| !server.pod.is_null()).count();
+        if updated.len() == existing {
+            let oldest = updated.iter().filter_map(|metadata| metadata["creationTimestamp"].as_str()).min()?;
+            return Some(format!("Rollout: all pods are at revision {revision} (oldest created {oldest})"));
         }
-        let told = self.set["metadata"]["annotations"][annotation::ROLLOUT_STATUS].as_str();
-        let told: Value = told.and_then(|told| serde_json::from_str(told).ok()).unwrap_or_default();
-        let note = told["note"].as_str().filter(|_| told["step"] != "done").map(|note| format!("; {note}"));
-        Some(format!("Rollout: {} of {} have {revision}{}", new.len(), self.servers.len(), note.unwrap_or_default()))
+        let status_json = self.set["metadata"]["annotations"][annotation::ROLLOUT_STATUS].as_str();
+        let status: Value = status_json.and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default();
+        let note = status["note"].as_str().filter(|_| status["step"] != "done");
+        let note = note.map(|note| format!("; {note}")).unwrap_or_default();
+        Some(format!("Rollout: {} of {} pods are at revision {revision}{note}", updated.len(), self.servers.len()))
     }
 }
 
-impl Server {
-    fn is_plain(&self) -> bool {
-        !self.pod.is_null() && variable(&self.pod, env::ROLE).is_none()
+impl ServerStatus {
+    fn is_uninjected(&self) -> bool {
+        !self.pod.is_null() && env_value(&self.pod, env::ROLE).is_none()
     }
 
+    /// Returns the value of the `ROLE` column, which is 8 characters wide.
     fn role(&self) -> &'static str {
         match &self.state {
             Ok(state) if state.leads => "leader",
@@ -133,60 +147,103 @@ impl Server {
             Ok(state) if state.up => "electing",
             Ok(_) => "starting",
             Err(_) if self.pod.is_null() => "missing",
-            Err(_) if self.is_plain() => "plain",
+            Err(_) if self.is_uninjected() => "plain",
             Err(_) if self.pod["status"]["phase"] == "Pending" => "pending",
-            Err(_) => "silent",
+            Err(_) => "unknown",
         }
     }
 
-    /// What it waits for, and for whom.
+    /// Explains what the server is waiting for, or why its state is unknown. `None` for a healthy voter.
     fn note(&self) -> Option<String> {
-        let status = &self.pod["status"];
-        let list = |name: &str| status[name].as_array().into_iter().flatten();
-        let unscheduled =
-            list("conditions").find(|one| one["type"] == "PodScheduled").and_then(|one| one["message"].as_str());
-        let mut containers = list("initContainerStatuses").chain(list("containerStatuses"));
-        let held = unscheduled.or_else(|| containers.find_map(|one| one["state"]["waiting"]["reason"].as_str()));
         match &self.state {
             Ok(state) if state.voter_for.is_some() && state.phase == Phase::Serving => None,
             Ok(state) => state.reason.as_deref().map(str::to_owned),
             Err(_) if self.pod.is_null() => {
-                Some("no pod; if that lasts, `dkron-ha check -n` with this namespace says why".into())
+                Some("the pod does not exist; if this persists, run `dkron-ha check` for this namespace".into())
             }
-            Err(_) if self.is_plain() => Some("not injected, so it cannot be asked".into()),
-            Err(why) => Some(held.map_or_else(|| format!("its wrapper cannot be asked: {why}"), str::to_owned)),
+            Err(_) if self.is_uninjected() => Some("not injected, so it has no wrapper to query".into()),
+            Err(error) => {
+                Some(self.waiting_reason().map_or_else(|| format!("cannot query the wrapper: {error}"), str::to_owned))
+            }
         }
+    }
+
+    /// Returns Kubernetes' reason why the pod is not scheduled or a container is not running.
+    fn waiting_reason(&self) -> Option<&str> {
+        let status_list = |field: &str| self.pod["status"][field].as_array().into_iter().flatten();
+        let scheduled = status_list("conditions").find(|condition| condition["type"] == "PodScheduled");
+        let scheduler_message = scheduled.and_then(|condition| condition["message"].as_str());
+        let mut containers = status_list("initContainerStatuses").chain(status_list("containerStatuses"));
+        scheduler_message.or_else(|| containers.find_map(|container| container["state"]["waiting"]["reason"].as_str()))
     }
 }
 
-impl fmt::Display for Status {
+/// One line of the server table.
+struct TableRow {
+    name: String,
+    role: &'static str,
+    voter: &'static str,
+    /// How long the server has been a voter that knows the leader.
+    since: String,
+    storage: String,
+    /// dkron's version.
+    dkron: String,
+    /// The wrapper's version.
+    wrapper: String,
+}
+
+impl TableRow {
+    fn header() -> Self {
+        Self {
+            name: "SERVER".into(),
+            role: "ROLE",
+            voter: "VOTER",
+            since: "SINCE".into(),
+            storage: "STORAGE".into(),
+            dkron: "DKRON".into(),
+            wrapper: "WRAPPER".into(),
+        }
+    }
+
+    fn write(&self, f: &mut fmt::Formatter<'_>, name_width: usize) -> fmt::Result {
+        let Self { name, role, voter, since, storage, dkron, wrapper } = self;
+        // If the name is too long, keep its end, which has the ordinal.
+        let name = name.get(name.len().saturating_sub(name_width)..).unwrap_or(name);
+        writeln!(f, "{name:name_width$}  {role:8}  {voter:5}  {since:5}  {storage:10.10}  {dkron:8.8}  {wrapper:.8}")
+    }
+}
+
+impl fmt::Display for ClusterStatus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{}", wrap(&format!("{}: {}", self.title, self.headline()), ""))?;
-        // What the other columns leave. Of a longer name the end is shown, which has the ordinal.
-        let width = self.servers.iter().map(|server| server.name.len()).max().unwrap_or(0).clamp(6, COLUMNS - 56);
-        let head = ["SERVER", "ROLE", "VOTER", "SINCE", "STORAGE", "DKRON", "WRAPPER"].map(String::from);
-        let rows = self.servers.iter().map(|server| (self.row(server), server.note()));
-        for ([name, role, voter, since, storage, dkron, wrapper], note) in [(head, None)].into_iter().chain(rows) {
-            let name = name.get(name.len().saturating_sub(width)..).unwrap_or(&name);
-            writeln!(f, "{name:width$}  {role:8}  {voter:5}  {since:5}  {storage:10.10}  {dkron:8.8}  {wrapper:.8}")?;
-            f.write_str(&wrap(&note.unwrap_or_default(), "  "))?;
+
+        let header = TableRow::header();
+        let longest_name = self.servers.iter().map(|server| server.name.len()).max().unwrap_or(0);
+        let name_width = longest_name.clamp(header.name.len(), MAX_NAME_WIDTH);
+        header.write(f, name_width)?;
+        for server in &self.servers {
+            self.row(server).write(f, name_width)?;
+            f.write_str(&wrap(&server.note().unwrap_or_default(), "  "))?;
         }
-        let is_agent = |member: &&Value| member["Status"] == ALIVE && member["Tags"]["server"] != "true";
+
+        let is_live_agent =
+            |member: &&Value| member["Status"] == SERF_STATUS_ALIVE && member["Tags"]["server"] != "true";
         match &self.members {
-            Some(members) => writeln!(f, "\nAgents: {} joined", members.iter().filter(is_agent).count())?,
-            None => writeln!(f, "\nAgents: not known, since no dkron tells its members")?,
+            Some(members) => writeln!(f, "\nAgents: {} joined", members.iter().filter(is_live_agent).count())?,
+            None => writeln!(f, "\nAgents: unknown (could not get the member list from dkron)")?,
         }
-        f.write_str(&wrap(&self.rollout().unwrap_or_default(), ""))
+        f.write_str(&wrap(&self.rollout_summary().unwrap_or_default(), ""))
     }
 }
 
-/// The value of a variable in any container of a pod.
-pub fn variable<'a>(pod: &'a Value, name: &str) -> Option<&'a str> {
-    let lists = pod["spec"]["containers"].as_array()?.iter().filter_map(|container| container["env"].as_array());
-    lists.flatten().find(|variable| variable["name"] == name)?["value"].as_str()
+/// Returns the literal value of an environment variable, from the first container in the pod that defines it.
+pub fn env_value<'a>(pod: &'a Value, name: &str) -> Option<&'a str> {
+    let env_lists = pod["spec"]["containers"].as_array()?.iter().filter_map(|container| container["env"].as_array());
+    env_lists.flatten().find(|variable| variable["name"] == name)?["value"].as_str()
 }
 
-fn age(milliseconds: u64) -> String {
+/// Formats a duration in the largest unit of which it has at least two, such as `90s`, `5m`, `2h` or `3d`.
+fn format_age(milliseconds: u64) -> String {
     match milliseconds / 1000 {
         seconds @ ..120 => format!("{seconds}s"),
         seconds @ 120..7_200 => format!("{}m", seconds / 60),

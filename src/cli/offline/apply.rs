@@ -1,0 +1,181 @@
+//! Simulates `kubectl apply`: sends each object of a manifest, and optionally its pods, through admission.
+
+use k8s_openapi::api::apps::v1::StatefulSet;
+use serde_json::Value;
+
+use super::admission::{
+    AdmissionOutcome, InvalidResponse, apply_response, build_request, find_schema_error, unknown_kind_warning,
+};
+use super::clusters::Shared;
+use super::pods::pods_of;
+use crate::common::k8s::manifest::{Document, Format};
+use crate::injection::KnownCluster;
+
+/// The simulated Kubernetes cluster that documents are applied to.
+#[derive(Clone, Debug)]
+pub struct Stage {
+    /// The namespace for objects that do not specify one, like `kubectl -n`.
+    pub namespace: String,
+    /// Whether to also create and admit the pods of each workload.
+    pub pods: bool,
+    /// Receives each dkron cluster that is created. The injection engine must read from a clone of this value.
+    pub clusters: Shared,
+}
+
+/// One object that went through admission, and the outcome.
+#[derive(Debug)]
+pub struct Act {
+    /// `Kind namespace/name`.
+    pub title: String,
+    pub namespace: String,
+    /// The line at which the object's document starts in its file, counting from 1.
+    pub line: usize,
+    /// Whether the object is a pod that a controller would create, rather than an object from the file.
+    pub preview: bool,
+    /// The object before admission.
+    pub before: Document,
+    pub admitted: AdmissionOutcome,
+}
+
+impl Act {
+    pub fn is_admitted_pod_preview(&self) -> bool {
+        self.preview && self.admitted.refusal.is_none()
+    }
+}
+
+/// The result of applying one document.
+#[derive(Debug)]
+pub struct Played {
+    /// The document as the API server would store it, or `None` if it was rejected.
+    pub document: Option<Document>,
+    /// The admissions of the document's objects and their pods, in order.
+    pub acts: Vec<Act>,
+}
+
+/// A webhook failure that aborts the run. `object` is the title of the object that was being admitted.
+#[derive(Debug, thiserror::Error)]
+pub enum ApplyError<E: std::error::Error> {
+    #[error("{object}: {cause}")]
+    CallFailed {
+        object: String,
+        #[source]
+        cause: E,
+    },
+    #[error("{object}: {cause}")]
+    InvalidResponse {
+        object: String,
+        #[source]
+        cause: InvalidResponse,
+    },
+}
+
+/// Applies all documents. `call_webhook` takes an `AdmissionReview` request as JSON, and returns the response body.
+///
+/// A first pass only records the dkron clusters that the documents define. Agents then find their cluster even if its
+/// servers come later in the input, as they would once everything has been applied.
+///
+/// # Errors
+/// Fails at the first admission request that gets no valid response.
+pub fn play<E: std::error::Error>(
+    documents: &[Document],
+    cluster: &Stage,
+    call_webhook: &mut dyn FnMut(&str) -> Result<Vec<u8>, E>,
+) -> Result<Vec<Played>, ApplyError<E>> {
+    let first_pass = Stage { pods: false, ..cluster.clone() };
+    for document in documents {
+        apply_document(document, &first_pass, call_webhook)?;
+    }
+    documents.iter().map(|document| apply_document(document, cluster, call_webhook)).collect()
+}
+
+fn apply_document<E: std::error::Error>(
+    document: &Document,
+    cluster: &Stage,
+    call_webhook: &mut dyn FnMut(&str) -> Result<Vec<u8>, E>,
+) -> Result<Played, ApplyError<E>> {
+    let mut applier =
+        DocumentApplier { cluster, call_webhook, line: document.line, format: document.format, records: Vec::new() };
+    let mut object: Value = serde_json::from_str(&document.json).unwrap_or_default();
+    let is_list = object["kind"].as_str().is_some_and(|kind| kind.ends_with("List"));
+    let stored_json = match object.get_mut("items").and_then(Value::as_array_mut).filter(|_| is_list) {
+        Some(items) => {
+            // Rejected items are dropped from the list.
+            let mut stored_items = Vec::with_capacity(items.len());
+            for item in items.iter() {
+                let stored = applier.apply_object(&item.to_string())?;
+                stored_items.extend(stored.and_then(|json| serde_json::from_str(&json).ok()));
+            }
+            *items = stored_items;
+            Some(object.to_string())
+        }
+        None => applier.apply_object(&document.json)?,
+    };
+    Ok(Played { document: stored_json.map(|json| Document { json, ..document.clone() }), acts: applier.records })
+}
+
+/// Applies the objects of one document, and records each admission.
+struct DocumentApplier<'a, E> {
+    cluster: &'a Stage,
+    call_webhook: &'a mut dyn FnMut(&str) -> Result<Vec<u8>, E>,
+    line: usize,
+    format: Format,
+    records: Vec<Act>,
+}
+
+impl<E: std::error::Error> DocumentApplier<'_, E> {
+    /// Admits an object and, if enabled, its pods. Returns the stored object, or `None` if it was rejected.
+    fn apply_object(&mut self, json: &str) -> Result<Option<String>, ApplyError<E>> {
+        let Some(stored) = self.admit(json, false)? else { return Ok(None) };
+        if self.cluster.pods {
+            let workload: Value = serde_json::from_str(&stored).unwrap_or_default();
+            for pod in pods_of(&workload) {
+                self.admit(&pod.to_string(), true)?;
+            }
+        }
+        Ok(Some(stored))
+    }
+
+    /// Admits a single object. Returns the stored object, or `None` if it was rejected. An object that is not sent to
+    /// the webhook is only recorded if it has a schema error or a warning.
+    fn admit(&mut self, json: &str, is_preview: bool) -> Result<Option<String>, ApplyError<E>> {
+        let object: Value = serde_json::from_str(json).unwrap_or_default();
+        let namespace = object["metadata"]["namespace"].as_str().unwrap_or(&self.cluster.namespace).to_owned();
+        let title = object_title(&object, &namespace);
+        // The UID only has to match the response to its request.
+        let uid = format!("offline-{}-{}", self.line, self.records.len());
+        let admission = if let Some(error) = find_schema_error(&object).filter(|_| !is_preview) {
+            AdmissionOutcome { refusal: Some(error.to_string()), ..AdmissionOutcome::unchanged(json) }
+        } else if let Some(request) = build_request(json, &namespace, &uid) {
+            let response = (self.call_webhook)(&request)
+                .map_err(|cause| ApplyError::CallFailed { object: title.clone(), cause })?;
+            apply_response(json, &uid, &response)
+                .map_err(|cause| ApplyError::InvalidResponse { object: title.clone(), cause })?
+        } else if let Some(warning) = unknown_kind_warning(&object) {
+            AdmissionOutcome { warnings: vec![warning], ..AdmissionOutcome::unchanged(json) }
+        } else {
+            return Ok(Some(json.to_owned()));
+        };
+        let set: Option<StatefulSet> = serde_json::from_str(&admission.json).ok();
+        if let Some(dkron_cluster) = set.as_ref().and_then(KnownCluster::of) {
+            self.cluster.clusters.insert(&namespace, dkron_cluster);
+        }
+        let stored = admission.refusal.is_none().then(|| admission.json.clone());
+        self.records.push(Act {
+            title,
+            namespace,
+            line: self.line,
+            preview: is_preview,
+            before: Document { json: json.to_owned(), format: self.format, line: self.line },
+            admitted: admission,
+        });
+        Ok(stored)
+    }
+}
+
+/// Returns `Kind namespace/name`. A generated name is shown as its prefix followed by `…`.
+fn object_title(object: &Value, namespace: &str) -> String {
+    let metadata = &object["metadata"];
+    let generated_name = || metadata["generateName"].as_str().map(|prefix| format!("{prefix}…"));
+    let name = metadata["name"].as_str().map(str::to_owned).or_else(generated_name).unwrap_or_default();
+    format!("{} {namespace}/{name}", object["kind"].as_str().unwrap_or("object"))
+}

@@ -1,4 +1,4 @@
-//! PID 1 of the dkron container. Everything is in [`dkron_ha::wrapper`].
+//! The wrapper, which runs as PID 1 of the dkron container. It is implemented in [`dkron_ha::wrapper`].
 
 use std::process::ExitCode;
 

@@ -1,5 +1,6 @@
-//! The child and the orphans: started, signalled, reaped. Only the thread of the main loop calls these, so that a process
-//! identifier is never used after its process was reaped.
+//! Starts, signals and reaps the child process, and reaps orphans.
+//!
+//! Only the main loop's thread calls these functions, so a PID is never used after its process has been reaped.
 
 use std::io;
 use std::os::unix::process::CommandExt;
@@ -12,60 +13,56 @@ use nix::sys::wait::{Id, WaitPidFlag, waitid};
 use rustix::process::{Pid, Signal, WaitOptions, getpid, kill_process, set_child_subreaper, waitpid};
 
 use super::command::Prepared;
+use super::dkron_cli::RUNNING_PIDS;
 use super::exit::Exit;
-use super::tools::CALLED;
 
-/// A child that could not be started.
 #[derive(Debug, thiserror::Error)]
-#[error("cannot execute {}: {source}{}", program.display(), hint(source))]
+#[error("cannot execute {}: {source}{}", program.display(), interpreter_hint(source))]
 pub struct StartError {
     program: PathBuf,
     source: io::Error,
 }
 
-/// Its file was found a moment ago.
-fn hint(source: &io::Error) -> &'static str {
-    if source.kind() == io::ErrorKind::NotFound { "; is the interpreter that it names missing?" } else { "" }
+/// The executable was located just before the start, so `NotFound` most likely refers to its interpreter.
+fn interpreter_hint(source: &io::Error) -> &'static str {
+    if source.kind() == io::ErrorKind::NotFound { "; check that its interpreter exists in the image" } else { "" }
 }
 
 impl StartError {
-    /// The code that shells give.
+    /// The exit code for this error, following the conventions of shells.
     pub fn exit(&self) -> Exit {
         match self.source.kind() {
             io::ErrorKind::NotFound => Exit::NotFound,
-            io::ErrorKind::OutOfMemory | io::ErrorKind::WouldBlock => Exit::System,
+            io::ErrorKind::OutOfMemory | io::ErrorKind::WouldBlock => Exit::SystemError,
             _ => Exit::NotExecutable,
         }
     }
 }
 
-/// Makes every orphan below this program its child, also where it is not PID 1 (`shareProcessNamespace`).
-///
-/// # Errors
-/// What the system says.
+/// Makes the wrapper the parent of its orphaned descendants, even if it is not PID 1 (`shareProcessNamespace`).
 pub fn adopt_orphans() -> io::Result<()> {
-    let own = getpid();
-    if own.is_init() { Ok(()) } else { Ok(set_child_subreaper(Some(own))?) }
+    let own_pid = getpid();
+    if own_pid.is_init() { Ok(()) } else { Ok(set_child_subreaper(Some(own_pid))?) }
 }
 
-/// Starts the file `program` with this program's directory, standard streams and process group.
-///
-/// # Errors
-/// [`StartError`].
+/// Starts `program`, which inherits the wrapper's working directory, standard streams and process group.
 pub fn start(program: &Path, prepared: &Prepared) -> Result<Pid, StartError> {
-    let child = command(program, prepared).spawn();
-    child.map(|child| Pid::from_child(&child)).map_err(|source| StartError { program: program.to_owned(), source })
+    match build_command(program, prepared).spawn() {
+        Ok(child) => Ok(Pid::from_child(&child)),
+        Err(source) => Err(StartError { program: program.to_owned(), source }),
+    }
 }
 
-/// Becomes that program; returns only where it cannot.
+/// Replaces the current process with `program`. Returns only on failure.
 pub fn exec(program: &Path, prepared: &Prepared) -> StartError {
-    StartError { program: program.to_owned(), source: command(program, prepared).exec() }
+    StartError { program: program.to_owned(), source: build_command(program, prepared).exec() }
 }
 
-fn command(program: &Path, prepared: &Prepared) -> Command {
-    let mut words = prepared.words.iter();
+fn build_command(program: &Path, prepared: &Prepared) -> Command {
+    let mut args = prepared.words.iter();
+    let arg0 = args.next().map_or(program.as_os_str(), |arg| arg.as_os_str());
     let mut command = Command::new(program);
-    command.arg0(words.next().map_or(program.as_os_str(), |word| word.as_os_str())).args(words);
+    command.arg0(arg0).args(args);
     for name in &prepared.unset {
         command.env_remove(name);
     }
@@ -73,29 +70,36 @@ fn command(program: &Path, prepared: &Prepared) -> Command {
     command
 }
 
-/// Sends a signal to one process alone: plugins and jobs share dkron's group.
-pub fn send(pid: Pid, signal: Signal) {
-    // It may have ended just now; then there is nobody to tell.
+/// Signals a single process. Signalling dkron's process group would also hit its plugins and jobs.
+pub fn send_signal(pid: Pid, signal: Signal) {
+    // The process may have just exited, which is not an error.
     let _ = kill_process(pid, signal);
 }
 
-/// Takes in every process that has ended, unless somebody else waits for the one that comes first: it has to be called again after that.
-/// Says how `child` ended if it is among them, and counts all others as `orphans`.
-pub fn reap(child: &mut Option<Pid>, orphans: &mut u64) -> Option<Exit> {
-    let mut own = None;
-    let called = CALLED.lock().unwrap_or_else(PoisonError::into_inner);
-    let next = || waitid(Id::All, WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT);
+/// Reaps exited processes. If `child` is among them, clears it and returns its exit status. Every other process is
+/// counted in `orphans_reaped`.
+///
+/// Reaping stops early at a subcommand that `dkron_cli` is waiting for, because `waitid` keeps returning that process.
+/// The caller must call this function again once the subcommand has been reaped.
+pub fn reap(child: &mut Option<Pid>, orphans_reaped: &mut u64) -> Option<Exit> {
+    let mut child_exit = None;
+    let subcommands = RUNNING_PIDS.lock().unwrap_or_else(PoisonError::into_inner);
+    // `WNOWAIT` reports an exited process without reaping it.
+    let peek_exited = || waitid(Id::All, WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT);
     loop {
-        let ended = match next() {
+        let exited = match peek_exited() {
             Ok(status) => status.pid().and_then(|pid| Pid::from_raw(pid.as_raw())),
             Err(Errno::EINTR) => continue,
             Err(_) => None,
         };
-        let Some(pid) = ended.filter(|pid| !called.contains(pid)) else { return own };
-        let exit = waitpid(Some(pid), WaitOptions::NOHANG).ok().flatten().and_then(|(_, status)| Exit::of(status));
-        match exit {
-            Some(exit) if Some(pid) == *child => (*child, own) = (None, Some(exit)),
-            Some(_) => *orphans += 1,
+        let Some(pid) = exited.filter(|pid| !subcommands.contains(pid)) else { return child_exit };
+        let reaped = waitpid(Some(pid), WaitOptions::NOHANG).ok().flatten();
+        match reaped.and_then(|(_, status)| Exit::from_wait_status(status)) {
+            Some(exit) if Some(pid) == *child => {
+                *child = None;
+                child_exit = Some(exit);
+            }
+            Some(_) => *orphans_reaped += 1,
             None => {}
         }
     }

@@ -1,30 +1,24 @@
-//! Sockets with one deadline for everything that is done with them.
+//! Helpers that apply one deadline to a whole sequence of socket operations.
 
 use std::io::{self, ErrorKind, Read};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-/// Time that is left; an error when there is none.
-///
-/// # Errors
-/// `TimedOut`.
-pub fn left(end: Instant) -> io::Result<Duration> {
-    let left = end.saturating_duration_since(Instant::now());
-    if left.is_zero() { Err(ErrorKind::TimedOut.into()) } else { Ok(left) }
+/// Returns the time until `deadline`, or `TimedOut` if it has passed.
+pub fn time_left(deadline: Instant) -> io::Result<Duration> {
+    let remaining = deadline.saturating_duration_since(Instant::now());
+    if remaining.is_zero() { Err(ErrorKind::TimedOut.into()) } else { Ok(remaining) }
 }
 
-/// One read that ends at `end`, whatever signals come between.
-///
-/// # Errors
-/// `TimedOut`, or what the socket says.
-pub fn read_before(stream: &mut TcpStream, buffer: &mut [u8], end: Instant) -> io::Result<usize> {
+/// Reads once, and retries if a signal interrupts the read. Fails with `TimedOut` at `deadline`.
+pub fn read_before(stream: &mut TcpStream, buffer: &mut [u8], deadline: Instant) -> io::Result<usize> {
     loop {
-        stream.set_read_timeout(Some(left(end)?))?;
+        stream.set_read_timeout(Some(time_left(deadline)?))?;
         match stream.read(buffer) {
-            // A socket with a timeout is not restarted after a signal handler, and a timeout shows as `WouldBlock`:
-            // both times `left` decides.
+            // The kernel does not restart a read with a timeout after a signal handler has run, and it reports a
+            // timeout as `WouldBlock`. In both cases `time_left` decides whether to try again.
             Err(error) if matches!(error.kind(), ErrorKind::Interrupted | ErrorKind::WouldBlock) => {}
-            read => return read,
+            result => return result,
         }
     }
 }

@@ -1,48 +1,47 @@
-//! With which code the program ends. dkron itself ends with 0 or 1, so that every other code tells who failed.
+//! The wrapper's exit codes. dkron itself exits with 0 or 1, so any other code shows what failed.
 
 use std::process::ExitCode;
 
 use rustix::process::WaitStatus;
 
-/// Why the program ends. [`Exit::code`] is the table; `docs/wrapper.md` explains each row.
+/// Why the wrapper, or a process that it started, has exited. `docs/wrapper.md` explains the codes to users.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exit {
-    /// The child's own code, or that of a subcommand which did its work.
+    /// The child's exit code, or 0 after a successful subcommand.
     Code(u8),
-    /// The child was killed by this signal, or this signal came before there was a child.
+    /// This signal killed the child, or stopped the wrapper while it had no child.
     Signal(i32),
-    /// The command line cannot be read.
+    /// The command line is invalid.
     Usage,
-    /// The operating system refused something that must not fail: a thread, a signal handler, a new process.
-    System,
-    /// `install` could not put the file in its place.
-    Install,
-    /// An environment variable holds what it must not.
-    Settings,
-    /// The command was found and cannot be executed.
+    /// The operating system refused something essential, such as a thread, a signal handler or a process.
+    SystemError,
+    /// `install` could not write the destination file.
+    InstallFailed,
+    /// An environment variable has an invalid value.
+    InvalidSettings,
+    /// The command exists but cannot be executed.
     NotExecutable,
     /// The command was not found.
     NotFound,
 }
 
 impl Exit {
-    /// The number that the caller sees.
     pub fn code(self) -> u8 {
         match self {
             Self::Code(code) => code,
-            // Signals are numbered from 1 to 64.
+            // Signal numbers range from 1 to 64, so the sum cannot overflow.
             Self::Signal(signal) => 128 + u8::try_from(signal).unwrap_or(0),
             Self::Usage => 64,
-            Self::System => 70,
-            Self::Install => 73,
-            Self::Settings => 78,
+            Self::SystemError => 70,
+            Self::InstallFailed => 73,
+            Self::InvalidSettings => 78,
             Self::NotExecutable => 126,
             Self::NotFound => 127,
         }
     }
 
-    /// How a child ended; `None` while it lives (stopped or continued).
-    pub fn of(status: WaitStatus) -> Option<Self> {
+    /// Returns `None` if the process was only stopped or continued.
+    pub fn from_wait_status(status: WaitStatus) -> Option<Self> {
         match (status.exit_status(), status.terminating_signal()) {
             (Some(code), _) => u8::try_from(code).ok().map(Self::Code),
             (None, Some(signal)) => Some(Self::Signal(signal)),

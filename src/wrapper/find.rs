@@ -1,4 +1,5 @@
-//! Where the program to run lies. It is started at its own path: dkron looks for plugins beside itself.
+//! Locates the executable to run. dkron is always started at its own path, because it searches that directory for
+//! plugins.
 
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
@@ -7,65 +8,64 @@ use rustix::fs::Access;
 
 use crate::common::names::DOMAIN;
 
-/// Where dkron's images and packages have it: 3.2 and newer, before 3.2, and the distributions' packages.
-const DKRON_PLACES: [&str; 3] = ["/usr/local/bin/dkron", "/opt/local/dkron/dkron", "/usr/bin/dkron"];
+/// The locations of dkron in images from 3.2 on, in older images, and in distribution packages.
+const DKRON_LOCATIONS: [&str; 3] = ["/usr/local/bin/dkron", "/opt/local/dkron/dkron", "/usr/bin/dkron"];
 
-/// Where a program is looked for if `PATH` is not set.
+/// The search path if `PATH` is not set.
 const DEFAULT_PATH: &str = "/usr/local/bin:/bin:/usr/bin";
 
-/// A program that cannot be run.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FindError {
-    /// A command that is nowhere.
     #[error("{}: not found", .0.display())]
     NotFound(OsString),
-    /// No place holds a dkron.
-    #[error("no dkron in this image; tried {0:?}: name its command in the annotation {DOMAIN}/command")]
-    NoDkron(Vec<PathBuf>),
-    /// A file that this user may not execute, or that is none.
+    /// None of these locations contains dkron.
+    #[error("dkron was not found in this image (tried {0:?}); set its command in the annotation {DOMAIN}/command")]
+    DkronNotFound(Vec<PathBuf>),
+    /// The path exists, but is not a regular file that the current user may execute.
     #[error("{}: not an executable file", .0.display())]
     NotExecutable(PathBuf),
 }
 
-/// First program among `places`, or the first file that is there and no program, as shells choose.
-fn first(places: &[PathBuf]) -> Result<Option<PathBuf>, FindError> {
-    let there: Vec<_> = places.iter().filter_map(|place| Some((place, place.metadata().ok()?.is_file()))).collect();
-    let is_program = |place: &Path| rustix::fs::access(place, Access::EXEC_OK).is_ok();
-    match there.iter().find(|(place, is_file)| *is_file && is_program(place)).or(there.first()) {
-        Some((place, true)) if is_program(place) => Ok(Some((*place).clone())),
-        Some((place, _)) => Err(FindError::NotExecutable((*place).clone())),
+/// Resolves the first word of a command to an executable. `search_path` is the value of `PATH`.
+pub fn program(name: &OsStr, search_path: Option<&OsStr>) -> Result<PathBuf, FindError> {
+    let has_slash = name.as_encoded_bytes().contains(&b'/');
+    let candidates = if has_slash { vec![PathBuf::from(name)] } else { path_candidates(search_path, name) };
+    first_executable(&candidates)?.ok_or_else(|| FindError::NotFound(name.to_owned()))
+}
+
+/// Searches the usual locations for dkron, and then `search_path`. The webhook cannot see an image's entrypoint, so
+/// the search has to happen inside the container.
+pub fn dkron(search_path: Option<&OsStr>) -> Result<PathBuf, FindError> {
+    let mut candidates: Vec<_> = DKRON_LOCATIONS.iter().map(PathBuf::from).collect();
+    for candidate in path_candidates(search_path, OsStr::new("dkron")) {
+        if !candidates.contains(&candidate) {
+            candidates.push(candidate);
+        }
+    }
+    first_executable(&candidates)?.ok_or(FindError::DkronNotFound(candidates))
+}
+
+/// Returns the first executable candidate. If there is none, reports the first candidate that exists, as shells do.
+fn first_executable(candidates: &[PathBuf]) -> Result<Option<PathBuf>, FindError> {
+    let existing: Vec<_> = candidates.iter().filter(|path| path.exists()).collect();
+    if let Some(executable) = existing.iter().find(|path| is_executable(path)) {
+        return Ok(Some((*executable).clone()));
+    }
+    match existing.first() {
+        Some(path) => Err(FindError::NotExecutable((*path).clone())),
         None => Ok(None),
     }
 }
 
-/// `name` in every directory of `path`; an empty entry is the working directory.
-fn along(path: Option<&OsStr>, name: &OsStr) -> Vec<PathBuf> {
-    let path = path.unwrap_or(OsStr::new(DEFAULT_PATH));
-    std::env::split_paths(path)
+fn is_executable(path: &Path) -> bool {
+    path.is_file() && rustix::fs::access(path, Access::EXEC_OK).is_ok()
+}
+
+/// Joins `name` to every directory of `search_path`. An empty entry means the working directory.
+fn path_candidates(search_path: Option<&OsStr>, name: &OsStr) -> Vec<PathBuf> {
+    let search_path = search_path.unwrap_or(OsStr::new(DEFAULT_PATH));
+    std::env::split_paths(search_path)
         .map(|directory| if directory.as_os_str().is_empty() { PathBuf::from(".") } else { directory })
         .map(|directory| directory.join(name))
         .collect()
-}
-
-/// The file behind the first word of a command; `path` is the variable `PATH`.
-///
-/// # Errors
-/// [`FindError`] if there is none.
-pub fn program(word: &OsStr, path: Option<&OsStr>) -> Result<PathBuf, FindError> {
-    let places = if word.as_encoded_bytes().contains(&b'/') { vec![PathBuf::from(word)] } else { along(path, word) };
-    first(&places)?.ok_or_else(|| FindError::NotFound(word.to_owned()))
-}
-
-/// dkron in an image whose entry point nobody could know from outside.
-///
-/// # Errors
-/// [`FindError`] with all places tried.
-pub fn dkron(path: Option<&OsStr>) -> Result<PathBuf, FindError> {
-    let mut places: Vec<_> = DKRON_PLACES.iter().map(PathBuf::from).collect();
-    for place in along(path, OsStr::new("dkron")) {
-        if !places.contains(&place) {
-            places.push(place);
-        }
-    }
-    first(&places)?.ok_or(FindError::NoDkron(places))
 }

@@ -1,4 +1,5 @@
-//! `install DEST`: this program copies itself into the volume that the dkron container sees. No shell, nothing but DEST is written.
+//! `dkron-ha-init install DEST`: copies the wrapper into a volume that the dkron container mounts. This needs no shell,
+//! and no write access outside the destination directory.
 
 use std::fs::{self, DirBuilder, File, Permissions};
 use std::io;
@@ -8,29 +9,28 @@ use std::path::Path;
 use rustix::fs::Mode;
 use rustix::process::umask;
 
-/// The running program, also where its file was replaced or deleted meanwhile.
-const OWN_PROGRAM: &str = "/proc/self/exe";
+/// Refers to the running executable even if its file has been replaced or deleted.
+const CURRENT_EXE: &str = "/proc/self/exe";
 
-/// Copies the running program to the file `destination`, which any user may read and execute and nobody change. Missing parents are made.
+/// Copies the running executable to `destination` with mode 0555, and creates missing parent directories.
 ///
-/// # Errors
-/// What the system says; `destination` is then what it was before: who opens it at any moment finds a whole file, or none.
+/// The file is replaced atomically, so a reader never sees a partial copy, even after an error.
 pub fn install(destination: &Path) -> io::Result<()> {
-    let name = destination.file_name().ok_or_else(|| io::Error::other("the path names no file"))?;
+    let name = destination.file_name().ok_or_else(|| io::Error::other("the path has no file name"))?;
     let parent = destination.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    // Other users have to reach it.
+    // The dkron container may run as another user, who must be able to enter the new directories.
     umask(Mode::empty());
     DirBuilder::new().recursive(true).mode(0o755).create(parent)?;
-    // In containers the number is always 1: what a killed attempt left behind is found again instead of piling up.
-    let beside = parent.join(format!(".{}.{}.tmp", name.display(), std::process::id()));
+    // In a container the PID is always 1, so a retry reuses the name that a killed attempt left behind.
+    let temp_path = parent.join(format!(".{}.{}.tmp", name.display(), std::process::id()));
     let copy = || {
-        // It may be a link that somebody put there.
-        drop(fs::remove_file(&beside));
-        fs::copy(OWN_PROGRAM, &beside)?;
-        fs::set_permissions(&beside, Permissions::from_mode(0o555))?;
-        File::open(&beside)?.sync_all()?;
-        fs::rename(&beside, destination)?;
+        // An existing file could be a link, which the copy would write through.
+        drop(fs::remove_file(&temp_path));
+        fs::copy(CURRENT_EXE, &temp_path)?;
+        fs::set_permissions(&temp_path, Permissions::from_mode(0o555))?;
+        File::open(&temp_path)?.sync_all()?;
+        fs::rename(&temp_path, destination)?;
         File::open(parent)?.sync_all()
     };
-    copy().inspect_err(|_| drop(fs::remove_file(&beside)))
+    copy().inspect_err(|_| drop(fs::remove_file(&temp_path)))
 }

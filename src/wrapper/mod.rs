@@ -1,27 +1,29 @@
-//! `dkron-ha-init`: PID 1 of the dkron container, and the installer of itself.
+//! The wrapper, `dkron-ha-init`, which runs as PID 1 of the dkron container and starts, watches and stops dkron.
 //!
-//! It lives in people's pods for years, so it is std and a few small crates: no runtime, no TLS, no Kubernetes client.
+//! Updating the wrapper restarts dkron, so one version may run in a pod for years. It therefore uses only `std` and a
+//! few small crates, and has no async runtime, TLS library or Kubernetes client.
 //!
-//! | module | what it is | may do I/O |
+//! | module | purpose | I/O |
 //! | --- | --- | --- |
-//! | `invocation` | the command line | no |
-//! | `install` | copies the program into the shared volume | files |
-//! | `run` | the order of life: gathers what is known, asks `state_machine`, carries out what it wants | yes |
-//! | [`state_machine`] | how a server is started, watched and stopped: facts in, actions out | no |
-//! | [`agent`] | the same of an agent | no |
-//! | [`command`] | what was said to dkron, and the words and variables it gets instead | no |
-//! | [`config`] | dkron's configuration file, and a copy that says one thing more | files |
-//! | [`disk`] | the raft state and the marker beside it | files |
-//! | [`dkron`] | questions to dkron | sockets |
-//! | [`watch`] | looks at the peers and at the own dkron, over and over | DNS, sockets |
-//! | [`notices`] | what a person must know, of what is said | no |
-//! | [`http_server`] | what other wrappers, probes and Prometheus are told | sockets |
-//! | `find` | where the program lies | files |
-//! | `signals`, `child`, `tools`, `process_tree` | signals in; processes started, signalled, reaped, recognised | processes |
-//! | `jobs` | what an agent is busy with | files |
-//! | `threads`, `deadline` | how a thread begins; sockets with one deadline | threads, sockets |
-//! | `exit` | the table of exit codes | no |
-//! | `report`, `log` | what people read: lines to stderr | clock, stderr |
+//! | `invocation` | parses the wrapper's command line | none |
+//! | `install` | copies the wrapper into the shared volume | files |
+//! | `run` | the main loops, which feed inputs to the state machines and carry out their actions | all kinds |
+//! | [`state_machine`] | decides how a dkron server is started, watched and stopped | none |
+//! | [`agent`] | decides how a dkron agent is started, watched and stopped | none |
+//! | [`command`] | reads the user's dkron command, and rewrites its arguments and environment | none |
+//! | [`config`] | reads dkron's configuration file, and writes a copy with one added setting | files |
+//! | [`disk`] | dkron's data directory and the marker file | files |
+//! | [`dkron`] | clients for dkron's HTTP API and Raft port | sockets |
+//! | `dkron_cli` | runs dkron subcommands such as `raft list-peers` | processes |
+//! | [`polling`] | polls the peers and the local dkron | DNS, sockets |
+//! | [`notices`] | selects the log messages that become Kubernetes Events | none |
+//! | [`http_server`] | serves the wrapper's state, probes and metrics | sockets |
+//! | `find` | locates executables | files |
+//! | `signals`, `child`, `process_tree` | receive signals; start, signal, reap and identify processes | processes |
+//! | `jobs` | counts the jobs that run on an agent | files |
+//! | `threads`, `deadline` | helpers for spawning threads and for socket deadlines | threads, sockets |
+//! | `exit` | exit codes | none |
+//! | `log`, `report` | log output | clock, stderr |
 
 pub mod agent;
 mod child;
@@ -30,6 +32,7 @@ pub mod config;
 mod deadline;
 pub mod disk;
 pub mod dkron;
+mod dkron_cli;
 mod exit;
 mod find;
 pub mod http_server;
@@ -38,14 +41,13 @@ mod invocation;
 mod jobs;
 mod log;
 pub mod notices;
+pub mod polling;
 mod process_tree;
 mod report;
 mod run;
 mod signals;
 pub mod state_machine;
 mod threads;
-mod tools;
-pub mod watch;
 
 use std::ffi::OsString;
 use std::io::Write;
@@ -54,36 +56,36 @@ use std::process::ExitCode;
 use exit::Exit;
 use invocation::{HELP, Invocation};
 
-/// The whole program; `arguments` without its own name. Exit codes: `docs/wrapper.md`.
+/// Runs the wrapper. `arguments` excludes the program name. `docs/wrapper.md` lists the exit codes.
 pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
-    let done = match Invocation::read(arguments) {
-        Ok(Invocation::Install(destination)) => install::install(&destination).map_or_else(
-            |error| {
-                complain(&format_args!("cannot install to {}: {error}", destination.display()));
-                Exit::Install
-            },
-            |()| Exit::Code(0),
-        ),
-        Ok(Invocation::Run { find_dkron, words }) => run::run(find_dkron, words),
-        Ok(Invocation::Dkron(words)) => run::become_dkron(words),
+    let exit = match Invocation::parse(arguments) {
+        Ok(Invocation::Install(destination)) => match install::install(&destination) {
+            Ok(()) => Exit::Code(0),
+            Err(error) => {
+                print_error(&format_args!("cannot install to {}: {error}", destination.display()));
+                Exit::InstallFailed
+            }
+        },
+        Ok(Invocation::Run { find_dkron, args }) => run::run(find_dkron, args),
+        Ok(Invocation::ExecDkron(args)) => run::exec_dkron(args),
         Ok(Invocation::Help) => print(HELP),
         Ok(Invocation::Version) => print(concat!("dkron-ha-init ", env!("CARGO_PKG_VERSION"), "\n")),
         Err(error) => {
-            complain(&error);
+            print_error(&error);
             Exit::Usage
         }
     };
-    done.into()
+    exit.into()
 }
 
-/// Tells whoever typed the command, or reads the log of the init container.
-fn complain(error: &dyn std::fmt::Display) {
+/// Prints a usage or installation error, without the timestamp and level of a log line.
+fn print_error(error: &dyn std::fmt::Display) {
     let _ = writeln!(std::io::stderr().lock(), "dkron-ha: {error}");
 }
 
 fn print(text: &str) -> Exit {
     match std::io::stdout().lock().write_all(text.as_bytes()) {
         Ok(()) => Exit::Code(0),
-        Err(_) => Exit::System,
+        Err(_) => Exit::SystemError,
     }
 }

@@ -1,24 +1,27 @@
-//! Which of the wrapper's messages become Events. `docs/wrapper.md` explains each.
+//! Selects the log messages that become notices. A notice is a message that the wrapper queues for the sidecar to
+//! publish as a Kubernetes Event. `docs/wrapper.md` explains each Event.
 
 use std::time::Duration;
 
 use super::state_machine::{Cure, Reason, Why};
 use crate::common::protocol::notices::{AsEvent, Sort};
 
-/// What takes a few seconds in any start is not worth a person's time.
-const LASTS: Duration = Duration::from_secs(30);
+/// Every start waits a few seconds for the other servers, so only a wait this long is reported.
+const SERVER_WAIT_EVENT_DELAY: Duration = Duration::from_secs(30);
 
-/// A name that a dead process left behind is free after about 35 to 60 s by itself.
-const LASTS_LONG: Duration = Duration::from_secs(90);
+/// Serf releases the node name of a dead process by itself after 35 to 60 s, so only a wait this long is reported.
+const NAME_WAIT_EVENT_DELAY: Duration = Duration::from_secs(90);
 
-/// How a reason is told to people who do not read the log; `None` where the log is enough.
+/// Returns the kind of Event to publish for `reason`, or `None` if the log line is enough.
 pub fn sort(reason: &Reason) -> Option<Sort> {
-    let sort = |reason, warning, after| Some(Sort { reason, warning, after });
-    let normal = |reason| sort(reason, false, Duration::ZERO);
-    let warning = |reason| sort(reason, true, Duration::ZERO);
+    let normal = |reason| Some(Sort { reason, warning: false, after: Duration::ZERO });
+    let warning = |reason| Some(Sort { reason, warning: true, after: Duration::ZERO });
+    let delayed_warning = |reason, delay| Some(Sort { reason, warning: true, after: delay });
     match reason {
-        Reason::Servers(_) | Reason::Members(_) | Reason::Turn(_) => sort("WaitingForServers", true, LASTS),
-        Reason::NameTaken(_) => sort("WaitingForName", true, LASTS_LONG),
+        Reason::Servers(_) | Reason::Members(_) | Reason::Turn(_) => {
+            delayed_warning("WaitingForServers", SERVER_WAIT_EVENT_DELAY)
+        }
+        Reason::NameTaken(_) => delayed_warning("WaitingForName", NAME_WAIT_EVENT_DELAY),
         Reason::DiskOfAnother(_) => warning("DiskOfAnotherCluster"),
         Reason::NoLeader(_) => warning("NoLeader"),
         Reason::Starting(Why::Bootstrap) => normal("FoundingCluster"),
@@ -55,36 +58,37 @@ mod tests {
         Moment(1_000_000 + seconds * 1000)
     }
 
-    fn none() -> Notices {
+    fn empty_notices() -> Notices {
         Notices::new("n".into(), "a-0".into(), at(0))
     }
 
-    fn told(notices: &Notices) -> Vec<(&str, u32)> {
+    fn counts_by_reason(notices: &Notices) -> Vec<(&str, u32)> {
         notices.all().iter().map(|notice| (&*notice.reason, notice.count)).collect()
     }
 
     #[test]
-    fn a_wait_is_worth_a_notice_once_it_lasts() {
+    fn reports_a_wait_only_after_the_delay() {
         let waiting = Reason::Turn("dkron-0".into());
-        let mut notices = none();
+        let mut notices = empty_notices();
         for seconds in [0, 10, 20, 29] {
             assert!(!notices.hear(&waiting, at(seconds)), "{seconds}");
         }
         assert!(notices.hear(&waiting, at(30)));
-        assert!(notices.hear(&Reason::Servers(Vec::new()), at(40)), "another wait for servers");
-        assert_eq!(told(&notices), [("WaitingForServers", 2)]);
-        assert!(notices.all()[0].text.starts_with("waiting for a leader"), "the last one: {notices:?}");
+        let latest = Reason::Servers(Vec::new());
+        assert!(notices.hear(&latest, at(40)), "a message with the same Event reason continues the wait");
+        assert_eq!(counts_by_reason(&notices), [("WaitingForServers", 2)]);
+        assert_eq!(notices.all()[0].text, latest.to_string(), "the notice has the latest message");
         assert_eq!(notices.all()[0].at, at(40).0);
     }
 
     #[test]
-    fn a_wait_after_a_pause_or_for_something_else_begins_anew() {
+    fn restarts_the_delay_after_a_gap_or_a_different_wait() {
         let waiting = Reason::Turn("dkron-0".into());
-        let mut notices = none();
+        let mut notices = empty_notices();
         for seconds in [0, 10, 20] {
             notices.hear(&waiting, at(seconds));
         }
-        assert!(!notices.hear(&waiting, at(36)), "16 s after the last");
+        assert!(!notices.hear(&waiting, at(36)), "a gap of 16 s starts a new wait");
         assert!(!notices.hear(&waiting, at(50)));
         assert!(!notices.hear(&Reason::NameTaken([10, 0, 0, 1].into()), at(55)));
         assert!(!notices.hear(&waiting, at(66)));
@@ -92,26 +96,26 @@ mod tests {
     }
 
     #[test]
-    fn what_needs_a_person_is_told_at_once_and_counted() {
-        let mut notices = none();
+    fn reports_failures_immediately_and_counts_them() {
+        let mut notices = empty_notices();
         assert!(notices.hear(&Reason::DiskOfAnother("billing/old".into()), at(1)));
         assert!(notices.hear(&Reason::Died(1, Duration::ZERO), at(2)));
         assert!(notices.hear(&Reason::Died(2, Duration::ZERO), at(3)));
         assert!(!notices.hear(&Reason::Serves(Duration::ZERO), at(4)));
-        assert_eq!(told(&notices), [("DiskOfAnotherCluster", 1), ("DkronDied", 2)]);
+        assert_eq!(counts_by_reason(&notices), [("DiskOfAnotherCluster", 1), ("DkronDied", 2)]);
         assert!(notices.all()[0].text.starts_with("DKHA-301: "), "the code comes first");
-        assert_eq!(notices.all()[1].text, "dkron died with code 2: starting it again");
+        assert_eq!(notices.all()[1].text, Reason::Died(2, Duration::ZERO).to_string());
     }
 
     #[test]
-    fn they_are_of_one_pod_of_one_namespace() {
-        assert!(none().is_of("n", "a-0"));
-        assert!(!none().is_of("n", "a-1") && !none().is_of("m", "a-0"));
+    fn notices_belong_to_one_pod_in_one_namespace() {
+        assert!(empty_notices().is_of("n", "a-0"));
+        assert!(!empty_notices().is_of("n", "a-1") && !empty_notices().is_of("m", "a-0"));
     }
 
     #[test]
-    fn reasons_are_as_kubernetes_wants_them() {
-        let all = [
+    fn event_reasons_follow_kubernetes_conventions() {
+        let reasons = [
             Reason::Cured(Cure::Unseen),
             Reason::Cured(Cure::Unhealthy),
             Reason::Holding(1, 2),
@@ -119,7 +123,7 @@ mod tests {
             Reason::Surplus("dkron-4".into()),
             Reason::Starting(Why::Bootstrap),
         ];
-        for Sort { reason, .. } in all.iter().filter_map(sort) {
+        for Sort { reason, .. } in reasons.iter().filter_map(sort) {
             assert!(reason.len() <= 128 && reason.chars().all(char::is_alphanumeric), "{reason}");
             assert!(reason.starts_with(char::is_uppercase), "{reason}");
         }

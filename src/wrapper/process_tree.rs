@@ -1,4 +1,4 @@
-//! Who runs below this program, read from `/proc`: the dkron behind a shell, and the plugins that a dkron has left behind.
+//! Inspects the wrapper's descendants through `/proc`, to find dkron behind a shell, its jobs, and orphaned plugins.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,102 +8,107 @@ use rustix::process::{Pid, Signal, getpid};
 use super::child;
 use crate::common::dkron_args::AGENT;
 
-/// Words of every file name of dkron: the program itself and its plugins (`dkron-executor-…`, `dkron-processor-…`).
-const DKRON: &[u8] = b"dkron";
+/// The file names of dkron and of its plugins (`dkron-executor-…`, `dkron-processor-…`) all start with this.
+const DKRON_PREFIX: &[u8] = b"dkron";
 
-/// Subcommands under which dkron runs the plugins that are built into it.
-const BUILT_IN: [&[u8]; 2] = [b"shell", b"http"];
+/// The subcommands with which dkron runs its built-in plugins.
+const BUILT_IN_PLUGINS: [&[u8]; 2] = [b"shell", b"http"];
 
-/// A process that runs.
 struct Process {
     pid: i32,
-    parent: i32,
-    words: Vec<Vec<u8>>,
-    /// It has not ended, as one that is still to be reaped has.
-    runs: bool,
+    parent_pid: i32,
+    /// The command line. It has at least one element, which may be empty.
+    argv: Vec<Vec<u8>>,
+    /// The process has exited, but has not been reaped yet.
+    is_zombie: bool,
 }
 
 impl Process {
-    /// `None` for one that has just ended, and for threads of the kernel.
+    /// Returns `None` if the process cannot be read, for example because it has just been reaped.
     fn read(pid: i32) -> Option<Self> {
         let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-        // `PID (NAME) STATE PARENT …`, where the name may hold anything.
-        let mut behind = stat.rsplit_once(") ")?.1.split(' ');
-        let runs = behind.next()? != "Z";
-        let parent = behind.next()?.parse().ok()?;
-        let line = fs::read(format!("/proc/{pid}/cmdline")).ok()?;
-        let words = line.split(|byte| *byte == 0).map(<[u8]>::to_vec).collect();
-        Some(Self { pid, parent, words, runs })
+        // The format is `PID (NAME) STATE PARENT …`. NAME may contain any character, so split from the right.
+        let mut fields = stat.rsplit_once(") ")?.1.split(' ');
+        let is_zombie = fields.next()? == "Z";
+        let parent_pid = fields.next()?.parse().ok()?;
+        let cmdline = fs::read(format!("/proc/{pid}/cmdline")).ok()?;
+        let argv = cmdline.split(|byte| *byte == 0).map(<[u8]>::to_vec).collect();
+        Some(Self { pid, parent_pid, argv, is_zombie })
     }
 
-    fn name(&self) -> &[u8] {
-        self.words[0].rsplit(|byte| *byte == b'/').next().unwrap_or_default()
+    fn file_name(&self) -> &[u8] {
+        self.argv[0].rsplit(|byte| *byte == b'/').next().unwrap_or_default()
     }
 
     fn is_dkron(&self) -> bool {
-        self.name().starts_with(DKRON)
+        self.file_name().starts_with(DKRON_PREFIX)
     }
 
-    fn is_agent(&self) -> bool {
-        self.is_dkron() && self.words[1..].iter().any(|word| word == AGENT.as_bytes())
+    /// Whether this is `dkron agent`, the subcommand that runs both servers and agents.
+    fn is_dkron_agent(&self) -> bool {
+        self.is_dkron() && self.argv[1..].iter().any(|arg| arg == AGENT.as_bytes())
     }
 
-    /// A plugin, and no job: jobs are shells and what they start.
+    /// Whether this is a dkron plugin. Jobs do not match, since they are shells and the processes that those start.
     fn is_plugin(&self) -> bool {
-        let name = self.name();
-        let external = name.starts_with(DKRON) && name.get(DKRON.len()) == Some(&b'-');
-        let built_in = self.is_dkron() && self.words.get(1).is_some_and(|word| BUILT_IN.contains(&word.as_slice()));
-        external || built_in
+        let is_external = self.file_name().get(DKRON_PREFIX.len()) == Some(&b'-');
+        let is_built_in = self.argv.get(1).is_some_and(|arg| BUILT_IN_PLUGINS.contains(&arg.as_slice()));
+        self.is_dkron() && (is_external || is_built_in)
     }
 }
 
-fn processes() -> Vec<Process> {
+fn list_processes() -> Vec<Process> {
     let Ok(entries) = fs::read_dir(Path::new("/proc")) else { return Vec::new() };
     let pids = entries.flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok());
     pids.filter_map(Process::read).collect()
 }
 
-/// The dkron that `child` runs: itself, or where it is a shell or a script, the nearest below it. `child` where none is found.
-pub fn dkron_of(child: Pid) -> Pid {
-    let all = processes();
-    let mut generation = vec![child.as_raw_pid()];
-    while !generation.is_empty() {
-        let found = all.iter().find(|process| generation.contains(&process.pid) && process.is_agent());
+/// Finds the `dkron agent` process: `child` itself, or its nearest descendant if `child` is a shell or a script.
+/// Returns `child` if there is no such process.
+pub fn find_dkron(child: Pid) -> Pid {
+    let processes = list_processes();
+    // A breadth-first search. `level` holds the PIDs at the current depth.
+    let mut level = vec![child.as_raw_pid()];
+    while !level.is_empty() {
+        let found = processes.iter().find(|process| level.contains(&process.pid) && process.is_dkron_agent());
         if let Some(pid) = found.and_then(|process| Pid::from_raw(process.pid)) {
             return pid;
         }
-        let next =
-            all.iter().filter(|process| generation.contains(&process.parent) && !generation.contains(&process.pid));
-        generation = next.map(|process| process.pid).collect();
+        level = processes
+            .iter()
+            .filter(|process| level.contains(&process.parent_pid) && !level.contains(&process.pid))
+            .map(|process| process.pid)
+            .collect();
     }
     child
 }
 
-/// Number of jobs below the plugins of a dkron. That starts nothing but plugins, and no plugin anything but jobs.
-pub fn jobs_of(dkron: Pid) -> usize {
-    let all = processes();
-    let is_plugin = |pid: i32| all.iter().any(|process| process.pid == pid && process.parent == dkron.as_raw_pid());
-    all.iter().filter(|process| process.runs && is_plugin(process.parent)).count()
+/// Counts the live grandchildren of `dkron`. These are its jobs, because dkron starts only plugins, and plugins start
+/// only jobs.
+pub fn count_job_processes(dkron: Pid) -> usize {
+    let processes = list_processes();
+    let is_child_of_dkron =
+        |pid: i32| processes.iter().any(|process| process.pid == pid && process.parent_pid == dkron.as_raw_pid());
+    processes.iter().filter(|process| !process.is_zombie && is_child_of_dkron(process.parent_pid)).count()
 }
 
-/// The file that a process executes.
-pub fn program_of(process: Pid) -> Option<PathBuf> {
-    fs::read_link(format!("/proc/{}/exe", process.as_raw_pid())).ok()
+pub fn executable_path(pid: Pid) -> Option<PathBuf> {
+    fs::read_link(format!("/proc/{}/exe", pid.as_raw_pid())).ok()
 }
 
-/// Kills the plugins whose dkron is gone, so that this program has them now.
-pub fn end_orphaned_plugins() {
-    let own = getpid().as_raw_pid();
-    let all = processes();
-    let orphans = all.iter().filter(|process| process.parent == own && process.is_plugin());
+/// Kills the plugins that the wrapper has adopted because their dkron has exited.
+pub fn kill_orphaned_plugins() {
+    let own_pid = getpid().as_raw_pid();
+    let processes = list_processes();
+    let orphans = processes.iter().filter(|process| process.parent_pid == own_pid && process.is_plugin());
     for plugin in orphans.filter_map(|process| Pid::from_raw(process.pid)) {
-        child::send(plugin, Signal::KILL);
+        child::send_signal(plugin, Signal::KILL);
     }
 }
 
-/// Signals dkron, not the shell that may stand before it.
-pub fn tell_dkron(child: Option<Pid>, signal: Signal) {
+/// Sends `signal` to dkron itself, even if `child` is a shell that started dkron.
+pub fn signal_dkron(child: Option<Pid>, signal: Signal) {
     if let Some(child) = child {
-        child::send(dkron_of(child), signal);
+        child::send_signal(find_dkron(child), signal);
     }
 }

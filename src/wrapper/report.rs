@@ -1,12 +1,13 @@
-//! What people read of the beginning and the end.
+//! The final log line, which reports how dkron exited.
 
 use super::exit::Exit;
-use super::log::line;
+use super::log::info;
 
-/// Tells how dkron ended.
-pub fn end(exit: Exit, orphans: u64) {
+pub fn log_dkron_exit(exit: Exit, orphans_reaped: u64) {
     match exit {
-        Exit::Signal(signal) => line(format_args!("dkron was ended by signal {signal}; orphans reaped: {orphans}")),
-        _ => line(format_args!("dkron ended with code {}; orphans reaped: {orphans}", exit.code())),
+        Exit::Signal(signal) => {
+            info(format_args!("dkron was terminated by signal {signal}; orphans reaped: {orphans_reaped}"));
+        }
+        _ => info(format_args!("dkron exited with code {}; orphans reaped: {orphans_reaped}", exit.code())),
     }
 }

@@ -1,4 +1,4 @@
-//! Signals that reach this program: caught, told apart, and handed to the loop that decides.
+//! Catches signals, classifies them by their origin, and passes them to the main loop.
 
 use std::io;
 use std::thread;
@@ -9,79 +9,81 @@ use signal_hook::iterator::SignalsInfo;
 use signal_hook::iterator::exfiltrator::WithOrigin;
 use signal_hook::low_level::siginfo::{Cause, Origin};
 
-/// What nobody can catch, and what tells of a fault of this program and would come for ever if it were caught. Real-time signals are not
-/// caught either: no safe interface sends them on, and dkron does not use them.
-const LEFT_ALONE: [Signal; 6] = [Signal::KILL, Signal::STOP, Signal::ILL, Signal::BUS, Signal::FPE, Signal::SEGV];
+/// SIGKILL and SIGSTOP cannot be caught. The others report a fault in the wrapper, which would repeat forever if the
+/// handler returned.
+const UNHANDLED_SIGNALS: [Signal; 6] =
+    [Signal::KILL, Signal::STOP, Signal::ILL, Signal::BUS, Signal::FPE, Signal::SEGV];
 
-/// What a terminal sends to everybody in its foreground group, dkron included.
-const FROM_TERMINAL: [Signal; 6] = [Signal::INT, Signal::QUIT, Signal::TSTP, Signal::TTIN, Signal::TTOU, Signal::WINCH];
+/// The signals that a terminal sends to its whole foreground process group, which includes dkron.
+const TERMINAL_SIGNALS: [Signal; 6] =
+    [Signal::INT, Signal::QUIT, Signal::TSTP, Signal::TTIN, Signal::TTOU, Signal::WINCH];
 
-/// Those of [`FROM_TERMINAL`] that stop a process until a shell continues the group.
-const STOPPING: [Signal; 3] = [Signal::TSTP, Signal::TTIN, Signal::TTOU];
+/// The terminal signals that suspend a process until a shell resumes its group.
+const SUSPEND_SIGNALS: [Signal; 3] = [Signal::TSTP, Signal::TTIN, Signal::TTOU];
 
-/// A signal that means something to the loop.
+/// A signal that the main loop has to handle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Caught {
-    /// Some child ended, stopped or continued.
+pub enum CaughtSignal {
+    /// SIGCHLD: a child process has exited, stopped or continued.
     Child,
-    /// Somebody sent this for dkron.
+    /// A signal that is meant for dkron, but was only sent to the wrapper.
     ForDkron(Signal),
-    /// The terminal sent this to the whole group: dkron has it already.
+    /// A signal that the terminal sent to the whole process group, so dkron has already received it.
     FromTerminal(Signal),
 }
 
-/// Catches signals from now on and hands each to `tell`, on a thread of its own. Call it before any other thread is made.
+/// Installs the signal handlers, and spawns a thread that calls `on_signal` for each signal. This must be called before
+/// any other thread is spawned.
 ///
-/// A handler is there a moment before it knows whom to tell, and would lose what comes in between: the kernel holds everything
-/// back until all handlers know. Then nothing is blocked, nor what whoever started this program had left blocked: threads and
-/// children inherit the mask, so that one blocked TERM would make this program and dkron deaf to it.
-///
-/// Handlers do not survive an `exec`: a child starts with the default of each signal.
-///
-/// # Errors
-/// What the system says of masks, handlers and threads.
-pub fn listen(tell: impl Fn(Caught) + Send + 'static) -> io::Result<()> {
+/// Handlers do not survive `exec`, so a child process starts with the default action for every signal.
+pub fn listen(on_signal: impl Fn(CaughtSignal) + Send + 'static) -> io::Result<()> {
+    // A handler is installed shortly before it is able to deliver signals, and would lose one that arrives in between.
+    // So block all signals until every handler is ready.
     SigSet::all().thread_set_mask()?;
-    let all = (1..32).filter_map(Signal::from_named_raw).filter(|signal| !LEFT_ALONE.contains(signal));
-    let mut signals = SignalsInfo::<WithOrigin>::new(all.map(Signal::as_raw))?;
+    // Real-time signals (32 and up) are not caught: there is no safe API to forward them, and dkron does not use them.
+    let handled = (1..32).filter_map(Signal::from_named_raw).filter(|signal| !UNHANDLED_SIGNALS.contains(signal));
+    let mut signals = SignalsInfo::<WithOrigin>::new(handled.map(Signal::as_raw))?;
+    // Clear the mask instead of restoring the inherited one. Threads and children inherit it in turn, so a SIGTERM that
+    // the parent process left blocked would never reach the wrapper or dkron.
     SigSet::empty().thread_set_mask()?;
-    let own = getpid();
+
+    let own_pid = getpid();
     thread::Builder::new().name("signals".into()).spawn(move || {
         for origin in signals.forever() {
-            if let Some(caught) = meaning(&origin, own) {
-                tell(caught);
+            if let Some(caught) = classify(&origin, own_pid) {
+                on_signal(caught);
             }
         }
     })?;
     Ok(())
 }
 
-/// Tells who sent a signal and whom it means; `None` if it means this program alone.
-fn meaning(origin: &Origin, own: Pid) -> Option<Caught> {
+/// Returns `None` for a signal that only concerns the wrapper itself.
+fn classify(origin: &Origin, own_pid: Pid) -> Option<CaughtSignal> {
     let signal = Signal::from_named_raw(origin.signal)?;
     if signal == Signal::CHILD {
-        return Some(Caught::Child);
+        return Some(CaughtSignal::Child);
     }
     match origin.cause {
-        // PIPE from writing to a closed pipe, ABRT from an abort: our own doing.
-        Cause::Sent(_) if origin.process.is_some_and(|sender| sender.pid == own.as_raw_pid()) => None,
-        Cause::Kernel if FROM_TERMINAL.contains(&signal) => Some(Caught::FromTerminal(signal)),
-        // The rest of what the kernel sends: a hang-up, which it tells to the leader of a session alone.
-        Cause::Sent(_) | Cause::Kernel => Some(Caught::ForDkron(signal)),
-        // A trap, a forbidden system call, a timer: the causes that signal_hook has no name for.
+        // The wrapper caused the signal itself, such as SIGPIPE by writing to a closed pipe, or SIGABRT by aborting.
+        Cause::Sent(_) if origin.process.is_some_and(|sender| sender.pid == own_pid.as_raw_pid()) => None,
+        Cause::Kernel if TERMINAL_SIGNALS.contains(&signal) => Some(CaughtSignal::FromTerminal(signal)),
+        // The remaining signal from the kernel is SIGHUP, which it sends only to the session leader.
+        Cause::Sent(_) | Cause::Kernel => Some(CaughtSignal::ForDkron(signal)),
+        // Causes for which `signal_hook` has no name, such as a trap, a forbidden system call or a timer.
         _ => None,
     }
 }
 
-/// Stops this program if a terminal stops its group, so that the shell in front of it sees the job stop.
-pub fn stop_with_group(signal: Signal) {
-    if STOPPING.contains(&signal) {
-        // As PID 1 this does nothing, and there is no such shell.
+/// Suspends the wrapper if `signal` suspends its process group, so that an interactive shell sees the job stop.
+pub fn suspend_with_group(signal: Signal) {
+    if SUSPEND_SIGNALS.contains(&signal) {
+        // This has no effect on PID 1, which has no shell as its parent anyway.
         let _ = rustix::process::kill_process(getpid(), Signal::STOP);
     }
 }
 
-/// Name of a signal, such as `SIGTERM`.
+/// Returns the name of a signal, such as `SIGTERM`.
 pub fn name(signal: Signal) -> &'static str {
     signal_hook::low_level::signal_name(signal.as_raw()).unwrap_or("a signal")
 }

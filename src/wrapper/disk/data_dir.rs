@@ -1,4 +1,4 @@
-//! dkron's data directory: raft's log and snapshots, and the marker beside them.
+//! dkron's data directory, which contains the Raft log, the Raft snapshots and the marker file.
 
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -12,16 +12,19 @@ use crate::common::atomic_file::{self, Kind};
 use crate::common::protocol::state::{Disk, Server};
 use crate::wrapper::state_machine::Marker;
 
-/// Where dkron has it, in its data directory.
-const NAME: &str = "raft";
+/// The subdirectory in which dkron keeps its Raft state.
+const RAFT_DIR: &str = "raft";
 
-/// What dkron takes for its raft configuration at its next start, and then removes.
-const PEERS: &str = "peers.json";
+const SNAPSHOTS_DIR: &str = "snapshots";
 
-/// What may lie in the directory before raft has ever run there: dkron makes the directory of snapshots before the log.
-const BEFORE_RAFT: [&str; 4] = ["snapshots", PEERS, "peers.json.new", "peers.info"];
+/// At its next start, dkron replaces its Raft configuration with the contents of this file, and deletes the file.
+const PEERS_FILE: &str = "peers.json";
 
-/// A server as raft reads it from `peers.json`.
+/// The entries that can exist in the Raft directory before Raft has ever run. dkron creates the snapshot directory
+/// before the log.
+const ENTRIES_WITHOUT_STATE: [&str; 4] = [SNAPSHOTS_DIR, PEERS_FILE, "peers.json.new", "peers.info"];
+
+/// An entry of `peers.json`.
 #[derive(Serialize)]
 struct Peer<'a> {
     id: &'a str,
@@ -29,111 +32,124 @@ struct Peer<'a> {
     non_voter: bool,
 }
 
-/// A data directory.
+/// The result of [`DataDir::inspect`].
+#[derive(Debug)]
+pub struct Contents {
+    pub disk: Disk,
+    pub marker: Option<Marker>,
+    /// Why an existing marker file was ignored.
+    pub marker_error: Option<MarkerError>,
+}
+
 #[derive(Clone, Debug)]
 pub struct DataDir {
     path: PathBuf,
 }
 
 impl DataDir {
-    /// The one at `path`.
-    pub fn at(path: &Path) -> Self {
+    pub fn new(path: &Path) -> Self {
         Self { path: path.to_owned() }
     }
 
-    /// What it holds, and the marker in it. A marker that cannot be believed is told, and counts as none.
+    /// Determines whether the directory has Raft state, and reads the marker file.
     ///
-    /// Empty needs proof: dkron's own log is `raft/raft.db`, that of other storage engines has other names, so any file
-    /// there counts; and whatever cannot be looked at is unknown.
-    pub fn holds(&self) -> (Disk, Option<Marker>, Option<MarkerError>) {
-        let (marker, error) = match marker::read(&self.path) {
+    /// The disk only counts as empty if that is certain. It counts as unknown if the Raft directory is unreadable, or
+    /// if there is Raft state but no marker file that lists its members.
+    pub fn inspect(&self) -> Contents {
+        let (marker, marker_error) = match marker::read(&self.path) {
             Ok(marker) => (marker, None),
             Err(error) => (None, Some(error)),
         };
-        match has_run(&self.raft()) {
-            // A marker beside nothing tells of raft state that somebody has taken away.
-            Ok(false) => (Disk::Empty, None, error),
-            Ok(true) if marker.as_ref().is_some_and(|marker| !marker.members.is_empty()) => {
-                (Disk::State, marker, error)
-            }
-            Ok(true) | Err(_) => (Disk::Unknown, marker, error),
+        let marker_has_members = marker.as_ref().is_some_and(|marker| !marker.members.is_empty());
+        match has_raft_state(&self.raft_dir()) {
+            // Any marker file describes Raft state that has since been removed.
+            Ok(false) => Contents { disk: Disk::Empty, marker: None, marker_error },
+            Ok(true) if marker_has_members => Contents { disk: Disk::State, marker, marker_error },
+            Ok(true) | Err(_) => Contents { disk: Disk::Unknown, marker, marker_error },
         }
     }
 
-    /// Writes the marker, also before dkron has made the directory.
+    /// Writes the marker file. Creates the data directory if dkron has not done so yet.
     ///
     /// # Errors
-    /// What the system says.
-    pub fn mark(&self, marker: &Marker) -> io::Result<()> {
-        make(&std::path::absolute(&self.path)?)?;
+    /// The directory cannot be created, or the file cannot be written.
+    pub fn write_marker(&self, marker: &Marker) -> io::Result<()> {
+        create_dir_like_parent(&std::path::absolute(&self.path)?)?;
         marker::write(&self.path, marker)
     }
 
-    /// Renames the raft directory to `raft.removed-<n>`, so that dkron starts empty; of older such copies only one is kept.
+    /// Renames the Raft directory to `raft.removed-<n>`, so that dkron starts empty, and deletes all earlier such
+    /// backups except the newest. Does nothing if there is no Raft directory.
     ///
     /// # Errors
-    /// What the system says. Where there is no directory nothing is done.
-    pub fn move_aside(&self) -> io::Result<()> {
-        if !self.raft().try_exists()? {
+    /// A directory cannot be listed, renamed or deleted.
+    pub fn move_raft_state_aside(&self) -> io::Result<()> {
+        if !self.raft_dir().try_exists()? {
             return Ok(());
         }
-        let (mut copies, mut next) = (Vec::new(), 0);
+        let mut old_numbers = Vec::new();
+        let mut next_number = 0;
         for entry in fs::read_dir(&self.path)? {
             let name = entry?.file_name();
-            let number = name.to_str().and_then(|name| name.strip_prefix(NAME)?.strip_prefix(".removed-"));
-            if let Some(number) = number.and_then(|number| number.parse::<u32>().ok()) {
-                next = next.max(number.saturating_add(1));
-                copies.push(number);
+            let suffix = name.to_str().and_then(|name| name.strip_prefix(RAFT_DIR)?.strip_prefix(".removed-"));
+            if let Some(number) = suffix.and_then(|suffix| suffix.parse::<u32>().ok()) {
+                next_number = next_number.max(number.saturating_add(1));
+                old_numbers.push(number);
             }
         }
-        let copy = |number| self.path.join(format!("{NAME}.removed-{number}"));
-        fs::rename(self.raft(), copy(next))?;
-        copies.sort_unstable();
-        copies.pop();
-        for number in copies {
-            fs::remove_dir_all(copy(number))?;
+        let backup_path = |number| self.path.join(format!("{RAFT_DIR}.removed-{number}"));
+        fs::rename(self.raft_dir(), backup_path(next_number))?;
+        old_numbers.sort_unstable();
+        old_numbers.pop();
+        for number in old_numbers {
+            fs::remove_dir_all(backup_path(number))?;
         }
         Ok(())
     }
 
-    /// Writes what raft is to take for its configuration at the next start.
+    /// Writes `peers.json`, so that Raft uses `servers` as its configuration at the next start.
     ///
     /// # Errors
-    /// What the system says.
+    /// The file cannot be written.
     pub fn write_peers_json(&self, servers: &[Server]) -> io::Result<()> {
-        let peers: Vec<Peer<'_>> =
-            servers.iter().map(|Server { id, address, voter }| Peer { id, address, non_voter: !voter }).collect();
-        atomic_file::write(&self.raft().join(PEERS), &serde_json::to_vec(&peers)?, Kind::State)
+        let peers: Vec<Peer<'_>> = servers
+            .iter()
+            .map(|server| Peer { id: &server.id, address: &server.address, non_voter: !server.voter })
+            .collect();
+        atomic_file::write(&self.raft_dir().join(PEERS_FILE), &serde_json::to_vec(&peers)?, Kind::State)
     }
 
-    fn raft(&self) -> PathBuf {
-        self.path.join(NAME)
+    fn raft_dir(&self) -> PathBuf {
+        self.path.join(RAFT_DIR)
     }
 }
 
-/// Makes a directory for all who could have made it themselves: a command may start dkron as another user.
-fn make(directory: &Path) -> io::Result<()> {
+/// Creates `directory` and its missing ancestors, each with the owner and mode of its parent. The container's command
+/// may start dkron as another user, who needs the same access as if dkron had created the directory.
+fn create_dir_like_parent(directory: &Path) -> io::Result<()> {
     let Some(parent) = directory.parent().filter(|_| !directory.exists()) else { return Ok(()) };
-    make(parent)?;
+    create_dir_like_parent(parent)?;
     fs::create_dir(directory)?;
-    let like = fs::metadata(parent)?;
-    // Where these are refused, nobody becomes another user, or the volume has no owners.
-    _ = fs::set_permissions(directory, fs::Permissions::from_mode(like.mode() | 0o700));
-    _ = chown(directory, Some(like.uid()), Some(like.gid()));
+    let parent_metadata = fs::metadata(parent)?;
+    // Failures are harmless: either the container cannot switch users, or the volume does not support ownership.
+    _ = fs::set_permissions(directory, fs::Permissions::from_mode(parent_metadata.mode() | 0o700));
+    _ = chown(directory, Some(parent_metadata.uid()), Some(parent_metadata.gid()));
     Ok(())
 }
 
-/// Whether raft has ever run in `directory`.
-fn has_run(directory: &Path) -> io::Result<bool> {
-    let entries = match fs::read_dir(directory) {
+/// Whether Raft has ever run in `raft_dir`. dkron's default log is `raft.db`, but other storage engines use other
+/// names, so any unexpected file counts as Raft state.
+fn has_raft_state(raft_dir: &Path) -> io::Result<bool> {
+    let entries = match fs::read_dir(raft_dir) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(false),
         entries => entries?,
     };
     for entry in entries {
         let entry = entry?;
         let name = entry.file_name();
-        let snapshots = name == BEFORE_RAFT[0] && fs::read_dir(entry.path())?.next().is_some();
-        if snapshots || !BEFORE_RAFT.iter().any(|early| name == *early) {
+        let has_snapshots = name == SNAPSHOTS_DIR && fs::read_dir(entry.path())?.next().is_some();
+        let is_unexpected = !ENTRIES_WITHOUT_STATE.iter().any(|expected| name == *expected);
+        if has_snapshots || is_unexpected {
             return Ok(true);
         }
     }
@@ -156,82 +172,82 @@ mod tests {
     }
 
     #[test]
-    fn the_first_marker_comes_before_the_directory() {
-        let (volume, _) = with(&[]);
+    fn creates_the_data_directory_for_the_first_marker() {
+        let (volume, _) = data_dir_with(&[]);
         fs::set_permissions(volume.path(), fs::Permissions::from_mode(0o770)).expect("a mode");
         let path = volume.path().join("state/dkron.data");
-        DataDir::at(&path).mark(&marker(0)).expect("written");
+        DataDir::new(&path).write_marker(&marker(0)).expect("written");
         assert_eq!(marker::read(&path).expect("a marker"), Some(marker(0)));
-        assert_eq!(fs::metadata(&path).expect("made").mode() & 0o777, 0o770);
+        assert_eq!(fs::metadata(&path).expect("a new directory").mode() & 0o777, 0o770);
     }
 
-    /// A data directory with these files, or directories where the name ends in a slash.
-    fn with(names: &[&str]) -> (tempfile::TempDir, DataDir) {
+    /// Creates a data directory with these files. A name that ends in a slash creates a directory.
+    fn data_dir_with(names: &[&str]) -> (tempfile::TempDir, DataDir) {
         let directory = tempfile::tempdir().expect("a directory");
         for name in names {
             let path = directory.path().join(name);
             fs::create_dir_all(if name.ends_with('/') { &path } else { path.parent().expect("a parent") })
-                .expect("made");
+                .expect("a new directory");
             if !name.ends_with('/') {
                 fs::write(path, *name).expect("written");
             }
         }
-        let raft = DataDir::at(directory.path());
-        (directory, raft)
+        let data_dir = DataDir::new(directory.path());
+        (directory, data_dir)
     }
 
     #[test]
-    fn only_a_disk_without_any_trace_of_raft_is_empty() {
+    fn only_a_disk_without_raft_files_is_empty() {
         let table: [(&[&str], Disk); 8] = [
             (&[], Disk::Empty),
             (&["raft/"], Disk::Empty),
             (&["raft/snapshots/", "raft/peers.json", "dkron-ha.json"], Disk::Empty),
             (&["raft.removed-0/raft.db"], Disk::Empty),
             (&["raft/raft.db"], Disk::State),
-            // Another storage engine, whatever it calls its file.
+            // Another storage engine, which uses a different file name.
             (&["raft/log.fast"], Disk::State),
             (&["raft/snapshots/3-17-1/state.bin"], Disk::State),
             (&["raft"], Disk::Unknown),
         ];
         for (names, expected) in table {
-            let (_directory, raft) = with(names);
-            let without = if expected == Disk::State { Disk::Unknown } else { expected };
-            assert_eq!(raft.holds().0, without, "{names:?}");
-            for (members, expected) in [(1, expected), (0, without)] {
-                raft.mark(&marker(members)).expect("a marker");
-                let (disk, marker, _) = raft.holds();
+            let (_directory, data_dir) = data_dir_with(names);
+            let without_members = if expected == Disk::State { Disk::Unknown } else { expected };
+            assert_eq!(data_dir.inspect().disk, without_members, "{names:?}");
+            for (members, expected) in [(1, expected), (0, without_members)] {
+                data_dir.write_marker(&marker(members)).expect("a marker");
+                let Contents { disk, marker, .. } = data_dir.inspect();
                 assert_eq!((disk, marker.is_some()), (expected, expected != Disk::Empty), "{names:?}");
             }
         }
-        assert_eq!(DataDir::at(Path::new("/nowhere/at/all")).holds().0, Disk::Empty);
+        assert_eq!(DataDir::new(Path::new("/nowhere/at/all")).inspect().disk, Disk::Empty);
     }
 
     #[test]
-    fn of_what_was_moved_aside_one_older_copy_is_kept() {
-        let (directory, raft) = with(&["keep", "raft.removed-x/", "raft.removed-7/old"]);
-        let listed = || {
+    fn moving_raft_state_aside_keeps_one_older_backup() {
+        let (directory, data_dir) = data_dir_with(&["keep", "raft.removed-x/", "raft.removed-7/old"]);
+        let list_names = || {
             let entries = fs::read_dir(directory.path()).expect("a directory");
             let mut names: Vec<_> =
-                entries.map(|e| e.expect("entry").file_name().into_string().expect("text")).collect();
+                entries.map(|entry| entry.expect("entry").file_name().into_string().expect("text")).collect();
             names.sort();
             names
         };
-        raft.move_aside().expect("nothing to do");
-        assert_eq!(listed(), ["keep", "raft.removed-7", "raft.removed-x"]);
+        data_dir.move_raft_state_aside().expect("nothing to do");
+        assert_eq!(list_names(), ["keep", "raft.removed-7", "raft.removed-x"]);
         for expected in [["raft.removed-7", "raft.removed-8"], ["raft.removed-8", "raft.removed-9"]] {
-            fs::create_dir(directory.path().join("raft")).expect("made");
+            fs::create_dir(directory.path().join("raft")).expect("a new directory");
             fs::write(directory.path().join("raft/raft.db"), "log").expect("written");
-            raft.move_aside().expect("moved");
-            assert_eq!(listed()[1..3], expected);
-            assert_eq!(raft.holds().0, Disk::Empty);
+            data_dir.move_raft_state_aside().expect("moved");
+            assert_eq!(list_names()[1..3], expected);
+            assert_eq!(data_dir.inspect().disk, Disk::Empty);
         }
         assert_eq!(fs::read(directory.path().join("raft.removed-9/raft.db")).expect("kept"), b"log");
     }
 
     #[test]
-    fn peers_are_written_as_raft_reads_them() {
-        let (directory, raft) = with(&["raft/"]);
-        raft.write_peers_json(&[server("a-0", true), server("a\"1", false)]).expect("written");
+    fn writes_peers_json_in_the_raft_format() {
+        let (directory, data_dir) = data_dir_with(&["raft/"]);
+        data_dir.write_peers_json(&[server("a-0", true), server("a\"1", false)]).expect("written");
         let text = fs::read_to_string(directory.path().join("raft/peers.json")).expect("text");
         let expected = "[{\"id\":\"a-0\",\"address\":\"10.0.0.1:6868\",\"non_voter\":false},\
                         {\"id\":\"a\\\"1\",\"address\":\"10.0.0.1:6868\",\"non_voter\":true}]";

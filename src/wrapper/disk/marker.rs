@@ -1,4 +1,7 @@
-//! The marker beside the raft state: whose it is, and the raft configuration as it was last seen, or who has one.
+//! Reads and writes the marker file, `dkron-ha.json`.
+//!
+//! The file records which cluster the Raft state belongs to, and the last known Raft configuration. While the disk has
+//! no Raft state yet, it records which servers had that state when this server joined.
 
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -7,45 +10,47 @@ use std::path::{Path, PathBuf};
 use crate::common::atomic_file::{self, Kind};
 use crate::wrapper::state_machine::Marker;
 
-/// The marker lies in dkron's data directory, so that it comes and goes with the state.
+/// The marker file is stored in dkron's data directory, so that it is kept or lost together with the Raft state.
 pub const FILE: &str = "dkron-ha.json";
 
-/// No marker of this size was ever written.
-const LONGEST: u64 = 1 << 20;
+/// Far larger than any marker file that the wrapper writes.
+const MAX_FILE_SIZE: u64 = 1 << 20;
 
-/// A marker that is there and cannot be believed. The disk then counts as unknown.
+/// The marker file exists, but is unreadable or invalid. Any Raft state next to it then counts as unknown.
 #[derive(Debug, thiserror::Error)]
-#[error("{}: {why}", file.display())]
+#[error("{}: {reason}", path.display())]
 pub struct MarkerError {
-    file: PathBuf,
-    why: String,
+    path: PathBuf,
+    reason: String,
 }
 
-/// Reads the marker of the data directory; `None` if there is none.
+/// Reads the marker file in `data_dir`. Returns `None` if it does not exist.
 ///
 /// # Errors
-/// [`MarkerError`] if there is one and it cannot be read or understood.
+/// The file exists, but is unreadable, too large or invalid.
 pub fn read(data_dir: &Path) -> Result<Option<Marker>, MarkerError> {
-    let file = data_dir.join(FILE);
-    let failed = |why: String| MarkerError { file: file.clone(), why };
-    match fs::metadata(&file) {
+    let path = data_dir.join(FILE);
+    let marker_error = |reason: String| MarkerError { path: path.clone(), reason };
+    match fs::metadata(&path) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(failed(error.to_string())),
-        Ok(metadata) if metadata.len() > LONGEST => return Err(failed("too long for a marker".to_owned())),
+        Err(error) => return Err(marker_error(error.to_string())),
+        Ok(metadata) if metadata.len() > MAX_FILE_SIZE => {
+            return Err(marker_error("too large for a marker file".to_owned()));
+        }
         Ok(_) => {}
     }
-    let text = fs::read(&file).map_err(|error| failed(error.to_string()))?;
-    serde_json::from_slice(&text).map(Some).map_err(|_| failed("not a marker".to_owned()))
+    let json = fs::read(&path).map_err(|error| marker_error(error.to_string()))?;
+    serde_json::from_slice(&json).map(Some).map_err(|_| marker_error("not a valid marker file".to_owned()))
 }
 
-/// Writes the marker so that after a crash of the machine the old one or the new one is there, whole.
+/// Replaces the marker file atomically. After a node crash, either the old or the new file is there in full.
 ///
 /// # Errors
-/// What the system says.
+/// The file cannot be written.
 pub fn write(data_dir: &Path, marker: &Marker) -> io::Result<()> {
-    let mut text = serde_json::to_vec(marker)?;
-    text.push(b'\n');
-    atomic_file::write(&data_dir.join(FILE), &text, Kind::State)
+    let mut json = serde_json::to_vec(marker)?;
+    json.push(b'\n');
+    atomic_file::write(&data_dir.join(FILE), &json, Kind::State)
 }
 
 #[cfg(test)]
@@ -53,11 +58,11 @@ mod tests {
     use super::*;
     use crate::common::protocol::state::{Owner, Server};
 
-    fn marker(set: &str) -> Marker {
+    fn marker(set_uid: &str) -> Marker {
         let owner = Owner {
             namespace: "n".into(),
             cluster: "a".into(),
-            set_uid: Some(set.into()),
+            set_uid: Some(set_uid.into()),
             former: vec!["older".into()],
             cluster_id: Some("f0".into()),
         };
@@ -66,39 +71,39 @@ mod tests {
     }
 
     #[test]
-    fn what_was_written_is_read() {
+    fn reads_back_what_was_written() {
         let directory = tempfile::tempdir().expect("a directory");
         assert_eq!(read(directory.path()).expect("no error"), None);
-        for set in ["one", "two"] {
-            write(directory.path(), &marker(set)).expect("written");
-            assert_eq!(read(directory.path()).expect("no error"), Some(marker(set)));
+        for set_uid in ["one", "two"] {
+            write(directory.path(), &marker(set_uid)).expect("written");
+            assert_eq!(read(directory.path()).expect("no error"), Some(marker(set_uid)));
         }
-        let left: Vec<_> = fs::read_dir(directory.path()).expect("a directory").collect();
-        assert_eq!(left.len(), 1, "{left:?}");
+        let entries: Vec<_> = fs::read_dir(directory.path()).expect("a directory").collect();
+        assert_eq!(entries.len(), 1, "a temporary file was left behind: {entries:?}");
     }
 
     #[test]
-    fn a_marker_that_cannot_be_believed_is_an_error_with_words() {
+    fn reports_why_a_marker_file_is_invalid() {
         let directory = tempfile::tempdir().expect("a directory");
         let file = directory.path().join(FILE);
-        let long = "x".repeat(1 << 21);
-        let whole = String::from_utf8(serde_json::to_vec(&marker("one")).expect("text")).expect("text");
+        let oversized = "x".repeat(1 << 21);
+        let valid = String::from_utf8(serde_json::to_vec(&marker("one")).expect("text")).expect("text");
         let broken =
-            [&whole[1..], &whole.replace("cluster", "c"), &whole.replace("members", "m"), &whole.replace("true", "1")]
+            [&valid[1..], &valid.replace("cluster", "c"), &valid.replace("members", "m"), &valid.replace("true", "1")]
                 .map(str::to_owned);
-        let texts = broken.iter().map(String::as_str).chain(["", "{\"namespace\":\"n\"", "{}", &long]);
+        let texts = broken.iter().map(String::as_str).chain(["", "{\"namespace\":\"n\"", "{}", &oversized]);
         for text in texts {
             fs::write(&file, text).expect("a file");
             let error = read(directory.path()).expect_err(text).to_string();
-            let words = if text.len() > 1000 { "too long for a marker" } else { "not a marker" };
-            assert!(error.contains(FILE) && error.ends_with(words), "{error}");
+            let reason = if text.len() > 1000 { "too large for a marker file" } else { "not a valid marker file" };
+            assert!(error.contains(FILE) && error.ends_with(reason), "{error}");
         }
         fs::remove_file(&file).and_then(|()| fs::create_dir(&file)).expect("a directory");
-        read(directory.path()).expect_err("a directory is no marker");
+        read(directory.path()).expect_err("a directory is not a marker file");
     }
 
     #[test]
-    fn a_disk_that_takes_nothing_is_an_error() {
+    fn fails_to_write_into_a_missing_directory() {
         let directory = tempfile::tempdir().expect("a directory");
         write(&directory.path().join("nowhere"), &marker("one")).expect_err("no directory");
     }

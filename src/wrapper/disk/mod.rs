@@ -1,9 +1,9 @@
-//! What lies on disks beside dkron's state: read carefully, written whole.
+//! dkron's data directory, and the marker file that the wrapper keeps in it.
 //!
-//! | module | what it is |
+//! | module | purpose |
 //! | --- | --- |
-//! | `data_dir` | what dkron's data directory holds; raft moved aside, or given another configuration |
-//! | `marker` | whose state it is, and the raft configuration as it was last seen |
+//! | `data_dir` | detects Raft state, moves it aside, or overrides its configuration |
+//! | `marker` | reads and writes the marker file |
 
 mod data_dir;
 pub mod marker;

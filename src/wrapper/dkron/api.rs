@@ -1,84 +1,102 @@
-//! The questions that a dkron is asked over HTTP.
+//! The calls that the wrapper makes to the HTTP API of a dkron server.
 
 use std::io::{self, ErrorKind};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use super::http::{self, At, Method};
-use super::read::{self, Execution};
+use super::http::{self, Endpoint, Method};
+use super::responses::{self, Execution, SerfNode};
 use crate::common::protocol::state::{Leader, Member};
+use crate::wrapper::agent::Seen;
 use crate::wrapper::state_machine::{DkronView, Runs, Told};
 
-/// More servers than that are refused. serf remembers those that left for a day.
-const MOST_SERVERS: usize = 1000;
+/// A member list with more servers is rejected. The list includes servers that have left, which Serf keeps for a day.
+const MAX_SERVERS: usize = 1000;
 
-/// One look at a dkron server, over before `end`. `everybody` gets each member that its serf knows, agents too.
-pub fn view(at: impl Into<At>, end: Instant, everybody: &mut dyn FnMut(Member)) -> Told<DkronView> {
-    http::told(look(&at.into(), end, everybody))
+/// Fetches a server's view of the cluster. `on_member` is called for every Serf member, including agents.
+pub fn fetch_view(
+    endpoint: impl Into<Endpoint>,
+    deadline: Instant,
+    on_member: &mut dyn FnMut(Member),
+) -> Told<DkronView> {
+    http::classify(try_fetch_view(&endpoint.into(), deadline, on_member))
 }
 
-fn look(at: &At, end: Instant, everybody: &mut dyn FnMut(Member)) -> io::Result<DkronView> {
-    let leader = leader(at, end)?;
-    let leads = read::leads(http::ask(at, Method::Get, "/v1/isleader", end)?.0)?;
+fn try_fetch_view(endpoint: &Endpoint, deadline: Instant, on_member: &mut dyn FnMut(Member)) -> io::Result<DkronView> {
+    let leader = fetch_leader(endpoint, deadline)?;
+    let response = http::request(endpoint, Method::Get, "/v1/isleader", deadline)?;
+    let is_leader = responses::parse_is_leader(response.status)?;
     let mut servers = Vec::new();
-    members(at, end, &mut |member, serves| {
-        if serves {
-            // serf lists them in another order each time.
-            let at = servers.partition_point(|known: &Member| known.name <= member.name);
-            servers.insert(at, member.clone());
+    for_each_member(endpoint, deadline, &mut |SerfNode { member, is_server }| {
+        if is_server {
+            // Keep the servers sorted by name, because Serf lists them in a different order each time.
+            let index = servers.partition_point(|server: &Member| server.name <= member.name);
+            servers.insert(index, member.clone());
         }
-        everybody(member);
-        if servers.len() > MOST_SERVERS { Err(too_many()) } else { Ok(()) }
+        on_member(member);
+        if servers.len() > MAX_SERVERS {
+            return Err(io::Error::new(ErrorKind::InvalidData, "dkron lists too many servers"));
+        }
+        Ok(())
     })?;
-    Ok(DkronView { leader, leads, members: servers, unhealthy: false })
+    Ok(DkronView { leader, leads: is_leader, members: servers, unhealthy: false })
 }
 
-/// Whom it names twice: while it starts and nobody leads, dkron may name itself, since it looks for the member without an address and
-/// gives that one its address before the answer is written.
-fn leader(at: &At, end: Instant) -> io::Result<Option<Leader>> {
-    let ask = || {
-        let (status, body) = http::ask(at, Method::Get, "/v1/leader", end)?;
-        read::leader(status, &body)
+/// Fetches the leader, and confirms it with a second request.
+///
+/// A starting dkron without a leader can wrongly name itself once. It searches for the member whose Raft address equals
+/// the empty leader address, finds itself, and then sets its address before it writes the response.
+fn fetch_leader(endpoint: &Endpoint, deadline: Instant) -> io::Result<Option<Leader>> {
+    let fetch = || {
+        let response = http::request(endpoint, Method::Get, "/v1/leader", deadline)?;
+        responses::parse_leader(response.status, &response.body)
     };
-    if ask()?.is_some() { ask() } else { Ok(None) }
+    if fetch()?.is_some() { fetch() } else { Ok(None) }
 }
 
-/// Each member that its serf knows, and whether it is a server.
-fn members(at: &At, end: Instant, take: &mut dyn FnMut(Member, bool) -> io::Result<()>) -> io::Result<()> {
-    http::each(at, "/v1/members", end, &mut |shown| match read::member(shown)? {
-        Some((member, serves)) => take(member, serves),
+fn for_each_member(
+    endpoint: &Endpoint,
+    deadline: Instant,
+    on_node: &mut dyn FnMut(SerfNode) -> io::Result<()>,
+) -> io::Result<()> {
+    http::stream_array(endpoint, "/v1/members", deadline, &mut |raw| match responses::parse_member(raw)? {
+        Some(node) => on_node(node),
         None => Ok(()),
     })
 }
 
-/// Whether a dkron server knows a leader, and how its serf sees the member `node`.
+/// Fetches whether a server knows a leader, and its Serf entry for the member named `node`.
 ///
 /// # Errors
-/// What the sockets say; `InvalidData` for an answer that is not dkron's.
-pub fn sees(at: impl Into<At>, node: &str, end: Instant) -> io::Result<(bool, Option<Member>)> {
-    let at = &at.into();
-    let led = leader(at, end)?.is_some();
+/// A socket error, or `InvalidData` if a response is not valid.
+pub fn fetch_membership(endpoint: impl Into<Endpoint>, node: &str, deadline: Instant) -> io::Result<Seen> {
+    let endpoint = &endpoint.into();
+    let has_leader = fetch_leader(endpoint, deadline)?.is_some();
     let mut found = None;
-    members(at, end, &mut |member, _| {
-        found = found.take().or_else(|| (*member.name == *node).then_some(member));
+    for_each_member(endpoint, deadline, &mut |SerfNode { member, .. }| {
+        if found.is_none() && *member.name == *node {
+            found = Some(member);
+        }
         Ok(())
     })?;
-    Ok((led, found))
+    // dkron does not know the namespace and name of its cluster.
+    Ok(Seen { home: None, led: has_leader, member: found })
 }
 
-/// Whether a dkron says that it is not well: since 4.1 it does once a plugin has exited. No answer is no such word.
-pub fn is_unhealthy(at: &At, end: Instant) -> bool {
-    http::ask(at, Method::Get, "/health", end).is_ok_and(|(status, _)| status == 503)
+/// Whether `/health` returns 503, as it does from dkron 4.1 on once a plugin has exited. A failed request does not
+/// count as unhealthy.
+pub fn is_unhealthy(endpoint: &Endpoint, deadline: Instant) -> bool {
+    http::request(endpoint, Method::Get, "/health", deadline).is_ok_and(|response| response.status == 503)
 }
 
 /// Counts the runs that execute on `node`, and those that were dispatched until `led_until`.
 ///
-/// dkron asks every other server before it answers, which is slow if one of them is down.
+/// dkron queries every other server before it responds, which is slow if one of them is down.
 ///
 /// # Errors
-/// A socket error, or `InvalidData` if the answer is not a list of executions.
-pub fn busy(at: &At, node: &str, led_until: SystemTime, end: Instant) -> io::Result<Runs> {
+/// A socket error, or `InvalidData` if the response is not a list of executions.
+pub fn count_runs(endpoint: &Endpoint, node: &str, led_until: SystemTime, deadline: Instant) -> io::Result<Runs> {
     let mut runs = Runs::default();
-    http::each(at, "/v1/busy", end, &mut |execution: Execution| {
+    http::stream_array(endpoint, "/v1/busy", deadline, &mut |execution: Execution| {
         runs.local += usize::from(execution.node_name.as_deref() == Some(node));
         runs.dispatched += usize::from(UNIX_EPOCH + Duration::from_nanos(execution.group) <= led_until);
         Ok(())
@@ -86,19 +104,15 @@ pub fn busy(at: &At, node: &str, led_until: SystemTime, end: Instant) -> io::Res
     Ok(runs)
 }
 
-/// Makes dkron leave serf and stop raft; it answers when that is done, and runs on.
+/// Makes dkron leave Serf and stop Raft. dkron responds once that is done, and keeps running.
 ///
 /// # Errors
-/// What the sockets say; `Other` where dkron says that it failed.
-pub fn leave(at: &At, end: Instant) -> io::Result<()> {
-    match http::ask(at, Method::Post, "/v1/leave", end)?.0 {
+/// A socket error, or `Other` if dkron reports a failure.
+pub fn leave(endpoint: &Endpoint, deadline: Instant) -> io::Result<()> {
+    match http::request(endpoint, Method::Post, "/v1/leave", deadline)?.status {
         200 => Ok(()),
-        status => Err(io::Error::other(format!("dkron answers {status}"))),
+        status => Err(io::Error::other(format!("dkron returned HTTP {status}"))),
     }
-}
-
-fn too_many() -> io::Error {
-    io::Error::new(ErrorKind::InvalidData, "too many servers")
 }
 
 #[cfg(test)]

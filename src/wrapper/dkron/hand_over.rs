@@ -1,90 +1,91 @@
-//! Leadership given away from outside: raft's own message `TimeoutNow`, which a leader sends to the server that is to follow it.
-//! dkron has no command for it.
+//! Transfers Raft leadership from outside dkron, which has no command for it.
+//!
+//! The wrapper sends the Raft message `TimeoutNow` to the transfer target, as a leader would. The target then starts an
+//! election immediately.
 
-use std::io::{self, ErrorKind, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
+use super::raft_rpc;
 use crate::common::protocol::state::Name;
-use crate::wrapper::deadline::{left, read_before};
+use crate::wrapper::deadline::read_before;
 use crate::wrapper::state_machine::Outcome;
 
-/// hashicorp/raft's number of the message (3), then its header in msgpack, a map of three: address and ID of the sender, which nobody
-/// reads, and the version of raft's protocol (3).
+/// hashicorp/raft's message type 3, then the MessagePack map `{"Addr": "x", "ID": "x", "ProtocolVersion": 3}`. The
+/// receiver ignores the sender's address and ID.
 const TIMEOUT_NOW: &[u8] = b"\x03\x83\xa4Addr\xa1x\xa2ID\xa1x\xafProtocolVersion\x03";
 
-/// First byte of an answer without an error: an empty string in msgpack.
-const NO_ERROR: u8 = 0xa0;
-
-/// Asks the server whose raft listens at `follower` to take over at once. It is heard at once; whether an election follows, and is
-/// won, shows at the servers' leader.
+/// Asks the follower whose Raft port is at `target` to become the leader.
+///
+/// Success only means that the follower accepted the message. Poll the leader to learn whether it won the election.
 ///
 /// # Errors
-/// Why the message was not taken.
-pub fn hand_over(follower: SocketAddr, within: Duration) -> Outcome<()> {
-    send(follower, Instant::now() + within).map_err(|error| Name::from(error.to_string()))
+/// The message could not be delivered, or Raft rejected it.
+pub fn hand_over(target: SocketAddr, timeout: Duration) -> Outcome<()> {
+    send_timeout_now(target, Instant::now() + timeout).map_err(|error| Name::from(error.to_string()))
 }
 
-fn send(follower: SocketAddr, end: Instant) -> io::Result<()> {
-    let mut stream = TcpStream::connect_timeout(&follower, left(end)?)?;
-    stream.set_write_timeout(Some(left(end)?))?;
-    stream.write_all(TIMEOUT_NOW)?;
-    let mut answer = [0; 256];
-    let length = read_before(&mut stream, &mut answer, end)?;
-    match answer[..length].split_first() {
-        Some((&NO_ERROR, _)) => Ok(()),
-        Some((_, words)) => {
-            let words: String =
-                words.iter().copied().filter(|byte| (b' '..=b'~').contains(byte)).map(char::from).collect();
-            Err(io::Error::other(format!("raft answers: {words}")))
+fn send_timeout_now(target: SocketAddr, deadline: Instant) -> io::Result<()> {
+    let mut stream = raft_rpc::send(target, TIMEOUT_NOW, deadline)?;
+    let mut response = [0; 256];
+    let length = read_before(&mut stream, &mut response, deadline)?;
+    match response[..length].split_first() {
+        Some((&raft_rpc::NO_ERROR, _)) => Ok(()),
+        Some((_, rest)) => {
+            // The error message is only logged, so keep the printable bytes instead of decoding MessagePack.
+            let printable = rest.iter().copied().filter(|byte| (b' '..=b'~').contains(byte));
+            let message: String = printable.map(char::from).collect();
+            Err(io::Error::other(format!("Raft returned an error: {message}")))
         }
-        None => Err(io::Error::new(ErrorKind::UnexpectedEof, "raft closed the connection")),
+        None => Err(io::Error::new(ErrorKind::UnexpectedEof, "Raft closed the connection")),
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::io::Read;
+    use std::io::{Read, Write};
     use std::net::{Ipv4Addr, TcpListener};
     use std::thread;
 
     use super::*;
 
-    /// Hands over to a server on loopback that answers so; returns the outcome and what the server heard.
-    fn hand_over_to(answer: Option<&'static [u8]>, within: Duration) -> (Outcome<()>, Vec<u8>) {
+    /// Transfers leadership to a mock server that sends `response`, or stays silent if that is `None`. Returns the
+    /// outcome and the request that the server received.
+    fn transfer_to_mock(response: Option<&'static [u8]>, timeout: Duration) -> (Outcome<()>, Vec<u8>) {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
         let address = listener.local_addr().expect("its address");
         let raft = thread::spawn(move || {
             let (mut stream, _) = listener.accept().expect("a connection");
-            let mut heard = vec![0; TIMEOUT_NOW.len()];
-            stream.read_exact(&mut heard).expect("the message");
-            match answer {
-                Some(answer) => stream.write_all(answer).expect("the answer"),
+            let mut request = vec![0; TIMEOUT_NOW.len()];
+            stream.read_exact(&mut request).expect("the message");
+            match response {
+                Some(response) => stream.write_all(response).expect("the response"),
                 None => drop(stream.read(&mut [0; 1])),
             }
-            heard
+            request
         });
-        let outcome = hand_over(address, within);
+        let outcome = hand_over(address, timeout);
         (outcome, raft.join().expect("the server"))
     }
 
     #[test]
-    fn the_message_is_rafts_and_an_empty_error_means_taken() {
-        let real = b"\xa0\x83\xa4Addr\xc0\xa2ID\xc0\xafProtocolVersion\x00";
-        let (outcome, heard) = hand_over_to(Some(real), Duration::from_secs(20));
+    fn sends_timeout_now_and_accepts_an_empty_error() {
+        let recorded_response = b"\xa0\x83\xa4Addr\xc0\xa2ID\xc0\xafProtocolVersion\x00";
+        let (outcome, request) = transfer_to_mock(Some(recorded_response), Duration::from_secs(20));
         assert_eq!(outcome, Ok(()));
-        assert_eq!(heard.len(), 31);
-        assert_eq!((heard[0], heard[1], heard[30]), (3, 0x83, 3));
+        assert_eq!(request.len(), 31);
+        assert_eq!((request[0], request[1], request[30]), (3, 0x83, 3));
     }
 
     #[test]
-    fn anything_else_is_a_failure_with_words() {
-        let refused = |answer| hand_over_to(Some(answer), Duration::from_secs(20)).0.expect_err("a refusal");
-        assert!(refused(b"\xb0raft is shut down\x83").contains("raft is shut down"));
-        assert_eq!(&*refused(b""), "raft closed the connection");
-        assert!(hand_over_to(None, Duration::from_millis(100)).0.expect_err("no answer").contains("timed out"));
+    fn reports_why_a_transfer_request_failed() {
+        let error_for = |response| transfer_to_mock(Some(response), Duration::from_secs(20)).0.expect_err("an error");
+        assert!(error_for(b"\xb0raft is shut down\x83").contains("raft is shut down"));
+        assert_eq!(&*error_for(b""), "Raft closed the connection");
+        assert!(transfer_to_mock(None, Duration::from_millis(100)).0.expect_err("no response").contains("timed out"));
         let closed = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|listener| listener.local_addr());
-        let nobody = hand_over(closed.expect("a port"), Duration::from_secs(20));
-        assert!(nobody.expect_err("nobody").contains("refused"));
+        let outcome = hand_over(closed.expect("a port"), Duration::from_secs(20));
+        assert!(outcome.expect_err("the port is closed").contains("refused"));
     }
 }

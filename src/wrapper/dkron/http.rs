@@ -1,7 +1,8 @@
-//! HTTP requests in plain text to loopback and pod addresses, and through the label updater's door, each within one deadline.
+//! A blocking HTTP client without TLS, for loopback and pod addresses and for the sidecar's API proxy. One deadline
+//! covers a whole request, from connecting to reading the body.
 
 use std::fmt;
-use std::io::{self, BufRead as _, BufReader, ErrorKind, Read, Write as _};
+use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write as _};
 use std::marker::PhantomData;
 use std::net::SocketAddr;
 use std::os::unix::net::UnixStream;
@@ -15,83 +16,94 @@ use ureq::unversioned::resolver::{ResolvedSocketAddrs, Resolver};
 use ureq::unversioned::transport::{NextTimeout, TcpConnector};
 use ureq::{Agent, Error};
 
-use crate::wrapper::deadline::left;
+use crate::wrapper::deadline::time_left;
 use crate::wrapper::state_machine::Told;
 
-/// A longer body is refused by [`ask`].
-const MOST_BODY: u64 = 256 * 1024;
+/// [`request`] rejects a larger response body.
+const MAX_BODY_SIZE: u64 = 256 * 1024;
 
-/// Longest time for a connection to come about; together with a second try elsewhere it stays below a second.
-const CONNECT: Duration = Duration::from_millis(400);
+/// Short enough that two failed attempts, such as one at a peer's wrapper and one at its dkron, take under a second.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(400);
 
-/// For each direction of a connection: heads and what people read are shorter.
-const BUFFER: usize = 4096;
+/// The size of a connection's input buffer and of its output buffer. The headers of a message must fit into it.
+const BUFFER_SIZE: usize = 4096;
 
-/// What is asked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Method {
-    /// `GET`.
     Get,
-    /// `POST`, with an empty body.
+    /// `POST` with an empty body.
     Post,
 }
 
-/// Where a question goes.
+/// The destination of a request.
 #[derive(Clone, Debug)]
-pub enum At {
-    /// To whoever listens there.
-    Network(SocketAddr),
-    /// To a dkron that wants TLS or credentials: a Unix socket, behind which the label updater asks it.
-    Door(PathBuf),
+pub enum Endpoint {
+    Tcp(SocketAddr),
+    /// The sidecar's Unix socket, which forwards requests to a dkron that requires TLS or credentials.
+    ApiProxy(PathBuf),
 }
 
-impl From<SocketAddr> for At {
+impl From<SocketAddr> for Endpoint {
     fn from(address: SocketAddr) -> Self {
-        Self::Network(address)
+        Self::Tcp(address)
     }
 }
 
-impl From<&At> for At {
-    fn from(at: &At) -> Self {
-        at.clone()
+impl From<&Endpoint> for Endpoint {
+    fn from(endpoint: &Endpoint) -> Self {
+        endpoint.clone()
     }
 }
 
-/// Asks for `path` and reads the whole answer before `end`, connecting included: its status and its body.
+#[derive(Debug)]
+pub struct Response<Body = Vec<u8>> {
+    pub status: u16,
+    pub body: Body,
+}
+
+/// A response whose body has not been read yet.
+type StreamingResponse = Response<Box<dyn Read>>;
+
+/// Sends a request and reads the whole response.
 ///
 /// # Errors
-/// Whatever the sockets say; `TimedOut` when the time is over; `InvalidData` for what is no HTTP/1, or too long.
-pub fn ask(at: impl Into<At>, method: Method, path: &str, end: Instant) -> io::Result<(u16, Vec<u8>)> {
-    let (status, answer) = send(&at.into(), method, path, end)?;
+/// A socket error, `TimedOut` at the deadline, or `InvalidData` if the response is not HTTP/1 or is too large.
+pub fn request(endpoint: impl Into<Endpoint>, method: Method, path: &str, deadline: Instant) -> io::Result<Response> {
+    let response = send(&endpoint.into(), method, path, deadline)?;
     let mut body = Vec::new();
-    answer.take(MOST_BODY + 1).read_to_end(&mut body)?;
-    if body.len() as u64 > MOST_BODY { Err(invalid("the answer is too long")) } else { Ok((status, body)) }
+    response.body.take(MAX_BODY_SIZE + 1).read_to_end(&mut body)?;
+    if body.len() as u64 > MAX_BODY_SIZE {
+        return Err(invalid_data("the response body is too large"));
+    }
+    Ok(Response { status: response.status, body })
 }
 
-/// Asks for a list of any length, of which `take` gets each element as it comes: dkron lists every agent and every running job in one
-/// answer, and memory must not grow with them.
+/// Gets a JSON array of any length, and calls `on_element` for each element as it arrives. dkron lists all agents or
+/// all running jobs in one response, and the wrapper's memory must not grow with their number.
 ///
 /// # Errors
-/// Those of [`ask`]; `InvalidData` for another answer than such a list; what `take` says, as `InvalidData`.
-pub fn each<T: DeserializeOwned>(
-    at: impl Into<At>,
+/// A socket error, `TimedOut` at the deadline, or `InvalidData` if the response is not such an array or `on_element`
+/// fails.
+pub fn stream_array<T: DeserializeOwned>(
+    endpoint: impl Into<Endpoint>,
     path: &str,
-    end: Instant,
-    take: &mut dyn FnMut(T) -> io::Result<()>,
+    deadline: Instant,
+    on_element: &mut dyn FnMut(T) -> io::Result<()>,
 ) -> io::Result<()> {
-    let (status, answer) = send(&at.into(), Method::Get, path, end)?;
-    if status != 200 {
-        return Err(invalid(format!("dkron answers {status}")));
+    let response = send(&endpoint.into(), Method::Get, path, deadline)?;
+    if response.status != 200 {
+        return Err(invalid_data(format!("dkron returned HTTP {}", response.status)));
     }
-    let mut json = serde_json::Deserializer::from_reader(BufReader::new(answer));
-    let read = json.deserialize_seq(Each(take, PhantomData)).and_then(|()| json.end());
-    read.map_err(|error| if error.is_io() { error.into() } else { invalid(error) })
+    let mut json = serde_json::Deserializer::from_reader(BufReader::new(response.body));
+    let result = json.deserialize_seq(ArrayVisitor { on_element, element: PhantomData }).and_then(|()| json.end());
+    result.map_err(|error| if error.is_io() { error.into() } else { invalid_data(error) })
 }
 
-/// What an outcome of [`ask`] tells about who is there.
-pub fn told<T>(outcome: io::Result<T>) -> Told<T> {
-    match outcome {
-        Ok(answer) => Told::Answer(answer),
+/// Classifies the result of a request for the state machine, which treats a closed port, an invalid response and a
+/// missing response differently.
+pub fn classify<T>(result: io::Result<T>) -> Told<T> {
+    match result {
+        Ok(response) => Told::Answer(response),
         Err(error) => match error.kind() {
             ErrorKind::ConnectionRefused => Told::Nobody,
             ErrorKind::InvalidData => Told::Unreadable,
@@ -100,78 +112,83 @@ pub fn told<T>(outcome: io::Result<T>) -> Told<T> {
     }
 }
 
-type Answer = (u16, Box<dyn Read>);
-
-fn send(at: &At, method: Method, path: &str, end: Instant) -> io::Result<Answer> {
-    match at {
-        At::Network(address) => by_network(*address, method, path, end),
-        At::Door(door) => by_door(door, method, path, end),
+fn send(endpoint: &Endpoint, method: Method, path: &str, deadline: Instant) -> io::Result<StreamingResponse> {
+    match endpoint {
+        Endpoint::Tcp(address) => send_over_tcp(*address, method, path, deadline),
+        Endpoint::ApiProxy(socket) => send_to_proxy(socket, method, path, deadline),
     }
 }
 
-/// By HTTP/1.0, so that the body comes as it is and ends with the connection.
-fn by_door(door: &Path, method: Method, path: &str, end: Instant) -> io::Result<Answer> {
-    let mut stream = UnixStream::connect(door)?;
-    stream.set_write_timeout(Some(left(end)?))?;
+/// Uses HTTP/1.0, so that the response body is not chunked and ends when the connection closes.
+fn send_to_proxy(socket: &Path, method: Method, path: &str, deadline: Instant) -> io::Result<StreamingResponse> {
+    let mut stream = UnixStream::connect(socket)?;
+    stream.set_write_timeout(Some(time_left(deadline)?))?;
     let method = if method == Method::Get { "GET" } else { "POST" };
     stream.write_all(format!("{method} {path} HTTP/1.0\r\n\r\n").as_bytes())?;
-    let mut answer = BufReader::new(Until { stream, end });
+    let mut reader = BufReader::new(DeadlineReader { stream, deadline });
+    let status = read_head(&mut reader)?;
+    Ok(Response { status, body: Box::new(reader) })
+}
+
+/// Consumes the status line and the headers of a response, and returns the status code.
+fn read_head(reader: &mut impl BufRead) -> io::Result<u16> {
     let mut line = String::new();
-    (&mut answer).take(MOST_BODY).read_line(&mut line)?;
-    let status = line.split(' ').nth(1).and_then(|status| status.parse().ok()).ok_or_else(|| invalid("no HTTP"))?;
+    reader.by_ref().take(MAX_BODY_SIZE).read_line(&mut line)?;
+    let status = line.split(' ').nth(1).and_then(|status| status.parse().ok());
+    let status = status.ok_or_else(|| invalid_data("the sidecar's API proxy sent no HTTP status line"))?;
     while !line.trim_end().is_empty() {
         line.clear();
-        (&mut answer).take(MOST_BODY).read_line(&mut line)?;
+        reader.by_ref().take(MAX_BODY_SIZE).read_line(&mut line)?;
     }
-    Ok((status, Box::new(answer)))
+    Ok(status)
 }
 
-/// A stream that is read until then.
-struct Until {
+/// A Unix stream whose reads fail with `TimedOut` at the deadline.
+struct DeadlineReader {
     stream: UnixStream,
-    end: Instant,
+    deadline: Instant,
 }
 
-impl Read for Until {
+impl Read for DeadlineReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         loop {
-            self.stream.set_read_timeout(Some(left(self.end)?))?;
+            self.stream.set_read_timeout(Some(time_left(self.deadline)?))?;
             match self.stream.read(buffer) {
-                // As a timeout shows: `left` decides.
+                // The kernel reports a timeout as `WouldBlock`. `time_left` turns that into `TimedOut`.
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {}
-                read => return read,
+                result => return result,
             }
         }
     }
 }
 
-fn by_network(address: SocketAddr, method: Method, path: &str, end: Instant) -> io::Result<Answer> {
+fn send_over_tcp(address: SocketAddr, method: Method, path: &str, deadline: Instant) -> io::Result<StreamingResponse> {
     let config = Config::builder()
-        // Pods may have the variables of one.
+        // Ignore `HTTP_PROXY` and similar variables, which the pod may set.
         .proxy(None)
         .http_status_as_error(false)
         .max_redirects(0)
         .max_idle_connections(0)
-        .input_buffer_size(BUFFER)
-        .output_buffer_size(BUFFER)
-        .timeout_connect(Some(CONNECT))
-        .timeout_global(Some(left(end)?))
+        .input_buffer_size(BUFFER_SIZE)
+        .output_buffer_size(BUFFER_SIZE)
+        .timeout_connect(Some(CONNECT_TIMEOUT))
+        .timeout_global(Some(time_left(deadline)?))
         .build();
-    let agent = Agent::with_parts(config, TcpConnector::default(), Literal);
+    let agent = Agent::with_parts(config, TcpConnector::default(), IpLiteralResolver);
     let uri = format!("http://{address}{path}");
-    let answer = match method {
+    let result = match method {
         Method::Get => agent.get(uri).header("Connection", "close").call(),
         Method::Post => agent.post(uri).header("Connection", "close").send_empty(),
     };
-    let answer = answer.map_err(plain)?;
-    Ok((answer.status().as_u16(), Box::new(answer.into_body().into_reader())))
+    let response = result.map_err(to_io_error)?;
+    Ok(Response { status: response.status().as_u16(), body: Box::new(response.into_body().into_reader()) })
 }
 
-/// The address stands in the question: looking it up would take a thread, which there may not be.
+/// Parses the IP address in the URI. The default resolver needs a thread, which may not be available.
 #[derive(Debug)]
-struct Literal;
+struct IpLiteralResolver;
 
-impl Resolver for Literal {
+impl Resolver for IpLiteralResolver {
     fn resolve(&self, uri: &Uri, _: &Config, _: NextTimeout) -> Result<ResolvedSocketAddrs, Error> {
         let address = uri.authority().and_then(|authority| authority.as_str().parse().ok());
         let mut addresses = self.empty();
@@ -180,34 +197,37 @@ impl Resolver for Literal {
     }
 }
 
-/// Elements of a list, one by one.
-struct Each<'a, T>(&'a mut dyn FnMut(T) -> io::Result<()>, PhantomData<T>);
+/// Passes the elements of an array to a callback instead of collecting them.
+struct ArrayVisitor<'a, T> {
+    on_element: &'a mut dyn FnMut(T) -> io::Result<()>,
+    element: PhantomData<T>,
+}
 
-impl<'de, T: Deserialize<'de>> Visitor<'de> for Each<'_, T> {
+impl<'de, T: Deserialize<'de>> Visitor<'de> for ArrayVisitor<'_, T> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a list")
+        f.write_str("an array")
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut elements: A) -> Result<(), A::Error> {
         while let Some(element) = elements.next_element()? {
-            (self.0)(element).map_err(A::Error::custom)?;
+            (self.on_element)(element).map_err(A::Error::custom)?;
         }
         Ok(())
     }
 }
 
-fn plain(error: Error) -> io::Error {
+fn to_io_error(error: Error) -> io::Error {
     match error {
         Error::Io(error) => error,
         Error::Timeout(_) => ErrorKind::TimedOut.into(),
-        other => invalid(other),
+        other => invalid_data(other),
     }
 }
 
-fn invalid(what: impl fmt::Display) -> io::Error {
-    io::Error::new(ErrorKind::InvalidData, what.to_string())
+fn invalid_data(message: impl fmt::Display) -> io::Error {
+    io::Error::new(ErrorKind::InvalidData, message.to_string())
 }
 
 #[cfg(test)]

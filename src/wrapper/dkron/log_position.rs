@@ -1,14 +1,16 @@
 //! Reads a server's Raft term and log length, which dkron's API does not show.
 //!
-//! Raft rejects an `AppendEntries` request from an outdated term without changing any state, and its response has both numbers.
+//! Raft rejects an `AppendEntries` request from an outdated term without changing any state, and its response contains
+//! both numbers.
 
-use std::io::{self, ErrorKind, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use serde::Deserialize;
 
-use crate::wrapper::deadline::{left, read_before};
+use super::raft_rpc;
+use crate::wrapper::deadline::read_before;
 use crate::wrapper::state_machine::LogPosition;
 
 /// hashicorp/raft's message type 0, then the MessagePack map `{"ProtocolVersion": 3, "Term": 0}`.
@@ -24,16 +26,15 @@ struct AppendEntriesResponse {
     last_log: u64,
 }
 
-/// Asks the Raft port at `server`.
+/// Reads the log position of the server whose Raft port is at `server`.
 ///
 /// # Errors
 /// A socket error, or `InvalidData` if the response is not Raft's, as on the TLS port of Dkron Pro.
 pub fn read(server: SocketAddr, timeout: Duration) -> io::Result<LogPosition> {
     let deadline = Instant::now() + timeout;
-    let mut stream = TcpStream::connect_timeout(&server, left(deadline)?)?;
-    stream.set_write_timeout(Some(left(deadline)?))?;
-    stream.write_all(OUTDATED_APPEND_ENTRIES)?;
-    let (mut buffer, mut length) = ([0; MAX_RESPONSE_SIZE], 0);
+    let mut stream = raft_rpc::send(server, OUTDATED_APPEND_ENTRIES, deadline)?;
+    let mut buffer = [0; MAX_RESPONSE_SIZE];
+    let mut length = 0;
     while length < buffer.len() {
         match read_before(&mut stream, &mut buffer[length..], deadline)? {
             0 => break,
@@ -46,9 +47,9 @@ pub fn read(server: SocketAddr, timeout: Duration) -> io::Result<LogPosition> {
     Err(ErrorKind::InvalidData.into())
 }
 
-/// A response begins with an error message, which is an empty string on success.
+/// Returns `None` if the response is incomplete or invalid, or reports an error.
 fn parse(bytes: &[u8]) -> Option<AppendEntriesResponse> {
-    let mut deserializer = rmp_serde::Deserializer::from_read_ref(bytes.strip_prefix(b"\xa0")?);
+    let mut deserializer = rmp_serde::Deserializer::from_read_ref(bytes.strip_prefix(&[raft_rpc::NO_ERROR])?);
     // The response is a flat map. Deep nesting could overflow the small stack of this thread.
     deserializer.set_max_depth(4);
     AppendEntriesResponse::deserialize(&mut deserializer).ok()
@@ -56,7 +57,7 @@ fn parse(bytes: &[u8]) -> Option<AppendEntriesResponse> {
 
 #[cfg(test)]
 mod tests {
-    use std::io::Read;
+    use std::io::{Read, Write};
     use std::net::{Ipv4Addr, TcpListener};
     use std::thread;
 

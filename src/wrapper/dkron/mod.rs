@@ -1,21 +1,23 @@
-//! Talking to dkron: its HTTP API, raft's own port, what its command line prints.
+//! Clients for dkron's HTTP API and Raft port, and parsers for the output of its command line.
 //!
-//! | module | what it is | may do I/O |
+//! | module | purpose | I/O |
 //! | --- | --- | --- |
-//! | `http` | HTTP requests | sockets |
-//! | `read` | dkron's answers, read strictly | no |
-//! | `api` | the questions that dkron is asked | sockets |
-//! | `own` | the own dkron, wherever it listens | sockets |
-//! | `hand_over` | raft's request to take over | sockets |
-//! | `log_position` | a server's Raft term and log length | sockets |
-//! | `raft_table` | the words of `dkron raft` | no |
+//! | `http` | a small blocking HTTP client | sockets |
+//! | `responses` | parses the responses of dkron's HTTP API | none |
+//! | `api` | the calls to dkron's HTTP API | sockets |
+//! | `local` | the client for the dkron in this pod | sockets |
+//! | `raft_rpc` | sends a request to a Raft port | sockets |
+//! | `leadership_transfer` | asks a follower to become the leader | sockets |
+//! | `log_position` | reads a server's Raft term and log length | sockets |
+//! | `raft_output` | parses the output of `dkron raft` | none |
 
 pub mod api;
 pub mod hand_over;
 pub mod http;
+pub mod local;
 pub mod log_position;
 #[cfg(test)]
-pub(super) mod loopback;
-pub mod own;
-pub mod raft_table;
-mod read;
+pub(super) mod mock_server;
+pub mod raft_output;
+mod raft_rpc;
+mod responses;

@@ -1,4 +1,4 @@
-//! What the port tells: written by the main loop, read by the threads of the connections.
+//! The status that the main loop and the pollers publish, and that the HTTP server's threads read.
 
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
@@ -7,127 +7,123 @@ use crate::common::protocol::notices::Notices;
 use crate::common::protocol::state::{Member, Name, State};
 use crate::wrapper::state_machine::Health;
 
-/// Time for the thread that has fetched the notices to send them.
-const RESPONSE_TIME: Duration = Duration::from_millis(200);
+/// How long the wrapper delays its exit after the last notices were read, so that the response can still be sent.
+const RESPONSE_FLUSH_DELAY: Duration = Duration::from_millis(200);
 
-/// Everything that the port tells, of one moment.
+/// The wrapper's status at one moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Snapshot {
-    /// What the probes answer.
+    /// The results of the probes.
     pub health: Health,
-    /// What other wrappers are told; `None` for an agent, which has nothing to tell them.
+    /// The body of `/v1/state`. `None` unless the wrapper manages a dkron server.
     pub state: Option<State>,
-    /// What happened since this program began.
     pub counters: Counters,
 }
 
-/// What happened since this program began.
+/// The counter metrics, since the wrapper started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
-    /// dkron was started.
-    pub starts: u64,
-    /// dkron ended without having been told to.
-    pub deaths: u64,
-    /// Orphans that were reaped.
-    pub orphans: u64,
-    /// dkron was restarted because nobody led and nothing was formed.
-    pub stall_cures: u64,
-    /// dkron was restarted because it had lost its name.
+    pub dkron_starts: u64,
+    /// Exits of dkron that the wrapper did not request.
+    pub unexpected_exits: u64,
+    pub orphans_reaped: u64,
+    /// Recovery restarts because there was no leader and the local Raft state was empty.
+    pub stall_restarts: u64,
+    /// Recovery restarts because the other servers did not see this server.
     pub zombie_restarts: u64,
-    /// Leadership was given away: the follower took the message.
-    pub hand_overs: u64,
-    /// Leadership could not be given away.
-    pub hand_overs_failed: u64,
-    /// dkron left its cluster when it was told to.
+    /// Leadership transfer requests that the target accepted.
+    pub transfers_accepted: u64,
+    /// Leadership transfer requests that failed.
+    pub transfers_failed: u64,
+    /// Successful calls of `/v1/leave`.
     pub leaves: u64,
 }
 
-/// The present [`Snapshot`], and what people must know, which changes seldom.
+/// Everything that the HTTP server shares with the rest of the wrapper.
 #[derive(Debug)]
-pub struct Board {
-    shown: Mutex<Arc<Snapshot>>,
-    noted: Mutex<Noted>,
+pub struct SharedStatus {
+    snapshot: Mutex<Arc<Snapshot>>,
+    outbox: Mutex<NoticeOutbox>,
     notices_read: Condvar,
+    /// All Serf members of the local dkron. `None` before the first poll, or if there are too many to cache.
     members: Mutex<Option<Vec<Member>>>,
-    asked_by: Mutex<Option<Name>>,
+    /// The pod whose wrapper requested `/v1/state` most recently.
+    last_caller: Mutex<Option<Name>>,
 }
 
 /// The notices, and whether the sidecar has fetched them.
 #[derive(Debug, Default)]
-struct Noted {
+struct NoticeOutbox {
     notices: Option<Arc<Notices>>,
+    /// Whether the notices have ever been requested. If not, there is probably no sidecar to wait for.
     has_reader: bool,
-    unread: bool,
+    has_unread: bool,
 }
 
-impl Board {
-    /// Shows this from the beginning.
+impl SharedStatus {
     pub fn new(snapshot: Snapshot) -> Self {
         Self {
-            shown: Mutex::new(Arc::new(snapshot)),
-            noted: Mutex::default(),
+            snapshot: Mutex::new(Arc::new(snapshot)),
+            outbox: Mutex::default(),
             notices_read: Condvar::new(),
             members: Mutex::default(),
-            asked_by: Mutex::default(),
+            last_caller: Mutex::default(),
         }
     }
 
-    /// From now on shows this.
-    pub fn show(&self, snapshot: Snapshot) {
+    pub fn set_snapshot(&self, snapshot: Snapshot) {
         let snapshot = Arc::new(snapshot);
-        let shown = &mut *self.shown.lock().unwrap_or_else(PoisonError::into_inner);
-        *shown = snapshot;
+        *self.snapshot.lock().unwrap_or_else(PoisonError::into_inner) = snapshot;
     }
 
-    /// From now on people are told this.
-    pub fn note(&self, notices: &Notices) {
-        let mut noted = self.noted.lock().unwrap_or_else(PoisonError::into_inner);
-        noted.notices = Some(Arc::new(notices.clone()));
-        noted.unread = true;
+    pub fn snapshot(&self) -> Arc<Snapshot> {
+        Arc::clone(&self.snapshot.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// What people are told; `None` of an agent, which has nobody to tell it to.
-    pub fn noted(&self) -> Option<Arc<Notices>> {
-        let mut noted = self.noted.lock().unwrap_or_else(PoisonError::into_inner);
-        noted.has_reader = true;
-        noted.unread = false;
+    pub fn set_notices(&self, notices: &Notices) {
+        let mut outbox = self.outbox.lock().unwrap_or_else(PoisonError::into_inner);
+        outbox.notices = Some(Arc::new(notices.clone()));
+        outbox.has_unread = true;
+    }
+
+    /// Returns the notices and marks them as read. Returns `None` on an agent, which has no sidecar.
+    pub fn read_notices(&self) -> Option<Arc<Notices>> {
+        let mut outbox = self.outbox.lock().unwrap_or_else(PoisonError::into_inner);
+        outbox.has_reader = true;
+        outbox.has_unread = false;
         self.notices_read.notify_all();
-        noted.notices.clone()
+        outbox.notices.clone()
     }
 
     /// Lets a sidecar fetch the last notices before the wrapper exits. They would otherwise never become Events.
     pub fn wait_until_notices_are_read(&self, timeout: Duration) {
-        let noted = self.noted.lock().unwrap_or_else(PoisonError::into_inner);
-        if noted.has_reader && noted.unread {
-            drop(self.notices_read.wait_timeout_while(noted, timeout, |noted| noted.unread));
-            std::thread::sleep(RESPONSE_TIME);
+        let outbox = self.outbox.lock().unwrap_or_else(PoisonError::into_inner);
+        if outbox.has_reader && outbox.has_unread {
+            drop(self.notices_read.wait_timeout_while(outbox, timeout, |outbox| outbox.has_unread));
+            std::thread::sleep(RESPONSE_FLUSH_DELAY);
         }
     }
 
-    /// From now on the own dkron's serf has these members; `None` if that are not all.
-    pub fn show_members(&self, members: Option<Vec<Member>>) {
+    /// Caches the Serf members of the local dkron. Pass `None` if the list is incomplete.
+    pub fn set_members(&self, members: Option<Vec<Member>>) {
         *self.members.lock().unwrap_or_else(PoisonError::into_inner) = members;
     }
 
-    /// The member of this name as the own dkron's serf has it, if it has one; `None` if not all members are known.
-    pub fn member(&self, name: &str) -> Option<Option<Member>> {
+    /// Finds a Serf member. Returns `None` if no member list is cached, and `Some(None)` if the list lacks `name`.
+    pub fn find_member(&self, name: &str) -> Option<Option<Member>> {
         let members = self.members.lock().unwrap_or_else(PoisonError::into_inner);
         let members = members.as_ref()?;
         Some(members.iter().find(|member| *member.name == *name).cloned())
     }
 
-    /// The wrapper of this pod has asked. Each asks every second: the last one is enough.
-    pub fn ask(&self, pod: &str) {
-        *self.asked_by.lock().unwrap_or_else(PoisonError::into_inner) = Some(pod.into());
+    /// Records that the wrapper in `pod` has requested `/v1/state`. Every peer polls once a second, so it is enough to
+    /// keep the latest caller.
+    pub fn record_caller(&self, pod: &str) {
+        *self.last_caller.lock().unwrap_or_else(PoisonError::into_inner) = Some(pod.into());
     }
 
-    /// Who has asked since this was called last.
-    pub fn asked_by(&self) -> Option<Name> {
-        self.asked_by.lock().unwrap_or_else(PoisonError::into_inner).take()
-    }
-
-    /// What is shown.
-    pub fn shown(&self) -> Arc<Snapshot> {
-        Arc::clone(&self.shown.lock().unwrap_or_else(PoisonError::into_inner))
+    /// Returns and clears the pod that [`Self::record_caller`] recorded last.
+    pub fn take_caller(&self) -> Option<Name> {
+        self.last_caller.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 }

@@ -1,15 +1,16 @@
-//! What there is to tell, as text for Prometheus (its text format 0.0.4).
+//! Renders the wrapper's metrics in version 0.0.4 of the Prometheus text format.
+//!
+//! The other components use `prometheus-client`, but that crate writes the `OpenMetrics` format and would make the
+//! wrapper larger.
 
 use std::fmt::Write;
 
-use super::board::Snapshot;
+use super::board::{Counters, Snapshot};
 use crate::common::protocol::state::{Phase, State, Status};
 
-/// Beginning of every name.
-const PREFIX: &str = "dkron_ha_wrapper_";
+const NAME_PREFIX: &str = "dkron_ha_wrapper_";
 
-/// Every phase with its word.
-const PHASES: [(Phase, &str); 6] = [
+const PHASE_LABELS: [(Phase, &str); 6] = [
     (Phase::Waiting, "waiting"),
     (Phase::Starting, "starting"),
     (Phase::Serving, "serving"),
@@ -18,8 +19,7 @@ const PHASES: [(Phase, &str); 6] = [
     (Phase::Leaving, "leaving"),
 ];
 
-/// Every state of a member with its word.
-const STATUSES: [(Status, &str); 5] = [
+const STATUS_LABELS: [(Status, &str); 5] = [
     (Status::Alive, "alive"),
     (Status::Leaving, "leaving"),
     (Status::Left, "left"),
@@ -27,61 +27,77 @@ const STATUSES: [(Status, &str); 5] = [
     (Status::Unknown, "unknown"),
 ];
 
-/// The whole exposition.
+/// Renders the body of `/metrics`.
 pub fn text(snapshot: &Snapshot) -> String {
     let Snapshot { health, state, counters } = snapshot;
-    let mut page = Page(String::new());
-    page.gauge("live", "Whether the liveness probe succeeds.", u64::from(health.live.is_ok()));
-    page.gauge("ready", "Whether the readiness probe succeeds.", u64::from(health.ready.is_ok()));
-    page.counter("dkron_starts_total", "Starts of dkron.", counters.starts);
-    page.counter("dkron_deaths_total", "Ends of dkron that nobody asked for.", counters.deaths);
-    page.counter("orphans_reaped_total", "Processes without a parent that were reaped.", counters.orphans);
-    page.counter("stall_cures_total", "Restarts of dkron to cure a stalled bootstrap.", counters.stall_cures);
-    page.counter("zombie_restarts_total", "Restarts of dkron that others did not find.", counters.zombie_restarts);
-    page.family("hand_overs_total", "counter", "Attempts to give leadership away.");
-    page.sample("hand_overs_total", &[("outcome", "ok")], counters.hand_overs);
-    page.sample("hand_overs_total", &[("outcome", "failed")], counters.hand_overs_failed);
-    page.counter("leaves_total", "Times that dkron left its cluster when it was told to.", counters.leaves);
+    let mut encoder = Encoder::default();
+    encoder.gauge("live", "Whether the liveness probe succeeds.", u64::from(health.live.is_ok()));
+    encoder.gauge("ready", "Whether the readiness probe succeeds.", u64::from(health.ready.is_ok()));
+    encoder.counters(counters);
     if let Some(state) = state {
-        page.state(state);
+        encoder.server_state(state);
     }
-    page.0
+    encoder.output
 }
 
-/// The text so far.
-struct Page(String);
+#[derive(Default)]
+struct Encoder {
+    output: String,
+}
 
-impl Page {
-    fn state(&mut self, state: &State) {
-        self.family("info", "gauge", "Always 1; who this is.");
-        let names = [
+impl Encoder {
+    fn counters(&mut self, counters: &Counters) {
+        self.counter("dkron_starts_total", "Times that the wrapper started dkron.", counters.dkron_starts);
+        self.counter("dkron_deaths_total", "Times that dkron exited unexpectedly.", counters.unexpected_exits);
+        self.counter("orphans_reaped_total", "Orphaned processes that the wrapper reaped.", counters.orphans_reaped);
+        self.counter(
+            "stall_cures_total",
+            "Restarts of dkron to recover from a stalled bootstrap.",
+            counters.stall_restarts,
+        );
+        self.counter(
+            "zombie_restarts_total",
+            "Restarts of dkron because the other servers did not see it.",
+            counters.zombie_restarts,
+        );
+        self.family("hand_overs_total", "counter", "Leadership transfer requests, by outcome.");
+        self.sample("hand_overs_total", &[("outcome", "ok")], counters.transfers_accepted);
+        self.sample("hand_overs_total", &[("outcome", "failed")], counters.transfers_failed);
+        self.counter("leaves_total", "Times that dkron left the cluster at the wrapper's request.", counters.leaves);
+    }
+
+    fn server_state(&mut self, state: &State) {
+        self.family("info", "gauge", "Always 1. The labels identify this server and the wrapper's version.");
+        let labels = [
             ("version", &*state.version),
             ("namespace", &state.namespace),
             ("cluster", &state.cluster),
             ("pod", &state.pod),
             ("node", &state.node),
         ];
-        self.sample("info", &names, 1);
-        self.family("phase", "gauge", "1 for what the wrapper is doing, 0 for the rest.");
-        for (phase, word) in PHASES {
-            self.sample("phase", &[("phase", word)], u64::from(state.phase == phase));
+        self.sample("info", &labels, 1);
+        self.family("phase", "gauge", "1 for the wrapper's current phase, 0 for the other phases.");
+        for (phase, label) in PHASE_LABELS {
+            self.sample("phase", &[("phase", label)], u64::from(state.phase == phase));
         }
-        self.gauge("dkron_up", "Whether dkron's HTTP API answers.", u64::from(state.up));
-        self.gauge("leader_known", "Whether dkron names a leader.", u64::from(state.leader.is_some()));
-        self.gauge("leads", "Whether dkron leads.", u64::from(state.leads));
-        self.gauge("formed", "Whether this server has ever heard of a leader.", u64::from(state.formed));
+        self.gauge("dkron_up", "Whether dkron's HTTP API responds.", u64::from(state.up));
+        self.gauge("leader_known", "Whether dkron knows a leader.", u64::from(state.leader.is_some()));
+        self.gauge("leads", "Whether this server is the leader.", u64::from(state.leads));
+        self.gauge("formed", "Whether this server has ever known a leader.", u64::from(state.formed));
         if let Some(millis) = state.voter_for {
-            self.gauge("voter_seconds", "For how long it has been a voter that knows the leader.", millis / 1000);
+            self.gauge("voter_seconds", "How long this server has been a voter that knows the leader.", millis / 1000);
         }
-        if let Some(raft) = &state.raft {
-            self.family("raft_servers", "gauge", "Servers of the raft configuration.");
-            for (voter, word) in [(true, "true"), (false, "false")] {
-                self.sample("raft_servers", &[("voter", word)], count(raft, |server| server.voter == voter));
+        if let Some(servers) = &state.raft {
+            self.family("raft_servers", "gauge", "Servers in the Raft configuration, by whether they are voters.");
+            for (is_voter, label) in [(true, "true"), (false, "false")] {
+                let count = servers.iter().filter(|server| server.voter == is_voter).count();
+                self.sample("raft_servers", &[("voter", label)], count as u64);
             }
         }
-        self.family("serf_servers", "gauge", "Servers that dkron's serf knows.");
-        for (status, word) in STATUSES {
-            self.sample("serf_servers", &[("status", word)], count(&state.members, |member| member.status == status));
+        self.family("serf_servers", "gauge", "Servers in dkron's Serf member list, by status.");
+        for (status, label) in STATUS_LABELS {
+            let count = state.members.iter().filter(|member| member.status == status).count();
+            self.sample("serf_servers", &[("status", label)], count as u64);
         }
     }
 
@@ -95,21 +111,17 @@ impl Page {
         self.sample(name, &[], value);
     }
 
-    fn family(&mut self, name: &str, kind: &str, help: &str) {
-        // Writing to a string cannot fail.
-        let _ = writeln!(self.0, "# HELP {PREFIX}{name} {help}\n# TYPE {PREFIX}{name} {kind}");
+    fn family(&mut self, name: &str, metric_type: &str, help: &str) {
+        // Writing to a `String` cannot fail.
+        let _ = writeln!(self.output, "# HELP {NAME_PREFIX}{name} {help}\n# TYPE {NAME_PREFIX}{name} {metric_type}");
     }
 
     fn sample(&mut self, name: &str, labels: &[(&str, &str)], value: u64) {
-        // Rust writes quotes, backslashes and ends of line in a text as Prometheus reads them.
-        let labels: Vec<String> = labels.iter().map(|(label, word)| format!("{label}={word:?}")).collect();
+        // `Debug` escapes quotes, backslashes and newlines in the way that Prometheus expects.
+        let labels: Vec<String> = labels.iter().map(|(key, value)| format!("{key}={value:?}")).collect();
         let labels = if labels.is_empty() { String::new() } else { format!("{{{}}}", labels.join(",")) };
-        let _ = writeln!(self.0, "{PREFIX}{name}{labels} {value}");
+        let _ = writeln!(self.output, "{NAME_PREFIX}{name}{labels} {value}");
     }
-}
-
-fn count<T>(all: &[T], is: impl Fn(&T) -> bool) -> u64 {
-    all.iter().filter(|one| is(one)).count() as u64
 }
 
 #[cfg(test)]

@@ -1,14 +1,16 @@
-//! The wrapper's own port: what it tells the other wrappers, the probes of the container, metrics. It asks nobody: all answers come
-//! from a [`Board`](board::Board), so that they are there before dkron runs and while it hangs.
+//! The wrapper's HTTP server. It serves the state to other wrappers, the notices to the sidecar, the container's
+//! probes, and metrics.
 //!
-//! | module | what it is | may do I/O |
+//! Every response comes from the in-memory `SharedStatus`, so the server works before dkron starts and while it hangs.
+//!
+//! | module | purpose | I/O |
 //! | --- | --- | --- |
-//! | `board` | what there is to tell, always whole | no |
-//! | `answer` | a request and what there is to tell: the answer | no |
-//! | `metrics` | the same as text for Prometheus | no |
-//! | `serve` | connections | sockets |
+//! | `shared_status` | the data that is served | none |
+//! | `routes` | turns a request into a response | none |
+//! | `metrics` | renders the Prometheus metrics | none |
+//! | `listener` | accepts connections and enforces limits | sockets |
 
-pub mod answer;
 pub mod board;
+pub mod listener;
 pub mod metrics;
-pub mod serve;
+pub mod routes;

@@ -1,18 +1,19 @@
-//! The order of life: what the environment says, signals, and then the life of a server, or of anything else.
+//! The subcommands `run` and `dkron`. `run` installs the signal handlers, reads the environment, and enters the main
+//! loop that fits the container's role.
 //!
-//! | module | what it is |
+//! | module | purpose |
 //! | --- | --- |
-//! | `situation` | everything that is known before anything is started |
-//! | `events` | what the main loop waits for |
-//! | `server` | a server: asks the procedure and carries out what it wants |
-//! | `requests` | what takes time and is asked of dkron for the procedure |
-//! | `other` | an agent, or anything else: ends with its child |
+//! | `context` | the settings, command and configuration, read once at startup |
+//! | `events` | the queue on which a main loop waits |
+//! | `server` | the main loop for a dkron server |
+//! | `requests` | runs a server's slow actions in the background |
+//! | `non_server` | the main loop for an agent or any other command |
 
+mod context;
 mod events;
-mod other;
+mod non_server;
 mod requests;
 mod server;
-mod situation;
 
 use std::convert::Infallible;
 use std::ffi::OsString;
@@ -27,71 +28,80 @@ use super::log::warn;
 use super::signals;
 use super::state_machine::{Launch, Prepare};
 
-use events::{Event, Events};
-use situation::Situation;
+use context::RunContext;
+use events::{Event, EventQueue};
 
-/// Why this program ends without a child's code.
-pub struct Failure {
+/// An error that ends the wrapper with one of its own exit codes.
+pub struct FatalError {
     exit: Exit,
     message: String,
 }
 
-impl Failure {
-    /// For `map_err`: the code, and the error's own words.
-    fn with<E: Display>(exit: Exit) -> impl FnOnce(E) -> Self {
-        move |error| Self { exit, message: error.to_string() }
+impl FatalError {
+    fn new(exit: Exit, error: &dyn Display) -> Self {
+        Self { exit, message: error.to_string() }
+    }
+
+    /// Logs the error and returns its exit code.
+    fn report(self) -> Exit {
+        warn(self.message);
+        self.exit
     }
 }
 
-impl From<find::FindError> for Failure {
+impl From<find::FindError> for FatalError {
     fn from(error: find::FindError) -> Self {
         let exit = match error {
             find::FindError::NotExecutable(_) => Exit::NotExecutable,
-            find::FindError::NotFound(_) | find::FindError::NoDkron(_) => Exit::NotFound,
+            find::FindError::NotFound(_) | find::FindError::DkronNotFound(_) => Exit::NotFound,
         };
-        Self { exit, message: error.to_string() }
+        Self::new(exit, &error)
     }
 }
 
-impl From<child::StartError> for Failure {
+impl From<child::StartError> for FatalError {
     fn from(error: child::StartError) -> Self {
-        Self { exit: error.exit(), message: error.to_string() }
+        Self::new(error.exit(), &error)
     }
 }
 
-/// Runs the command `words`, or dkron with the arguments `words`, until it ends.
-pub fn run(find_dkron: bool, words: Vec<OsString>) -> Exit {
-    live(find_dkron, words).unwrap_or_else(|failure| {
-        warn(failure.message);
-        failure.exit
-    })
+/// Runs and supervises the command `args`. With `find_dkron`, `args` holds only the arguments for dkron.
+pub fn run(find_dkron: bool, args: Vec<OsString>) -> Exit {
+    supervise(find_dkron, args).unwrap_or_else(FatalError::report)
 }
 
-/// Becomes dkron with these words, which a shell has made: `run` had its text start this program in dkron's place.
-pub fn become_dkron(words: Vec<OsString>) -> Exit {
-    let start = || {
-        let situation = Situation::survey(false, words)?;
-        let told = std::env::var(LAUNCH).ok().and_then(|told| serde_json::from_str(&told).ok());
-        let launch = told.map(|(join, expect)| Launch { join, expect, disk: Prepare::Keep });
-        let mut prepared = launch.map_or_else(|| situation.prepared_as_it_is(), |launch| situation.prepared(&launch));
-        prepared.unset.push(LAUNCH.to_owned());
-        Err(child::exec(&situation.program, &prepared).into())
+/// Rewrites the dkron command `args`, and replaces this process with it. Returns only on failure.
+///
+/// In a command such as `sh -c 'dkron agent $FLAGS'`, the arguments are only known once the shell expands them. So
+/// `run` edits the script to start `dkron-ha-init dkron` in dkron's place, which ends up here.
+pub fn exec_dkron(args: Vec<OsString>) -> Exit {
+    let Err(error) = try_exec_dkron(args);
+    error.report()
+}
+
+fn try_exec_dkron(args: Vec<OsString>) -> Result<Infallible, FatalError> {
+    let context = RunContext::load(false, args)?;
+    // For a server, the supervising wrapper passes its start decision in an environment variable.
+    let decision = std::env::var(LAUNCH).ok().and_then(|json| serde_json::from_str(&json).ok());
+    let mut command = match decision {
+        Some((join, expect)) => context.server_command(&Launch { join, expect, disk: Prepare::Keep }),
+        None => context.non_server_command(),
     };
-    let Err(failure): Result<Infallible, Failure> = start();
-    warn(failure.message);
-    failure.exit
+    command.unset.push(LAUNCH.to_owned());
+    Err(child::exec(&context.program, &command).into())
 }
 
-fn live(find_dkron: bool, words: Vec<OsString>) -> Result<Exit, Failure> {
-    let events = Events::new();
-    catch_signals(events.sender()).map_err(Failure::with(Exit::System))?;
-    let situation = Situation::survey(find_dkron, words)?;
-    situation.tell();
-    if situation.is_server_of_a_cluster() { server::run(&situation, events) } else { other::run(&situation, &events) }
+fn supervise(find_dkron: bool, args: Vec<OsString>) -> Result<Exit, FatalError> {
+    let events = EventQueue::new();
+    set_up_init_process(events.sender()).map_err(|error| FatalError::new(Exit::SystemError, &error))?;
+    let context = RunContext::load(find_dkron, args)?;
+    context.log_service_links();
+    if context.is_managed_server() { server::run(&context, events) } else { non_server::run(&context, &events) }
 }
 
-fn catch_signals(sender: Sender<Event>) -> std::io::Result<()> {
-    // A receiver that is gone means that the program is ending.
+/// Takes on the duties of an init process: receiving signals and adopting orphans.
+fn set_up_init_process(sender: Sender<Event>) -> std::io::Result<()> {
+    // Sending only fails while the wrapper is exiting.
     signals::listen(move |caught| drop(sender.send(Event::Signal(caught))))?;
     child::adopt_orphans()
 }

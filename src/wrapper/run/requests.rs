@@ -1,5 +1,6 @@
-//! What takes time and is asked of dkron for the procedure: each on a thread of its own, answered by an input. Where no thread can be had
-//! there is no answer, and the procedure asks again.
+//! Runs the slow actions of a server's state machine, each on its own thread, and delivers the results as inputs.
+//!
+//! If a thread cannot be spawned, no result is delivered, and the state machine repeats the action later.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -10,103 +11,108 @@ use crate::common::clock;
 use crate::common::moment::Moment;
 use crate::common::protocol::state::Name;
 use crate::wrapper::command::generation;
-use crate::wrapper::dkron::own::OwnDkron;
-use crate::wrapper::dkron::{hand_over, log_position, raft_table};
+use crate::wrapper::dkron::local::LocalDkron;
+use crate::wrapper::dkron::{hand_over, log_position, raft_output};
+use crate::wrapper::dkron_cli::{self, Output};
+use crate::wrapper::polling::InputSender;
 use crate::wrapper::state_machine::{Generation, Input, Outcome, PROBE_TIMEOUT};
 use crate::wrapper::threads;
-use crate::wrapper::tools::{self, Output};
 
-/// dkron itself gives up 11 s after it began to leave; the procedure waits for 15.
-const LEAVE: Duration = Duration::from_secs(15);
+/// Longer than the 11 s after which dkron itself gives up on leaving.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// dkron asks every other server for its jobs before it answers.
-const BUSY: Duration = Duration::from_secs(5);
+/// dkron queries every other server for its running jobs before it responds to `/v1/busy`.
+const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The follower answers at once or not at all.
-const HAND_OVER: Duration = Duration::from_secs(1);
+/// A follower responds to a leadership transfer request immediately or not at all.
+const TRANSFER_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Raft answers within milliseconds, unless it is writing to a slow disk.
+/// Raft responds within milliseconds, unless it is writing to a slow disk.
 const LOG_POSITION_TIMEOUT: Duration = Duration::from_millis(400);
 
-/// Whom requests are sent to and who hears of the answers.
 pub struct Requests {
-    own: Arc<OwnDkron>,
+    dkron: Arc<LocalDkron>,
+    /// The node name of the local dkron.
     node: Name,
-    tell: Arc<dyn Fn(Input) + Send + Sync>,
+    send_input: InputSender,
 }
 
 impl Requests {
-    /// Requests to the own dkron, whose node name is `node`.
-    pub fn new(own: Arc<OwnDkron>, node: Name, tell: Arc<dyn Fn(Input) + Send + Sync>) -> Self {
-        Self { own, node, tell }
+    pub fn new(dkron: Arc<LocalDkron>, node: Name, send_input: InputSender) -> Self {
+        Self { dkron, node, send_input }
     }
 
     /// Reads the log positions of these Raft servers, one after another.
-    pub fn read_logs(&self, servers: Vec<SocketAddr>) {
+    pub fn read_log_positions(&self, servers: Vec<SocketAddr>) {
         let read = |server| log_position::read(server, LOG_POSITION_TIMEOUT).ok();
-        self.ask(move || Input::Logs(servers.into_iter().filter_map(read).collect()));
+        self.spawn(move || Input::Logs(servers.into_iter().filter_map(read).collect()));
     }
 
-    /// Asks the follower at `to` to lead.
-    pub fn hand_over(&self, to: SocketAddr) {
-        self.ask(move || Input::HandedOver(to, hand_over::hand_over(to, HAND_OVER)));
+    /// Asks the follower at `target` to become the leader.
+    pub fn transfer_leadership(&self, target: SocketAddr) {
+        self.spawn(move || Input::HandedOver(target, hand_over::hand_over(target, TRANSFER_REQUEST_TIMEOUT)));
     }
 
-    /// Makes the own dkron leave its cluster.
+    /// Makes the local dkron leave the cluster.
     pub fn leave(&self) {
-        let own = Arc::clone(&self.own);
-        self.ask(move || Input::Left(own.leave(LEAVE)));
+        let dkron = Arc::clone(&self.dkron);
+        self.spawn(move || Input::Left(dkron.leave(LEAVE_TIMEOUT)));
     }
 
-    /// Counts the runs that concern this server.
-    pub fn busy(&self, led_until: Moment) {
-        let (own, node) = (Arc::clone(&self.own), Name::clone(&self.node));
+    /// Counts the runs that execute on this server, and those that were dispatched until `led_until`.
+    pub fn count_runs(&self, led_until: Moment) {
+        let dkron = Arc::clone(&self.dkron);
+        let node = Name::clone(&self.node);
+        // dkron reports wall-clock times, while `Moment` is monotonic.
         let age = clock::now().at.since(led_until);
         let led_until = SystemTime::now() - age;
-        self.ask(move || Input::Busy(own.busy(&node, led_until, BUSY)));
+        self.spawn(move || Input::Busy(dkron.count_runs(&node, led_until, BUSY_TIMEOUT)));
     }
 
-    /// Sends one liveness probe.
+    /// Sends one liveness probe to the local dkron.
     pub fn probe(&self) {
-        let own = Arc::clone(&self.own);
-        self.ask(move || Input::Probed { timed_out: own.probe_times_out(PROBE_TIMEOUT) });
+        let dkron = Arc::clone(&self.dkron);
+        self.spawn(move || Input::Probed { timed_out: dkron.probe_times_out(PROBE_TIMEOUT) });
     }
 
-    /// Asks the server at `at` for its raft configuration, by this `dkron`.
-    pub fn list_raft(&self, dkron: Option<PathBuf>, at: SocketAddr) {
-        self.ask(move || {
-            let output = call(dkron.as_deref(), &["raft", "list-peers", "--rpc-addr", &at.to_string()]);
-            Input::Raft(at, output.and_then(|output| raft_table::listed(output.exit.code(), &output.out, &output.err)))
+    /// Reads the Raft configuration of the server at `server`.
+    pub fn list_peers(&self, executable: Option<PathBuf>, server: SocketAddr) {
+        self.spawn(move || {
+            let args = ["raft", "list-peers", "--rpc-addr", &server.to_string()];
+            let result = run_dkron(executable.as_deref(), &args)
+                .and_then(|output| raft_output::parse_list_peers(output.exit.code(), &output.stdout, &output.stderr));
+            Input::Raft(server, result)
         });
     }
 
-    /// Has the leader at `at` take a server out of raft.
-    pub fn remove_peer(&self, dkron: Option<PathBuf>, at: SocketAddr, id: Name) {
-        self.ask(move || {
-            let words = ["raft", "remove-peer", "--rpc-addr", &at.to_string(), "--peer-id", &id];
-            let output = call(dkron.as_deref(), &words);
-            Input::Removed(id, output.and_then(|output| raft_table::removed(output.exit.code(), &output.err)))
+    /// Asks the leader to remove the server `id` from the Raft configuration.
+    pub fn remove_peer(&self, executable: Option<PathBuf>, leader: SocketAddr, id: Name) {
+        self.spawn(move || {
+            let args = ["raft", "remove-peer", "--rpc-addr", &leader.to_string(), "--peer-id", &id];
+            let result = run_dkron(executable.as_deref(), &args)
+                .and_then(|output| raft_output::parse_remove_peer(output.exit.code(), &output.stderr));
+            Input::Removed(id, result)
         });
     }
 
-    /// Asks which dkron this is.
-    pub fn generation(&self, dkron: Option<PathBuf>) {
-        self.ask(move || generation_of(dkron.as_deref()).map_or(Input::Tick, Input::Generation));
+    /// Detects dkron's major version in the background.
+    pub fn detect_version(&self, executable: Option<PathBuf>) {
+        self.spawn(move || read_dkron_version(executable.as_deref()).map_or(Input::Tick, Input::Generation));
     }
 
-    fn ask(&self, question: impl FnOnce() -> Input + Send + 'static) {
-        let tell = Arc::clone(&self.tell);
-        drop(threads::begin("request", Box::new(move || tell(question()))));
+    fn spawn(&self, request: impl FnOnce() -> Input + Send + 'static) {
+        let send_input = Arc::clone(&self.send_input);
+        drop(threads::spawn_detached("request", Box::new(move || send_input(request()))));
     }
 }
 
-/// How this dkron deals with addresses, if it can be asked: that takes as long as a start.
-pub fn generation_of(dkron: Option<&Path>) -> Option<Generation> {
-    let output = call(dkron, &["version"]).ok()?;
-    Some(generation(&(output.out + &output.err)))
+/// Runs `dkron version`, which blocks for about as long as dkron takes to start. Returns `None` if it cannot be run.
+pub fn read_dkron_version(executable: Option<&Path>) -> Option<Generation> {
+    let output = run_dkron(executable, &["version"]).ok()?;
+    Some(generation(&(output.stdout + &output.stderr)))
 }
 
-fn call(dkron: Option<&Path>, words: &[&str]) -> Outcome<Output> {
-    let dkron = dkron.ok_or("no dkron program is known to ask with")?;
-    tools::call(dkron, words).map_err(|error| error.to_string().into())
+fn run_dkron(executable: Option<&Path>, args: &[&str]) -> Outcome<Output> {
+    let executable = executable.ok_or("the dkron executable was not found")?;
+    dkron_cli::run(executable, args).map_err(|error| error.to_string().into())
 }

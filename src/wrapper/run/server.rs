@@ -1,15 +1,15 @@
-//! The life of a server: the procedure decides, this carries out.
+//! The main loop for a dkron server. It feeds events to the state machine, and carries out the resulting actions.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal};
 
-use super::Failure;
-use super::events::{Event, Events};
+use super::FatalError;
+use super::context::RunContext;
+use super::events::{Event, EventQueue};
 use super::requests::Requests;
-use super::situation::Situation;
 use crate::common::clock;
 use crate::common::dkron_args::is_dkron;
 use crate::common::protocol::desired_file::DesiredFile;
@@ -17,267 +17,284 @@ use crate::common::protocol::notices::Notices;
 use crate::common::protocol::state::{Disk, Name};
 use crate::wrapper::child;
 use crate::wrapper::disk::DataDir;
-use crate::wrapper::dkron::own::OwnDkron;
+use crate::wrapper::dkron::local::LocalDkron;
 use crate::wrapper::exit::Exit;
-use crate::wrapper::http_server::board::{Board, Counters, Snapshot};
-use crate::wrapper::http_server::serve::Port;
-use crate::wrapper::log::{line, warn};
+use crate::wrapper::http_server::board::{Counters, SharedStatus, Snapshot};
+use crate::wrapper::http_server::listener::Listener;
+use crate::wrapper::log::{info, warn};
 use crate::wrapper::notices;
+use crate::wrapper::polling::Poller;
 use crate::wrapper::process_tree;
 use crate::wrapper::report;
-use crate::wrapper::signals::{self, Caught};
+use crate::wrapper::signals::{self, CaughtSignal};
 use crate::wrapper::state_machine::{
     Action, Cure, EVENT_RESERVE, Input, Launch, Prepare, Procedure, Reason, TERMINATED,
 };
-use crate::wrapper::watch::Watch;
 
-/// Lives as a server of a cluster until dkron is gone for good.
-pub fn run(situation: &Situation, events: Events) -> Result<Exit, Failure> {
-    let disk = situation.data_dir();
-    let procedure = Procedure::new(situation.me(disk.as_ref()));
-    let mut server = Server::begin(situation, disk, procedure, events)?;
-    server.step(Input::Tick)?;
-    while server.over.is_none() {
-        server.wait()?;
+/// Supervises a dkron server until it has exited and will not be restarted.
+pub fn run(context: &RunContext, events: EventQueue) -> Result<Exit, FatalError> {
+    let data_dir = context.data_dir();
+    let state_machine = Procedure::new(context.server_config(data_dir.as_ref()));
+    let mut supervisor = Supervisor::new(context, data_dir, state_machine, events)?;
+    supervisor.step(Input::Tick)?;
+    while supervisor.final_exit.is_none() {
+        supervisor.run_iteration()?;
     }
-    server.board.wait_until_notices_are_read(EVENT_RESERVE);
-    Ok(server.over.unwrap_or(Exit::System))
+    supervisor.status.wait_until_notices_are_read(EVENT_RESERVE);
+    Ok(supervisor.final_exit.unwrap_or(Exit::SystemError))
 }
 
-/// Serves the wrapper's port; that it cannot be had is worth a line, and never dkron's life.
-pub fn serve_port(situation: &Situation, board: Arc<Board>) {
-    let port = situation.settings.wrapper_port;
-    match Port::bind(port).and_then(|bound| bound.serve(board)) {
-        Ok(()) => line(format_args!("state and probes are served on port {port}")),
-        Err(error) => warn(format_args!("no state and no probes on port {port}: {error}")),
+/// Starts the wrapper's HTTP server. A failure is only logged, because it must not keep dkron from running.
+pub fn start_http_server(context: &RunContext, status: Arc<SharedStatus>) {
+    let port = context.settings.wrapper_port;
+    match Listener::bind(port).and_then(|listener| listener.serve(status)) {
+        Ok(()) => info(format_args!("serving state and probes on port {port}")),
+        Err(error) => warn(format_args!(
+            "cannot serve state and probes on port {port}: {error}; check whether another process uses the port"
+        )),
     }
 }
 
-struct Server<'a> {
-    situation: &'a Situation,
-    events: Events,
-    procedure: Procedure,
-    disk: Option<DataDir>,
-    desired: Option<DesiredFile>,
-    board: Arc<Board>,
+struct Supervisor<'a> {
+    context: &'a RunContext,
+    events: EventQueue,
+    state_machine: Procedure,
+    data_dir: Option<DataDir>,
+    desired_file: Option<DesiredFile>,
+    status: Arc<SharedStatus>,
     counters: Counters,
     notices: Notices,
-    watch: Watch,
+    poller: Poller,
     requests: Requests,
     child: Option<Pid>,
-    /// dkron's version is still to be asked for: the answer takes as long as a start, and a first start does not need it.
-    asks_generation: bool,
-    /// How the last child ended.
-    ended: Option<Exit>,
-    /// The first signal that asked for an end.
-    stopped_by: Option<Signal>,
-    over: Option<Exit>,
+    /// dkron's version has yet to be detected. That is slow, and a start with an empty disk does not depend on the
+    /// version, so the detection is deferred until after that start.
+    needs_version_check: bool,
+    /// How the most recent child exited.
+    last_child_exit: Option<Exit>,
+    /// The first signal that requested a shutdown.
+    shutdown_signal: Option<Signal>,
+    /// Set when the wrapper should exit.
+    final_exit: Option<Exit>,
 }
 
-impl<'a> Server<'a> {
-    fn begin(
-        situation: &'a Situation,
-        disk: Option<DataDir>,
-        procedure: Procedure,
-        events: Events,
-    ) -> Result<Self, Failure> {
+impl<'a> Supervisor<'a> {
+    /// Creates the supervisor, starts the HTTP server and reads `desired.json`.
+    fn new(
+        context: &'a RunContext,
+        data_dir: Option<DataDir>,
+        state_machine: Procedure,
+        events: EventQueue,
+    ) -> Result<Self, FatalError> {
         let now = clock::now();
-        let asks_generation = procedure.state(now).disk == Disk::Empty;
+        let state = state_machine.state(now);
+        let needs_version_check = state.disk == Disk::Empty;
+        let node = Name::clone(&state.node);
         let counters = Counters::default();
-        let state = procedure.state(now);
         let notices = Notices::new(Name::clone(&state.namespace), Name::clone(&state.pod), now.at);
-        let snapshot = Snapshot { health: procedure.health(), state: Some(state), counters };
-        let board = Arc::new(Board::new(snapshot));
-        board.note(&notices);
-        // Before anybody else is asked: all of them may ask at the same moment.
-        serve_port(situation, Arc::clone(&board));
-        let dkron = Arc::new(OwnDkron::new(
-            situation.http_port(),
-            situation.settings.pod_ip,
-            situation.settings.door.as_deref(),
-        ));
-        let tell = events.teller();
-        let watch = Watch::new(situation.ports(), Arc::clone(&dkron), Arc::clone(&board), Arc::clone(&tell));
-        let node = procedure.state(now).node;
-        let mut server = Self {
-            situation,
-            procedure,
-            disk,
-            desired: situation.desired(),
-            board,
+        let snapshot = Snapshot { health: state_machine.health(), state: Some(state), counters };
+        let status = Arc::new(SharedStatus::new(snapshot));
+        status.set_notices(&notices);
+        // Serve before polling any peer, because all servers may start and poll each other at the same moment.
+        start_http_server(context, Arc::clone(&status));
+
+        let settings = &context.settings;
+        let dkron = Arc::new(LocalDkron::new(context.http_port(), settings.pod_ip, settings.door.as_deref()));
+        let send_input = events.input_sender();
+        let poller = Poller::new(context.ports(), Arc::clone(&dkron), Arc::clone(&status), Arc::clone(&send_input));
+        let mut supervisor = Self {
+            context,
+            state_machine,
+            data_dir,
+            desired_file: context.desired_file(),
+            status,
             counters,
             notices,
-            watch,
-            requests: Requests::new(dkron, node, tell),
+            poller,
+            requests: Requests::new(dkron, node, send_input),
             events,
             child: None,
-            asks_generation,
-            ended: None,
-            stopped_by: None,
-            over: None,
+            needs_version_check,
+            last_child_exit: None,
+            shutdown_signal: None,
+            final_exit: None,
         };
-        server.read_desired()?;
-        Ok(server)
+        supervisor.read_desired_file()?;
+        Ok(supervisor)
     }
 
-    /// Waits for one event, or until something is due.
-    fn wait(&mut self) -> Result<(), Failure> {
+    /// Starts the polls that are due and handles one event or tick. Then checks the sources that send no events.
+    fn run_iteration(&mut self) -> Result<(), FatalError> {
         let now = clock::now();
-        let look = self.watch.look(self.procedure.peers(), self.procedure.pace());
-        match self.events.next(look.min(self.procedure.next(now).since(now.at))) {
+        let until_next_poll = self.poller.poll_due(self.state_machine.peers(), self.state_machine.pace());
+        let until_next_tick = self.state_machine.next(now).since(now.at);
+        match self.events.next(until_next_poll.min(until_next_tick)) {
             None => self.step(Input::Tick)?,
-            Some(Event::Input(input)) => self.step(input)?,
-            Some(Event::Signal(caught)) => self.signal(caught)?,
-            // Those of agents.
-            Some(Event::Agent(_)) => {}
+            Some(Event::ServerInput(input)) => self.step(input)?,
+            Some(Event::Signal(caught)) => self.handle_signal(caught)?,
+            Some(Event::AgentInput(_)) => {}
         }
         self.reap()?;
-        if let Some(pod) = self.board.asked_by() {
+        if let Some(pod) = self.status.take_caller() {
             self.step(Input::SeenBy(pod))?;
         }
-        self.read_desired()
+        self.read_desired_file()
     }
 
-    fn step(&mut self, input: Input) -> Result<(), Failure> {
-        self.count(&input);
-        let wanted = self.procedure.step(clock::now(), input);
-        // What is decided is shown before it is done: of two that ask each other, one hears it in any case.
-        self.show();
-        wanted.into_iter().try_for_each(|action| self.carry_out(action))
+    /// Feeds `input` to the state machine and carries out its actions.
+    fn step(&mut self, input: Input) -> Result<(), FatalError> {
+        self.count_request_result(&input);
+        let actions = self.state_machine.step(clock::now(), input);
+        // Publish a decision before acting on it. If two servers decide at the same time and then poll each other, at
+        // least one of them sees the other's decision.
+        self.publish_snapshot();
+        actions.into_iter().try_for_each(|action| self.execute(action))
     }
 
-    fn show(&self) {
+    fn publish_snapshot(&self) {
         let now = clock::now();
-        let (health, state) = (self.procedure.health(), Some(self.procedure.state(now)));
-        self.board.show(Snapshot { health, state, counters: self.counters });
+        let health = self.state_machine.health();
+        let state = Some(self.state_machine.state(now));
+        self.status.set_snapshot(Snapshot { health, state, counters: self.counters });
     }
 
-    fn read_desired(&mut self) -> Result<(), Failure> {
-        let Some(file) = &mut self.desired else { return Ok(()) };
+    fn read_desired_file(&mut self) -> Result<(), FatalError> {
+        let Some(file) = &mut self.desired_file else { return Ok(()) };
         match file.look(clock::now().at) {
             Ok(None) => Ok(()),
-            Ok(Some((desired, written))) => self.step(Input::Desired(desired, written)),
-            Err(why) => {
-                warn(format_args!("{} {why}", self.situation.settings.desired.display()));
+            Ok(Some((desired, written_at))) => self.step(Input::Desired(desired, written_at)),
+            Err(error) => {
+                warn(format_args!("{} {error}", self.context.settings.desired.display()));
                 Ok(())
             }
         }
     }
 
-    fn carry_out(&mut self, action: Action) -> Result<(), Failure> {
+    fn execute(&mut self, action: Action) -> Result<(), FatalError> {
         match action {
-            Action::Start(launch) => return self.start(&launch),
-            Action::Term => process_tree::tell_dkron(self.child, Signal::TERM),
-            Action::Kill => process_tree::tell_dkron(self.child, Signal::KILL),
-            Action::EndPlugins => process_tree::end_orphaned_plugins(),
-            Action::ListRaft(at) => self.requests.list_raft(self.dkron(), at),
-            Action::RemovePeer { at, id } => self.requests.remove_peer(self.dkron(), at, id),
-            Action::ReadLogs(servers) => self.requests.read_logs(servers),
-            Action::HandOver(to) => self.requests.hand_over(to),
+            Action::Start(launch) => return self.start_dkron(&launch),
+            Action::Term => process_tree::signal_dkron(self.child, Signal::TERM),
+            Action::Kill => process_tree::signal_dkron(self.child, Signal::KILL),
+            Action::EndPlugins => process_tree::kill_orphaned_plugins(),
+            Action::ListRaft(server) => self.requests.list_peers(self.dkron_executable(), server),
+            Action::RemovePeer { at: leader, id } => self.requests.remove_peer(self.dkron_executable(), leader, id),
+            Action::ReadLogs(servers) => self.requests.read_log_positions(servers),
+            Action::HandOver(target) => self.requests.transfer_leadership(target),
             Action::Leave => self.requests.leave(),
-            Action::AskBusy { led_until } => self.requests.busy(led_until),
+            Action::AskBusy { led_until } => self.requests.count_runs(led_until),
             Action::Probe => self.requests.probe(),
             Action::Mark(marker) => {
-                if let Some(Err(error)) = self.disk.as_ref().map(|disk| disk.mark(&marker)) {
-                    warn(format_args!("the marker beside the raft state could not be written: {error}"));
+                if let Some(data_dir) = &self.data_dir
+                    && let Err(error) = data_dir.write_marker(&marker)
+                {
+                    warn(format_args!(
+                        "cannot write the marker file: {error}; check whether the data volume is full or read-only"
+                    ));
                 }
             }
             Action::Look => {
-                // The look is to begin later than what asked for it, by a clock of milliseconds.
+                // The polls must have a later timestamp than the decision that requested them, and timestamps have a
+                // resolution of one millisecond.
                 std::thread::sleep(Duration::from_millis(1));
-                self.watch.look_at_all(self.procedure.peers());
+                self.poller.poll_all_now(self.state_machine.peers());
             }
-            Action::Say(reason) => self.say(&reason),
-            Action::Exit(code) => self.over = Some(self.exit(code)),
+            Action::Say(reason) => self.report_reason(&reason),
+            Action::Exit(code) => self.final_exit = Some(self.resolve_exit(code)),
         }
         Ok(())
     }
 
-    fn say(&mut self, reason: &Reason) {
+    /// Updates the metrics and notices for `reason`, and logs it.
+    fn report_reason(&mut self, reason: &Reason) {
         match reason {
-            Reason::Cured(Cure::Empty) => self.counters.stall_cures += 1,
+            Reason::Cured(Cure::Empty) => self.counters.stall_restarts += 1,
             Reason::Cured(Cure::Unseen) => self.counters.zombie_restarts += 1,
-            Reason::Died(..) | Reason::DiesAlways(_) => self.counters.deaths += 1,
+            Reason::Died(..) | Reason::DiesAlways(_) => self.counters.unexpected_exits += 1,
             _ => {}
         }
         if self.notices.hear(reason, clock::now().at) {
-            self.board.note(&self.notices);
+            self.status.set_notices(&self.notices);
         }
-        if notices::sort(reason).is_some_and(|sort| sort.warning) { warn(reason) } else { line(reason) }
+        let is_warning = notices::sort(reason).is_some_and(|kind| kind.warning);
+        if is_warning { warn(reason) } else { info(reason) }
     }
 
-    /// Counts what the own dkron answered.
-    fn count(&mut self, input: &Input) {
+    /// Updates the metrics for the result of a leadership transfer or a leave.
+    fn count_request_result(&mut self, input: &Input) {
         match input {
-            Input::HandedOver(_, Ok(())) => self.counters.hand_overs += 1,
-            Input::HandedOver(_, Err(_)) => self.counters.hand_overs_failed += 1,
+            Input::HandedOver(_, Ok(())) => self.counters.transfers_accepted += 1,
+            Input::HandedOver(_, Err(_)) => self.counters.transfers_failed += 1,
             Input::Left(Ok(())) => self.counters.leaves += 1,
             _ => {}
         }
     }
 
-    fn start(&mut self, launch: &Launch) -> Result<(), Failure> {
-        let prepared = match &launch.disk {
-            Prepare::Keep => Ok(()),
-            Prepare::MoveAside => self.disk.as_ref().map_or(Ok(()), DataDir::move_aside),
-            Prepare::Recover(servers) => self.disk.as_ref().map_or(Ok(()), |disk| disk.write_peers_json(servers)),
+    fn start_dkron(&mut self, launch: &Launch) -> Result<(), FatalError> {
+        let prepared = match (&self.data_dir, &launch.disk) {
+            (None, _) | (_, Prepare::Keep) => Ok(()),
+            (Some(data_dir), Prepare::MoveAside) => data_dir.move_raft_state_aside(),
+            (Some(data_dir), Prepare::Recover(servers)) => data_dir.write_peers_json(servers),
         };
         if let Err(error) = prepared {
-            warn(format_args!("the raft directory could not be prepared: {error}"));
+            warn(format_args!(
+                "cannot prepare the Raft directory: {error}; check whether the data volume is full or read-only"
+            ));
         }
-        self.child = Some(child::start(&self.situation.program, &self.situation.prepared(launch))?);
-        self.counters.starts += 1;
-        self.watch.look_at_dkron();
-        if std::mem::take(&mut self.asks_generation) {
-            self.requests.generation(self.dkron());
+        self.child = Some(child::start(&self.context.program, &self.context.server_command(launch))?);
+        self.counters.dkron_starts += 1;
+        self.poller.poll_local_now();
+        if std::mem::take(&mut self.needs_version_check) {
+            self.requests.detect_version(self.dkron_executable());
         }
         Ok(())
     }
 
-    /// dkron's program. Where a script hides its place, the running one shows it.
-    fn dkron(&self) -> Option<PathBuf> {
-        let running = || process_tree::program_of(process_tree::dkron_of(self.child?));
-        let known = self.situation.dkron().map(Path::to_owned);
-        known.or_else(|| running().filter(|file| is_dkron(file.as_os_str())))
+    /// Returns the path of dkron. If a script hides that path, it is taken from the running process.
+    fn dkron_executable(&self) -> Option<PathBuf> {
+        if let Some(path) = self.context.dkron_executable() {
+            return Some(path.to_owned());
+        }
+        let running = process_tree::executable_path(process_tree::find_dkron(self.child?));
+        running.filter(|path| is_dkron(path.as_os_str()))
     }
 
-    fn signal(&mut self, caught: Caught) -> Result<(), Failure> {
+    fn handle_signal(&mut self, caught: CaughtSignal) -> Result<(), FatalError> {
         let (signal, reached_dkron) = match caught {
-            // All that have ended are reaped after each event.
-            Caught::Child => return Ok(()),
-            Caught::ForDkron(signal) => (signal, false),
-            Caught::FromTerminal(signal) => (signal, true),
+            // `run_iteration` reaps processes after every event.
+            CaughtSignal::Child => return Ok(()),
+            CaughtSignal::ForDkron(signal) => (signal, false),
+            CaughtSignal::FromTerminal(signal) => (signal, true),
         };
         match signal {
             Signal::TERM | Signal::INT => {
-                self.stopped_by.get_or_insert(signal);
+                self.shutdown_signal.get_or_insert(signal);
                 return self.step(Input::Stop);
             }
-            Signal::QUIT if self.child.is_none() => self.over = Some(Exit::Signal(signal.as_raw())),
-            _ if !reached_dkron => process_tree::tell_dkron(self.child, signal),
+            Signal::QUIT if self.child.is_none() => self.final_exit = Some(Exit::Signal(signal.as_raw())),
+            _ if !reached_dkron => process_tree::signal_dkron(self.child, signal),
             _ => {}
         }
         if reached_dkron {
-            signals::stop_with_group(signal);
+            signals::suspend_with_group(signal);
         }
         Ok(())
     }
 
-    fn reap(&mut self) -> Result<(), Failure> {
-        let Some(exit) = child::reap(&mut self.child, &mut self.counters.orphans) else { return Ok(()) };
-        self.ended = Some(exit);
+    fn reap(&mut self) -> Result<(), FatalError> {
+        let Some(exit) = child::reap(&mut self.child, &mut self.counters.orphans_reaped) else { return Ok(()) };
+        self.last_child_exit = Some(exit);
         self.step(Input::Ended(exit.code()))
     }
 
-    /// How this program ends when the procedure says so.
-    fn exit(&self, code: u8) -> Exit {
-        match (self.ended, self.stopped_by) {
+    /// Turns the state machine's exit code into the wrapper's exit status, and logs its cause.
+    fn resolve_exit(&self, code: u8) -> Exit {
+        match (self.last_child_exit, self.shutdown_signal) {
             (Some(exit), _) if exit.code() == code => {
-                report::end(exit, self.counters.orphans);
+                report::log_dkron_exit(exit, self.counters.orphans_reaped);
                 exit
             }
             (_, Some(signal)) if self.child.is_none() && code == TERMINATED => {
-                line(format_args!("ended by {} while dkron was not running", signals::name(signal)));
+                info(format_args!("exiting on {} while dkron is not running", signals::name(signal)));
                 Exit::Signal(signal.as_raw())
             }
             _ => Exit::Code(code),

@@ -1,4 +1,4 @@
-//! Questions to servers on loopback.
+//! Tests of the dkron API calls against mock servers.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -6,18 +6,18 @@ use std::time::Duration;
 
 use super::*;
 use crate::common::protocol::state::{Leader, Status};
-use crate::wrapper::dkron::loopback::{Loopback, follower, free_port, ip, member, server_tags};
-use crate::wrapper::dkron::own::OwnDkron;
+use crate::wrapper::dkron::local::LocalDkron;
+use crate::wrapper::dkron::mock_server::{Handler, MockServer, follower, free_port, ip, member_json, server_tags};
 use crate::wrapper::state_machine::Outcome;
 
-const SOON: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
-fn view_of(answers: fn(&str) -> Option<(u16, String)>) -> Told<DkronView> {
-    view(Loopback::at(1, 0, answers).address, Instant::now() + SOON, &mut drop)
+fn view_of(handler: Handler) -> Told<DkronView> {
+    fetch_view(MockServer::start(1, 0, handler).address, Instant::now() + TIMEOUT, &mut drop)
 }
 
 #[test]
-fn a_look_tells_leader_and_servers() {
+fn fetches_the_leader_and_the_servers() {
     let leader = Leader { name: "a-1".into(), rpc_addr: "127.0.0.3:6868".into() };
     let members =
         vec![Member::new("a-0".into(), ip(2), Status::Failed), Member::new("a-1".into(), ip(3), Status::Alive)];
@@ -25,7 +25,7 @@ fn a_look_tells_leader_and_servers() {
 }
 
 #[test]
-fn nobody_leads_where_dkron_says_so() {
+fn status_500_means_no_leader() {
     let leaderless = |line: &str| match line {
         "GET /v1/leader" => Some((500, "null".into())),
         "GET /v1/members" => Some((200, "[]".into())),
@@ -35,81 +35,82 @@ fn nobody_leads_where_dkron_says_so() {
 }
 
 #[test]
-fn who_is_named_once_while_dkron_starts_leads_nobody() {
-    static NAMED: AtomicBool = AtomicBool::new(false);
+fn ignores_a_leader_that_a_starting_dkron_names_only_once() {
+    static ALREADY_REQUESTED: AtomicBool = AtomicBool::new(false);
     let starting = |line: &str| match line {
-        "GET /v1/leader" if NAMED.swap(true, Ordering::Relaxed) => Some((500, "null".into())),
+        "GET /v1/leader" if ALREADY_REQUESTED.swap(true, Ordering::Relaxed) => Some((500, "null".into())),
         _ => follower(line),
     };
     assert!(matches!(view_of(starting), Told::Answer(DkronView { leader: None, .. })));
 }
 
 #[test]
-fn half_a_look_is_none() {
+fn an_incomplete_or_invalid_response_gives_no_view() {
     let no_members = |line: &str| if line.contains("members") { None } else { follower(line) };
-    assert_eq!(view_of(no_members), Told::Silence, "an empty list would say that no name is taken");
-    let half = |line: &str| if line.contains("members") { Some((200, "[".into())) } else { follower(line) };
-    assert_eq!(view_of(half), Told::Unreadable);
-    let stranger = |_: &str| Some((200, "<html></html>".into()));
-    assert_eq!(view_of(stranger), Told::Unreadable);
-    let refuses = |_: &str| Some((401, "null".into()));
-    assert_eq!(view_of(refuses), Told::Unreadable);
-    assert_eq!(view(SocketAddr::from((ip(1), free_port())), Instant::now() + SOON, &mut drop), Told::Nobody);
+    assert_eq!(view_of(no_members), Told::Silence, "an empty member list would wrongly mean that all names are free");
+    let truncated = |line: &str| if line.contains("members") { Some((200, "[".into())) } else { follower(line) };
+    assert_eq!(view_of(truncated), Told::Unreadable);
+    let not_dkron = |_: &str| Some((200, "<html></html>".into()));
+    assert_eq!(view_of(not_dkron), Told::Unreadable);
+    let unauthorized = |_: &str| Some((401, "null".into()));
+    assert_eq!(view_of(unauthorized), Told::Unreadable);
+    assert_eq!(fetch_view(SocketAddr::from((ip(1), free_port())), Instant::now() + TIMEOUT, &mut drop), Told::Nobody);
 }
 
 #[test]
-fn agents_by_the_thousand_are_no_servers_and_too_many_servers_refused() {
-    let many = |line: &str| {
-        let agent = member("agent", "10.0.0.1", "", 1);
-        let crowd = [member("a-0", "10.0.0.2", &server_tags("10.0.0.2"), 1), vec![agent; 20_000].join(",")].join(",");
-        if line.contains("members") { Some((200, format!("[{crowd}]"))) } else { follower(line) }
+fn accepts_thousands_of_agents_but_rejects_too_many_servers() {
+    let many_agents = |line: &str| {
+        let agent = member_json("agent", "10.0.0.1", "", 1);
+        let members =
+            [member_json("a-0", "10.0.0.2", &server_tags("10.0.0.2"), 1), vec![agent; 20_000].join(",")].join(",");
+        if line.contains("members") { Some((200, format!("[{members}]"))) } else { follower(line) }
     };
-    match view_of(many) {
+    match view_of(many_agents) {
         Told::Answer(view) => assert_eq!(view.members.len(), 1),
         other => panic!("{other:?}"),
     }
     let servers = |line: &str| {
-        let crowd = vec![member("a-0", "10.0.0.2", &server_tags("10.0.0.2"), 1); MOST_SERVERS + 1].join(",");
-        if line.contains("members") { Some((200, format!("[{crowd}]"))) } else { follower(line) }
+        let members = vec![member_json("a-0", "10.0.0.2", &server_tags("10.0.0.2"), 1); MAX_SERVERS + 1].join(",");
+        if line.contains("members") { Some((200, format!("[{members}]"))) } else { follower(line) }
     };
     assert_eq!(view_of(servers), Told::Unreadable);
 }
 
 #[test]
-fn the_own_dkron_is_asked_where_it_listens() {
+fn finds_the_local_dkron_on_loopback_or_the_pod_ip() {
     let port = free_port();
-    let own = OwnDkron::new(port, Some(ip(18)), None);
-    assert_eq!(own.view(SOON, &mut drop), None);
-    let server = Loopback::at(18, port, follower);
-    assert!(own.view(SOON, &mut drop).is_some_and(|view| view.leader.is_some()));
+    let dkron = LocalDkron::new(port, Some(ip(18)), None);
+    assert_eq!(dkron.fetch_view(TIMEOUT, &mut drop), None);
+    let server = MockServer::start(18, port, follower);
+    assert!(dkron.fetch_view(TIMEOUT, &mut drop).is_some_and(|view| view.leader.is_some()));
     let led_until = |nanos| UNIX_EPOCH + Duration::from_nanos(nanos);
-    assert_eq!(own.busy("a-0", led_until(9), SOON), Ok(Runs { dispatched: 3, local: 2 }));
-    assert_eq!(own.busy("a-9", led_until(8), SOON), Ok(Runs { dispatched: 2, local: 0 }));
-    assert_eq!(own.leave(SOON), Ok(()));
-    assert_eq!(server.asked().last().map(String::as_str), Some("POST /v1/leave"));
+    assert_eq!(dkron.count_runs("a-0", led_until(9), TIMEOUT), Ok(Runs { dispatched: 3, local: 2 }));
+    assert_eq!(dkron.count_runs("a-9", led_until(8), TIMEOUT), Ok(Runs { dispatched: 2, local: 0 }));
+    assert_eq!(dkron.leave(TIMEOUT), Ok(()));
+    assert_eq!(server.requests().last().map(String::as_str), Some("POST /v1/leave"));
     drop(server);
-    let _elsewhere = Loopback::at(1, port, |line| match line {
+    let _restarted = MockServer::start(1, port, |line| match line {
         "POST /v1/leave" => Some((500, "{}".into())),
         "GET /v1/busy" => Some((500, "[]".into())),
         line => follower(line),
     });
-    assert!(own.view(SOON, &mut drop).is_some(), "it was started anew with another address");
-    let failed: Outcome<()> = own.leave(SOON);
-    assert_eq!(failed, Err("dkron answers 500".into()));
-    assert_eq!(own.busy("a-0", led_until(9), SOON), Err("dkron answers 500".into()));
+    assert!(dkron.fetch_view(TIMEOUT, &mut drop).is_some(), "dkron was restarted on another address");
+    let failed: Outcome<()> = dkron.leave(TIMEOUT);
+    assert_eq!(failed, Err("dkron returned HTTP 500".into()));
+    assert_eq!(dkron.count_runs("a-0", led_until(9), TIMEOUT), Err("dkron returned HTTP 500".into()));
 }
 
 #[test]
 fn a_probe_times_out_only_at_an_open_port_that_stays_silent() {
     let port = free_port();
-    let own = OwnDkron::new(port, Some(ip(19)), Some("/no/sidecar".as_ref()));
-    assert!(!own.probe_times_out(SOON), "the port is closed");
-    let wants_credentials = Loopback::at(19, port, |_| Some((401, String::new())));
-    assert_eq!(own.view(SOON, &mut drop), None);
-    assert!(!own.probe_times_out(SOON));
-    assert_eq!(wants_credentials.asked(), ["GET /v1/leader"]);
+    let dkron = LocalDkron::new(port, Some(ip(19)), Some("/no/sidecar".as_ref()));
+    assert!(!dkron.probe_times_out(TIMEOUT), "the port is closed");
+    let wants_credentials = MockServer::start(19, port, |_| Some((401, String::new())));
+    assert_eq!(dkron.fetch_view(TIMEOUT, &mut drop), None);
+    assert!(!dkron.probe_times_out(TIMEOUT));
+    assert_eq!(wants_credentials.requests(), ["GET /v1/leader"]);
 
     let frozen = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
-    let own = OwnDkron::new(frozen.local_addr().expect("its address").port(), None, None);
-    assert!(own.probe_times_out(Duration::from_millis(200)));
+    let dkron = LocalDkron::new(frozen.local_addr().expect("its address").port(), None, None);
+    assert!(dkron.probe_times_out(Duration::from_millis(200)));
 }

@@ -1,86 +1,96 @@
-//! Servers on loopback that behave well and badly.
+//! Tests of the HTTP client against well-behaved and misbehaving servers on loopback.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::thread;
 
 use super::*;
-use crate::wrapper::http_server::answer::head_end;
+use crate::wrapper::http_server::routes::find_head_end;
 
-/// A server on loopback that reads one request and then does this.
-fn server(behave: impl FnOnce(TcpStream, Vec<u8>) + Send + 'static) -> SocketAddr {
+/// Starts a server that reads one request, and passes the connection and the request to `handle`.
+fn serve_once(handle: impl FnOnce(TcpStream, Vec<u8>) + Send + 'static) -> SocketAddr {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
     let address = listener.local_addr().expect("its address");
     thread::spawn(move || {
         let (mut stream, _) = listener.accept().expect("a connection");
-        let (mut request, mut part) = (Vec::new(), [0; 1024]);
-        while head_end(&request).is_none() {
-            let length = stream.read(&mut part).expect("a request");
-            request.extend_from_slice(&part[..length]);
+        let mut request = Vec::new();
+        let mut chunk = [0; 1024];
+        while find_head_end(&request).is_none() {
+            let length = stream.read(&mut chunk).expect("a request");
+            request.extend_from_slice(&chunk[..length]);
         }
-        behave(stream, request);
+        handle(stream, request);
     });
     address
 }
 
-fn soon() -> Instant {
+fn generous_deadline() -> Instant {
     Instant::now() + Duration::from_secs(20)
 }
 
 #[test]
-fn the_request_says_what_is_meant() {
+fn sends_the_method_path_and_headers() {
     for (method, line) in [(Method::Get, "GET /v1/x HTTP/1.1"), (Method::Post, "POST /v1/x HTTP/1.1")] {
-        let address = server(|mut stream, request| {
-            write!(stream, "HTTP/1.1 200 OK\r\n\r\n{}", String::from_utf8_lossy(&request)).expect("an answer");
+        let address = serve_once(|mut stream, request| {
+            write!(stream, "HTTP/1.1 200 OK\r\n\r\n{}", String::from_utf8_lossy(&request)).expect("a response");
         });
-        let (_, body) = ask(address, method, "/v1/x", soon()).expect("an answer");
-        let request = String::from_utf8(body).expect("text").to_lowercase();
-        assert_eq!(request.lines().next(), Some(&*line.to_lowercase()));
-        assert_eq!(request.contains("content-length: 0\r\n"), method == Method::Post, "{request}");
-        assert!(request.contains(&format!("host: {address}\r\n")), "{request}");
+        let response = request(address, method, "/v1/x", generous_deadline()).expect("a response");
+        let echoed = String::from_utf8(response.body).expect("text").to_lowercase();
+        assert_eq!(echoed.lines().next(), Some(&*line.to_lowercase()));
+        assert_eq!(echoed.contains("content-length: 0\r\n"), method == Method::Post, "{echoed}");
+        assert!(echoed.contains(&format!("host: {address}\r\n")), "{echoed}");
     }
 }
 
 #[test]
-fn who_is_there_is_told_by_how_it_failed() {
+fn classifies_refused_missing_and_invalid_responses() {
     let closed =
         TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|listener| listener.local_addr()).expect("a port");
-    let told_of = |address| told(ask(address, Method::Get, "/", soon()).map(|(status, _)| status));
-    assert_eq!(told_of(closed), Told::Nobody);
-    assert_eq!(told_of(server(|stream, _| drop(stream))), Told::Silence);
-    assert_eq!(told_of(server(|mut stream, _| drop(stream.write_all(b"220 mail\r\n")))), Told::Unreadable);
-    assert_eq!(told_of(server(|mut stream, _| drop(stream.write_all(b"HTTP/1.0 404 X\r\n\r\n")))), Told::Answer(404));
+    let status_of =
+        |address| classify(request(address, Method::Get, "/", generous_deadline()).map(|response| response.status));
+    assert_eq!(status_of(closed), Told::Nobody);
+    assert_eq!(status_of(serve_once(|stream, _| drop(stream))), Told::Silence);
+    assert_eq!(status_of(serve_once(|mut stream, _| drop(stream.write_all(b"220 mail\r\n")))), Told::Unreadable);
+    assert_eq!(
+        status_of(serve_once(|mut stream, _| drop(stream.write_all(b"HTTP/1.0 404 X\r\n\r\n")))),
+        Told::Answer(404)
+    );
 }
 
 #[test]
-fn a_server_that_hangs_or_never_ends_is_left() {
-    let hangs = server(|stream, _| {
+fn gives_up_on_a_hanging_or_endless_response() {
+    let hanging_server = serve_once(|stream, _| {
         thread::sleep(Duration::from_secs(5));
         drop(stream);
     });
-    let begun = Instant::now();
-    let error = ask(hangs, Method::Get, "/", begun + Duration::from_millis(200)).expect_err("no answer");
-    assert_eq!(told::<()>(Err(error)), Told::Silence);
-    assert!(begun.elapsed() >= Duration::from_millis(190), "{:?}", begun.elapsed());
-    assert!(begun.elapsed() < Duration::from_secs(4), "{:?}", begun.elapsed());
+    let started = Instant::now();
+    let error =
+        request(hanging_server, Method::Get, "/", started + Duration::from_millis(200)).expect_err("no response");
+    assert_eq!(classify::<()>(Err(error)), Told::Silence);
+    assert!(started.elapsed() >= Duration::from_millis(190), "{:?}", started.elapsed());
+    assert!(started.elapsed() < Duration::from_secs(4), "{:?}", started.elapsed());
 
-    let babbles = |mut stream: TcpStream, _| {
+    let endless_body = |mut stream: TcpStream, _| {
         let _ = stream.write_all(b"HTTP/1.0 200 OK\r\n\r\n");
         while stream.write_all(&[b'x'; 4096]).is_ok() {}
     };
-    let error = ask(server(babbles), Method::Get, "/", soon()).expect_err("too long");
+    let error = request(serve_once(endless_body), Method::Get, "/", generous_deadline()).expect_err("too long");
     assert_eq!(error.kind(), ErrorKind::InvalidData);
-    let endless = |mut stream: TcpStream, _| {
+    let endless_array = |mut stream: TcpStream, _| {
         let _ = stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n[1");
         while stream.write_all(b",1").is_ok() {}
     };
-    let (mut number, begun) = (0_u64, Instant::now());
-    let error = each(server(endless), "/", begun + Duration::from_millis(300), &mut |one: u64| {
-        number += one;
-        Ok(())
+    let mut sum = 0_u64;
+    let started = Instant::now();
+    let error =
+        stream_array(serve_once(endless_array), "/", started + Duration::from_millis(300), &mut |element: u64| {
+            sum += element;
+            Ok(())
+        });
+    assert_eq!(classify(error), Told::Silence);
+    assert!(sum > 0);
+    let stopped = stream_array::<u64>(serve_once(endless_array), "/", generous_deadline(), &mut |_| {
+        Err(io::Error::other("too many"))
     });
-    assert_eq!(told(error), Told::Silence);
-    assert!(number > 0);
-    let stopped = each::<u64>(server(endless), "/", soon(), &mut |_| Err(io::Error::other("too many")));
-    assert!(stopped.expect_err("what the taker says").to_string().contains("too many"));
+    assert!(stopped.expect_err("the callback's error").to_string().contains("too many"));
 }

@@ -1,20 +1,22 @@
-//! The text that Prometheus reads.
+//! Tests of the Prometheus output.
 
 use std::collections::BTreeSet;
 
 use super::*;
-use crate::wrapper::http_server::answer::tests::snapshot;
+use crate::wrapper::http_server::routes::tests::snapshot;
 
 #[test]
-fn every_sample_belongs_to_a_family_that_is_told_once_before_it() {
+fn every_sample_follows_a_single_declaration_of_its_family() {
     let page = text(&snapshot());
     assert!(page.ends_with('\n'));
-    let (mut family, mut families, mut samples) = (String::new(), BTreeSet::new(), BTreeSet::new());
+    let mut family = String::new();
+    let mut families = BTreeSet::new();
+    let mut samples = BTreeSet::new();
     let mut lines = page.lines();
     while let Some(line) = lines.next() {
         if let Some(help) = line.strip_prefix("# HELP ") {
-            let (name, words) = help.split_once(' ').expect("words");
-            assert!(name.starts_with("dkron_ha_wrapper_") && words.ends_with('.'), "{line}");
+            let (name, help_text) = help.split_once(' ').expect("a help text");
+            assert!(name.starts_with("dkron_ha_wrapper_") && help_text.ends_with('.'), "{line}");
             assert!(families.insert(name.to_owned()), "{name} twice");
             name.clone_into(&mut family);
             let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
@@ -30,7 +32,7 @@ fn every_sample_belongs_to_a_family_that_is_told_once_before_it() {
 }
 
 #[test]
-fn what_happened_and_how_it_is_are_counted() {
+fn renders_the_counters_and_the_state() {
     let mut snapshot = snapshot();
     let page = text(&snapshot);
     let expected = [

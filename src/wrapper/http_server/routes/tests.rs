@@ -1,4 +1,4 @@
-//! Requests and their answers.
+//! Tests of the routes, without sockets.
 
 use super::*;
 use crate::common::moment::Moment;
@@ -8,7 +8,7 @@ use crate::wrapper::agent::{Home, Seen};
 use crate::wrapper::http_server::board::{Counters, Snapshot};
 use crate::wrapper::state_machine::{Cure, Health, Reason};
 
-/// A server that follows and is ready.
+/// Returns the snapshot of a ready follower.
 pub fn snapshot() -> Snapshot {
     let member = |name: &str, host, status| Member::new(name.into(), [10, 0, 0, host].into(), status);
     let server = |id: &str, voter| Server { id: id.into(), address: "10.0.0.2:6868".into(), voter };
@@ -37,33 +37,38 @@ pub fn snapshot() -> Snapshot {
             raft: Some(vec![server("a-0", true), server("a-1", true), server("a-2", false)]),
             members: vec![member("a-0", 2, Status::Alive), member("a-1", 3, Status::Left)],
         }),
-        counters: Counters { starts: 2, deaths: 1, orphans: 7, hand_overs: 3, ..Counters::default() },
+        counters: Counters {
+            dkron_starts: 2,
+            unexpected_exits: 1,
+            orphans_reaped: 7,
+            transfers_accepted: 3,
+            ..Counters::default()
+        },
     }
 }
 
-/// What it has told people: nothing yet.
-fn notices() -> Notices {
+fn empty_notices() -> Notices {
     Notices::new("n".into(), "a-0".into(), Moment(1000))
 }
 
-/// Where that is shown.
-fn board(snapshot: Snapshot) -> Board {
-    let board = Board::new(snapshot);
-    board.note(&notices());
-    board.show_members(Some(Vec::new()));
-    board
+/// Returns a shared status with `snapshot`, no notices and an empty member list.
+fn status_with(snapshot: Snapshot) -> SharedStatus {
+    let status = SharedStatus::new(snapshot);
+    status.set_notices(&empty_notices());
+    status.set_members(Some(Vec::new()));
+    status
 }
 
-fn get(path: &str, snapshot: &Snapshot) -> Answer {
-    get_of(path, &board(snapshot.clone()))
+fn get(path: &str, snapshot: &Snapshot) -> Response {
+    get_from(path, &status_with(snapshot.clone()))
 }
 
-fn get_of(path: &str, board: &Board) -> Answer {
-    answer(format!("GET {path} HTTP/1.1\r\nHost: x\r\n\r\n").as_bytes(), board)
+fn get_from(path: &str, status: &SharedStatus) -> Response {
+    handle(format!("GET {path} HTTP/1.1\r\nHost: x\r\n\r\n").as_bytes(), status)
 }
 
 #[test]
-fn its_paths_are_answered_and_nothing_else() {
+fn serves_only_get_requests_for_known_paths() {
     let table = [
         ("GET /probe/live HTTP/1.1\r\nHost: x\r\n\r\n", "200 OK"),
         ("GET /probe/start HTTP/1.0\r\n\r\n", "200 OK"),
@@ -86,29 +91,29 @@ fn its_paths_are_answered_and_nothing_else() {
         ("\u{16}\u{3}\u{1}\r\n\r\n", "400 Bad Request"),
     ];
     for (request, expected) in table {
-        assert_eq!(answer(request.as_bytes(), &board(snapshot())).status, expected, "{request:?}");
+        assert_eq!(handle(request.as_bytes(), &status_with(snapshot())).status, expected, "{request:?}");
     }
 }
 
 #[test]
-fn the_probes_say_how_it_is_and_why() {
+fn probes_return_the_health_and_its_reason() {
     let mut snapshot = snapshot();
-    assert_eq!(get("/probe/ready", &snapshot), Answer::text("200 OK", "leader: a-1"));
-    snapshot.health.ready = Err("nobody leads".into());
-    assert_eq!(get("/probe/ready", &snapshot), Answer::text("503 Service Unavailable", "nobody leads"));
+    assert_eq!(get("/probe/ready", &snapshot), Response::text("200 OK", "leader: a-1"));
+    snapshot.health.ready = Err("no leader".into());
+    assert_eq!(get("/probe/ready", &snapshot), Response::text("503 Service Unavailable", "no leader"));
     assert_eq!(get("/probe/live", &snapshot).status, "200 OK");
-    snapshot.health.live = Err("lost its name".into());
+    snapshot.health.live = Err("not alive".into());
     for path in ["/probe/live", "/probe/start"] {
-        assert_eq!(get(path, &snapshot), Answer::text("503 Service Unavailable", "lost its name"));
+        assert_eq!(get(path, &snapshot), Response::text("503 Service Unavailable", "not alive"));
     }
 }
 
 #[test]
-fn the_state_comes_as_the_other_wrappers_read_it() {
+fn serves_the_state_as_json_on_servers_only() {
     let mut snapshot = snapshot();
-    let answer = get("/v1/state", &snapshot);
-    assert_eq!(answer.kind, "application/json");
-    assert_eq!(serde_json::from_slice::<State>(&answer.body).ok(), snapshot.state);
+    let response = get("/v1/state", &snapshot);
+    assert_eq!(response.content_type, "application/json");
+    assert_eq!(serde_json::from_slice::<State>(&response.body).ok(), snapshot.state);
     snapshot.state = None;
     assert_eq!(get("/v1/state", &snapshot).status, "404 Not Found", "an agent");
     assert_eq!(get("/metrics", &snapshot).status, "200 OK");
@@ -116,62 +121,63 @@ fn the_state_comes_as_the_other_wrappers_read_it() {
 }
 
 #[test]
-fn who_asks_for_the_state_is_heard_of_in_its_own_namespace() {
-    let board = Board::new(snapshot());
-    let asked_by = |path: &str| {
-        assert_eq!(get_of(path, &board).status, "200 OK");
-        board.asked_by()
+fn records_state_callers_from_the_same_namespace() {
+    let status = SharedStatus::new(snapshot());
+    let caller_after = |path: &str| {
+        assert_eq!(get_from(path, &status).status, "200 OK");
+        status.take_caller()
     };
-    assert_eq!(asked_by("/v1/state?by=n/a-1").as_deref(), Some("a-1"));
+    assert_eq!(caller_after("/v1/state?by=n/a-1").as_deref(), Some("a-1"));
     for other in ["/v1/state", "/v1/state?by=m/a-1", "/v1/state?by=a-1", "/metrics?by=n/a-1"] {
-        assert_eq!(asked_by(other), None, "{other}");
+        assert_eq!(caller_after(other), None, "{other}");
     }
 }
 
 #[test]
-fn a_member_is_shown_as_serf_has_it_with_whose_word_that_is() {
-    let board = Board::new(snapshot());
+fn serves_a_serf_member_with_the_cluster_identity() {
+    let status = SharedStatus::new(snapshot());
     let members = ["w-2", "w-1", "w-10"].map(|name| Member::new(name.into(), [10, 0, 1, 1].into(), Status::Failed));
-    board.show_members(Some(members.to_vec()));
-    let seen = |name: &str| {
-        let answer = get_of(&format!("/v1/member/{name}"), &board);
-        assert_eq!(answer.kind, "application/json");
-        serde_json::from_slice::<Seen>(&answer.body).expect("what the wrapper of an agent reads")
+    status.set_members(Some(members.to_vec()));
+    let get_member = |name: &str| {
+        let response = get_from(&format!("/v1/member/{name}"), &status);
+        assert_eq!(response.content_type, "application/json");
+        serde_json::from_slice::<Seen>(&response.body).expect("valid JSON")
     };
     let home = Some(Home { namespace: "n".into(), cluster: "a".into() });
     let expected = Seen { home, led: true, member: Some(members[1].clone()) };
-    assert_eq!(seen("w-1"), expected);
-    assert_eq!(seen("w-10").member.as_ref(), Some(&members[2]));
-    assert_eq!(seen("w"), Seen { member: None, ..expected.clone() });
-    board.show_members(None);
-    assert_eq!(get_of("/v1/member/w", &board).status, "404 Not Found", "it may be one of those that are not kept");
-    board.show_members(Some(members.to_vec()));
+    assert_eq!(get_member("w-1"), expected);
+    assert_eq!(get_member("w-10").member.as_ref(), Some(&members[2]));
+    assert_eq!(get_member("w"), Seen { member: None, ..expected.clone() });
+    status.set_members(None);
+    assert_eq!(get_from("/v1/member/w", &status).status, "404 Not Found", "the member list is incomplete");
+    status.set_members(Some(members.to_vec()));
     let mut leaderless = snapshot();
     leaderless.state.as_mut().expect("a server").leader = None;
-    board.show(leaderless);
-    assert_eq!(seen("w-1"), Seen { led: false, ..expected });
+    status.set_snapshot(leaderless);
+    assert_eq!(get_member("w-1"), Seen { led: false, ..expected });
 }
 
 #[test]
-fn what_people_must_know_comes_as_the_label_updater_reads_it() {
+fn serves_the_notices_as_json() {
     let now = Moment(5000);
-    let mut notices = notices();
+    let mut notices = empty_notices();
     assert!(notices.hear(&Reason::Cured(Cure::Unseen), now));
-    let board = Board::new(snapshot());
-    assert_eq!(get_of("/v1/notices", &board).status, "404 Not Found", "an agent");
-    board.note(&notices);
-    let answer = get_of("/v1/notices", &board);
-    assert_eq!(answer.kind, "application/json");
-    assert_eq!(serde_json::from_slice::<Notices>(&answer.body).ok(), Some(notices));
+    let status = SharedStatus::new(snapshot());
+    assert_eq!(get_from("/v1/notices", &status).status, "404 Not Found", "an agent");
+    status.set_notices(&notices);
+    let response = get_from("/v1/notices", &status);
+    assert_eq!(response.content_type, "application/json");
+    assert_eq!(serde_json::from_slice::<Notices>(&response.body).ok(), Some(notices));
 }
 
 #[test]
-fn the_head_says_what_follows() {
-    let text = |answer: Answer| String::from_utf8(answer.bytes()).expect("text");
+fn writes_the_status_line_and_headers() {
+    let text = |response: Response| String::from_utf8(response.to_bytes()).expect("text");
     assert_eq!(
         text(get("/probe/live", &snapshot())),
-        "HTTP/1.1 200 OK\r\nContent-Type: text/plain; charset=utf-8\r\nContent-Length: 6\r\nConnection: close\r\n\r\nalive\n"
+        "HTTP/1.1 200 OK\r\nContent-Type: text/plain; charset=utf-8\r\nContent-Length: 6\r\n\
+         Connection: close\r\n\r\nalive\n"
     );
-    let refused = text(answer(b"PUT /metrics HTTP/1.1\r\n\r\n", &board(snapshot())));
+    let refused = text(handle(b"PUT /metrics HTTP/1.1\r\n\r\n", &status_with(snapshot())));
     assert!(refused.contains("\r\nAllow: GET\r\n"), "{refused}");
 }

@@ -1,0 +1,79 @@
+//! Runs dkron subcommands (`raft list-peers`, `raft remove-peer`, `version`). Each run blocks the calling thread.
+
+use std::io::{self, Read};
+use std::os::unix::process::ExitStatusExt as _;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::sync::{Mutex, PoisonError};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use rustix::process::Pid;
+
+use super::exit::Exit;
+
+/// Slightly longer than the 10 s after which dkron itself gives up on a connection.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(11);
+
+/// How often to check whether a subcommand has exited. A subcommand takes about 100 ms.
+const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(5);
+
+/// Longer output is truncated. `raft list-peers` prints about 100 bytes per server.
+const MAX_OUTPUT_SIZE: u64 = 64 * 1024;
+
+/// Variables with this prefix configure `dkron agent`. The subcommands do not need them, and some fail because of them.
+const AGENT_ENV_PREFIX: &str = "DKRON_";
+
+/// The subcommands that [`run`] is waiting for. The main loop must not reap them, or their exit status would be lost.
+pub static RUNNING_PIDS: Mutex<Vec<Pid>> = Mutex::new(Vec::new());
+
+#[derive(Debug)]
+pub struct Output {
+    pub exit: Exit,
+    pub stdout: String,
+    pub stderr: String,
+}
+
+/// Runs `program` and waits for it to exit. Kills it after [`COMMAND_TIMEOUT`].
+pub fn run(program: &Path, args: &[&str]) -> io::Result<Output> {
+    let mut command = Command::new(program);
+    command.args(args).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    for (name, _) in std::env::vars_os() {
+        if name.as_encoded_bytes().starts_with(AGENT_ENV_PREFIX.as_bytes()) {
+            command.env_remove(name);
+        }
+    }
+
+    // Hold the lock while spawning, so that the main loop cannot reap the process before its PID is registered.
+    let mut running_pids = RUNNING_PIDS.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut child = command.spawn()?;
+    let pid = Pid::from_child(&child);
+    running_pids.push(pid);
+    drop(running_pids);
+
+    let deadline = Instant::now() + COMMAND_TIMEOUT;
+    // The output of these subcommands fits into a pipe buffer, so they can exit before it is read.
+    let status = loop {
+        match child.try_wait() {
+            Ok(None) if Instant::now() < deadline => thread::sleep(EXIT_POLL_INTERVAL),
+            Ok(None) => drop(child.kill()),
+            result => break result,
+        }
+    };
+    RUNNING_PIDS.lock().unwrap_or_else(PoisonError::into_inner).retain(|running| *running != pid);
+
+    let status = status?.unwrap_or_default();
+    let exit = match status.signal() {
+        Some(signal) => Exit::Signal(signal),
+        None => Exit::Code(status.code().and_then(|code| u8::try_from(code).ok()).unwrap_or(1)),
+    };
+    Ok(Output { exit, stdout: read_output(child.stdout.take()), stderr: read_output(child.stderr.take()) })
+}
+
+fn read_output(pipe: Option<impl Read>) -> String {
+    let mut bytes = Vec::new();
+    if let Some(pipe) = pipe {
+        let _ = pipe.take(MAX_OUTPUT_SIZE).read_to_end(&mut bytes);
+    }
+    String::from_utf8_lossy(&bytes).into_owned()
+}

@@ -1,0 +1,149 @@
+//! Routes an HTTP request and builds its response.
+
+use serde::Serialize;
+
+use super::board::SharedStatus;
+use super::metrics;
+use crate::common::names::path;
+use crate::common::protocol::state::State;
+use crate::wrapper::agent::{Home, Seen};
+
+const TEXT_CONTENT_TYPE: &str = "text/plain; charset=utf-8";
+const METRICS_CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
+
+const OK: &str = "200 OK";
+const BAD_REQUEST: &str = "400 Bad Request";
+const NOT_FOUND: &str = "404 Not Found";
+const METHOD_NOT_ALLOWED: &str = "405 Method Not Allowed";
+const INTERNAL_SERVER_ERROR: &str = "500 Internal Server Error";
+const SERVICE_UNAVAILABLE: &str = "503 Service Unavailable";
+
+/// All routes. [`path::MEMBER`] is a prefix, which the name of a Serf member follows.
+const PATHS: [&str; 7] =
+    [path::STATE, path::NOTICES, path::MEMBER, path::PROBE_LIVE, path::PROBE_READY, path::PROBE_START, path::METRICS];
+
+#[derive(Debug, PartialEq, Eq)]
+pub struct Response {
+    /// The status code and reason phrase.
+    pub status: &'static str,
+    pub content_type: &'static str,
+    pub body: Vec<u8>,
+}
+
+impl Response {
+    /// Serializes the response. The connection must be closed after it.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        let Self { status, content_type, body } = self;
+        // RFC 9110 requires an `Allow` header in a 405 response.
+        let allow = if *status == METHOD_NOT_ALLOWED { "Allow: GET\r\n" } else { "" };
+        let length = body.len();
+        let head = format!(
+            "HTTP/1.1 {status}\r\nContent-Type: {content_type}\r\nContent-Length: {length}\r\n\
+             {allow}Connection: close\r\n\r\n"
+        );
+        [head.into_bytes(), body.clone()].concat()
+    }
+
+    fn json(value: &impl Serialize) -> Self {
+        match serde_json::to_vec(value) {
+            Ok(body) => Self { status: OK, content_type: "application/json", body },
+            Err(error) => Self::text(INTERNAL_SERVER_ERROR, &error.to_string()),
+        }
+    }
+
+    fn text(status: &'static str, text: &str) -> Self {
+        Self { status, content_type: TEXT_CONTENT_TYPE, body: format!("{text}\n").into_bytes() }
+    }
+}
+
+struct RequestLine<'a> {
+    method: &'a str,
+    path: &'a str,
+    query: &'a str,
+}
+
+impl<'a> RequestLine<'a> {
+    /// Returns `None` unless `request` starts with a complete HTTP/1 head. No route needs a header, so headers are
+    /// neither parsed nor limited in number.
+    fn parse(request: &'a [u8]) -> Option<Self> {
+        let head = std::str::from_utf8(&request[..find_head_end(request)?]).ok()?;
+        let line = head.lines().next()?;
+        let without_version = line.strip_suffix(" HTTP/1.1").or_else(|| line.strip_suffix(" HTTP/1.0"))?;
+        let (method, target) = without_version.split_once(' ')?;
+        let (path, query) = target.split_once('?').unwrap_or((target, ""));
+        Some(Self { method, path, query })
+    }
+}
+
+/// Returns the offset just after the empty line that ends the headers, if that line has arrived.
+pub fn find_head_end(bytes: &[u8]) -> Option<usize> {
+    bytes.windows(4).position(|window| window == b"\r\n\r\n").map(|start| start + 4)
+}
+
+/// Builds the response to `request`, which holds the bytes received so far. An incomplete head is a bad request.
+pub fn handle(request: &[u8], status: &SharedStatus) -> Response {
+    let Some(request) = RequestLine::parse(request) else {
+        return Response::text(BAD_REQUEST, "not a valid HTTP/1.0 or HTTP/1.1 request");
+    };
+    let snapshot = status.snapshot();
+    let member_name = request.path.strip_prefix(path::MEMBER);
+    if !PATHS.contains(&request.path) && member_name.is_none() {
+        return Response::text(NOT_FOUND, &format!("unknown path; try one of {}", PATHS.join(", ")));
+    }
+    if request.method != "GET" {
+        return Response::text(METHOD_NOT_ALLOWED, "only GET is supported");
+    }
+    if let Some(name) = member_name {
+        return get_member(name, snapshot.state.as_ref(), status);
+    }
+    match request.path {
+        path::STATE => get_state(request.query, snapshot.state.as_ref(), status),
+        path::NOTICES => match status.read_notices() {
+            Some(notices) => Response::json(&*notices),
+            None => Response::text(NOT_FOUND, "notices are only available on dkron servers"),
+        },
+        path::METRICS => {
+            Response { status: OK, content_type: METRICS_CONTENT_TYPE, body: metrics::text(&snapshot).into_bytes() }
+        }
+        path::PROBE_READY => probe_response(&snapshot.health.ready),
+        // The liveness and startup probes. dkron does not run while the wrapper waits for its peers, so both only check
+        // the wrapper.
+        _ => probe_response(&snapshot.health.live),
+    }
+}
+
+/// Handles `/v1/state`. A polling wrapper identifies itself with the query `by=NAMESPACE/POD`, which lets this server
+/// discover peers that it has not heard of from Kubernetes.
+fn get_state(query: &str, state: Option<&State>, status: &SharedStatus) -> Response {
+    let Some(state) = state else {
+        return Response::text(NOT_FOUND, "the state is only available on dkron servers");
+    };
+    if let Some((namespace, pod)) = query.strip_prefix("by=").and_then(|caller| caller.split_once('/'))
+        && *namespace == *state.namespace
+    {
+        status.record_caller(pod);
+    }
+    Response::json(state)
+}
+
+/// Handles `/v1/member/NAME`, with which an agent's wrapper checks whether this server sees the agent.
+fn get_member(name: &str, state: Option<&State>, status: &SharedStatus) -> Response {
+    let Some(state) = state else {
+        return Response::text(NOT_FOUND, "members are only available on dkron servers");
+    };
+    let Some(member) = status.find_member(name) else {
+        return Response::text(NOT_FOUND, "the wrapper has no complete member list; query dkron's /v1/members instead");
+    };
+    let cluster = Home { namespace: state.namespace.clone(), cluster: state.cluster.clone() };
+    Response::json(&Seen { home: Some(cluster), led: state.leader.is_some(), member })
+}
+
+fn probe_response(result: &Result<String, String>) -> Response {
+    match result {
+        Ok(text) => Response::text(OK, text),
+        Err(reason) => Response::text(SERVICE_UNAVAILABLE, reason),
+    }
+}
+
+#[cfg(test)]
+pub mod tests;

@@ -1,0 +1,33 @@
+//! Resolves DNS names with a timeout.
+
+use std::net::{IpAddr, ToSocketAddrs};
+use std::sync::mpsc::channel;
+use std::time::Duration;
+
+use crate::common::protocol::state::Name;
+use crate::wrapper::state_machine::Outcome;
+use crate::wrapper::threads;
+
+/// Without this timeout, an unresponsive name server would block the caller for many seconds.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Returns the addresses of `host`, which is a DNS name or an IP address.
+///
+/// The system resolver cannot be cancelled, so it runs on a thread that is abandoned after the timeout.
+pub fn resolve(host: &Name) -> Outcome<Vec<IpAddr>> {
+    if let Ok(address) = host.parse() {
+        return Ok(vec![address]);
+    }
+    let (sender, receiver) = channel();
+    let host = Name::clone(host);
+    let lookup = move || {
+        let result = match (&*host, 0).to_socket_addrs() {
+            Ok(addresses) => Ok(addresses.map(|address| address.ip().to_canonical()).collect()),
+            Err(error) => Err(Name::from(error.to_string())),
+        };
+        // The receiver is gone if the lookup has timed out.
+        drop(sender.send(result));
+    };
+    threads::spawn_detached("resolver", Box::new(lookup)).map_err(|error| Name::from(error.to_string()))?;
+    receiver.recv_timeout(LOOKUP_TIMEOUT).unwrap_or_else(|_| Err("the DNS lookup timed out".into()))
+}

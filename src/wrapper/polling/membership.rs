@@ -1,0 +1,92 @@
+//! Checks whether the servers see this agent as a Serf member, by querying one server at a time.
+
+use std::io::{self, ErrorKind};
+use std::net::{IpAddr, SocketAddr};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+use super::{Ports, dns};
+use crate::common::names::path;
+use crate::common::protocol::state::Name;
+use crate::wrapper::agent::Seen;
+use crate::wrapper::dkron::{api, http};
+use crate::wrapper::state_machine::Outcome;
+
+/// The timeout for querying one server. A dkron without a wrapper has to list every agent in that time.
+const SERVER_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// How many servers one check queries in search of one that knows a leader.
+const MAX_SERVERS_PER_CHECK: usize = 3;
+
+#[derive(Debug)]
+pub struct MembershipChecker {
+    /// The DNS names or IP addresses of the servers.
+    hosts: Vec<Name>,
+    ports: Ports,
+    /// The node name of this agent.
+    node: Name,
+    /// A round-robin counter that selects the server to query first.
+    rotation: AtomicUsize,
+}
+
+impl MembershipChecker {
+    pub fn new(hosts: Vec<Name>, ports: Ports, node: &Name) -> Self {
+        // Start at a hash of the node name, so that agents that start together query different servers.
+        let hash = node.bytes().fold(0_usize, |hash, byte| hash.wrapping_mul(31).wrapping_add(byte.into()));
+        Self { hosts, ports, node: Name::clone(node), rotation: AtomicUsize::new(hash) }
+    }
+
+    /// Returns the response of the first server that knows a leader, or else of the last server that responded.
+    ///
+    /// # Errors
+    /// No server could be resolved or queried.
+    pub fn check(&self) -> Outcome<Seen> {
+        let mut addresses = Vec::new();
+        let mut fallback = Err(Name::from("no server address is known"));
+        for host in &self.hosts {
+            match dns::resolve(host) {
+                Ok(resolved) => addresses.extend(resolved),
+                Err(error) => fallback = Err(error),
+            }
+        }
+        addresses.sort_unstable();
+        addresses.dedup();
+        let first = self.rotation.fetch_add(1, Ordering::Relaxed) % addresses.len().max(1);
+        addresses.rotate_left(first);
+        for ip in addresses.into_iter().take(MAX_SERVERS_PER_CHECK) {
+            match self.query_server(ip) {
+                Ok(membership) if membership.led => return Ok(membership),
+                Ok(membership) => fallback = Ok(membership),
+                Err(error) if fallback.is_err() => fallback = Err(error.to_string().into()),
+                Err(_) => {}
+            }
+        }
+        fallback
+    }
+
+    /// Queries the server's wrapper, whose response is short, and falls back to dkron's full member list.
+    fn query_server(&self, ip: IpAddr) -> io::Result<Seen> {
+        let deadline = Instant::now() + SERVER_TIMEOUT;
+        // Node names that would need percent-encoding are rare, so they simply use the fallback.
+        let is_url_safe = self.node.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte));
+        if is_url_safe {
+            let member_path = [path::MEMBER, &self.node].concat();
+            match http::request(SocketAddr::new(ip, self.ports.wrapper), http::Method::Get, &member_path, deadline) {
+                Ok(response) if response.status == 200 => {
+                    if let Ok(membership) = serde_json::from_slice(&response.body) {
+                        return Ok(membership);
+                    }
+                }
+                // The wrapper is at its connection limit. Querying dkron instead would add to the server's load.
+                Err(error) if matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset) => {
+                    return Err(error);
+                }
+                _ => {}
+            }
+        }
+        api::fetch_membership(SocketAddr::new(ip, self.ports.dkron), &self.node, deadline)
+    }
+}
+
+#[cfg(test)]
+mod tests;

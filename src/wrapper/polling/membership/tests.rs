@@ -1,0 +1,84 @@
+//! Tests of an agent's membership check against mock servers.
+
+use super::*;
+use crate::common::protocol::state::{Member, Status};
+use crate::wrapper::agent::Home;
+use crate::wrapper::dkron::mock_server::{Handler, MockServer, follower, free_port, ip};
+
+fn ports() -> Ports {
+    Ports { wrapper: free_port(), dkron: free_port() }
+}
+
+fn new_checker(hosts: &[u8], ports: Ports, node: &str) -> MembershipChecker {
+    MembershipChecker::new(hosts.iter().map(|host| ip(*host).to_string().into()).collect(), ports, &node.into())
+}
+
+/// Responds as a wrapper that does not know the agent. `has_leader` is a JSON boolean.
+fn unknown_agent(line: &str, has_leader: &str) -> Option<(u16, String)> {
+    let text = format!(r#"{{"namespace":"n","cluster":"a","led":{has_leader},"member":null,"more":[1]}}"#);
+    (line == "GET /v1/member/b-0").then_some((200, text))
+}
+
+fn cluster() -> Home {
+    Home { namespace: "n".into(), cluster: "a".into() }
+}
+
+#[test]
+fn queries_the_wrapper_and_falls_back_to_dkron() {
+    let ports = ports();
+    let dkron = MockServer::start(1, ports.dkron, follower);
+    let checker = new_checker(&[1], ports, "b-0");
+    let from_dkron = checker.check().expect("a response from dkron");
+    let agent = Member::new("b-0".into(), ip(9), Status::Alive);
+    assert_eq!(from_dkron, Seen { home: None, led: true, member: Some(agent) });
+    let requests_before = dkron.requests().len();
+    let without_route: Handler = |_| Some((404, "try one of /v1/state".into()));
+    let old_wrapper = MockServer::start(1, ports.wrapper, without_route);
+    assert_eq!(checker.check(), Ok(from_dkron), "an older wrapper lacks the route");
+    drop(old_wrapper);
+    let requests_after = dkron.requests().len();
+    assert!(requests_after > requests_before);
+    let busy = MockServer::start(1, ports.wrapper, |_| None);
+    assert!(checker.check().is_err(), "the wrapper is at its connection limit");
+    drop(busy);
+    let _wrapper = MockServer::start(1, ports.wrapper, |line| unknown_agent(line, "true"));
+    assert_eq!(checker.check(), Ok(Seen { home: Some(cluster()), led: true, member: None }));
+    assert_eq!(dkron.requests().len(), requests_after);
+}
+
+#[test]
+fn tries_another_server_if_one_is_down_or_leaderless() {
+    let ports = ports();
+    let leaderless = MockServer::start(2, ports.wrapper, |line| unknown_agent(line, "false"));
+    let with_leader = MockServer::start(3, ports.wrapper, |line| unknown_agent(line, "true"));
+    let checker = new_checker(&[1, 2, 3], ports, "b-0");
+    for _ in 0..6 {
+        assert_eq!(checker.check().map(|membership| membership.led), Ok(true));
+    }
+    assert!(!leaderless.requests().is_empty());
+    drop(with_leader);
+    assert_eq!(checker.check().map(|membership| membership.led), Ok(false));
+    drop(leaderless);
+    assert!(checker.check().is_err());
+}
+
+#[test]
+fn spreads_checks_evenly_over_the_servers() {
+    let ports = ports();
+    let mocks = [1, 2, 3].map(|host| MockServer::start(host, ports.wrapper, |line| unknown_agent(line, "true")));
+    let checker = new_checker(&[1, 2, 3, 1], ports, "b-0");
+    for _ in 0..9 {
+        checker.check().expect("a response");
+    }
+    assert_eq!(mocks.each_ref().map(|server| server.requests().len()), [3, 3, 3]);
+}
+
+#[test]
+fn uses_the_dkron_member_list_for_a_name_that_is_not_url_safe() {
+    let ports = ports();
+    let wrapper = MockServer::start(1, ports.wrapper, |line| unknown_agent(line, "true"));
+    let _dkron = MockServer::start(1, ports.dkron, follower);
+    assert_eq!(new_checker(&[1], ports, "b 0").check().map(|membership| membership.member), Ok(None));
+    assert!(wrapper.requests().is_empty());
+    assert_eq!(new_checker(&[], ports, "b-0").check(), Err("no server address is known".into()));
+}

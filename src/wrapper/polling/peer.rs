@@ -1,0 +1,67 @@
+//! Polls one other server. The peer's wrapper is queried first, and its dkron only if the wrapper does not return a
+//! state with the current protocol version.
+
+use std::io::{self, ErrorKind};
+use std::net::{IpAddr, SocketAddr};
+use std::time::{Duration, Instant};
+
+use super::{Ports, dns};
+use crate::common::clock;
+use crate::common::protocol::state::{Name, PROTOCOL, State};
+use crate::wrapper::dkron::{api, http};
+use crate::wrapper::state_machine::{Input, Look, PeerName, Told};
+
+/// The timeout for all requests to one address. An unreachable address fails sooner: its two connection attempts take
+/// less than a second together.
+const ADDRESS_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How many addresses of a DNS name are polled: an old and a new one, each in two IP families.
+const MAX_ADDRESSES: usize = 4;
+
+/// Polls `peer` at the `pod_ip` that Kubernetes reported. If the peer is not found there, also polls the addresses of
+/// its DNS name. `state_path` is the path and query to request from its wrapper.
+pub fn poll(peer: &PeerName, pod_ip: Option<IpAddr>, ports: Ports, state_path: &str) -> Input {
+    let pod = Name::clone(&peer.pod);
+    let started = clock::now().at;
+    let mut observations = Vec::new();
+    if let Some(ip) = pod_ip {
+        observations.push(poll_address(ip, false, ports, state_path));
+    }
+    if !observations.iter().any(|observation| is_expected_peer(observation, &pod)) {
+        match dns::resolve(&peer.host) {
+            Ok(addresses) => {
+                for ip in addresses.into_iter().filter(|ip| Some(*ip) != pod_ip).take(MAX_ADDRESSES) {
+                    observations.push(poll_address(ip, true, ports, state_path));
+                }
+            }
+            Err(error) if observations.is_empty() => return Input::Looked { pod, asked: started, looks: Err(error) },
+            Err(_) => {}
+        }
+    }
+    Input::Looked { pod, asked: started, looks: Ok(observations) }
+}
+
+/// Whether the response came from the wrapper of `pod`, or from a dkron without a responding wrapper.
+fn is_expected_peer(observation: &Look, pod: &Name) -> bool {
+    match &observation.wrapper {
+        Told::Answer(state) => state.pod == *pod,
+        _ => matches!(observation.dkron, Told::Answer(_)),
+    }
+}
+
+fn poll_address(ip: IpAddr, from_dns: bool, ports: Ports, state_path: &str) -> Look {
+    let deadline = Instant::now() + ADDRESS_TIMEOUT;
+    let wrapper = http::classify(fetch_state(SocketAddr::new(ip, ports.wrapper), state_path, deadline));
+    let dkron = match wrapper {
+        Told::Answer(ref state) if state.protocol == PROTOCOL => Told::Silence,
+        _ => api::fetch_view(SocketAddr::new(ip, ports.dkron), deadline, &mut drop),
+    };
+    Look { ip, by_name: from_dns, wrapper, dkron }
+}
+
+/// Fetches a wrapper's state, without checking its protocol version or which pod it describes.
+fn fetch_state(wrapper: SocketAddr, state_path: &str, deadline: Instant) -> io::Result<State> {
+    let response = http::request(wrapper, http::Method::Get, state_path, deadline)?;
+    let state = if response.status == 200 { serde_json::from_slice(&response.body).ok() } else { None };
+    state.ok_or_else(|| io::Error::new(ErrorKind::InvalidData, "the response is not a wrapper's state"))
+}

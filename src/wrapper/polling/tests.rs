@@ -1,0 +1,147 @@
+//! Tests of peer polling against mock servers.
+
+use std::net::TcpListener;
+use std::sync::mpsc::{self, Receiver};
+
+use super::*;
+use crate::common::protocol::state::PROTOCOL;
+use crate::wrapper::dkron::mock_server::{Handler, MockServer, follower, free_port, ip};
+use crate::wrapper::state_machine::{Look, Outcome, Told};
+
+const TIMEOUT: Duration = Duration::from_secs(20);
+
+/// The state of a future wrapper, with another protocol version, an unknown phase and an unknown field.
+const FUTURE_STATE: &str = r#"{"protocol":7,"version":"9","namespace":"n","cluster":"a","pod":"a-0","node":"a-0",
+    "phase":"dreaming","disk":"state","formed":true,"up":true,"more":[1]}"#;
+
+fn ports() -> Ports {
+    Ports { wrapper: free_port(), dkron: free_port() }
+}
+
+fn peer(pod: &str, host: &str) -> PeerName {
+    PeerName { pod: pod.into(), host: host.into() }
+}
+
+fn wrapper(line: &str) -> Option<(u16, String)> {
+    (line == "GET /v1/state?by=n/a-0").then(|| (200, FUTURE_STATE.into()))
+}
+
+/// Polls `a-0`, whose name resolves to 127.0.0.`dns_host`, and whose pod IP is 127.0.0.`pod_host`.
+fn poll_peer(dns_host: u8, pod_host: Option<u8>, ports: Ports) -> Outcome<Vec<Look>> {
+    match peer::poll(&peer("a-0", &ip(dns_host).to_string()), pod_host.map(ip), ports, "/v1/state?by=n/a-0") {
+        Input::Looked { looks: observations, .. } => observations,
+        other => panic!("{other:?}"),
+    }
+}
+
+/// Returns each polled address, whether it came from DNS, and whether a wrapper responded there.
+fn summarize(result: &Outcome<Vec<Look>>) -> Vec<(IpAddr, bool, bool)> {
+    let observations = result.as_deref().expect("an address");
+    observations
+        .iter()
+        .map(|observation| (observation.ip, observation.by_name, matches!(observation.wrapper, Told::Answer(_))))
+        .collect()
+}
+
+#[test]
+fn skips_dkron_if_the_wrapper_has_the_same_protocol() {
+    let poll_with = |handler: Handler| {
+        let ports = ports();
+        let _wrapper = MockServer::start(1, ports.wrapper, handler);
+        let dkron = MockServer::start(1, ports.dkron, follower);
+        let observation = poll_peer(1, None, ports).expect("an address").remove(0);
+        let Told::Answer(state) = observation.wrapper else { panic!("{observation:?}") };
+        assert_eq!(matches!(observation.dkron, Told::Answer(_)), !dkron.requests().is_empty());
+        (state.protocol, !dkron.requests().is_empty())
+    };
+    let current_protocol = |line: &str| {
+        wrapper(line)
+            .map(|(status, body)| (status, body.replace("\"protocol\":7", &format!("\"protocol\":{PROTOCOL}"))))
+    };
+    assert_eq!(poll_with(current_protocol), (PROTOCOL, false));
+    assert_eq!(poll_with(wrapper), (7, true), "dkron is queried if the protocol version differs");
+}
+
+#[test]
+fn queries_dkron_if_the_wrapper_returns_no_state() {
+    let ports = ports();
+    let _dkron = MockServer::start(1, ports.dkron, follower);
+    let wrapper_result = |handler: Option<Handler>| {
+        let _wrapper = handler.map(|handler| MockServer::start(1, ports.wrapper, handler));
+        let observation = poll_peer(1, None, ports).expect("an address").remove(0);
+        assert!(matches!(observation.dkron, Told::Answer(_)), "{observation:?}");
+        observation.wrapper
+    };
+    assert_eq!(wrapper_result(None), Told::Nobody);
+    assert_eq!(wrapper_result(Some(|_| None)), Told::Silence);
+    assert_eq!(wrapper_result(Some(|_| Some((404, String::new())))), Told::Unreadable);
+    assert_eq!(wrapper_result(Some(|_| Some((200, "{}".into())))), Told::Unreadable);
+    assert_eq!(wrapper_result(Some(|_| Some((503, FUTURE_STATE.into())))), Told::Unreadable);
+}
+
+#[test]
+fn falls_back_to_dns_if_the_peer_is_not_at_its_pod_ip() {
+    let ports = ports();
+    let _wrapper = MockServer::start(7, ports.wrapper, wrapper);
+    let _other_pod = MockServer::start(8, ports.wrapper, |line| {
+        wrapper(line).map(|(status, body)| (status, body.replace("a-0", "b-0")))
+    });
+    assert_eq!(summarize(&poll_peer(9, Some(7), ports)), [(ip(7), false, true)]);
+    assert_eq!(
+        summarize(&poll_peer(7, Some(9), ports)),
+        [(ip(9), false, false), (ip(7), true, true)],
+        "nothing listens at the pod IP"
+    );
+    assert_eq!(
+        summarize(&poll_peer(7, Some(8), ports)),
+        [(ip(8), false, true), (ip(7), true, true)],
+        "another pod has the pod IP"
+    );
+    let unresolvable = peer("a-0", &format!("{}.", "a".repeat(70)));
+    let without_pod_ip = peer::poll(&unresolvable, None, ports, "/v1/state?by=n/a-0");
+    assert!(matches!(without_pod_ip, Input::Looked { looks: Err(_), .. }), "{without_pod_ip:?}");
+    let with_pod_ip = peer::poll(&unresolvable, Some(ip(9)), ports, "/v1/state?by=n/a-0");
+    assert!(matches!(with_pod_ip, Input::Looked { looks: Ok(_), .. }), "{with_pod_ip:?}");
+}
+
+/// Returns a poller, and a channel that receives the pod name of each finished peer poll.
+fn new_poller(wrapper: u16) -> (Poller, Receiver<Name>) {
+    let (sender, finished) = mpsc::channel();
+    let send_input: InputSender = Arc::new(move |input| {
+        if let Input::Looked { pod, .. } = input {
+            drop(sender.send(pod));
+        }
+    });
+    let status = Arc::new(SharedStatus::new(crate::wrapper::http_server::routes::tests::snapshot()));
+    let ports = Ports { wrapper, dkron: free_port() };
+    (Poller::new(ports, Arc::new(LocalDkron::new(ports.dkron, None, None)), status, send_input), finished)
+}
+
+#[test]
+fn polls_each_peer_at_its_interval_without_overlap() {
+    let listener = TcpListener::bind(("127.0.0.7", 0)).expect("a port");
+    let (mut poller, finished) = new_poller(listener.local_addr().expect("its address").port());
+    let peers = || vec![(peer("a-0", "127.0.0.7"), None), (peer("a-1", "127.0.0.8"), None)];
+    let intervals = |peers| Pace { peers, own: Duration::from_secs(3600) };
+    poller.poll_due(peers(), intervals(Duration::ZERO));
+    assert_eq!(&*finished.recv_timeout(TIMEOUT).expect("a poll result"), "a-1", "a-0 does not respond");
+    for _ in 0..5 {
+        poller.poll_due(peers(), intervals(Duration::ZERO));
+        assert_eq!(
+            &*finished.recv_timeout(TIMEOUT).expect("a poll result"),
+            "a-1",
+            "the poll of a-0 is still in flight"
+        );
+    }
+    let until_next = poller.poll_due(peers(), intervals(Duration::from_secs(1000)));
+    assert!((Duration::from_secs(900)..Duration::from_secs(1000)).contains(&until_next), "{until_next:?}");
+    // A forced poll does not wait for the first poll of a-0 to time out.
+    let silent = listener.accept().expect("the first poll");
+    poller.poll_all_now(peers());
+    let (stream, _) = listener.accept().expect("a concurrent second poll");
+    drop(stream);
+    let mut both = [(); 2].map(|()| finished.recv_timeout(TIMEOUT).expect("a poll result"));
+    both.sort();
+    assert_eq!(both.map(|pod| pod.to_string()), ["a-0", "a-1"]);
+    drop(silent);
+}

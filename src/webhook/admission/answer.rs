@@ -8,10 +8,7 @@ use crate::injection::{Decision, Engine, Kind, Object, Rejection, Request, Verdi
 use base64::Engine as _;
 use base64::engine::Simd;
 use base64::engine::general_purpose::PAD;
-use memchr::memchr;
-use memchr::memmem::Finder;
 use serde_json::json;
-use std::borrow::Cow;
 use std::sync::LazyLock;
 
 const API_VERSION: &str = "admission.k8s.io/v1";
@@ -71,8 +68,7 @@ impl Reviewer for Engine {
     fn review(&self, body: &[u8]) -> Result<Reviewed, ReviewError> {
         let malformed = |what: &str| ReviewError::Malformed(what.into());
         let text = std::str::from_utf8(body).map_err(|_| malformed("the body is not UTF-8"))?;
-        let skimmed = skimmed(text);
-        let review: Review<'_> = match serde_json::from_str(&skimmed).or_else(|_| serde_json::from_str(text)) {
+        let review: Review<'_> = match serde_json::from_str(text) {
             Ok(review) => review,
             Err(error) => return unreadable(text, &error),
         };
@@ -85,21 +81,6 @@ impl Reviewer for Engine {
         }
         answer(self, &review.request, text)
     }
-}
-
-/// The text with empty lists of `managedFields`. They are half of a review and decide nothing, and a JSON reader takes three times as long to
-/// step over them. They hold no lists themselves; a bracket in one of their texts is not their end, and what is left then is no JSON.
-fn skimmed(text: &str) -> Cow<'_, str> {
-    static LIST: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new(r#""managedFields":["#));
-    let (mut kept, mut rest) = (String::new(), text);
-    while let Some(at) = LIST.find(rest.as_bytes()) {
-        let (before, list) = rest.split_at(at + LIST.needle().len());
-        let Some(end) = memchr(b']', list.as_bytes()) else { break };
-        kept.reserve(text.len());
-        kept.push_str(before);
-        rest = &list[end..];
-    }
-    if kept.is_empty() { text.into() } else { (kept + rest).into() }
 }
 
 /// An object that is not written as its kind is gets a refusal that names the place. All else is no review.
@@ -215,13 +196,6 @@ fn refused(uid: &str, rejection: &Rejection, tally: Tally) -> Reviewed {
 mod tests {
     use super::*;
     use serde_json::Value;
-
-    #[test]
-    fn managed_fields_go_and_all_else_stays() {
-        let text = r#"{"a":{"managedFields":[{"f:x":{"k:é":{}}}],"b":"\"managedFields\":[1]"},"managedFields":[]}"#;
-        assert_eq!(skimmed(text), r#"{"a":{"managedFields":[],"b":"\"managedFields\":[1]"},"managedFields":[]}"#);
-        assert_eq!(skimmed(r#"{"a":["managedFields"]}"#), r#"{"a":["managedFields"]}"#);
-    }
 
     #[test]
     fn brackets_within_managed_fields_change_no_answer() {

@@ -1,46 +1,49 @@
-//! A file that is there whole or not at all; where it is state, also after the machine has crashed.
+//! Atomic file writes: a reader sees either the old content or the new content, never a partial file.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-/// What a file is for.
+/// Selects the permissions of a file, and whether the write must survive a crash of the machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// State: on the disk before anything is built on it, and nothing secret in it.
+    /// Synced to disk before the write returns, and world-readable. For persistent state that contains no secrets.
     State,
-    /// Made anew at each start, and for the owner's eyes only: it may hold keys.
-    Secret,
-    /// Written again every few seconds, for others to read: nothing is lost with it.
+    /// Readable only by its owner, and not synced. For files that may contain keys and are recreated at every start.
+    Private,
+    /// World-readable, and not synced. For files that are rewritten every few seconds, so that losing one is harmless.
     News,
 }
 
-/// Writes `content` to a file beside `path`, and puts it in its place.
+/// Writes `content` to `<path>.new`, and renames that file to `path`.
 ///
 /// # Errors
-/// What the system says; the old file is left as it was.
-pub fn write(path: &Path, content: &[u8], kind: Kind) -> io::Result<()> {
-    let mut beside = path.as_os_str().to_owned();
-    beside.push(".new");
-    let beside = Path::new(&beside);
-    let mode = match kind {
+/// Returns the first I/O error. Unless the rename has already happened, the old file is unchanged.
+pub fn write(path: &Path, content: &[u8], mode: Kind) -> io::Result<()> {
+    let mut temp_path = path.as_os_str().to_owned();
+    temp_path.push(".new");
+    let temp_path = Path::new(&temp_path);
+    let permissions = match mode {
         Kind::State | Kind::News => 0o644,
-        Kind::Secret => 0o600,
+        Kind::Private => 0o600,
     };
-    // What a crash left behind may have another mode.
-    match fs::remove_file(beside) {
+    let is_durable = mode == Kind::State;
+
+    // A temporary file left behind by a crash may have different permissions, so it must not be reused.
+    match fs::remove_file(temp_path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
     }
-    let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(beside)?;
+    let mut file = OpenOptions::new().write(true).create_new(true).mode(permissions).open(temp_path)?;
     file.write_all(content)?;
-    if kind == Kind::State {
+    if is_durable {
         file.sync_all()?;
     }
-    fs::rename(beside, path)?;
+    fs::rename(temp_path, path)?;
     match path.parent() {
-        Some(directory) if kind == Kind::State => File::open(directory)?.sync_all(),
+        // The rename is only durable once the directory has been synced.
+        Some(directory) if is_durable => File::open(directory)?.sync_all(),
         _ => Ok(()),
     }
 }

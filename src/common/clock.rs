@@ -1,26 +1,26 @@
-//! What time it is: the one place where the procedure's time is read.
+//! Reads the system clocks. The state machines never read a clock, and get their time from here as an input.
 
 use nix::sys::time::TimeSpec;
 use nix::time::{ClockId, clock_gettime};
 
 use crate::common::moment::{Moment, Now};
 
-/// Nanoseconds of a millisecond.
-const NANOS: i64 = 1_000_000;
+const NANOS_PER_MILLI: i64 = 1_000_000;
 
-/// The present time, in both senses.
+/// Reads the monotonic clock and the wall clock.
 pub fn now() -> Now {
-    let (up, wall) = (read(ClockId::CLOCK_MONOTONIC), read(ClockId::CLOCK_REALTIME));
-    // Neither clock gives anything negative.
-    let millis = up.tv_sec().saturating_mul(1000).saturating_add(up.tv_nsec() / NANOS);
+    let monotonic = read_clock(ClockId::CLOCK_MONOTONIC);
+    let wall = read_clock(ClockId::CLOCK_REALTIME);
+    let monotonic_ms = monotonic.tv_sec().saturating_mul(1000).saturating_add(monotonic.tv_nsec() / NANOS_PER_MILLI);
+    // Neither clock returns negative values, so the conversions do not fail.
     Now {
-        at: Moment(u64::try_from(millis).unwrap_or_default()),
-        in_second: u16::try_from(wall.tv_nsec() / NANOS).unwrap_or_default(),
+        at: Moment(u64::try_from(monotonic_ms).unwrap_or_default()),
+        in_second: u16::try_from(wall.tv_nsec() / NANOS_PER_MILLI).unwrap_or_default(),
     }
 }
 
-/// Every Linux has these two clocks.
-fn read(clock: ClockId) -> TimeSpec {
+fn read_clock(clock: ClockId) -> TimeSpec {
+    // Every Linux kernel has `CLOCK_MONOTONIC` and `CLOCK_REALTIME`, so the fallback is never used.
     clock_gettime(clock).unwrap_or(TimeSpec::new(0, 0))
 }
 
@@ -31,23 +31,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_clock_counts_milliseconds_and_knows_the_second() {
+    fn reads_monotonic_milliseconds_and_the_wall_clock_fraction() {
         let before = now();
         std::thread::sleep(Duration::from_millis(30));
         let after = now();
-        let passed = after.at.since(before.at);
-        assert!(passed >= Duration::from_millis(29), "{passed:?}");
-        assert!(passed < Duration::from_secs(20), "{passed:?}");
+        let elapsed = after.at.since(before.at);
+        assert!(elapsed >= Duration::from_millis(29), "{elapsed:?}");
+        assert!(elapsed < Duration::from_secs(20), "{elapsed:?}");
         assert!(after.in_second < 1000, "{after:?}");
-        let up = std::fs::read_to_string("/proc/uptime").expect("/proc/uptime");
-        let up: f64 = up.split(' ').next().and_then(|seconds| seconds.parse().ok()).expect("seconds");
-        let told = Duration::from_millis(now().at.0).as_secs_f64();
-        assert!(told <= up + 1.0, "CLOCK_MONOTONIC: {told} of {up}");
 
-        let close = (0..100).any(|_| {
-            let wall = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).expect("after 1970").subsec_millis();
-            u32::from(now().in_second).abs_diff(wall) < 20
+        let uptime = std::fs::read_to_string("/proc/uptime").expect("read /proc/uptime");
+        let uptime: f64 = uptime.split(' ').next().and_then(|seconds| seconds.parse().ok()).expect("parse the uptime");
+        let monotonic = Duration::from_millis(now().at.0).as_secs_f64();
+        assert!(monotonic <= uptime + 1.0, "CLOCK_MONOTONIC is {monotonic} s, but the uptime is only {uptime} s");
+
+        // A single comparison can fail if the thread is preempted or the second rolls over.
+        let matches_wall_clock = (0..100).any(|_| {
+            let wall = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).expect("the clock is past 1970");
+            u32::from(now().in_second).abs_diff(wall.subsec_millis()) < 20
         });
-        assert!(close, "the millisecond of the second is the wall clock's");
+        assert!(matches_wall_clock, "the fraction of the second should come from the wall clock");
     }
 }

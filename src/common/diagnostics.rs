@@ -1,17 +1,25 @@
-//! Every stable code: what a user reads, in one table. `docs/codes.md` has a section for each; a test compares both ways.
+//! The `DKHA-nnn` codes that appear in rejections, warnings, logs and Events.
+//!
+//! `docs/codes.md` has a section for every code, and a test checks that its codes and titles match this file.
 
 use std::fmt;
 
-/// Where the pages of `docs/` are read: a setting of the build.
+/// The base URL of the documentation. Release builds set it, and other builds refer to the `docs` directory.
 pub const MANUAL: &str = match option_env!("DKRON_HA_RELEASE_DOCS") {
-    Some(address) => address,
+    Some(url) => url,
     None => "docs",
 };
 
-/// A stable `DKHA-nnn` code.
+/// A diagnostic code. Its number is stable across releases.
 ///
-/// 0xx refuse an object that its author can mend; 1xx are warnings and skips; 2xx are our own faults, answered
-/// with HTTP 500 so that the registered `failurePolicy` decides; 3xx are said by the wrapper at run time, 4xx of the copy of jobs, 5xx by `check`.
+/// | range | meaning |
+/// | --- | --- |
+/// | 0xx | an object was rejected, and its author can fix it |
+/// | 1xx | an object was admitted with a warning, or was not injected |
+/// | 2xx | a bug in dkron-ha; the webhook responds with HTTP 500, so the `failurePolicy` applies |
+/// | 3xx | reported by the wrapper at run time |
+/// | 4xx | a problem with job backup |
+/// | 5xx | found by `dkron-ha check` |
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Code {
     number: u16,
@@ -19,17 +27,17 @@ pub struct Code {
 }
 
 impl Code {
-    /// The number behind `DKHA-`.
+    /// The number after `DKHA-`.
     pub const fn number(self) -> u16 {
         self.number
     }
 
-    /// What went wrong or was left out, in a few words.
+    /// A one-line summary for users.
     pub const fn title(self) -> &'static str {
         self.title
     }
 
-    /// Where the documentation tells more.
+    /// The link to this code's section in the documentation.
     pub fn anchor(self) -> String {
         format!("{MANUAL}/codes.md#dkha-{:03}", self.number)
     }
@@ -41,83 +49,84 @@ impl fmt::Display for Code {
     }
 }
 
+/// Defines a [`Code`] constant for each `NAME = number, "title";` line, and the list `ALL`.
 macro_rules! codes {
     ($($name:ident = $number:literal, $title:literal;)*) => {
         $(#[doc = $title] pub const $name: Code = Code { number: $number, title: $title };)*
-        /// All codes, in order.
+        /// All codes that are in use, in ascending order.
         pub const ALL: &[Code] = &[$($name),*];
     };
 }
 
 codes! {
     UNKNOWN_ANNOTATION = 1, "unknown dkron-ha.io annotation";
-    MALFORMED_ANNOTATION = 2, "malformed value of a dkron-ha.io annotation";
-    SEVERAL_DKRON_CONTAINERS = 3, "several containers look like dkron";
-    NO_SUCH_CONTAINER = 4, "the annotation names a container that is not there";
+    MALFORMED_ANNOTATION = 2, "invalid value for a dkron-ha.io annotation";
+    SEVERAL_DKRON_CONTAINERS = 3, "more than one container looks like dkron";
+    NO_SUCH_CONTAINER = 4, "the container named in the annotation does not exist";
     NO_DKRON_CONTAINER = 5, "no container looks like dkron";
-    UNKNOWN_ENTRY_POINT = 6, "the original command cannot be known";
-    NAME_TAKEN = 7, "a name that dkron-ha needs is taken in the pod";
-    MOUNT_PATH_TAKEN = 8, "a mount path that dkron-ha needs is taken";
-    WHICH_CLUSTER = 9, "it cannot be told which cluster the agent joins";
-    SERVER_WITHOUT_NAME = 10, "a server without a stable name";
-    MALFORMED_SIZE = 11, "INITIAL_CLUSTER_SIZE or --bootstrap-expect is no number of servers";
-    MALFORMED_OBJECT = 12, "the object has not the shape of its kind";
-    SERVER_WITHOUT_WRAPPER = 13, "a server would start without its wrapper";
-    IDLE_LABEL = 14, "a dkron-ha.io label that says nothing";
+    UNKNOWN_ENTRY_POINT = 6, "cannot determine the container's entry point";
+    NAME_TAKEN = 7, "the pod already uses a container or volume name that dkron-ha needs";
+    MOUNT_PATH_TAKEN = 8, "the dkron container already uses a mount path that dkron-ha needs";
+    WHICH_CLUSTER = 9, "cannot determine which cluster the agent should join";
+    SERVER_WITHOUT_NAME = 10, "the server pod has no stable, valid name";
+    MALFORMED_SIZE = 11, "INITIAL_CLUSTER_SIZE or --bootstrap-expect is not a valid number of servers";
+    MALFORMED_OBJECT = 12, "the object does not match the schema of its kind";
+    SERVER_WITHOUT_WRAPPER = 13, "the server pod was not injected and would start without the wrapper";
+    IDLE_LABEL = 14, "a dkron-ha.io label is invalid and would have no effect";
 
-    EXPECT_BELOW_REPLICAS = 101, "--bootstrap-expect below the replicas is replaced by the replicas";
-    PROBE_KEPT = 102, "a probe stays and may fail while dkron waits";
-    LEAVING_HOOK_REMOVED = 103, "a preStop hook that leaves was taken out";
-    TOKEN_TAKEN_AWAY = 104, "a token is no longer mounted, or is another one";
-    ACCOUNT_KEPT = 105, "the service account stays and needs the role";
-    EVEN_SIZE = 106, "an even number of servers";
-    ORDERED_READY_KEPT = 107, "the set stays as it was: pods one after another";
-    SET_NOT_STAMPED = 108, "the set is older than the opt-in";
-    NO_AGENT_COMMAND = 109, "a dkron image whose command runs no visible agent";
-    OWNER_WITHOUT_NAMES = 110, "a dkron server whose owner gives no stable names";
-    WINDOWS = 111, "Windows pods are left alone";
-    HOST_NETWORK = 112, "hostNetwork: the ports of dkron-ha are taken on the node";
-    ROLE_AT_RUN_TIME = 113, "dkron's configuration file decides the role";
-    AGENT_WITHOUT_TOKEN = 114, "the agent's discovery needs a token that is not mounted";
-    ANNOTATION_UNREAD = 115, "an annotation of a set's pod cannot be read and is left out";
-    SIZE_OVERRULED = 116, "the annotation's size counts, not INITIAL_CLUSTER_SIZE";
-    TEXT_TOO_LONG = 118, "a word or a setting is too long to be read";
-    JOINS_OTHERS = 119, "the set joins others than its own servers";
+    EXPECT_BELOW_REPLICAS = 101, "--bootstrap-expect is below the replica count, so the replica count is used";
+    PROBE_KEPT = 102, "a probe was left unchanged and may fail while dkron waits for its peers";
+    LEAVING_HOOK_REMOVED = 103, "a preStop hook that leaves the cluster was removed";
+    TOKEN_TAKEN_AWAY = 104, "the pod's ServiceAccount token was replaced or is no longer mounted";
+    ACCOUNT_KEPT = 105, "the pod keeps its own ServiceAccount, which needs the dkron-ha role";
+    EVEN_SIZE = 106, "the cluster has an even number of servers";
+    ORDERED_READY_KEPT = 107, "the existing StatefulSet keeps OrderedReady, so its pods start one at a time";
+    SET_NOT_STAMPED = 108, "the StatefulSet was created before injection was enabled";
+    NO_AGENT_COMMAND = 109, "the container has a dkron image but does not appear to run dkron agent";
+    OWNER_WITHOUT_NAMES = 110, "the server's owner does not give its pods stable names";
+    WINDOWS = 111, "Windows pods are not injected";
+    HOST_NETWORK = 112, "with hostNetwork, dkron-ha listens on ports of the node";
+    ROLE_AT_RUN_TIME = 113, "the role is determined at run time from dkron's configuration";
+    AGENT_WITHOUT_TOKEN = 114, "the agent needs a ServiceAccount token to discover its servers, but none is mounted";
+    ANNOTATION_UNREAD = 115, "an invalid annotation on a StatefulSet's pod was ignored";
+    SIZE_OVERRULED = 116, "the initial-cluster-size annotation overrides INITIAL_CLUSTER_SIZE";
+    TEXT_TOO_LONG = 118, "an argument or setting is too long to be parsed";
+    JOINS_OTHERS = 119, "the StatefulSet joins servers other than its own";
     ENTRY_POINT_SKIPPED = 120, "the image's own entry point is skipped";
-    ARCHITECTURE = 121, "there is no wrapper for these nodes";
-    MISPLACED_WORDS = 122, "dkron would not take the words as they stand";
-    ORDERED_READY_REPLACED = 123, "the manifest's OrderedReady becomes Parallel";
+    ARCHITECTURE = 121, "the wrapper is not available for the selected CPU architecture";
+    MISPLACED_WORDS = 122, "dkron would not accept the command line as written";
+    ORDERED_READY_REPLACED = 123, "podManagementPolicy was changed from OrderedReady to Parallel";
 
-    PATCH_DOES_NOT_APPLY = 201, "the patch did not apply to the object it was made for";
+    PATCH_DOES_NOT_APPLY = 201, "the generated patch does not apply to the object";
 
-    DISK_OF_ANOTHER = 301, "the disk holds the raft state of another cluster";
-    NO_LEADER = 302, "there is raft state and no leader";
-    EMPTY_DISK_VOTES = 303, "not all servers answer and this one has lost its disk";
-    HOLDING = 304, "going now would leave the cluster without a majority";
+    DISK_OF_ANOTHER = 301, "the data directory contains Raft state from another cluster";
+    NO_LEADER = 302, "the cluster has Raft state but no leader";
+    EMPTY_DISK_VOTES = 303, "a server with an empty disk must vote because too few servers have Raft state";
+    HOLDING = 304, "shutdown is delayed because the cluster would lose quorum";
 
-    COPY_OF_ANOTHER = 401, "the copy of jobs is another cluster's";
-    COPY_UNREADABLE = 402, "the copy of jobs cannot be read";
-    COPY_TOO_LARGE = 403, "the jobs are too large to be copied";
-    COPY_EXPOSED = 404, "no copy of jobs, since jobs have the account's token";
-    CLUSTER_HAS_JOBS = 405, "nothing is restored into a cluster that has jobs";
-    JOBS_REFUSED = 406, "dkron did not take these jobs back";
-    JOBS_OUT_OF_REACH = 407, "the jobs or their Secret cannot be reached";
+    COPY_OF_ANOTHER = 401, "the job backup belongs to another cluster";
+    COPY_UNREADABLE = 402, "the job backup cannot be read";
+    COPY_TOO_LARGE = 403, "the jobs are too large to back up";
+    COPY_EXPOSED = 404, "job backup is disabled because jobs can read the ServiceAccount token";
+    CLUSTER_HAS_JOBS = 405, "the backup was not restored because the cluster already has jobs";
+    JOBS_REFUSED = 406, "dkron rejected some jobs during the restore";
+    JOBS_OUT_OF_REACH = 407, "cannot access dkron's jobs or the job backup Secret";
 
-    OLD_KUBERNETES = 501, "Kubernetes is too old";
-    NOT_INSTALLED = 502, "a part of the installation is missing";
-    RIGHTS = 503, "rights are missing";
+    OLD_KUBERNETES = 501, "the Kubernetes version is too old";
+    NOT_INSTALLED = 502, "part of the dkron-ha installation is missing";
+    RIGHTS = 503, "RBAC permissions are missing";
     CERTIFICATE = 504, "a certificate is missing or about to expire";
-    WEBHOOK_AWAY = 505, "the webhook does not answer";
-    NOT_OPTED_IN = 506, "the namespace is not opted in";
-    NO_ACCOUNT = 507, "an account or its binding is missing";
-    SERVICE = 508, "a Service is missing or cannot work";
-    QUOTA = 509, "a ResourceQuota or LimitRange refuses the pod";
+    WEBHOOK_AWAY = 505, "the webhook is not responding";
+    NOT_OPTED_IN = 506, "injection is not enabled for the namespace";
+    NO_ACCOUNT = 507, "a ServiceAccount or its role binding is missing";
+    SERVICE = 508, "a Service is missing or misconfigured";
+    QUOTA = 509, "a ResourceQuota or LimitRange rejects the pod";
     IMAGE = 510, "an image cannot be pulled";
-    POLICY = 511, "an admission policy is in the way";
+    POLICY = 511, "an admission policy rejects the pod";
 }
 
-/// What nobody has to act on: `inject --explain` and the audit log tell it, `kubectl apply` does not.
+/// Warnings that need no action. They appear in `inject --explain` and in the audit log, but not in `kubectl apply`.
 pub const QUIET: &[Code] = &[EXPECT_BELOW_REPLICAS, LEAVING_HOOK_REMOVED, ACCOUNT_KEPT, ROLE_AT_RUN_TIME];
 
-/// Codes of earlier releases that nobody says any more. Their numbers are never used again.
-pub const RETIRED: &[Code] = &[Code { number: 117, title: "more servers are awaited than the set has" }];
+/// Codes that only earlier releases report. Their numbers must never be reused.
+pub const RETIRED: &[Code] = &[Code { number: 117, title: "the initial cluster size exceeds the replica count" }];

@@ -1,4 +1,6 @@
-//! Names, error codes, settings and data types that several components share. Nothing here uses the rest of the crate.
+//! Names, error codes, settings and data types that several components share.
+//!
+//! This module does not import any other part of the crate.
 
 pub mod atomic_file;
 pub mod clock;

@@ -1,232 +1,248 @@
-//! Every name that users, manifests, or two of the programs share: labels, annotations, environment variables, ports, paths.
+//! The labels, annotations, environment variables, ports, paths and object names that are part of dkron-ha's interface.
 //!
-//! One place for each fact and no logic. What a name means to users is written in `docs/reference.md`.
+//! Every name that appears in user manifests, or that two components must agree on, is defined here once. This file
+//! contains no logic. `docs/reference.md` documents the names for users, and a test checks that none is missing there.
 
-/// Domain of every label, annotation and field manager.
+/// The prefix of dkron-ha's labels and annotations.
 pub const DOMAIN: &str = "dkron-ha.io";
 
-/// The longest text of a person that is read as a value, a word or a script, in bytes. Linux starts no program with a longer argument or
-/// variable.
+/// The maximum length of a user-supplied value, argument or script that dkron-ha parses.
+///
+/// Linux refuses to start a program with a longer argument or environment variable.
 pub const LONGEST_TEXT: usize = 128 * 1024;
 
-/// Labels. Values are noted beside each name.
+/// Label keys and values.
 pub mod label {
-    /// `enabled` on a namespace opts it in.
+    /// Enables injection for a namespace if its value is [`INJECTION_ENABLED`].
     pub const INJECTION: &str = "dkron-ha.io/injection";
-    /// Value of [`INJECTION`] that opts a namespace in.
     pub const INJECTION_ENABLED: &str = "enabled";
-    /// `"false"` on a pod, template or set opts it out; `"true"` opts in a pod that would not be recognised.
+    /// `"false"` opts a pod, pod template or StatefulSet out of injection. `"true"` opts in a pod that would not
+    /// otherwise be recognised as dkron.
     pub const INJECT: &str = "dkron-ha.io/inject";
-    /// `"true"` on every set, template and pod that was injected.
+    /// `"true"` on every StatefulSet, pod template and pod that has been injected.
     pub const INJECTED: &str = "dkron-ha.io/injected";
-    /// Cluster that a server belongs to: the name of its StatefulSet, or the common part of bare pods' names.
+    /// The dkron cluster that a server belongs to: the name of its StatefulSet, or for bare pods the common prefix of
+    /// their names.
     pub const CLUSTER: &str = "dkron-ha.io/cluster";
-    /// The same value as [`CLUSTER`]; the one label by which agents find servers.
+    /// The label that agents select on to discover their servers. It has the same value as [`CLUSTER`].
     pub const SERVER_OF: &str = "dkron-ha.io/server-of";
-    /// `"true"` on the one pod that leads; kept by the label updater.
+    /// `"true"` on the pod of the current Raft leader. The sidecar maintains this label.
     pub const LEADER: &str = "dkron-ha.io/leader";
-    /// Kubernetes' own: who made and keeps an object. [`object::CONTROLLER`](super::object::CONTROLLER) on all that the controller
-    /// makes.
+    /// The standard Kubernetes label. Its value is [`object::CONTROLLER`](super::object::CONTROLLER) on every object
+    /// that the controller creates.
     pub const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
 }
 
-/// Annotations that dkron-ha writes, or reads outside the table of `options`.
+/// Annotations that dkron-ha writes, or reads directly.
+///
+/// The annotations that users may set are parsed through the table in `common::config::options`.
 pub mod annotation {
-    /// The cluster that an agent joins; frozen on the template of a set of agents.
+    /// The cluster that an agent joins. The webhook pins it on the pod template of a StatefulSet of agents.
     pub const CLUSTER: &str = "dkron-ha.io/cluster";
-    /// Server or agent.
+    /// Whether dkron runs as a server or as an agent.
     pub const ROLE: &str = "dkron-ha.io/role";
-    /// Who replaces pods.
+    /// Which controller replaces the pods when the pod template changes.
     pub const ROLLOUT: &str = "dkron-ha.io/rollout";
-    /// On a set whose pods the controller replaces: JSON that says how far it is.
+    /// The progress of a leader-last rollout, as JSON. The controller writes it on the StatefulSet.
     pub const ROLLOUT_STATUS: &str = "dkron-ha.io/rollout-status";
-    /// The Service that names the servers.
+    /// The headless Service that provides the servers' DNS names.
     pub const SERVICE: &str = "dkron-ha.io/service";
-    /// What users and the StatefulSet pass both write: the size of the first bootstrap.
+    /// The number of servers at the first bootstrap. Set by the user, or by the webhook when it injects a StatefulSet.
     pub const INITIAL_CLUSTER_SIZE: &str = "dkron-ha.io/initial-cluster-size";
-    /// `spec.ordinals.start` of the set when it was stamped.
+    /// The StatefulSet's `spec.ordinals.start` at the time it was injected.
     pub const ORDINALS_START: &str = "dkron-ha.io/ordinals-start";
-    /// Least grace period in seconds; frozen on the template so that an upgrade of dkron-ha never rolls a set.
+    /// The minimum termination grace period in seconds. The webhook pins it on the pod template, so that upgrading
+    /// dkron-ha never triggers a rollout.
     pub const GRACE: &str = "dkron-ha.io/grace";
-    /// Whether the jobs are copied. The Pod pass writes it where they are; label updater and controller read it there.
+    /// Whether the jobs are backed up. The webhook writes it on server pods that have job backup enabled, and the
+    /// sidecar and the controller read it from those pods.
     pub const JOBS_COPY: &str = "dkron-ha.io/jobs-copy";
-    /// On templates of servers that were stamped after the first release, and so get later defaults. Under another prefix, since that
-    /// release refuses what it does not know under its own, and people may go back to it.
+    /// Marks server pod templates that were injected after the first release, and therefore get the newer defaults.
+    ///
+    /// The prefix is different because the first release rejects unknown annotations under [`DOMAIN`](super::DOMAIN),
+    /// and users must be able to downgrade to it.
     pub const DEFAULTS: &str = "stamp.dkron-ha.io/defaults";
-    /// JSON: version of dkron-ha and exactly what it added, replaced and removed.
+    /// A JSON record of the dkron-ha version and of everything that the injection added, replaced and removed.
     pub const STATUS: &str = "dkron-ha.io/status";
-    /// Written by the label updater once its server has reported a leader.
+    /// Written on a server pod by the sidecar once that server has reported a leader.
     pub const FORMED: &str = "dkron-ha.io/formed";
-    /// The cluster autoscaler's: volumes that keep no node from being taken away.
+    /// Lists the local volumes that should not stop the cluster autoscaler from removing a node.
     pub const EVICTABLE: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes";
-    /// Where dkron's discovery joins a pod, if not at its own port.
+    /// The port at which dkron's Kubernetes discovery joins a pod, if that is not the default Serf port.
     pub const JOIN_PORT: &str = "consul.hashicorp.com/auto-join-port";
-    /// kubectl's: the manifest as a person last applied it.
+    /// kubectl's record of the manifest that was last applied.
     pub const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
-    /// The kubelet's mark of a static pod's mirror; never injected.
+    /// Set by the kubelet on the mirror pod of a static pod. Mirror pods are never injected.
     pub const MIRROR_POD: &str = "kubernetes.io/config.mirror";
 }
 
-/// Environment of the dkron container. The first five names are those of the Helm chart that came before.
+/// Environment variables of the dkron container and of the sidecar.
+///
+/// `INITIAL_CLUSTER_SIZE`, `POD_NAME`, `POD_IP`, `STATEFULSET_NAME` and `STATEFULSET_NAMESPACE` have no prefix because
+/// they keep the names that the earlier Helm chart used.
 pub mod env {
-    /// How a log is written: `text` or `json`.
+    /// `text` or `json`.
     pub const LOG_FORMAT: &str = "DKRON_HA_LOG_FORMAT";
-    /// Number of servers of the first bootstrap.
+    /// The number of servers at the first bootstrap.
     pub const INITIAL_CLUSTER_SIZE: &str = "INITIAL_CLUSTER_SIZE";
-    /// The size that counts, where the user's own `INITIAL_CLUSTER_SIZE` says another one or cannot be read.
+    /// Overrides [`INITIAL_CLUSTER_SIZE`]. The webhook sets it if the user's own variable has a different value, or a
+    /// value that the webhook cannot read.
     pub const SIZE: &str = "DKRON_HA_SIZE";
-    /// Name of the pod.
     pub const POD_NAME: &str = "POD_NAME";
-    /// Address of the pod.
     pub const POD_IP: &str = "POD_IP";
-    /// Name of the StatefulSet, or of the group of bare pods.
+    /// The name of the StatefulSet, or of the group of bare pods.
     pub const STATEFULSET_NAME: &str = "STATEFULSET_NAME";
-    /// Namespace of the pod.
+    /// The namespace of the pod.
     pub const STATEFULSET_NAMESPACE: &str = "STATEFULSET_NAMESPACE";
-    /// First-boot peers, comma-separated, `<pod>.<service>.<namespace>.svc`, own name included.
+    /// The servers at the first bootstrap, including this one: a comma-separated list of
+    /// `<pod>.<service>.<namespace>.svc`.
     pub const PEERS: &str = "DKRON_HA_PEERS";
-    /// Cluster that this container serves or joins.
+    /// The dkron cluster that this container is a server or agent of.
     pub const CLUSTER: &str = "DKRON_HA_CLUSTER";
-    /// `server`, `agent`, or `auto` where only dkron's configuration file knows.
+    /// `server` or `agent`, or `auto` if the role depends on dkron's configuration file.
     pub const ROLE: &str = "DKRON_HA_ROLE";
-    /// Name of the Service of the servers, `<service>.<namespace>.svc`: where the wrapper of an agent asks after it.
+    /// The DNS name of the servers' Service, `<service>.<namespace>.svc`. An agent's wrapper uses it to ask the servers
+    /// whether they still see the agent.
     pub const SERVERS: &str = "DKRON_HA_SERVERS";
-    /// Joining for an agent whose configuration file may already say how: the wrapper decides.
+    /// A fallback `--retry-join` value for an agent. The wrapper only applies it if dkron has no join setting of its
+    /// own, which may be in a configuration file that the webhook cannot read.
     pub const JOIN: &str = "DKRON_HA_JOIN";
     /// `persistent` or `ephemeral`.
     pub const STORAGE: &str = "DKRON_HA_STORAGE";
-    /// Seconds between TERM and KILL.
+    /// The termination grace period: the seconds between SIGTERM and SIGKILL.
     pub const GRACE: &str = "DKRON_HA_GRACE";
-    /// Directory that only the dkron container writes, where it is not [`path::RUN`](super::path::RUN).
+    /// Overrides `path::RUN_DIR`, the directory that only the dkron container writes to.
     pub const RUN: &str = "DKRON_HA_RUN";
-    /// What the label updater tells, where it is not in [`path::DESIRED`](super::path::DESIRED).
+    /// Overrides `path::DESIRED_FILE`, the location of `desired.json`.
     pub const DESIRED: &str = "DKRON_HA_DESIRED";
-    /// File with whom the certificate of dkron's HTTP API must lead to (PEM); with it the label updater speaks TLS.
+    /// A PEM file with the CA that signed the certificate of dkron's HTTP API. If it is set, the sidecar uses TLS.
     pub const DKRON_AUTHORITY: &str = "DKRON_HA_DKRON_AUTHORITY";
-    /// The name in that certificate, where it is not `localhost`.
+    /// The server name in the certificate of dkron's HTTP API. The default is `localhost`.
     pub const DKRON_SERVER_NAME: &str = "DKRON_HA_DKRON_SERVER_NAME";
-    /// File with what stands in the header `Authorization` of requests to dkron.
+    /// A file with the value of the `Authorization` header for requests to dkron.
     pub const DKRON_CREDENTIALS: &str = "DKRON_HA_DKRON_CREDENTIALS";
-    /// Name that such a dkron wants to hear.
+    /// The username for a dkron HTTP API that requires authentication.
     pub const DKRON_USERNAME: &str = "DKRON_HA_DKRON_USERNAME";
-    /// The password to it.
+    /// The password for a dkron HTTP API that requires authentication.
     pub const DKRON_PASSWORD: &str = "DKRON_HA_DKRON_PASSWORD";
-    /// The wrapper's door to such a dkron: where the label updater opens it, and the wrapper goes in.
+    /// The path of the sidecar's API proxy socket. If it is set, the sidecar listens there, and the wrapper sends its
+    /// dkron API requests there. This is needed when the API requires TLS or authentication.
     pub const DOOR: &str = "DKRON_HA_DOOR";
-    /// Directory of the label updater's token and of the authority that vouches for the API server, where it is not
-    /// [`path::SERVICE_ACCOUNT`](super::path::SERVICE_ACCOUNT).
+    /// Overrides `path::SERVICE_ACCOUNT_DIR`, the directory with the sidecar's token and the API server's CA.
     pub const ACCOUNT: &str = "DKRON_HA_ACCOUNT";
-    /// Where the API server is: what Kubernetes sets in every container.
+    /// The API server's host. Kubernetes sets it in every container.
     pub const KUBERNETES_HOST: &str = "KUBERNETES_SERVICE_HOST";
-    /// Its port, likewise.
+    /// The API server's port. Kubernetes sets it in every container.
     pub const KUBERNETES_PORT: &str = "KUBERNETES_SERVICE_PORT";
-    /// DNS domain of the cluster, where it is not to be read from resolv.conf.
+    /// The DNS domain of the Kubernetes cluster. If it is unset, the wrapper reads the domain from `resolv.conf`.
     pub const CLUSTER_DOMAIN: &str = "DKRON_HA_CLUSTER_DOMAIN";
-    /// Port of the wrapper, where it is not [`port::WRAPPER`](super::port::WRAPPER).
+    /// Overrides [`port::WRAPPER`](super::port::WRAPPER).
     pub const WRAPPER_PORT: &str = "DKRON_HA_WRAPPER_PORT";
-    /// Port of the label updater, where it is not [`port::LABEL`](super::port::LABEL).
+    /// Overrides `port::SIDECAR`.
     pub const LABEL_PORT: &str = "DKRON_HA_LABEL_PORT";
-    /// Port of dkron's HTTP API, where it is not [`port::DKRON_HTTP`](super::port::DKRON_HTTP).
+    /// Overrides [`port::DKRON_HTTP`](super::port::DKRON_HTTP).
     pub const DKRON_HTTP_PORT: &str = "DKRON_HA_DKRON_PORT";
     /// dkron's own variable for `--retry-join`.
     pub const DKRON_RETRY_JOIN: &str = "DKRON_RETRY_JOIN";
 }
 
-/// Default ports; each is a setting.
+/// Default ports. All of them can be configured.
 pub mod port {
-    /// HTTPS of the webhook.
+    /// The webhook's HTTPS port.
     pub const WEBHOOK: u16 = 8443;
-    /// Metrics and probes of `serve`.
+    /// Metrics and probes of `dkron-ha serve`.
     pub const ADMIN: u16 = 9090;
-    /// State, probes and metrics of the wrapper.
+    /// The wrapper's state, probes and metrics.
     pub const WRAPPER: u16 = 8947;
-    /// Readiness and metrics of the label updater.
+    /// The sidecar's readiness probe and metrics.
     pub const LABEL: u16 = 8948;
     /// dkron's HTTP API.
     pub const DKRON_HTTP: u16 = 8080;
-    /// dkron's gRPC and raft.
+    /// dkron's gRPC and Raft traffic.
     pub const DKRON_RPC: u16 = 6868;
-    /// serf gossip.
+    /// dkron's Serf gossip.
     pub const DKRON_SERF: u16 = 8946;
 }
 
-/// Paths inside containers and on the webhook's listeners.
+/// File paths inside containers, and HTTP routes.
 pub mod path {
-    /// Where the shared volume is mounted.
+    /// The mount path of the volume that the dkron container shares with the injected containers.
     pub const SHARED: &str = "/dkron-ha";
-    /// PID 1 of the dkron container.
+    /// The wrapper binary, which runs as PID 1 of the dkron container.
     pub const WRAPPER: &str = "/dkron-ha/bin/dkron-ha-init";
-    /// What the label updater tells the wrapper.
+    /// The file in which the sidecar passes the StatefulSet's desired state to the wrapper.
     pub const DESIRED: &str = "/dkron-ha/desired.json";
-    /// Unix socket of the label updater: dkron's HTTP API for the wrapper, which knows no TLS.
+    /// The Unix socket on which the sidecar proxies dkron's HTTP API for the wrapper, which has no TLS support.
     pub const DOOR: &str = "/dkron-ha/dkron.sock";
-    /// Where the volume that only the dkron container writes is mounted.
+    /// The mount path of the volume that only the dkron container writes to.
     pub const RUN: &str = "/dkron-ha-run";
-    /// The large program in the image.
+    /// The main binary in the dkron-ha image.
     pub const IMAGE_DKRON_HA: &str = "/usr/local/bin/dkron-ha";
-    /// The small program in the image.
+    /// The wrapper binary in the dkron-ha image.
     pub const IMAGE_DKRON_HA_INIT: &str = "/usr/local/bin/dkron-ha-init";
-    /// Where a pod finds the token of its account.
+    /// The standard mount path of a pod's ServiceAccount token.
     pub const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
-    /// Admission endpoint.
+
+    /// The webhook's route for admission requests.
     pub const MUTATE: &str = "/mutate";
-    /// Wrapper: what it tells the other wrappers of itself.
+    /// The route on which a wrapper reports its state to the other wrappers.
     pub const STATE: &str = "/v1/state";
-    /// Wrapper: what a person must know of its server.
+    /// The route on which a wrapper lists the notices that the sidecar publishes as Events.
     pub const NOTICES: &str = "/v1/notices";
-    /// Wrapper: how its server sees the member whose name follows.
+    /// The route on which a wrapper reports how its server sees a Serf member. The member's name follows this prefix.
     pub const MEMBER: &str = "/v1/member/";
-    /// Wrapper: the dkron container lives.
+    /// The wrapper's route for the liveness probe of the dkron container.
     pub const PROBE_LIVE: &str = "/probe/live";
-    /// Wrapper: this server takes part.
+    /// The wrapper's route for the readiness probe of the dkron container.
     pub const PROBE_READY: &str = "/probe/ready";
-    /// Wrapper: the start is over.
+    /// The wrapper's route for the startup probe of the dkron container.
     pub const PROBE_START: &str = "/probe/start";
-    /// Readiness of the label updater and of `serve`.
+    /// The readiness route of the sidecar and of `dkron-ha serve`.
     pub const READYZ: &str = "/readyz";
-    /// Liveness of `serve`.
+    /// The liveness route of `dkron-ha serve`.
     pub const HEALTHZ: &str = "/healthz";
-    /// Prometheus text.
+    /// The route for Prometheus metrics.
     pub const METRICS: &str = "/metrics";
 }
 
-/// Names of what is added to a pod.
+/// The names of the containers and volumes that the webhook adds to a pod.
 pub mod injected {
-    /// Init container that copies the wrapper into the shared volume.
+    /// The init container that copies the wrapper into the shared volume.
     pub const INSTALL: &str = "dkron-ha-install";
-    /// Sidecar that keeps the leader label.
     pub const LABEL_UPDATER: &str = "dkron-ha-label-updater";
-    /// Volume of the wrapper and of `desired.json`.
+    /// The volume with the wrapper binary and `desired.json`.
     pub const VOLUME: &str = "dkron-ha";
-    /// Volume that only the dkron container writes.
+    /// The volume that only the dkron container writes to.
     pub const RUN_VOLUME: &str = "dkron-ha-run";
-    /// Projected token of the label updater.
+    /// The projected volume with the sidecar's ServiceAccount token.
     pub const TOKEN_VOLUME: &str = "dkron-ha-token";
 }
 
-/// Accounts, roles and the objects of an installation.
+/// The names of the Kubernetes objects that the installation and the controller create, and of their field managers.
 pub mod object {
-    /// Namespace, Deployment, Service and account of the webhook itself.
+    /// The name of the webhook's own namespace, Deployment, Service and ServiceAccount.
     pub const INSTALLATION: &str = "dkron-ha";
-    /// Secret with the authority that the webhook keeps by itself, in its own namespace.
+    /// The Secret in the webhook's namespace that stores the built-in CA.
     pub const AUTHORITY_SECRET: &str = "dkron-ha-ca";
-    /// Field manager of what the webhook writes into its registration: `caBundle` of each entry, and nothing else.
+    /// The field manager for the `caBundle` fields, the only part of its webhook configuration that the webhook writes.
     pub const BUNDLE_MANAGER: &str = "dkron-ha-ca-bundle";
-    /// Policy against servers without their wrapper; its two bindings begin with this name.
+    /// The admission policy that rejects server pods without the wrapper. The names of its two bindings have this
+    /// prefix.
     pub const GUARD: &str = "dkron-ha-guard";
-    /// Value of [`label::MANAGED_BY`](super::label::MANAGED_BY) on what the controller makes; also its field manager.
+    /// The controller's field manager, and its value for [`label::MANAGED_BY`](super::label::MANAGED_BY).
     pub const CONTROLLER: &str = "dkron-ha-controller";
-    /// Who reports the controller's Events.
+    /// The `reportingController` of the controller's Events.
     pub const CONTROLLER_REPORTER: &str = "dkron-ha.io/controller";
-    /// Account of servers in a workload namespace; also their role and its binding.
+    /// The name of the servers' ServiceAccount in a workload namespace, and of its role and role binding.
     pub const SERVER_ACCOUNT: &str = "dkron-ha-server";
-    /// Account of agents in a workload namespace; also their role and its binding.
+    /// The name of the agents' ServiceAccount in a workload namespace, and of its role and role binding.
     pub const AGENT_ACCOUNT: &str = "dkron-ha-agent";
-    /// Secret with the copies of jobs in a workload namespace; also the role that names it, and its binding.
+    /// The name of the job backup Secret in a workload namespace, and of the role and role binding that grant access to
+    /// it.
     pub const JOBS: &str = "dkron-ha-jobs";
-    /// Type of that Secret.
+    /// The `type` of the job backup Secret.
     pub const JOBS_TYPE: &str = "dkron-ha.io/jobs";
 }
 
-/// Namespaces that are never injected, beside the webhook's own.
+/// Namespaces in which nothing is ever injected. The webhook's own namespace is excluded as well.
 pub const EXCLUDED_NAMESPACES: [&str; 3] = ["kube-system", "kube-public", "kube-node-lease"];

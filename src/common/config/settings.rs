@@ -1,29 +1,27 @@
-//! What an operator chose for the whole server. Made once by the command line, read everywhere, changed nowhere.
+//! The settings of a dkron-ha installation. The CLI builds them once at startup, and they never change afterwards.
 
 use crate::common::config::options::Options;
 use crate::common::names::{object, port};
 
-/// Server-wide settings.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// Namespace of the webhook itself; never injected.
+    /// The webhook's own namespace. Nothing in it is ever injected.
     pub namespace: String,
-    /// Ports that differ from the contract's where `hostNetwork` makes them clash.
     pub ports: Ports,
-    /// Defaults of everything that a pod can override by an annotation.
+    /// The defaults for all options that a pod can override with an annotation.
     pub options: Options,
 }
 
-/// Listening ports.
+/// The ports that dkron-ha listens on. They are configurable because the defaults can clash under `hostNetwork`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ports {
-    /// HTTPS of the webhook.
+    /// The webhook's HTTPS port.
     pub webhook: u16,
-    /// Metrics and probes of `serve`.
+    /// Metrics and probes of `dkron-ha serve`.
     pub admin: u16,
-    /// Wrapper in the dkron container.
+    /// The wrapper's port in every dkron pod.
     pub wrapper: u16,
-    /// Label updater in the dkron pod.
+    /// The sidecar's port in every dkron server pod.
     pub label: u16,
 }
 

@@ -1,87 +1,90 @@
-//! dkron's flags in a list of words: what they say, and which words they are. Pure.
+//! Finds the flags of `dkron agent` in an argument list, with their values and positions.
 
 use std::ffi::{OsStr, OsString};
 use std::ops::Range;
 use std::path::Path;
 use std::sync::LazyLock;
 
-/// Names of the flags that matter here. dkron reads each from a variable too: [`variable`].
+/// The dkron flags that dkron-ha reads or sets. dkron also reads them from environment variables: see [`env_var_name`].
 pub mod flag {
-    /// Address of serf; decides the address of gRPC and raft.
+    /// The address that Serf listens on. It also determines the address for gRPC and Raft.
     pub const BIND_ADDR: &str = "bind-addr";
-    /// Servers that must know each other before the first election.
+    /// The number of servers that must have joined before the first election.
     pub const BOOTSTRAP_EXPECT: &str = "bootstrap-expect";
-    /// Peers tried once.
+    /// Peers that dkron tries to join once.
     pub const JOIN: &str = "join";
-    /// Peers tried until one answers.
+    /// Peers that dkron keeps trying to join until one responds.
     pub const RETRY_JOIN: &str = "retry-join";
-    /// Pause between two tries.
+    /// The time between two join attempts.
     pub const RETRY_INTERVAL: &str = "retry-interval";
-    /// Number of tries; dkron hangs when they are used up.
+    /// The maximum number of join attempts. dkron hangs once they are used up.
     pub const RETRY_MAX: &str = "retry-max";
-    /// Holds raft state and may lead.
+    /// Runs dkron as a server, which has Raft state and can become the leader.
     pub const SERVER: &str = "server";
-    /// Address that others are told for serf.
+    /// The Serf address that is advertised to other members.
     pub const ADVERTISE_ADDR: &str = "advertise-addr";
-    /// Port that others are told for gRPC and raft.
+    /// The gRPC and Raft port that is advertised to other members.
     pub const ADVERTISE_RPC_PORT: &str = "advertise-rpc-port";
-    /// The configuration file. The one flag without a variable.
+    /// The path of the configuration file. This is the only flag that has no environment variable.
     pub const CONFIG: &str = "config";
-    /// Where raft keeps its state.
+    /// The directory for the Raft state.
     pub const DATA_DIR: &str = "data-dir";
-    /// Address of the HTTP API.
+    /// The address of the HTTP API.
     pub const HTTP_ADDR: &str = "http-addr";
-    /// Name of the member and of the raft server.
+    /// The Serf member name, which is also the Raft server ID.
     pub const NODE_NAME: &str = "node-name";
-    /// Port of gRPC and raft.
+    /// The port for gRPC and Raft.
     pub const RPC_PORT: &str = "rpc-port";
-    /// What jobs choose members by; as a map, `tags`, in the configuration file.
+    /// A `key=value` tag by which jobs select members. The configuration file has a map named `tags` instead.
     pub const TAG: &str = "tag";
 }
 
-/// The subcommand that all this is about.
+/// The dkron subcommand that runs both servers and agents.
 pub const AGENT: &str = "agent";
 
-/// dkron's program in its images.
-const DKRON: &str = "dkron";
+/// The file name of the dkron binary in the official images.
+const DKRON_BINARY: &str = "dkron";
 
-/// Programs whose words are a script or its arguments, not dkron's flags.
+/// Programs whose arguments are a script and its parameters, rather than dkron's flags.
 const SHELLS: [&str; 8] = ["sh", "bash", "ash", "dash", "ksh", "zsh", "fish", "busybox"];
 
-/// Ends the flags: what follows belongs to no flag.
-const END: &str = "--";
+/// Arguments after this one are not flags.
+const END_OF_FLAGS: &str = "--";
 
-/// Flags of `dkron agent` that take the next word where no `=` follows (v3.1 to v4.1, with those of Pro).
-/// All others are switches, or unknown; no other word is ever mistaken for a flag because of them.
-static WITH_VALUE: LazyLock<Vec<&str>> = LazyLock::new(|| {
-    "advertise-addr advertise-rpc-port agent-run-max-retries agent-run-retry-initial-interval agent-run-retry-max-interval \
-    bind-addr bootstrap-expect cert-file client-crl-file config cronitor-endpoint data-dir datacenter dog-statsd-addr \
-    dog-statsd-tags encrypt federation-mode http-addr join key-file log-level mail-from mail-host mail-password mail-payload \
-    mail-port mail-subject-prefix mail-username node-name otel-endpoint password pre-webhook-endpoint pre-webhook-headers \
-    pre-webhook-payload profile raft-duration raft-multiplier region retry-interval retry-join retry-max rpc-port \
-    serf-reconnect-timeout statsd-addr tag trusted-ca-file username webhook-endpoint webhook-headers webhook-payload"
+/// The flags of `dkron agent` that take a value, in v3.1 to v4.1 and Dkron Pro. Without `=`, they consume the next
+/// argument.
+///
+/// All other flags, including unknown ones, are treated as boolean flags that consume nothing.
+static FLAGS_WITH_VALUE: LazyLock<Vec<&str>> = LazyLock::new(|| {
+    "advertise-addr advertise-rpc-port agent-run-max-retries agent-run-retry-initial-interval \
+     agent-run-retry-max-interval bind-addr bootstrap-expect cert-file client-crl-file config cronitor-endpoint \
+     data-dir datacenter dog-statsd-addr dog-statsd-tags encrypt federation-mode http-addr join key-file log-level \
+     mail-from mail-host mail-password mail-payload mail-port mail-subject-prefix mail-username node-name \
+     otel-endpoint password pre-webhook-endpoint pre-webhook-headers pre-webhook-payload profile raft-duration \
+     raft-multiplier region retry-interval retry-join retry-max rpc-port serf-reconnect-timeout statsd-addr tag \
+     trusted-ca-file username webhook-endpoint webhook-headers webhook-payload"
         .split(' ')
         .collect()
 });
 
-/// Of dkron's variables.
-const PREFIX: &str = "DKRON_";
+const ENV_VAR_PREFIX: &str = "DKRON_";
 
-/// The variable by which dkron reads the flag `name`.
-pub fn variable(name: &str) -> String {
-    letters_of_variable(name).map(char::from).collect()
+/// The environment variable from which dkron reads a flag, such as `DKRON_RETRY_JOIN` for `retry-join`.
+pub fn env_var_name(flag_name: &str) -> String {
+    env_var_bytes(flag_name).map(char::from).collect()
 }
 
-/// Whether it is that one, without making its name.
-pub fn is_variable_of(name: &str, variable: &str) -> bool {
-    variable.len() == PREFIX.len() + name.len() && variable.bytes().eq(letters_of_variable(name))
+/// Whether `env_var` equals `env_var_name(flag_name)`. Does not allocate.
+pub fn is_variable_of(flag_name: &str, env_var: &str) -> bool {
+    env_var.len() == ENV_VAR_PREFIX.len() + flag_name.len() && env_var.bytes().eq(env_var_bytes(flag_name))
 }
 
-fn letters_of_variable(name: &str) -> impl Iterator<Item = u8> {
-    PREFIX.bytes().chain(name.bytes().map(|letter| if letter == b'-' { b'_' } else { letter.to_ascii_uppercase() }))
+fn env_var_bytes(flag_name: &str) -> impl Iterator<Item = u8> {
+    let suffix = flag_name.bytes().map(|byte| if byte == b'-' { b'_' } else { byte.to_ascii_uppercase() });
+    ENV_VAR_PREFIX.bytes().chain(suffix)
 }
 
-/// Go's `strconv.ParseBool`, which dkron's flags and variables obey.
+/// Parses a boolean like Go's `strconv.ParseBool`, which dkron uses for flags and environment variables.
 pub fn truth(text: &str) -> Option<bool> {
     match text {
         "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),
@@ -90,101 +93,108 @@ pub fn truth(text: &str) -> Option<bool> {
     }
 }
 
-/// What somebody said of one thing.
+/// The value of a dkron setting, as far as it can be determined before dkron runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Word<'a> {
-    /// Nothing.
+    /// The setting is not configured.
     Absent,
-    /// This.
     Is(&'a str),
-    /// Something that cannot be known before dkron runs.
+    /// The value cannot be determined, for example because it depends on a shell variable.
     Unreadable,
 }
 
-/// Stands in a word of a text for what only the shell knows. No argument of a program can hold it.
+/// A placeholder for the part of an argument that only the shell can resolve. No real argument can contain a NUL byte.
 pub const UNKNOWN: &str = "\0";
 
-/// One flag as it was written.
+/// One occurrence of a flag.
 #[derive(Debug)]
-struct Written {
+struct ParsedFlag {
     name: String,
     value: Option<String>,
-    words: Range<usize>,
+    /// The indices of the one or two arguments that make up the flag.
+    indices: Range<usize>,
 }
 
-/// The flags of one `dkron agent` command: names, values, and the numbers of their words.
+/// The flags of one `dkron agent` command.
 #[derive(Debug)]
 pub struct Arguments {
-    written: Vec<Written>,
-    /// Where another flag can be put.
-    end: usize,
+    flags: Vec<ParsedFlag>,
+    end_of_flags: usize,
 }
 
 impl Arguments {
-    /// Reads the flags around the word number `agent` of `words`. In front of it dkron takes flags too (`dkron --config
-    /// FILE agent`), as far as they cannot be words of another program.
-    pub fn read(words: &[OsString], agent: usize) -> Self {
-        let mut written = Vec::new();
-        let mut at = front(words, agent);
-        while let Some(word) = words.get(at).filter(|word| at < agent || *word != END) {
-            let next = words.get(at + 1).map(OsString::as_os_str);
-            if let Some(flag) = word.to_str().and_then(|word| word.strip_prefix("--")).filter(|_| at != agent) {
-                let read = read_flag(flag, at, next);
-                at = read.words.end;
-                written.push(read);
-            } else {
-                at += 1;
+    /// Parses the flags around the `agent` subcommand, which is `argv[agent_index]`.
+    ///
+    /// dkron also accepts flags before the subcommand, as in `dkron --config FILE agent`. Those are included unless
+    /// they could belong to another program that starts dkron, such as `tini`.
+    pub fn parse(argv: &[OsString], agent_index: usize) -> Self {
+        let mut flags = Vec::new();
+        let mut index = first_flag_index(argv, agent_index);
+        while let Some(arg) = argv.get(index) {
+            if index >= agent_index && arg == END_OF_FLAGS {
+                break;
+            }
+            match strip_dashes(arg) {
+                Some(flag) if index != agent_index => {
+                    let parsed = parse_flag(flag, index, argv.get(index + 1).map(OsString::as_os_str));
+                    index = parsed.indices.end;
+                    flags.push(parsed);
+                }
+                _ => index += 1,
             }
         }
-        Self { written, end: at.min(words.len()) }
+        Self { flags, end_of_flags: index.min(argv.len()) }
     }
 
-    /// Value of the flag; the last one counts.
+    /// The value of a flag. If the flag is repeated, the last occurrence wins.
     pub fn value(&self, name: &str) -> Word<'_> {
-        match self.last(name).map(|flag| flag.value.as_deref()) {
-            None => Word::Absent,
-            Some(Some(value)) if !value.contains(UNKNOWN) => Word::Is(value),
-            Some(_) => Word::Unreadable,
+        let Some(flag) = self.last_occurrence(name) else { return Word::Absent };
+        match flag.value.as_deref() {
+            Some(value) if !value.contains(UNKNOWN) => Word::Is(value),
+            _ => Word::Unreadable,
         }
     }
 
-    /// Every value of a flag that may be given several times, as far as they can be known.
+    /// All values of a repeatable flag, except those that cannot be determined.
     pub fn values<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
-        let given = self.written.iter().filter(move |flag| flag.name == name);
-        given.filter_map(|flag| flag.value.as_deref()).filter(|value| !value.contains(UNKNOWN))
+        let occurrences = self.flags.iter().filter(move |flag| flag.name == name);
+        occurrences.filter_map(|flag| flag.value.as_deref()).filter(|value| !value.contains(UNKNOWN))
     }
 
-    /// Value of a switch, in the words of [`truth`].
-    pub fn switch(&self, name: &str) -> Word<'_> {
-        match self.last(name) {
-            Some(Written { value: None, .. }) => Word::Is("true"),
+    /// The value of a boolean flag, as text for `parse_go_bool`. A flag without a value is `true`.
+    pub fn bool_value(&self, name: &str) -> Word<'_> {
+        match self.last_occurrence(name) {
+            Some(ParsedFlag { value: None, .. }) => Word::Is("true"),
             _ => self.value(name),
         }
     }
 
-    /// Numbers of the words that make up the flags `names`.
-    pub fn words_of<'a>(&'a self, names: &'a [&str]) -> impl Iterator<Item = usize> + 'a {
-        self.written.iter().filter(|flag| names.contains(&flag.name.as_str())).flat_map(|flag| flag.words.clone())
+    /// The indices of all arguments that belong to one of the flags `names`, including their values.
+    pub fn indices_of<'a>(&'a self, names: &'a [&str]) -> impl Iterator<Item = usize> + 'a {
+        self.flags.iter().filter(|flag| names.contains(&flag.name.as_str())).flat_map(|flag| flag.indices.clone())
     }
 
-    /// Number of the word in front of which another flag can be put.
-    pub fn end(&self) -> usize {
-        self.end
+    /// The index at which more flags can be inserted: that of the `--` separator, or else the end of the list.
+    pub fn end_of_flags(&self) -> usize {
+        self.end_of_flags
     }
 
-    fn last(&self, name: &str) -> Option<&Written> {
-        self.written.iter().rev().find(|flag| flag.name == name)
+    fn last_occurrence(&self, name: &str) -> Option<&ParsedFlag> {
+        self.flags.iter().rev().find(|flag| flag.name == name)
     }
 }
 
-/// Number of the first flag in front of the word number `agent`, or that number.
-fn front(words: &[OsString], agent: usize) -> usize {
-    let flag = |at: usize| words[at].to_str().and_then(|word| word.strip_prefix("--"));
-    let mut first = agent;
+/// Walks backwards from the `agent` subcommand over dkron's flags, and returns the index of the first one. Returns
+/// `agent_index` if there are none. Index 0 is the program, so it is never part of a flag.
+fn first_flag_index(argv: &[OsString], agent_index: usize) -> usize {
+    let flag_at = |index: usize| strip_dashes(&argv[index]);
+    let mut first = agent_index;
     loop {
-        if first >= 2 && flag(first - 1).is_some_and(|flag| flag.contains('=')) {
+        if first >= 2 && flag_at(first - 1).is_some_and(|flag| flag.contains('=')) {
+            // `--name=value`
             first -= 1;
-        } else if first >= 3 && flag(first - 2).is_some_and(takes_value) && !is_dkron(&words[first - 1]) {
+        } else if first >= 3 && flag_at(first - 2).is_some_and(takes_value) && !is_dkron(&argv[first - 1]) {
+            // `--name value`. If the value is the dkron binary, the flag belongs to the program that starts dkron.
             first -= 2;
         } else {
             return first;
@@ -192,12 +202,20 @@ fn front(words: &[OsString], agent: usize) -> usize {
     }
 }
 
-fn takes_value(flag: &str) -> bool {
-    WITH_VALUE.contains(&flag)
+/// The part of an argument after `--`, or `None` if the argument does not start with `--` or is not UTF-8.
+fn strip_dashes(arg: &OsStr) -> Option<&str> {
+    arg.to_str()?.strip_prefix("--")
 }
 
-/// The name of a flag of `dkron agent`, what stands behind its `=`, and how many words it is: without an `=` some take the next one too,
-/// whatever that looks like.
+fn takes_value(flag_name: &str) -> bool {
+    FLAGS_WITH_VALUE.contains(&flag_name)
+}
+
+/// Splits a flag of `dkron agent`, given without its leading `--`.
+///
+/// Returns the name, the value after `=` if there is one, and the number of arguments that the flag occupies. That
+/// number is 2 for a flag that takes a value and has no `=`: it consumes the next argument, even if that looks like a
+/// flag.
 pub fn split_flag(flag: &str) -> (&str, Option<&str>, usize) {
     match flag.split_once('=') {
         Some((name, value)) => (name, Some(value), 1),
@@ -205,124 +223,129 @@ pub fn split_flag(flag: &str) -> (&str, Option<&str>, usize) {
     }
 }
 
-/// Whether a word names dkron's program: `dkron`, `/opt/dkron-pro`.
-pub fn is_dkron(word: &OsStr) -> bool {
-    Path::new(word).file_name().and_then(OsStr::to_str).is_some_and(|name| name == DKRON || name.starts_with("dkron-"))
+/// Whether an argument is the name or path of a dkron binary, such as `dkron` or `/opt/dkron-pro`.
+pub fn is_dkron(arg: &OsStr) -> bool {
+    let file_name = Path::new(arg).file_name().and_then(OsStr::to_str);
+    file_name.is_some_and(|name| name == DKRON_BINARY || name.starts_with("dkron-"))
 }
 
-/// Whether a word names a shell.
-pub fn is_shell(word: &OsStr) -> bool {
-    Path::new(word).file_name().is_some_and(|name| SHELLS.iter().any(|shell| name == *shell))
+/// Whether an argument is the name or path of a shell.
+pub fn is_shell(arg: &OsStr) -> bool {
+    Path::new(arg).file_name().is_some_and(|name| SHELLS.iter().any(|shell| name == *shell))
 }
 
-fn read_flag(flag: &str, at: usize, next: Option<&OsStr>) -> Written {
-    let (name, value, length) = split_flag(flag);
-    let next = next.filter(|_| length == 2);
-    let value = value.or(next.and_then(OsStr::to_str)).map(str::to_owned);
-    Written { name: name.to_owned(), value, words: at..at + 1 + usize::from(next.is_some()) }
+/// Parses the flag at `index`, given without its leading `--`.
+fn parse_flag(flag: &str, index: usize, next_arg: Option<&OsStr>) -> ParsedFlag {
+    let (name, inline_value, arg_count) = split_flag(flag);
+    let value_arg = next_arg.filter(|_| arg_count == 2);
+    let value = inline_value.or(value_arg.and_then(OsStr::to_str)).map(str::to_owned);
+    let end = if value_arg.is_some() { index + 2 } else { index + 1 };
+    ParsedFlag { name: name.to_owned(), value, indices: index..end }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::ffi::OsStringExt;
+
     use super::*;
 
     fn split(line: &str) -> Vec<OsString> {
         line.split_whitespace().map(OsString::from).collect()
     }
 
-    fn rewritten(words: &[OsString], agent: usize, out: &[&str]) -> Vec<OsString> {
-        let arguments = Arguments::read(words, agent);
-        let gone: Vec<_> = arguments.words_of(out).collect();
-        let mut left = Vec::new();
-        for at in 0..=words.len() {
-            if at == arguments.end() {
-                left.push("--x=1".into());
+    /// Removes the flags `names`, and inserts `--x=1` at the end of the flags.
+    fn rewrite(argv: &[OsString], agent_index: usize, names: &[&str]) -> Vec<OsString> {
+        let arguments = Arguments::parse(argv, agent_index);
+        let removed: Vec<_> = arguments.indices_of(names).collect();
+        let mut rewritten = Vec::new();
+        for index in 0..=argv.len() {
+            if index == arguments.end_of_flags() {
+                rewritten.push("--x=1".into());
             }
-            left.extend(words.get(at).filter(|_| !gone.contains(&at)).cloned());
+            rewritten.extend(argv.get(index).filter(|_| !removed.contains(&index)).cloned());
         }
-        left
+        rewritten
     }
 
     #[test]
-    fn flags_are_taken_out_in_every_form_and_others_stay() {
-        let out = [flag::JOIN, flag::RETRY_JOIN, flag::BOOTSTRAP_EXPECT];
-        // (command, what remains of it with --x=1 appended)
-        let table = [
+    fn locates_flags_in_every_syntax_and_leaves_other_arguments() {
+        let names = [flag::JOIN, flag::RETRY_JOIN, flag::BOOTSTRAP_EXPECT];
+        // (command, the command with those flags removed and `--x=1` inserted)
+        let cases = [
             ("d agent --server", "d agent --server --x=1"),
             ("d agent --server --bootstrap-expect=2 --ui", "d agent --server --ui --x=1"),
             ("d agent --bootstrap-expect 2 --server", "d agent --server --x=1"),
             ("d agent --join a --retry-join b --retry-join=c,d --join=e", "d agent --x=1"),
             ("d agent --bootstrap-expect", "d agent --x=1"),
             ("d agent --bootstrap-expect= --join=", "d agent --x=1"),
-            // A word that only looks like the flag is another flag's value.
+            // An argument that looks like a flag can be the value of another flag.
             ("d agent --node-name --join --tag --retry-join", "d agent --node-name --join --tag --retry-join --x=1"),
-            // A switch takes no word, so the flag behind it is one.
+            // A boolean flag does not consume the next argument.
             ("d agent --server --join a", "d agent --server --x=1"),
-            // What nobody knows takes no word either.
+            // An unknown flag does not consume the next argument.
             ("d agent --new-switch --join a --new-flag b", "d agent --new-switch --new-flag b --x=1"),
-            // Longer names are other flags.
+            // The name must match exactly, and have two dashes.
             ("d agent --joined=a --bootstrap-expected 3", "d agent --joined=a --bootstrap-expected 3 --x=1"),
             ("d agent -join a", "d agent -join a --x=1"),
             // `--` ends the flags, unless it is a value.
             ("d agent --server -- --join a", "d agent --server --x=1 -- --join a"),
             ("d agent --node-name -- --join a", "d agent --node-name -- --x=1"),
-            // In front of the subcommand too, but no word that another program may mean.
+            // Flags before the subcommand are found too, unless they could belong to another program.
             ("d --join a agent --join b", "d agent --x=1"),
             ("d --server=true --join=a --region r agent", "d --server=true --region r agent --x=1"),
             ("tini --join -- d --join a agent", "tini --join -- d agent --x=1"),
             ("other --join dkron agent", "other --join dkron agent --x=1"),
             ("--join=a d --ui --join=a agent", "--join=a d --ui agent --x=1"),
         ];
-        for (line, expected) in table {
-            let words = split(line);
-            let agent = words.iter().position(|word| word == AGENT).expect("agent");
-            assert_eq!(rewritten(&words, agent, &out), split(expected), "{line}");
+        for (line, expected) in cases {
+            let argv = split(line);
+            let agent_index = argv.iter().position(|arg| arg == AGENT).expect("the command has an agent subcommand");
+            assert_eq!(rewrite(&argv, agent_index, &names), split(expected), "{line}");
         }
     }
 
     #[test]
-    fn words_that_are_no_text_survive() {
-        use std::os::unix::ffi::OsStringExt;
-        let raw = OsString::from_vec(vec![b'-', b'-', 0xff]);
-        let words = vec!["d".into(), "agent".into(), raw.clone(), "--join".into(), raw.clone()];
-        let rest: Vec<_> = Arguments::read(&words, 1).words_of(&[flag::JOIN]).collect();
-        assert_eq!(rest, [3, 4]);
+    fn handles_arguments_that_are_not_utf8() {
+        let not_utf8 = OsString::from_vec(vec![b'-', b'-', 0xff]);
+        let argv = vec!["d".into(), "agent".into(), not_utf8.clone(), "--join".into(), not_utf8.clone()];
+        let indices: Vec<_> = Arguments::parse(&argv, 1).indices_of(&[flag::JOIN]).collect();
+        assert_eq!(indices, [3, 4]);
     }
 
     #[test]
-    fn the_last_of_several_values_counts() {
-        let words = split("d agent --bind-addr a --server=false --bind-addr=b --server");
-        let arguments = Arguments::read(&words, 1);
+    fn uses_the_last_value_of_a_repeated_flag() {
+        let argv = split("d agent --bind-addr a --server=false --bind-addr=b --server");
+        let arguments = Arguments::parse(&argv, 1);
         assert_eq!(arguments.value(flag::BIND_ADDR), Word::Is("b"));
-        assert_eq!(arguments.switch(flag::SERVER), Word::Is("true"));
-        assert_eq!(arguments.switch("ui"), Word::Absent);
+        assert_eq!(arguments.bool_value(flag::SERVER), Word::Is("true"));
+        assert_eq!(arguments.bool_value("ui"), Word::Absent);
         assert_eq!(arguments.value(flag::JOIN), Word::Absent);
     }
 
     #[test]
-    fn a_switch_is_read_as_dkron_reads_it() {
-        let table = [
+    fn parses_boolean_flags_like_dkron() {
+        let cases = [
             ("--server", true),
             ("--server=true", true),
             ("--server=1", true),
             ("--server=false", false),
             ("--server=0", false),
             ("--server=yes", false),
-            // The word behind a switch is not its value.
+            // The argument after a boolean flag is not its value.
             ("--server false", true),
             ("--server --server=f", false),
         ];
-        for (line, expected) in table {
-            let words = split(&format!("d agent {line}"));
-            let arguments = Arguments::read(&words, 1);
-            let Word::Is(said) = arguments.switch(flag::SERVER) else { panic!("{line}") };
-            assert_eq!(truth(said) == Some(true), expected, "{line}");
+        for (flags, expected) in cases {
+            let argv = split(&format!("d agent {flags}"));
+            let arguments = Arguments::parse(&argv, 1);
+            let Word::Is(value) = arguments.bool_value(flag::SERVER) else { panic!("no value found in {flags}") };
+            assert_eq!(truth(value) == Some(true), expected, "{flags}");
         }
     }
 
     #[test]
-    fn each_flag_has_its_variable() {
-        assert_eq!(variable(flag::RETRY_JOIN), crate::common::names::env::DKRON_RETRY_JOIN);
-        assert_eq!(variable(flag::BOOTSTRAP_EXPECT), "DKRON_BOOTSTRAP_EXPECT");
+    fn derives_the_environment_variable_of_a_flag() {
+        assert_eq!(env_var_name(flag::RETRY_JOIN), crate::common::names::env::DKRON_RETRY_JOIN);
+        assert_eq!(env_var_name(flag::BOOTSTRAP_EXPECT), "DKRON_BOOTSTRAP_EXPECT");
     }
 }

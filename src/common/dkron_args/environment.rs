@@ -1,48 +1,50 @@
-//! The environment as the container got it, without the traps in it.
+//! A container's environment variables, with Kubernetes service links set aside.
+//!
+//! Kubernetes adds variables such as `<SERVICE>_PORT=tcp://…` to a container for every Service in its namespace. A
+//! Service named `dkron-rpc` therefore produces `DKRON_RPC_PORT=tcp://…`, which dkron reads as its `rpc-port` setting,
+//! and then fails to start. A Service named `dkron-ha-wrapper` would break the wrapper in the same way.
 
 use std::ffi::OsString;
 
-/// Prefix of everything that dkron reads.
-const DKRON: &str = "DKRON_";
+/// The prefix of all variables that dkron reads. The `DKRON_HA_` variables have it too.
+const DKRON_PREFIX: &str = "DKRON_";
 
-/// What Kubernetes writes into `<SERVICE>_PORT` and its relatives.
-const LINK_SCHEMES: [&str; 3] = ["tcp://", "udp://", "sctp://"];
+/// The value of a service link such as `<SERVICE>_PORT` starts with one of these.
+const SERVICE_LINK_SCHEMES: [&str; 3] = ["tcp://", "udp://", "sctp://"];
 
-/// Variables that are text.
 #[derive(Debug, Default)]
 pub struct Environment {
-    said: Vec<(String, String)>,
+    /// Names and values, without the service links.
+    variables: Vec<(String, String)>,
     service_links: Vec<String>,
 }
 
 impl Environment {
-    /// Of a command line that is read elsewhere than where it runs.
-    pub const UNKNOWN: &Self = &Self { said: Vec::new(), service_links: Vec::new() };
+    /// No variables. Used to parse a command line outside its container, where the environment is not known.
+    pub const UNKNOWN: &Self = &Self { variables: Vec::new(), service_links: Vec::new() };
 
-    /// Sorts `variables` into what somebody said and what Kubernetes made from Services.
-    ///
-    /// A Service `dkron-rpc` gives every container of its namespace `DKRON_RPC_PORT=tcp://…`, which dkron would read as
-    /// its option `rpc-port` and refuse to start; a Service `dkron-ha-wrapper` would do the same to this program.
+    /// Separates service links with the `DKRON_` prefix from the other variables. Skips variables that are not UTF-8.
     pub fn of(variables: impl IntoIterator<Item = (OsString, OsString)>) -> Self {
         let mut environment = Self::default();
-        let text = variables.into_iter().filter_map(|(k, v)| Some((k.into_string().ok()?, v.into_string().ok()?)));
-        for (name, value) in text {
-            if name.starts_with(DKRON) && LINK_SCHEMES.iter().any(|scheme| value.starts_with(scheme)) {
+        for (name, value) in variables {
+            let Ok(name) = name.into_string() else { continue };
+            let Ok(value) = value.into_string() else { continue };
+            if name.starts_with(DKRON_PREFIX) && SERVICE_LINK_SCHEMES.iter().any(|scheme| value.starts_with(scheme)) {
                 environment.service_links.push(name);
             } else {
-                environment.said.push((name, value));
+                environment.variables.push((name, value));
             }
         }
         environment
     }
 
-    /// What somebody said; an empty value says nothing.
+    /// The value of a variable. An empty variable counts as unset.
     pub fn get(&self, name: &str) -> Option<&str> {
-        let (_, value) = self.said.iter().find(|(said, _)| said == name)?;
+        let (_, value) = self.variables.iter().find(|(candidate, _)| candidate == name)?;
         Some(value.as_str()).filter(|value| !value.is_empty())
     }
 
-    /// Names that dkron must not see.
+    /// The names of the service links that must be removed from dkron's environment.
     pub fn service_links(&self) -> &[String] {
         &self.service_links
     }
@@ -53,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn links_of_services_are_not_settings() {
+    fn does_not_treat_service_links_as_settings() {
         let variables = [
             ("DKRON_RPC_PORT", "tcp://10.0.0.9:6868"),
             ("DKRON_RPC_PORT_6868_UDP", "udp://10.0.0.9:6868"),
@@ -62,7 +64,7 @@ mod tests {
             ("OTHER_PORT", "tcp://10.0.0.7:80"),
             ("DKRON_REGION", ""),
         ];
-        let environment = Environment::of(variables.map(|(k, v)| (k.into(), v.into())));
+        let environment = Environment::of(variables.map(|(name, value)| (name.into(), value.into())));
         let links = ["DKRON_RPC_PORT", "DKRON_RPC_PORT_6868_UDP", "DKRON_HA_WRAPPER_PORT"];
         assert_eq!(environment.service_links(), links);
         assert_eq!(environment.get("DKRON_HA_WRAPPER_PORT"), None);

@@ -1,17 +1,17 @@
-//! A command line, as webhook and wrapper read it.
+//! Parses dkron's command line and environment. The webhook and the wrapper share this code.
 //!
-//! | module | what it is |
+//! | module | purpose |
 //! | --- | --- |
-//! | `arguments` | dkron's flags in a list of words |
-//! | `text` | a shell's text, and the words in it |
-//! | `environment` | what somebody said, without what Kubernetes wrote by accident |
+//! | `arguments` | finds dkron's flags in an argument list |
+//! | `shell` | splits a shell script into commands and arguments |
+//! | `environment` | separates real environment variables from the service links that Kubernetes adds |
 
 mod arguments;
 mod environment;
-mod text;
+mod shell;
 
 pub use arguments::{
-    AGENT, Arguments, UNKNOWN, Word, flag, is_dkron, is_shell, is_variable_of, split_flag, truth, variable,
+    AGENT, Arguments, UNKNOWN, Word, env_var_name, flag, is_dkron, is_shell, is_variable_of, split_flag, truth,
 };
 pub use environment::Environment;
-pub use text::{Token, commands};
+pub use shell::{Token, commands};

@@ -1,10 +1,9 @@
-//! A service account that the controller creates, and that the webhook waits for before it admits a pod.
+//! A reference to a ServiceAccount that the controller creates, and that the webhook waits for before it admits a pod.
 
-/// A service account of ours in a namespace.
+/// Identifies a ServiceAccount that dkron-ha manages in a workload namespace.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Account {
-    /// Where.
     pub namespace: String,
-    /// One of the two names of the contract.
+    /// Either `object::SERVER_ACCOUNT` or `object::AGENT_ACCOUNT` from [`names`](crate::common::names).
     pub name: &'static str,
 }

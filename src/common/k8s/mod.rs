@@ -1,4 +1,4 @@
-//! Helpers for Kubernetes: manifest files, resource quantities and watches.
+//! Helpers for Kubernetes: ServiceAccount references, manifest files, resource quantities and watches.
 
 pub mod account;
 pub mod manifest;

@@ -1,6 +1,6 @@
-//! Kubernetes quantities: a decimal number with an SI or binary suffix.
+//! Parses Kubernetes resource quantities: a decimal number with an optional SI or binary suffix.
 
-/// What each suffix multiplies by. The exponent form (`1e3`) is left to those who need it elsewhere.
+/// Each suffix and its multiplier. The exponent form (`1e3`) is not supported.
 const SUFFIXES: [(&str, f64); 14] = [
     ("", 1.0),
     ("m", 1e-3),
@@ -18,13 +18,18 @@ const SUFFIXES: [(&str, f64); 14] = [
     ("Ei", 1_152_921_504_606_846_976.0),
 ];
 
-/// The value of a quantity, good enough to compare two; `None` if the text is none.
-pub fn value(text: &str) -> Option<f64> {
-    let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
-    let (_, factor) = SUFFIXES.iter().find(|(suffix, _)| *suffix == &text[digits.len()..])?;
-    // `parse` alone would take signs, exponents, and words.
-    let plain = digits.bytes().all(|b| b.is_ascii_digit() || b == b'.') && digits.bytes().any(|b| b.is_ascii_digit());
-    plain.then(|| digits.parse::<f64>().ok()).flatten().map(|number| number * factor)
+/// Parses a quantity, or returns `None` if it is invalid. The result is approximate, but good enough for comparisons.
+pub fn parse(text: &str) -> Option<f64> {
+    let number = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
+    let suffix = &text[number.len()..];
+    let (_, multiplier) = SUFFIXES.iter().find(|(known, _)| *known == suffix)?;
+    // `str::parse` would also accept signs, exponents and words such as `inf`.
+    let is_plain_decimal = number.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
+    let has_digit = number.bytes().any(|byte| byte.is_ascii_digit());
+    if !is_plain_decimal || !has_digit {
+        return None;
+    }
+    Some(number.parse::<f64>().ok()? * multiplier)
 }
 
 #[cfg(test)]
@@ -32,14 +37,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quantities_compare() {
-        for (less, more) in
-            [("100m", "1"), ("0.5", "501m"), ("64M", "64Mi"), ("1023Ki", "1Mi"), ("0", "1m"), ("1.", "2")]
-        {
-            assert!(value(less).unwrap() < value(more).unwrap(), "{less} {more}");
+    fn orders_valid_quantities_and_rejects_invalid_ones() {
+        let pairs = [("100m", "1"), ("0.5", "501m"), ("64M", "64Mi"), ("1023Ki", "1Mi"), ("0", "1m"), ("1.", "2")];
+        for (smaller, larger) in pairs {
+            assert!(parse(smaller).unwrap() < parse(larger).unwrap(), "{smaller} should be less than {larger}");
         }
         for text in ["", "m", "1 Mi", "1.2.3", "64MB", "+1", "-1", "1e3", "inf", "Mi", "."] {
-            assert_eq!(value(text), None, "{text}");
+            assert_eq!(parse(text), None, "{text}");
         }
     }
 }

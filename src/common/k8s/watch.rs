@@ -1,4 +1,4 @@
-//! Watches of the API server, which begin anew by themselves.
+//! Kubernetes watches that reconnect automatically, with a short backoff.
 
 use std::fmt::Debug;
 use std::pin::pin;
@@ -12,51 +12,62 @@ use kube::runtime::{WatchStreamExt as _, watcher};
 use kube::{Api, Resource};
 use serde::de::DeserializeOwned;
 
-/// Pauses of a watch between an interruption and the next attempt: less than 3 s. Whoever waited half a minute, as clients of Kubernetes
-/// do by themselves, would go on refusing pods for more than a minute after the API server is back: a first attempt that succeeds is
-/// often followed by an error about a version that is too old.
+const INTERRUPTED_MESSAGE: &str = "watch interrupted, reconnecting; if this keeps happening, run dkron-ha check";
+
+/// The backoff for reconnecting an interrupted watch. It never gives up, and every delay is below 3 s.
+///
+/// Kubernetes clients back off for up to 30 s by default. With that, the webhook could keep rejecting pods for more
+/// than a minute after the API server is back, because the first successful attempt is often followed by a "resource
+/// version too old" error and a second delay.
 pub fn pauses() -> ExponentialBackoff {
-    let growing = ExponentialBuilder::default().with_min_delay(Duration::from_millis(500)).with_factor(2.0);
-    // Jitter sets many apart, by up to as much again.
-    growing.with_max_delay(Duration::from_millis(1_500)).with_jitter().without_max_times().into()
+    ExponentialBuilder::default()
+        .with_min_delay(Duration::from_millis(500))
+        .with_factor(2.0)
+        .with_max_delay(Duration::from_millis(1_500))
+        // Jitter spreads out the reconnects of many clients. It can double a delay.
+        .with_jitter()
+        .without_max_times()
+        .into()
 }
 
-/// Watches these objects for ever. `seen` is called whenever something has come. An interruption is told once; the watch begins anew by
-/// itself, and what changed meanwhile comes then.
-pub async fn follow<K>(api: Api<K>, which: Config, mut seen: impl FnMut(&Event<K>))
+/// Watches the objects that `config` selects, and calls `on_event` for every event. Never returns.
+///
+/// An interrupted watch reconnects, and then delivers the changes that it missed. Of several errors in a row, the first
+/// is logged as a warning and the rest at debug level.
+pub async fn follow<K>(api: Api<K>, config: Config, mut on_event: impl FnMut(&Event<K>))
 where
     K: Resource<DynamicType = ()> + Clone + Debug + DeserializeOwned + Send + 'static,
 {
-    let mut events = pin!(watcher(api, which).backoff(pauses()));
+    let mut events = pin!(watcher(api, config).backoff(pauses()));
     let mut is_interrupted = false;
     while let Some(event) = events.next().await {
         match event {
             Ok(event) => {
                 is_interrupted = false;
-                seen(&event);
+                on_event(&event);
             }
-            Err(error) if !std::mem::replace(&mut is_interrupted, true) => {
-                tracing::warn!(%error, kind = %K::kind(&()), "a watch was interrupted and begins anew; if this repeats, run dkron-ha check");
-            }
+            Err(error) if is_interrupted => tracing::debug!(%error, kind = %K::kind(&()), "{INTERRUPTED_MESSAGE}"),
             Err(error) => {
-                tracing::debug!(%error, kind = %K::kind(&()), "a watch was interrupted and begins anew; if this repeats, run dkron-ha check");
+                is_interrupted = true;
+                tracing::warn!(%error, kind = %K::kind(&()), "{INTERRUPTED_MESSAGE}");
             }
         }
     }
 }
 
-/// Keeps these objects in memory, within a runtime and for as long as that lives. A list counts once it is complete, and goes on counting
-/// until the next one is.
-pub fn keep<K>(api: Api<K>, which: Config) -> Store<K>
+/// Spawns a task that caches the objects that `config` selects. The task runs until the Tokio runtime shuts down.
+///
+/// During a relist, the store keeps its previous contents until the new list is complete.
+pub fn keep<K>(api: Api<K>, config: Config) -> Store<K>
 where
     K: Resource<DynamicType = ()> + Clone + Debug + DeserializeOwned + Send + Sync + 'static,
 {
     let (store, mut writer) = reflector::store();
-    tokio::spawn(follow(api, which, move |event| writer.apply_watcher_event(event)));
+    tokio::spawn(follow(api, config, move |event| writer.apply_watcher_event(event)));
     store
 }
 
-/// Whether a first complete list has come.
+/// Whether the store has received its first complete list.
 pub fn is_known<K: Resource<DynamicType = ()> + Clone + 'static>(store: &Store<K>) -> bool {
     store.wait_until_ready().now_or_never().is_some()
 }
@@ -68,11 +79,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_grow_and_stay_below_three_seconds_and_differ() {
-        let pauses: Vec<_> = pauses().take(100).collect();
-        assert_eq!(pauses.len(), 100, "nobody gives up");
-        assert!(pauses[0] <= Duration::from_secs(1) && pauses.iter().all(|pause| *pause <= Duration::from_secs(3)));
-        assert!(pauses[10..].iter().all(|pause| *pause >= Duration::from_secs(1)));
-        assert!(pauses.iter().collect::<BTreeSet<_>>().len() > 50);
+    fn backoff_grows_with_jitter_up_to_three_seconds() {
+        let delays: Vec<_> = pauses().take(100).collect();
+        assert_eq!(delays.len(), 100, "the backoff should never give up");
+        assert!(delays[0] <= Duration::from_secs(1));
+        assert!(delays.iter().all(|delay| *delay <= Duration::from_secs(3)));
+        assert!(delays[10..].iter().all(|delay| *delay >= Duration::from_secs(1)));
+        assert!(delays.iter().collect::<BTreeSet<_>>().len() > 50, "jitter should make most delays distinct");
     }
 }

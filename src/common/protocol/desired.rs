@@ -7,57 +7,55 @@ use serde::{Deserialize, Serialize};
 
 use super::state::Name;
 
-/// `/dkron-ha/desired.json`: what Kubernetes wants, written by the label updater.
+/// The StatefulSet and its pods, as the sidecar writes them to `desired.json`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Desired {
-    /// `spec.replicas`.
+    /// The StatefulSet's `spec.replicas`.
     pub replicas: u32,
-    /// `spec.ordinals.start`.
+    /// The StatefulSet's `spec.ordinals.start`.
     #[serde(default)]
     pub ordinals_start: u32,
-    /// UID of the StatefulSet.
+    /// The StatefulSet's UID.
     pub set_uid: Name,
-    /// The StatefulSet is being deleted.
+    /// Whether the StatefulSet is being deleted.
     #[serde(default)]
     pub set_deleting: bool,
-    /// `podManagementPolicy` is `OrderedReady`.
+    /// Whether the StatefulSet's `podManagementPolicy` is `OrderedReady`.
     #[serde(default)]
     pub ordered_ready: bool,
-    /// The own pod's `deletionGracePeriodSeconds`, once it is being deleted.
+    /// The `deletionGracePeriodSeconds` of the sidecar's own pod, once that pod is terminating.
     #[serde(default)]
     pub grace_seconds: Option<u64>,
-    /// Every pod of the set.
+    /// All existing pods of the StatefulSet.
     pub pods: Vec<DesiredPod>,
 }
 
 impl Desired {
-    /// Ordinals of the pods that are wanted.
+    /// The ordinals of the pods that should exist.
     pub fn wanted(&self) -> Range<u32> {
         self.ordinals_start..self.ordinals_start.saturating_add(self.replicas)
     }
 }
 
-/// A pod of the set.
+/// An existing pod of the StatefulSet.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct DesiredPod {
-    /// Its name.
     pub name: Name,
-    /// Its UID.
     pub uid: Name,
-    /// Its address, once it has one.
+    /// `None` until the pod has been assigned an IP address.
     #[serde(default)]
     pub ip: Option<IpAddr>,
-    /// It is being deleted.
+    /// Whether the pod is terminating.
     #[serde(default)]
     pub deleting: bool,
-    /// Its annotation `dkron-ha.io/formed` says that it has known a leader.
+    /// Whether the pod's `dkron-ha.io/formed` annotation shows that its server has seen a leader.
     #[serde(default)]
     pub formed: bool,
 }
 
-/// The address that Kubernetes gives a pod.
-pub fn address_of(pods: &[DesiredPod], pod: &str) -> Option<IpAddr> {
-    pods.iter().find(|there| &*there.name == pod)?.ip
+/// The IP address that Kubernetes reports for the pod `name`.
+pub fn address_of(pods: &[DesiredPod], name: &str) -> Option<IpAddr> {
+    pods.iter().find(|pod| &*pod.name == name)?.ip
 }

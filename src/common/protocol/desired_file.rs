@@ -1,4 +1,6 @@
-//! `desired.json`: what Kubernetes wants, told by the label updater in the same pod.
+//! Encodes and reads `desired.json`, the file in which the sidecar passes the desired state to the wrapper.
+//!
+//! The file carries a timestamp, so that the wrapper can tell when the sidecar has stopped updating it.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -9,85 +11,91 @@ use serde::{Deserialize, Serialize};
 use crate::common::moment::Moment;
 use crate::common::protocol::desired::Desired;
 
-/// Where the kernel says which start of the machine this is.
-const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
+const BOOT_ID_PATH: &str = "/proc/sys/kernel/random/boot_id";
 
-/// When a file was written: a moment of the machine's clock means something during one start of the machine only.
+/// When the file was written.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Written {
+struct Timestamp {
+    /// The kernel's boot ID. The monotonic clock restarts at every boot, so it is only comparable within one boot.
     boot: String,
     monotonic_ms: u64,
 }
 
-/// The whole file.
+/// The JSON object in the file. `D` is a reference to the desired state when writing, and an owned value when reading.
 #[derive(Serialize, Deserialize)]
-struct Whole<D> {
+struct FileContent<D> {
     #[serde(flatten)]
     desired: D,
-    written: Written,
+    written: Timestamp,
 }
 
-/// Which start of the machine this is; `None` if the kernel does not say.
+/// The kernel's random ID for the current boot, or `None` if it cannot be read.
 pub fn boot_id() -> Option<String> {
-    let id = fs::read_to_string(BOOT_ID).ok()?;
+    let id = fs::read_to_string(BOOT_ID_PATH).ok()?;
     Some(id.trim().to_owned()).filter(|id| !id.is_empty())
 }
 
-/// The text of the file, written at the moment `now` of the machine's start `boot`. Put it in its place by a rename.
+/// Encodes the content of the file, with `boot_id` and `now` as its timestamp. The caller must write it atomically.
 ///
 /// # Errors
-/// None that the types allow; serde's signature says so.
-pub fn to_json(desired: &Desired, boot: &str, now: Moment) -> serde_json::Result<String> {
-    let written = Written { boot: boot.to_owned(), monotonic_ms: now.0 };
-    serde_json::to_string(&Whole { desired, written })
+/// Passes on serde's error, although these types always serialize.
+pub fn to_json(desired: &Desired, boot_id: &str, now: Moment) -> serde_json::Result<String> {
+    let written = Timestamp { boot: boot_id.to_owned(), monotonic_ms: now.0 };
+    serde_json::to_string(&FileContent { desired, written })
 }
 
-/// What a text says, and when it was written.
+/// Decodes the content of the file. Returns the desired state and the time at which it was written.
 ///
 /// # Errors
-/// Why it must not be believed.
-pub fn from_json(text: &str, boot: &str, now: Moment) -> Result<(Desired, Moment), String> {
-    let Whole { desired, written } =
-        serde_json::from_str::<Whole<Desired>>(text).map_err(|error| format!("is malformed: {error}"))?;
-    match Moment(written.monotonic_ms) {
-        _ if written.boot != boot => Err("was written before this machine was started".into()),
-        moment if moment > now => Err("was written at a moment that is still to come".into()),
-        moment => Ok((desired, moment)),
+/// Fails if the JSON is malformed, or if its timestamp is from another boot or in the future. The message is worded to
+/// follow the path of the file.
+pub fn from_json(json: &str, boot_id: &str, now: Moment) -> Result<(Desired, Moment), String> {
+    let content: FileContent<Desired> = serde_json::from_str(json).map_err(|error| format!("is malformed: {error}"))?;
+    if content.written.boot != boot_id {
+        return Err("was written before the node rebooted; ignoring it until the sidecar rewrites it".into());
     }
+    let written_at = Moment(content.written.monotonic_ms);
+    if written_at > now {
+        return Err("has a timestamp in the future; ignoring it until the sidecar rewrites it".into());
+    }
+    Ok((content.desired, written_at))
 }
 
-/// The file, told once for each version.
+/// Polls `desired.json`, and reports each new content or error once.
 #[derive(Debug)]
 pub struct DesiredFile {
     path: PathBuf,
-    boot: String,
-    seen: Result<String, String>,
+    boot_id: String,
+    /// The content or the error from the previous poll. A missing file counts as empty.
+    last_read: Result<String, String>,
 }
 
 impl DesiredFile {
-    /// The file at `path`, on a machine whose start is `boot`.
-    pub fn at(path: &Path, boot: String) -> Self {
-        Self { path: path.to_owned(), boot, seen: Ok(String::new()) }
+    pub fn at(path: &Path, boot_id: String) -> Self {
+        Self { path: path.to_owned(), boot_id, last_read: Ok(String::new()) }
     }
 
-    /// What the file says now; `None` if there is none, or none that was not looked at already.
+    /// Returns the desired state and the time at which it was written, or `None` if the file is missing, empty, or
+    /// unchanged since the previous call.
     ///
     /// # Errors
-    /// Why it is ignored, once for each version of the file.
+    /// Fails if the file cannot be read or [`from_json`] rejects it. While the problem stays the same, later calls
+    /// return `Ok(None)`.
     pub fn look(&mut self, now: Moment) -> Result<Option<(Desired, Moment)>, String> {
-        let read = match fs::read_to_string(&self.path) {
+        let current = match fs::read_to_string(&self.path) {
+            Ok(json) => Ok(json),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(String::new()),
-            read => read.map_err(|error| format!("cannot be read: {error}")),
+            Err(error) => Err(format!("cannot be read: {error}")),
         };
-        if read == self.seen {
+        if current == self.last_read {
             return Ok(None);
         }
-        self.seen = read;
-        match &self.seen {
-            Ok(text) if text.is_empty() => Ok(None),
-            Ok(text) => from_json(text, &self.boot, now).map(Some),
-            Err(why) => Err(why.clone()),
+        self.last_read = current;
+        match &self.last_read {
+            Ok(json) if json.is_empty() => Ok(None),
+            Ok(json) => from_json(json, &self.boot_id, now).map(Some),
+            Err(error) => Err(error.clone()),
         }
     }
 }
@@ -116,80 +124,85 @@ mod tests {
         }
     }
 
-    fn text(replicas: u32) -> String {
-        to_json(&desired(replicas), "boot-1", Moment(5000)).expect("text")
+    /// The content of a file that was written at moment 5000 of `boot-1`.
+    fn json(replicas: u32) -> String {
+        to_json(&desired(replicas), "boot-1", Moment(5000)).expect("encode the file")
     }
 
     #[test]
-    fn the_format_is_fixed() {
+    fn keeps_the_json_format_stable() {
         let expected = "{\"replicas\":3,\"ordinalsStart\":2,\"setUid\":\"s\",\"setDeleting\":false,\
                         \"orderedReady\":true,\"graceSeconds\":300,\"pods\":[{\"name\":\"a-0\",\"uid\":\"u\",\
                         \"ip\":\"10.0.0.1\",\"deleting\":true,\"formed\":false}],\
                         \"written\":{\"boot\":\"boot-1\",\"monotonicMs\":5000}}";
-        assert_eq!(text(3), expected);
-        let least = "{\"replicas\":1,\"setUid\":\"s\",\"pods\":[],\"later\":1,\
-                     \"written\":{\"boot\":\"b\",\"monotonicMs\":1,\"later\":2}}";
-        let (read, at) = from_json(least, "b", Moment(1)).expect("read");
-        assert_eq!((read.replicas, read.ordinals_start, at), (1, 0, Moment(1)));
+        assert_eq!(json(3), expected);
+
+        // Only the required fields, plus unknown fields that a later release might add.
+        let minimal = "{\"replicas\":1,\"setUid\":\"s\",\"pods\":[],\"later\":1,\
+                       \"written\":{\"boot\":\"b\",\"monotonicMs\":1,\"later\":2}}";
+        let (decoded, written_at) = from_json(minimal, "b", Moment(1)).expect("decode the file");
+        assert_eq!((decoded.replicas, decoded.ordinals_start, written_at), (1, 0, Moment(1)));
     }
 
     #[test]
-    fn what_was_written_is_read_with_its_moment() {
-        assert_eq!(from_json(&text(3), "boot-1", Moment(5000)), Ok((desired(3), Moment(5000))));
-        assert_eq!(from_json(&text(0), "boot-1", Moment(9000)), Ok((desired(0), Moment(5000))));
+    fn round_trips_the_state_and_its_timestamp() {
+        assert_eq!(from_json(&json(3), "boot-1", Moment(5000)), Ok((desired(3), Moment(5000))));
+        assert_eq!(from_json(&json(0), "boot-1", Moment(9000)), Ok((desired(0), Moment(5000))));
     }
 
     #[test]
-    fn what_must_not_be_believed_is_ignored_with_words() {
-        assert!(from_json(&text(3), "boot-2", Moment(9000)).is_err_and(|why| why.contains("before this machine")));
-        assert!(from_json(&text(3), "boot-1", Moment(4999)).is_err_and(|why| why.contains("still to come")));
-        for bad in ["", "{}", "[]", "{\"replicas\":-1}", &text(3)[1..], &text(3).replace("written", "Written")] {
-            let ignored = from_json(bad, "boot-1", Moment(9000)).expect_err(bad);
-            assert!(ignored.starts_with("is malformed: "), "{ignored}");
+    fn rejects_a_bad_timestamp_or_malformed_json_with_a_reason() {
+        assert!(from_json(&json(3), "boot-2", Moment(9000)).is_err_and(|error| error.contains("node rebooted")));
+        assert!(from_json(&json(3), "boot-1", Moment(4999)).is_err_and(|error| error.contains("in the future")));
+        for malformed in ["", "{}", "[]", "{\"replicas\":-1}", &json(3)[1..], &json(3).replace("written", "Written")] {
+            let error = from_json(malformed, "boot-1", Moment(9000)).expect_err(malformed);
+            assert!(error.starts_with("is malformed: "), "{error}");
         }
     }
 
     #[test]
-    fn a_file_is_read_once_for_each_version() {
-        let directory = tempfile::tempdir().expect("a directory");
+    fn reports_each_version_of_the_file_once() {
+        let directory = tempfile::tempdir().expect("create a temporary directory");
         let path = directory.path().join("desired.json");
-        let put = |text: &str| {
-            let beside = directory.path().join("new");
-            fs::write(&beside, text).and_then(|()| fs::rename(&beside, &path)).expect("written");
+        let replace_file = |content: &str| {
+            let temp_path = directory.path().join("new");
+            fs::write(&temp_path, content).and_then(|()| fs::rename(&temp_path, &path)).expect("replace the file");
         };
         let mut file = DesiredFile::at(&path, "boot-1".into());
         assert_eq!(file.look(Moment(9000)), Ok(None));
-        put(&text(3));
+        replace_file(&json(3));
         assert_eq!(file.look(Moment(9000)), Ok(Some((desired(3), Moment(5000)))));
         assert_eq!(file.look(Moment(9000)), Ok(None));
-        put(&text(4));
+        replace_file(&json(4));
         assert_eq!(file.look(Moment(9000)), Ok(Some((desired(4), Moment(5000)))));
-        put("{");
+        replace_file("{");
         assert!(file.look(Moment(9000)).is_err());
         assert_eq!(file.look(Moment(9000)), Ok(None));
-        fs::remove_file(&path).expect("removed");
+        fs::remove_file(&path).expect("remove the file");
         assert_eq!(file.look(Moment(9000)), Ok(None));
-        put(&text(5));
+        replace_file(&json(5));
         assert_eq!(file.look(Moment(9000)), Ok(Some((desired(5), Moment(5000)))));
     }
 
     #[test]
-    fn a_place_that_cannot_be_looked_at_is_told_once() {
-        let directory = tempfile::tempdir().expect("a directory");
-        let folder = directory.path().join("folder");
-        fs::write(&folder, "a file").expect("a file");
-        let mut file = DesiredFile::at(&folder.join("desired.json"), "boot-1".into());
-        assert!(file.look(Moment(9000)).is_err_and(|why| why.starts_with("cannot be read: ")));
+    fn reports_a_read_error_once() {
+        let directory = tempfile::tempdir().expect("create a temporary directory");
+        // Reading fails because the parent of `desired.json` is a regular file.
+        let parent = directory.path().join("parent");
+        fs::write(&parent, "a file").expect("write the file");
+        let mut file = DesiredFile::at(&parent.join("desired.json"), "boot-1".into());
+        assert!(file.look(Moment(9000)).is_err_and(|error| error.starts_with("cannot be read: ")));
         assert_eq!(file.look(Moment(9000)), Ok(None));
-        fs::remove_file(&folder).and_then(|()| fs::create_dir(&folder)).expect("a folder");
-        fs::write(folder.join("desired.json"), text(3)).expect("a file");
+
+        fs::remove_file(&parent).and_then(|()| fs::create_dir(&parent)).expect("replace the file with a directory");
+        fs::write(parent.join("desired.json"), json(3)).expect("write desired.json");
         assert_eq!(file.look(Moment(9000)), Ok(Some((desired(3), Moment(5000)))));
     }
 
     #[test]
-    fn this_machine_was_started_once() {
-        let boot = boot_id().expect("a kernel that says so");
-        assert_eq!(boot_id(), Some(boot.clone()));
-        assert_eq!(boot.len(), 36, "{boot}");
+    fn reads_a_stable_boot_id() {
+        let id = boot_id().expect("read the boot ID");
+        assert_eq!(boot_id(), Some(id.clone()));
+        assert_eq!(id.len(), 36, "{id}");
     }
 }

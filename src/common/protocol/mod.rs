@@ -1,6 +1,8 @@
-//! What wrappers exchange with each other, with their sidecars and with `dkron-ha status`.
+//! The data that wrappers exchange with each other, with their sidecars and with `dkron-ha status`.
 //!
-//! Pods of different releases run side by side, so fields may be added here, but never changed or removed.
+//! Pods of different releases run side by side, so the JSON format must stay compatible. Fields may be added, but never
+//! changed or removed. The JSON names come from the Rust names: if you rename a field or a variant, keep the old name
+//! with `#[serde(rename)]`.
 
 pub mod desired;
 pub mod desired_file;

@@ -1,6 +1,8 @@
-//! `GET /v1/notices`: the messages of the wrapper that the sidecar writes as Events.
+//! The response of `GET /v1/notices`.
 //!
-//! Only the latest notice of each reason is kept, with a count. The list therefore stays short however long a problem lasts.
+//! A *notice* is a log message that the wrapper queues for the sidecar to publish as a Kubernetes Event, because the
+//! wrapper has no Kubernetes client. Only the latest notice of each Event reason is kept, with a count. The list
+//! therefore stays short however long a problem lasts.
 
 use std::borrow::Cow;
 use std::fmt::Display;
@@ -11,17 +13,17 @@ use serde::{Deserialize, Serialize};
 use super::state::Name;
 use crate::common::moment::Moment;
 
-/// A wait is told every 10 s. One that was told after a longer pause is another one.
-const SAME_WAIT: Duration = Duration::from_secs(15);
+/// While the wrapper waits for something, it repeats its message every 10 s. A longer gap than this starts a new wait.
+const MAX_REPEAT_INTERVAL: Duration = Duration::from_secs(15);
 
-/// How a reason is told.
+/// Describes the Event that a log message turns into.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sort {
-    /// The Event's reason.
+    /// The Event's `reason`.
     pub reason: &'static str,
-    /// Whether it is a warning.
+    /// Whether the Event's type is `Warning` rather than `Normal`.
     pub warning: bool,
-    /// It has to last for so long, repeated, before it is told.
+    /// How long the message must keep repeating before it becomes a notice. With zero, it becomes one immediately.
     pub after: Duration,
 }
 
@@ -31,75 +33,93 @@ pub trait AsEvent: Display {
     fn as_event(&self) -> Option<Sort>;
 }
 
-/// The last notice of one reason.
+/// The latest message for one Event reason.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Notice {
-    /// The Event's reason.
+    /// The Event's `reason`.
     pub reason: Cow<'static, str>,
-    /// Whether it is a warning.
+    /// Whether the Event's type is `Warning` rather than `Normal`.
     pub warning: bool,
-    /// The line of the log.
+    /// The log message.
     pub text: String,
-    /// How often it was told since this program began.
+    /// How many notices with this reason have been recorded since the wrapper started.
     pub count: u32,
-    /// Milliseconds of `CLOCK_MONOTONIC` when it was told last.
+    /// When the latest one was recorded, in milliseconds of `CLOCK_MONOTONIC`.
     pub at: u64,
 }
 
-/// All notices of this program's life.
+/// All notices since the wrapper started.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Notices {
-    /// Whose they are: on the network of a node the port may be another pod's.
+    /// The namespace of the wrapper's pod.
     namespace: Name,
+    /// The name of the wrapper's pod.
     pod: Name,
-    /// Milliseconds of `CLOCK_MONOTONIC` when this program began: counts are of this life.
+    /// When the wrapper started, in milliseconds of `CLOCK_MONOTONIC`.
     began: u64,
+    /// The latest notice of each Event reason.
     #[serde(rename = "notices")]
-    all: Vec<Notice>,
-    /// The present wait: its reason, and when it was told first and last.
+    latest: Vec<Notice>,
     #[serde(skip)]
-    wait: Option<(&'static str, Moment, Moment)>,
+    wait: Option<Wait>,
+}
+
+/// A run of repeated messages with the same Event reason, which only becomes a notice once it has lasted long enough.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Wait {
+    reason: &'static str,
+    first_seen: Moment,
+    last_seen: Moment,
 }
 
 impl Notices {
-    /// None yet, of a program that begins now as PID 1 of this pod.
+    /// An empty list for a wrapper that starts at `now`.
     pub fn new(namespace: Name, pod: Name, now: Moment) -> Self {
-        Self { namespace, pod, began: now.0, all: Vec::new(), wait: None }
+        Self { namespace, pod, began: now.0, latest: Vec::new(), wait: None }
     }
 
-    /// Whether they are of this pod.
+    /// Whether the notices come from the given pod. With `hostNetwork`, another pod may be serving the wrapper's port.
     pub fn is_of(&self, namespace: &str, pod: &str) -> bool {
         *self.namespace == *namespace && *self.pod == *pod
     }
 
-    /// When the program began, in milliseconds of `CLOCK_MONOTONIC`.
+    /// When the wrapper started, in milliseconds of `CLOCK_MONOTONIC`. A new value means that the counts were reset.
     pub fn began(&self) -> u64 {
         self.began
     }
 
-    /// One for each reason.
+    /// The latest notice of each Event reason.
     pub fn all(&self) -> &[Notice] {
-        &self.all
+        &self.latest
     }
 
-    /// A reason was told. Says whether that is, or has become, something for people.
-    pub fn hear(&mut self, told: &impl AsEvent, now: Moment) -> bool {
-        let Some(Sort { reason, warning, after }) = told.as_event() else { return false };
-        if after > Duration::ZERO {
-            let since = match self.wait {
-                Some((of, since, last)) if of == reason && now.since(last) <= SAME_WAIT => since,
-                _ => now,
-            };
-            self.wait = Some((reason, since, now));
-            if now.since(since) < after {
+    /// Records a log message. Returns whether that added or updated a notice.
+    pub fn hear(&mut self, message: &impl AsEvent, now: Moment) -> bool {
+        let Some(kind) = message.as_event() else { return false };
+        if kind.after > Duration::ZERO {
+            let waited = self.track_wait(kind.reason, now);
+            if waited < kind.after {
                 return false;
             }
         }
-        let text = told.to_string();
-        match self.all.iter_mut().find(|notice| notice.reason == reason) {
-            Some(notice) => (notice.text, notice.count, notice.at) = (text, notice.count.saturating_add(1), now.0),
-            None => self.all.push(Notice { reason: reason.into(), warning, text, count: 1, at: now.0 }),
+        let text = message.to_string();
+        if let Some(notice) = self.latest.iter_mut().find(|notice| notice.reason == kind.reason) {
+            notice.text = text;
+            notice.count = notice.count.saturating_add(1);
+            notice.at = now.0;
+        } else {
+            self.latest.push(Notice { reason: kind.reason.into(), warning: kind.warning, text, count: 1, at: now.0 });
         }
         true
+    }
+
+    /// Continues the current wait or starts a new one. Returns how long the wait has lasted.
+    fn track_wait(&mut self, reason: &'static str, now: Moment) -> Duration {
+        let first_seen = match self.wait {
+            Some(wait) if wait.reason == reason && now.since(wait.last_seen) <= MAX_REPEAT_INTERVAL => wait.first_seen,
+            _ => now,
+        };
+        self.wait = Some(Wait { reason, first_seen, last_seen: now });
+        now.since(first_seen)
     }
 }

@@ -1,57 +1,72 @@
-//! The tag by which others call this member, told to dkron for its first moment. Pure.
+//! Sets dkron's `rpc_addr` Serf tag from the start, so that the leader can call a new member as soon as it sees it.
 //!
-//! dkron sets `rpc_addr` itself, but at the end of its start, and then gossip has to carry it. Until then all others see a member
-//! that is alive, and a leader that draws it for a job in these 0.3 to 0.6 s knows no port to call: the execution is lost, with any
-//! version. The tag alone makes no raft server of it; that takes the tag `port`, which stays dkron's to set when raft runs.
+//! dkron sets the tag too, but only at the end of its startup, and gossip then has to spread it. For those 0.3 to 0.6 s
+//! the member looks alive but has no RPC address. If the leader selects it for a job, the execution is lost. This
+//! affects every dkron version.
+//!
+//! Setting `rpc_addr` early does not add the member to Raft. That also requires the `port` tag, which dkron still sets
+//! only once Raft is running.
 
 use std::net::{IpAddr, SocketAddr};
 
+use super::bind_address::bind_addr;
+use super::dkron_command::Reach;
+use super::sources::Said;
+use crate::common::dkron_args::{Word, env_var_name, flag};
 use crate::common::names::port;
 
-use super::bind_address::bind_addr;
-use super::form::Reach;
-use super::said::Said;
-use crate::common::dkron_args::{Word, flag, variable};
+const TAG_NAME: &str = "rpc_addr";
 
-/// What dkron calls it.
-const RPC_ADDR: &str = "rpc_addr";
+/// The key under which dkron reads its tags as a map.
+const TAG_MAP_KEY: &str = "tags";
 
-/// How dkron is told.
+/// How the tag is passed to dkron.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Told {
-    /// By one more flag.
+pub enum TagSetting {
+    /// An additional `--tag=…` argument.
     Flag(String),
-    /// By this variable.
-    Variable(String, String),
+    /// An environment variable. Its value includes the user's own tags.
+    EnvVar { name: String, value: String },
 }
 
-/// The tag beside those that the user gave. `None` where the address cannot be known, or where the tags stand in a file: a flag
-/// would take the place of all of them.
-pub fn told(said: &Said<'_>, pod_ip: Option<IpAddr>) -> Option<Told> {
-    let tag = format!("{RPC_ADDR}={}", address(said, pod_ip)?);
-    let name = variable(flag::TAG);
-    let in_flags = said.form.value(flag::TAG) != Word::Absent;
-    let reachable = said.form.reach() != Reach::Variables;
-    match said.environment.get(&name) {
-        _ if in_flags => reachable.then(|| Told::Flag(format!("--{}={tag}", flag::TAG))),
-        // dkron splits it at spaces.
-        Some(given) => Some(Told::Variable(name, format!("{given} {tag}"))),
-        None if in_map(said) => None,
-        None if reachable => Some(Told::Flag(format!("--{}={tag}", flag::TAG))),
-        None => Some(Told::Variable(name, tag)),
+/// Decides how to add the `rpc_addr` tag without overriding the user's tags.
+///
+/// Returns `None` if the address cannot be determined, if the user's tags are in flags that the wrapper cannot change,
+/// or if they are in the configuration file, where a flag would replace all of them.
+pub fn rpc_addr_tag(sources: &Said<'_>, pod_ip: Option<IpAddr>) -> Option<TagSetting> {
+    let tag = format!("{TAG_NAME}={}", advertised_rpc_address(sources, pod_ip)?);
+    let as_flag = || TagSetting::Flag(format!("--{}={tag}", flag::TAG));
+    let can_add_flag = sources.form.reach() != Reach::Variables;
+
+    if sources.form.value(flag::TAG) != Word::Absent {
+        // dkron ignores the environment variable if there is a `--tag` flag.
+        return can_add_flag.then(as_flag);
     }
+    let name = env_var_name(flag::TAG);
+    if let Some(user_tags) = sources.environment.get(&name) {
+        // dkron splits this variable at spaces.
+        return Some(TagSetting::EnvVar { name, value: format!("{user_tags} {tag}") });
+    }
+    if may_have_other_tags(sources) {
+        return None;
+    }
+    Some(if can_add_flag { as_flag() } else { TagSetting::EnvVar { name, value: tag } })
 }
 
-/// Whether tags stand where only a map can.
-fn in_map(said: &Said<'_>) -> bool {
-    let map = format!("{}s", flag::TAG);
-    said.in_file(flag::TAG) || said.in_file(&map) || said.environment.get(&variable(&map)).is_some()
+/// Whether there may be tags in the configuration file or in `DKRON_TAGS`. The wrapper cannot append to those.
+fn may_have_other_tags(sources: &Said<'_>) -> bool {
+    sources.may_be_in_file(flag::TAG)
+        || sources.may_be_in_file(TAG_MAP_KEY)
+        || sources.environment.get(&env_var_name(TAG_MAP_KEY)).is_some()
 }
 
-/// The address that dkron itself will tell.
-fn address(said: &Said<'_>, pod_ip: Option<IpAddr>) -> Option<SocketAddr> {
-    let ip = bind_addr(said, pod_ip).filter(|_| said.value(flag::ADVERTISE_ADDR) == Word::Absent)?.ip();
-    let port = match (said.value(flag::ADVERTISE_RPC_PORT), said.value(flag::RPC_PORT)) {
+/// The RPC address that dkron will advertise, or `None` if the wrapper cannot predict it.
+fn advertised_rpc_address(sources: &Said<'_>, pod_ip: Option<IpAddr>) -> Option<SocketAddr> {
+    if sources.value(flag::ADVERTISE_ADDR) != Word::Absent {
+        return None;
+    }
+    let ip = bind_addr(sources, pod_ip)?.ip();
+    let port = match (sources.value(flag::ADVERTISE_RPC_PORT), sources.value(flag::RPC_PORT)) {
         (Word::Is(port), _) | (Word::Absent, Word::Is(port)) => port.parse().ok().filter(|port| *port > 0)?,
         (Word::Absent, Word::Absent) => port::DKRON_RPC,
         _ => return None,
@@ -65,24 +80,25 @@ mod tests {
 
     use super::*;
     use crate::common::dkron_args::Environment;
-    use crate::wrapper::command::form::Form;
+    use crate::wrapper::command::dkron_command::Form;
     use crate::wrapper::config::{Value, Values};
 
-    /// The flag, or the variable and its value; empty where nothing is told.
-    fn told_by(command: &str, variables: &[(&str, &str)], config: &Values, pod_ip: &str) -> String {
-        let words: Vec<OsString> = command.split_whitespace().map(OsString::from).collect();
-        let environment = Environment::of(variables.iter().map(|(k, v)| (k.into(), v.into())));
-        let form = Form::of(&words, &environment);
-        match told(&Said { form: &form, environment: &environment, config }, pod_ip.parse().ok()) {
-            Some(Told::Flag(flag)) => flag,
-            Some(Told::Variable(name, value)) => format!("{name}={value}"),
+    /// Returns the added flag, `NAME=value` for an environment variable, or an empty string if the tag is not set.
+    fn tag_setting(line: &str, variables: &[(&str, &str)], config: &Values, pod_ip: &str) -> String {
+        let argv: Vec<OsString> = line.split_whitespace().map(OsString::from).collect();
+        let environment = Environment::of(variables.iter().map(|(name, value)| (name.into(), value.into())));
+        let command = Form::of(&argv, &environment);
+        match rpc_addr_tag(&Said { form: &command, environment: &environment, config }, pod_ip.parse().ok()) {
+            Some(TagSetting::Flag(flag)) => flag,
+            Some(TagSetting::EnvVar { name, value }) => format!("{name}={value}"),
             None => String::new(),
         }
     }
 
     #[test]
-    fn the_address_is_what_dkron_itself_will_tell() {
-        let table = [
+    fn uses_the_address_that_dkron_will_advertise() {
+        // (flags, pod IP, expected setting)
+        let cases = [
             ("", "10.0.0.2", "--tag=rpc_addr=10.0.0.2:6868"),
             ("", "fd00::2", "--tag=rpc_addr=[fd00::2]:6868"),
             ("--rpc-port=7000", "10.0.0.2", "--tag=rpc_addr=10.0.0.2:7000"),
@@ -94,32 +110,34 @@ mod tests {
             ("--rpc-port=none", "10.0.0.2", ""),
             ("--advertise-rpc-port=0", "10.0.0.2", ""),
         ];
-        for (flags, pod_ip, expected) in table {
-            let told = told_by(&format!("dkron agent {flags}"), &[], &Values::default(), pod_ip);
-            assert_eq!(told, expected, "{flags} {pod_ip}");
+        for (flags, pod_ip, expected) in cases {
+            let setting = tag_setting(&format!("dkron agent {flags}"), &[], &Values::default(), pod_ip);
+            assert_eq!(setting, expected, "{flags} {pod_ip}");
         }
     }
 
     #[test]
-    fn tags_of_the_user_stay() {
-        let map = Values::of(vec![("tags".into(), Value::Unread)], true);
-        let (none, unread) = (Values::default(), Values::unread());
+    fn preserves_the_users_tags() {
+        let no_file = Values::default();
+        let file_with_tags = Values::new(vec![("tags".into(), Value::Unread)], true);
+        let unparsed_file = Values::unknown();
         let flag = "--tag=rpc_addr=10.0.0.2:6868";
-        let table = [
-            ("dkron agent --tag a=b", None, &none, flag),
-            ("dkron agent --tag a=b", Some(("DKRON_TAG", "c=d")), &none, flag),
-            ("dkron agent --tag a=b", None, &map, flag),
-            ("dkron agent", Some(("DKRON_TAG", "a=b c=d")), &none, "DKRON_TAG=a=b c=d rpc_addr=10.0.0.2:6868"),
-            ("/start.sh", None, &none, "DKRON_TAG=rpc_addr=10.0.0.2:6868"),
-            // A flag is stronger than the variable, and here it cannot be reached.
-            ("/start.sh --tag=a=b", None, &none, ""),
-            ("dkron agent", None, &map, ""),
-            ("dkron agent", None, &unread, ""),
-            ("dkron agent", Some(("DKRON_TAGS", "{}")), &none, ""),
+        // (command, environment variable, configuration file, expected setting)
+        let cases = [
+            ("dkron agent --tag a=b", None, &no_file, flag),
+            ("dkron agent --tag a=b", Some(("DKRON_TAG", "c=d")), &no_file, flag),
+            ("dkron agent --tag a=b", None, &file_with_tags, flag),
+            ("dkron agent", Some(("DKRON_TAG", "a=b c=d")), &no_file, "DKRON_TAG=a=b c=d rpc_addr=10.0.0.2:6868"),
+            ("/start.sh", None, &no_file, "DKRON_TAG=rpc_addr=10.0.0.2:6868"),
+            // The user's flag would override the variable, and the wrapper cannot add a flag to a script file.
+            ("/start.sh --tag=a=b", None, &no_file, ""),
+            ("dkron agent", None, &file_with_tags, ""),
+            ("dkron agent", None, &unparsed_file, ""),
+            ("dkron agent", Some(("DKRON_TAGS", "{}")), &no_file, ""),
         ];
-        for (command, variable, config, expected) in table {
-            let told = told_by(command, variable.as_slice(), config, "10.0.0.2");
-            assert_eq!(told, expected, "{command} {variable:?}");
+        for (line, variable, config, expected) in cases {
+            let setting = tag_setting(line, variable.as_slice(), config, "10.0.0.2");
+            assert_eq!(setting, expected, "{line} {variable:?}");
         }
     }
 }

@@ -1,32 +1,33 @@
-//! The address on which dkron is told to listen for gossip.
+//! Chooses the address on which dkron listens for Serf gossip.
 
 use std::net::{IpAddr, SocketAddr};
 
-use super::effective::address_port;
-use super::said::Said;
+use super::effective::parse_port;
+use super::sources::Said;
 use crate::common::dkron_args::{Word, flag};
 use crate::common::names::port;
 
-/// The address for `--bind-addr`. `None` if the user chose a specific address, if that setting cannot be read, or if the pod's IP
-/// address is unknown.
+/// The address for `--bind-addr`. `None` if the user chose a specific address, if that setting cannot be read, or if
+/// the pod's IP address is unknown.
 ///
-/// By default dkron looks for a private IP address, and fails if the pod has none. If it binds to all addresses instead, the leader
-/// does not recognise itself and answers 500 to `/v1/leader`.
-pub fn bind_addr(said: &Said<'_>, pod_ip: Option<IpAddr>) -> Option<SocketAddr> {
-    let port = match said.value(flag::BIND_ADDR) {
+/// By default dkron looks for a private IP address, and fails if the pod has none. If it binds to all addresses
+/// instead, the leader does not recognise itself and responds to `/v1/leader` with HTTP 500.
+pub fn bind_addr(sources: &Said<'_>, pod_ip: Option<IpAddr>) -> Option<SocketAddr> {
+    let port = match sources.value(flag::BIND_ADDR) {
         Word::Absent => port::DKRON_SERF,
-        Word::Is(said) => port_of_all_addresses(said)?,
+        Word::Is(address) => wildcard_port(address)?,
         Word::Unreadable => return None,
     };
     pod_ip.map(|ip| SocketAddr::new(ip, port))
 }
 
-/// The port of an address that stands for all addresses; `None` for any other.
-fn port_of_all_addresses(said: &str) -> Option<u16> {
-    let ip = match address_port(said) {
-        Some(_) => said.rsplit_once(':')?.0.trim_matches(['[', ']']),
-        None => said,
+/// The port of a wildcard address such as `0.0.0.0:9000`, `:9000` or `::`. Returns `None` for a specific address.
+fn wildcard_port(address: &str) -> Option<u16> {
+    let port = parse_port(address);
+    let host = match port {
+        Some(_) => address.rsplit_once(':')?.0.trim_matches(['[', ']']),
+        None => address,
     };
-    let all = ip.is_empty() || ip.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified());
-    all.then(|| address_port(said).unwrap_or(port::DKRON_SERF))
+    let is_wildcard = host.is_empty() || host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified());
+    is_wildcard.then_some(port.unwrap_or(port::DKRON_SERF))
 }

@@ -1,164 +1,200 @@
-//! From a decision to the words and variables of the child. Pure.
+//! Builds the arguments and environment variables with which the wrapper starts dkron.
 
 use std::ffi::OsString;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
-use crate::common::names::{env, port};
-
-use super::address_tag::{self, Told};
+use super::address_tag::{TagSetting, rpc_addr_tag};
 use super::bind_address::bind_addr;
-use super::form::Reach;
-use super::said::Said;
-use crate::common::dkron_args::{Word, flag, variable};
+use super::dkron_command::Reach;
+use super::sources::Said;
+use crate::common::dkron_args::{Word, env_var_name, flag};
+use crate::common::names::{env, port};
 use crate::wrapper::state_machine::Launch;
 
-/// Between two tries of an agent to join. With dkron's own 30 s one that comes before its servers waits as long.
-const RETRY_INTERVAL: &str = "5s";
+/// The default time between an agent's join attempts. With dkron's own default, an agent that starts before its servers
+/// would wait 30 s.
+const AGENT_RETRY_INTERVAL: &str = "5s";
 
-/// Tells this program, where a shell starts it in dkron's place, how a server is to be started.
+/// The time between a server's join attempts, if the wrapper has to use `retry-join` instead of `join`.
+const SERVER_RETRY_INTERVAL: &str = "1s";
+
+/// Passes a server's start parameters through an inline shell script, to the wrapper process that the script starts in
+/// place of dkron. The value is a JSON array of the peers to join and the `--bootstrap-expect` value.
 pub const LAUNCH: &str = "DKRON_HA_LAUNCH";
 
-/// What a child is started with, beside what it inherits.
+/// The command for the wrapper's child process, and the changes to the environment that it inherits.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Prepared {
-    /// Program and arguments.
+    /// The program and its arguments.
     pub words: Vec<OsString>,
-    /// Variables to set.
+    /// The names and values of the environment variables to set.
     pub set: Vec<(String, String)>,
-    /// Variables to take away.
+    /// The names of the environment variables to remove.
     pub unset: Vec<String>,
 }
 
 impl Prepared {
-    /// The command as the user wrote it, without what Kubernetes put into its environment by accident.
-    pub fn as_written(said: &Said<'_>) -> Self {
-        Self { words: said.form.words().to_vec(), set: Vec::new(), unset: said.environment.service_links().to_vec() }
+    /// The user's command, unchanged. Only the service links that dkron would mistake for settings are removed.
+    pub fn as_written(sources: &Said<'_>) -> Self {
+        Self {
+            words: sources.form.argv().to_vec(),
+            set: Vec::new(),
+            unset: sources.environment.service_links().to_vec(),
+        }
     }
 
-    /// The command with `own`, this program, in dkron's place, where a shell's text starts that: it does the rest, with the words as the
-    /// shell makes them. `None` for any other command.
-    pub fn by_text(said: &Said<'_>, own: &str, launch: Option<&Launch>) -> Option<Self> {
-        let told = launch.and_then(|launch| serde_json::to_string(&(&launch.join, launch.expect)).ok());
-        let set = told.map(|told| (LAUNCH.to_owned(), told)).into_iter().collect();
-        Some(Self { words: said.form.started_by(own)?, set, ..Self::as_written(said) })
-    }
-
-    /// An agent in the pod with this address, which joins by `join` where the user said nothing of it.
-    pub fn agent(said: &Said<'_>, join: Option<&str>, pod_ip: Option<IpAddr>) -> Self {
-        let mut prepared = Self::as_written(said);
-        match address_tag::told(said, pod_ip) {
-            Some(Told::Flag(word)) => prepared.words = said.form.rewritten(&[], &[word]).unwrap_or(prepared.words),
-            Some(Told::Variable(name, value)) => prepared.set.push((name, value)),
-            None => {}
-        }
-        if let Some(join) = join.filter(|_| !said.joins()) {
-            // In a variable and not in a flag: dkron reads flags as CSV, where the quotes of a selector are an error.
-            prepared.set.push((env::DKRON_RETRY_JOIN.into(), join.to_owned()));
-        }
-        if said.value(flag::RETRY_INTERVAL) == Word::Absent {
-            prepared.set.push((variable(flag::RETRY_INTERVAL), RETRY_INTERVAL.to_owned()));
-        }
-        prepared
-    }
-
-    /// A server, started as `launch` says with the configuration file `merged`, if there is one, in the pod with this address.
+    /// The command for an inline shell script, changed to start the wrapper at `wrapper_path` in place of dkron. That
+    /// second wrapper process applies the overrides to the expanded arguments, and then executes dkron.
     ///
-    /// What stands in a file is overruled by flags, or by variables where flags cannot be reached; there the configuration
-    /// file stays the user's, since dkron reads its name from a flag only.
-    pub fn server(said: &Said<'_>, launch: &Launch, merged: Option<&Path>, pod_ip: Option<IpAddr>) -> Self {
-        let wanted = wanted(said, launch, merged, pod_ip);
-        let mut prepared = Self::as_written(said);
-        let out: Vec<&str> = wanted.iter().map(|flag| flag.name).collect();
-        let mut appended: Vec<String> = wanted.iter().flat_map(|flag| flag.written(said)).collect();
-        // Before a cluster is founded nobody runs jobs.
-        match address_tag::told(said, pod_ip).filter(|_| launch.expect.is_none()) {
-            Some(Told::Flag(word)) => appended.push(word),
-            Some(Told::Variable(name, value)) => prepared.set.push((name, value)),
+    /// `launch` is `None` for an agent. Returns `None` if dkron is not started by an inline script.
+    pub fn by_text(sources: &Said<'_>, wrapper_path: &str, launch: Option<&Launch>) -> Option<Self> {
+        let launch_json = launch.and_then(|launch| serde_json::to_string(&(&launch.join, launch.expect)).ok());
+        let variables = launch_json.map(|json| (LAUNCH.to_owned(), json)).into_iter().collect();
+        Some(Self { words: sources.form.started_by(wrapper_path)?, set: variables, ..Self::as_written(sources) })
+    }
+
+    /// The command for an agent. `default_join` is only used if the user has not configured `join` or `retry-join`.
+    pub fn agent(sources: &Said<'_>, default_join: Option<&str>, pod_ip: Option<IpAddr>) -> Self {
+        let mut child = Self::as_written(sources);
+        match rpc_addr_tag(sources, pod_ip) {
+            Some(TagSetting::Flag(arg)) => child.words = sources.form.replace_flags(&[], &[arg]).unwrap_or(child.words),
+            Some(TagSetting::EnvVar { name, value }) => child.set.push((name, value)),
             None => {}
         }
-        if let Some(words) = said.form.rewritten(&out, &appended) {
-            prepared.words = words;
-            // A flag that is absent leaves room for its variable.
-            prepared.unset.extend(out.iter().map(|name| variable(name)));
-            return prepared;
+        if let Some(join) = default_join
+            && !sources.has_join_setting()
+        {
+            // A flag would not work: dkron parses flag values as CSV, and rejects the quotes in a label selector.
+            child.set.push((env::DKRON_RETRY_JOIN.into(), join.to_owned()));
         }
-        for flag in wanted.into_iter().filter(|flag| flag.name != flag::CONFIG) {
-            match flag.value(said) {
-                Some(value) => prepared.set.push((variable(flag.name), value)),
-                None => prepared.unset.push(variable(flag.name)),
+        if sources.value(flag::RETRY_INTERVAL) == Word::Absent {
+            child.set.push((env_var_name(flag::RETRY_INTERVAL), AGENT_RETRY_INTERVAL.to_owned()));
+        }
+        child
+    }
+
+    /// The command for a server that joins or bootstraps as `launch` specifies. `merged_config` is the wrapper's copy
+    /// of the configuration file, if it could write one.
+    ///
+    /// The user's settings are overridden with flags, or with environment variables if the wrapper cannot change the
+    /// flags. In the second case dkron reads the user's own configuration file, because `--config` has no variable.
+    pub fn server(sources: &Said<'_>, launch: &Launch, merged_config: Option<&Path>, pod_ip: Option<IpAddr>) -> Self {
+        let overrides = server_overrides(sources, launch, merged_config, pod_ip);
+        let mut child = Self::as_written(sources);
+        let overridden_names: Vec<&str> = overrides.iter().map(|flag| flag.name).collect();
+        let mut new_args: Vec<String> = overrides.iter().flat_map(|flag| flag.to_args(sources)).collect();
+
+        // A bootstrapping server does not need the tag, because no jobs run before the cluster exists.
+        if launch.expect.is_none() {
+            match rpc_addr_tag(sources, pod_ip) {
+                Some(TagSetting::Flag(arg)) => new_args.push(arg),
+                Some(TagSetting::EnvVar { name, value }) => child.set.push((name, value)),
+                None => {}
             }
         }
-        prepared
+
+        if let Some(argv) = sources.form.replace_flags(&overridden_names, &new_args) {
+            child.words = argv;
+            // dkron would fall back to the environment variable of a flag that was removed.
+            child.unset.extend(overridden_names.iter().map(|name| env_var_name(name)));
+            return child;
+        }
+        for flag in overrides.into_iter().filter(|flag| flag.name != flag::CONFIG) {
+            match flag.to_env_value(sources) {
+                Some(value) => child.set.push((env_var_name(flag.name), value)),
+                None => child.unset.push(env_var_name(flag.name)),
+            }
+        }
+        child
     }
 }
 
-/// A flag that is to have these values and no others.
-struct Wanted {
+/// Replaces whatever the user has configured for one dkron flag.
+struct FlagOverride {
     name: &'static str,
-    /// None: dkron is to behave as if nobody had given the flag.
+    /// If this is empty, dkron should behave as if the flag were not set anywhere.
     values: Vec<String>,
 }
 
-impl Wanted {
-    /// The flag as words.
-    fn written(&self, said: &Said<'_>) -> Vec<String> {
-        let written = |value: &str| format!("--{}={value}", self.name);
-        match (self.nothing(), self.values.is_empty()) {
-            (Some(nothing), true) if said.in_file(self.name) => vec![written(nothing)],
-            _ => self.values.iter().map(|value| written(value)).collect(),
+impl FlagOverride {
+    /// The command-line arguments that apply the override.
+    fn to_args(&self, sources: &Said<'_>) -> Vec<String> {
+        let to_arg = |value: &str| format!("--{}={value}", self.name);
+        if self.values.is_empty() {
+            return self.reset_value(sources).map(to_arg).into_iter().collect();
         }
+        self.values.iter().map(|value| to_arg(value)).collect()
     }
 
-    /// The flag as the value of a variable; an empty variable says nothing.
-    fn value(&self, said: &Said<'_>) -> Option<String> {
-        if !self.values.is_empty() {
-            return Some(self.values.join(","));
+    /// The value of the environment variable that applies the override, or `None` if the variable should be removed.
+    fn to_env_value(&self, sources: &Said<'_>) -> Option<String> {
+        if self.values.is_empty() {
+            // dkron treats an empty variable as unset, so that could not override the configuration file.
+            return self.reset_value(sources).filter(|value| !value.is_empty()).map(str::to_owned);
         }
-        self.nothing().filter(|nothing| !nothing.is_empty() && said.in_file(self.name)).map(str::to_owned)
+        Some(self.values.join(","))
     }
 
-    /// The value by which dkron behaves as if nobody had given the flag.
-    fn nothing(&self) -> Option<&'static str> {
-        match self.name {
-            flag::BOOTSTRAP_EXPECT | flag::RETRY_MAX => Some("0"),
-            flag::JOIN | flag::RETRY_JOIN => Some(""),
-            _ => None,
-        }
+    /// The value that cancels the flag's setting in the configuration file. `None` if the file does not have that
+    /// setting, or if the flag has no such value.
+    fn reset_value(&self, sources: &Said<'_>) -> Option<&'static str> {
+        let value = match self.name {
+            flag::BOOTSTRAP_EXPECT | flag::RETRY_MAX => "0",
+            flag::JOIN | flag::RETRY_JOIN => "",
+            _ => return None,
+        };
+        sources.may_be_in_file(self.name).then_some(value)
     }
 }
 
-fn wanted(said: &Said<'_>, launch: &Launch, merged: Option<&Path>, pod_ip: Option<IpAddr>) -> Vec<Wanted> {
-    let mut join: Vec<String> = launch.join.iter().map(ToString::to_string).collect();
-    let (mut joins, mut not, mut interval) = (flag::JOIN, flag::RETRY_JOIN, Vec::new());
-    if said.form.reach() == Reach::Variables {
-        // dkron does not look at `join` where there is `retry-join`, so that one overrules whatever is said out of reach.
-        (joins, not) = (not, joins);
-        interval.push("1s".to_owned());
-        if join.is_empty() {
-            // Whoever joins itself joins nobody, and at once.
-            join.extend(pod_ip.map(|ip| SocketAddr::new(ip, port::DKRON_SERF).to_string()));
-        }
-    }
-    let mut wanted = vec![
-        Wanted { name: joins, values: join },
-        Wanted { name: not, values: Vec::new() },
-        Wanted { name: flag::RETRY_INTERVAL, values: interval },
-        Wanted { name: flag::RETRY_MAX, values: Vec::new() },
-        Wanted { name: flag::BOOTSTRAP_EXPECT, values: launch.expect.iter().map(ToString::to_string).collect() },
-    ];
-    if let Some(address) = bind_addr(said, pod_ip) {
+/// All flags that the wrapper controls for a server.
+fn server_overrides(
+    sources: &Said<'_>,
+    launch: &Launch,
+    merged_config: Option<&Path>,
+    pod_ip: Option<IpAddr>,
+) -> Vec<FlagOverride> {
+    let mut overrides = join_overrides(sources, launch, pod_ip);
+    overrides.push(FlagOverride { name: flag::RETRY_MAX, values: Vec::new() });
+    let bootstrap_expect = launch.expect.iter().map(ToString::to_string).collect();
+    overrides.push(FlagOverride { name: flag::BOOTSTRAP_EXPECT, values: bootstrap_expect });
+
+    if let Some(address) = bind_addr(sources, pod_ip) {
         let values = vec![address.to_string()];
-        // Left to itself dkron tells others the default port, whatever it is bound to.
-        if address.port() != port::DKRON_SERF && said.value(flag::ADVERTISE_ADDR) == Word::Absent {
-            wanted.push(Wanted { name: flag::ADVERTISE_ADDR, values: values.clone() });
+        // Without `--advertise-addr`, dkron advertises the default Serf port even if it listens on another one.
+        if address.port() != port::DKRON_SERF && sources.value(flag::ADVERTISE_ADDR) == Word::Absent {
+            overrides.push(FlagOverride { name: flag::ADVERTISE_ADDR, values: values.clone() });
         }
-        wanted.push(Wanted { name: flag::BIND_ADDR, values });
+        overrides.push(FlagOverride { name: flag::BIND_ADDR, values });
     }
-    if let Some(merged) = merged.and_then(Path::to_str) {
-        wanted.push(Wanted { name: flag::CONFIG, values: vec![merged.to_owned()] });
+    if let Some(path) = merged_config.and_then(Path::to_str) {
+        overrides.push(FlagOverride { name: flag::CONFIG, values: vec![path.to_owned()] });
     }
-    wanted
+    overrides
+}
+
+/// The overrides that make a server join the peers in `launch`, and no others.
+fn join_overrides(sources: &Said<'_>, launch: &Launch, pod_ip: Option<IpAddr>) -> Vec<FlagOverride> {
+    let mut peers: Vec<String> = launch.join.iter().map(ToString::to_string).collect();
+    if sources.form.reach() != Reach::Variables {
+        return vec![
+            FlagOverride { name: flag::JOIN, values: peers },
+            FlagOverride { name: flag::RETRY_JOIN, values: Vec::new() },
+            FlagOverride { name: flag::RETRY_INTERVAL, values: Vec::new() },
+        ];
+    }
+    // The wrapper cannot remove a `join` setting from a script. It uses `retry-join` instead, because dkron ignores
+    // `join` whenever `retry-join` is set.
+    if peers.is_empty() {
+        // `retry-join` needs a value to take effect. Joining its own address succeeds at once and adds no peer.
+        peers.extend(pod_ip.map(|ip| SocketAddr::new(ip, port::DKRON_SERF).to_string()));
+    }
+    vec![
+        FlagOverride { name: flag::RETRY_JOIN, values: peers },
+        FlagOverride { name: flag::JOIN, values: Vec::new() },
+        FlagOverride { name: flag::RETRY_INTERVAL, values: vec![SERVER_RETRY_INTERVAL.to_owned()] },
+    ]
 }
 
 #[cfg(test)]

@@ -1,30 +1,33 @@
-//! dkron's command: what was said in it and around it, and the words and variables that dkron gets instead. Pure.
+//! Works out how the user configured dkron, and builds the arguments and environment that the wrapper starts it with.
 //!
-//! | module | what it is |
+//! This module does no I/O.
+//!
+//! | module | purpose |
 //! | --- | --- |
-//! | `form` | can the flags be reached, or does a shell stand between? |
-//! | `settings` | what the webhook wrote for this program |
-//! | `peers` | names of the servers |
-//! | `said` | flags, variables and file in dkron's own order |
-//! | `effective` | what dkron will make of them |
-//! | `version` | which dkron this is |
-//! | `address_tag` | by which others call the member from its first moment |
-//! | `launch` | from a decision to words and variables |
+//! | `settings` | the wrapper's own settings, which the webhook passes in environment variables |
+//! | `dkron_command` | finds dkron in the container's command, and determines how its flags can be changed |
+//! | `sources` | looks up a dkron setting in the flags, the environment and the configuration file |
+//! | `effective` | the values that dkron will use for the settings that the wrapper depends on |
+//! | `launch` | builds the command for a server or an agent |
+//! | `bind_address` | chooses `--bind-addr` |
+//! | `address_tag` | sets the `rpc_addr` tag early |
+//! | `peers` | the DNS names of the servers |
+//! | `version` | parses the output of `dkron version` |
 
 mod address_tag;
 mod bind_address;
+mod dkron_command;
 mod effective;
-mod form;
 mod launch;
 mod peers;
-mod said;
 mod settings;
+mod sources;
 mod version;
 
+pub use dkron_command::{Form, Reach};
 pub use effective::Effective;
-pub use form::{Form, Reach};
 pub use launch::{LAUNCH, Prepared};
 pub use peers::{absolute, cluster_domain, joined_hosts, peer_names};
-pub use said::Said;
 pub use settings::{SaidRole, Settings};
+pub use sources::Said;
 pub use version::generation;

@@ -1,60 +1,63 @@
-//! Names of the servers of one cluster.
+//! Derives the DNS names of a cluster's servers.
 
 use std::net::IpAddr;
 
 use crate::wrapper::state_machine::PeerName;
 
-/// Ending of the names that the webhook writes; the domain of the Kubernetes cluster is to follow.
-const SERVICE_ENDING: &str = ".svc";
+/// The webhook writes DNS names that end in this suffix. The wrapper appends the cluster domain.
+const SERVICE_SUFFIX: &str = ".svc";
 
-/// The name to ask DNS for: complete, with a trailing dot, so that no search list is tried (three times the questions, and
-/// an answer "no such name" may be kept for 30 s).
+/// Turns the DNS name of a Service or pod into a fully qualified name with a trailing dot.
 ///
-/// An address, a name that has the dot already, and any name where the domain is not known stay as they are.
+/// That keeps the resolver from trying the search list, which would triple the number of queries and can produce an
+/// NXDOMAIN response that is cached for 30 s. IP addresses, names outside the cluster and names that already end in a
+/// dot are returned unchanged, as are all names if the cluster domain is unknown.
 pub fn absolute(name: &str, domain: Option<&str>) -> String {
     let Some(domain) = domain else { return name.to_owned() };
-    match name.strip_suffix(domain).and_then(|name| name.strip_suffix('.')) {
-        Some(name) if name.ends_with(SERVICE_ENDING) => format!("{name}.{domain}."),
-        None if name.ends_with(SERVICE_ENDING) => format!("{name}.{domain}."),
-        _ => name.to_owned(),
-    }
+    let without_domain = name.strip_suffix(domain).and_then(|name| name.strip_suffix('.')).unwrap_or(name);
+    if without_domain.ends_with(SERVICE_SUFFIX) { format!("{without_domain}.{domain}.") } else { name.to_owned() }
 }
 
-/// The servers of the first bootstrap by the names they have, in the order given.
-pub fn peer_names(names: &[String], domain: Option<&str>) -> Vec<PeerName> {
-    let pod = |name: &str| match name.parse::<IpAddr>() {
-        Ok(_) => name.into(),
-        Err(_) => name.split('.').next().unwrap_or(name).into(),
+/// Converts the entries of `DKRON_HA_PEERS` to pod names and fully qualified hosts, in the same order.
+///
+/// The pod name is the first label of the DNS name. An IP address also serves as its own pod name.
+pub fn peer_names(hosts: &[String], domain: Option<&str>) -> Vec<PeerName> {
+    let pod_name = |host: &str| match host.parse::<IpAddr>() {
+        Ok(_) => host.into(),
+        Err(_) => host.split('.').next().unwrap_or(host).into(),
     };
-    names.iter().map(|name| PeerName { pod: pod(name), host: absolute(name, domain).into() }).collect()
+    hosts.iter().map(|host| PeerName { pod: pod_name(host), host: absolute(host, domain).into() }).collect()
 }
 
-/// Hosts among the values of `--join` and `--retry-join`, without their ports. Others ask a cloud for addresses
-/// (`provider=k8s label_selector="a=b,c=d"`), which cannot be done here.
+/// Extracts the hosts, without ports, from values of `--join` and `--retry-join`.
+///
+/// Skips entries that the wrapper cannot resolve: discovery queries such as `provider=k8s label_selector="a=b,c=d"`,
+/// address templates, and unexpanded variables.
 pub fn joined_hosts(values: &[String]) -> Vec<&str> {
     let entries = values.iter().flat_map(|value| value.split(',')).map(str::trim);
     let is_host = |entry: &&str| !entry.is_empty() && !entry.contains(['=', '"', '\'', '$', ' ', '{']);
-    entries.filter(is_host).map(without_port).collect()
+    entries.filter(is_host).map(strip_port).collect()
 }
 
-fn without_port(entry: &str) -> &str {
-    if let Some((ip, _)) = entry.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
-        return ip;
+fn strip_port(entry: &str) -> &str {
+    if let Some((ipv6, _)) = entry.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
+        return ipv6;
     }
     match entry.split_once(':') {
+        // An entry with several colons is an IPv6 address without a port.
         Some((host, port)) if !port.contains(':') => host,
         _ => entry,
     }
 }
 
-/// Domain of the Kubernetes cluster: what follows `svc.` in the search list that the kubelet writes.
+/// Reads the cluster's DNS domain from `resolv.conf`, where the kubelet puts `svc.<domain>` in the search list.
 pub fn cluster_domain(resolv_conf: &str) -> Option<String> {
-    // As the resolver does: the last `search` line counts.
-    let search = resolv_conf.lines().rev().find_map(|line| {
-        let mut words = line.split_whitespace();
-        (words.next() == Some("search")).then_some(words)
+    // The resolver uses the last `search` line.
+    let search_list = resolv_conf.lines().rev().find_map(|line| {
+        let mut fields = line.split_whitespace();
+        (fields.next() == Some("search")).then_some(fields)
     })?;
-    let domains = search.filter_map(|entry| entry.strip_prefix(&SERVICE_ENDING[1..])?.strip_prefix('.'));
+    let domains = search_list.filter_map(|entry| entry.strip_prefix("svc."));
     domains.map(|domain| domain.trim_end_matches('.')).find(|domain| !domain.is_empty()).map(str::to_owned)
 }
 
@@ -63,8 +66,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_completed_with_the_domain_and_a_dot() {
-        let table = [
+    fn appends_the_cluster_domain_and_a_trailing_dot() {
+        let cases = [
             ("a-0.a.n.svc", Some("cluster.local"), "a-0.a.n.svc.cluster.local."),
             ("a-0.a.n.svc", Some("k8s.corp.example"), "a-0.a.n.svc.k8s.corp.example."),
             ("a-0.a.n.svc", None, "a-0.a.n.svc"),
@@ -74,13 +77,13 @@ mod tests {
             ("10.0.0.1", Some("cluster.local"), "10.0.0.1"),
             ("fd00::1", Some("cluster.local"), "fd00::1"),
         ];
-        for (name, domain, expected) in table {
+        for (name, domain, expected) in cases {
             assert_eq!(absolute(name, domain), expected);
         }
     }
 
     #[test]
-    fn hosts_are_told_from_what_asks_a_cloud() {
+    fn extracts_join_hosts_and_skips_discovery_queries() {
         let values = [
             "a.n.svc:8946",
             "10.0.0.1,10.0.0.2:8946, b",
@@ -96,8 +99,8 @@ mod tests {
     }
 
     #[test]
-    fn the_domain_is_read_from_the_search_list() {
-        let table = [
+    fn reads_the_cluster_domain_from_the_search_list() {
+        let cases = [
             (
                 "search n.svc.cluster.local svc.cluster.local cluster.local\nnameserver 10.96.0.10\n",
                 Some("cluster.local"),
@@ -112,16 +115,16 @@ mod tests {
             ("# search svc.cluster.local\n", None),
             ("", None),
         ];
-        for (text, expected) in table {
-            assert_eq!(cluster_domain(text).as_deref(), expected, "{text}");
+        for (resolv_conf, expected) in cases {
+            assert_eq!(cluster_domain(resolv_conf).as_deref(), expected, "{resolv_conf}");
         }
     }
 
     #[test]
-    fn peers_are_named_by_pod_and_host() {
-        let names = ["a-0.a.n.svc".to_owned(), "fd00::1".to_owned()];
-        let named = peer_names(&names, Some("cluster.local"));
-        let shown: Vec<_> = named.iter().map(|peer| (&*peer.pod, &*peer.host)).collect();
-        assert_eq!(shown, [("a-0", "a-0.a.n.svc.cluster.local."), ("fd00::1", "fd00::1")]);
+    fn derives_the_pod_name_and_host_of_each_peer() {
+        let hosts = ["a-0.a.n.svc".to_owned(), "fd00::1".to_owned()];
+        let peers = peer_names(&hosts, Some("cluster.local"));
+        let actual: Vec<_> = peers.iter().map(|peer| (&*peer.pod, &*peer.host)).collect();
+        assert_eq!(actual, [("a-0", "a-0.a.n.svc.cluster.local."), ("fd00::1", "fd00::1")]);
     }
 }

@@ -1,74 +1,67 @@
-//! What the webhook wrote into the environment of the dkron container, read once and checked.
+//! The wrapper's own settings, which the webhook passes as environment variables of the dkron container.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
+use crate::common::dkron_args::Environment;
 use crate::common::names::{env, path, port};
-
 use crate::wrapper::state_machine::Storage;
 
-use crate::common::dkron_args::Environment;
+/// The fallback for `POD_NAME`. Container runtimes set this variable to the pod's hostname.
+const HOSTNAME_ENV_VAR: &str = "HOSTNAME";
 
-/// Name of the pod where `POD_NAME` is not set; container runtimes set it to the hostname.
-const HOSTNAME: &str = "HOSTNAME";
-
-/// What was said of dkron's role.
+/// The value of `DKRON_HA_ROLE`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SaidRole {
-    /// It is a server.
     Server,
-    /// It is an agent.
     Agent,
-    /// Nobody could tell from outside.
+    /// The webhook could not determine the role, so the wrapper derives it from dkron's configuration.
     Auto,
-    /// Nothing: the webhook did not write this environment.
+    /// The variable is not set, which means that the webhook did not configure this container.
     Nothing,
 }
 
-/// Everything that the environment says to this program.
+/// The wrapper's validated settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
-    /// dkron's role.
     pub role: SaidRole,
-    /// Servers of the first bootstrap.
+    /// The number of servers at the first bootstrap.
     pub size: Option<u32>,
-    /// Servers of the first bootstrap by name, in the order of their ordinals.
+    /// The DNS names or IP addresses of the servers at the first bootstrap, in ordinal order.
     pub peers: Vec<String>,
-    /// Own pod.
     pub pod_name: Option<String>,
-    /// Own address.
     pub pod_ip: Option<IpAddr>,
-    /// Own namespace.
     pub namespace: Option<String>,
-    /// Cluster that this container serves or joins: the name of the StatefulSet, or of the group of bare pods.
+    /// The dkron cluster that this container is a server or agent of: the name of the servers' StatefulSet, or of their
+    /// group of bare pods.
     pub cluster: Option<String>,
-    /// What becomes of dkron's disk when the pod goes, where that is known.
+    /// Whether dkron's data directory outlives the pod, if the webhook could determine that.
     pub storage: Option<Storage>,
-    /// Time between TERM and KILL.
+    /// The termination grace period: the time between SIGTERM and SIGKILL.
     pub grace: Option<Duration>,
-    /// Directory that only this container writes.
+    /// The directory that only the dkron container writes to.
     pub run: PathBuf,
-    /// What the label updater tells.
+    /// The path of `desired.json`, which the sidecar writes.
     pub desired: PathBuf,
-    /// DNS domain of the Kubernetes cluster, without dots at its ends.
+    /// The DNS domain of the Kubernetes cluster, without leading or trailing dots.
     pub cluster_domain: Option<String>,
-    /// How an agent joins if it does not say so itself.
+    /// The `--retry-join` value for an agent that has no join setting of its own.
     pub join: Option<String>,
-    /// Name that leads to the servers of the cluster that an agent belongs to.
+    /// The DNS name at which an agent's wrapper reaches the servers of its cluster.
     pub servers: Option<String>,
-    /// The log is to be JSON.
+    /// Whether the wrapper logs JSON instead of text.
     pub json_log: bool,
-    /// Port of the probes.
+    /// The port on which the wrapper serves its probes, state and metrics.
     pub wrapper_port: u16,
-    /// Port of dkron's HTTP API, here and on the peers.
+    /// The port of dkron's HTTP API, in this pod and in its peers.
     pub dkron_port: u16,
-    /// The label updater's door to a dkron that wants more than plain HTTP.
+    /// The socket of the sidecar's API proxy. It is set if dkron's HTTP API requires TLS or authentication.
     pub door: Option<PathBuf>,
 }
 
-/// A variable that holds what it must not.
+/// An environment variable has an invalid value.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{name}={value:?}: must be {allowed}")]
 pub struct SettingsError {
@@ -77,99 +70,111 @@ pub struct SettingsError {
     allowed: &'static str,
 }
 
+impl SettingsError {
+    fn new(name: &'static str, value: &str, allowed: &'static str) -> Self {
+        Self { name, value: value.to_owned(), allowed }
+    }
+}
+
 impl Settings {
-    /// Reads the variables of [`env`].
+    /// Reads and validates the wrapper's environment variables.
     ///
     /// # Errors
-    /// [`SettingsError`] for the first value that cannot be meant.
+    /// Returns a [`SettingsError`] for the first variable with an invalid value.
     pub fn read(environment: &Environment) -> Result<Self, SettingsError> {
-        let text = |name| environment.get(name).map(str::to_owned);
-        let a_port = "a port from 1 to 65535";
+        let string = |name| environment.get(name).map(str::to_owned);
+        let size = |name| read_positive_integer(environment, name, "a positive number of servers");
+        let port_or = |name, default| {
+            read_positive_integer(environment, name, "a port from 1 to 65535").map(|port| port.unwrap_or(default))
+        };
         Ok(Self {
             role: match environment.get(env::ROLE) {
                 Some("server") => SaidRole::Server,
                 Some("agent") => SaidRole::Agent,
                 Some("auto") => SaidRole::Auto,
                 None => SaidRole::Nothing,
-                Some(value) => return Err(refused(env::ROLE, value, "server, agent or auto")),
+                Some(value) => return Err(SettingsError::new(env::ROLE, value, "server, agent or auto")),
             },
-            // The webhook's own name goes first: it is there where the user's says something else.
-            size: match number(environment, env::SIZE, "a number of servers from 1")? {
-                None => number(environment, env::INITIAL_CLUSTER_SIZE, "a number of servers from 1")?,
-                size => size,
+            // The webhook sets `DKRON_HA_SIZE` to override the user's own `INITIAL_CLUSTER_SIZE`.
+            size: match size(env::SIZE)? {
+                Some(size) => Some(size),
+                None => size(env::INITIAL_CLUSTER_SIZE)?,
             },
-            peers: environment.get(env::PEERS).map(list).unwrap_or_default(),
-            pod_name: text(env::POD_NAME).or_else(|| text(HOSTNAME)),
+            peers: environment.get(env::PEERS).map(split_list).unwrap_or_default(),
+            pod_name: string(env::POD_NAME).or_else(|| string(HOSTNAME_ENV_VAR)),
             pod_ip: match environment.get(env::POD_IP) {
-                Some(value) => Some(value.parse().map_err(|_| refused(env::POD_IP, value, "an IP address"))?),
+                Some(value) => {
+                    Some(value.parse().map_err(|_| SettingsError::new(env::POD_IP, value, "an IP address"))?)
+                }
                 None => None,
             },
-            namespace: text(env::STATEFULSET_NAMESPACE),
-            cluster: text(env::CLUSTER).or_else(|| text(env::STATEFULSET_NAME)),
+            namespace: string(env::STATEFULSET_NAMESPACE),
+            cluster: string(env::CLUSTER).or_else(|| string(env::STATEFULSET_NAME)),
             storage: match environment.get(env::STORAGE) {
                 None => None,
                 Some("persistent") => Some(Storage::Persistent),
                 Some("ephemeral") => Some(Storage::Ephemeral),
-                Some(value) => return Err(refused(env::STORAGE, value, "persistent or ephemeral")),
+                Some(value) => return Err(SettingsError::new(env::STORAGE, value, "persistent or ephemeral")),
             },
-            grace: number(environment, env::GRACE, "a number of seconds from 1")?.map(Duration::from_secs),
-            run: directory(environment, env::RUN, path::RUN)?,
-            desired: directory(environment, env::DESIRED, path::DESIRED)?,
+            grace: read_positive_integer(environment, env::GRACE, "a positive number of seconds")?
+                .map(Duration::from_secs),
+            run: read_absolute_path(environment, env::RUN, path::RUN)?,
+            desired: read_absolute_path(environment, env::DESIRED, path::DESIRED)?,
             cluster_domain: environment.get(env::CLUSTER_DOMAIN).map(|domain| domain.trim_matches('.').to_owned()),
-            join: text(env::JOIN),
-            servers: text(env::SERVERS),
+            join: string(env::JOIN),
+            servers: string(env::SERVERS),
             json_log: match environment.get(env::LOG_FORMAT) {
                 None | Some("text") => false,
                 Some("json") => true,
-                Some(value) => return Err(refused(env::LOG_FORMAT, value, "text or json")),
+                Some(value) => return Err(SettingsError::new(env::LOG_FORMAT, value, "text or json")),
             },
-            wrapper_port: number(environment, env::WRAPPER_PORT, a_port)?.unwrap_or(port::WRAPPER),
-            dkron_port: number(environment, env::DKRON_HTTP_PORT, a_port)?.unwrap_or(port::DKRON_HTTP),
-            door: text(env::DOOR).map(PathBuf::from),
+            wrapper_port: port_or(env::WRAPPER_PORT, port::WRAPPER)?,
+            dkron_port: port_or(env::DKRON_HTTP_PORT, port::DKRON_HTTP)?,
+            door: string(env::DOOR).map(PathBuf::from),
         })
     }
 }
 
-fn refused(name: &'static str, value: &str, allowed: &'static str) -> SettingsError {
-    SettingsError { name, value: value.to_owned(), allowed }
-}
-
-/// A complete path.
-fn directory(environment: &Environment, name: &'static str, default: &str) -> Result<PathBuf, SettingsError> {
+fn read_absolute_path(environment: &Environment, name: &'static str, default: &str) -> Result<PathBuf, SettingsError> {
     match environment.get(name) {
         None => Ok(PathBuf::from(default)),
         Some(value) if value.starts_with('/') => Ok(PathBuf::from(value)),
-        Some(value) => Err(refused(name, value, "a path that begins with /")),
+        Some(value) => Err(SettingsError::new(name, value, "an absolute path")),
     }
 }
 
-/// A whole number above zero, in digits alone: `parse` would take a plus sign too.
-fn number<T: FromStr + Default + PartialEq>(
+/// Returns `None` if the variable is unset. `allowed` describes the valid values in the error message.
+fn read_positive_integer<T: FromStr + Default + PartialEq>(
     environment: &Environment,
     name: &'static str,
     allowed: &'static str,
 ) -> Result<Option<T>, SettingsError> {
     let Some(value) = environment.get(name) else { return Ok(None) };
-    let digits = value.bytes().all(|byte| byte.is_ascii_digit());
-    let read = digits.then(|| value.parse().ok()).flatten().filter(|number| *number != T::default());
-    read.map(Some).ok_or_else(|| refused(name, value, allowed))
+    // `str::parse` would also accept a leading plus sign.
+    let has_only_digits = value.bytes().all(|byte| byte.is_ascii_digit());
+    let zero = T::default();
+    match value.parse::<T>() {
+        Ok(number) if has_only_digits && number != zero => Ok(Some(number)),
+        _ => Err(SettingsError::new(name, value, allowed)),
+    }
 }
 
-fn list(value: &str) -> Vec<String> {
-    value.split(',').map(str::trim).filter(|name| !name.is_empty()).map(str::to_owned).collect()
+/// Splits a comma-separated list, trims its items and drops the empty ones.
+fn split_list(value: &str) -> Vec<String> {
+    value.split(',').map(str::trim).filter(|item| !item.is_empty()).map(str::to_owned).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn read(variables: &[(&str, &str)]) -> Result<Settings, SettingsError> {
-        Settings::read(&Environment::of(variables.iter().map(|(k, v)| (k.into(), v.into()))))
+    fn parse(variables: &[(&str, &str)]) -> Result<Settings, SettingsError> {
+        Settings::read(&Environment::of(variables.iter().map(|(name, value)| (name.into(), value.into()))))
     }
 
     #[test]
-    fn nothing_said_leaves_the_defaults() {
-        let settings = read(&[("INITIAL_CLUSTER_SIZE", "")]).expect("settings");
+    fn uses_defaults_for_unset_and_empty_variables() {
+        let settings = parse(&[("INITIAL_CLUSTER_SIZE", "")]).expect("valid settings");
         assert_eq!(settings.role, SaidRole::Nothing);
         assert_eq!(settings.size, None);
         assert!(settings.peers.is_empty());
@@ -181,8 +186,8 @@ mod tests {
     }
 
     #[test]
-    fn everything_said_is_read() {
-        let settings = read(&[
+    fn reads_every_variable() {
+        let settings = parse(&[
             ("DKRON_HA_ROLE", "server"),
             ("INITIAL_CLUSTER_SIZE", "3"),
             ("DKRON_HA_PEERS", "a-0.a.n.svc, a-1.a.n.svc,"),
@@ -224,14 +229,14 @@ mod tests {
             dkron_port: 9080,
             door: Some("/dkron-ha/dkron.sock".into()),
         };
-        assert_eq!(read(&[("STATEFULSET_NAME", "a")]).expect("settings").cluster.as_deref(), Some("a"));
-        assert_eq!(read(&[("HOSTNAME", "host")]).expect("settings").pod_name.as_deref(), Some("host"));
+        assert_eq!(parse(&[("STATEFULSET_NAME", "a")]).expect("valid settings").cluster.as_deref(), Some("a"));
+        assert_eq!(parse(&[("HOSTNAME", "host")]).expect("valid settings").pod_name.as_deref(), Some("host"));
         assert_eq!(settings, Ok(expected));
     }
 
     #[test]
-    fn what_cannot_be_meant_is_refused_by_name() {
-        let bad = [
+    fn rejects_an_invalid_value_and_names_its_variable() {
+        let invalid = [
             ("DKRON_HA_ROLE", "Server"),
             ("INITIAL_CLUSTER_SIZE", "0"),
             ("INITIAL_CLUSTER_SIZE", "+3"),
@@ -245,8 +250,8 @@ mod tests {
             ("DKRON_HA_RUN", "run"),
             ("DKRON_HA_DESIRED", "desired.json"),
         ];
-        for (name, value) in bad {
-            let error = read(&[(name, value)]).expect_err(value).to_string();
+        for (name, value) in invalid {
+            let error = parse(&[(name, value)]).expect_err(value).to_string();
             assert!(error.starts_with(&format!("{name}={value:?}")), "{error}");
         }
     }

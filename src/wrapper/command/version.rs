@@ -1,14 +1,17 @@
-//! Which dkron this is, from what `dkron version` prints.
+//! Determines dkron's major version from the output of `dkron version`.
 
 use crate::wrapper::state_machine::Generation;
 
-/// The line that counts; others stand before it (version 3 logs there that it found no configuration) and behind it.
-const LINE: &str = "Version:";
+/// The start of the line with the version. It is not always the first line: dkron 3 first logs that it found no
+/// configuration file.
+const VERSION_PREFIX: &str = "Version:";
 
-/// Reads the output of `dkron version`. A build that has no number, and an output that is not understood, count as new: what
-/// is done for the generation before would harm the present one.
+/// Parses the output of `dkron version`.
+///
+/// A build without a version number, or output that cannot be parsed, counts as dkron 4, because the workarounds for
+/// dkron 3 would harm dkron 4.
 pub fn generation(output: &str) -> Generation {
-    let version = output.lines().find_map(|line| line.trim().strip_prefix(LINE));
+    let version = output.lines().find_map(|line| line.trim().strip_prefix(VERSION_PREFIX));
     let number = version.map(|version| version.trim().trim_start_matches('v'));
     let major = number.and_then(|number| number.split('.').next()?.parse::<u32>().ok());
     if major.is_some_and(|major| major < 4) { Generation::Three } else { Generation::Four }
@@ -19,7 +22,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_number_decides() {
+    fn uses_the_major_version_and_defaults_to_dkron_4() {
         let output = |version: &str| {
             format!(
                 "time=\"2026-01-02T03:04:05Z\" level=info msg=\"No valid config found: Applying default values.\"\n\

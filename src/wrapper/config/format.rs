@@ -1,4 +1,4 @@
-//! How a configuration file is written, told by the end of its name, as dkron does.
+//! Detects the format of a configuration file from its extension, as dkron does, and parses the file.
 
 use std::path::Path;
 
@@ -6,64 +6,62 @@ use serde_json::{Map, Value};
 
 use super::values::Values;
 
-/// Ends of names that dkron knows, in the order in which it looks for them.
+/// The file extensions that dkron recognises, in the order in which it searches for them.
 pub const EXTENSIONS: [&str; 12] =
     ["json", "toml", "yaml", "yml", "properties", "props", "prop", "hcl", "tfvars", "dotenv", "env", "ini"];
 
-/// How a file is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
-    /// `.yaml`, `.yml`.
+    /// `.yaml` or `.yml`.
     Yaml,
-    /// `.json`.
     Json,
-    /// `.toml`.
     Toml,
-    /// Another one that dkron may read.
+    /// A format that dkron may read but the wrapper cannot parse, such as HCL.
     Foreign,
-    /// None that dkron knows: it goes on as if there were no file.
-    None,
+    /// An extension that dkron does not recognise. dkron then behaves as if there were no file.
+    Unrecognised,
 }
 
 impl Format {
-    /// The format of a file with this name. dkron tells capital and small letters apart here.
-    pub fn of(path: &Path) -> Self {
+    /// Detects the format from the extension, which is case-sensitive in dkron.
+    pub fn from_path(path: &Path) -> Self {
         match path.extension().and_then(|extension| extension.to_str()) {
             Some("yaml" | "yml") => Self::Yaml,
             Some("json") => Self::Json,
             Some("toml") => Self::Toml,
             Some(other) if EXTENSIONS.contains(&other) => Self::Foreign,
-            _ => Self::None,
+            _ => Self::Unrecognised,
         }
     }
 
-    /// What a text of this format says. Of several documents dkron reads the first.
+    /// Parses a file in this format. Like dkron, this uses only the first of several YAML documents.
     ///
     /// # Errors
-    /// Nobody can know what it says, for this reason.
-    pub fn read(self, text: &str) -> Result<Map<String, Value>, &'static str> {
-        let read = match self {
+    /// Returns the reason why the file cannot be parsed, for the log.
+    pub fn parse(self, text: &str) -> Result<Map<String, Value>, &'static str> {
+        let root = match self {
             Self::Yaml => {
-                // `yes` is a text to dkron.
+                // dkron reads `yes` as a string, not as a boolean.
                 let options = serde_saphyr::options! { strict_booleans: true };
                 let documents = serde_saphyr::from_multiple_with_options::<Value>(text, options);
                 documents.ok().map(|documents| documents.into_iter().next().unwrap_or_default())
             }
             Self::Json => serde_json::from_str(text).ok(),
             Self::Toml => toml::from_str(text).ok(),
-            Self::Foreign => return Err("only YAML, JSON and TOML are read"),
-            Self::None => return Err("dkron does not read such a file"),
+            Self::Foreign => return Err("the wrapper only supports YAML, JSON and TOML files"),
+            Self::Unrecognised => return Err("dkron does not recognise the file's extension"),
         };
-        match read {
+        match root {
             Some(Value::Object(map)) => Ok(map),
+            // An empty YAML file is valid.
             Some(Value::Null) if self == Self::Yaml => Ok(Map::new()),
-            Some(_) => Err("its root is no mapping"),
-            None => Err("it is not understood"),
+            Some(_) => Err("the top level of the file is not a map"),
+            None => Err("the file cannot be parsed"),
         }
     }
 
-    /// The same for who wants to know what dkron is told; nothing is known of a text that cannot be read.
+    /// Parses the top-level settings of a file in this format. If parsing fails, every setting is unknown.
     pub fn values(self, text: &str) -> Values {
-        self.read(text).map_or_else(|_| Values::unread(), Values::from)
+        self.parse(text).map_or_else(|_| Values::unknown(), Values::from)
     }
 }

@@ -1,72 +1,96 @@
-//! The user's configuration with one key more: text in, text out, and every byte of the user's kept.
+//! Inserts `reconcileinterval` into the text of dkron's configuration file, and preserves every byte of the original.
 
 use super::format::Format;
 
-/// How often dkron's leader looks for servers that came, left or have another address. dkron has no flag for it, and takes
-/// 60 s; every second costs a rejoining server its vote.
+/// The setting for how often dkron's leader checks for servers that have joined, left or changed their address.
+///
+/// dkron has no flag for it, and the default is 60 s. A rejoining server cannot vote until the next check.
 pub const KEY: &str = "reconcileinterval";
 
-/// What is put there. With 2 s a server that comes back waits up to 2 s for its vote, and one restart in seven takes longer than 6 s;
-/// each tick costs the leader some kilobytes of writes and no processor time worth the name.
+/// The value that the wrapper sets for `reconcileinterval`.
+///
+/// With 2 s, a rejoining server waits up to 2 s to become a voter, and one restart in seven takes longer than 6 s. Each
+/// check costs the leader a few kilobytes of writes and negligible CPU time.
 pub const INTERVAL: &str = "1s";
 
-/// What became of a text.
+/// The first key of a YAML file can follow a directive and a `---` line, so this many lines are candidates for it.
+const MAX_YAML_CANDIDATE_LINES: usize = 3;
+
+const BYTE_ORDER_MARK: char = '\u{feff}';
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Merged {
-    /// The text with the key.
+    /// The new text of the file.
     Text(String),
-    /// The user has set the key.
+    /// The user's file already sets `reconcileinterval`.
     Own,
-    /// It cannot be done, for this reason; everything works without it, up to a minute slower.
+    /// The key cannot be added, for the given reason. dkron still works, but rejoining takes up to a minute longer.
     Refused(&'static str),
 }
 
-/// The file for a user who has none: YAML.
-pub fn alone() -> String {
+/// A candidate edit: insert `text` at the byte offset `offset`.
+struct Insertion {
+    offset: usize,
+    text: String,
+}
+
+/// A YAML file that only sets `reconcileinterval`, for users who have no configuration file.
+pub fn minimal_config() -> String {
     format!("{KEY}: {INTERVAL}\n")
 }
 
-/// Puts the key into a text of this format: at the first place from which the text says the same, and one thing more.
+/// Adds `reconcileinterval` to the text of a configuration file.
+///
+/// Several positions are tried in turn. A result is only accepted if it parses to the original settings plus the new
+/// one.
 pub fn merge(format: Format, text: &str) -> Merged {
-    let mut says = match format.read(text) {
-        Ok(says) => says,
-        Err(why) => return Merged::Refused(why),
+    let mut settings = match format.parse(text) {
+        Ok(settings) => settings,
+        Err(reason) => return Merged::Refused(reason),
     };
-    // dkron does not tell capital and small letters apart.
-    if says.keys().any(|key| key.to_lowercase() == KEY) {
+    // dkron's keys are case-insensitive.
+    if settings.keys().any(|key| key.to_lowercase() == KEY) {
         return Merged::Own;
     }
-    let places = places(format, text, says.is_empty());
-    says.insert(KEY.to_owned(), INTERVAL.into());
-    let merged = places.into_iter().map(|(at, put)| [&text[..at], &put, &text[at..]].concat());
-    let mut proven = merged.filter(|merged| format.read(merged).as_ref() == Ok(&says));
-    proven.next().map_or(Merged::Refused("no place was found for another key"), Merged::Text)
+    let insertions = candidate_insertions(format, text, settings.is_empty());
+    settings.insert(KEY.to_owned(), INTERVAL.into());
+    insertions
+        .into_iter()
+        .map(|insertion| [&text[..insertion.offset], &insertion.text, &text[insertion.offset..]].concat())
+        .find(|merged| format.parse(merged).as_ref() == Ok(&settings))
+        .map_or(Merged::Refused("no setting can be added to the file without changing its meaning"), Merged::Text)
 }
 
-/// Where the key may stand, and how.
-fn places(format: Format, text: &str, empty: bool) -> Vec<(usize, String)> {
-    let line_end = if text.contains("\r\n") { "\r\n" } else { "\n" };
-    let start = if text.starts_with('\u{feff}') { '\u{feff}'.len_utf8() } else { 0 };
+/// The edits that may add the key correctly, the preferred one first. `has_no_keys` is true if the file sets nothing.
+fn candidate_insertions(format: Format, text: &str, has_no_keys: bool) -> Vec<Insertion> {
+    let newline = if text.contains("\r\n") { "\r\n" } else { "\n" };
+    let start = if text.starts_with(BYTE_ORDER_MARK) { BYTE_ORDER_MARK.len_utf8() } else { 0 };
     if format == Format::Toml {
-        return vec![(start, format!("{KEY} = \"{INTERVAL}\"{line_end}"))];
+        // In TOML, a top-level key must come before the first table.
+        return vec![Insertion { offset: start, text: format!("{KEY} = \"{INTERVAL}\"{newline}") }];
     }
-    let comma = if empty { "" } else { "," };
-    let in_braces = text.find('{').map(|brace| (brace + 1, format!("\"{KEY}\": \"{INTERVAL}\"{comma}")));
+
+    let comma = if has_no_keys { "" } else { "," };
+    let after_opening_brace =
+        text.find('{').map(|brace| Insertion { offset: brace + 1, text: format!("\"{KEY}\": \"{INTERVAL}\"{comma}") });
     if format == Format::Json {
-        return in_braces.into_iter().collect();
+        return after_opening_brace.into_iter().collect();
     }
-    // YAML: before its first key, which may come behind a directive and `---`.
-    let mut at = start;
-    let mut places = Vec::new();
+
+    // In YAML, try the line before the first key, then the inside of a flow mapping, and then the end of the file.
+    let mut insertions = Vec::new();
+    let mut offset = start;
     for line in text[start..].split_inclusive('\n') {
         let content = line.trim_start();
-        if !content.is_empty() && !content.starts_with('#') && places.len() < 3 {
-            places.push((at, format!("{}{KEY}: {INTERVAL}{line_end}", &line[..line.len() - content.len()])));
+        let is_blank_or_comment = content.is_empty() || content.starts_with('#');
+        if !is_blank_or_comment && insertions.len() < MAX_YAML_CANDIDATE_LINES {
+            let indent = &line[..line.len() - content.len()];
+            insertions.push(Insertion { offset, text: format!("{indent}{KEY}: {INTERVAL}{newline}") });
         }
-        at += line.len();
+        offset += line.len();
     }
-    let apart = if text.is_empty() || text.ends_with('\n') { "" } else { line_end };
-    places.extend(in_braces);
-    places.push((text.len(), format!("{apart}{KEY}: {INTERVAL}{line_end}")));
-    places
+    insertions.extend(after_opening_brace);
+    let separator = if text.is_empty() || text.ends_with('\n') { "" } else { newline };
+    insertions.push(Insertion { offset: text.len(), text: format!("{separator}{KEY}: {INTERVAL}{newline}") });
+    insertions
 }

@@ -1,69 +1,73 @@
-//! The copy of the user's configuration that dkron reads instead: with one key more, and with the plugins found all the same.
+//! Writes the copy of the user's configuration file that a server is started with. The copy adds `reconcileinterval`.
 
+use std::ffi::OsStr;
 use std::fs;
 use std::io;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf, absolute};
 
 use super::merge::{self, Merged};
-use super::search::DIRECTORY;
+use super::search::SYSTEM_CONFIG_DIR;
 use super::user_file::{Content, UserFile};
 use crate::common::atomic_file::{self, Kind};
 
-/// Name of the copy, without its end.
-const NAME: &str = "dkron";
+/// The file name of the copy, without its extension.
+const FILE_STEM: &str = "dkron";
 
-/// dkron looks for plugins in this directory beside its configuration file.
-const PLUGINS: &str = "plugins";
+/// dkron looks for plugins in a directory with this name next to its configuration file.
+const PLUGINS_DIR: &str = "plugins";
 
-/// Why there is no copy: dkron reads the user's file.
+/// Why no copy was written. dkron then reads the user's file.
 #[derive(Debug, thiserror::Error)]
-pub enum NoCopy {
-    /// The user has set the key.
-    #[error("it sets {} itself", merge::KEY)]
-    Own,
-    /// The file is written in a way that does not allow it.
-    #[error("{0}")]
-    Refused(&'static str),
-    /// The directory did not take it.
-    #[error("no copy can be written: {0}")]
+pub enum MergedFileError {
+    #[error("the file already sets reconcileinterval")]
+    AlreadySet,
+    /// The wrapper cannot parse or edit the file, for the given reason.
+    #[error("{0}; set reconcileinterval to 1s yourself, so that restarted servers rejoin faster")]
+    Unsupported(&'static str),
+    #[error("failed to write a copy of the file: {0}")]
     Io(#[from] io::Error),
 }
 
-/// Writes the copy into the directory `run`, over one that is there, and returns its path, which is complete.
+/// Writes the copy to `run_dir`, replacing an earlier one, and returns its absolute path.
 ///
 /// # Errors
-/// [`NoCopy`]: without a copy everything works, but a server that comes back waits up to a minute for its vote.
-pub fn write(run: &Path, user: &UserFile) -> Result<PathBuf, NoCopy> {
-    let (extension, text) = match &user.content {
-        Content::Unknown(why) => return Err(NoCopy::Refused(why)),
-        Content::Nothing => ("yaml".as_ref(), merge::alone()),
+/// See [`MergedFileError`]. dkron works without the copy, but with its default `reconcileinterval` a rejoining server
+/// waits up to a minute to become a voter.
+pub fn write(run_dir: &Path, user_file: &UserFile) -> Result<PathBuf, MergedFileError> {
+    let yaml = OsStr::new("yaml");
+    let (extension, text) = match &user_file.content {
+        Content::Unknown(reason) => return Err(MergedFileError::Unsupported(reason)),
+        Content::Absent => (yaml, merge::minimal_config()),
         Content::Text(format, text) => match merge::merge(*format, text) {
-            Merged::Text(text) => (user.path.as_deref().and_then(Path::extension).unwrap_or("yaml".as_ref()), text),
-            Merged::Own => return Err(NoCopy::Own),
-            Merged::Refused(why) => return Err(NoCopy::Refused(why)),
+            Merged::Text(merged) => (user_file.path.as_deref().and_then(Path::extension).unwrap_or(yaml), merged),
+            Merged::Own => return Err(MergedFileError::AlreadySet),
+            Merged::Refused(reason) => return Err(MergedFileError::Unsupported(reason)),
         },
     };
-    let file = absolute(run)?.join(NAME).with_extension(extension);
-    link_plugins(run, user.path.as_deref())?;
-    atomic_file::write(&file, text.as_bytes(), Kind::Secret)?;
-    Ok(file)
+    let path = absolute(run_dir)?.join(FILE_STEM).with_extension(extension);
+    link_plugins(run_dir, user_file.path.as_deref())?;
+    atomic_file::write(&path, text.as_bytes(), Kind::Private)?;
+    Ok(path)
 }
 
-/// Lets dkron find the plugins that lie beside the user's file, or where it looks without one. They need not be there yet.
-fn link_plugins(run: &Path, user: Option<&Path>) -> io::Result<()> {
-    let directory = user.and_then(Path::parent).unwrap_or(Path::new(DIRECTORY));
+/// Creates a `plugins` symlink next to the copy, so that dkron finds the same plugins as it would without the copy.
+///
+/// The link points next to the user's file, or into `/etc/dkron` if there is no file. The target need not exist yet.
+fn link_plugins(run_dir: &Path, user_path: Option<&Path>) -> io::Result<()> {
+    let directory = user_path.and_then(Path::parent).unwrap_or(Path::new(SYSTEM_CONFIG_DIR));
+    // The parent of a bare file name is the empty path, which `absolute` rejects.
     let directory = if directory.as_os_str().is_empty() { Path::new(".") } else { directory };
-    let plugins = absolute(directory)?.join(PLUGINS);
-    let link = run.join(PLUGINS);
-    if fs::read_link(&link).is_ok_and(|to| to == plugins) {
+    let target = absolute(directory)?.join(PLUGINS_DIR);
+    let link = run_dir.join(PLUGINS_DIR);
+    if fs::read_link(&link).is_ok_and(|current_target| current_target == target) {
         return Ok(());
     }
     match fs::remove_file(&link) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
     }
-    symlink(plugins, link)
+    symlink(target, link)
 }
 
 #[cfg(test)]

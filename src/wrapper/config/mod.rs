@@ -1,13 +1,13 @@
-//! dkron's configuration file: where it is, what it says, and a copy of it that says one thing more.
+//! Finds and parses dkron's configuration file, and writes a copy of it that also sets `reconcileinterval`.
 //!
-//! | module | what it is | may do I/O |
+//! | module | purpose | does I/O |
 //! | --- | --- | --- |
-//! | `search` | where dkron looks for its file | no |
-//! | `user_file` | the file that dkron reads, found and read | files |
-//! | `format` | YAML, JSON, TOML or another | no |
-//! | `values` | what a file says | no |
-//! | `merge` | one key more | no |
-//! | `merged_file` | the copy, and the way from it to the plugins | files |
+//! | `search` | the locations in which dkron looks for the file | no |
+//! | `user_file` | finds and reads the user's file | yes |
+//! | `format` | detects the file format, and parses YAML, JSON and TOML | no |
+//! | `values` | the top-level settings of a parsed file | no |
+//! | `merge` | inserts `reconcileinterval` into the text of a file | no |
+//! | `merged_file` | writes the copy, and links the user's plugins next to it | yes |
 
 mod format;
 mod merge;
@@ -18,6 +18,6 @@ mod values;
 
 pub use format::Format;
 pub use merge::{INTERVAL, KEY, Merged, merge};
-pub use merged_file::{NoCopy, write};
+pub use merged_file::{MergedFileError, write};
 pub use user_file::{Content, UserFile};
 pub use values::{Value, Values};

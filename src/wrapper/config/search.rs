@@ -1,22 +1,25 @@
-//! Where dkron looks for its configuration file. Pure: whoever asks says which files there are.
+//! Reproduces dkron's search for its configuration file. The caller checks which files exist, so this does no I/O.
 
 use std::path::{Path, PathBuf};
 
 use super::format::EXTENSIONS;
 
-/// Name without its end.
-const NAME: &str = "dkron";
+/// The name of the configuration file, without its extension.
+const FILE_STEM: &str = "dkron";
 
-/// Where dkron looks first, and where it looks for plugins if it finds no file.
-pub const DIRECTORY: &str = "/etc/dkron";
+/// The first directory that dkron searches. dkron also looks for plugins here if it finds no configuration file.
+pub const SYSTEM_CONFIG_DIR: &str = "/etc/dkron";
 
-/// The file that dkron finds by itself: `home` is the variable `HOME`, `is_file` tells whether something other than a
-/// directory lies at a path.
-pub fn search(home: Option<&str>, is_file: impl Fn(&Path) -> bool) -> Option<PathBuf> {
-    let home = [home.unwrap_or_default(), "/.dkron"].concat();
-    [DIRECTORY, &home, "config"].iter().find_map(|directory| {
-        let files = EXTENSIONS.iter().map(|extension| Path::new(directory).join(NAME).with_extension(extension));
-        files.into_iter().find(|file| is_file(file))
+/// The file that dkron uses if it is started without `--config`.
+///
+/// `home` is the value of `$HOME`. `is_file` returns whether a path exists and is not a directory.
+pub fn find_config_file(home: Option<&str>, is_file: impl Fn(&Path) -> bool) -> Option<PathBuf> {
+    let user_config_dir = [home.unwrap_or_default(), "/.dkron"].concat();
+    [SYSTEM_CONFIG_DIR, &user_config_dir, "config"].iter().find_map(|directory| {
+        EXTENSIONS
+            .iter()
+            .map(|extension| Path::new(directory).join(FILE_STEM).with_extension(extension))
+            .find(|path| is_file(path))
     })
 }
 
@@ -25,8 +28,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn directories_go_before_ends_of_names() {
-        let table: [(&[&str], Option<&str>); 7] = [
+    fn searches_by_directory_first_and_then_by_extension() {
+        // (existing files, expected result)
+        let cases: [(&[&str], Option<&str>); 7] = [
             (&[], None),
             (&["config/dkron.ini"], Some("config/dkron.ini")),
             (&["config/dkron.json", "/home/d/.dkron/dkron.env"], Some("/home/d/.dkron/dkron.env")),
@@ -35,10 +39,11 @@ mod tests {
             (&["/etc/dkron/dkron.yaml", "/etc/dkron/dkron.json"], Some("/etc/dkron/dkron.json")),
             (&["/etc/dkron/dkron", "dkron.yml", "/etc/dkron.yml", "/etc/dkron/dkron.YML"], None),
         ];
-        for (there, expected) in table {
-            let found = search(Some("/home/d"), |path| there.iter().any(|file| Path::new(file) == path));
-            assert_eq!(found.as_deref(), expected.map(Path::new), "{there:?}");
+        for (files, expected) in cases {
+            let found = find_config_file(Some("/home/d"), |path| files.iter().any(|file| Path::new(file) == path));
+            assert_eq!(found.as_deref(), expected.map(Path::new), "{files:?}");
         }
-        assert_eq!(search(None, |path| path == Path::new("/.dkron/dkron.yml")), Some("/.dkron/dkron.yml".into()));
+        let found_without_home = find_config_file(None, |path| path == Path::new("/.dkron/dkron.yml"));
+        assert_eq!(found_without_home, Some("/.dkron/dkron.yml".into()));
     }
 }

@@ -1,74 +1,71 @@
-//! The configuration file that dkron reads, found and read as dkron does.
+//! Finds and reads the user's configuration file in the same way as dkron.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::format::Format;
-use super::search::search;
+use super::search::find_config_file;
 use super::values::Values;
 use crate::common::dkron_args::Word;
 
-/// A longer file is not read.
-const LONGEST: u64 = 1 << 20;
+/// The wrapper does not read larger files.
+const MAX_FILE_BYTES: u64 = 1 << 20;
 
-/// The file that dkron reads, as far as this program can tell.
+/// The configuration file that dkron would read, as far as the wrapper can determine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UserFile {
-    /// Where it is, there or not; `None` if there is none, or nobody can know which.
+    /// The path, which need not exist. `None` if the search found no file, or if the path cannot be determined.
     pub path: Option<PathBuf>,
-    /// What stands in it.
     pub content: Content,
-    /// What it says.
+    /// The top-level settings that were parsed from `content`.
     pub values: Values,
 }
 
-/// What stands in a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Content {
-    /// Nothing that dkron reads: it goes on with its defaults.
-    Nothing,
-    /// A text of this format.
+    /// There is no file that dkron can read, so dkron uses its defaults.
+    Absent,
     Text(Format, String),
-    /// Something that this program cannot read.
+    /// dkron may be able to read the file, but the wrapper cannot, for the given reason.
     Unknown(&'static str),
 }
 
 impl UserFile {
-    /// Finds and reads the file: `given` is the value of `--config`, `home` the variable `HOME`.
-    pub fn load(given: Word<'_>, home: Option<&str>) -> Self {
-        let path = match given {
-            Word::Unreadable => return Self::unknown(None, "only a shell knows its name"),
-            Word::Is(file) if !file.is_empty() => Some(PathBuf::from(file)),
-            Word::Is(_) | Word::Absent => search(home, Self::is_file),
+    /// Finds and reads the file. `config_flag` is the value of `--config`, and `home` is the value of `$HOME`.
+    pub fn load(config_flag: Word<'_>, home: Option<&str>) -> Self {
+        let path = match config_flag {
+            Word::Unreadable => return Self::unknown(None, "the wrapper cannot determine the value of --config"),
+            Word::Is(path) if !path.is_empty() => Some(PathBuf::from(path)),
+            Word::Is(_) | Word::Absent => find_config_file(home, Self::is_file),
         };
-        let Some(path) = path else { return Self::nothing(None) };
+        let Some(path) = path else { return Self::absent(None) };
         match fs::metadata(&path) {
-            Ok(metadata) if metadata.len() > LONGEST => return Self::unknown(Some(path), "it is too long"),
-            Ok(metadata) if metadata.is_file() => {}
-            // dkron cannot read it either, and says no more of it than a line at the level info.
-            _ => return Self::nothing(Some(path)),
-        }
-        let format = Format::of(&path);
-        match fs::read(&path).map(String::from_utf8) {
-            _ if format == Format::None => Self::nothing(Some(path)),
-            Err(_) => Self::nothing(Some(path)),
-            Ok(Err(_)) => Self::unknown(Some(path), "it is not UTF-8"),
-            Ok(Ok(text)) => {
-                let values = format.values(&text);
-                Self { path: Some(path), content: Content::Text(format, text), values }
+            Ok(metadata) if metadata.len() > MAX_FILE_BYTES => {
+                return Self::unknown(Some(path), "the file is larger than 1 MiB");
             }
+            Ok(metadata) if metadata.is_file() => {}
+            // dkron cannot read the file either. It only logs that at info level, and uses its defaults.
+            _ => return Self::absent(Some(path)),
         }
+        let format = Format::from_path(&path);
+        if format == Format::Unrecognised {
+            return Self::absent(Some(path));
+        }
+        let Ok(bytes) = fs::read(&path) else { return Self::absent(Some(path)) };
+        let Ok(text) = String::from_utf8(bytes) else { return Self::unknown(Some(path), "the file is not UTF-8") };
+        let values = format.values(&text);
+        Self { path: Some(path), content: Content::Text(format, text), values }
     }
 
     fn is_file(path: &Path) -> bool {
         path.metadata().is_ok_and(|metadata| !metadata.is_dir())
     }
 
-    fn nothing(path: Option<PathBuf>) -> Self {
-        Self { path, content: Content::Nothing, values: Values::default() }
+    fn absent(path: Option<PathBuf>) -> Self {
+        Self { path, content: Content::Absent, values: Values::default() }
     }
 
-    fn unknown(path: Option<PathBuf>, why: &'static str) -> Self {
-        Self { path, content: Content::Unknown(why), values: Values::unread() }
+    fn unknown(path: Option<PathBuf>, reason: &'static str) -> Self {
+        Self { path, content: Content::Unknown(reason), values: Values::unknown() }
     }
 }

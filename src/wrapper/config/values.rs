@@ -1,58 +1,64 @@
-//! What a configuration file says: the keys of its top level with scalars and lists of scalars.
+//! The top-level settings of dkron's configuration file. Only scalars and lists of scalars are represented.
 
 use serde_json::{Map, Value as Json};
 
-/// What stands at a key.
+/// The value of a top-level key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Value {
-    /// Text, number or truth, as dkron would print it.
+    /// A string, number or boolean, formatted as dkron would convert it to a string.
     Scalar(String),
-    /// A list of such.
+    /// A list of scalars.
     List(Vec<String>),
-    /// Nothing: dkron takes its default.
+    /// An explicit null, for which dkron uses its default.
     Null,
-    /// Something that is no scalar, or that dkron would print differently.
+    /// A value that the wrapper cannot determine, such as a map, or a number that dkron may format differently.
     Unread,
 }
 
-/// The top level of a configuration file.
+/// The top-level keys and values of a configuration file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Values {
-    /// Keys in small letters, in the order of the file.
-    keys: Vec<(String, Value)>,
-    complete: bool,
+    /// The lower-case keys and their values, in the order of the file.
+    entries: Vec<(String, Value)>,
+    /// Whether `entries` has all keys of the file. False if the file could not be parsed.
+    is_complete: bool,
 }
 
 impl Default for Values {
     fn default() -> Self {
-        Self::of(Vec::new(), true)
+        Self::new(Vec::new(), true)
     }
 }
 
 impl Values {
-    /// The keys that were read; `complete` if the file has no other.
-    pub fn of(keys: Vec<(String, Value)>, complete: bool) -> Self {
-        // dkron does not tell capital and small letters apart.
-        let keys = keys.into_iter().map(|(key, value)| (key.to_lowercase(), value)).collect();
-        Self { keys, complete }
+    /// `is_complete` is true if the file has no keys other than those in `entries`.
+    pub fn new(entries: Vec<(String, Value)>, is_complete: bool) -> Self {
+        // dkron's keys are case-insensitive.
+        let entries = entries.into_iter().map(|(key, value)| (key.to_lowercase(), value)).collect();
+        Self { entries, is_complete }
     }
 
-    /// A file of which nothing is known.
-    pub fn unread() -> Self {
-        Self::of(Vec::new(), false)
+    /// The settings of a file that could not be parsed, in which any key may have any value.
+    pub fn unknown() -> Self {
+        Self::new(Vec::new(), false)
     }
 
-    /// What stands at `key`, which is in small letters. A key that was not found may be there all the same if the file
-    /// was not read to its end: [`Value::Unread`].
+    /// The value of `key`, which must be in lower case. If the key is repeated, the last value wins.
+    ///
+    /// Returns `None` only if the file is known not to have the key, and `Value::Unknown` if the file could not be
+    /// parsed.
     pub fn get(&self, key: &str) -> Option<&Value> {
-        let found = self.keys.iter().rev().find(|(name, _)| name == key).map(|(_, value)| value);
-        found.or(if self.complete { None } else { Some(&Value::Unread) })
+        match self.entries.iter().rev().find(|(candidate, _)| candidate == key) {
+            Some((_, value)) => Some(value),
+            None if self.is_complete => None,
+            None => Some(&Value::Unread),
+        }
     }
 }
 
 impl From<Map<String, Json>> for Values {
     fn from(map: Map<String, Json>) -> Self {
-        Self::of(map.into_iter().map(|(key, value)| (key, value.into())).collect(), true)
+        Self::new(map.into_iter().map(|(key, value)| (key, value.into())).collect(), true)
     }
 }
 
@@ -61,14 +67,13 @@ impl From<Json> for Value {
         match value {
             Json::Null => Self::Null,
             Json::Array(items) => {
-                let items =
-                    items.into_iter().map(|item| if let Self::Scalar(item) = item.into() { Some(item) } else { None });
-                items.collect::<Option<_>>().map_or(Self::Unread, Self::List)
+                let to_scalar = |item: Json| if let Self::Scalar(text) = item.into() { Some(text) } else { None };
+                items.into_iter().map(to_scalar).collect::<Option<_>>().map_or(Self::Unread, Self::List)
             }
             Json::Object(_) => Self::Unread,
             Json::String(text) => Self::Scalar(text),
-            Json::Bool(truth) => Self::Scalar(truth.to_string()),
-            // dkron prints others than whole numbers in its own way.
+            Json::Bool(boolean) => Self::Scalar(boolean.to_string()),
+            // Only non-negative integers are converted, because dkron may format other numbers differently.
             Json::Number(number) => number.as_u64().map_or(Self::Unread, |number| Self::Scalar(number.to_string())),
         }
     }
@@ -79,27 +84,65 @@ mod tests {
     use super::*;
     use crate::wrapper::config::Format;
 
+    const YAML: &str = r#"# dkron
+---
+server: true   # a server
+Node-Name: 'a''b'
+bind-addr: 0.0.0.0:8946
+port: 3
+float: 1.50
+nothing: ~
+quic: yes
+retry-join:
+- a
+- "b c" # d
+
+- 'c'
+tags:
+  server: false
+mail-payload: |
+  server: false
+
+  # text
+---
+other: true
+"#;
+
+    const TOML: &str = r#"server = true # a server
+Node-Name = "a'b"
+bind-addr = '0.0.0.0:8946'
+port=3
+float = 1.50
+quic = 'yes'
+retry-join = [
+  "a", # first
+  'b c', 'c'
+]
+mail-payload = """
+server: false
+
+# text
+"""
+[tags]
+server = false
+"#;
+
     #[test]
-    fn keys_are_found_in_small_letters_and_the_last_counts() {
-        let keys = [("Server", "false"), ("SERVER", "true")];
-        let keys = keys.map(|(key, value)| (key.to_owned(), Value::Scalar(value.to_owned())));
-        let values = Values::of(keys.to_vec(), true);
+    fn keys_are_case_insensitive_and_the_last_one_wins() {
+        let entries = [("Server", "false"), ("SERVER", "true")];
+        let entries = entries.map(|(key, value)| (key.to_owned(), Value::Scalar(value.to_owned())));
+        let values = Values::new(entries.to_vec(), true);
         assert_eq!(values.get("server"), Some(&Value::Scalar("true".into())));
         assert_eq!(values.get("join"), None);
-        assert_eq!(Values::of(keys.to_vec(), false).get("join"), Some(&Value::Unread));
+        assert_eq!(Values::new(entries.to_vec(), false).get("join"), Some(&Value::Unread));
     }
 
     #[test]
-    fn files_as_people_write_them_are_read() {
+    fn parses_realistic_yaml_and_toml_files() {
         let scalar = |text: &str| Value::Scalar(text.into());
         let list = |items: &[&str]| Value::List(items.iter().map(|item| (*item).into()).collect());
-        let yaml = "# dkron\n---\nserver: true   # a server\nNode-Name: 'a''b'\nbind-addr: 0.0.0.0:8946\nport: 3\nfloat: 1.50\n\
-                    nothing: ~\nquic: yes\nretry-join:\n- a\n- \"b c\" # d\n\n- 'c'\ntags:\n  server: false\n\
-                    mail-payload: |\n  server: false\n\n  # text\n---\nother: true\n";
-        let toml = "server = true # a server\nNode-Name = \"a'b\"\nbind-addr = '0.0.0.0:8946'\nport=3\nfloat = 1.50\nquic = 'yes'\n\
-                    retry-join = [\n  \"a\", # first\n  'b c', 'c'\n]\nmail-payload = \"\"\"\nserver: false\n\n# text\n\"\"\"\n[tags]\nserver = false\n";
-        for (format, text) in [(Format::Yaml, yaml), (Format::Toml, toml)] {
-            let values = Values::from(format.read(text).expect("read"));
+        for (format, text) in [(Format::Yaml, YAML), (Format::Toml, TOML)] {
+            let values = Values::from(format.parse(text).expect("parse the file"));
             for (key, expected) in [
                 ("server", Some(scalar("true"))),
                 ("node-name", Some(scalar("a'b"))),

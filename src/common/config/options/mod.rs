@@ -1,6 +1,8 @@
-//! The options that exist three times under one name: annotation `dkron-ha.io/<name>`, flag `--<name>`, variable `DKRON_HA_<NAME>`.
+//! The options that control injection.
 //!
-//! One table says what each is called, what it may hold and what it means; one function reads a value, wherever it was written.
+//! Each option can be set in three ways: with the annotation `dkron-ha.io/<name>` for one workload, or with the flag
+//! `--<name>` or the environment variable `DKRON_HA_<NAME>` as the default for all workloads. One table defines the
+//! name, parser and help text of every option, so the three ways and the documentation cannot drift apart.
 
 mod values;
 
@@ -8,114 +10,147 @@ pub use values::{JobsCopy, Role, Rollout, SidecarMode, Storage, cluster_size, is
 
 use crate::common::k8s::quantity;
 use crate::common::names::LONGEST_TEXT;
-use values::{Written, domain, image, name, policy, quantity as amount, seconds, words};
+use values::{
+    OptionValue, parse_command, parse_domain, parse_grace_seconds, parse_image, parse_name, parse_pull_policy,
+    parse_quantity,
+};
 
-/// One option: the row that the annotation, the flag, the variable and the documentation share.
+/// The definition of one option.
 #[derive(Debug)]
 pub struct Row {
-    /// Name without prefix, as in the annotation and the flag.
+    /// The name in the annotation and the flag, without a prefix.
     pub name: &'static str,
-    /// What it may hold, for people.
+    /// A description of the valid values, for error messages, `--help` and the reference manual.
     pub allowed: &'static str,
-    /// What it means, one line.
+    /// A one-line description of the option, for `--help` and the reference manual.
     pub help: &'static str,
-    read: fn(&mut Options, &str) -> bool,
-    written: fn(&Options) -> Option<String>,
+    /// Parses a value into this option's field. Returns whether the value was valid.
+    setter: fn(&mut Options, &str) -> bool,
+    /// Formats the value of this option's field, if it is set.
+    getter: fn(&Options) -> Option<String>,
 }
 
-/// `field: Type = reader, "name", "what it may hold", "what it means";`
+/// Defines the `Options` struct and `TABLE` from entries of the form
+/// `field: Type = parser, "name", "valid values", "help";`.
 macro_rules! options {
-    ($($field:ident: $type:ty = $read:path, $name:literal, $allowed:literal, $help:literal;)*) => {
-        /// Values of the options; `None` is "not said".
+    ($($field:ident: $type:ty = $parse:path, $name:literal, $allowed:literal, $help:literal;)*) => {
+        /// A value for each option. `None` means that the option is not set.
         #[derive(Clone, Debug, Default, PartialEq, Eq)]
         pub struct Options {
             $(#[doc = $help] pub $field: Option<$type>,)*
         }
 
-        /// All options, in the order of the documentation.
+        /// All options, in the order in which the documentation lists them.
         pub static TABLE: &[Row] = &[$(Row {
             name: $name,
             allowed: $allowed,
             help: $help,
-            read: |options, text| $read(text).map(|value| options.$field = Some(value)).is_some(),
-            written: |options| options.$field.as_ref().map(Written::written),
+            setter: |options, text| $parse(text).map(|value| options.$field = Some(value)).is_some(),
+            getter: |options| options.$field.as_ref().map(OptionValue::to_text),
         },)*];
 
         impl Options {
-            /// These values, and those of `below` where these are silent.
+            /// Layers these options over `defaults`: every option that is not set takes its value from there.
             #[must_use]
-            pub fn over(self, below: &Self) -> Self {
-                Self { $($field: self.$field.or_else(|| below.$field.clone()),)* }
+            pub fn over(self, defaults: &Self) -> Self {
+                Self { $($field: self.$field.or_else(|| defaults.$field.clone()),)* }
             }
         }
     };
 }
 
 options! {
-    container: String = name, "container", "the name of a container", "which container is dkron";
-    role: Role = Role::read, "role", "server | agent", "what dkron is in this pod";
-    initial_cluster_size: u32 = cluster_size, "initial-cluster-size", "a whole number from 1 to 99",
-        "servers of the first bootstrap";
-    cluster: String = name, "cluster", "the name of a StatefulSet or of a group of bare pods", "which cluster an agent joins";
-    service: String = name, "service", "the name of a Service", "headless Service that gives the servers their names";
-    cluster_domain: String = domain, "cluster-domain", "a DNS domain, such as cluster.local",
-        "DNS domain of the Kubernetes cluster";
-    command: Vec<String> = words, "command", "a JSON list of strings, such as [\"/opt/dkron/dkron\",\"agent\"]",
-        "entry point of an image that dkron-ha does not know; the args of the container follow it";
-    storage: Storage = Storage::read, "storage", "persistent | ephemeral", "what lies under dkron's data directory";
-    grace: u32 = seconds, "grace", "seconds, a whole number from 30 to 86400", "least terminationGracePeriodSeconds";
-    rollout: Rollout = Rollout::read, "rollout", "statefulset | leader-last", "who replaces pods when the template changes";
-    jobs_copy: JobsCopy = JobsCopy::read, "jobs-copy", "secret | none", "where a copy of the jobs is kept";
-    sidecar_mode: SidecarMode = SidecarMode::read, "sidecar-mode", "native | container", "how the label updater is added";
-    image: String = image, "image", "an image reference", "image of the injected containers";
-    image_pull_policy: String = policy, "image-pull-policy", "Always | IfNotPresent | Never", "pull policy of that image";
-    cpu_request: String = amount, "cpu-request", "a Kubernetes quantity, such as 10m",
-        "CPU request of each injected container";
-    cpu_limit: String = amount, "cpu-limit", "a Kubernetes quantity, such as 100m", "CPU limit of each injected container";
-    memory_request: String = amount, "memory-request", "a Kubernetes quantity, such as 24Mi",
-        "memory request of each injected container";
-    memory_limit: String = amount, "memory-limit", "a Kubernetes quantity, such as 64Mi",
-        "memory limit of each injected container";
+    container: String = parse_name, "container",
+        "a container name",
+        "the container that runs dkron";
+    role: Role = Role::parse, "role",
+        "server | agent",
+        "whether dkron runs as a server or as an agent";
+    initial_cluster_size: u32 = cluster_size, "initial-cluster-size",
+        "an integer from 1 to 99",
+        "the number of servers when the cluster is first bootstrapped";
+    cluster: String = parse_name, "cluster",
+        "the name of a StatefulSet or of a group of bare pods",
+        "the dkron cluster that an agent joins";
+    service: String = parse_name, "service",
+        "a Service name",
+        "the headless Service that provides the servers' DNS names";
+    cluster_domain: String = parse_domain, "cluster-domain",
+        "a DNS domain, such as cluster.local",
+        "the DNS domain of the Kubernetes cluster";
+    command: Vec<String> = parse_command, "command",
+        "a JSON list of strings, such as [\"/opt/dkron/dkron\",\"agent\"]",
+        "the entry point of a custom dkron image; the container's args are appended to it";
+    storage: Storage = Storage::parse, "storage",
+        "persistent | ephemeral",
+        "whether dkron's data directory outlives the pod";
+    grace: u32 = parse_grace_seconds, "grace",
+        "a number of seconds from 30 to 86400",
+        "the minimum terminationGracePeriodSeconds of the pod";
+    rollout: Rollout = Rollout::parse, "rollout",
+        "statefulset | leader-last",
+        "how server pods are replaced when the pod template changes";
+    jobs_copy: JobsCopy = JobsCopy::parse, "jobs-copy",
+        "secret | none",
+        "where dkron's jobs are backed up";
+    sidecar_mode: SidecarMode = SidecarMode::parse, "sidecar-mode",
+        "native | container",
+        "whether the sidecar is added as a native sidecar or as a regular container";
+    image: String = parse_image, "image",
+        "an image reference",
+        "the image of the injected containers";
+    image_pull_policy: String = parse_pull_policy, "image-pull-policy",
+        "Always | IfNotPresent | Never",
+        "the image pull policy of the injected containers";
+    cpu_request: String = parse_quantity, "cpu-request",
+        "a Kubernetes quantity, such as 10m",
+        "the CPU request of each injected container";
+    cpu_limit: String = parse_quantity, "cpu-limit",
+        "a Kubernetes quantity, such as 100m",
+        "the CPU limit of each injected container";
+    memory_request: String = parse_quantity, "memory-request",
+        "a Kubernetes quantity, such as 24Mi",
+        "the memory request of each injected container";
+    memory_limit: String = parse_quantity, "memory-limit",
+        "a Kubernetes quantity, such as 64Mi",
+        "the memory limit of each injected container";
 }
 
-/// A value that its option does not allow.
+/// A value is not valid for the given option. The message describes the valid values.
 #[derive(Debug, thiserror::Error)]
 #[error("allowed: {}", .0.allowed)]
 pub struct NotAllowed(pub &'static Row);
 
 impl Row {
-    /// Reads `text` into `options`.
+    /// Parses `text` and stores the value in this option's field of `options`.
     ///
     /// # Errors
-    /// [`NotAllowed`] if this option cannot hold the text; `options` is then unchanged.
+    /// Fails if `text` is not a valid value for this option. In that case `options` is unchanged.
     pub fn read(&'static self, options: &mut Options, text: &str) -> Result<(), NotAllowed> {
-        if text.len() <= LONGEST_TEXT && (self.read)(options, text) { Ok(()) } else { Err(NotAllowed(self)) }
+        if text.len() <= LONGEST_TEXT && (self.setter)(options, text) { Ok(()) } else { Err(NotAllowed(self)) }
     }
 
-    /// The value as [`read`](Self::read) takes it.
+    /// Formats this option's value in `options` the way a user would write it. Returns `None` if it is not set.
     pub fn written(&self, options: &Options) -> Option<String> {
-        (self.written)(options)
+        (self.getter)(options)
     }
 
-    /// Name of the environment variable that gives the server-wide default.
+    /// The name of the environment variable that sets this option's default for all workloads.
     pub fn variable(&self) -> String {
         format!("DKRON_HA_{}", self.name.to_uppercase().replace('-', "_"))
     }
 }
 
 impl Options {
-    /// What holds where neither an annotation, a flag nor a variable says otherwise.
+    /// The built-in defaults, which apply if an option has no annotation, flag or environment variable.
     pub fn builtin() -> Self {
+        let repository = option_env!("DKRON_HA_RELEASE_IMAGE").unwrap_or("dkron-ha");
         Self {
-            // 270 s for running jobs and 30 s for the farewell.
+            // 270 s for running jobs to finish, and 30 s for the graceful shutdown.
             grace: Some(300),
             rollout: Some(Rollout::StatefulSet),
             sidecar_mode: Some(SidecarMode::Native),
-            image: Some(format!(
-                "{}:{}",
-                option_env!("DKRON_HA_RELEASE_IMAGE").unwrap_or("dkron-ha"),
-                env!("CARGO_PKG_VERSION")
-            )),
+            image: Some(format!("{repository}:{}", env!("CARGO_PKG_VERSION"))),
             image_pull_policy: Some("IfNotPresent".into()),
             cpu_request: Some("10m".into()),
             cpu_limit: Some("100m".into()),
@@ -125,17 +160,15 @@ impl Options {
         }
     }
 
-    /// A request that is above its limit, which no API server takes: the names of the two options and their values.
+    /// Returns an error message if a resource request exceeds its limit. The API server would reject such a pod.
     pub fn above_its_limit(&self) -> Option<String> {
-        let pairs = [
-            ("cpu-request", &self.cpu_request, "cpu-limit", &self.cpu_limit),
-            ("memory-request", &self.memory_request, "memory-limit", &self.memory_limit),
-        ];
-        pairs.into_iter().find_map(|(request_name, request, limit_name, limit)| {
-            let (request, limit) = (request.as_deref()?, limit.as_deref()?);
-            let above = quantity::value(request)? > quantity::value(limit)?;
-            above.then(|| format!("{request_name} {request} is above {limit_name} {limit}"))
-        })
+        let check = |resource: &str, request: Option<&str>, limit: Option<&str>| {
+            let (request, limit) = request.zip(limit)?;
+            let exceeds_limit = quantity::parse(request)? > quantity::parse(limit)?;
+            exceeds_limit.then(|| format!("{resource}-request {request} is above {resource}-limit {limit}"))
+        };
+        check("cpu", self.cpu_request.as_deref(), self.cpu_limit.as_deref())
+            .or_else(|| check("memory", self.memory_request.as_deref(), self.memory_limit.as_deref()))
     }
 }
 
@@ -143,15 +176,15 @@ impl Options {
 mod tests {
     use super::*;
 
-    fn read(name: &str, text: &str) -> Result<Options, NotAllowed> {
+    fn parse(name: &str, text: &str) -> Result<Options, NotAllowed> {
         let mut options = Options::default();
-        let row = TABLE.iter().find(|row| row.name == name).expect("a row");
-        row.read(&mut options, text).map(|()| options)
+        let spec = TABLE.iter().find(|spec| spec.name == name).expect("the option exists");
+        spec.read(&mut options, text).map(|()| options)
     }
 
     #[test]
-    fn values_are_strict() {
-        let good = [
+    fn parses_values_strictly() {
+        let valid = [
             ("role", "server"),
             ("initial-cluster-size", "3"),
             ("grace", "30"),
@@ -160,10 +193,10 @@ mod tests {
             ("cpu-request", "0.5"),
             ("memory-limit", "64Mi"),
         ];
-        for (name, text) in good {
-            assert!(read(name, text).is_ok(), "{name}={text}");
+        for (name, text) in valid {
+            assert!(parse(name, text).is_ok(), "{name}={text}");
         }
-        let bad = [
+        let invalid = [
             ("role", "Server"),
             ("role", ""),
             ("initial-cluster-size", "0"),
@@ -183,24 +216,24 @@ mod tests {
             ("image", "two words"),
             ("image-pull-policy", "always"),
         ];
-        for (name, text) in bad {
-            assert!(read(name, text).is_err(), "{name}={text}");
+        for (name, text) in invalid {
+            assert!(parse(name, text).is_err(), "{name}={text}");
         }
     }
 
     #[test]
-    fn a_request_above_its_limit_is_seen() {
-        let said = Options { memory_request: Some("128Mi".into()), ..Options::default() };
-        let found = said.over(&Options::builtin()).above_its_limit();
-        assert_eq!(found.as_deref(), Some("memory-request 128Mi is above memory-limit 64Mi"));
+    fn detects_a_request_above_its_limit() {
+        let options = Options { memory_request: Some("128Mi".into()), ..Options::default() };
+        let message = options.over(&Options::builtin()).above_its_limit();
+        assert_eq!(message.as_deref(), Some("memory-request 128Mi is above memory-limit 64Mi"));
         assert_eq!(Options::builtin().above_its_limit(), None);
     }
 
     #[test]
-    fn what_is_said_covers_what_is_below() {
-        let said = Options { grace: Some(600), ..Options::default() };
-        let all = said.over(&Options::builtin());
-        assert_eq!(all.grace, Some(600));
-        assert_eq!(all.rollout, Some(Rollout::StatefulSet));
+    fn explicit_values_override_the_defaults() {
+        let explicit = Options { grace: Some(600), ..Options::default() };
+        let merged = explicit.over(&Options::builtin());
+        assert_eq!(merged.grace, Some(600));
+        assert_eq!(merged.rollout, Some(Rollout::StatefulSet));
     }
 }

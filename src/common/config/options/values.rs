@@ -1,156 +1,165 @@
-//! How the text of an option is read. Strict: what is nearly right is wrong.
+//! The types of option values, and their parsers.
+//!
+//! Parsing is strict: a value with different capitalization or with surrounding spaces is rejected.
 
 use crate::common::k8s::quantity;
 
-/// A value that can be written as its option takes it.
-pub(super) trait Written {
-    fn written(&self) -> String;
+/// The type of an option's value.
+pub(super) trait OptionValue {
+    /// Formats the value so that the option's parser accepts it.
+    fn to_text(&self) -> String;
 }
 
-impl Written for String {
-    fn written(&self) -> String {
+impl OptionValue for String {
+    fn to_text(&self) -> String {
         self.clone()
     }
 }
 
-impl Written for u32 {
-    fn written(&self) -> String {
+impl OptionValue for u32 {
+    fn to_text(&self) -> String {
         self.to_string()
     }
 }
 
-impl Written for Vec<String> {
-    fn written(&self) -> String {
+impl OptionValue for Vec<String> {
+    fn to_text(&self) -> String {
         serde_json::Value::from(self.as_slice()).to_string()
     }
 }
 
-/// Choices between two words.
-macro_rules! choices {
-    ($($(#[$about:meta])* $name:ident { $(#[$first_is:meta])* $first:ident = $first_text:literal, $(#[$second_is:meta])* $second:ident = $second_text:literal })*) => {$(
-        $(#[$about])*
+/// Defines enums whose variants are selected by keywords. An entry has the form `Name { Variant = "keyword", }`.
+macro_rules! keyword_enums {
+    ($(
+        $(#[$enum_doc:meta])*
+        $name:ident {
+            $($(#[$variant_doc:meta])* $variant:ident = $keyword:literal,)+
+        }
+    )*) => {$(
+        $(#[$enum_doc])*
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum $name {
-            $(#[$first_is])* $first,
-            $(#[$second_is])* $second,
+            $($(#[$variant_doc])* $variant,)+
         }
 
         impl $name {
-            pub(super) fn read(text: &str) -> Option<Self> {
+            pub(super) fn parse(text: &str) -> Option<Self> {
                 match text {
-                    $first_text => Some(Self::$first),
-                    $second_text => Some(Self::$second),
+                    $($keyword => Some(Self::$variant),)+
                     _ => None,
                 }
             }
 
-            /// The word for it.
+            /// The keyword that selects this variant.
             pub fn text(self) -> &'static str {
                 match self {
-                    Self::$first => $first_text,
-                    Self::$second => $second_text,
+                    $(Self::$variant => $keyword,)+
                 }
             }
         }
 
-        impl Written for $name {
-            fn written(&self) -> String {
+        impl OptionValue for $name {
+            fn to_text(&self) -> String {
                 self.text().to_owned()
             }
         }
     )*};
 }
 
-choices! {
+keyword_enums! {
     /// dkron's role in a pod.
     Role {
-        /// Holds raft state and may lead.
+        /// A Raft member, which stores the jobs and can become the leader.
         Server = "server",
-        /// Runs jobs only.
-        Agent = "agent"
+        /// Only runs jobs.
+        Agent = "agent",
     }
 
-    /// What lies under the data directory.
+    /// The kind of volume that contains dkron's data directory.
     Storage {
-        /// Survives the pod.
+        /// The data outlives the pod.
         Persistent = "persistent",
-        /// Goes with the pod.
-        Ephemeral = "ephemeral"
+        /// The data is deleted with the pod.
+        Ephemeral = "ephemeral",
     }
 
-    /// Who replaces pods when the template changes.
+    /// How server pods are replaced when the pod template changes.
     Rollout {
-        /// The StatefulSet controller.
+        /// The StatefulSet controller replaces them as usual.
         StatefulSet = "statefulset",
-        /// dkron-ha's controller, followers first (`updateStrategy: OnDelete`).
-        LeaderLast = "leader-last"
+        /// dkron-ha's controller replaces the followers first and the leader last, using `updateStrategy: OnDelete`.
+        LeaderLast = "leader-last",
     }
 
-    /// Where a copy of the jobs is kept.
+    /// Where dkron's jobs are backed up.
     JobsCopy {
-        /// In a Secret of the namespace.
+        /// In a Secret in the workload's namespace.
         Secret = "secret",
-        /// Nowhere.
-        None = "none"
+        /// Job backup is disabled.
+        None = "none",
     }
 
-    /// How the label updater is added.
+    /// How the sidecar is added to a pod.
     SidecarMode {
-        /// Init container with `restartPolicy: Always`.
+        /// As an init container with `restartPolicy: Always`.
         Native = "native",
-        /// Plain container.
-        Container = "container"
+        /// As a regular container.
+        Container = "container",
     }
 }
 
-/// A number of servers, as an annotation, an environment variable or a flag gives it.
+/// Parses a number of servers from an annotation, an environment variable or a flag.
 pub fn cluster_size(text: &str) -> Option<u32> {
-    whole(text).filter(|n| is_cluster_size(*n))
+    parse_digits(text).filter(|size| is_cluster_size(*size))
 }
 
-/// Whether that many servers can be a cluster.
-pub fn is_cluster_size(number: u32) -> bool {
-    (1..=99).contains(&number)
+pub fn is_cluster_size(size: u32) -> bool {
+    (1..=99).contains(&size)
 }
 
-/// RFC 1123 label or subdomain: what Kubernetes takes as the name of a container, a set or a Service.
+/// Whether `text` is an RFC 1123 label or subdomain, as Kubernetes requires for container and object names.
 pub fn is_name(text: &str) -> bool {
-    let label = |part: &[u8]| {
-        let letters = part.iter().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'));
-        letters && part.len() <= 63 && !matches!(part, [] | [b'-', ..] | [.., b'-'])
+    let is_label = |label: &[u8]| {
+        let has_valid_characters = label.iter().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'));
+        has_valid_characters && label.len() <= 63 && !matches!(label, [] | [b'-', ..] | [.., b'-'])
     };
-    text.len() <= 253 && text.as_bytes().split(|byte| *byte == b'.').all(label)
+    text.len() <= 253 && text.as_bytes().split(|byte| *byte == b'.').all(is_label)
 }
 
-fn whole(text: &str) -> Option<u32> {
-    // `parse` alone would take a leading plus sign.
-    text.bytes().all(|b| b.is_ascii_digit()).then(|| text.parse().ok()).flatten()
+/// Parses a number that consists only of digits. `str::parse` would also accept a leading plus sign.
+fn parse_digits(text: &str) -> Option<u32> {
+    if text.bytes().all(|byte| byte.is_ascii_digit()) { text.parse().ok() } else { None }
 }
 
-pub(super) fn seconds(text: &str) -> Option<u32> {
-    whole(text).filter(|n| (30..=86_400).contains(n))
+pub(super) fn parse_grace_seconds(text: &str) -> Option<u32> {
+    parse_digits(text).filter(|seconds| (30..=86_400).contains(seconds))
 }
 
-pub(super) fn name(text: &str) -> Option<String> {
+pub(super) fn parse_name(text: &str) -> Option<String> {
     is_name(text).then(|| text.into())
 }
 
-pub(super) fn domain(text: &str) -> Option<String> {
-    name(text.strip_suffix('.').unwrap_or(text))
+/// Parses a DNS domain, and removes its trailing dot if it has one.
+pub(super) fn parse_domain(text: &str) -> Option<String> {
+    parse_name(text.strip_suffix('.').unwrap_or(text))
 }
 
-pub(super) fn words(text: &str) -> Option<Vec<String>> {
-    serde_json::from_str::<Vec<String>>(text).ok().filter(|list| list.first().is_some_and(|first| !first.is_empty()))
+/// Parses a JSON list of strings whose first element, the program, is not empty.
+pub(super) fn parse_command(text: &str) -> Option<Vec<String>> {
+    let command: Vec<String> = serde_json::from_str(text).ok()?;
+    let has_program = command.first().is_some_and(|program| !program.is_empty());
+    has_program.then_some(command)
 }
 
-pub(super) fn image(text: &str) -> Option<String> {
-    (!text.is_empty() && text.bytes().all(|b| b.is_ascii_graphic())).then(|| text.into())
+pub(super) fn parse_image(text: &str) -> Option<String> {
+    (!text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic())).then(|| text.into())
 }
 
-pub(super) fn policy(text: &str) -> Option<String> {
+pub(super) fn parse_pull_policy(text: &str) -> Option<String> {
     ["Always", "IfNotPresent", "Never"].contains(&text).then(|| text.into())
 }
 
-pub(super) fn quantity(text: &str) -> Option<String> {
-    quantity::value(text).map(|_| text.into())
+/// Validates a resource quantity, and returns it as the user wrote it.
+pub(super) fn parse_quantity(text: &str) -> Option<String> {
+    quantity::parse(text).map(|_| text.into())
 }

@@ -1,10 +1,7 @@
-//! YAML and JSON files, read as kubectl reads them and written as it prints them. Text in, text out.
+//! Parses YAML and JSON manifests the way kubectl reads them, and formats them the way kubectl prints them.
 //!
-//! | module | what it is |
-//! | --- | --- |
-//! | `yaml` | YAML's values as Go sends them to an API server |
-//!
-//! A `List` stays one document, and keys keep the author's order; kubectl sorts them.
+//! There are two differences from kubectl: a `List` stays a single document, and keys keep their original order instead
+//! of being sorted. This module works on strings and does no I/O.
 
 mod yaml;
 
@@ -13,70 +10,72 @@ use std::borrow::Cow;
 use serde_json::value::RawValue;
 use serde_json::{Deserializer, Map, Value};
 
-/// One object of a file.
+const NO_BREAK_SPACE: char = '\u{a0}';
+
+/// One Kubernetes object from a manifest file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Document {
-    /// The object as JSON text. What was written as JSON is the author's own text, byte for byte;
-    /// what was written as YAML has no white space and its keys in the author's order.
+    /// The object as JSON. JSON input is kept byte for byte. YAML input becomes compact JSON with the same key order.
     pub json: String,
-    /// How it was written.
+    /// The format of the input.
     pub format: Format,
-    /// The line of the file where the object begins, from 1.
+    /// The line of the file on which the object starts, counting from 1.
     pub line: usize,
 }
 
-/// How a document was written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Format {
-    /// As YAML, or as JSON in a file that is not JSON throughout.
+    /// YAML. This includes a JSON document in a file that is not entirely JSON.
     Yaml,
-    /// In a file of nothing but JSON values.
+    /// A value in a file that contains only JSON values.
     Json,
 }
 
-/// Why a file could not be read.
+/// Why a manifest file could not be parsed. The number in a variant is a line number.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
-    /// Some bytes are no UTF-8.
-    #[error("line {0}: this is neither UTF-8 nor UTF-16 text: save it as UTF-8")]
-    NotUtf8(usize),
-    /// It was copied with the marks around an example.
-    #[error("line {0}: a fence of Markdown is no part of a manifest: leave out the lines that begin with ```")]
-    Fence(usize),
-    /// It was copied from a page that has other spaces.
-    #[error("line {0}: YAML takes a non-breaking space (U+00A0) for a letter: replace these by usual ones")]
+    #[error("line {0}: the file is not valid UTF-8 or UTF-16; save it as UTF-8")]
+    InvalidEncoding(usize),
+    /// The manifest was copied from a Markdown page together with its code fence.
+    #[error("line {0}: found a Markdown code fence; remove the lines that start with ```")]
+    CodeFence(usize),
+    /// The manifest was copied from a web page that uses non-breaking spaces.
+    #[error(
+        "line {0}: found a non-breaking space (U+00A0), which YAML does not treat as whitespace; use normal spaces"
+    )]
     NoBreakSpace(usize),
-    /// It is neither YAML nor JSON, or not within the reader's bounds.
+    /// The input is neither YAML nor JSON, or it exceeds the parser's limits.
     #[error(transparent)]
     Syntax(#[from] serde_saphyr::Error),
-    /// The document on that line is a scalar or a list.
-    #[error("line {0}: a Kubernetes object is a map, and this document is none")]
+    /// The document is a scalar or a list.
+    #[error("line {0}: the document is not a Kubernetes object; expected a map at the top level")]
     NotAnObject(usize),
 }
 
-/// Why JSON text could not be written as YAML.
+/// Why JSON could not be converted to YAML.
 #[derive(Debug, thiserror::Error)]
 pub enum WriteError {
-    /// The text is no JSON.
     #[error("not valid JSON: {0}")]
     Json(#[from] serde_json::Error),
-    /// YAML cannot say it.
+    /// The value cannot be represented in YAML.
     #[error(transparent)]
     Yaml(#[from] serde_saphyr::ser::Error),
 }
 
-/// Every object of a file, in order. Documents that are empty, only comments, or `null` are left out.
+/// Parses all objects of a file, in order. Skips documents that are empty, contain only comments, or are `null`.
 ///
 /// # Errors
-/// The first thing in the text that cannot be read, with its place.
-pub fn read(text: &[u8]) -> Result<Vec<Document>, ReadError> {
-    let text = &*decoded(text)?;
-    let line = |is_it: fn(&str) -> bool| text.lines().position(is_it).map(|before| before + 1);
-    let documents = json(text).map_or_else(|| yaml::read(text), Ok).map_err(|error| {
-        let fence = line(|line| line.starts_with("```")).map(ReadError::Fence);
-        fence.or_else(|| line(has_odd_space).map(ReadError::NoBreakSpace)).unwrap_or(ReadError::Syntax(error))
-    })?;
-    if let Some(line) = line(has_odd_space).filter(|_| documents.iter().any(has_odd_keys)) {
+/// Returns the first problem in the file, with its position.
+pub fn read(bytes: &[u8]) -> Result<Vec<Document>, ReadError> {
+    let text = &*decoded(bytes)?;
+    let documents = match parse_json_stream(text) {
+        Some(documents) => documents,
+        None => yaml::parse(text).map_err(|error| explain_syntax_error(text, error))?,
+    };
+    // A manifest with non-breaking spaces can still be valid YAML, but with the wrong structure.
+    if let Some(line) = find_line(text, has_no_break_space)
+        && documents.iter().any(has_misparsed_keys)
+    {
         return Err(ReadError::NoBreakSpace(line));
     }
     match documents.iter().find(|document| !document.json.starts_with('{')) {
@@ -85,70 +84,95 @@ pub fn read(text: &[u8]) -> Result<Vec<Document>, ReadError> {
     }
 }
 
-/// A non-breaking space where a page had a usual one: before or after a key.
-fn has_odd_space(line: &str) -> bool {
-    line.starts_with('\u{a0}') || line.contains(":\u{a0}")
+/// Replaces a YAML syntax error with a more helpful one if the text shows a common copy-and-paste mistake.
+fn explain_syntax_error(text: &str, error: serde_saphyr::Error) -> ReadError {
+    if let Some(line) = find_line(text, |line| line.starts_with("```")) {
+        ReadError::CodeFence(line)
+    } else if let Some(line) = find_line(text, has_no_break_space) {
+        ReadError::NoBreakSpace(line)
+    } else {
+        ReadError::Syntax(error)
+    }
 }
 
-/// An object whose members stand beside it, because of such spaces.
-fn has_odd_keys(document: &Document) -> bool {
-    let members = serde_json::from_str::<Map<String, Value>>(&document.json).unwrap_or_default();
-    members.contains_key("apiVersion") && members.keys().any(|name| name.starts_with('\u{a0}'))
+/// The number of the first line that matches `predicate`, counting from 1.
+fn find_line(text: &str, predicate: fn(&str) -> bool) -> Option<usize> {
+    text.lines().position(predicate).map(|index| index + 1)
 }
 
-/// UTF-8, or UTF-16 with its mark, as some editors save a file.
+/// Whether a line has a non-breaking space where YAML needs a normal one: as indentation, or after a colon.
+fn has_no_break_space(line: &str) -> bool {
+    line.starts_with(NO_BREAK_SPACE) || line.contains(":\u{a0}")
+}
+
+/// Whether nested keys ended up at the top level of an object because they were indented with non-breaking spaces.
+fn has_misparsed_keys(document: &Document) -> bool {
+    let object = serde_json::from_str::<Map<String, Value>>(&document.json).unwrap_or_default();
+    object.contains_key("apiVersion") && object.keys().any(|key| key.starts_with(NO_BREAK_SPACE))
+}
+
+/// Decodes UTF-8, or UTF-16 with a byte order mark, which is how some editors save files.
 ///
 /// # Errors
-/// It is neither.
-pub fn decoded(text: &[u8]) -> Result<Cow<'_, str>, ReadError> {
-    let units =
-        |of: fn([u8; 2]) -> u16| text.chunks_exact(2).skip(1).map(|pair| of([pair[0], pair[1]])).collect::<Vec<_>>();
-    let sixteen = match text {
-        [0xff, 0xfe, ..] => String::from_utf16(&units(u16::from_le_bytes)).ok(),
-        [0xfe, 0xff, ..] => String::from_utf16(&units(u16::from_be_bytes)).ok(),
-        _ => None,
-    };
-    sixteen.map_or_else(|| std::str::from_utf8(text).map(Cow::Borrowed), |text| Ok(Cow::Owned(text))).map_err(|error| {
-        let before = text.iter().take(error.valid_up_to());
-        ReadError::NotUtf8(before.filter(|byte| **byte == b'\n').count() + 1)
+/// Returns [`ReadError::InvalidEncoding`] if the bytes are in neither encoding.
+pub fn decoded(bytes: &[u8]) -> Result<Cow<'_, str>, ReadError> {
+    if let Some(text) = decode_utf16(bytes) {
+        return Ok(Cow::Owned(text));
+    }
+    std::str::from_utf8(bytes).map(Cow::Borrowed).map_err(|error| {
+        let valid_prefix = bytes.iter().take(error.valid_up_to());
+        ReadError::InvalidEncoding(valid_prefix.filter(|byte| **byte == b'\n').count() + 1)
     })
 }
 
-/// The values of a file that is JSON throughout, in the author's own text.
-fn json(text: &str) -> Option<Vec<Document>> {
+/// Returns `None` if the bytes have no UTF-16 byte order mark, or are not valid UTF-16.
+fn decode_utf16(bytes: &[u8]) -> Option<String> {
+    let to_code_unit: fn([u8; 2]) -> u16 = match bytes {
+        [0xff, 0xfe, ..] => u16::from_le_bytes,
+        [0xfe, 0xff, ..] => u16::from_be_bytes,
+        _ => return None,
+    };
+    let code_units: Vec<u16> = bytes.chunks_exact(2).skip(1).map(|pair| to_code_unit([pair[0], pair[1]])).collect();
+    String::from_utf16(&code_units).ok()
+}
+
+/// Splits a sequence of JSON values into documents, keeping their text. Returns `None` if any part is not JSON.
+fn parse_json_stream(text: &str) -> Option<Vec<Document>> {
     let mut values = Deserializer::from_str(text).into_iter::<&RawValue>();
-    let (mut documents, mut counted, mut line) = (Vec::new(), 0, 1);
+    let mut documents = Vec::new();
+    let mut previous_start = 0;
+    let mut line = 1;
     while let Some(value) = values.next() {
         let json = value.ok()?.get();
-        let begin = values.byte_offset() - json.len();
-        line += text[counted..begin].matches('\n').count();
-        counted = begin;
+        let start = values.byte_offset() - json.len();
+        line += text[previous_start..start].matches('\n').count();
+        previous_start = start;
         documents.push(Document { json: json.to_owned(), format: Format::Json, line });
     }
     documents.retain(|document| document.json != "null");
     Some(documents)
 }
 
-/// Writes a file as it was read: the JSON texts, one after the other, when all came as JSON, else YAML documents.
+/// Formats documents as one file: as a sequence of JSON values if all of them were read as JSON, and otherwise as YAML.
 ///
 /// # Errors
-/// As [`to_yaml`].
+/// See [`to_yaml`].
 pub fn write(documents: &[Document]) -> Result<String, WriteError> {
-    let texts = documents.iter().map(|document| document.json.as_str());
+    let json_texts = documents.iter().map(|document| document.json.as_str());
     if documents.iter().all(|document| document.format == Format::Json) {
-        return Ok(texts.flat_map(|text| [text, "\n"]).collect());
+        return Ok(json_texts.flat_map(|json| [json, "\n"]).collect());
     }
-    Ok(texts.map(to_yaml).collect::<Result<Vec<_>, _>>()?.join("---\n"))
+    Ok(json_texts.map(to_yaml).collect::<Result<Vec<_>, _>>()?.join("---\n"))
 }
 
-/// Writes one JSON value as a YAML document without a `---`.
+/// Converts one JSON value to a YAML document, without a `---` separator.
 ///
 /// # Errors
-/// Text that is no JSON, or that YAML cannot say.
+/// Fails if `json` is invalid, or cannot be represented in YAML.
 pub fn to_yaml(json: &str) -> Result<String, WriteError> {
     let value: Value = serde_json::from_str(json)?;
     let mut yaml = String::new();
-    // Lines as long as their texts: a folded one could not be compared.
+    // Long strings are not folded, so that the output can be compared line by line.
     let options = serde_saphyr::ser_options! { folded_wrap_chars: usize::MAX };
     serde_saphyr::to_fmt_writer_with_options(&mut yaml, &value, options)?;
     Ok(yaml)

@@ -1,22 +1,24 @@
-//! YAML's values as Go sends them to an API server.
+//! Converts YAML to the same JSON that kubectl would send to the API server, including the quirks of Go's YAML parser.
 
-use super::{Document, Format};
+use std::fmt;
+
 use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Value};
 use serde_saphyr::options::{DuplicateKeyPolicy, MergeKeyPolicy};
 use serde_saphyr::{Spanned, budget, from_str_multiple_with_options, options};
-use std::fmt;
 
-/// The documents of a file.
-pub fn read(text: &str) -> Result<Vec<Document>, serde_saphyr::Error> {
+use super::{Document, Format};
+
+/// Parses all documents of a YAML file.
+pub fn parse(text: &str) -> Result<Vec<Document>, serde_saphyr::Error> {
     let options = options! {
-        // Of two that are alike the last one counts, without a word.
+        // kubectl silently uses the last of several duplicate keys.
         duplicate_keys: DuplicateKeyPolicy::PassThrough,
-        // `<<` replaces what was written before it, too.
+        // In kubectl, `<<` also overrides the keys that precede it, so `visit_map` implements merging.
         merge_keys: MergeKeyPolicy::AsOrdinary,
         legacy_octal_numbers: true,
         with_snippet: false,
-        // What a whole cluster prints fits, and what aliases make of a small file does not.
+        // These limits fit a dump of a whole cluster, but stop a small file whose aliases expand exponentially.
         budget: budget! {
             max_documents: 100_000,
             max_events: 4_000_000,
@@ -24,31 +26,31 @@ pub fn read(text: &str) -> Result<Vec<Document>, serde_saphyr::Error> {
             enforce_alias_anchor_ratio: false,
         },
     };
-    let documents: Vec<Spanned<Sent>> = from_str_multiple_with_options(text, options)?;
-    let document = |read: Spanned<Sent>| Document {
-        json: read.value.0.to_string(),
+    let values: Vec<Spanned<KubectlValue>> = from_str_multiple_with_options(text, options)?;
+    let to_document = |spanned: Spanned<KubectlValue>| Document {
+        json: spanned.value.0.to_string(),
         format: Format::Yaml,
-        line: usize::try_from(read.referenced.line()).unwrap_or_default(),
+        line: usize::try_from(spanned.referenced.line()).unwrap_or_default(),
     };
-    Ok(documents.into_iter().map(document).collect())
+    Ok(values.into_iter().map(to_document).collect())
 }
 
-/// A value as it is sent.
-struct Sent(Value);
+/// A JSON value that is deserialized from YAML by kubectl's rules.
+struct KubectlValue(Value);
 
-impl<'de> Deserialize<'de> for Sent {
-    fn deserialize<D: Deserializer<'de>>(yaml: D) -> Result<Self, D::Error> {
-        yaml.deserialize_any(Reader).map(Self)
+impl<'de> Deserialize<'de> for KubectlValue {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(KubectlVisitor).map(Self)
     }
 }
 
-struct Reader;
+struct KubectlVisitor;
 
-impl<'de> Visitor<'de> for Reader {
+impl<'de> Visitor<'de> for KubectlVisitor {
     type Value = Value;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("what JSON can say")
+        f.write_str("a value that can be represented in JSON")
     }
 
     fn visit_unit<E>(self) -> Result<Value, E> {
@@ -67,7 +69,7 @@ impl<'de> Visitor<'de> for Reader {
         Ok(value.into())
     }
 
-    /// Go writes `1e3` as 1000.
+    /// Go serializes a float without a fraction as an integer, so `1e3` becomes `1000`.
     fn visit_f64<E>(self, value: f64) -> Result<Value, E> {
         Ok(value.to_string().parse::<i64>().map_or_else(|_| value.into(), Value::from))
     }
@@ -78,33 +80,37 @@ impl<'de> Visitor<'de> for Reader {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Value, A::Error> {
         let mut items = Vec::new();
-        while let Some(Sent(item)) = list.next_element()? {
+        while let Some(KubectlValue(item)) = list.next_element()? {
             items.push(item);
         }
         Ok(items.into())
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Value, A::Error> {
-        let mut members = Map::new();
-        while let Some((Sent(key), Sent(value))) = map.next_entry()? {
+        let mut object = Map::new();
+        while let Some((KubectlValue(key), KubectlValue(value))) = map.next_entry()? {
             match key {
-                Value::String(key) if key == "<<" => merge(value, &mut members).map_err(A::Error::custom)?,
-                Value::String(key) => drop(members.insert(key, value)),
-                // `yes: 1` has the key `true`.
-                Value::Bool(_) | Value::Number(_) => drop(members.insert(key.to_string(), value)),
-                _ => return Err(A::Error::custom("only text can be the key of a map")),
+                Value::String(key) if key == "<<" => apply_merge_key(value, &mut object).map_err(A::Error::custom)?,
+                Value::String(key) => {
+                    object.insert(key, value);
+                }
+                // Other scalar keys are converted to strings, so `yes: 1` has the key `"true"`.
+                Value::Bool(_) | Value::Number(_) => {
+                    object.insert(key.to_string(), value);
+                }
+                _ => return Err(A::Error::custom("a map key must be a string, a number or a boolean")),
             }
         }
-        Ok(members.into())
+        Ok(object.into())
     }
 }
 
-/// Copies the members of a map, or of several: of these, the earlier ones win.
-fn merge(from: Value, into: &mut Map<String, Value>) -> Result<(), &'static str> {
-    let maps = if let Value::Array(maps) = from { maps } else { vec![from] };
+/// Copies the entries of `<<: source` into `target`. If `source` is a list of maps, the earlier maps take precedence.
+fn apply_merge_key(source: Value, target: &mut Map<String, Value>) -> Result<(), &'static str> {
+    let maps = if let Value::Array(maps) = source { maps } else { vec![source] };
     for map in maps.into_iter().rev() {
-        let Value::Object(members) = map else { return Err("`<<` merges a map or a list of maps only") };
-        into.extend(members);
+        let Value::Object(entries) = map else { return Err("the value of `<<` must be a map or a list of maps") };
+        target.extend(entries);
     }
     Ok(())
 }

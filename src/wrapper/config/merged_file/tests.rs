@@ -1,4 +1,4 @@
-//! Files on a disk.
+//! Tests that write the merged configuration file to a temporary directory.
 
 use std::os::unix::fs::PermissionsExt;
 
@@ -7,99 +7,114 @@ use crate::common::dkron_args::Word;
 use crate::wrapper::config::format::Format;
 use crate::wrapper::config::values::Value;
 
-struct Place {
+/// A temporary directory for the user's files, with a subdirectory for the copy.
+struct Fixture {
     directory: tempfile::TempDir,
-    run: PathBuf,
+    run_dir: PathBuf,
 }
 
-impl Place {
+impl Fixture {
     fn new() -> Self {
-        let directory = tempfile::tempdir().expect("a directory");
-        let run = directory.path().join("run");
-        fs::create_dir(&run).expect("made");
-        Self { directory, run }
+        let directory = tempfile::tempdir().expect("create a temporary directory");
+        let run_dir = directory.path().join("run");
+        fs::create_dir(&run_dir).expect("create the run directory");
+        Self { directory, run_dir }
     }
 
+    /// Writes a configuration file and loads it.
     fn user_file(&self, name: &str, text: &str) -> UserFile {
         let path = self.directory.path().join(name);
-        fs::write(&path, text).expect("written");
-        UserFile::load(Word::Is(path.to_str().expect("text")), None)
+        fs::write(&path, text).expect("write the user's file");
+        load(&path)
     }
+
+    /// A valid file that does not set `reconcileinterval`.
+    fn simple_user_file(&self) -> UserFile {
+        self.user_file("plain.yaml", "server: true\n")
+    }
+}
+
+fn load(path: &Path) -> UserFile {
+    UserFile::load(Word::Is(path.to_str().expect("the path is UTF-8")), None)
 }
 
 fn read(path: &Path) -> String {
-    fs::read_to_string(path).expect("text")
+    fs::read_to_string(path).expect("read the copy")
 }
 
 #[test]
-fn the_copy_has_the_users_end_of_name_and_is_for_the_owner() {
-    let place = Place::new();
+fn writes_a_private_copy_with_the_same_extension() {
+    let fixture = Fixture::new();
     for (name, text, expected) in [
         ("a.yml", "server: true\n", "reconcileinterval: 1s\nserver: true\n"),
         ("a.json", "{}", "{\"reconcileinterval\": \"1s\"}"),
         ("a.toml", "[tags]\n", "reconcileinterval = \"1s\"\n[tags]\n"),
     ] {
-        let user = place.user_file(name, text);
+        let user_file = fixture.user_file(name, text);
+        // The second write has to replace the first copy.
         for _ in 0..2 {
-            let copy = write(&place.run, &user).expect("a copy");
-            assert_eq!(copy, place.run.join(name.replace('a', "dkron")));
+            let copy = write(&fixture.run_dir, &user_file).expect("write the copy");
+            assert_eq!(copy, fixture.run_dir.join(name.replace('a', "dkron")));
             assert_eq!(read(&copy), expected);
-            assert_eq!(copy.metadata().expect("metadata").permissions().mode() & 0o777, 0o600);
+            assert_eq!(copy.metadata().expect("read the metadata").permissions().mode() & 0o777, 0o600);
         }
-        assert_eq!(user.content, Content::Text(Format::of(Path::new(name)), text.to_owned()));
+        assert_eq!(user_file.content, Content::Text(Format::from_path(Path::new(name)), text.to_owned()));
     }
 }
 
 #[test]
-fn who_has_no_file_that_dkron_reads_gets_the_key_alone() {
-    let place = Place::new();
-    let missing = place.directory.path().join("missing.yml");
-    let users = [
-        UserFile::load(Word::Is(missing.to_str().expect("text")), None),
-        place.user_file("dkron.conf", "server = true"),
-        place.user_file("dkron", "server: true"),
+fn writes_a_minimal_file_if_dkron_would_read_none() {
+    let fixture = Fixture::new();
+    let user_files = [
+        load(&fixture.directory.path().join("missing.yml")),
+        fixture.user_file("dkron.conf", "server = true"),
+        fixture.user_file("dkron", "server: true"),
     ];
-    for user in users {
-        assert_eq!(user.content, Content::Nothing);
-        assert_eq!(user.values.get("server"), None);
-        assert_eq!(read(&write(&place.run, &user).expect("a copy")), "reconcileinterval: 1s\n");
+    for user_file in user_files {
+        assert_eq!(user_file.content, Content::Absent);
+        assert_eq!(user_file.values.get("server"), None);
+        assert_eq!(read(&write(&fixture.run_dir, &user_file).expect("write the copy")), "reconcileinterval: 1s\n");
     }
 }
 
 #[test]
-fn a_file_that_cannot_be_copied_is_left_to_dkron_with_a_reason() {
-    let place = Place::new();
-    let own = place.user_file("own.yaml", "ReconcileInterval: 5s\n");
-    assert!(matches!(write(&place.run, &own), Err(NoCopy::Own)));
+fn reports_why_a_file_is_not_copied() {
+    let fixture = Fixture::new();
+    let with_interval = fixture.user_file("own.yaml", "ReconcileInterval: 5s\n");
+    assert!(matches!(write(&fixture.run_dir, &with_interval), Err(MergedFileError::AlreadySet)));
+
     for (name, text) in [("a.hcl", "server = true"), ("a.env", "SERVER=true"), ("a.yaml", "- server\n")] {
-        let user = place.user_file(name, text);
-        assert_eq!(user.values.get("server"), Some(&Value::Unread), "{name}");
-        assert!(matches!(write(&place.run, &user), Err(NoCopy::Refused(_))), "{name}");
+        let user_file = fixture.user_file(name, text);
+        assert_eq!(user_file.values.get("server"), Some(&Value::Unread), "{name}");
+        assert!(matches!(write(&fixture.run_dir, &user_file), Err(MergedFileError::Unsupported(_))), "{name}");
     }
-    let latin = place.directory.path().join("latin.yaml");
-    fs::write(&latin, b"node-name: \xe9\n").expect("written");
-    let user = UserFile::load(Word::Is(latin.to_str().expect("text")), None);
-    assert!(write(&place.run, &user).expect_err("refused").to_string().contains("UTF-8"));
-    assert!(matches!(write(&place.run, &UserFile::load(Word::Unreadable, None)), Err(NoCopy::Refused(_))));
-    let error = write(&place.directory.path().join("nowhere"), &own_less(&place)).expect_err("no directory");
-    assert!(error.to_string().starts_with("no copy can be written"), "{error}");
-}
 
-fn own_less(place: &Place) -> UserFile {
-    place.user_file("plain.yaml", "server: true\n")
+    let latin1_path = fixture.directory.path().join("latin.yaml");
+    fs::write(&latin1_path, b"node-name: \xe9\n").expect("write the user's file");
+    let error = write(&fixture.run_dir, &load(&latin1_path)).expect_err("the file is not UTF-8");
+    assert!(error.to_string().contains("UTF-8"), "{error}");
+
+    let unknown_path = UserFile::load(Word::Unreadable, None);
+    assert!(matches!(write(&fixture.run_dir, &unknown_path), Err(MergedFileError::Unsupported(_))));
+
+    let missing_dir = fixture.directory.path().join("missing");
+    let error = write(&missing_dir, &fixture.simple_user_file()).expect_err("the run directory does not exist");
+    assert!(error.to_string().starts_with("failed to write a copy"), "{error}");
 }
 
 #[test]
-fn plugins_beside_the_users_file_are_found_beside_the_copy() {
-    let place = Place::new();
-    let user = own_less(&place);
-    let plugins = place.directory.path().join("plugins");
-    write(&place.run, &user).expect("a copy");
-    fs::create_dir(&plugins).expect("made after the link");
-    fs::write(plugins.join("dkron-executor-x"), "").expect("written");
-    assert!(place.run.join("plugins/dkron-executor-x").exists());
+fn links_the_users_plugins_next_to_the_copy() {
+    let fixture = Fixture::new();
+    let user_file = fixture.simple_user_file();
+    write(&fixture.run_dir, &user_file).expect("write the copy");
+    // The plugin directory may be created after the link.
+    let plugins = fixture.directory.path().join("plugins");
+    fs::create_dir(&plugins).expect("create the plugin directory");
+    fs::write(plugins.join("dkron-executor-x"), "").expect("write a plugin");
+    assert!(fixture.run_dir.join("plugins/dkron-executor-x").exists());
 
-    let none = UserFile { path: None, ..user };
-    write(&place.run, &none).expect("a copy");
-    assert_eq!(fs::read_link(place.run.join("plugins")).expect("a link"), Path::new("/etc/dkron/plugins"));
+    let without_path = UserFile { path: None, ..user_file };
+    write(&fixture.run_dir, &without_path).expect("write the copy");
+    let target = fs::read_link(fixture.run_dir.join("plugins")).expect("read the link");
+    assert_eq!(target, Path::new("/etc/dkron/plugins"));
 }

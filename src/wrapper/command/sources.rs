@@ -1,0 +1,68 @@
+//! Looks up settings with dkron's precedence: flags, then environment variables, then the configuration file.
+
+use super::dkron_command::Form;
+use crate::common::dkron_args::{Environment, Word, env_var_name, flag};
+use crate::wrapper::config::{Value, Values};
+
+/// The three sources of dkron's settings. All methods identify a setting by its flag name.
+#[derive(Clone, Copy, Debug)]
+pub struct Said<'a> {
+    pub form: &'a Form<'a>,
+    pub environment: &'a Environment,
+    /// The contents of the configuration file. Empty if there is no file.
+    pub config: &'a Values,
+}
+
+impl<'a> Said<'a> {
+    /// The value of a setting, from the source with the highest precedence.
+    pub fn value(&self, name: &str) -> Word<'a> {
+        self.resolve(name, self.form.value(name))
+    }
+
+    /// The value of a boolean setting, from the source with the highest precedence. A flag without a value is `true`.
+    pub fn bool_value(&self, name: &str) -> Word<'a> {
+        self.resolve(name, self.form.bool_value(name))
+    }
+
+    /// Returns `flag_value` if the flag is present, and otherwise falls back to the environment and then the file.
+    fn resolve(&self, name: &str, flag_value: Word<'a>) -> Word<'a> {
+        if flag_value != Word::Absent {
+            return flag_value;
+        }
+        if let Some(value) = self.environment.get(&env_var_name(name)) {
+            return Word::Is(value);
+        }
+        match self.config.get(name) {
+            None | Some(Value::Null) => Word::Absent,
+            Some(Value::Scalar(value)) => Word::Is(value),
+            Some(Value::List(_) | Value::Unread) => Word::Unreadable,
+        }
+    }
+
+    /// Whether the configuration file has a value for a setting. Also true if the wrapper cannot parse the file.
+    pub fn may_be_in_file(&self, name: &str) -> bool {
+        !matches!(self.config.get(name), None | Some(Value::Null))
+    }
+
+    /// The values of a list setting, from the source with the highest precedence. Values are not split at commas.
+    pub fn values(&self, name: &str) -> Vec<String> {
+        if self.form.value(name) != Word::Absent {
+            return self.form.values(name);
+        }
+        if let Some(value) = self.environment.get(&env_var_name(name)) {
+            return vec![value.to_owned()];
+        }
+        match self.config.get(name) {
+            Some(Value::Scalar(value)) => vec![value.clone()],
+            Some(Value::List(values)) => values.clone(),
+            None | Some(Value::Null | Value::Unread) => Vec::new(),
+        }
+    }
+
+    /// Whether any source sets `join` or `retry-join`, or may do so.
+    pub fn has_join_setting(&self) -> bool {
+        let is_in_env_or_file =
+            |name: &str| self.environment.get(&env_var_name(name)).is_some() || self.may_be_in_file(name);
+        self.form.has_join_flag() || is_in_env_or_file(flag::JOIN) || is_in_env_or_file(flag::RETRY_JOIN)
+    }
+}

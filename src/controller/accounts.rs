@@ -1,57 +1,74 @@
-//! Accounts of the pods of a namespace, and who gets which rights. Pure.
+//! Builds the `ServiceAccount`s and `RoleBinding`s for the dkron pods of a namespace. Does no I/O.
 
 use std::collections::BTreeSet;
 
 use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::rbac::v1::Subject;
 use kube::ResourceExt as _;
 use serde_json::Value;
 
 use super::world::World;
 use crate::common::names::{label, object};
-use crate::install::accounts;
+use crate::install;
 
-/// Both accounts and the bindings of their roles, as `manifests --for-namespace` prints them; accounts that people chose
-/// themselves for their pods get the rights too.
-pub fn objects(world: &World) -> Vec<Value> {
-    let (servers, agents) = chosen(world);
-    accounts(&world.namespace, servers, agents).into_iter().map(|(_, object)| object).collect()
+/// The `ServiceAccount`s and `RoleBinding`s for servers and agents, as `dkron-ha manifests --for-namespace` prints
+/// them.
+///
+/// The `RoleBinding`s also include the `ServiceAccount`s that users have chosen for their dkron pods.
+pub fn desired_objects(observed: &World) -> Vec<Value> {
+    let CustomAccounts { servers, agents } = CustomAccounts::find(observed);
+    install::accounts(&observed.namespace, servers, agents).into_iter().map(|(_, object)| object).collect()
 }
 
-/// Sets that had the account `default`, where somebody has given that one rights in the namespace: their jobs have lost them.
-pub fn replaced(world: &World) -> impl Iterator<Item = (&StatefulSet, String)> {
-    let is_default = |subject: &Value| subject["kind"] == "ServiceAccount" && subject["name"] == "default";
-    let of_default = |object: &&Value| object["subjects"].as_array().is_some_and(|all| all.iter().any(is_default));
-    let binding = world.there.iter().filter(|object| object["kind"] == "RoleBinding").find(of_default);
-    let binding = binding.and_then(|binding| binding["metadata"]["name"].as_str());
-    world.sets.iter().filter_map(move |set| {
+/// Returns a warning for each StatefulSet whose jobs may have lost permissions through injection.
+///
+/// Injection replaces the `default` ServiceAccount with one of dkron-ha's. If a `RoleBinding` in the namespace grants
+/// permissions to `default`, the StatefulSet's jobs no longer have them.
+pub fn lost_permission_warnings(observed: &World) -> impl Iterator<Item = (&StatefulSet, String)> {
+    let is_default = |subject: &Subject| subject.kind == "ServiceAccount" && subject.name == "default";
+    let binding = observed.role_bindings.iter().find(|binding| binding.subjects.iter().flatten().any(is_default));
+    let binding_name = binding.and_then(|binding| binding.metadata.name.as_deref());
+    observed.sets.iter().filter_map(move |set| {
+        let binding_name = binding_name?;
         let account = set.spec.as_ref()?.template.spec.as_ref()?.service_account_name.as_deref()?;
-        let is_ours = [object::SERVER_ACCOUNT, object::AGENT_ACCOUNT].contains(&account);
+        if ![object::SERVER_ACCOUNT, object::AGENT_ACCOUNT].contains(&account) {
+            return None;
+        }
         let note = format!(
-            "RoleBinding {} gives rights to the account default, in whose place {account} is now: jobs that need them \
-             need a serviceAccountName of their own",
-            binding.filter(|_| is_ours)?
+            "RoleBinding {binding_name} grants permissions to the default ServiceAccount, but these pods now run as \
+             {account}; if jobs need those permissions, set serviceAccountName to a ServiceAccount of your own"
         );
         Some((set, note))
     })
 }
 
-/// Accounts that people chose for servers, and for agents.
-fn chosen(world: &World) -> (BTreeSet<&str>, BTreeSet<&str>) {
-    let (mut servers, mut agents) = (BTreeSet::new(), BTreeSet::new());
-    for set in &world.sets {
-        let Some(template) = set.spec.as_ref().map(|spec| &spec.template) else { continue };
-        let labels = template.metadata.as_ref().and_then(|meta| meta.labels.as_ref());
-        let serves = labels.is_some_and(|labels| labels.contains_key(label::SERVER_OF));
-        let account = template.spec.as_ref().and_then(|spec| spec.service_account_name.as_deref());
-        if serves { &mut servers } else { &mut agents }.extend(account);
+/// The names of the `ServiceAccount`s that users have chosen for their dkron pods.
+#[derive(Default)]
+struct CustomAccounts<'a> {
+    servers: BTreeSet<&'a str>,
+    agents: BTreeSet<&'a str>,
+}
+
+impl<'a> CustomAccounts<'a> {
+    fn find(observed: &'a World) -> Self {
+        let mut accounts = Self::default();
+        for set in &observed.sets {
+            let Some(template) = set.spec.as_ref().map(|spec| &spec.template) else { continue };
+            let labels = template.metadata.as_ref().and_then(|meta| meta.labels.as_ref());
+            let is_server = labels.is_some_and(|labels| labels.contains_key(label::SERVER_OF));
+            accounts.add(template.spec.as_ref().and_then(|spec| spec.service_account_name.as_deref()), is_server);
+        }
+        for pod in &observed.pods {
+            let is_server = pod.labels().contains_key(label::SERVER_OF);
+            accounts.add(pod.spec.as_ref().and_then(|spec| spec.service_account_name.as_deref()), is_server);
+        }
+        accounts
     }
-    for pod in &world.pods {
-        let account = pod.spec.as_ref().and_then(|spec| spec.service_account_name.as_deref());
-        if pod.labels().contains_key(label::SERVER_OF) { &mut servers } else { &mut agents }.extend(account);
+
+    /// Adds a pod's ServiceAccount, unless it is the default one or one of dkron-ha's own.
+    fn add(&mut self, account: Option<&'a str>, is_server: bool) {
+        let is_custom = |name: &&str| !["", "default", object::SERVER_ACCOUNT, object::AGENT_ACCOUNT].contains(name);
+        let names = if is_server { &mut self.servers } else { &mut self.agents };
+        names.extend(account.filter(is_custom));
     }
-    for ours in ["", "default", object::SERVER_ACCOUNT, object::AGENT_ACCOUNT] {
-        servers.remove(ours);
-        agents.remove(ours);
-    }
-    (servers, agents)
 }

@@ -1,4 +1,4 @@
-//! Carries out a plan.
+//! Executes a plan against the API server.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
@@ -13,164 +13,198 @@ use kube::runtime::events::{Event, EventType, Recorder, Reporter};
 use kube::{Api, Client};
 use serde_json::{Value, json};
 
-use super::plan::{Plan, Progress, Remark};
-use super::rollout::Replace;
+use super::plan::{Plan, PlannedEvent, RolloutStatusUpdate};
+use super::rollout::Replacement;
 use crate::common::names::{annotation, object};
 
-/// What was said is not said again so soon: Kubernetes keeps Events for an hour.
-const SAID: Duration = Duration::from_secs(50 * 60);
+/// An Event is suppressed if an identical one was planned within this time. Kubernetes keeps an Event for an hour.
+const EVENT_DEDUP_WINDOW: Duration = Duration::from_secs(50 * 60);
 
-/// What the reporter does.
-const ACTION: &str = "Reconciling";
+/// The `action` field of every Event.
+const EVENT_ACTION: &str = "Reconciling";
 
-/// Writes to the API server.
-pub struct Actor {
+/// Makes all of a reconcile's writes to the API server.
+pub struct Executor {
     client: Client,
     recorder: Recorder,
-    said: Mutex<HashMap<String, Instant>>,
+    /// When each recent Event was last planned.
+    recent_events: Mutex<HashMap<String, Instant>>,
 }
 
-impl Actor {
-    /// Writes as this replica.
-    pub fn new(client: Client, own: &str) -> Self {
-        let reporter = Reporter { controller: object::CONTROLLER_REPORTER.into(), instance: Some(own.into()) };
-        Self { recorder: Recorder::new(client.clone(), reporter), client, said: Mutex::default() }
+impl Executor {
+    /// `identity` names this replica as the reporting instance of Events.
+    pub fn new(client: Client, identity: &str) -> Self {
+        let reporter = Reporter { controller: object::CONTROLLER_REPORTER.into(), instance: Some(identity.into()) };
+        Self { recorder: Recorder::new(client.clone(), reporter), client, recent_events: Mutex::default() }
     }
 
-    /// Carries out everything, and goes on where one part fails; the first error is given back.
-    pub async fn carry_out(&self, namespace: &str, plan: &Plan) -> Result<(), kube::Error> {
-        let mut outcome = Ok(());
-        for wanted in &plan.apply {
-            outcome = outcome.and(self.apply(namespace, wanted).await);
+    /// Attempts every write of the plan, even after one has failed, and returns the first error.
+    pub async fn execute(&self, namespace: &str, plan: &Plan) -> Result<(), kube::Error> {
+        let mut result = Ok(());
+        for desired in &plan.apply {
+            result = result.and(self.apply(namespace, desired).await);
         }
-        // Nothing else waits for it, and label updaters tell people where it is missing.
-        if let Some(secret) = &plan.secret
-            && let Err(error) = self.create(namespace, secret).await
+        // This failure does not fail the reconcile. No other step needs the Secret, and sidecars report if it is
+        // missing.
+        if let Some(secret) = &plan.backup_secret
+            && let Err(error) = self.create_if_missing(namespace, secret).await
         {
-            tracing::warn!(namespace, kind = "Secret", name = object::JOBS, %error, "not applied, trying again; dkron-ha check says what is missing");
+            tracing::warn!(
+                namespace, kind = "Secret", name = object::JOBS, %error,
+                "failed to create the Secret for the job backup; will retry; run dkron-ha check to see what is missing"
+            );
         }
         for object in &plan.delete {
-            outcome = outcome.and(self.delete(namespace, object).await);
+            result = result.and(self.delete(namespace, object).await);
         }
-        for progress in &plan.progress {
-            outcome = outcome.and(self.annotate(namespace, progress).await);
+        for update in &plan.status_updates {
+            result = result.and(self.update_rollout_status(namespace, update).await);
         }
-        for replace in &plan.replace {
-            outcome = outcome.and(self.replace(namespace, replace).await);
+        for replacement in &plan.replacements {
+            result = result.and(self.replace_pod(namespace, replacement).await);
         }
-        // What could not be made is not said to have been made.
-        if outcome.is_ok() {
-            for remark in &plan.say {
-                self.say(remark).await;
+        // After a failure, an Event could report a change that did not happen.
+        if result.is_ok() {
+            for event in &plan.events {
+                self.publish(event).await;
             }
         }
-        outcome
+        result
     }
 
-    async fn apply(&self, namespace: &str, wanted: &Value) -> Result<(), kube::Error> {
-        let (api, name) = self.api(namespace, wanted);
-        let outcome = api.patch(name, &PatchParams::apply(object::CONTROLLER).force(), &Patch::Apply(wanted)).await;
-        if let Err(error) = &outcome {
-            tracing::warn!(namespace, kind = %wanted["kind"], name, %error, "not applied, trying again; dkron-ha check says what is missing");
+    async fn apply(&self, namespace: &str, desired: &Value) -> Result<(), kube::Error> {
+        let name = object_name(desired);
+        let params = PatchParams::apply(object::CONTROLLER).force();
+        let result = self.api_for(namespace, desired).patch(name, &params, &Patch::Apply(desired)).await;
+        if let Err(error) = &result {
+            tracing::warn!(
+                namespace, kind = %desired["kind"], name, %error,
+                "failed to apply an object; will retry; run dkron-ha check to see what is missing"
+            );
         }
-        outcome.map(drop)
+        result.map(drop)
     }
 
-    /// Unless it is there. A dry run asks that: a quota would count each attempt in earnest, also one that fails.
-    async fn create(&self, namespace: &str, wanted: &Value) -> Result<(), kube::Error> {
-        let object = serde_json::from_value(wanted.clone()).map_err(kube::Error::SerdeError)?;
+    /// Creates an object unless it exists, without needing permission to read it.
+    ///
+    /// A dry run comes first, because a ResourceQuota counts every real create request, even one that then fails.
+    async fn create_if_missing(&self, namespace: &str, desired: &Value) -> Result<(), kube::Error> {
+        let object = serde_json::from_value(desired.clone()).map_err(kube::Error::SerdeError)?;
         for dry_run in [true, false] {
             let params = PostParams { dry_run, field_manager: Some(object::CONTROLLER.into()) };
-            match self.api(namespace, wanted).0.create(&params, &object).await {
+            match self.api_for(namespace, desired).create(&params, &object).await {
+                Ok(_) => {}
                 Err(kube::Error::Api(status)) if status.code == 409 => break,
-                outcome => drop(outcome?),
+                Err(error) => return Err(error),
             }
         }
         Ok(())
     }
 
     async fn delete(&self, namespace: &str, object: &Value) -> Result<(), kube::Error> {
-        let ((api, name), kind) = (self.api(namespace, object), &object["kind"]);
-        match api.delete(name, &DeleteParams::default()).await {
-            Ok(_) => tracing::info!(namespace, %kind, name, "deleted: no longer needed"),
+        let name = object_name(object);
+        let kind = &object["kind"];
+        match self.api_for(namespace, object).delete(name, &DeleteParams::default()).await {
+            Ok(_) => tracing::info!(namespace, %kind, name, "deleted an object that is no longer needed"),
             Err(kube::Error::Api(status)) if status.code == 404 => {}
             Err(error) => {
-                tracing::warn!(namespace, %kind, name, %error, "not deleted though nobody needs it; trying again");
+                tracing::warn!(namespace, %kind, name, %error, "failed to delete an unneeded object; will retry");
                 return Err(error);
             }
         }
         Ok(())
     }
 
-    /// Through the set's status: the controller has no right to change its spec.
-    async fn annotate(&self, namespace: &str, Progress { set, uid, status }: &Progress) -> Result<(), kube::Error> {
+    /// Writes the annotation through the status subresource, so that the controller needs no permission to change a
+    /// StatefulSet's spec. The UID makes the patch fail if the StatefulSet has been recreated.
+    async fn update_rollout_status(&self, namespace: &str, update: &RolloutStatusUpdate) -> Result<(), kube::Error> {
+        let RolloutStatusUpdate { set_name, set_uid, status } = update;
         let sets = Api::<StatefulSet>::namespaced(self.client.clone(), namespace);
         let annotations = json!({ (annotation::ROLLOUT_STATUS): status });
-        let patch = Patch::Merge(json!({ "metadata": { "uid": uid, "annotations": annotations } }));
-        let outcome = sets.patch_status(set, &PatchParams::default(), &patch).await;
-        if let Err(error) = &outcome {
-            tracing::warn!(namespace, set, %error, "not annotated with the progress of its rollout; trying again");
+        let patch = Patch::Merge(json!({ "metadata": { "uid": set_uid, "annotations": annotations } }));
+        let result = sets.patch_status(set_name, &PatchParams::default(), &patch).await;
+        if let Err(error) = &result {
+            tracing::warn!(
+                namespace, set = set_name, %error,
+                "failed to update the StatefulSet's rollout-status annotation; will retry"
+            );
         }
-        outcome.map(drop)
+        result.map(drop)
     }
 
-    /// Deletes a pod, which its set makes anew. If it has changed in any way since it was seen, it is left, and looked at again.
-    async fn replace(
-        &self,
-        namespace: &str,
-        Replace { pod, uid, version, leads }: &Replace,
-    ) -> Result<(), kube::Error> {
+    /// Deletes a pod, so that its StatefulSet recreates it. If the pod has changed in any way since it was read, the
+    /// deletion fails and the next reconcile decides again.
+    async fn replace_pod(&self, namespace: &str, replacement: &Replacement) -> Result<(), kube::Error> {
+        let Replacement { pod, uid, resource_version, is_leader } = replacement;
         let pods = Api::<Pod>::namespaced(self.client.clone(), namespace);
-        let seen = Preconditions { uid: Some(uid.clone()), resource_version: Some(version.clone()) };
-        let params = DeleteParams { preconditions: Some(seen), ..DeleteParams::default() };
-        let outcome = pods.delete(pod, &params).await;
-        match &outcome {
-            Ok(_) => tracing::info!(namespace, pod, leads, "deleted: its set makes it anew"),
+        let unchanged = Preconditions { uid: Some(uid.clone()), resource_version: Some(resource_version.clone()) };
+        let params = DeleteParams { preconditions: Some(unchanged), ..DeleteParams::default() };
+        let result = pods.delete(pod, &params).await;
+        match &result {
+            Ok(_) => {
+                tracing::info!(namespace, pod, leads = is_leader, "deleted an outdated pod for a leader-last rollout");
+            }
             Err(kube::Error::Api(status)) if [404, 409].contains(&status.code) => {
-                tracing::info!(namespace, pod, "not replaced: it has changed since it was seen");
+                tracing::info!(namespace, pod, "did not delete an outdated pod, because it changed after it was read");
             }
-            Err(error) => tracing::warn!(namespace, pod, %error, "not replaced, so the rollout waits; trying again"),
-        }
-        outcome.map(drop)
-    }
-
-    /// Where objects of this kind are, and the name of this one.
-    fn api<'o>(&self, namespace: &str, object: &'o Value) -> (Api<DynamicObject>, &'o str) {
-        let name = object["metadata"]["name"].as_str().unwrap_or_default();
-        (Api::namespaced_with(self.client.clone(), namespace, &resource(object)), name)
-    }
-
-    /// Writes an Event. One that cannot be written is lost: it is no more than a word about what was done.
-    async fn say(&self, remark: &Remark) {
-        let about = &remark.about;
-        let uids = (&about.uid, remark.related.as_ref().map(|related| &related.uid));
-        let key = format!("{:?} {uids:?} {} {}", about.namespace, remark.reason, remark.note);
-        let now = Instant::now();
-        {
-            let mut said = self.said.lock().unwrap_or_else(PoisonError::into_inner);
-            said.retain(|_, at| now.saturating_duration_since(*at) < SAID);
-            if said.insert(key, now).is_some() {
-                return;
+            Err(error) => {
+                tracing::warn!(namespace, pod, %error, "failed to delete an outdated pod for a rollout; will retry");
             }
         }
+        result.map(drop)
+    }
+
+    fn api_for(&self, namespace: &str, object: &Value) -> Api<DynamicObject> {
+        Api::namespaced_with(self.client.clone(), namespace, &resource(object))
+    }
+
+    /// Publishes an Event, unless an identical one was planned recently. Events are only informational, so a failure is
+    /// logged and not retried.
+    async fn publish(&self, planned: &PlannedEvent) {
+        if !self.record_if_new(planned) {
+            return;
+        }
+        let PlannedEvent { regarding, related, is_warning, reason, note } = planned;
         let event = Event {
-            type_: if remark.warning { EventType::Warning } else { EventType::Normal },
-            reason: remark.reason.into(),
-            note: Some(remark.note.clone()),
-            action: ACTION.into(),
-            secondary: remark.related.clone(),
+            type_: if *is_warning { EventType::Warning } else { EventType::Normal },
+            reason: (*reason).into(),
+            note: Some(note.clone()),
+            action: EVENT_ACTION.into(),
+            secondary: related.clone(),
         };
-        let name = about.name.as_deref();
-        match self.recorder.publish(&event, about).await {
-            Ok(()) => tracing::info!(namespace = about.namespace, name, remark.reason, remark.note, "Event written"),
-            Err(error) => tracing::warn!(%error, remark.reason, "Event not written"),
+        match self.recorder.publish(&event, regarding).await {
+            Ok(()) => tracing::info!(
+                namespace = regarding.namespace,
+                name = regarding.name.as_deref(),
+                remark.reason = reason,
+                remark.note = note,
+                "published an Event"
+            ),
+            Err(error) => tracing::warn!(%error, remark.reason = reason, "failed to publish an Event"),
         }
+    }
+
+    /// Records that an Event is planned now. Returns false if an identical one was recorded within
+    /// [`EVENT_DEDUP_WINDOW`].
+    fn record_if_new(&self, event: &PlannedEvent) -> bool {
+        let PlannedEvent { regarding, related, reason, note, .. } = event;
+        let uids = (&regarding.uid, related.as_ref().map(|related| &related.uid));
+        let key = format!("{:?} {uids:?} {reason} {note}", regarding.namespace);
+        let now = Instant::now();
+        let mut recent_events = self.recent_events.lock().unwrap_or_else(PoisonError::into_inner);
+        recent_events.retain(|_, recorded_at| now.saturating_duration_since(*recorded_at) < EVENT_DEDUP_WINDOW);
+        recent_events.insert(key, now).is_none()
     }
 }
 
-/// Where an API server has objects of this one's kind.
+fn object_name(object: &Value) -> &str {
+    object["metadata"]["name"].as_str().unwrap_or_default()
+}
+
+/// Derives the API resource of a JSON object from its `apiVersion` and `kind`.
 pub fn resource(object: &Value) -> ApiResource {
-    let [api, kind] = ["apiVersion", "kind"].map(|name| object[name].as_str().unwrap_or_default());
-    let (group, version) = api.split_once('/').unwrap_or(("", api));
+    let api_version = object["apiVersion"].as_str().unwrap_or_default();
+    let kind = object["kind"].as_str().unwrap_or_default();
+    let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
     ApiResource::from_gvk(&GroupVersionKind::gvk(group, version, kind))
 }

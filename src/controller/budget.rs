@@ -1,30 +1,30 @@
-//! A cluster's PodDisruptionBudget: a drain takes one server at a time. Pure.
+//! Builds a cluster's PodDisruptionBudget, which makes node drains evict one server at a time. Does no I/O.
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::core::{Selector, SelectorExt as _};
-use serde::Deserialize as _;
 use serde_json::{Value, json};
 
 use super::cluster::{Cluster, Labels};
 use crate::common::names::label;
 
-/// One server may be missing on purpose. One that is not ready anyway never holds up a drain.
-pub fn budget(namespace: &str, cluster: &Cluster) -> Value {
-    let mut budget = cluster.object("policy/v1", "PodDisruptionBudget", namespace, &cluster.name);
+/// A PodDisruptionBudget that allows one server to be unavailable. A server that is not ready can always be evicted.
+pub fn desired_budget(namespace: &str, cluster: &Cluster) -> Value {
+    let mut budget = cluster.new_object("policy/v1", "PodDisruptionBudget", namespace, &cluster.name);
     budget["spec"] = json!({
         "selector": { "matchLabels": { (label::SERVER_OF): cluster.name } },
         "unhealthyPodEvictionPolicy": "AlwaysAllow",
     });
-    // Of pods that nobody controls Kubernetes can only count those that are there.
-    let (bound, pods) =
-        cluster.bare.map_or(("maxUnavailable", 1), |servers| ("minAvailable", servers.saturating_sub(1)));
-    budget["spec"][bound] = pods.into();
+    match cluster.bare_pod_count {
+        None => budget["spec"]["maxUnavailable"] = 1.into(),
+        // For `maxUnavailable`, Kubernetes needs the replica count of the pods' owner, and bare pods have no owner.
+        Some(count) => budget["spec"]["minAvailable"] = count.saturating_sub(1).into(),
+    }
     budget
 }
 
-/// Whether it is about pods with these labels. Kubernetes evicts no pod that two budgets are about.
-pub fn selects(budget: &Value, labels: &Labels) -> bool {
-    // Without a selector it is about none; with an empty one about all.
-    let selector = LabelSelector::deserialize(&budget["spec"]["selector"]).ok();
+/// Whether a PodDisruptionBudget selects pods with these labels. A missing selector selects no pod, and an empty one
+/// selects all pods.
+pub fn selects(budget: &PodDisruptionBudget, labels: &Labels) -> bool {
+    let selector = budget.spec.as_ref().and_then(|spec| spec.selector.clone());
     selector.and_then(|selector| Selector::try_from(selector).ok()).is_some_and(|selector| selector.matches(labels))
 }

@@ -1,40 +1,41 @@
-//! The clusters of servers that live in a namespace.
+//! Finds the dkron clusters in a namespace.
 
 use std::collections::BTreeMap;
+use std::str::FromStr;
 
 use k8s_openapi::api::core::v1::{ObjectReference, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::{Resource as _, ResourceExt as _};
 use serde_json::{Value, json};
 
-use super::world::{World, name};
+use super::world::{World, name_of};
 use crate::common::names::{env, label, port};
 
-/// Labels, as Kubernetes has them.
 pub type Labels = BTreeMap<String, String>;
 
-/// A StatefulSet of servers, or bare pods that are called alike.
+/// The servers of one dkron cluster: a StatefulSet, or bare pods (pods without an owner) with the same cluster name.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Cluster {
-    /// Its name, which is the set's.
+    /// The cluster's name, which is also the name of its StatefulSet if it has one.
     pub name: String,
-    /// The Service that gives the servers their names.
+    /// The name of the headless Service that gives the servers their DNS names.
     pub service: String,
-    /// Where their dkron serves HTTP.
+    /// The port of dkron's HTTP API.
     pub http_port: u16,
-    /// Labels of its pods.
-    pub labels: Labels,
-    /// With whom everything that was made for it goes; bare pods come and go one by one, and nothing goes with one of them.
+    /// The labels of the server pods.
+    pub pod_labels: Labels,
+    /// The owner of the objects that the controller creates for the cluster, so that they are garbage collected with
+    /// the StatefulSet. `None` for bare pods, because the objects must outlive each single pod.
     pub owner: Option<OwnerReference>,
-    /// Whom Events are about.
-    pub regarding: ObjectReference,
-    /// How many servers bare pods are, the missing ones among them: no set says so.
-    pub bare: Option<u32>,
+    /// The object that the cluster's Events are attached to: the StatefulSet, or the first bare pod.
+    pub event_target: ObjectReference,
+    /// For bare pods, the inferred number of servers, including missing ones. `None` for a StatefulSet.
+    pub bare_pod_count: Option<u32>,
 }
 
 impl Cluster {
-    /// An object for this cluster, without its spec.
-    pub fn object(&self, api_version: &str, kind: &str, namespace: &str, name: &str) -> Value {
+    /// Returns an object with the cluster's label and owner. The caller adds the spec.
+    pub fn new_object(&self, api_version: &str, kind: &str, namespace: &str, name: &str) -> Value {
         let labels = json!({ (label::CLUSTER): self.name });
         let mut metadata = json!({ "name": name, "namespace": namespace, "labels": labels });
         if let Some(owner) = &self.owner {
@@ -44,62 +45,65 @@ impl Cluster {
     }
 }
 
-/// Every cluster, by name: those of sets, and bare pods where no set has their name.
-pub fn clusters(world: &World) -> Vec<Cluster> {
-    let mut found: BTreeMap<String, Cluster> = BTreeMap::new();
-    for set in &world.sets {
-        let name = name(&set.metadata);
+/// Returns the clusters of a namespace, sorted by name. Bare pods only form a cluster if no StatefulSet of servers has
+/// their cluster's name.
+pub fn clusters(observed: &World) -> Vec<Cluster> {
+    let mut by_name: BTreeMap<String, Cluster> = BTreeMap::new();
+    for set in &observed.sets {
+        let name = name_of(&set.metadata);
         let Some(spec) = &set.spec else { continue };
-        let labels = spec.template.metadata.as_ref().and_then(|meta| meta.labels.clone()).unwrap_or_default();
-        if labels.get(label::SERVER_OF).is_none_or(|cluster| cluster != name) {
+        let pod_labels = spec.template.metadata.as_ref().and_then(|meta| meta.labels.clone()).unwrap_or_default();
+        if pod_labels.get(label::SERVER_OF).is_none_or(|cluster| cluster != name) {
             continue;
         }
         let cluster = Cluster {
             name: name.to_owned(),
             service: spec.service_name.clone().filter(|name| !name.is_empty()).unwrap_or_else(|| name.to_owned()),
-            labels,
-            http_port: http_port(world, name),
+            pod_labels,
+            http_port: http_port(observed, name),
             owner: set.owner_ref(&()),
-            regarding: set.object_ref(&()),
-            bare: None,
+            event_target: set.object_ref(&()),
+            bare_pod_count: None,
         };
-        found.insert(name.to_owned(), cluster);
+        by_name.insert(name.to_owned(), cluster);
     }
-    for pod in &world.pods {
-        let labels = pod.labels().clone();
-        let server_of = labels.get(label::SERVER_OF).filter(|_| pod.owner_references().is_empty());
-        let Some(name) = server_of.cloned() else { continue };
+    for pod in observed.pods.iter().filter(|pod| pod.owner_references().is_empty()) {
+        let Some(name) = pod.labels().get(label::SERVER_OF).cloned() else { continue };
         let subdomain = pod.spec.as_ref().and_then(|spec| spec.subdomain.clone()).filter(|name| !name.is_empty());
-        let cluster = found.entry(name.clone()).or_insert_with(|| Cluster {
-            http_port: http_port(world, &name),
+        let cluster = by_name.entry(name.clone()).or_insert_with(|| Cluster {
+            http_port: http_port(observed, &name),
             service: subdomain.unwrap_or_else(|| name.clone()),
             name,
-            labels,
+            pod_labels: pod.labels().clone(),
             owner: None,
-            regarding: pod.object_ref(&()),
-            bare: Some(1),
+            event_target: pod.object_ref(&()),
+            bare_pod_count: Some(1),
         });
-        cluster.bare = cluster.bare.map(|servers| servers.max(least_servers(pod)));
+        cluster.bare_pod_count = cluster.bare_pod_count.map(|count| count.max(min_cluster_size(pod)));
     }
-    found.into_values().collect()
+    by_name.into_values().collect()
 }
 
-/// What one bare pod says of their number: by the size of the first bootstrap, and by its own ordinal.
-fn least_servers(pod: &Pod) -> u32 {
-    let sizes = numbers(pod, env::INITIAL_CLUSTER_SIZE);
-    let ordinal = name(&pod.metadata).rsplit_once('-').and_then(|(_, ordinal)| ordinal.parse::<u32>().ok());
-    sizes.chain(ordinal.map(|ordinal| ordinal.saturating_add(1))).max().unwrap_or(1)
+/// The smallest cluster size that fits a bare pod's `INITIAL_CLUSTER_SIZE` and the ordinal in its name.
+fn min_cluster_size(pod: &Pod) -> u32 {
+    let initial_sizes = parse_env(pod, env::INITIAL_CLUSTER_SIZE);
+    let ordinal = name_of(&pod.metadata).rsplit_once('-').and_then(|(_, ordinal)| ordinal.parse::<u32>().ok());
+    initial_sizes.chain(ordinal.map(|ordinal| ordinal.saturating_add(1))).max().unwrap_or(1)
 }
 
-/// As the webhook has told the wrappers.
-fn http_port(world: &World, cluster: &str) -> u16 {
-    let servers = world.pods.iter().filter(|pod| pod.labels().get(label::SERVER_OF).is_some_and(|of| of == cluster));
-    servers.flat_map(|pod| numbers(pod, env::DKRON_HTTP_PORT)).next().unwrap_or(port::DKRON_HTTP)
+/// dkron's HTTP port, from the environment variable that the webhook sets on the server pods, or else the default.
+fn http_port(observed: &World, cluster: &str) -> u16 {
+    let is_server = |pod: &&Pod| pod.labels().get(label::SERVER_OF).is_some_and(|name| name == cluster);
+    let mut ports = observed.pods.iter().filter(is_server).flat_map(|pod| parse_env(pod, env::DKRON_HTTP_PORT));
+    ports.next().unwrap_or(port::DKRON_HTTP)
 }
 
-/// What the variables of this name say.
-fn numbers<T: std::str::FromStr>(pod: &Pod, name: &str) -> impl Iterator<Item = T> {
-    let variables =
-        pod.spec.iter().flat_map(|spec| &spec.containers).flat_map(|container| container.env.iter().flatten());
-    variables.filter(move |variable| variable.name == name).filter_map(|said| said.value.as_deref()?.parse().ok())
+/// Parses an environment variable in each of a pod's containers, and skips invalid values.
+fn parse_env<T: FromStr>(pod: &Pod, name: &str) -> impl Iterator<Item = T> {
+    pod.spec
+        .iter()
+        .flat_map(|spec| &spec.containers)
+        .flat_map(|container| container.env.iter().flatten())
+        .filter(move |variable| variable.name == name)
+        .filter_map(|variable| variable.value.as_deref()?.parse().ok())
 }

@@ -1,7 +1,8 @@
-//! The Secret with the copies of jobs, and who may read it. Pure.
+//! Decides which `ServiceAccount`s may access the Secret that holds the job backup. Does no I/O.
 //!
-//! One Secret for all clusters of a namespace: its name stands in a role of the installation. To name one for each cluster the
-//! controller would have to write roles, which takes every right that they give.
+//! All clusters of a namespace share one Secret, whose name is fixed in the `ClusterRole` `dkron-ha-jobs`. With a
+//! Secret per cluster the controller would have to create Roles, and RBAC only allows that to a user who has every
+//! permission that those Roles grant.
 
 use std::collections::BTreeSet;
 
@@ -12,16 +13,21 @@ use super::world::World;
 use crate::common::names::label;
 use crate::job_backup::eligibility::{shares_token_with, wants_copy};
 
-/// Accounts of servers that are to keep a copy.
-pub fn copying(world: &World) -> BTreeSet<&str> {
-    accounts(world.pods.iter().filter(|pod| pod.labels().contains_key(label::SERVER_OF) && wants_copy(pod)))
+/// The `ServiceAccount`s of the server pods that have the job backup enabled.
+pub fn copying(observed: &World) -> BTreeSet<&str> {
+    account_names(observed.pods.iter().filter(|pod| pod.labels().contains_key(label::SERVER_OF) && wants_copy(pod)))
 }
 
-/// The same, but for those whose token jobs have in any pod.
-pub fn readers(world: &World) -> BTreeSet<&str> {
-    &copying(world) - &accounts(world.pods.iter().filter(|pod| shares_token_with(pod).is_some()))
+/// The `ServiceAccount`s that get access to the job backup.
+///
+/// These are the `ServiceAccount`s that need it, except those whose token is mounted outside the sidecar in any
+/// injected pod. A dkron job could use such a token to read the backup.
+pub fn readers(observed: &World) -> BTreeSet<&str> {
+    let requesting = copying(observed);
+    let exposed = account_names(observed.pods.iter().filter(|pod| shares_token_with(pod).is_some()));
+    &requesting - &exposed
 }
 
-fn accounts<'a>(pods: impl Iterator<Item = &'a Pod>) -> BTreeSet<&'a str> {
+fn account_names<'a>(pods: impl Iterator<Item = &'a Pod>) -> BTreeSet<&'a str> {
     pods.filter_map(|pod| pod.spec.as_ref()?.service_account_name.as_deref()).collect()
 }

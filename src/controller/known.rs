@@ -1,4 +1,6 @@
-//! The accounts that there are in all namespaces, for reviews that wait for one. Every replica knows them, whoever holds the lease.
+//! A cache of dkron-ha's `ServiceAccount`s in all namespaces. The webhook uses it to delay an admission response until
+//! the controller has created the pod's ServiceAccount. Every replica has this cache, whether or not it holds the
+//! Lease.
 
 use k8s_openapi::api::core::v1::ServiceAccount;
 use kube::core::PartialObjectMeta;
@@ -10,15 +12,18 @@ use crate::common::k8s::account::Account;
 use crate::common::k8s::watch;
 use crate::common::names::object;
 
-/// Begins to watch, within a runtime. The result says whether an account is there, and yes while nobody knows: nobody is to wait then.
+/// Starts the watches, and returns a function that checks whether a ServiceAccount exists. Needs a Tokio runtime.
+///
+/// Until the cache has synced, the function returns true, so that no admission request waits for it.
 pub fn accounts(client: &Client) -> impl Fn(&Account) -> bool + Send + Sync + use<> {
-    let called = |name: &str| {
-        let which = Config::default().fields(&format!("metadata.name={name}"));
-        watch::keep(Api::<PartialObjectMeta<ServiceAccount>>::all(client.clone()), which)
+    let watch_by_name = |name: &str| {
+        let selector = Config::default().fields(&format!("metadata.name={name}"));
+        watch::keep(Api::<PartialObjectMeta<ServiceAccount>>::all(client.clone()), selector)
     };
-    let (servers, agents) = (called(object::SERVER_ACCOUNT), called(object::AGENT_ACCOUNT));
+    let server_accounts = watch_by_name(object::SERVER_ACCOUNT);
+    let agent_accounts = watch_by_name(object::AGENT_ACCOUNT);
     move |account| {
-        let known = if account.name == object::SERVER_ACCOUNT { &servers } else { &agents };
-        !watch::is_known(known) || known.get(&ObjectRef::new(account.name).within(&account.namespace)).is_some()
+        let store = if account.name == object::SERVER_ACCOUNT { &server_accounts } else { &agent_accounts };
+        !watch::is_known(store) || store.get(&ObjectRef::new(account.name).within(&account.namespace)).is_some()
     }
 }

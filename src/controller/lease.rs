@@ -1,7 +1,21 @@
-//! The Lease in the webhook's own namespace: one replica acts at a time.
+//! Leader election among the webhook's replicas, so that one of them at a time runs the controller. This has nothing to
+//! do with the Raft leader of a dkron cluster.
 //!
-//! Clocks of others are not compared with the own one: a lease has run out when it has not changed for as long as it says, by the
-//! own clock, since it was first seen as it is.
+//! The replicas share one Lease in dkron-ha's own namespace, and follow the same scheme as client-go's `leaderelection`
+//! package, with its usual timings:
+//!
+//! - Every replica reads the Lease every [`RETRY_INTERVAL`]. The holder renews it. Another replica takes it if it has
+//!   no holder or has expired.
+//! - Each write is conditional on the `resourceVersion` that was read. If two replicas try to take the Lease at once,
+//!   the API server accepts one write and answers the other with 409 Conflict.
+//! - Expiry does not use the Lease's timestamps, which come from another node's clock. A replica considers the Lease
+//!   expired once its `resourceVersion` has not changed for the lease duration, by the replica's own monotonic clock.
+//!   So a replica that has just started waits a full duration, however long ago the holder died.
+//! - A holder that cannot renew for [`RENEW_TIMEOUT`] stops the controller, before another replica can take over.
+//! - A holder that shuts down clears the holder identity, so that another replica takes over at its next read.
+//!
+//! The Lease does not fence writes: a holder that was frozen for a while may briefly overlap with its successor. That
+//! is harmless, because both plan from the API server's state, and a pod is only deleted if it has not changed since.
 
 use std::future::Future;
 use std::time::{Duration, Instant};
@@ -15,128 +29,152 @@ use tokio::time::{sleep, timeout};
 
 use crate::common::names::object;
 
-/// How long a lease holds without being renewed.
-const HOLDS: Duration = Duration::from_secs(15);
+/// How long the Lease stays valid without a renewal.
+const LEASE_DURATION: Duration = Duration::from_secs(15);
 
-/// How often it is renewed, and looked at.
-const PACE: Duration = Duration::from_secs(2);
+/// The delay between two attempts to acquire or renew the Lease. It is also the timeout of a renewal and of a release.
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Whoever could not renew for so long does nothing any more, well before another one begins.
-const GIVES_UP: Duration = Duration::from_secs(10);
+/// How long the holder keeps running the controller without a successful renewal. The last attempt may end two
+/// [`RETRY_INTERVAL`]s later, which must still be within [`LEASE_DURATION`].
+const RENEW_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What one replica knows of the lease.
-struct Election {
-    own: String,
-    /// Its version, and since when it has been seen so.
-    seen: Option<(String, Instant)>,
+/// One replica's side of the election.
+struct Candidate {
+    identity: String,
+    last_seen: Option<SeenVersion>,
 }
 
-impl Election {
-    /// Whether it is this replica's turn; then the lease says so, once it is written.
-    fn claim(&mut self, lease: &mut Lease, now: Instant) -> bool {
-        let version = lease.metadata.resource_version.clone().unwrap_or_default();
-        let known = self.seen.take().filter(|(known, _)| *known == version);
-        let (_, since) = self.seen.insert(known.unwrap_or((version, now)));
+/// A `resourceVersion` of the Lease, and when this replica first read it.
+struct SeenVersion {
+    resource_version: String,
+    since: Instant,
+}
+
+impl Candidate {
+    /// Acquires or renews `lease` in memory. Returns false if another replica holds it and it has not expired.
+    ///
+    /// After a successful claim, the caller must still write `lease` to the API server.
+    fn try_claim(&mut self, lease: &mut Lease, now: Instant) -> bool {
+        let resource_version = lease.metadata.resource_version.clone().unwrap_or_default();
+        let unchanged = self.last_seen.take().filter(|seen| seen.resource_version == resource_version);
+        let seen = self.last_seen.insert(unchanged.unwrap_or(SeenVersion { resource_version, since: now }));
+
         let spec = lease.spec.get_or_insert_default();
         let holder = spec.holder_identity.as_deref().unwrap_or_default();
-        let is_ours = holder == self.own;
-        let holds = spec.lease_duration_seconds.and_then(|seconds| u64::try_from(seconds).ok());
-        let holds = holds.map_or(HOLDS, Duration::from_secs);
-        if !is_ours && !holder.is_empty() && now.saturating_duration_since(*since) < holds {
+        let is_holder = holder == self.identity;
+        let duration_seconds = spec.lease_duration_seconds.and_then(|seconds| u64::try_from(seconds).ok());
+        let duration = duration_seconds.map_or(LEASE_DURATION, Duration::from_secs);
+        let has_expired = now.saturating_duration_since(seen.since) >= duration;
+        if !is_holder && !holder.is_empty() && !has_expired {
             return false;
         }
-        let written = MicroTime(Timestamp::now());
-        if !is_ours {
-            spec.holder_identity = Some(self.own.clone());
-            spec.acquire_time = Some(written.clone());
+
+        let timestamp = MicroTime(Timestamp::now());
+        if !is_holder {
+            spec.holder_identity = Some(self.identity.clone());
+            spec.acquire_time = Some(timestamp.clone());
             spec.lease_transitions = Some(spec.lease_transitions.map_or(0, |count| count.saturating_add(1)));
         }
-        spec.lease_duration_seconds = i32::try_from(HOLDS.as_secs()).ok();
-        spec.renew_time = Some(written);
+        spec.lease_duration_seconds = i32::try_from(LEASE_DURATION.as_secs()).ok();
+        spec.renew_time = Some(timestamp);
         true
     }
 }
 
-/// Does `act` while this replica holds the lease, and begins anew whenever it has got it again; for ever.
-pub async fn while_held<F: Future<Output = ()>>(client: Client, namespace: &str, own: &str, act: impl Fn() -> F) {
+/// Starts `task` each time this replica acquires the Lease, and cancels it when the Lease is lost. Never returns.
+pub async fn run_while_held<F: Future<Output = ()>>(
+    client: Client,
+    namespace: &str,
+    identity: &str,
+    task: impl Fn() -> F,
+) {
     let leases = Api::<Lease>::namespaced(client, namespace);
-    let mut election = Election { own: own.to_owned(), seen: None };
+    let mut candidate = Candidate { identity: identity.to_owned(), last_seen: None };
     loop {
-        until_held(&leases, &mut election).await;
-        tracing::info!(own, "this replica is the controller now");
+        acquire(&leases, &mut candidate).await;
+        tracing::info!(own = identity, "acquired the Lease; this replica now runs the controller");
         tokio::select! {
-            () = until_lost(&leases, &mut election) => tracing::warn!(own, "another replica is the controller now, or nobody can say"),
-            () = act() => {}
+            () = renew_until_lost(&leases, &mut candidate) => tracing::warn!(
+                own = identity,
+                "lost the Lease or could not renew it; this replica stops the controller until it holds the Lease again"
+            ),
+            () = task() => {}
         }
     }
 }
 
-/// Gives the lease back, so that another replica need not wait until it has run out.
-pub async fn give_back(client: Client, namespace: &str, own: &str) {
+/// Releases the Lease if this replica holds it, so that another replica need not wait for it to expire.
+pub async fn release(client: Client, namespace: &str, identity: &str) {
     let leases = Api::<Lease>::namespaced(client, namespace);
-    let given = async {
+    let clear_holder = async {
         let Some(mut lease) = leases.get_opt(object::INSTALLATION).await? else { return Ok(()) };
         let spec = lease.spec.get_or_insert_default();
-        if spec.holder_identity.take_if(|holder| holder == own).is_some() {
+        if spec.holder_identity.take_if(|holder| holder == identity).is_some() {
             leases.replace(object::INSTALLATION, &PostParams::default(), &lease).await?;
-            tracing::info!(own, "the lease of the controller is given back");
+            tracing::info!(own = identity, "released the controller's Lease");
         }
         Ok::<_, kube::Error>(())
     };
-    match timeout(PACE, given).await {
+    match timeout(RETRY_INTERVAL, clear_holder).await {
         Ok(Ok(())) => {}
-        Ok(Err(error)) => tracing::warn!(%error, "the lease of the controller is not given back: it runs out"),
-        Err(_) => tracing::warn!("the lease of the controller is not given back in time: it runs out"),
+        Ok(Err(error)) => tracing::warn!(%error, "failed to release the controller's Lease; it will expire by itself"),
+        Err(_) => tracing::warn!("timed out releasing the controller's Lease; it will expire by itself"),
     }
 }
 
-async fn until_held(leases: &Api<Lease>, election: &mut Election) {
-    let mut told = false;
+/// Returns once this replica holds the Lease. Of several errors in a row, only the first is logged as a warning.
+async fn acquire(leases: &Api<Lease>, candidate: &mut Candidate) {
+    const FAILURE: &str = "failed to acquire the controller's Lease, so this replica cannot create ServiceAccounts or \
+                           Services; run dkron-ha check";
+    let mut has_warned = false;
     loop {
-        match step(leases, election).await {
+        match try_acquire_or_renew(leases, candidate).await {
             Ok(true) => return,
-            Ok(false) => told = false,
-            Err(error) if !std::mem::replace(&mut told, true) => {
-                tracing::warn!(%error, "the lease cannot be had, so this replica makes no accounts or Services; run dkron-ha check");
-            }
+            Ok(false) => has_warned = false,
+            Err(error) if has_warned => tracing::debug!(%error, "{FAILURE}"),
             Err(error) => {
-                tracing::debug!(%error, "the lease cannot be had, so this replica makes no accounts or Services; run dkron-ha check");
+                has_warned = true;
+                tracing::warn!(%error, "{FAILURE}");
             }
         }
-        sleep(PACE).await;
+        sleep(RETRY_INTERVAL).await;
     }
 }
 
-async fn until_lost(leases: &Api<Lease>, election: &mut Election) {
-    let mut renewed = Instant::now();
-    while renewed.elapsed() < GIVES_UP {
-        sleep(PACE).await;
-        let begun = Instant::now();
-        match timeout(PACE, step(leases, election)).await {
-            Ok(Ok(true)) => renewed = begun,
+/// Returns when another replica has written the Lease, or when no renewal has succeeded for [`RENEW_TIMEOUT`].
+async fn renew_until_lost(leases: &Api<Lease>, candidate: &mut Candidate) {
+    let mut renewed_at = Instant::now();
+    while renewed_at.elapsed() < RENEW_TIMEOUT {
+        sleep(RETRY_INTERVAL).await;
+        // A renewal counts from the start of the attempt, because other replicas may see the write before we do.
+        let attempted_at = Instant::now();
+        match timeout(RETRY_INTERVAL, try_acquire_or_renew(leases, candidate)).await {
+            Ok(Ok(true)) => renewed_at = attempted_at,
             Ok(Ok(false)) => return,
-            Ok(Err(error)) => tracing::debug!(%error, "the lease is not renewed"),
-            Err(_) => tracing::debug!("the lease is not renewed in time"),
+            Ok(Err(error)) => tracing::debug!(%error, "failed to renew the controller's Lease"),
+            Err(_) => tracing::debug!("timed out renewing the controller's Lease"),
         }
     }
 }
 
-/// Looks at the lease and writes it where it is our turn. Tells whether it is ours.
-async fn step(leases: &Api<Lease>, election: &mut Election) -> Result<bool, kube::Error> {
-    let found = leases.get_opt(object::INSTALLATION).await?;
-    let (is_there, mut lease) = (found.is_some(), found.unwrap_or_default());
-    if !election.claim(&mut lease, Instant::now()) {
+/// Reads the Lease, and writes it if this replica may hold it. Returns whether this replica now holds it.
+async fn try_acquire_or_renew(leases: &Api<Lease>, candidate: &mut Candidate) -> Result<bool, kube::Error> {
+    let existing = leases.get_opt(object::INSTALLATION).await?;
+    let exists = existing.is_some();
+    let mut lease = existing.unwrap_or_default();
+    if !candidate.try_claim(&mut lease, Instant::now()) {
         return Ok(false);
     }
-    let written = if is_there {
+    let result = if exists {
         leases.replace(object::INSTALLATION, &PostParams::default(), &lease).await
     } else {
         lease.metadata = ObjectMeta { name: Some(object::INSTALLATION.into()), ..ObjectMeta::default() };
         leases.create(&PostParams::default(), &lease).await
     };
-    match written {
+    match result {
         Ok(_) => Ok(true),
-        // Whoever else wrote first has it.
+        // Another replica created or updated the Lease first.
         Err(kube::Error::Api(status)) if status.code == 409 => Ok(false),
         Err(error) => Err(error),
     }
@@ -148,38 +186,43 @@ mod tests {
 
     use super::*;
 
-    fn lease(holder: Option<&str>, version: &str) -> Lease {
-        let metadata = ObjectMeta { resource_version: Some(version.into()), ..ObjectMeta::default() };
+    fn lease(holder: Option<&str>, resource_version: &str) -> Lease {
+        let metadata = ObjectMeta { resource_version: Some(resource_version.into()), ..ObjectMeta::default() };
         let spec = LeaseSpec { holder_identity: holder.map(str::to_owned), ..LeaseSpec::default() };
         Lease { metadata, spec: Some(spec) }
     }
 
-    fn replica(own: &str) -> Election {
-        Election { own: own.into(), seen: None }
+    fn candidate(identity: &str) -> Candidate {
+        Candidate { identity: identity.into(), last_seen: None }
     }
 
     #[test]
-    fn the_holder_renews_and_others_wait_until_it_has_not_for_long() {
-        let begun = Instant::now();
-        let at = |seconds| begun + Duration::from_secs(seconds);
-        let (mut a, mut b) = (replica("a"), replica("b"));
+    fn the_holder_renews_and_another_replica_waits_for_expiry() {
+        let start = Instant::now();
+        let at = |seconds| start + Duration::from_secs(seconds);
+        let mut holder = candidate("a");
+        let mut standby = candidate("b");
+
         let mut renewed = lease(Some("a"), "1");
-        assert!(a.claim(&mut renewed, at(0)));
-        assert_eq!(renewed.spec.as_ref().unwrap().lease_transitions, None, "it was its own before");
-        assert!(!b.claim(&mut lease(Some("a"), "1"), at(0)));
-        assert!(!b.claim(&mut lease(Some("a"), "2"), at(14)));
-        assert!(!b.claim(&mut lease(Some("a"), "2"), at(28)), "14 s since it changed");
-        let mut taken = lease(Some("a"), "2");
-        assert!(b.claim(&mut taken, at(29)));
-        let spec = taken.spec.unwrap();
-        assert_eq!((spec.holder_identity.as_deref(), spec.lease_transitions), (Some("b"), Some(0)));
-        assert!(GIVES_UP + PACE < HOLDS, "the one before does nothing any more");
+        assert!(holder.try_claim(&mut renewed, at(0)));
+        assert_eq!(renewed.spec.as_ref().unwrap().lease_transitions, None, "a renewal is not a transition");
+
+        assert!(!standby.try_claim(&mut lease(Some("a"), "1"), at(0)));
+        assert!(!standby.try_claim(&mut lease(Some("a"), "2"), at(14)));
+        assert!(!standby.try_claim(&mut lease(Some("a"), "2"), at(28)), "the Lease changed only 14 s ago");
+
+        let mut expired = lease(Some("a"), "2");
+        assert!(standby.try_claim(&mut expired, at(29)));
+        let spec = expired.spec.unwrap();
+        assert_eq!(spec.holder_identity.as_deref(), Some("b"));
+        assert_eq!(spec.lease_transitions, Some(0));
+        assert!(RENEW_TIMEOUT + RETRY_INTERVAL < LEASE_DURATION, "the holder must stop before the Lease expires");
     }
 
     #[test]
-    fn a_lease_that_was_given_back_is_taken_at_once() {
+    fn a_released_lease_is_acquired_immediately() {
         for holder in [None, Some("")] {
-            assert!(replica("b").claim(&mut lease(holder, "7"), Instant::now()));
+            assert!(candidate("b").try_claim(&mut lease(holder, "7"), Instant::now()));
         }
     }
 }

@@ -1,30 +1,36 @@
-//! The controller: what dkron pods need around them in their namespace, made and kept by whichever replica holds the lease; and
-//! rollouts with the leader last.
+//! The controller. It creates the `ServiceAccount`s, `RoleBinding`s, Services and `PodDisruptionBudget`s that dkron
+//! pods need, and runs leader-last rollouts. It runs in whichever webhook replica holds the Lease.
 //!
-//! | file | what it is |
-//! | --- | --- |
-//! | [`world`] | what there is in one namespace, as far as it matters here |
-//! | [`cluster`] | the clusters of servers that live there |
-//! | [`plan`] | what to apply, to delete and to say; pure |
-//! | [`services`] | the Services of a cluster, and what is wrong with one that somebody else made; pure |
-//! | [`budget`] | its PodDisruptionBudget; pure |
-//! | [`rollout`] | which server of a set is replaced next, where the leader is to be the last; pure |
-//! | [`difference`] | whether an object is as it is to be; pure |
-//! | [`unstamped`] | which sets are older than the opt-in; pure |
-//! | [`accounts`] | accounts of the pods, and who gets which rights; pure |
-//! | [`jobs`] | who may read the copies of jobs; pure |
-//! | `lease` | the Lease that says whose turn it is |
-//! | `read`, `act` | the API server: everything of a namespace in, everything of a plan out |
-//! | `run` | when a namespace is looked at |
-//! | `known` | the accounts that there are, for reviews that wait for one |
+//! The unit of work is a namespace. Each reconcile has three steps:
 //!
-//! Everything is read anew for each look and nothing is remembered between two, so a controller that starts goes on where another
-//! one ended. What it made carries the label `app.kubernetes.io/managed-by`; whatever does not is somebody else's, and left alone.
+//! 1. `read` lists the namespace's objects into an `ObservedState`.
+//! 2. [`plan`] decides what to apply, delete and report. It does no I/O.
+//! 3. `act` sends those changes to the API server.
+//!
+//! No decision depends on an earlier reconcile, so a new controller continues where the previous one stopped.
+//!
+//! The controller labels what it manages with `app.kubernetes.io/managed-by`. If a user has created an object with the
+//! same name and without that label, the controller leaves it alone.
+//!
+//! | module | responsibility | I/O |
+//! | --- | --- | --- |
+//! | `run` | watches objects and schedules reconciles | yes |
+//! | `lease` | elects the replica that runs the controller | yes |
+//! | `account_cache` | tells the webhook whether a ServiceAccount exists yet | yes |
+//! | `observed` | the observed state of a namespace | no |
+//! | [`cluster`] | finds the dkron clusters in a namespace | no |
+//! | [`accounts`] | `ServiceAccount`s and `RoleBinding`s | no |
+//! | [`services`] | a cluster's Services, and checks of a user's own headless Service | no |
+//! | [`budget`] | a cluster's PodDisruptionBudget | no |
+//! | `backup_access` | which `ServiceAccount`s may access the job backup | no |
+//! | [`rollout`] | the next step of a leader-last rollout | no |
+//! | [`diff`] | whether an object needs to be applied | no |
+//! | `uninjected` | explains why a dkron StatefulSet is not injected | no |
 
 pub mod accounts;
 pub mod budget;
 pub mod cluster;
-pub mod difference;
+pub mod diff;
 pub mod jobs;
 pub mod plan;
 pub mod rollout;

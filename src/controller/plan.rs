@@ -1,158 +1,191 @@
-//! What to apply, to delete and to say in one namespace. Pure.
+//! Decides what to apply, delete and report in one namespace. Does no I/O.
 
 mod rollouts;
 
 use k8s_openapi::api::core::v1::ObjectReference;
-use kube::Resource as _;
+use kube::Resource;
+use serde::Serialize;
 use serde_json::Value;
 
 use super::cluster::{Cluster, clusters};
-use super::difference::holds;
-use super::rollout::Replace;
-use super::world::{World, is_ours};
+use super::diff::is_up_to_date;
+use super::rollout::Replacement;
+use super::world::{UninjectedSet, World, find_by_name, is_managed};
 use super::{accounts, budget, jobs, services};
 use crate::common::names::{label, object};
 use crate::install;
 
-/// Everything that is to be done, in this order.
+/// The changes that one reconcile makes. They are executed in the order of the fields.
 #[derive(Debug, Default, PartialEq)]
 pub struct Plan {
-    /// Objects as they are to be, for server-side apply.
+    /// The desired state of objects that are missing or out of date, for server-side apply.
     pub apply: Vec<Value>,
-    /// The Secret for copies of jobs, to be made if it is missing: the controller may not look.
-    pub secret: Option<Value>,
-    /// Objects that are to go.
+    /// The Secret for the job backup, to be created unless it exists. The controller has no permission to read Secrets,
+    /// so planning cannot tell whether it does.
+    pub backup_secret: Option<Value>,
+    /// Managed objects that are no longer needed.
     pub delete: Vec<Value>,
-    /// How far rollouts are, for annotations of their sets.
-    pub progress: Vec<Progress>,
-    /// Servers that are to go, and to come back with the new template.
-    pub replace: Vec<Replace>,
-    /// Time alone changes what is to be done.
-    pub soon: bool,
-    /// What people are told.
-    pub say: Vec<Remark>,
+    pub status_updates: Vec<RolloutStatusUpdate>,
+    /// Server pods to delete, so that their StatefulSet recreates them from the new template.
+    pub replacements: Vec<Replacement>,
+    pub events: Vec<PlannedEvent>,
+    /// Whether a rollout only waits for time to pass, so that no watch event will trigger the next reconcile.
+    pub requeue_soon: bool,
 }
 
-/// What the annotation `dkron-ha.io/rollout-status` of a set is to say.
+/// A change to the `dkron-ha.io/rollout-status` annotation of a StatefulSet.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Progress {
-    /// Name of the set.
-    pub set: String,
-    /// Its uid.
-    pub uid: String,
-    /// The text; `None` takes the annotation away.
+pub struct RolloutStatusUpdate {
+    pub set_name: String,
+    pub set_uid: String,
+    /// The new value. `None` removes the annotation.
     pub status: Option<String>,
 }
 
-/// An Event. For one object, or pair of objects, there is one of each reason: what is written of the same reason soon after is
-/// counted as the same.
+/// A Kubernetes Event to publish.
+///
+/// Plan at most one Event per reason for each object or pair of objects. The recorder counts a second one that follows
+/// soon after as a repetition of the first, even if its note differs.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Remark {
-    /// Whom it is about.
-    pub about: ObjectReference,
-    /// Whom else it is about.
+pub struct PlannedEvent {
+    pub regarding: ObjectReference,
     pub related: Option<ObjectReference>,
-    /// Whether it is a warning.
-    pub warning: bool,
-    /// Its reason.
+    pub is_warning: bool,
     pub reason: &'static str,
-    /// What people read.
     pub note: String,
 }
 
-/// What a namespace needs: everything where it is opted in or dkron pods of ours live there, and nothing of ours afterwards.
-pub fn plan(world: &World) -> Plan {
+impl PlannedEvent {
+    fn normal(regarding: ObjectReference, reason: &'static str, note: String) -> Self {
+        Self { regarding, related: None, is_warning: false, reason, note }
+    }
+
+    fn warning(regarding: ObjectReference, reason: &'static str, note: String) -> Self {
+        Self { is_warning: true, ..Self::normal(regarding, reason, note) }
+    }
+}
+
+/// Plans the changes for a namespace.
+///
+/// A namespace keeps its managed objects while it is opted in or has injected workloads. After that they are deleted.
+pub fn plan(observed: &World) -> Plan {
     let mut plan = Plan::default();
-    if !world.opted_in && !world.is_inhabited() {
-        plan.delete = world.there.iter().filter(|object| is_ours(object)).cloned().collect();
+    if !observed.opted_in && !observed.is_inhabited() {
+        // Permissions are removed last, in case something still needs them.
+        plan.delete_managed(&observed.services);
+        plan.delete_managed(&observed.budgets);
+        plan.delete_managed(&observed.role_bindings);
+        plan.delete_managed(&observed.service_accounts);
         return plan;
     }
-    for object in accounts::objects(world) {
-        plan.keep(world, object);
+    plan.ensure_accounts(observed);
+    for cluster in &clusters(observed) {
+        plan.ensure_cluster_objects(observed, cluster);
     }
-    for cluster in &clusters(world) {
-        let made = [
-            plan.names(world, cluster),
-            plan.keep(world, services::leader(&world.namespace, cluster)),
-            plan.budget(world, cluster),
-        ];
-        let made: Vec<String> = made.into_iter().flatten().collect();
-        if !made.is_empty() {
-            let note = format!("made what was missing: {}", made.join(", "));
-            plan.say.push(Remark::of(&cluster.regarding, false, "Created", note));
-        }
+    plan.ensure_backup_access(observed);
+    for set in &observed.sets {
+        plan.advance_rollout(observed, set);
     }
-    plan.jobs(world);
-    for set in &world.sets {
-        plan.rollout(world, set);
+    for UninjectedSet { set, reason } in &observed.uninjected_sets {
+        plan.events.push(PlannedEvent::warning(set.object_ref(&()), "NotInjected", reason.clone()));
     }
-    for (set, why) in &world.unstamped {
-        plan.say.push(Remark::of(&set.object_ref(&()), true, "NotInjected", why.clone()));
-    }
-    for (set, note) in accounts::replaced(world) {
-        plan.say.push(Remark::of(&set.object_ref(&()), true, "AccountReplaced", note));
+    for (set, note) in accounts::lost_permission_warnings(observed) {
+        plan.events.push(PlannedEvent::warning(set.object_ref(&()), "AccountReplaced", note));
     }
     plan
 }
 
-impl Remark {
-    fn of(about: &ObjectReference, warning: bool, reason: &'static str, note: String) -> Self {
-        Self { about: about.clone(), related: None, warning, reason, note }
+impl Plan {
+    /// Plans to apply `desired`, unless it is up to date or a user's object has its name. `existing` is the list of
+    /// objects of the same kind.
+    ///
+    /// If the object does not exist yet, returns its kind and name for the `Created` Event.
+    fn ensure<K: Resource + Serialize>(&mut self, existing: &[K], mut desired: Value) -> Option<String> {
+        let kind = desired["kind"].as_str()?;
+        let name = desired["metadata"]["name"].as_str()?;
+        let current = find_by_name(existing, name);
+        if current.is_some_and(|current| !is_managed(current)) {
+            return None;
+        }
+        let created = current.is_none().then(|| format!("{kind} {name}"));
+        desired["metadata"]["labels"][label::MANAGED_BY] = object::CONTROLLER.into();
+        if current.is_none_or(|current| !is_up_to_date(&to_json(current), &desired)) {
+            self.apply.push(desired);
+        }
+        created
+    }
+
+    /// Plans to delete those of `objects` that the controller manages.
+    fn delete_managed<'a, K: Resource + Serialize + 'a>(&mut self, objects: impl IntoIterator<Item = &'a K>) {
+        self.delete.extend(objects.into_iter().filter(|object| is_managed(*object)).map(to_json));
+    }
+
+    fn ensure_accounts(&mut self, observed: &World) {
+        for desired in accounts::desired_objects(observed) {
+            if desired["kind"] == "ServiceAccount" {
+                self.ensure(&observed.service_accounts, desired);
+            } else {
+                self.ensure(&observed.role_bindings, desired);
+            }
+        }
+    }
+
+    /// Plans a cluster's Services and PodDisruptionBudget, and one Event that lists the new ones.
+    fn ensure_cluster_objects(&mut self, observed: &World, cluster: &Cluster) {
+        let mut created = Vec::new();
+        created.extend(self.ensure_headless_service(observed, cluster));
+        created.extend(self.ensure(&observed.services, services::leader_service(&observed.namespace, cluster)));
+        created.extend(self.ensure_budget(observed, cluster));
+        if !created.is_empty() {
+            let note = format!("created {}", created.join(", "));
+            self.events.push(PlannedEvent::normal(cluster.event_target.clone(), "Created", note));
+        }
+    }
+
+    /// Plans the headless Service. A user's own Service is never changed, and its problems only cause a warning,
+    /// because the wrappers can also find each other by IP address.
+    fn ensure_headless_service(&mut self, observed: &World, cluster: &Cluster) -> Option<String> {
+        let existing = find_by_name(&observed.services, &cluster.service);
+        let Some(user_service) = existing.filter(|service| !is_managed(*service)) else {
+            return self.ensure(&observed.services, services::headless_service(&observed.namespace, cluster));
+        };
+        let problems = services::faults(&to_json(user_service), cluster).join("; ");
+        if !problems.is_empty() {
+            let note = format!("Service {} cannot give the servers their DNS names: {problems}", cluster.service);
+            self.events.push(PlannedEvent::warning(cluster.event_target.clone(), "ServiceCannotWork", note));
+        }
+        None
+    }
+
+    /// Plans the PodDisruptionBudget. If another one selects the same pods, the managed one is deleted instead, because
+    /// Kubernetes refuses to evict a pod that two of them select.
+    fn ensure_budget(&mut self, observed: &World, cluster: &Cluster) -> Option<String> {
+        let managed = find_by_name(&observed.budgets, &cluster.name).filter(|budget| is_managed(*budget));
+        let mut others = observed.budgets.iter().filter(|budget| Some(*budget) != managed);
+        if others.any(|other| budget::selects(other, &cluster.pod_labels)) {
+            self.delete_managed(managed);
+            return None;
+        }
+        self.ensure(&observed.budgets, budget::desired_budget(&observed.namespace, cluster))
+    }
+
+    /// Plans the job backup's Secret and `RoleBinding`. The `RoleBinding` is deleted when no ServiceAccount needs it.
+    ///
+    /// The Secret has no owner and is never deleted, because the backup must survive the loss of everything else.
+    fn ensure_backup_access(&mut self, observed: &World) {
+        let subjects = jobs::readers(observed);
+        if subjects.is_empty() {
+            self.delete_managed(find_by_name(&observed.role_bindings, object::JOBS));
+        } else {
+            self.ensure(&observed.role_bindings, install::binding(object::JOBS, &observed.namespace, subjects));
+            self.backup_secret = Some(install::jobs_secret(&observed.namespace));
+        }
     }
 }
 
-impl Plan {
-    /// Applies an object unless somebody else's has its name, or it is as it is to be. Gives back what it is called where there was
-    /// none.
-    fn keep(&mut self, world: &World, mut wanted: Value) -> Option<String> {
-        let (kind, name) = (wanted["kind"].as_str()?, wanted["metadata"]["name"].as_str()?);
-        let present = world.find(kind, name);
-        let made = present.is_none().then(|| format!("{kind} {name}"));
-        if present.is_some_and(|present| !is_ours(present)) {
-            return None;
-        }
-        wanted["metadata"]["labels"][label::MANAGED_BY] = object::CONTROLLER.into();
-        if present.is_none_or(|present| !holds(present, &wanted)) {
-            self.apply.push(wanted);
-        }
-        made
-    }
-
-    /// The Service that gives the servers their names. Somebody's own is left alone; the wrappers also look at addresses.
-    fn names(&mut self, world: &World, cluster: &Cluster) -> Option<String> {
-        let theirs = world.find("Service", &cluster.service).filter(|service| !is_ours(service));
-        let Some(theirs) = theirs else { return self.keep(world, services::peers(&world.namespace, cluster)) };
-        let faults = services::faults(theirs, cluster).join("; ");
-        if !faults.is_empty() {
-            let note = format!("Service {}, which is to give the servers their names: {faults}", cluster.service);
-            self.say.push(Remark::of(&cluster.regarding, true, "ServiceCannotWork", note));
-        }
-        None
-    }
-
-    /// The right to the copies of jobs, for as long as somebody needs it. The Secret has no owner, and is never deleted: it is for
-    /// the day on which all else is gone.
-    fn jobs(&mut self, world: &World) {
-        let readers = jobs::readers(world);
-        if readers.is_empty() {
-            self.delete.extend(world.find("RoleBinding", object::JOBS).filter(|binding| is_ours(binding)).cloned());
-        } else {
-            self.keep(world, install::binding(object::JOBS, &world.namespace, readers));
-            self.secret = Some(install::jobs_secret(&world.namespace));
-        }
-    }
-
-    /// The budget, unless somebody's own is about the same pods.
-    fn budget(&mut self, world: &World, cluster: &Cluster) -> Option<String> {
-        let ours = world.find("PodDisruptionBudget", &cluster.name).filter(|budget| is_ours(budget));
-        let others =
-            world.there.iter().filter(|object| object["kind"] == "PodDisruptionBudget" && Some(*object) != ours);
-        if others.filter(|other| budget::selects(other, &cluster.labels)).count() == 0 {
-            return self.keep(world, budget::budget(&world.namespace, cluster));
-        }
-        self.delete.extend(ours.cloned());
-        None
-    }
+/// Serializes a Kubernetes object, including its `apiVersion` and `kind`. This cannot fail for `k8s_openapi` types.
+fn to_json(object: &impl Serialize) -> Value {
+    serde_json::to_value(object).unwrap_or_default()
 }
 
 #[cfg(test)]

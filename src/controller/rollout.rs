@@ -1,8 +1,11 @@
-//! `rollout: leader-last`: which server of a set is replaced next, or for what that has to wait. Pure.
+//! Chooses the next step of a leader-last rollout (`dkron-ha.io/rollout: leader-last`). Does no I/O.
 //!
-//! What decides is read anew each time and stands in Kubernetes: the set, and its pods with their readiness, revision and leader
-//! label. So whichever replica goes on, goes on where the last one ended, and a template that changes in between, a leader that
-//! moves or replicas that change need no care of their own.
+//! Kubernetes replaces a StatefulSet's pods from the highest ordinal down, which can move Raft leadership several
+//! times. A leader-last StatefulSet has the `OnDelete` update strategy instead. The controller deletes its followers
+//! one at a time and its leader last, so that leadership moves once.
+//!
+//! Each decision uses only the StatefulSet and its pods' readiness, revision and leader label. Nothing is remembered
+//! between steps, so a controller restart, another template change, a new leader or scaling needs no special handling.
 
 mod server;
 
@@ -12,245 +15,286 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 
 use self::server::Server;
-use super::world::name;
-use crate::common::config::options::Rollout as By;
+use super::world::name_of;
+use crate::common::config::options::Rollout;
 use crate::common::names::{annotation, label};
 
-/// A server counts once it has been ready for so long, or for the set's `minReadySeconds` if that is longer: raft may still be
-/// bringing it what it missed.
-pub const SETTLED: SignedDuration = SignedDuration::from_secs(5);
+/// How long every server must have been ready before a healthy one is replaced, so that Raft has time to replicate the
+/// log entries that a server missed. The StatefulSet's `minReadySeconds` applies if it is longer.
+pub const SETTLE_DELAY: SignedDuration = SignedDuration::from_secs(5);
 
-/// A server that has not been ready for so long does not get there by itself.
-pub const STUCK: SignedDuration = SignedDuration::from_mins(5);
+/// After being unready for this long, a server is not expected to recover by itself.
+pub const STUCK_TIMEOUT: SignedDuration = SignedDuration::from_mins(5);
 
-/// What the status says in the end.
-const DONE: &str = "done";
+/// The `step` in the status annotation of a finished rollout.
+const STEP_DONE: &str = "done";
 
-/// How far the servers of a set are, and what is next.
+/// The progress of a StatefulSet's rollout, and its next step.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Rollout {
-    /// The revision that all are to have, by its name in Kubernetes.
+pub struct RolloutState {
+    /// The target revision, from the StatefulSet's `status.updateRevision`.
     pub revision: String,
-    /// How many have it.
+    /// The number of servers with the target revision.
     pub updated: usize,
-    /// How many have another.
+    /// The number of servers with another revision.
     pub outdated: usize,
-    /// How many servers the set is to have.
-    pub servers: usize,
-    /// What is next.
+    /// The desired number of servers.
+    pub replicas: usize,
     pub step: Step,
 }
 
-/// What is next.
+/// The next step of a rollout. The strings tell the user what the rollout is waiting for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// All servers have the revision, and are ready.
+    /// All servers have the target revision and are ready.
     Done,
-    /// This server is to go, and to come back with the new template.
-    Replace(Replace),
-    /// Nothing, until this is over. It is expected to be, soon.
+    /// Delete a pod, so that the StatefulSet recreates it from the new template.
+    Replace(Replacement),
+    /// Wait for a change that is expected soon.
     Wait(String),
-    /// The same, by time alone: nobody tells when it is.
+    /// Wait for time to pass. No watch event marks the end of this wait.
     Settle(String),
-    /// Nothing, until this is over; somebody may have to see to it.
+    /// Wait for a problem to go away, which may need an operator.
     Pause(String),
 }
 
-/// A pod to delete, only if it is still what was seen.
+/// A pod to delete, provided that its UID and `resourceVersion` have not changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Replace {
-    /// Its name.
+pub struct Replacement {
+    /// The pod's name.
     pub pod: String,
-    /// Its uid.
     pub uid: String,
-    /// Its `resourceVersion`.
-    pub version: String,
-    /// It is the leader, and so the last.
-    pub leads: bool,
+    pub resource_version: String,
+    /// Whether the pod has the leader label.
+    pub is_leader: bool,
 }
 
-/// Whether the controller replaces the servers of this set: its template says so, or says nothing where that is the default, and the
-/// StatefulSet pass has kept Kubernetes' own controller from it.
-pub fn is_leader_last(set: &StatefulSet, default: Option<By>) -> bool {
+/// Whether the controller replaces the pods of this StatefulSet.
+///
+/// The pods must be servers, and the template's annotation, or else `default_rollout`, must ask for leader-last. The
+/// webhook must also have set the update strategy to `OnDelete`, or Kubernetes would replace the pods too.
+pub fn is_leader_last(set: &StatefulSet, default_rollout: Option<Rollout>) -> bool {
     let Some(spec) = &set.spec else { return false };
     let meta = spec.template.metadata.as_ref();
-    let serves = meta.and_then(|meta| meta.labels.as_ref()).is_some_and(|labels| labels.contains_key(label::SERVER_OF));
-    let said = meta.and_then(|meta| meta.annotations.as_ref()).and_then(|all| all.get(annotation::ROLLOUT));
-    let wanted = said.map_or(default == Some(By::LeaderLast), |said| said == "leader-last");
-    let strategy = spec.update_strategy.as_ref().and_then(|strategy| strategy.type_.as_deref());
-    serves && wanted && strategy == Some("OnDelete")
-}
-
-/// How far a set is. `pods` are all of its pods, also those that are not injected; `None` where there is nothing to roll.
-pub fn rollout(set: &StatefulSet, pods: &[Pod], now: Timestamp) -> Option<Rollout> {
-    let (spec, status) = (set.spec.as_ref()?, set.status.as_ref()?);
-    let revision = status.update_revision.clone().filter(|_| set.metadata.deletion_timestamp.is_none())?;
-    let start = spec.ordinals.as_ref().map_or(0, |ordinals| i64::from(ordinals.start.unwrap_or(0)));
-    let ordinals = start..start + i64::from(spec.replicas.unwrap_or(1));
-    let all = pods.iter().filter_map(|pod| Server::of(pod, set, &revision));
-    let (mut wanted, surplus): (Vec<_>, Vec<_>) = all.partition(|server| ordinals.contains(&server.ordinal));
-    wanted.sort_by_key(|server| server.ordinal);
-    let updated = wanted.iter().filter(|server| server.is_new).count();
-    let outdated = wanted.len() - updated;
-    let replicas = usize::try_from(ordinals.end - ordinals.start).unwrap_or(0);
-    let missing = ordinals.clone().find(|ordinal| wanted.iter().all(|server| server.ordinal != *ordinal));
-    let step = if status.observed_generation < set.metadata.generation {
-        Step::Wait("Kubernetes has yet to see the new template".into())
-    } else {
-        let missing = missing.map(|ordinal| format!("{}-{ordinal}", name(&set.metadata)));
-        let settled = SETTLED.max(SignedDuration::from_secs(spec.min_ready_seconds.unwrap_or(0).into()));
-        let waits_in_order = missing.is_some() && spec.pod_management_policy.as_deref() != Some("Parallel");
-        Servers { wanted: &wanted, missing, waits_in_order, replicas, surplus: &surplus, settled, now }.step()
+    let labels = meta.and_then(|meta| meta.labels.as_ref());
+    let runs_servers = labels.is_some_and(|labels| labels.contains_key(label::SERVER_OF));
+    let wants_leader_last = match meta.and_then(|meta| meta.annotations.as_ref()?.get(annotation::ROLLOUT)) {
+        Some(value) => value == "leader-last",
+        None => default_rollout == Some(Rollout::LeaderLast),
     };
-    Some(Rollout { revision, updated, outdated, servers: replicas, step })
+    let strategy = spec.update_strategy.as_ref().and_then(|strategy| strategy.type_.as_deref());
+    runs_servers && wants_leader_last && strategy == Some("OnDelete")
 }
 
-/// The servers of a set.
+/// Works out the state of a StatefulSet's rollout. `pods` must include its uninjected pods.
+///
+/// Returns `None` if the StatefulSet is being deleted or has no revision yet.
+pub fn evaluate(set: &StatefulSet, pods: &[Pod], now: Timestamp) -> Option<RolloutState> {
+    let spec = set.spec.as_ref()?;
+    let status = set.status.as_ref()?;
+    if set.metadata.deletion_timestamp.is_some() {
+        return None;
+    }
+    let revision = status.update_revision.clone()?;
+
+    let first_ordinal = spec.ordinals.as_ref().map_or(0, |ordinals| i64::from(ordinals.start.unwrap_or(0)));
+    let ordinals = first_ordinal..first_ordinal + i64::from(spec.replicas.unwrap_or(1));
+    let replicas = usize::try_from(ordinals.end - ordinals.start).unwrap_or(0);
+    let (mut members, surplus): (Vec<_>, Vec<_>) = pods
+        .iter()
+        .filter_map(|pod| Server::from_pod(pod, set, &revision))
+        .partition(|server| ordinals.contains(&server.ordinal));
+    members.sort_by_key(|server| server.ordinal);
+    let updated = members.iter().filter(|server| server.is_updated).count();
+    let outdated = members.len() - updated;
+
+    let step = if status.observed_generation < set.metadata.generation {
+        Step::Wait("the StatefulSet controller has not seen the latest change yet".into())
+    } else {
+        let missing_ordinal = ordinals.clone().find(|ordinal| members.iter().all(|server| server.ordinal != *ordinal));
+        let is_ordered = spec.pod_management_policy.as_deref() != Some("Parallel");
+        let min_ready = SignedDuration::from_secs(spec.min_ready_seconds.unwrap_or(0).into());
+        let servers = Servers {
+            members: &members,
+            surplus: &surplus,
+            first_missing: missing_ordinal.map(|ordinal| format!("{}-{ordinal}", name_of(&set.metadata))),
+            creation_needs_readiness: missing_ordinal.is_some() && is_ordered,
+            replicas,
+            settle_delay: SETTLE_DELAY.max(min_ready),
+            now,
+        };
+        servers.next_step()
+    };
+    Some(RolloutState { revision, updated, outdated, replicas, step })
+}
+
+/// The servers of one StatefulSet.
 struct Servers<'s> {
-    /// Those that there are to be, by ordinal.
-    wanted: &'s [Server<'s>],
-    /// The first of them that has no pod.
-    missing: Option<String>,
-    /// It comes only when those before it are ready.
-    waits_in_order: bool,
-    replicas: usize,
-    /// Those beyond.
+    /// The servers within the StatefulSet's range of ordinals, sorted by ordinal.
+    members: &'s [Server<'s>],
+    /// The servers outside the StatefulSet's range of ordinals, which Kubernetes will remove.
     surplus: &'s [Server<'s>],
-    settled: SignedDuration,
+    /// The name of the first pod that should exist and does not.
+    first_missing: Option<String>,
+    /// Whether a pod is missing that Kubernetes only creates once all lower ordinals are ready (`OrderedReady`).
+    creation_needs_readiness: bool,
+    replicas: usize,
+    settle_delay: SignedDuration,
     now: Timestamp,
 }
 
 impl<'s> Servers<'s> {
-    fn step(&self) -> Step {
-        // As long as one is away, whoever sent it, no other one goes.
-        if let Some(leaving) = self.wanted.iter().find(|server| server.is_leaving()) {
-            return Step::Wait(format!("{} is stopping", leaving.name()));
+    /// Chooses the next step. The first rule that applies wins.
+    fn next_step(&self) -> Step {
+        // Never delete a server while another is terminating, whatever caused that.
+        if let Some(server) = self.members.iter().find(|server| server.is_terminating()) {
+            return Step::Wait(format!("{} is terminating", server.name()));
         }
-        let missing = self.missing.as_ref().map(|missing| Step::Wait(format!("{missing} has no pod yet")));
-        if self.old().next().is_none() {
-            return missing.or_else(|| self.unready_new()).unwrap_or(Step::Done);
+        let wait_for_missing = self.first_missing.as_ref().map(|name| Step::Wait(format!("{name} does not exist yet")));
+        if self.outdated().next().is_none() {
+            return wait_for_missing.or_else(|| self.wait_for_updated()).unwrap_or(Step::Done);
         }
-        let hopeless = self.old().filter(|server| self.is_hopeless(server));
-        if let Some(hopeless) = hopeless.min_by_key(|server| (server.leads(), server.ordinal)) {
-            return replace(hopeless);
+
+        let followers_first = |server: &&Server<'_>| (server.is_leader(), server.ordinal);
+        let expendable = self.outdated().filter(|server| self.is_expendable(server));
+        if let Some(server) = expendable.min_by_key(followers_first) {
+            return replace(server);
         }
-        let broken = self.old().filter(|server| !server.is_ready());
-        let broken = broken.min_by_key(|server| (server.leads(), server.ordinal)).map(|broken| self.broken(broken));
-        if let Some(missing) = missing {
-            let unblocks = |step: &Step| self.waits_in_order && matches!(step, Step::Replace(_));
-            return broken.filter(unblocks).unwrap_or(missing);
+        let unready = self.outdated().filter(|server| !server.is_ready()).min_by_key(followers_first);
+        let step_for_unready = unready.map(|server| self.step_for_unready(server));
+        if let Some(wait) = wait_for_missing {
+            // With `OrderedReady`, the missing pod may never be created until the unready server is replaced.
+            let unblocks_creation = |step: &Step| self.creation_needs_readiness && matches!(step, Step::Replace(_));
+            return step_for_unready.filter(unblocks_creation).unwrap_or(wait);
         }
-        if let Some(surplus) = self.surplus.first() {
-            return Step::Wait(format!("{} is to go, since there are fewer replicas", surplus.name()));
+        if let Some(server) = self.surplus.first() {
+            return Step::Wait(format!("the scale-down has not removed {} yet", server.name()));
         }
-        if let Some(awaited) = self.unready_new() {
-            return awaited;
+        if let Some(wait) = self.wait_for_updated() {
+            return wait;
         }
-        if let Some(broken) = broken {
-            return broken;
+        if let Some(step) = step_for_unready {
+            return step;
         }
-        if let Some(fresh) = self.wanted.iter().find(|server| server.lasted(self.now) < self.settled) {
-            return Step::Settle(format!("{} has only just become ready", fresh.name()));
+        if let Some(server) = self.members.iter().find(|server| server.readiness_age(self.now) < self.settle_delay) {
+            return Step::Settle(format!("{} has only just become ready", server.name()));
         }
-        self.healthy()
+        self.step_when_all_ready()
     }
 
-    fn old(&self) -> impl Iterator<Item = &'s Server<'s>> {
-        self.wanted.iter().filter(|server| !server.is_new)
+    fn outdated(&self) -> impl Iterator<Item = &'s Server<'s>> {
+        self.members.iter().filter(|server| !server.is_updated)
     }
 
-    /// Nobody can be worse off without it: it has never run; or no cluster lives that it could be a voter of, though its pod is not ready.
-    /// After a template that never worked, and one that mends it, there is no quorum to be waited for without this.
-    fn is_hopeless(&self, server: &Server<'_>) -> bool {
-        let lives = self.wanted.iter().any(Server::knows_a_leader);
-        // Here one may be ready without a leader, so that the others come to exist.
-        let lives = lives && (!self.waits_in_order || self.wanted.iter().any(Server::leads));
-        (!server.is_ready() && !server.has_begun()) || (!lives && server.is_stuck(self.now))
+    /// Whether a server can be replaced without checking quorum. That is so if it has never started, or if it is stuck
+    /// and there is no working cluster in which it could still be a voter.
+    ///
+    /// Without this rule, the fix for a template that never worked would wait for a quorum that cannot form.
+    fn is_expendable(&self, server: &Server<'_>) -> bool {
+        let has_never_started = !server.is_ready() && !server.has_started();
+        has_never_started || (!self.is_cluster_working() && server.is_stuck_and_safe_to_delete(self.now))
     }
 
-    /// One of the new revision that is not ready is awaited.
-    fn unready_new(&self) -> Option<Step> {
-        let awaited = self.wanted.iter().find(|server| server.is_new && !server.is_ready())?;
-        let name = awaited.name();
-        Some(if awaited.lasted(self.now) < STUCK {
+    fn is_cluster_working(&self) -> bool {
+        // While `OrderedReady` holds back a pod, a wrapper may report ready without a leader, so that the pod is
+        // created. Readiness then proves nothing, and a pod must also have the leader label.
+        let can_trust_readiness = !self.creation_needs_readiness || self.members.iter().any(Server::is_leader);
+        self.members.iter().any(Server::knows_a_leader) && can_trust_readiness
+    }
+
+    /// Waits for the first updated server that is not ready, if there is one.
+    fn wait_for_updated(&self) -> Option<Step> {
+        let server = self.members.iter().find(|server| server.is_updated && !server.is_ready())?;
+        let name = server.name();
+        Some(if server.readiness_age(self.now) < STUCK_TIMEOUT {
             Step::Wait(format!("{name} is not ready yet"))
         } else {
-            Step::Pause(format!("{name} has the new revision, and has not been ready for 5 minutes"))
+            Step::Pause(format!("{name} is updated but has not been ready for 5 minutes; check its Events and logs"))
         })
     }
 
-    /// An old one that is not ready goes first, where the others are a cluster without it.
-    fn broken(&self, broken: &Server<'_>) -> Step {
-        let (of, ready) = (self.replicas, self.wanted.iter().filter(|server| server.is_ready()).count());
-        // With one or two servers there is no quorum without one of them.
-        let needed = (of / 2 + 1).min(of - 1);
-        let name = broken.name();
-        if ready < needed {
-            return Step::Pause(format!("a quorum is at risk: {ready} of {of} servers are ready, and {name} is not"));
+    /// Replaces an outdated server that is not ready, provided that the ready servers are a quorum without it.
+    fn step_for_unready(&self, server: &Server<'_>) -> Step {
+        let replicas = self.replicas;
+        let ready = self.members.iter().filter(|member| member.is_ready()).count();
+        // With one or two servers, the others are never a majority. It is then enough that all of them are ready.
+        let required = (replicas / 2 + 1).min(replicas - 1);
+        let name = server.name();
+        if ready < required {
+            return Step::Pause(format!(
+                "quorum is at risk: {ready} of {replicas} servers are ready; check why {name} is not"
+            ));
         }
-        if broken.leads() && broken.lasted(self.now) < STUCK {
-            return Step::Wait(format!("{name} is labelled as the leader and is not ready"));
+        if server.is_leader() && server.readiness_age(self.now) < STUCK_TIMEOUT {
+            return Step::Wait(format!("{name} has the leader label but is not ready"));
         }
-        replace(broken)
+        replace(server)
     }
 
-    /// All are there and ready: the followers one after another, from the highest down, and the leader when it is the only one left.
-    fn healthy(&self) -> Step {
-        let follower = self.old().filter(|server| !server.leads()).last();
-        let leaders: Vec<_> = self.wanted.iter().filter(|server| server.leads()).collect();
-        match (&leaders[..], follower) {
+    /// Replaces the outdated follower with the highest ordinal, or the leader if it is the last outdated server.
+    fn step_when_all_ready(&self) -> Step {
+        let next_follower = self.outdated().filter(|server| !server.is_leader()).last();
+        let leaders: Vec<_> = self.members.iter().filter(|server| server.is_leader()).collect();
+        match (&leaders[..], next_follower) {
             ([_], Some(follower)) => replace(follower),
             ([leader], None) => replace(leader),
-            ([], Some(only)) if self.wanted.len() == 1 || !self.have_a_leader() => replace(only),
-            ([], _) if self.wanted.iter().any(|server| server.lasted(self.now) < STUCK) => {
-                Step::Wait("no pod is labelled as the leader".into())
+            ([], Some(server)) if self.members.len() == 1 || !self.expects_leader_label() => replace(server),
+            ([], _) if self.members.iter().any(|server| server.readiness_age(self.now) < STUCK_TIMEOUT) => {
+                Step::Wait("no pod has the leader label".into())
             }
-            ([], _) => Step::Pause("no pod is labelled as the leader, and all have been ready for 5 minutes".into()),
+            ([], _) => Step::Pause(
+                "all servers have been ready for 5 minutes, but no pod has the leader label; run dkron-ha status"
+                    .into(),
+            ),
             (several, _) => {
                 let names: Vec<_> = several.iter().map(|server| server.name()).collect();
-                Step::Wait(format!("several pods are labelled as the leader: {}", names.join(", ")))
+                Step::Wait(format!("several pods have the leader label: {}", names.join(", ")))
             }
         }
     }
 
-    /// Whether one of them is to be labelled. A pod without a label updater never is, and where no server has ever known a leader,
-    /// there is none.
-    fn have_a_leader(&self) -> bool {
-        self.wanted.iter().all(Server::is_injected) && self.wanted.iter().any(Server::has_formed)
+    /// Whether one of the pods should have the leader label. That is not so if the leader may be an uninjected pod,
+    /// which has no sidecar to set the label, or if no server has ever known a leader.
+    fn expects_leader_label(&self) -> bool {
+        self.members.iter().all(Server::is_injected) && self.members.iter().any(Server::has_seen_leader)
     }
 }
 
 fn replace(server: &Server<'_>) -> Step {
-    Step::Replace(Replace {
+    Step::Replace(Replacement {
         pod: server.name().to_owned(),
         uid: server.uid().to_owned(),
-        version: server.version().to_owned(),
-        leads: server.leads(),
+        resource_version: server.resource_version().to_owned(),
+        is_leader: server.is_leader(),
     })
 }
 
-impl Rollout {
-    /// Whether it goes on, or came to its end since somebody was told so. Where all have the revision, and that was told, a pod that
-    /// starts anew for another reason is no rollout.
-    pub fn is_under_way(&self, told: Option<&str>) -> bool {
-        let told = told.map(|text| serde_json::from_str::<Value>(text).unwrap_or_default());
-        self.outdated > 0 || told.is_some_and(|told| told["step"] != DONE || told["revision"] != self.revision)
+impl RolloutState {
+    /// Whether there is a rollout to advance or report, given the current value of the status annotation.
+    ///
+    /// A rollout is in progress while a server is outdated, and then until the annotation reports this revision as
+    /// done. A pod that restarts after that does not start a new rollout.
+    pub fn is_in_progress(&self, current_status: Option<&str>) -> bool {
+        let reported = current_status.map(|text| serde_json::from_str::<Value>(text).unwrap_or_default());
+        let is_report_pending =
+            reported.is_some_and(|reported| reported["step"] != STEP_DONE || reported["revision"] != self.revision);
+        self.outdated > 0 || is_report_pending
     }
 
-    /// The value of the annotation `dkron-ha.io/rollout-status`.
-    pub fn status(&self) -> String {
+    /// The value for the annotation `dkron-ha.io/rollout-status`.
+    pub fn status_annotation(&self) -> String {
         let (step, note) = match &self.step {
-            Step::Done => (DONE, "all servers have the revision"),
-            Step::Replace(replace) => ("replacing", &*replace.pod),
-            Step::Wait(note) | Step::Settle(note) => ("waiting", &**note),
-            Step::Pause(note) => ("paused", &**note),
+            Step::Done => (STEP_DONE, "all servers are updated"),
+            Step::Replace(replacement) => ("replacing", replacement.pod.as_str()),
+            Step::Wait(note) | Step::Settle(note) => ("waiting", note.as_str()),
+            Step::Pause(note) => ("paused", note.as_str()),
         };
-        let Self { revision, updated, servers, .. } = self;
-        json!({ "revision": revision, "step": step, "updated": updated, "servers": servers, "note": note }).to_string()
+        let Self { revision, updated, replicas, .. } = self;
+        json!({ "revision": revision, "step": step, "updated": updated, "servers": replicas, "note": note }).to_string()
     }
 }
 
 #[cfg(test)]
-mod played;
+mod simulation;
 #[cfg(test)]
 mod tests;

@@ -1,4 +1,4 @@
-//! When a namespace is looked at: whenever something in it has changed that matters here, and from time to time.
+//! The controller's main loop. It reconciles a namespace whenever a watched object in it changes, and periodically.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -12,10 +12,10 @@ use k8s_openapi::api::rbac::v1::RoleBinding;
 use kube::core::PartialObjectMeta;
 use kube::runtime::controller::Action;
 use kube::runtime::reflector::ObjectRef;
-use kube::runtime::{Controller as Watches, watcher};
+use kube::runtime::watcher;
 use kube::{Api, Client, ResourceExt as _};
 
-use super::act::Actor;
+use super::act::Executor;
 use super::plan::plan;
 use super::unstamped::why_plain;
 use super::{lease, read};
@@ -24,110 +24,118 @@ use crate::common::k8s::watch;
 use crate::common::names::{EXCLUDED_NAMESPACES, label, object};
 use crate::injection::{Engine, NoClusters};
 
-/// A namespace is looked at again after this, whatever was missed: somebody else's Service is not watched.
-const AGAIN: Duration = Duration::from_secs(120);
+/// The longest time between two reconciles of a namespace. This catches changes to objects that are not watched, such
+/// as a user's own Service.
+const RESYNC_INTERVAL: Duration = Duration::from_secs(120);
 
-/// Where time alone changes what is to be done.
-const SOON: Duration = Duration::from_secs(2);
+/// The time between two reconciles while a plan only waits for time to pass, which triggers no watch event.
+const FAST_REQUEUE_DELAY: Duration = Duration::from_secs(2);
 
-/// After something failed.
-const AFTER_ERROR: Duration = Duration::from_secs(5);
+const ERROR_REQUEUE_DELAY: Duration = Duration::from_secs(5);
 
-/// What the controller is told.
+type NamespaceMeta = PartialObjectMeta<Namespace>;
+
+/// The configuration of the controller.
 #[derive(Clone, Debug)]
 pub struct Controller {
-    /// Namespace of the webhook itself: of its lease, and never looked at.
+    /// The namespace that dkron-ha is installed in. It contains the Lease, and is never reconciled.
     pub namespace: String,
-    /// Name of this replica.
+    /// The unique name of this replica, used as the Lease's holder identity and in Events.
     pub own: String,
-    /// What the webhook injects, and who replaces pods where nobody says so.
+    /// The webhook's injection settings, which include the default rollout strategy.
     pub settings: Settings,
 }
 
-/// Watches, and acts while this replica holds the lease, until `over` completes; then gives the lease back.
-pub async fn run(client: Client, controller: Controller, over: impl Future<Output = ()>) {
-    let acting = lease::while_held(client.clone(), &controller.namespace, &controller.own, || {
-        follow(client.clone(), controller.clone())
+/// Runs the controller whenever this replica holds the Lease. When `shutdown` completes, releases the Lease and
+/// returns.
+pub async fn run(client: Client, config: Controller, shutdown: impl Future<Output = ()>) {
+    let controller = lease::run_while_held(client.clone(), &config.namespace, &config.own, || {
+        watch_and_reconcile(client.clone(), config.clone())
     });
     tokio::select! {
-        () = over => {}
-        () = acting => {}
+        () = shutdown => {}
+        () = controller => {}
     }
-    lease::give_back(client, &controller.namespace, &controller.own).await;
+    lease::release(client, &config.namespace, &config.own).await;
 }
 
+/// The state that all reconciles share. It is created again each time this replica acquires the Lease.
 struct Context {
     client: Client,
-    actor: Actor,
-    controller: Controller,
+    executor: Executor,
+    config: Controller,
     engine: Engine,
-    /// Namespaces in which there was ever something that is ours, since this look began. All others cost nothing.
-    inhabited: Mutex<BTreeSet<String>>,
+    /// The namespaces in which a watch has seen an injected or managed object. These are reconciled even if they are
+    /// not opted in. Any other namespace that is not opted in is skipped without an API request.
+    tracked_namespaces: Mutex<BTreeSet<String>>,
 }
 
 impl Context {
-    fn note(&self, namespace: Option<String>) -> Option<ObjectRef<PartialObjectMeta<Namespace>>> {
+    /// Records the namespace of a watched object, and returns it as the object to reconcile.
+    fn track(&self, namespace: Option<String>) -> Option<ObjectRef<NamespaceMeta>> {
         let namespace = namespace?;
-        let found = ObjectRef::new(&namespace);
-        self.inhabited.lock().unwrap_or_else(PoisonError::into_inner).insert(namespace);
-        Some(found)
+        let reference = ObjectRef::new(&namespace);
+        self.tracked_namespaces.lock().unwrap_or_else(PoisonError::into_inner).insert(namespace);
+        Some(reference)
     }
 
-    fn is_inhabited(&self, namespace: &str) -> bool {
-        self.inhabited.lock().unwrap_or_else(PoisonError::into_inner).contains(namespace)
+    fn is_tracked(&self, namespace: &str) -> bool {
+        self.tracked_namespaces.lock().unwrap_or_else(PoisonError::into_inner).contains(namespace)
     }
 }
 
-async fn follow(client: Client, controller: Controller) {
-    let actor = Actor::new(client.clone(), &controller.own);
-    let engine = Engine::new(controller.settings.clone(), Box::new(NoClusters));
-    let context = Arc::new(Context { client: client.clone(), actor, controller, engine, inhabited: Mutex::default() });
-    let noting = || {
-        let context = Arc::clone(&context);
-        move |namespace| context.note(namespace)
-    };
+async fn watch_and_reconcile(client: Client, config: Controller) {
+    let executor = Executor::new(client.clone(), &config.own);
+    let engine = Engine::new(config.settings.clone(), Box::new(NoClusters));
+    let context =
+        Arc::new(Context { client: client.clone(), executor, config, engine, tracked_namespaces: Mutex::default() });
     let injected = watcher::Config::default().labels(&format!("{}=true", label::INJECTED));
-    let ours = watcher::Config::default().labels(&format!("{}={}", label::MANAGED_BY, object::CONTROLLER));
-    macro_rules! watched {
-        ($watches:expr, $kind:ty, $config:expr) => {{
-            let note = noting();
-            $watches.watches(Api::<PartialObjectMeta<$kind>>::all(client.clone()), $config.clone(), move |one| {
-                note(one.namespace())
-            })
+    let managed = watcher::Config::default().labels(&format!("{}={}", label::MANAGED_BY, object::CONTROLLER));
+
+    // Watches the metadata of one kind of object, and reconciles the namespace of each object that changes.
+    macro_rules! add_watch {
+        ($controller:expr, $kind:ty, $selector:expr) => {{
+            let context = Arc::clone(&context);
+            let api = Api::<PartialObjectMeta<$kind>>::all(client.clone());
+            $controller.watches(api, $selector.clone(), move |object| context.track(object.namespace()))
         }};
     }
-    let mut watches =
-        Watches::new(Api::<PartialObjectMeta<Namespace>>::all(client.clone()), watcher::Config::default());
-    watches = watched!(watches, StatefulSet, injected);
-    watches = watched!(watches, Pod, injected);
-    watches = watched!(watches, ServiceAccount, ours);
-    watches = watched!(watches, RoleBinding, ours);
-    watches = watched!(watches, Service, ours);
-    watches = watched!(watches, PodDisruptionBudget, ours);
-    watches
+    let namespaces = Api::<NamespaceMeta>::all(client.clone());
+    let mut controller = kube::runtime::Controller::new(namespaces, watcher::Config::default());
+    controller = add_watch!(controller, StatefulSet, injected);
+    controller = add_watch!(controller, Pod, injected);
+    controller = add_watch!(controller, ServiceAccount, managed);
+    controller = add_watch!(controller, RoleBinding, managed);
+    controller = add_watch!(controller, Service, managed);
+    controller = add_watch!(controller, PodDisruptionBudget, managed);
+    controller
         .trigger_backoff(watch::pauses())
-        .run(look, |_, _, _| Action::requeue(AFTER_ERROR), context)
-        .for_each(|outcome| async move {
-            if let Err(error) = outcome {
-                tracing::debug!(%error, "a namespace could not be read");
+        .run(reconcile, error_policy, context)
+        .for_each(|result| async move {
+            if let Err(error) = result {
+                tracing::debug!(%error, "a reconcile or watch failed; retrying");
             }
         })
         .await;
 }
 
-/// Reads a namespace and does what is to be done.
-async fn look(namespace: Arc<PartialObjectMeta<Namespace>>, context: Arc<Context>) -> Result<Action, kube::Error> {
+/// Reads one namespace, plans the changes that it needs, and makes them.
+async fn reconcile(namespace: Arc<NamespaceMeta>, context: Arc<Context>) -> Result<Action, kube::Error> {
     let name = namespace.name_any();
     let opted_in = namespace.labels().get(label::INJECTION).is_some_and(|value| value == label::INJECTION_ENABLED);
-    let excluded = EXCLUDED_NAMESPACES.contains(&&*name) || name == context.controller.namespace;
-    let leaving = namespace.metadata.deletion_timestamp.is_some();
-    if excluded || leaving || !(opted_in || context.is_inhabited(&name)) {
+    let is_excluded = EXCLUDED_NAMESPACES.contains(&&*name) || name == context.config.namespace;
+    let is_terminating = namespace.metadata.deletion_timestamp.is_some();
+    if is_excluded || is_terminating || !(opted_in || context.is_tracked(&name)) {
         return Ok(Action::await_change());
     }
-    let why_plain = |set: &StatefulSet| why_plain(&context.engine, &name, set);
-    let default = context.controller.settings.options.rollout;
-    let world = read::world(&context.client, &name, opted_in, default, why_plain).await?;
-    let plan = plan(&world);
-    context.actor.carry_out(&name, &plan).await?;
-    Ok(Action::requeue(if plan.soon { SOON } else { AGAIN }))
+    let explain = |set: &StatefulSet| why_plain(&context.engine, &name, set);
+    let default_rollout = context.config.settings.options.rollout;
+    let observed = read::observe(&context.client, &name, opted_in, default_rollout, explain).await?;
+    let plan = plan(&observed);
+    context.executor.execute(&name, &plan).await?;
+    Ok(Action::requeue(if plan.requeue_soon { FAST_REQUEUE_DELAY } else { RESYNC_INTERVAL }))
+}
+
+fn error_policy(_namespace: Arc<NamespaceMeta>, _error: &kube::Error, _context: Arc<Context>) -> Action {
+    Action::requeue(ERROR_REQUEUE_DELAY)
 }

@@ -1,18 +1,19 @@
-//! The Services of a cluster, and what is wrong with one that somebody else made. Pure.
+//! Builds the two Services of a cluster, and checks a user's own headless Service. Does no I/O.
 
 use serde_json::{Value, json};
 
 use super::cluster::Cluster;
 use crate::common::names::{label, port};
 
-/// Name of the Service that leads to the leader.
+/// The name of the Service that routes to a cluster's Raft leader.
 pub fn leader_name(cluster: &str) -> String {
     format!("{cluster}-leader")
 }
 
-/// Gives the servers their names, also while they are not ready: they have to find each other before.
-pub fn peers(namespace: &str, cluster: &Cluster) -> Value {
-    let mut service = cluster.object("v1", "Service", namespace, &cluster.service);
+/// The headless Service that gives each server a DNS name. It includes servers that are not ready, because servers must
+/// find each other before they can become ready.
+pub fn headless_service(namespace: &str, cluster: &Cluster) -> Value {
+    let mut service = cluster.new_object("v1", "Service", namespace, &cluster.service);
     service["spec"] = json!({
         "clusterIP": "None",
         "publishNotReadyAddresses": true,
@@ -22,10 +23,12 @@ pub fn peers(namespace: &str, cluster: &Cluster) -> Value {
     service
 }
 
-/// Leads people and programs to the leader, whoever that is. The label alone says who: Kubernetes calls every pod of a node "not ready" whose
-/// kubelet has been silent for 50 s, as after an outage of the API server, while dkron goes on.
-pub fn leader(namespace: &str, cluster: &Cluster) -> Value {
-    let mut service = cluster.object("v1", "Service", namespace, &leader_name(&cluster.name));
+/// The Service that routes to the current Raft leader.
+///
+/// It relies on the leader label alone and ignores readiness. When a kubelet has not reported for 50 s, as after an API
+/// server outage, Kubernetes marks all pods of its node as not ready, although dkron still runs.
+pub fn leader_service(namespace: &str, cluster: &Cluster) -> Value {
+    let mut service = cluster.new_object("v1", "Service", namespace, &leader_name(&cluster.name));
     service["spec"] = json!({
         "type": "ClusterIP",
         "publishNotReadyAddresses": true,
@@ -42,23 +45,26 @@ fn ports(cluster: &Cluster) -> Value {
     ])
 }
 
-/// Why somebody's Service cannot give the servers their names, each reason with its mend. Without a selector its addresses are
-/// somebody's own business.
+/// Lists the reasons why a user's Service cannot give the servers their DNS names, with advice on how to fix them.
+///
+/// A missing selector is not a problem, because the user then manages the endpoints.
 pub fn faults(service: &Value, cluster: &Cluster) -> Vec<String> {
     let spec = &service["spec"];
-    let mut faults = Vec::new();
+    let mut problems = Vec::new();
     if spec["clusterIP"] != "None" {
-        faults.push("it is not headless: make it anew with clusterIP: None".into());
+        problems.push("it is not headless (recreate it with clusterIP: None)".into());
     }
     if spec["publishNotReadyAddresses"] != true {
-        faults.push("servers that are not ready have no name: set publishNotReadyAddresses: true".into());
+        problems.push("it omits servers that are not ready (set publishNotReadyAddresses: true)".into());
     }
     let selector = spec["selector"].as_object().into_iter().flatten();
-    let selector = selector.filter_map(|(key, value)| Some((key, value.as_str()?)));
-    let missed = selector.filter(|(key, value)| cluster.labels.get(*key).is_none_or(|label| label != value));
-    let missed: Vec<String> = missed.map(|(key, value)| format!("{key}={value}")).collect();
-    if !missed.is_empty() {
-        faults.push(format!("its selector asks for {}, which the servers do not carry", missed.join(", ")));
+    let unmatched: Vec<String> = selector
+        .filter_map(|(key, value)| Some((key, value.as_str()?)))
+        .filter(|(key, value)| cluster.pod_labels.get(*key).is_none_or(|label| label != value))
+        .map(|(key, value)| format!("{key}={value}"))
+        .collect();
+    if !unmatched.is_empty() {
+        problems.push(format!("its selector requires {}, which the server pods do not have", unmatched.join(", ")));
     }
-    faults
+    problems
 }

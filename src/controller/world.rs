@@ -1,55 +1,69 @@
-//! What there is in one namespace, as far as it matters here.
+//! The observed state of one namespace, which is the only input of planning.
 
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{Pod, Service, ServiceAccount};
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use k8s_openapi::api::rbac::v1::RoleBinding;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::jiff::Timestamp;
-use serde_json::Value;
+use kube::{Resource, ResourceExt as _};
 
 use crate::common::names::{label, object};
 
-/// A namespace as it was read.
+/// The objects of one namespace, as one reconcile has read them.
 #[derive(Clone, Debug, Default)]
 pub struct World {
-    /// Its name.
     pub namespace: String,
-    /// It carries the label that opts it in.
+    /// Whether the namespace has the label `dkron-ha.io/injection=enabled`.
     pub opted_in: bool,
-    /// StatefulSets that are stamped.
+    /// The injected StatefulSets.
     pub sets: Vec<StatefulSet>,
-    /// Others that have to do with dkron, each with the reason why it is not.
-    pub unstamped: Vec<(StatefulSet, String)>,
-    /// All pods of each set whose servers the controller replaces, by the set's uid; read before the sets were.
-    pub rolling: BTreeMap<String, Vec<Pod>>,
-    /// Pods that are injected, and not over.
+    /// The dkron StatefulSets that are not injected. Empty unless the namespace is opted in.
+    pub uninjected_sets: Vec<UninjectedSet>,
+    /// The pods of each leader-last StatefulSet, injected or not, keyed by the StatefulSet's UID. They were read before
+    /// `sets`, so no pod is newer than its StatefulSet.
+    pub leader_last_pods: BTreeMap<String, Vec<Pod>>,
+    /// The injected pods, except those in a terminal phase.
     pub pods: Vec<Pod>,
-    /// All Services, disruption budgets, bindings of roles and accounts, as JSON. Rights come last: in this order they go, and nobody is
-    /// without them who may still need them.
-    pub there: Vec<Value>,
-    /// When this was.
+    /// All Services, including those of users.
+    pub services: Vec<Service>,
+    /// All `PodDisruptionBudget`s, including those of users.
+    pub budgets: Vec<PodDisruptionBudget>,
+    /// All `RoleBinding`s, including those of users.
+    pub role_bindings: Vec<RoleBinding>,
+    /// All `ServiceAccount`s, including those of users.
+    pub service_accounts: Vec<ServiceAccount>,
+    /// When the objects were read.
     pub now: Timestamp,
 }
 
+/// A dkron StatefulSet that is not injected.
+#[derive(Clone, Debug)]
+pub struct UninjectedSet {
+    pub set: StatefulSet,
+    /// The explanation for the user.
+    pub reason: String,
+}
+
 impl World {
-    /// Whether dkron pods of ours live here, or will again.
+    /// Whether the namespace has injected pods, or an injected StatefulSet that may create some.
     pub fn is_inhabited(&self) -> bool {
         !self.sets.is_empty() || !self.pods.is_empty()
     }
-
-    /// The object of this kind and name.
-    pub fn find(&self, kind: &str, name: &str) -> Option<&Value> {
-        self.there.iter().find(|object| object["kind"] == kind && object["metadata"]["name"] == name)
-    }
 }
 
-/// Whether the controller made it.
-pub fn is_ours(object: &Value) -> bool {
-    object["metadata"]["labels"][label::MANAGED_BY] == object::CONTROLLER
+pub fn find_by_name<'a, K: Resource>(objects: &'a [K], name: &str) -> Option<&'a K> {
+    objects.iter().find(|object| object.meta().name.as_deref() == Some(name))
 }
 
-/// The name of an object that was read: it always has one.
-pub fn name(meta: &ObjectMeta) -> &str {
+/// Whether an object has the controller's `app.kubernetes.io/managed-by` label.
+pub fn is_managed(resource: &impl Resource) -> bool {
+    resource.labels().get(label::MANAGED_BY).is_some_and(|manager| manager == object::CONTROLLER)
+}
+
+/// The name of an object. An object that was read from the API server always has one.
+pub fn name_of(meta: &ObjectMeta) -> &str {
     meta.name.as_deref().unwrap_or_default()
 }

@@ -1,21 +1,21 @@
-//! Namespaces, and what they need.
+//! Tests of the plan for a namespace. Rollouts have their own tests.
 
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use super::*;
 
-fn object<T: DeserializeOwned>(value: Value) -> T {
-    serde_json::from_value(value).expect("a Kubernetes object")
+fn from_json<T: DeserializeOwned>(value: Value) -> T {
+    serde_json::from_value(value).expect("a valid Kubernetes object")
 }
 
-/// Namespace `billing` with nothing in it.
-fn empty(opted_in: bool) -> World {
+fn empty_namespace(opted_in: bool) -> World {
     World { namespace: "billing".into(), opted_in, ..World::default() }
 }
 
-/// The same with a set of servers, as it is stamped.
-fn with_servers() -> World {
+/// An opted-in namespace with an injected StatefulSet of servers, `dkron`, whose Service is called `peers`.
+fn namespace_with_servers() -> World {
     let labels =
         json!({ "app": "x", (label::INJECTED): "true", (label::CLUSTER): "dkron", (label::SERVER_OF): "dkron" });
     let spec = json!({ "serviceAccountName": object::SERVER_ACCOUNT, "containers": [] });
@@ -25,48 +25,60 @@ fn with_servers() -> World {
             "serviceName": "peers", "selector": {}, "template": { "metadata": { "labels": labels }, "spec": spec },
         },
     });
-    World { sets: vec![object(set)], ..empty(true) }
+    World { sets: vec![from_json(set)], ..empty_namespace(true) }
 }
 
-/// A bare server of cluster `solo`.
-fn bare(account: &str) -> Value {
+/// A server pod without an owner, in the cluster `solo`.
+fn bare_server(account: &str) -> Value {
     json!({
         "metadata": { "name": "solo-0", "namespace": "billing", "labels": { (label::SERVER_OF): "solo" } },
         "spec": { "containers": [], "serviceAccountName": account },
     })
 }
 
-fn ours() -> Value {
-    json!({ (label::MANAGED_BY): object::CONTROLLER })
+/// An object that the controller has created.
+fn managed_object<K: DeserializeOwned>(name: &str, spec: &Value) -> K {
+    let labels = json!({ (label::MANAGED_BY): object::CONTROLLER });
+    from_json(json!({ "metadata": { "name": name, "labels": labels }, "spec": spec }))
 }
 
-/// An object that is there.
-fn there(kind: &str, name: &str, labels: &Value, spec: &Value) -> Value {
-    json!({ "kind": kind, "metadata": { "name": name, "labels": labels }, "spec": spec })
+/// An object that a user has created.
+fn user_object<K: DeserializeOwned>(name: &str, spec: &Value) -> K {
+    from_json(json!({ "metadata": { "name": name }, "spec": spec }))
 }
 
-/// Kinds and names.
-fn names(objects: &[Value]) -> Vec<String> {
-    let name = |object: &Value| {
-        format!("{}/{}", object["kind"].as_str().unwrap(), object["metadata"]["name"].as_str().unwrap())
-    };
-    objects.iter().map(name).collect()
+/// Adds objects to the observed state, as if the API server had stored them.
+fn store(observed: &mut World, objects: Vec<Value>) {
+    for object in objects {
+        match object["kind"].as_str().unwrap() {
+            "Service" => observed.services.push(from_json(object)),
+            "PodDisruptionBudget" => observed.budgets.push(from_json(object)),
+            "RoleBinding" => observed.role_bindings.push(from_json(object)),
+            "ServiceAccount" => observed.service_accounts.push(from_json(object)),
+            kind => panic!("unexpected kind {kind}"),
+        }
+    }
+}
+
+fn kind_and_name(object: &Value) -> String {
+    format!("{}/{}", object["kind"].as_str().unwrap(), object["metadata"]["name"].as_str().unwrap())
 }
 
 fn applied(plan: &Plan) -> Vec<String> {
-    names(&plan.apply)
+    plan.apply.iter().map(kind_and_name).collect()
 }
 
 fn deleted(plan: &Plan) -> Vec<String> {
-    names(&plan.delete)
+    plan.delete.iter().map(kind_and_name).collect()
 }
 
-fn find<'a>(plan: &'a Plan, kind: &str, name: &str) -> &'a Value {
-    let is_it = |object: &&Value| object["kind"] == kind && object["metadata"]["name"] == name;
-    plan.apply.iter().find(is_it).unwrap_or_else(|| panic!("{kind} {name} in {plan:?}"))
+/// Returns an object that the plan applies, and panics if there is no such object.
+fn expect_applied<'a>(plan: &'a Plan, kind: &str, name: &str) -> &'a Value {
+    let matches = |object: &&Value| object["kind"] == kind && object["metadata"]["name"] == name;
+    plan.apply.iter().find(matches).unwrap_or_else(|| panic!("{kind} {name} is not applied by {plan:?}"))
 }
 
-const ACCOUNTS: [&str; 4] = [
+const ACCOUNT_OBJECTS: [&str; 4] = [
     "ServiceAccount/dkron-ha-server",
     "RoleBinding/dkron-ha-server",
     "ServiceAccount/dkron-ha-agent",
@@ -74,10 +86,10 @@ const ACCOUNTS: [&str; 4] = [
 ];
 
 #[test]
-fn an_opted_in_namespace_gets_accounts_before_its_first_pod() {
-    let plan = plan(&empty(true));
-    assert_eq!(applied(&plan), ACCOUNTS);
-    assert!(plan.delete.is_empty() && plan.say.is_empty());
+fn creates_service_accounts_before_the_first_pod() {
+    let plan = plan(&empty_namespace(true));
+    assert_eq!(applied(&plan), ACCOUNT_OBJECTS);
+    assert!(plan.delete.is_empty() && plan.events.is_empty());
     for object in &plan.apply {
         assert_eq!(object["metadata"]["labels"][label::MANAGED_BY], object::CONTROLLER);
         assert_eq!(object["metadata"]["namespace"], "billing");
@@ -85,200 +97,217 @@ fn an_opted_in_namespace_gets_accounts_before_its_first_pod() {
 }
 
 #[test]
-fn a_namespace_that_is_nothing_to_us_is_left_alone() {
-    assert_eq!(plan(&empty(false)), Plan::default());
+fn ignores_a_namespace_that_is_not_opted_in() {
+    assert_eq!(plan(&empty_namespace(false)), Plan::default());
 }
 
 #[test]
-fn a_set_of_servers_gets_its_services_and_a_budget_which_go_with_it() {
-    let plan = plan(&with_servers());
-    let of_the_set = ["Service/peers", "Service/dkron-leader", "PodDisruptionBudget/dkron"];
-    assert_eq!(applied(&plan), [&ACCOUNTS[..], &of_the_set].concat());
-    for name in of_the_set {
-        let (kind, name) = name.split_once('/').unwrap();
-        let owner = &find(&plan, kind, name)["metadata"]["ownerReferences"][0];
-        assert_eq!((&owner["kind"], &owner["uid"]), (&json!("StatefulSet"), &json!("u-1")), "{name}");
+fn creates_services_and_a_budget_owned_by_the_stateful_set() {
+    let plan = plan(&namespace_with_servers());
+    let cluster_objects = ["Service/peers", "Service/dkron-leader", "PodDisruptionBudget/dkron"];
+    assert_eq!(applied(&plan), [&ACCOUNT_OBJECTS[..], &cluster_objects].concat());
+    for object in cluster_objects {
+        let (kind, name) = object.split_once('/').unwrap();
+        let owner = &expect_applied(&plan, kind, name)["metadata"]["ownerReferences"][0];
+        assert_eq!(owner["kind"], "StatefulSet", "{name}");
+        assert_eq!(owner["uid"], "u-1", "{name}");
     }
-    let peers = &find(&plan, "Service", "peers")["spec"];
-    assert_eq!((&peers["clusterIP"], &peers["publishNotReadyAddresses"]), (&json!("None"), &json!(true)));
-    let leader = &find(&plan, "Service", "dkron-leader")["spec"];
+    let headless = &expect_applied(&plan, "Service", "peers")["spec"];
+    assert_eq!(headless["clusterIP"], "None");
+    assert_eq!(headless["publishNotReadyAddresses"], true);
+    let leader = &expect_applied(&plan, "Service", "dkron-leader")["spec"];
     assert_eq!(leader["selector"], json!({ (label::CLUSTER): "dkron", (label::LEADER): "true" }));
-    assert_eq!(leader["publishNotReadyAddresses"], true, "the label alone says who leads");
-    let note = "made what was missing: Service peers, Service dkron-leader, PodDisruptionBudget dkron";
-    let said: Vec<_> = plan.say.iter().map(|remark| (remark.reason, remark.warning, &*remark.note)).collect();
-    assert_eq!(said, [("Created", false, note)]);
+    assert_eq!(leader["publishNotReadyAddresses"], true, "the leader Service must ignore readiness");
+    let note = "created Service peers, Service dkron-leader, PodDisruptionBudget dkron";
+    let events: Vec<_> = plan.events.iter().map(|event| (event.reason, event.is_warning, &*event.note)).collect();
+    assert_eq!(events, [("Created", false, note)]);
 }
 
 #[test]
-fn what_is_there_already_is_kept_and_not_told_again() {
-    let mut world = with_servers();
-    for (kind, name) in [("Service", "peers"), ("Service", "dkron-leader"), ("PodDisruptionBudget", "dkron")] {
-        world.there.push(there(kind, name, &ours(), &json!({})));
-    }
-    let plan = plan(&world);
+fn updates_existing_objects_without_a_created_event() {
+    let mut observed = namespace_with_servers();
+    observed.services = vec![managed_object("peers", &json!({})), managed_object("dkron-leader", &json!({}))];
+    observed.budgets = vec![managed_object("dkron", &json!({}))];
+    let plan = plan(&observed);
     assert_eq!(applied(&plan).len(), 7);
-    assert!(plan.say.is_empty(), "{plan:?}");
+    assert!(plan.events.is_empty(), "{plan:?}");
 }
 
 #[test]
-fn what_is_as_it_is_to_be_is_not_applied_again() {
-    let mut world = with_servers();
-    world.there = plan(&world).apply;
-    assert_eq!(plan(&world), Plan::default());
-    for object in &mut world.there {
-        match names(std::slice::from_ref(object))[0].as_str() {
+fn applies_only_objects_that_are_out_of_date() {
+    let mut objects = plan(&namespace_with_servers()).apply;
+    let mut up_to_date = namespace_with_servers();
+    store(&mut up_to_date, objects.clone());
+    assert_eq!(plan(&up_to_date), Plan::default());
+
+    for object in &mut objects {
+        match kind_and_name(object).as_str() {
             "Service/peers" => object["spec"]["publishNotReadyAddresses"] = Value::Null,
             "RoleBinding/dkron-ha-server" => object["subjects"] = Value::Null,
             _ => {}
         }
     }
-    assert_eq!(applied(&plan(&world)), ["RoleBinding/dkron-ha-server", "Service/peers"]);
+    let mut drifted = namespace_with_servers();
+    store(&mut drifted, objects);
+    assert_eq!(applied(&plan(&drifted)), ["RoleBinding/dkron-ha-server", "Service/peers"]);
 }
 
 #[test]
-fn a_set_that_is_not_injected_is_told_why() {
-    let unstamped = object(json!({ "metadata": { "name": "old", "uid": "u-2" } }));
-    let world = World { unstamped: vec![(unstamped, "why".into())], ..empty(true) };
-    let [told] = &plan(&world).say[..] else { panic!("one") };
-    assert_eq!((told.reason, told.warning, told.about.uid.as_deref()), ("NotInjected", true, Some("u-2")));
-    assert_eq!(told.note, "why");
+fn warns_about_an_uninjected_stateful_set() {
+    let set = from_json(json!({ "metadata": { "name": "old", "uid": "u-2" } }));
+    let uninjected_sets = vec![UninjectedSet { set, reason: "the reason".into() }];
+    let plan = plan(&World { uninjected_sets, ..empty_namespace(true) });
+    let [event] = &plan.events[..] else { panic!("expected one Event: {plan:?}") };
+    assert_eq!(event.reason, "NotInjected");
+    assert!(event.is_warning);
+    assert_eq!(event.regarding.uid.as_deref(), Some("u-2"));
+    assert_eq!(event.note, "the reason");
 }
 
 #[test]
-fn rights_that_went_with_the_account_are_told() {
-    let binding = |subject: &str| {
-        let subjects = json!([{ "kind": "ServiceAccount", "name": subject }]);
-        json!({ "kind": "RoleBinding", "metadata": { "name": "deployer" }, "subjects": subjects })
+fn warns_when_the_replaced_default_account_had_permissions() {
+    let warning_with_binding_for = |account: &str| {
+        let subjects = json!([{ "kind": "ServiceAccount", "name": account }]);
+        let binding = from_json(json!({ "metadata": { "name": "deployer" }, "subjects": subjects }));
+        let observed = World { role_bindings: vec![binding], ..namespace_with_servers() };
+        let events = plan(&observed).events.into_iter().filter(|event| event.reason == "AccountReplaced");
+        events.map(|event| event.note).collect::<String>()
     };
-    let told = |subject| {
-        let world = World { there: vec![binding(subject)], ..with_servers() };
-        let remarks = plan(&world).say.into_iter().filter(|remark| remark.reason == "AccountReplaced");
-        remarks.map(|remark| remark.note).collect::<String>()
-    };
-    assert!(told("default").starts_with("RoleBinding deployer gives rights to the account default"));
-    assert_eq!(told("other"), "");
+    let expected = "RoleBinding deployer grants permissions to the default ServiceAccount";
+    assert!(warning_with_binding_for("default").starts_with(expected));
+    assert_eq!(warning_with_binding_for("other"), "");
 }
 
 #[test]
-fn a_set_without_a_service_name_is_served_under_its_own() {
-    let mut world = with_servers();
-    world.sets[0].spec.as_mut().unwrap().service_name = Some(String::new());
-    find(&plan(&world), "Service", "dkron");
+fn names_the_headless_service_after_a_stateful_set_without_a_service_name() {
+    let mut observed = namespace_with_servers();
+    observed.sets[0].spec.as_mut().unwrap().service_name = Some(String::new());
+    expect_applied(&plan(&observed), "Service", "dkron");
 }
 
 #[test]
-fn somebodys_own_objects_are_left_alone() {
-    let mut world = with_servers();
-    let good = json!({ "clusterIP": "None", "publishNotReadyAddresses": true, "selector": { "app": "x" } });
-    world.there = vec![
-        there("Service", "peers", &Value::Null, &good),
-        there("Service", "dkron-leader", &Value::Null, &json!({})),
-        there("ServiceAccount", object::SERVER_ACCOUNT, &Value::Null, &Value::Null),
-    ];
-    let plan = plan(&world);
-    assert_eq!(applied(&plan), [&ACCOUNTS[1..], &["PodDisruptionBudget/dkron"]].concat());
-    assert!(plan.say.iter().all(|remark| !remark.warning), "{plan:?}");
+fn leaves_user_objects_alone() {
+    let mut observed = namespace_with_servers();
+    let headless = json!({ "clusterIP": "None", "publishNotReadyAddresses": true, "selector": { "app": "x" } });
+    observed.services = vec![user_object("peers", &headless), user_object("dkron-leader", &json!({}))];
+    observed.service_accounts = vec![user_object(object::SERVER_ACCOUNT, &Value::Null)];
+    let plan = plan(&observed);
+    assert_eq!(applied(&plan), [&ACCOUNT_OBJECTS[1..], &["PodDisruptionBudget/dkron"]].concat());
+    assert!(plan.events.iter().all(|event| !event.is_warning), "{plan:?}");
 }
 
 #[test]
-fn a_service_that_cannot_work_is_told_with_each_reason() {
-    let mut world = with_servers();
-    let bad = json!({ "clusterIP": "10.0.0.1", "selector": { "app": "y", (label::CLUSTER): "dkron" } });
-    world.there.push(there("Service", "peers", &Value::Null, &bad));
-    let plan = plan(&world);
-    let warned: Vec<_> = plan.say.iter().filter(|remark| remark.warning).collect();
-    let [told] = &warned[..] else { panic!("one: {warned:?}") };
-    assert_eq!((told.reason, told.about.uid.as_deref()), ("ServiceCannotWork", Some("u-1")));
-    for reason in ["not headless", "publishNotReadyAddresses", "asks for app=y, which"] {
-        assert!(told.note.contains(reason), "{reason}: {}", told.note);
+fn reports_every_problem_of_a_user_service() {
+    let mut observed = namespace_with_servers();
+    let spec = json!({ "clusterIP": "10.0.0.1", "selector": { "app": "y", (label::CLUSTER): "dkron" } });
+    observed.services.push(user_object("peers", &spec));
+    let plan = plan(&observed);
+    let warnings: Vec<_> = plan.events.iter().filter(|event| event.is_warning).collect();
+    let [warning] = &warnings[..] else { panic!("expected one warning: {warnings:?}") };
+    assert_eq!(warning.reason, "ServiceCannotWork");
+    assert_eq!(warning.regarding.uid.as_deref(), Some("u-1"));
+    for problem in ["not headless", "publishNotReadyAddresses", "requires app=y, which"] {
+        assert!(warning.note.contains(problem), "{problem}: {}", warning.note);
     }
 }
 
-/// Evicting a pod that two budgets are about is refused.
+/// Kubernetes refuses to evict a pod that two `PodDisruptionBudget`s select.
 #[test]
-fn there_is_one_budget_for_a_pod() {
-    let budget = |name: &str, labels: &Value, selector: &Value| {
-        there("PodDisruptionBudget", name, labels, &json!({ "selector": selector }))
-    };
-    let mut world = with_servers();
-    world.there = vec![budget("other", &json!({}), &json!({ "matchLabels": { "app": "other" } }))];
-    find(&plan(&world), "PodDisruptionBudget", "dkron");
-    let all = json!({ "matchExpressions": [{ "key": "app", "operator": "Exists" }] });
-    world.there.push(budget("theirs", &json!({}), &all));
-    world.there.push(budget("dkron", &ours(), &json!({ "matchLabels": { (label::SERVER_OF): "dkron" } })));
-    let plan = plan(&world);
+fn deletes_the_managed_budget_when_a_user_budget_selects_the_servers() {
+    let user_budget =
+        |name: &str, selector: &Value| -> PodDisruptionBudget { user_object(name, &json!({ "selector": selector })) };
+    let mut observed = namespace_with_servers();
+    observed.budgets = vec![user_budget("unrelated", &json!({ "matchLabels": { "app": "other" } }))];
+    expect_applied(&plan(&observed), "PodDisruptionBudget", "dkron");
+
+    let any_app = json!({ "matchExpressions": [{ "key": "app", "operator": "Exists" }] });
+    observed.budgets.push(user_budget("overlapping", &any_app));
+    let servers = json!({ "matchLabels": { (label::SERVER_OF): "dkron" } });
+    observed.budgets.push(managed_object("dkron", &json!({ "selector": servers })));
+    let plan = plan(&observed);
     assert!(!applied(&plan).iter().any(|name| name.starts_with("PodDisruptionBudget")), "{plan:?}");
     assert_eq!(deleted(&plan), ["PodDisruptionBudget/dkron"]);
 }
 
 #[test]
-fn bare_servers_are_a_cluster_and_own_nothing() {
-    let world = World { pods: vec![object(bare(object::SERVER_ACCOUNT))], ..empty(true) };
-    let plan = plan(&world);
-    assert!(find(&plan, "Service", "solo")["metadata"].get("ownerReferences").is_none());
-    find(&plan, "Service", "solo-leader");
-    find(&plan, "PodDisruptionBudget", "solo");
-    assert_eq!(plan.say[0].about.kind.as_deref(), Some("Pod"));
+fn creates_objects_without_an_owner_for_bare_servers() {
+    let observed = World { pods: vec![from_json(bare_server(object::SERVER_ACCOUNT))], ..empty_namespace(true) };
+    let plan = plan(&observed);
+    assert!(expect_applied(&plan, "Service", "solo")["metadata"].get("ownerReferences").is_none());
+    expect_applied(&plan, "Service", "solo-leader");
+    expect_applied(&plan, "PodDisruptionBudget", "solo");
+    assert_eq!(plan.events[0].regarding.kind.as_deref(), Some("Pod"));
 }
 
-/// Kubernetes asks the controller of pods how many there should be, and refuses every eviction where there is none.
+/// With `maxUnavailable`, Kubernetes asks the pods' owner for the replica count, and refuses every eviction if there is
+/// no owner.
 #[test]
-fn a_budget_of_bare_servers_counts_those_that_must_stay() {
-    let budget = |pods: &[Value]| {
-        let world = World { pods: pods.iter().cloned().map(object).collect(), ..empty(true) };
-        find(&plan(&world), "PodDisruptionBudget", "solo")["spec"].clone()
+fn uses_min_available_in_the_budget_of_bare_servers() {
+    let budget_spec = |pods: &[Value]| {
+        let observed = World { pods: pods.iter().cloned().map(from_json).collect(), ..empty_namespace(true) };
+        expect_applied(&plan(&observed), "PodDisruptionBudget", "solo")["spec"].clone()
     };
     let server = |ordinal: u32| {
-        let mut pod = bare(object::SERVER_ACCOUNT);
+        let mut pod = bare_server(object::SERVER_ACCOUNT);
         pod["metadata"]["name"] = json!(format!("solo-{ordinal}"));
         pod
     };
-    let spec = budget(&[server(0), server(1), server(2)]);
-    assert_eq!((&spec["minAvailable"], &spec["maxUnavailable"]), (&json!(2), &Value::Null));
-    assert_eq!(budget(&[server(0)])["minAvailable"], 0, "a server alone holds up no drain");
-    let mut left = server(0);
-    left["spec"]["containers"] =
+    let spec = budget_spec(&[server(0), server(1), server(2)]);
+    assert_eq!(spec["minAvailable"], 2);
+    assert_eq!(spec["maxUnavailable"], Value::Null);
+    assert_eq!(budget_spec(&[server(0)])["minAvailable"], 0, "a single server must not block a drain");
+    let mut survivor = server(0);
+    survivor["spec"]["containers"] =
         json!([{ "name": "dkron", "env": [{ "name": "INITIAL_CLUSTER_SIZE", "value": "3" }] }]);
-    assert_eq!(budget(&[left])["minAvailable"], 2, "two are away already");
+    assert_eq!(budget_spec(&[survivor])["minAvailable"], 2, "the two missing servers still count");
 }
 
 #[test]
-fn accounts_that_people_chose_get_the_rights_of_their_role() {
-    let mut world = with_servers();
-    let template = &mut world.sets[0].spec.as_mut().unwrap().template;
+fn binds_custom_service_accounts_to_the_role_of_their_pods() {
+    let mut observed = namespace_with_servers();
+    let template = &mut observed.sets[0].spec.as_mut().unwrap().template;
     template.spec.as_mut().unwrap().service_account_name = Some("billing-jobs".into());
-    let agent = json!({ "metadata": { "name": "w", "labels": { (label::CLUSTER): "dkron" } },
-        "spec": { "containers": [], "serviceAccountName": "workers" } });
-    world.pods = vec![object(bare("default")), object(agent)];
-    let plan = plan(&world);
-    let subjects = |name| {
-        let binding = find(&plan, "RoleBinding", name)["subjects"].as_array().unwrap().clone();
-        binding.iter().map(|subject| subject["name"].as_str().unwrap().to_owned()).collect::<Vec<_>>()
+    let agent = json!({
+        "metadata": { "name": "w", "labels": { (label::CLUSTER): "dkron" } },
+        "spec": { "containers": [], "serviceAccountName": "workers" },
+    });
+    observed.pods = vec![from_json(bare_server("default")), from_json(agent)];
+    let plan = plan(&observed);
+    let subject_names = |binding| {
+        let subjects = expect_applied(&plan, "RoleBinding", binding)["subjects"].as_array().unwrap();
+        subjects.iter().map(|subject| subject["name"].as_str().unwrap()).collect::<Vec<_>>()
     };
-    assert_eq!(subjects(object::SERVER_ACCOUNT), [object::SERVER_ACCOUNT, "billing-jobs"]);
-    assert_eq!(subjects(object::AGENT_ACCOUNT), [object::AGENT_ACCOUNT, "workers"]);
+    assert_eq!(subject_names(object::SERVER_ACCOUNT), [object::SERVER_ACCOUNT, "billing-jobs"]);
+    assert_eq!(subject_names(object::AGENT_ACCOUNT), [object::AGENT_ACCOUNT, "workers"]);
 }
 
 #[test]
-fn an_opted_out_namespace_keeps_everything_while_servers_live_there_and_nothing_of_ours_afterwards() {
-    let lives_on = World { opted_in: false, ..with_servers() };
-    assert_eq!(plan(&lives_on), plan(&with_servers()));
-
-    let mut left = empty(false);
-    for kind in ["Service", "PodDisruptionBudget", "RoleBinding", "ServiceAccount"] {
-        left.there.push(there(kind, "a", &ours(), &Value::Null));
-        left.there.push(there(kind, "b", &json!({}), &Value::Null));
+fn cleans_up_an_opted_out_namespace_only_after_its_servers_are_gone() {
+    fn managed_and_user<K: DeserializeOwned>() -> Vec<K> {
+        vec![managed_object("a", &Value::Null), user_object("b", &Value::Null)]
     }
-    let plan = plan(&left);
+
+    let with_servers = World { opted_in: false, ..namespace_with_servers() };
+    assert_eq!(plan(&with_servers), plan(&namespace_with_servers()));
+
+    let without_servers = World {
+        services: managed_and_user(),
+        budgets: managed_and_user(),
+        role_bindings: managed_and_user(),
+        service_accounts: managed_and_user(),
+        ..empty_namespace(false)
+    };
+    let plan = plan(&without_servers);
     assert!(plan.apply.is_empty());
     assert_eq!(deleted(&plan), ["Service/a", "PodDisruptionBudget/a", "RoleBinding/a", "ServiceAccount/a"]);
 }
 
 #[test]
-fn the_service_of_the_leader_leads_to_the_port_that_dkron_has() {
-    let mut pod = bare(object::SERVER_ACCOUNT);
+fn the_leader_service_targets_a_custom_http_port() {
+    let mut pod = bare_server(object::SERVER_ACCOUNT);
     pod["spec"]["containers"] = json!([{"name": "dkron", "env": [{"name": "DKRON_HA_DKRON_PORT", "value": "9080"}]}]);
-    let plan = plan(&World { pods: vec![object(pod)], ..empty(true) });
-    let http = &find(&plan, "Service", "solo-leader")["spec"]["ports"][0];
-    assert_eq!((&http["port"], &http["targetPort"]), (&json!(8080), &json!(9080)));
+    let plan = plan(&World { pods: vec![from_json(pod)], ..empty_namespace(true) });
+    let http = &expect_applied(&plan, "Service", "solo-leader")["spec"]["ports"][0];
+    assert_eq!(http["port"], 8080);
+    assert_eq!(http["targetPort"], 9080);
 }

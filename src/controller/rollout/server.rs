@@ -1,94 +1,100 @@
-//! One server of a set, as its pod shows it.
+//! What a rollout can tell about a dkron server from its pod.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Pod, PodCondition};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt as _;
 
-use super::STUCK;
+use super::STUCK_TIMEOUT;
 use crate::common::names::{annotation, env, label};
-use crate::controller::world::name;
+use crate::controller::world::name_of;
 
-/// A pod that its set owns.
+/// A server pod of a StatefulSet.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Server<'p> {
     pod: &'p Pod,
     pub ordinal: i64,
-    /// It was made from the template that counts now.
-    pub is_new: bool,
+    /// Whether the pod has the rollout's target revision.
+    pub is_updated: bool,
 }
 
 impl<'p> Server<'p> {
-    /// The server that a pod is; `None` of a pod that is not the set's.
-    pub fn of(pod: &'p Pod, set: &StatefulSet, revision: &str) -> Option<Self> {
-        pod.owner_references()
+    /// Returns `None` if the pod does not belong to `set`. `revision` is the rollout's target revision.
+    pub fn from_pod(pod: &'p Pod, set: &StatefulSet, revision: &str) -> Option<Self> {
+        let is_owned = pod
+            .owner_references()
             .iter()
-            .find(|owner| owner.controller == Some(true) && Some(&owner.uid) == set.metadata.uid.as_ref())?;
-        let ordinal = name(&pod.metadata).strip_prefix(name(&set.metadata))?.strip_prefix('-')?.parse().ok()?;
-        let mut server = Self { pod, ordinal, is_new: false };
-        server.is_new = server.label("controller-revision-hash") == Some(revision);
-        Some(server)
+            .any(|owner| owner.controller == Some(true) && Some(&owner.uid) == set.metadata.uid.as_ref());
+        if !is_owned {
+            return None;
+        }
+        let ordinal = name_of(&pod.metadata).strip_prefix(name_of(&set.metadata))?.strip_prefix('-')?.parse().ok()?;
+        let is_updated = pod.labels().get("controller-revision-hash").is_some_and(|hash| hash == revision);
+        Some(Self { pod, ordinal, is_updated })
     }
 
     pub fn name(&self) -> &'p str {
-        name(&self.pod.metadata)
+        name_of(&self.pod.metadata)
     }
 
     pub fn uid(&self) -> &'p str {
         self.pod.metadata.uid.as_deref().unwrap_or_default()
     }
 
-    pub fn version(&self) -> &'p str {
+    pub fn resource_version(&self) -> &'p str {
         self.pod.metadata.resource_version.as_deref().unwrap_or_default()
     }
 
-    /// It was told to stop.
-    pub fn is_leaving(&self) -> bool {
+    pub fn is_terminating(&self) -> bool {
         self.pod.metadata.deletion_timestamp.is_some()
     }
 
-    /// All its containers are ready: of one with a wrapper that means a voter that knows its leader.
+    /// Whether the pod is ready. For an injected pod, this normally means that dkron is a voter and knows its leader.
     pub fn is_ready(&self) -> bool {
-        self.readiness().is_some_and(|condition| condition.status == "True")
+        self.ready_condition().is_some_and(|condition| condition.status == "True")
     }
 
-    /// It is labelled as the leader.
-    pub fn leads(&self) -> bool {
+    /// Whether the pod has the leader label.
+    pub fn is_leader(&self) -> bool {
         self.label(label::LEADER) == Some("true")
     }
 
-    /// It has a wrapper and a label updater.
+    /// Whether the pod has a wrapper and a sidecar.
     pub fn is_injected(&self) -> bool {
         self.label(label::INJECTED) == Some("true")
     }
 
-    /// It has known a leader in this pod's life.
-    pub fn has_formed(&self) -> bool {
+    /// Whether the server has known a leader at any time since its pod was created (`dkron-ha.io/formed`).
+    pub fn has_seen_leader(&self) -> bool {
         self.pod.annotations().get(annotation::FORMED).is_some_and(|value| value == "true")
     }
 
-    /// For how long it has been as ready, or unready, as it is. Nodes have clocks of their own: where one is ahead of ours, a server
-    /// that is ready has been for long, and one that is not has not.
-    pub fn lasted(&self, now: Timestamp) -> SignedDuration {
-        let changed = self.readiness().and_then(|condition| condition.last_transition_time.as_ref());
-        let since = changed.or(self.pod.metadata.creation_timestamp.as_ref());
-        let lasted = since.map_or(SignedDuration::ZERO, |since| now.duration_since(since.0));
-        if lasted.is_negative() && self.is_ready() { SignedDuration::MAX } else { lasted }
+    /// The time since the pod's readiness last changed, or else since its creation.
+    ///
+    /// The timestamp lies in the future if the node's clock is ahead of ours. A ready server then counts as having been
+    /// ready for a long time, and an unready one as having only just become unready.
+    pub fn readiness_age(&self, now: Timestamp) -> SignedDuration {
+        let changed_at = self.ready_condition().and_then(|condition| condition.last_transition_time.as_ref());
+        let since = changed_at.or(self.pod.metadata.creation_timestamp.as_ref());
+        let age = since.map_or(SignedDuration::ZERO, |since| now.duration_since(since.0));
+        if age.is_negative() && self.is_ready() { SignedDuration::MAX } else { age }
     }
 
-    /// It is a sign that a cluster lives: without a quorum there is no leader to be known.
+    /// Whether the server appears to know a leader, which shows that the cluster has a quorum. For an uninjected pod,
+    /// readiness is the only evidence.
     pub fn knows_a_leader(&self) -> bool {
-        self.is_ready() && (self.has_formed() || !self.is_injected())
+        self.is_ready() && (self.has_seen_leader() || !self.is_injected())
     }
 
-    /// It will not be ready by itself, and no data of a cluster go with it.
-    pub fn is_stuck(&self, now: Timestamp) -> bool {
-        let loses_nothing = self.keeps_disk() || (self.is_injected() && !self.has_formed());
-        !self.is_ready() && self.lasted(now) >= STUCK && loses_nothing
+    /// Whether the pod has been unready for [`STUCK_TIMEOUT`], and deleting it would lose no Raft state.
+    pub fn is_stuck_and_safe_to_delete(&self, now: Timestamp) -> bool {
+        let has_never_joined = self.is_injected() && !self.has_seen_leader();
+        let loses_no_state = self.has_persistent_storage() || has_never_joined;
+        !self.is_ready() && self.readiness_age(now) >= STUCK_TIMEOUT && loses_no_state
     }
 
-    /// A container of it runs, or has run.
-    pub fn has_begun(&self) -> bool {
+    /// Whether any of the pod's containers is running or has run.
+    pub fn has_started(&self) -> bool {
         let status = self.pod.status.as_ref();
         let mut containers = status.iter().flat_map(|status| status.container_statuses.iter().flatten());
         containers.any(|container| {
@@ -97,14 +103,14 @@ impl<'p> Server<'p> {
         })
     }
 
-    /// Its disk outlives it, as the webhook has told the wrapper.
-    fn keeps_disk(&self) -> bool {
+    /// Whether the data directory outlives the pod, according to the environment variable that the webhook sets.
+    fn has_persistent_storage(&self) -> bool {
         let containers = self.pod.spec.iter().flat_map(|spec| &spec.containers);
         let mut variables = containers.flat_map(|container| container.env.iter().flatten());
         variables.any(|variable| variable.name == env::STORAGE && variable.value.as_deref() == Some("persistent"))
     }
 
-    fn readiness(&self) -> Option<&'p PodCondition> {
+    fn ready_condition(&self) -> Option<&'p PodCondition> {
         let conditions = self.pod.status.as_ref()?.conditions.as_ref()?;
         conditions.iter().find(|condition| condition.type_ == "Ready")
     }

@@ -1,18 +1,18 @@
-//! Sets in the middle of a rollout, and what is next.
+//! Tests of the next step that a leader-last rollout chooses in each situation.
 
 use serde_json::{Value, json};
 
 use super::*;
 
-/// The moment at which everything is looked at.
+/// The current time in these tests, in seconds since the Unix epoch.
 const NOW: i64 = 1_800_000_000;
 
-fn at(seconds_ago: i64) -> String {
-    Timestamp::from_second(NOW - seconds_ago).expect("a time").to_string()
+fn seconds_ago(seconds: i64) -> String {
+    Timestamp::from_second(NOW - seconds).expect("a valid timestamp").to_string()
 }
 
-/// Set `dkron` of so many servers, whose template has the revision `new`.
-fn set(replicas: i32) -> StatefulSet {
+/// The leader-last StatefulSet `dkron`, whose target revision is `new`.
+fn stateful_set(replicas: i32) -> StatefulSet {
     let template = json!({
         "metadata": {
             "labels": { (label::SERVER_OF): "dkron" },
@@ -27,23 +27,23 @@ fn set(replicas: i32) -> StatefulSet {
         },
         "status": { "replicas": replicas, "observedGeneration": 2, "updateRevision": "new" },
     });
-    serde_json::from_value(set).expect("a set")
+    serde_json::from_value(set).expect("a valid StatefulSet")
 }
 
-/// A follower that has run and been ready for long.
+/// A running follower that has been ready for an hour.
 fn server(ordinal: u32, revision: &str) -> Value {
     let owner =
         json!({ "apiVersion": "apps/v1", "kind": "StatefulSet", "name": "dkron", "uid": "u-1", "controller": true });
     json!({
         "metadata": {
             "name": format!("dkron-{ordinal}"), "uid": format!("p-{ordinal}"), "resourceVersion": "7",
-            "creationTimestamp": at(9000), "ownerReferences": [owner],
+            "creationTimestamp": seconds_ago(9000), "ownerReferences": [owner],
             "labels": { "controller-revision-hash": revision, (label::INJECTED): "true", (label::LEADER): "false" },
             "annotations": { (annotation::FORMED): "true" },
         },
         "spec": { "containers": [{ "name": "dkron", "env": [{ "name": "DKRON_HA_STORAGE", "value": "persistent" }] }] },
         "status": {
-            "conditions": [{ "type": "Ready", "status": "True", "lastTransitionTime": at(3600) }],
+            "conditions": [{ "type": "Ready", "status": "True", "lastTransitionTime": seconds_ago(3600) }],
             "containerStatuses": [{
                 "name": "dkron", "image": "", "imageID": "", "ready": true, "restartCount": 0,
                 "state": { "running": {} },
@@ -59,7 +59,7 @@ fn leader(ordinal: u32, revision: &str) -> Value {
 }
 
 fn ready_for(mut pod: Value, seconds: i64) -> Value {
-    pod["status"]["conditions"][0]["lastTransitionTime"] = at(seconds).into();
+    pod["status"]["conditions"][0]["lastTransitionTime"] = seconds_ago(seconds).into();
     pod
 }
 
@@ -69,8 +69,8 @@ fn unready_for(pod: Value, seconds: i64) -> Value {
     pod
 }
 
-/// Its image cannot be pulled, or it cannot be scheduled.
-fn never_run(pod: Value) -> Value {
+/// A pod whose containers have never started, for example because its image cannot be pulled.
+fn never_started(pod: Value) -> Value {
     let mut pod = unready_for(pod, 1);
     let status = &mut pod["status"]["containerStatuses"][0];
     status["state"] = json!({ "waiting": { "reason": "ImagePullBackOff" } });
@@ -78,8 +78,8 @@ fn never_run(pod: Value) -> Value {
     pod
 }
 
-fn leaving(mut pod: Value) -> Value {
-    pod["metadata"]["deletionTimestamp"] = at(1).into();
+fn terminating(mut pod: Value) -> Value {
+    pod["metadata"]["deletionTimestamp"] = seconds_ago(1).into();
     pod
 }
 
@@ -88,34 +88,34 @@ fn ephemeral(mut pod: Value) -> Value {
     pod
 }
 
-fn never_formed(mut pod: Value) -> Value {
+fn never_saw_leader(mut pod: Value) -> Value {
     pod["metadata"]["annotations"] = json!({});
     pod
 }
 
-/// From before the opt-in.
-fn plain(mut pod: Value) -> Value {
+/// A pod that was created before the namespace was opted in.
+fn uninjected(mut pod: Value) -> Value {
     pod["metadata"]["labels"] = json!({ "controller-revision-hash": "old" });
     pod["metadata"]["annotations"] = json!({});
     pod["spec"]["containers"][0]["env"] = json!([]);
     pod
 }
 
-fn of(set: &StatefulSet, pods: &[Value]) -> Rollout {
-    let pods: Vec<Pod> = pods.iter().map(|pod| serde_json::from_value(pod.clone()).expect("a pod")).collect();
-    rollout(set, &pods, Timestamp::from_second(NOW).expect("a time")).expect("a rollout")
+fn state_of(set: &StatefulSet, pods: &[Value]) -> RolloutState {
+    let pods: Vec<Pod> = pods.iter().map(|pod| serde_json::from_value(pod.clone()).expect("a valid Pod")).collect();
+    evaluate(set, &pods, Timestamp::from_second(NOW).expect("a valid timestamp")).expect("a rollout state")
 }
 
-/// What is next, in a few words.
-fn next(pods: &[Value]) -> String {
-    next_of(&set(i32::try_from(pods.len()).expect("a few")), pods)
+/// Describes the next step for a StatefulSet with as many replicas as there are pods.
+fn next_step(pods: &[Value]) -> String {
+    next_step_for(&stateful_set(i32::try_from(pods.len()).expect("a small number")), pods)
 }
 
-fn next_of(set: &StatefulSet, pods: &[Value]) -> String {
-    match of(set, pods).step {
+fn next_step_for(set: &StatefulSet, pods: &[Value]) -> String {
+    match state_of(set, pods).step {
         Step::Done => "done".into(),
-        Step::Replace(Replace { pod, leads: false, .. }) => format!("replace {pod}"),
-        Step::Replace(Replace { pod, .. }) => format!("replace {pod}, the leader"),
+        Step::Replace(Replacement { pod, is_leader: false, .. }) => format!("replace {pod}"),
+        Step::Replace(Replacement { pod, .. }) => format!("replace {pod}, the leader"),
         Step::Wait(note) => format!("wait: {note}"),
         Step::Settle(note) => format!("settle: {note}"),
         Step::Pause(note) => format!("pause: {note}"),
@@ -123,223 +123,260 @@ fn next_of(set: &StatefulSet, pods: &[Value]) -> String {
 }
 
 #[test]
-fn followers_go_from_the_highest_down_and_the_leader_last() {
-    let (a, b, c) = (server(0, "old"), leader(1, "old"), server(2, "old"));
-    assert_eq!(next(&[a.clone(), b.clone(), c]), "replace dkron-2");
-    let c = server(2, "new");
-    assert_eq!(next(&[a, b.clone(), c.clone()]), "replace dkron-0");
-    let a = server(0, "new");
-    assert_eq!(next(&[a.clone(), b, c.clone()]), "replace dkron-1, the leader");
-    assert_eq!(next(&[a, server(1, "new"), leader(2, "new")]), "done");
+fn replaces_followers_from_the_highest_ordinal_down_and_the_leader_last() {
+    assert_eq!(next_step(&[server(0, "old"), leader(1, "old"), server(2, "old")]), "replace dkron-2");
+    assert_eq!(next_step(&[server(0, "old"), leader(1, "old"), server(2, "new")]), "replace dkron-0");
+    assert_eq!(next_step(&[server(0, "new"), leader(1, "old"), server(2, "new")]), "replace dkron-1, the leader");
+    assert_eq!(next_step(&[server(0, "new"), server(1, "new"), leader(2, "new")]), "done");
 }
 
 #[test]
-fn a_pod_goes_only_as_it_was_seen() {
-    let Step::Replace(replace) = of(&set(1), &[leader(0, "old")]).step else { panic!("the only one") };
-    assert_eq!(replace, Replace { pod: "dkron-0".into(), uid: "p-0".into(), version: "7".into(), leads: true });
+fn a_replacement_carries_the_observed_uid_and_resource_version() {
+    let Step::Replace(replacement) = state_of(&stateful_set(1), &[leader(0, "old")]).step else {
+        panic!("expected a replacement")
+    };
+    assert_eq!(
+        replacement,
+        Replacement { pod: "dkron-0".into(), uid: "p-0".into(), resource_version: "7".into(), is_leader: true }
+    );
 }
 
 #[test]
-fn each_is_awaited_until_it_has_been_ready_for_a_moment() {
+fn waits_until_the_replaced_server_is_ready_and_has_settled() {
     let others = [leader(0, "old"), server(1, "old")];
-    let with = |pod| next(&[&others[..], &[pod]].concat());
-    assert_eq!(with(leaving(server(2, "old"))), "wait: dkron-2 is stopping");
-    assert_eq!(next_of(&set(3), &others), "wait: dkron-2 has no pod yet");
-    assert_eq!(with(never_run(server(2, "new"))), "wait: dkron-2 is not ready yet");
-    assert_eq!(with(unready_for(server(2, "new"), 299)), "wait: dkron-2 is not ready yet");
-    let stuck = "pause: dkron-2 has the new revision, and has not been ready for 5 minutes";
-    assert_eq!(with(unready_for(server(2, "new"), 300)), stuck);
-    assert_eq!(with(ready_for(server(2, "new"), 4)), "settle: dkron-2 has only just become ready");
-    assert_eq!(with(ready_for(server(2, "new"), 5)), "replace dkron-1");
-    assert_eq!(with(ready_for(server(2, "new"), -60)), "replace dkron-1", "its node's clock is ahead");
-    let mut patient = set(3);
-    patient.spec.as_mut().unwrap().min_ready_seconds = Some(60);
+    let with_third = |pod| next_step(&[&others[..], &[pod]].concat());
+    assert_eq!(with_third(terminating(server(2, "old"))), "wait: dkron-2 is terminating");
+    assert_eq!(next_step_for(&stateful_set(3), &others), "wait: dkron-2 does not exist yet");
+    assert_eq!(with_third(never_started(server(2, "new"))), "wait: dkron-2 is not ready yet");
+    assert_eq!(with_third(unready_for(server(2, "new"), 299)), "wait: dkron-2 is not ready yet");
+    let stuck = "pause: dkron-2 is updated but has not been ready for 5 minutes; check its Events and logs";
+    assert_eq!(with_third(unready_for(server(2, "new"), 300)), stuck);
+    assert_eq!(with_third(ready_for(server(2, "new"), 4)), "settle: dkron-2 has only just become ready");
+    assert_eq!(with_third(ready_for(server(2, "new"), 5)), "replace dkron-1");
+    assert_eq!(with_third(ready_for(server(2, "new"), -60)), "replace dkron-1", "the node's clock is ahead of ours");
+    let mut with_min_ready = stateful_set(3);
+    with_min_ready.spec.as_mut().unwrap().min_ready_seconds = Some(60);
     let pods = [others[0].clone(), others[1].clone(), ready_for(server(2, "new"), 59)];
-    assert_eq!(next_of(&patient, &pods), "settle: dkron-2 has only just become ready");
+    assert_eq!(next_step_for(&with_min_ready, &pods), "settle: dkron-2 has only just become ready");
 }
 
 #[test]
-fn the_leader_waits_for_the_last_follower_too() {
+fn waits_for_the_last_follower_before_replacing_the_leader() {
     let pods = [leader(0, "old"), server(1, "new"), unready_for(server(2, "new"), 5)];
-    assert_eq!(next(&pods), "wait: dkron-2 is not ready yet");
+    assert_eq!(next_step(&pods), "wait: dkron-2 is not ready yet");
 }
 
 #[test]
-fn a_leader_that_moves_stays_the_last() {
-    assert_eq!(next(&[server(0, "old"), leader(1, "old"), server(2, "new")]), "replace dkron-0");
-    assert_eq!(next(&[leader(0, "old"), server(1, "old"), server(2, "new")]), "replace dkron-1");
+fn skips_the_current_leader_when_leadership_moves() {
+    assert_eq!(next_step(&[server(0, "old"), leader(1, "old"), server(2, "new")]), "replace dkron-0");
+    assert_eq!(next_step(&[leader(0, "old"), server(1, "old"), server(2, "new")]), "replace dkron-1");
     assert_eq!(
-        next(&[server(0, "old"), server(1, "old"), leader(2, "new")]),
+        next_step(&[server(0, "old"), server(1, "old"), leader(2, "new")]),
         "replace dkron-1",
-        "it has been to a new one"
+        "an updated server is the leader"
     );
 }
 
 #[test]
-fn without_one_leader_nobody_goes() {
+fn replaces_nothing_without_exactly_one_leader() {
     let pods = [server(0, "old"), server(1, "old"), server(2, "old")];
-    let long = "pause: no pod is labelled as the leader, and all have been ready for 5 minutes";
-    assert_eq!(next(&pods), long);
+    let paused =
+        "pause: all servers have been ready for 5 minutes, but no pod has the leader label; run dkron-ha status";
+    assert_eq!(next_step(&pods), paused);
     let pods = [server(0, "old"), server(1, "old"), ready_for(server(2, "old"), 20)];
-    assert_eq!(next(&pods), "wait: no pod is labelled as the leader");
+    assert_eq!(next_step(&pods), "wait: no pod has the leader label");
     let pods = [leader(0, "old"), server(1, "old"), leader(2, "old")];
-    assert_eq!(next(&pods), "wait: several pods are labelled as the leader: dkron-0, dkron-2");
+    assert_eq!(next_step(&pods), "wait: several pods have the leader label: dkron-0, dkron-2");
 }
 
 #[test]
-fn where_nobody_can_be_labelled_the_order_alone_counts() {
-    let pods = [plain(server(0, "old")), plain(server(1, "old")), server(2, "new")];
-    assert_eq!(next(&pods), "replace dkron-1", "a server without a label updater may lead");
-    let pods = [0, 1, 2].map(|ordinal| never_formed(server(ordinal, "old")));
-    assert_eq!(next(&pods), "replace dkron-2", "no server has ever known a leader");
+fn goes_by_ordinal_when_no_leader_label_is_expected() {
+    let pods = [uninjected(server(0, "old")), uninjected(server(1, "old")), server(2, "new")];
+    assert_eq!(next_step(&pods), "replace dkron-1", "the leader may be a pod without a sidecar");
+    let pods = [0, 1, 2].map(|ordinal| never_saw_leader(server(ordinal, "old")));
+    assert_eq!(next_step(&pods), "replace dkron-2", "no server has ever known a leader");
 }
 
 #[test]
-fn one_server_and_two_are_rolled_too() {
-    assert_eq!(next(&[leader(0, "old")]), "replace dkron-0, the leader");
-    assert_eq!(next(&[server(0, "old")]), "replace dkron-0");
-    assert_eq!(next(&[leader(0, "old"), server(1, "old")]), "replace dkron-1");
-    let away = unready_for(server(1, "new"), 60);
-    assert_eq!(next(&[leader(0, "old"), away]), "wait: dkron-1 is not ready yet");
-    assert_eq!(next(&[leader(0, "old"), server(1, "new")]), "replace dkron-0, the leader");
-    assert_eq!(next(&[]), "done");
+fn updates_clusters_of_one_and_two_servers() {
+    assert_eq!(next_step(&[leader(0, "old")]), "replace dkron-0, the leader");
+    assert_eq!(next_step(&[server(0, "old")]), "replace dkron-0");
+    assert_eq!(next_step(&[leader(0, "old"), server(1, "old")]), "replace dkron-1");
+    let unready = unready_for(server(1, "new"), 60);
+    assert_eq!(next_step(&[leader(0, "old"), unready]), "wait: dkron-1 is not ready yet");
+    assert_eq!(next_step(&[leader(0, "old"), server(1, "new")]), "replace dkron-0, the leader");
+    assert_eq!(next_step(&[]), "done");
 }
 
 #[test]
-fn a_quorum_is_not_put_at_risk() {
-    let out = |ordinal| unready_for(server(ordinal, "old"), 60);
+fn pauses_when_quorum_is_at_risk() {
+    let unready = |ordinal| unready_for(server(ordinal, "old"), 60);
     assert_eq!(
-        next(&[leader(0, "old"), out(1), out(2)]),
-        "pause: a quorum is at risk: 1 of 3 servers are ready, and dkron-1 is not"
+        next_step(&[leader(0, "old"), unready(1), unready(2)]),
+        "pause: quorum is at risk: 1 of 3 servers are ready; check why dkron-1 is not"
     );
-    let five = [leader(0, "old"), server(1, "old"), server(2, "old"), out(3), out(4)];
-    assert_eq!(next(&five), "replace dkron-3", "it is none of the three");
+    let five = [leader(0, "old"), server(1, "old"), server(2, "old"), unready(3), unready(4)];
+    assert_eq!(next_step(&five), "replace dkron-3", "the three ready servers are a quorum");
 }
 
-/// As after a template that never works, of which only one follower had to suffer, and one that mends it.
+/// For example, a broken template reached one follower, and the user has now applied a fixed one.
 #[test]
-fn what_is_broken_goes_first_and_without_being_awaited() {
+fn replaces_an_unready_outdated_server_first() {
     let broken = unready_for(server(2, "bad"), 60);
-    assert_eq!(next(&[leader(0, "old"), server(1, "old"), broken]), "replace dkron-2");
+    assert_eq!(next_step(&[leader(0, "old"), server(1, "old"), broken]), "replace dkron-2");
     let broken = unready_for(leader(2, "bad"), 60);
     assert_eq!(
-        next(&[server(0, "old"), server(1, "old"), broken]),
-        "wait: dkron-2 is labelled as the leader and is not ready"
+        next_step(&[server(0, "old"), server(1, "old"), broken]),
+        "wait: dkron-2 has the leader label but is not ready"
     );
-    let behind = [leader(0, "old"), unready_for(server(1, "old"), 600), unready_for(server(2, "old"), 600)];
+    let two_unready = [leader(0, "old"), unready_for(server(1, "old"), 600), unready_for(server(2, "old"), 600)];
     assert_eq!(
-        next(&behind),
-        "pause: a quorum is at risk: 1 of 3 servers are ready, and dkron-1 is not",
-        "one of them has to be a voter"
+        next_step(&two_unready),
+        "pause: quorum is at risk: 1 of 3 servers are ready; check why dkron-1 is not",
+        "a leader exists, so one of the unready servers must still be voting"
     );
     let broken = unready_for(leader(2, "bad"), 300);
     assert_eq!(
-        next(&[server(0, "old"), server(1, "old"), broken]),
+        next_step(&[server(0, "old"), server(1, "old"), broken]),
         "replace dkron-2, the leader",
-        "its label is stale"
+        "the leader label is stale after 5 minutes"
     );
 }
 
-/// As when the first template of all never worked: there is no quorum to wait for.
+/// If the very first template was broken, there is no quorum to wait for.
 #[test]
-fn servers_that_never_were_a_cluster_do_not_wait_for_each_other() {
-    let never = |ordinal| never_run(server(ordinal, "bad"));
-    assert_eq!(next(&[never(0), never(1), never(2)]), "replace dkron-0");
-    assert_eq!(next(&[unready_for(server(0, "new"), 5), never(1), never(2)]), "replace dkron-1");
-    assert_eq!(next_of(&set(3), &[never(0)]), "replace dkron-0", "the others wait for it in an OrderedReady set");
-    let lost = |ordinal, seconds| ephemeral(never_formed(unready_for(server(ordinal, "bad"), seconds)));
-    assert_eq!(next(&[lost(0, 60), lost(1, 300), lost(2, 300)]), "replace dkron-1");
-    let at_risk = "pause: a quorum is at risk: 0 of 3 servers are ready, and dkron-0 is not";
-    assert_eq!(next(&[lost(0, 60), lost(1, 60), lost(2, 60)]), at_risk, "they may just be founding one");
+fn replaces_servers_that_never_formed_a_cluster_without_a_quorum() {
+    let unstarted = |ordinal| never_started(server(ordinal, "bad"));
+    assert_eq!(next_step(&[unstarted(0), unstarted(1), unstarted(2)]), "replace dkron-0");
+    assert_eq!(next_step(&[unready_for(server(0, "new"), 5), unstarted(1), unstarted(2)]), "replace dkron-1");
+    assert_eq!(
+        next_step_for(&stateful_set(3), &[unstarted(0)]),
+        "replace dkron-0",
+        "an unready pod could block creation of the others"
+    );
+    let unready = |ordinal, seconds| ephemeral(never_saw_leader(unready_for(server(ordinal, "bad"), seconds)));
+    assert_eq!(next_step(&[unready(0, 60), unready(1, 300), unready(2, 300)]), "replace dkron-1");
+    let at_risk = "pause: quorum is at risk: 0 of 3 servers are ready; check why dkron-0 is not";
+    assert_eq!(
+        next_step(&[unready(0, 60), unready(1, 60), unready(2, 60)]),
+        at_risk,
+        "the servers may still be bootstrapping"
+    );
 }
 
 #[test]
-fn the_last_copies_of_a_clusters_data_stay() {
-    let lost = |ordinal| unready_for(server(ordinal, "old"), 3600);
-    assert_eq!(next(&[lost(0), lost(1), lost(2)]), "replace dkron-0", "its disk outlives it");
-    let at_risk = "pause: a quorum is at risk: 0 of 3 servers are ready, and dkron-0 is not";
-    assert_eq!(next(&[0, 1, 2].map(|ordinal| ephemeral(lost(ordinal)))), at_risk);
-    assert_eq!(next(&[0, 1, 2].map(|ordinal| plain(lost(ordinal)))), at_risk, "nobody knows what its disk is");
+fn keeps_pods_that_may_have_the_only_raft_state() {
+    let unready = |ordinal| unready_for(server(ordinal, "old"), 3600);
+    assert_eq!(
+        next_step(&[unready(0), unready(1), unready(2)]),
+        "replace dkron-0",
+        "the data directory outlives the pod"
+    );
+    let at_risk = "pause: quorum is at risk: 0 of 3 servers are ready; check why dkron-0 is not";
+    assert_eq!(next_step(&[0, 1, 2].map(|ordinal| ephemeral(unready(ordinal)))), at_risk);
+    assert_eq!(
+        next_step(&[0, 1, 2].map(|ordinal| uninjected(unready(ordinal)))),
+        at_risk,
+        "the storage of an uninjected pod is unknown"
+    );
 }
 
-/// Its wrapper says so, that the ones behind come to exist: without a leader that is no sign of a cluster.
+/// With `OrderedReady`, a wrapper may report ready without a leader so that the next pod is created. A ready pod alone
+/// then does not show that the cluster works.
 #[test]
-fn in_an_ordered_set_a_broken_server_holds_up_those_that_do_not_exist_yet() {
-    let mut ordered = set(3);
+fn replaces_an_unready_server_that_blocks_ordered_pod_creation() {
+    let mut ordered = stateful_set(3);
     let stuck = unready_for(server(1, "old"), 300);
     let pods = [server(0, "old"), stuck.clone()];
-    assert_eq!(next_of(&ordered, &pods), "wait: dkron-2 has no pod yet", "it comes by itself");
+    assert_eq!(
+        next_step_for(&ordered, &pods),
+        "wait: dkron-2 does not exist yet",
+        "with Parallel, nothing blocks the missing pod"
+    );
     ordered.spec.as_mut().unwrap().pod_management_policy = Some("OrderedReady".into());
-    assert_eq!(next_of(&ordered, &pods), "replace dkron-1");
-    assert_eq!(next_of(&ordered, &[leader(0, "old"), stuck]), "wait: dkron-2 has no pod yet", "it may be a voter");
+    assert_eq!(next_step_for(&ordered, &pods), "replace dkron-1");
+    assert_eq!(
+        next_step_for(&ordered, &[leader(0, "old"), stuck]),
+        "wait: dkron-2 does not exist yet",
+        "dkron-1 may still be a voter"
+    );
     let pods = [leader(0, "old"), unready_for(server(1, "old"), 5), server(2, "old"), server(3, "old")];
     ordered.spec.as_mut().unwrap().replicas = Some(5);
-    assert_eq!(next_of(&ordered, &pods), "replace dkron-1", "the others are a quorum");
+    assert_eq!(next_step_for(&ordered, &pods), "replace dkron-1", "the other servers are a quorum");
 }
 
 #[test]
-fn scaling_comes_first() {
+fn waits_for_scaling_to_finish() {
     let pods = [leader(0, "old"), server(1, "old"), server(2, "old")];
-    assert_eq!(next_of(&set(5), &pods), "wait: dkron-3 has no pod yet");
-    let surplus = "wait: dkron-2 is to go, since there are fewer replicas";
-    assert_eq!(next_of(&set(2), &pods), surplus);
-    assert_eq!(next_of(&set(2), &[server(0, "new"), leader(1, "new"), server(2, "old")]), "done");
-    let mut shifted = set(2);
+    assert_eq!(next_step_for(&stateful_set(5), &pods), "wait: dkron-3 does not exist yet");
+    let surplus = "wait: the scale-down has not removed dkron-2 yet";
+    assert_eq!(next_step_for(&stateful_set(2), &pods), surplus);
+    assert_eq!(next_step_for(&stateful_set(2), &[server(0, "new"), leader(1, "new"), server(2, "old")]), "done");
+    let mut shifted = stateful_set(2);
     shifted.spec.as_mut().unwrap().ordinals = serde_json::from_value(json!({ "start": 1 })).unwrap();
-    assert_eq!(next_of(&shifted, &[server(1, "old"), leader(2, "old")]), "replace dkron-1");
+    assert_eq!(next_step_for(&shifted, &[server(1, "old"), leader(2, "old")]), "replace dkron-1");
 }
 
 #[test]
-fn pods_of_somebody_else_do_not_count() {
-    let mut theirs = server(2, "old");
-    theirs["metadata"]["ownerReferences"][0]["uid"] = "u-2".into();
-    assert_eq!(next_of(&set(3), &[leader(0, "old"), server(1, "old"), theirs]), "wait: dkron-2 has no pod yet");
+fn ignores_pods_of_another_owner() {
+    let mut foreign = server(2, "old");
+    foreign["metadata"]["ownerReferences"][0]["uid"] = "u-2".into();
+    assert_eq!(
+        next_step_for(&stateful_set(3), &[leader(0, "old"), server(1, "old"), foreign]),
+        "wait: dkron-2 does not exist yet"
+    );
 }
 
 #[test]
-fn a_template_that_kubernetes_has_not_seen_is_waited_for() {
-    let mut set = set(1);
+fn waits_for_an_unobserved_generation_and_skips_a_deleted_stateful_set() {
+    let mut set = stateful_set(1);
     set.metadata.generation = Some(3);
-    assert_eq!(next_of(&set, &[leader(0, "old")]), "wait: Kubernetes has yet to see the new template");
-    set.metadata.deletion_timestamp = serde_json::from_value(at(1).into()).unwrap();
-    assert_eq!(rollout(&set, &[], Timestamp::UNIX_EPOCH), None, "it is on its way out");
+    assert_eq!(
+        next_step_for(&set, &[leader(0, "old")]),
+        "wait: the StatefulSet controller has not seen the latest change yet"
+    );
+    set.metadata.deletion_timestamp = serde_json::from_value(seconds_ago(1).into()).unwrap();
+    assert_eq!(evaluate(&set, &[], Timestamp::UNIX_EPOCH), None, "the StatefulSet is being deleted");
 }
 
 #[test]
-fn the_annotation_or_the_default_says_who_replaces_pods() {
-    let said = |said: Option<&str>| {
-        let mut set = set(3);
+fn the_annotation_overrides_the_default_rollout_strategy() {
+    let annotated = |value: Option<&str>| {
+        let mut set = stateful_set(3);
         let meta = set.spec.as_mut().unwrap().template.metadata.as_mut().unwrap();
-        meta.annotations = said.map(|said| [(annotation::ROLLOUT.to_owned(), said.to_owned())].into());
+        meta.annotations = value.map(|value| [(annotation::ROLLOUT.to_owned(), value.to_owned())].into());
         set
     };
     for (annotation, default, expected) in [
         (Some("leader-last"), None, true),
-        (Some("leader-last"), Some(By::StatefulSet), true),
-        (Some("statefulset"), Some(By::LeaderLast), false),
-        (None, Some(By::LeaderLast), true),
-        (None, Some(By::StatefulSet), false),
+        (Some("leader-last"), Some(Rollout::StatefulSet), true),
+        (Some("statefulset"), Some(Rollout::LeaderLast), false),
+        (None, Some(Rollout::LeaderLast), true),
+        (None, Some(Rollout::StatefulSet), false),
     ] {
-        assert_eq!(is_leader_last(&said(annotation), default), expected, "{annotation:?} {default:?}");
+        assert_eq!(is_leader_last(&annotated(annotation), default), expected, "{annotation:?} {default:?}");
     }
-    let mut set = set(3);
+    let mut set = stateful_set(3);
     set.spec.as_mut().unwrap().update_strategy = serde_json::from_value(json!({ "type": "RollingUpdate" })).unwrap();
-    assert!(!is_leader_last(&set, None), "Kubernetes replaces them");
+    assert!(!is_leader_last(&set, None), "Kubernetes replaces the pods");
 }
 
 #[test]
-fn a_rollout_is_told_until_its_end_and_restarts_of_pods_are_none() {
-    let rolling = of(&set(3), &[leader(0, "old"), server(1, "old"), server(2, "new")]);
-    assert_eq!(rolling.status(), r#"{"revision":"new","step":"replacing","updated":1,"servers":3,"note":"dkron-1"}"#);
-    assert!(rolling.is_under_way(None));
-    let awaited = of(&set(3), &[server(0, "new"), leader(1, "new"), unready_for(server(2, "new"), 5)]);
-    let done = of(&set(3), &[server(0, "new"), leader(1, "new"), server(2, "new")]);
-    for told in [rolling.status(), awaited.status(), "nonsense".into()] {
-        assert!(awaited.is_under_way(Some(&told)) && done.is_under_way(Some(&told)), "{told}");
+fn a_rollout_is_in_progress_until_it_is_reported_as_done() {
+    let rolling = state_of(&stateful_set(3), &[leader(0, "old"), server(1, "old"), server(2, "new")]);
+    assert_eq!(
+        rolling.status_annotation(),
+        r#"{"revision":"new","step":"replacing","updated":1,"servers":3,"note":"dkron-1"}"#
+    );
+    assert!(rolling.is_in_progress(None));
+    let waiting = state_of(&stateful_set(3), &[server(0, "new"), leader(1, "new"), unready_for(server(2, "new"), 5)]);
+    let done = state_of(&stateful_set(3), &[server(0, "new"), leader(1, "new"), server(2, "new")]);
+    for reported in [rolling.status_annotation(), waiting.status_annotation(), "nonsense".into()] {
+        assert!(waiting.is_in_progress(Some(&reported)) && done.is_in_progress(Some(&reported)), "{reported}");
     }
-    let told = done.status();
-    assert!(!done.is_under_way(Some(&told)) && !awaited.is_under_way(Some(&told)));
-    assert!(!done.is_under_way(None), "there was none");
-    let told = told.replace("new", "old");
-    assert!(done.is_under_way(Some(&told)), "somebody else replaced them");
+    let reported = done.status_annotation();
+    assert!(!done.is_in_progress(Some(&reported)) && !waiting.is_in_progress(Some(&reported)));
+    assert!(!done.is_in_progress(None), "there has been no rollout");
+    let reported = reported.replace("new", "old");
+    assert!(done.is_in_progress(Some(&reported)), "the pods were updated without the controller");
 }

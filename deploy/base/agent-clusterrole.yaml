@@ -1,4 +1,5 @@
-# What dkron's own discovery of servers asks for, where it is bound.
+# Lets a dkron agent find the servers with dkron's own Kubernetes discovery. It is granted per namespace by a
+# RoleBinding.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

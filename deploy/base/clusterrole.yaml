@@ -1,5 +1,10 @@
-# What the webhook and its controller may do in all namespaces; SECURITY.md has the reason of each right. The first two rules are the webhook's: which clusters there
-# are, and whether the API server trusts it, whom it tells to where the webhook keeps its own authority. All others are the controller's.
+# The cluster-wide permissions of the webhook and the controller. SECURITY.md explains each of them.
+#
+# The first two rules are for the webhook. It watches StatefulSets to find dkron clusters, and reads its webhook
+# configuration to check that the API server trusts its certificate. With the built-in CA, it also patches caBundle
+# there. All other rules are for the controller.
+#
+# Keep the first two rules in place: `dkron-ha manifests` and the cert-manager overlay refer to them by position.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

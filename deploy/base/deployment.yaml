@@ -1,4 +1,4 @@
-# Replicas are replaced one by one, and never fewer while that goes on.
+# The webhook and the controller. A rolling update adds a new replica before it removes an old one.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -30,16 +30,18 @@ spec:
     spec:
       serviceAccountName: dkron-ha
       automountServiceAccountToken: true
-      # Variables that Kubernetes makes of Services may have the names of our flags' (`DKRON_HA_ADMIN_PORT=tcp://…`).
+      # Kubernetes' Service variables, such as DKRON_HA_ADMIN_PORT=tcp://…, could collide with the environment variables
+      # that set dkron-ha's flags.
       enableServiceLinks: false
-      # 12 s of serving on, connections left to API servers until 92 s, 10 s for the answers under way, and then KILL.
+      # After SIGTERM, a replica keeps serving for 12 s, leaves the API servers' existing connections open until 92 s,
+      # and then allows 10 s for requests in flight. SIGKILL must come after that.
       terminationGracePeriodSeconds: 110
-      # As the image's own user, 65532, or the one that a platform assigns.
+      # No runAsUser: the pod runs as the image's user, 65532, or as a user that the platform assigns.
       securityContext:
         runAsNonRoot: true
         seccompProfile:
           type: RuntimeDefault
-      # Where there are several of these places, replicas stand apart.
+      # Spread the replicas across nodes and zones where possible.
       topologySpreadConstraints:
       - maxSkew: 1
         topologyKey: kubernetes.io/hostname

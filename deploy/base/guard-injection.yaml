@@ -1,4 +1,7 @@
-# Where the namespace is opted in. It hangs on the webhook's account: where that is gone, dkron-ha is gone, and a policy that somebody forgot stops nobody.
+# Applies the guard policy to pods in opted-in namespaces.
+#
+# paramRef points to the webhook's ServiceAccount, and requests are allowed if that does not exist. So a guard that is
+# left behind after uninstalling dkron-ha blocks nothing.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:

@@ -1,5 +1,8 @@
-# Against servers that would start without their wrapper because nobody injects any more: for the day on which the registration is gone. It looks at what would
-# be sent, by the registration's own selectors and conditions, and of that only at what the webhook never leaves as it is: whatever that lets pass, this lets pass.
+# The guard. If the MutatingWebhookConfiguration is deleted, nothing injects new pods. This policy then rejects dkron
+# servers that would start without their wrapper, because such a server may bootstrap a second cluster.
+#
+# It uses the same selectors and match conditions as the webhook configuration, and only rejects pods that the webhook
+# would never leave unchanged. Any pod that the webhook lets through also passes this policy.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -8,7 +11,7 @@ metadata:
     app.kubernetes.io/name: dkron-ha
     app.kubernetes.io/part-of: dkron-ha
 spec:
-  # An expression that fails is no reason to stop anybody.
+  # An error in one of these expressions must not block a pod.
   failurePolicy: Ignore
   paramKind:
     apiVersion: v1
@@ -37,37 +40,44 @@ spec:
       (c.?command.orValue([]) + c.?args.orValue([])).join(' ')).exists(line, line.contains('dkron') && line.contains('agent') && (line.size() > 16384 ||
       line.matches(r'(^|[\s/(;&|\x22\x27\x60])dkron[\x22\x27)}]*([ \t]|\\\n)((\\\n|[^;&|\n])*([ \t]|\\\n))?[\x22\x27]?agent([\s;&|<>)}\x22\x27\x60]|$)'))))
   variables:
-  # Of each container: whether its image is one of dkron, whether that image's own entry point runs, its command line, whether a shell is on it, the words that may
-  # then be a script, its variables. A map of CEL holds values of one type, which `dyn` makes them.
+  # Facts about each container. The values of a CEL map must have one type, hence dyn().
+  # - image: the image is a dkron image.
+  # - entry: the image's own entrypoint runs, because the container sets no command.
+  # - words: the command and its arguments.
+  # - shell: the command line names a shell.
+  # - scripts: the arguments that contain whitespace, and so may be shell scripts.
+  # - env: the environment variables.
   - name: containers
     expression: >-
       object.spec.containers.map(c, {'image': dyn(c.?image.orValue('').matches(r'(^|/)dkron(-pro)?([:@][^/]*)?$')),
       'entry': dyn(c.?command.orValue([]).size() == 0), 'words': dyn((c.?command.orValue([]) + c.?args.orValue([]))),
       'shell': dyn((c.?command.orValue([]) + c.?args.orValue([])).exists(w, w.matches(r'(^|[/\\])(sh|bash|ash|dash|zsh|busybox)(\.exe)?$'))),
       'scripts': dyn((c.?command.orValue([]) + c.?args.orValue([])).filter(w, w.matches(r'\s'))), 'env': dyn(c.?env.orValue([]))})
+  # The pod already runs the wrapper.
   - name: wrapped
     expression: variables.containers.exists(c, '/dkron-ha/bin/dkron-ha-init' in c.words)
-  # The webhook leaves these as they are.
+  # The pod targets Windows or an unsupported architecture. The webhook does not inject such pods.
   - name: elsewhere
     expression: >-
       object.spec.?os.?name.orValue('') == 'windows' || object.spec.?nodeSelector[?'kubernetes.io/os'].orValue('') == 'windows' ||
       !(object.spec.?nodeSelector[?'kubernetes.io/arch'].orValue('amd64') in ['amd64', 'arm64'])
-  # Whether its template was made a server's.
+  # The pod comes from the template of an injected StatefulSet of servers.
   - name: stamped
     expression: object.metadata.?labels[?'dkron-ha.io/injected'].orValue('') == 'true' && object.metadata.?labels[?'dkron-ha.io/server-of'].hasValue()
-  # A pod of nobody, or of a StatefulSet that was stamped: other owners give a server no name, and pods of a set from before the opt-in are left as they are.
+  # The pod has no controller, or belongs to an injected StatefulSet. The webhook injects no other servers: other owners
+  # give pods no stable names, and pods of an uninjected StatefulSet are left alone.
   - name: named
     expression: >-
       object.metadata.?ownerReferences.orValue([]).filter(o, o.?controller.orValue(false)).all(o, variables.stamped && o.kind == 'StatefulSet' &&
       o.apiVersion.startsWith('apps/'))
-  # Containers that plainly run an agent: by the arguments of dkron's own image, by a command line, by a script in which a simple command is `dkron agent`, behind no
-  # quote, comment or escape that might hide it.
+  # The containers that clearly run `dkron agent`: through the dkron image's entrypoint, as their command, or as a
+  # simple command in a shell script. A script only counts if no quote, comment or escape precedes that command.
   - name: agents
     expression: >-
       variables.containers.filter(c, (c.image && c.entry && c.words.size() > 0 && c.words[0] == 'agent') || (!c.shell && c.words.size() > 1 &&
       c.words[0].matches(r'(^|/)dkron$') && c.words[1] == 'agent') || (c.shell && !c.entry && c.scripts.size() > 0 &&
       c.scripts[0].matches(r'^([^\x22\x27#\\\x60]*[;&|(\n])?\s*(exec\s+)?([^\s\x22\x27#\\\x60;&|()]*/)?dkron[ \t]+agent(\s|$)')))
-  # A server by its stamp; else by annotation, flag or variable.
+  # The pod is a server according to its injected labels, its role annotation, the --server flag or DKRON_SERVER.
   - name: server
     expression: >-
       variables.stamped || object.metadata.?annotations[?'dkron-ha.io/role'].orValue('') == 'server' ||
@@ -76,6 +86,6 @@ spec:
   validations:
   - expression: variables.wrapped || variables.elsewhere || !variables.named || variables.agents.size() == 0 || !variables.server
     message: >-
-      DKHA-013: spec.containers: this dkron server would start without its wrapper, since nobody injects; put the MutatingWebhookConfiguration dkron-ha
-      back, or label the pod dkron-ha.io/inject=false (docs/codes.md#dkha-013)
+      DKHA-013: spec.containers: this dkron server was not injected and would start without its wrapper; restore the
+      MutatingWebhookConfiguration dkron-ha, or label the pod dkron-ha.io/inject=false (docs/codes.md#dkha-013)
     reason: Forbidden

@@ -1,4 +1,5 @@
-# The copy of jobs. Apart from the servers' role, which accounts have too whose token jobs can read.
+# Access to the Secret that holds the job backup. This is separate from the ClusterRole dkron-ha-server, because that
+# one is also granted to ServiceAccounts whose token a dkron job can read.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

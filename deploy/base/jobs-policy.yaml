@@ -1,5 +1,8 @@
-# Narrows which Secrets the controller may create: a role cannot. The type matters most. Into a Secret of the type of tokens Kubernetes would put
-# the token of any account, and the role dkron-ha-jobs would read it.
+# Restricts which Secrets the controller may create outside its own namespace. RBAC cannot restrict create by name or
+# type.
+#
+# The type matters most. Kubernetes fills a Secret of type kubernetes.io/service-account-token with the token of any
+# ServiceAccount that it names, and the ClusterRole dkron-ha-jobs would then allow reading that token.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -30,5 +33,5 @@ spec:
       request.userInfo.username != 'system:serviceaccount:' + request.namespace + ':dkron-ha'
   validations:
   - expression: object.metadata.name == 'dkron-ha-jobs' && object.type == 'dkron-ha.io/jobs' && !has(object.data)
-    message: dkron-ha may create no Secret but an empty dkron-ha-jobs of the type dkron-ha.io/jobs
+    message: dkron-ha may only create an empty Secret named dkron-ha-jobs with the type dkron-ha.io/jobs
     reason: Forbidden

@@ -1,15 +1,22 @@
-# What the API server sends, and where. Each field is written that it would fill in, so that nothing that compares this with the live one sees a difference.
+# Defines which objects the API server sends to the webhook. Every field that the API server would default is spelled
+# out, so that tools that compare this file with the live object see no drift.
 #
-# An object is sent for one of two reasons, each with entries of its own: its namespace is opted in, or it was injected once. A namespace belongs to exactly one
-# of them, so nothing is sent twice.
+# There are two pairs of webhooks. The "injection" pair covers opted-in namespaces. The "injected" pair covers objects
+# that are already injected, in all other namespaces. A namespace matches only one pair, so nothing is sent twice.
 #
-# The conditions decide who waits for a webhook that is down: they are as narrow as they can be without ever missing what the engine recognises. They take
-#   - an image whose last path segment is dkron or dkron-pro, with or without tag and digest;
-#   - a command line in which the word dkron is followed by the word agent. Flags may stand between, the end of a shell command may not. \x22, \x27 and \x60 are
-#     quotes, which would end the literal.
-# The API server has a budget for them, a million for one expression, and counts a failure as the webhook's. So text is looked through cheaply first, and what is too
-# long for a regular expression (3 units a character) is sent unseen.
-# Conditions come before validation: a pod without containers is refused there, in better words.
+# The match conditions decide which workloads are blocked while the webhook is down. They are as narrow as possible
+# without missing anything that the injection engine recognises as dkron. Besides the label dkron-ha.io/inject=true,
+# they match:
+# - an image whose last path segment is dkron or dkron-pro, with or without a tag or digest;
+# - a command line in which the word dkron is followed by the word agent. Flags may come in between, but the end of a
+#   shell command may not. \x22, \x27 and \x60 are the three quote characters, escaped so as not to end the literal.
+#
+# The API server limits each CEL expression to a cost of one million, and treats exceeding it as a failure of the
+# webhook. The regular expression costs 3 per character, so cheap substring checks come first, and a command line that
+# is too long for the regular expression is sent to the webhook without it.
+#
+# Match conditions run before validation. A pod without containers does not match, so that validation rejects it with a
+# clearer message.
 apiVersion: admissionregistration.k8s.io/v1
 kind: MutatingWebhookConfiguration
 metadata:
@@ -71,7 +78,7 @@ webhooks:
   failurePolicy: Fail
   sideEffects: None
   reinvocationPolicy: IfNeeded
-  # A review takes well under a millisecond.
+  # The webhook handles a request in well under a millisecond.
   timeoutSeconds: 3
 - name: statefulsets.injection.dkron-ha.io
   admissionReviewVersions:
@@ -247,7 +254,8 @@ webhooks:
   sideEffects: None
   reinvocationPolicy: IfNeeded
   timeoutSeconds: 3
-# An image that only has dkron in its name: the webhook says how to have it injected, and changes nothing. Nobody waits for that.
+# Matches images that have dkron in their name but are not recognised as dkron. The webhook changes nothing, and returns
+# a warning that explains how to enable injection. failurePolicy is Ignore, so an outage does not block these workloads.
 - name: unrecognised.dkron-ha.io
   admissionReviewVersions:
   - v1

@@ -1,4 +1,4 @@
-# The pods of the webhook meet the strictest of the Pod Security Standards, so it is enforced.
+# The webhook's pods meet the strictest Pod Security Standard, so the namespace enforces it.
 apiVersion: v1
 kind: Namespace
 metadata:

@@ -1,5 +1,8 @@
-# API servers, kubelets and whoever collects metrics are no pods that a selector could name: both ports are open to all, and nothing else is. Out of the pod lead the
-# ways to API servers, whose addresses nobody knows here, and to name servers.
+# Ingress: only the webhook and admin ports are open. They are open to any source, because a pod selector cannot
+# identify API servers, kubelets or metrics collectors.
+#
+# Egress: only the usual API server ports and DNS are open. They are open to any destination, because the addresses
+# differ between clusters.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

@@ -1,5 +1,5 @@
-# What the webhook does in its own namespace: the lease that says which replica is the controller, and the Secret of its own authority. A right to create cannot be
-# narrowed by name.
+# The permissions in dkron-ha's own namespace: the Lease that elects the controller, and the Secret of the built-in CA.
+# Each has a separate create rule, because RBAC cannot restrict create by name.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:

@@ -1,4 +1,5 @@
-# What the label updater of a server may do where it is bound. The policy dkron-ha-server narrows `patch` further.
+# The permissions of a dkron server's sidecar. They are granted per namespace by a RoleBinding. The
+# ValidatingAdmissionPolicy dkron-ha-server restricts what `patch` may change on a pod.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

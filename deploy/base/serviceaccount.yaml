@@ -1,4 +1,5 @@
-# The pods of the webhook ask for their token themselves; nobody else gets one by naming the account.
+# The token is not mounted by default. The webhook's Deployment asks for it explicitly, so another pod does not get one
+# just by naming this ServiceAccount.
 apiVersion: v1
 kind: ServiceAccount
 metadata:

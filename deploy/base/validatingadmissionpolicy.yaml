@@ -1,4 +1,5 @@
-# Narrows what the servers' account may write: a role can say "patch pods", only a policy can say which keys. It looks at updates of pods by any account of that name.
+# Restricts the sidecar to changing one label and one annotation on pods. RBAC can only allow patching a pod as a whole.
+# The policy applies to any ServiceAccount named dkron-ha-server, in any namespace.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -39,15 +40,15 @@ spec:
   - expression: >-
       variables.labels.all(k, k == 'dkron-ha.io/leader' || (k in variables.oldLabels && variables.oldLabels[k] == variables.labels[k])) &&
       variables.oldLabels.all(k, k == 'dkron-ha.io/leader' || k in variables.labels)
-    message: dkron-ha-server may change no label of a pod but dkron-ha.io/leader
+    message: dkron-ha-server may not change any pod label except dkron-ha.io/leader
     reason: Forbidden
   - expression: >-
       variables.annotations.all(k, k == 'dkron-ha.io/formed' || (k in variables.oldAnnotations &&
       variables.oldAnnotations[k] == variables.annotations[k])) && variables.oldAnnotations.all(k, k == 'dkron-ha.io/formed' || k in variables.annotations)
-    message: dkron-ha-server may change no annotation of a pod but dkron-ha.io/formed
+    message: dkron-ha-server may not change any pod annotation except dkron-ha.io/formed
     reason: Forbidden
   - expression: >-
       object.spec == oldObject.spec && object.metadata.?finalizers == oldObject.metadata.?finalizers &&
       object.metadata.?ownerReferences == oldObject.metadata.?ownerReferences
-    message: dkron-ha-server may change nothing of a pod but dkron-ha.io/leader and dkron-ha.io/formed
+    message: dkron-ha-server may not change a pod's spec, finalizers or owner references
     reason: Forbidden

@@ -1,4 +1,4 @@
-# Three dkron servers as people write them: nothing here knows of dkron-ha.
+# A plain dkron cluster of three servers, with nothing specific to dkron-ha. Apply it in an opted-in namespace.
 apiVersion: v1
 kind: Service
 metadata:

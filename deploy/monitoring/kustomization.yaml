@@ -1,4 +1,5 @@
-# For the Prometheus Operator, and for a Grafana that loads ConfigMaps labelled grafana_dashboard.
+# PodMonitors and alerting rules for the Prometheus Operator, and a dashboard for a Grafana that loads ConfigMaps with
+# the label grafana_dashboard.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

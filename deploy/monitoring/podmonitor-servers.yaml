@@ -1,4 +1,7 @@
-# Injected containers declare no ports, so the addresses are written here. Each server has one label updater: that makes one target a pod.
+# Scrapes the wrapper (first endpoint) and the sidecar (second endpoint) of every dkron server.
+#
+# Injected containers declare no ports, so relabeling builds the address from the pod's IPv4 or IPv6 address. Both
+# endpoints keep only the sidecar's container, which gives exactly one target per pod.
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:

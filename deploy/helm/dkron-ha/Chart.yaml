@@ -1,6 +1,6 @@
 apiVersion: v2
 name: dkron-ha
-description: Mutating admission webhook; plain dkron manifests become a highly available cluster
+description: A mutating admission webhook that turns plain dkron manifests into a highly available cluster
 type: application
 version: 0.1.0
 appVersion: 0.1.0

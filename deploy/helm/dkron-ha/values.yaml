@@ -1,34 +1,39 @@
-# Image of the webhook, and of what it puts into dkron pods: both come in one.
+# The image of the webhook. The containers that are injected into dkron pods use the same image.
 image:
   repository: dkron-ha
-  # The chart's appVersion where it is empty.
+  # Defaults to the chart's appVersion.
   tag: ""
-  # sha256:…; counts instead of the tag.
+  # A digest (sha256:…). If set, the tag is ignored.
   digest: ""
   pullPolicy: IfNotPresent
+# Pull secrets for the webhook's pods.
 imagePullSecrets: []
 
-# Where the webhook's certificate comes from:
-#   self          an authority that the webhook keeps in the Secret dkron-ha-ca; nothing to make, nothing to renew
-#   files         the Secret dkron-ha-tls, which is yours: tls.crt and tls.key for dkron-ha.<namespace>.svc; see caBundle
-#   cert-manager  the same Secret, which cert-manager keeps; it must be there before the chart is
-# The chart itself makes no certificate: it would be another one with each rendering.
+# The source of the webhook's serving certificate:
+#   self          The built-in CA, stored in the Secret dkron-ha-ca. The webhook creates and renews everything itself.
+#   files         Your own Secret dkron-ha-tls, with tls.crt and tls.key for dkron-ha.<namespace>.svc. See caBundle.
+#   cert-manager  cert-manager maintains the Secret dkron-ha-tls. Install cert-manager before this chart.
+# The chart does not generate a certificate, because every rendering would produce a different one.
 certificates: self
-# With files: PEM of the authority that the API server is to trust. Empty: something else writes it into the registration.
+# With `certificates: files`, the PEM certificate of the CA that the API server should trust. Leave it empty if another
+# tool writes caBundle in the MutatingWebhookConfiguration.
 caBundle: ""
 
-# What becomes of a dkron server that nobody injects, should the registration be gone: deny, warn or off.
+# What to do with a dkron server pod that was not injected, for example because the MutatingWebhookConfiguration was
+# deleted: deny (reject the pod), warn (admit it with a warning) or off.
 guard: deny
 
-# Whether the controller makes what dkron pods need around them: auto or never. With never its rights are left out too, and each namespace
-# needs what `dkron-ha manifests --for-namespace NAME` prints.
+# Whether the controller runs: auto or never. It creates the ServiceAccounts, Services and PodDisruptionBudgets for
+# dkron pods. With never, its permissions are omitted too, and you must apply the output of
+# `dkron-ha manifests --for-namespace NAME` in each opted-in namespace.
 controller: auto
 
-# One is replaced while the other answers. With 1 there is no disruption budget.
+# The number of webhook replicas. With 2, one serves requests while the other is replaced. With 1, the chart creates no
+# PodDisruptionBudget.
 replicas: 2
-# Such as system-cluster-critical.
+# The priority class of the webhook's pods, such as system-cluster-critical.
 priorityClassName: ""
-# No CPU limit: throttling would make people wait at `kubectl apply`.
+# The resources of the webhook's container. There is no CPU limit, because throttling would slow down `kubectl apply`.
 resources:
   requests:
     cpu: 50m
@@ -39,20 +44,23 @@ nodeSelector: {}
 tolerations: []
 podAnnotations: {}
 
+# A NetworkPolicy for the webhook's pods.
 networkPolicy:
   enabled: true
-  # At which the webhook may reach API servers.
+  # The ports on which the webhook may connect to the Kubernetes API server.
   apiServerPorts: [443, 6443, 8443, 16443]
 
 monitoring:
-  # For the Prometheus Operator: who is scraped, and the alerts.
+  # Create PodMonitors for the webhook and the dkron servers. Needs the Prometheus Operator.
   podMonitors: false
+  # Create a PrometheusRule with alerts. Needs the Prometheus Operator.
   rules: false
-  # By which your Prometheus selects both, such as release: kube-prometheus-stack.
+  # Extra labels by which your Prometheus selects the PodMonitors and the rule, such as release: kube-prometheus-stack.
   labels: {}
-  # A ConfigMap labelled grafana_dashboard.
+  # Create a Grafana dashboard, as a ConfigMap with the label grafana_dashboard.
   dashboard: false
 
-# Flags of `dkron-ha serve` that differ from the built-in ones, without their dashes: ports (webhook-port, admin-port, wrapper-port,
-# label-port) and the defaults of annotations, such as grace: 600. All of them: docs/reference.md.
+# Extra flags for `dkron-ha serve`, without the leading dashes. You can set the ports (webhook-port, admin-port,
+# wrapper-port, label-port) and the default of an annotation, such as grace: 600. For the full list, see
+# docs/reference.md.
 settings: {}

@@ -1,6 +1,9 @@
-# An authority stands between, so that a new certificate is trusted before it is there: the API server is given the authority, which lives for ten years, and replicas may
-# have the old and the new certificate at the same time. It keeps its key when it is renewed, so that its old and its new certificate each vouch for whatever either has
-# signed: the injector replaces caBundle at once, and replicas see a new Secret a minute later.
+# A ten-year CA that signs the serving certificate. The API server trusts this CA rather than the serving certificate. A
+# renewed serving certificate is therefore trusted at once, even while some replicas still serve the old one.
+#
+# The CA keeps its key when it is renewed, so that the old and the new CA certificate verify the same serving
+# certificates. This matters because cert-manager's CA injector replaces caBundle immediately, while the replicas see an
+# updated Secret about a minute later.
 apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:

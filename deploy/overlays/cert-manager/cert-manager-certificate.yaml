@@ -1,4 +1,5 @@
-# 90 days, a new one after 60: as usual, and long enough for people to notice that none comes.
+# The serving certificate. It is valid for the usual 90 days and renewed after 60, which leaves 30 days to notice a
+# failed renewal.
 apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:

@@ -1,4 +1,5 @@
-# The base, with certificates of cert-manager instead of the webhook's own. The same as: dkron-ha manifests --certificates cert-manager
+# The base, with certificates from cert-manager instead of the built-in CA.
+# Equivalent to: dkron-ha manifests --certificates cert-manager
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:
@@ -8,7 +9,7 @@ resources:
 - cert-manager-issuer.yaml
 - cert-manager-certificate.yaml
 patches:
-# cert-manager's injector writes caBundle.
+# Let cert-manager's CA injector write caBundle.
 - target:
     kind: MutatingWebhookConfiguration
     name: dkron-ha
@@ -17,7 +18,7 @@ patches:
       path: /metadata/annotations
       value:
         cert-manager.io/inject-ca-from: dkron-ha/dkron-ha
-# The Secret that cert-manager keeps is mounted.
+# Mount the Secret that cert-manager maintains.
 - target:
     kind: Deployment
     name: dkron-ha
@@ -38,7 +39,7 @@ patches:
         secret:
           secretName: dkron-ha-tls
           defaultMode: 292
-# The webhook keeps no Secret and writes no caBundle: it has no right to.
+# Remove the permissions that only the built-in CA needs: patching caBundle, and access to its Secret.
 - target:
     kind: ClusterRole
     name: dkron-ha

@@ -1,5 +1,6 @@
-# The base, for clusters whose schedulers must not wait for a webhook that lost its node: a third replica, and pods that are
-# scheduled before those of others. The same as: dkron-ha manifests --replicas 3 --priority-class system-cluster-critical
+# The base with a third replica and a high scheduling priority, for clusters where dkron pods must not have to wait for
+# the webhook after a node failure.
+# Equivalent to: dkron-ha manifests --replicas 3 --priority-class system-cluster-critical
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

@@ -1,6 +1,8 @@
 {{/*
-An object as `dkron-ha manifests` renders it by default, from the folder objects, in the namespace of the release. Everything that no value
-changes comes from there: the chart says only what differs. Given: the root, the name of the file.
+Loads a manifest from objects/ (a symlink to deploy/base) and moves it into the release's namespace. The other templates
+then change only the fields that depend on values.
+
+Argument: a list of the root context and the manifest's file name without ".yaml".
 */}}
 {{- define "dkron-ha.object" -}}
 {{- $root := index . 0 -}}
@@ -15,7 +17,9 @@ changes comes from there: the chart says only what differs. Given: the root, the
 {{- end -}}
 
 {{/*
-Changes a selector of namespaces: of dkron-ha's own, that of the release is left out. Given: selector, namespace.
+Edits a namespace selector in place, so that it excludes the release's namespace instead of the default, dkron-ha.
+
+Argument: a dict with the keys "selector" and "namespace".
 */}}
 {{- define "dkron-ha.exclude" -}}
 {{- range .selector.matchExpressions -}}

@@ -1,38 +1,40 @@
 {{- include "dkron-ha.object" (list . "serviceaccount") }}
 ---
-{{- $role := include "dkron-ha.object" (list . "clusterrole") | fromYaml }}
-{{- $own := include "dkron-ha.object" (list . "role") | fromYaml }}
+{{- $clusterRole := include "dkron-ha.object" (list . "clusterrole") | fromYaml }}
+{{- $role := include "dkron-ha.object" (list . "role") | fromYaml }}
+{{- /* Without the controller, keep only the webhook's rules. */}}
 {{- if eq .Values.controller "never" }}
 {{- $rules := list }}
-{{- range $role.rules }}
+{{- range $clusterRole.rules }}
 {{- if or (has "statefulsets" .resources) (has "mutatingwebhookconfigurations" .resources) }}
 {{- $rules = append $rules . }}
 {{- end }}
 {{- end }}
-{{- $_ := set $role "rules" $rules }}
+{{- $_ := set $clusterRole "rules" $rules }}
 {{- $rules = list }}
-{{- range $own.rules }}
+{{- range $role.rules }}
 {{- if not (has "leases" .resources) }}
 {{- $rules = append $rules . }}
 {{- end }}
 {{- end }}
-{{- $_ := set $own "rules" $rules }}
+{{- $_ := set $role "rules" $rules }}
 {{- end }}
+{{- /* Only the built-in CA patches caBundle and needs access to a Secret. */}}
 {{- if ne .Values.certificates "self" }}
-{{- range $role.rules }}
+{{- range $clusterRole.rules }}
 {{- if has "mutatingwebhookconfigurations" .resources }}
 {{- $_ := set . "verbs" (without .verbs "patch") }}
 {{- end }}
 {{- end }}
 {{- $rules := list }}
-{{- range $own.rules }}
+{{- range $role.rules }}
 {{- if not (has "secrets" .resources) }}
 {{- $rules = append $rules . }}
 {{- end }}
 {{- end }}
-{{- $_ := set $own "rules" $rules }}
+{{- $_ := set $role "rules" $rules }}
 {{- end }}
-{{ toYaml $role }}
+{{ toYaml $clusterRole }}
 ---
 {{ include "dkron-ha.object" (list . "clusterrolebinding") }}
 ---
@@ -42,6 +44,6 @@
 ---
 {{ include "dkron-ha.object" (list . "jobs-clusterrole") }}
 ---
-{{ toYaml $own }}
+{{ toYaml $role }}
 ---
 {{ include "dkron-ha.object" (list . "rolebinding") }}

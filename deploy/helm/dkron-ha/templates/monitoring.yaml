@@ -1,16 +1,17 @@
-{{- $wanted := .Values.monitoring | default dict }}
-{{- $wrapper := printf ":%d" (index .Values.settings "wrapper-port" | default 8947 | int) }}
-{{- $label := printf ":%d" (index .Values.settings "label-port" | default 8948 | int) }}
-{{- range $file, $is := dict "podmonitor-webhook" $wanted.podMonitors "podmonitor-servers" $wanted.podMonitors "rules" $wanted.rules }}
-{{- if $is }}
-{{- $object := $.Files.Get (printf "monitoring/%s.yaml" $file) | replace ":8948" ":LABEL" | replace ":8947" $wrapper | replace ":LABEL" $label | fromYaml }}
+{{- $monitoring := .Values.monitoring | default dict }}
+{{- $wrapperPort := printf ":%d" (index .Values.settings "wrapper-port" | default 8947 | int) }}
+{{- $sidecarPort := printf ":%d" (index .Values.settings "label-port" | default 8948 | int) }}
+{{- range $file, $enabled := dict "podmonitor-webhook" $monitoring.podMonitors "podmonitor-servers" $monitoring.podMonitors "rules" $monitoring.rules }}
+{{- if $enabled }}
+{{- /* The placeholder keeps the two replacements apart, in case one port is set to the other's default. */}}
+{{- $object := $.Files.Get (printf "monitoring/%s.yaml" $file) | replace ":8948" ":LABEL" | replace ":8947" $wrapperPort | replace ":LABEL" $sidecarPort | fromYaml }}
 {{- $_ := set $object.metadata "namespace" $.Release.Namespace }}
-{{- $_ := merge $object.metadata.labels ($wanted.labels | default dict) }}
+{{- $_ := merge $object.metadata.labels ($monitoring.labels | default dict) }}
 ---
 {{ toYaml $object }}
 {{- end }}
 {{- end }}
-{{- if $wanted.dashboard }}
+{{- if $monitoring.dashboard }}
 ---
 apiVersion: v1
 kind: ConfigMap

@@ -1,65 +1,68 @@
-//! The `dkron-ha.io/` annotations of an object, read strictly.
+//! Parses the `dkron-ha.io/` annotations of an object. Unknown names and invalid values are errors.
 
-use super::verdict::{Rejection, shortened};
+use super::verdict::{Rejection, truncate};
 use crate::common::config::options::{NotAllowed, Options, TABLE};
 use crate::common::diagnostics;
 use crate::common::names::{DOMAIN, annotation};
-use crate::injection::json::{Map, Pointer};
+use crate::injection::json::{Pointer, StringMap};
 
-/// Annotations that dkron-ha writes and nobody sets.
-const OWN: [&str; 4] = [annotation::STATUS, annotation::FORMED, annotation::ORDINALS_START, annotation::ROLLOUT_STATUS];
+/// Annotations that only dkron-ha writes. They are not options.
+const INTERNAL_ANNOTATIONS: [&str; 4] =
+    [annotation::STATUS, annotation::FORMED, annotation::ORDINALS_START, annotation::ROLLOUT_STATUS];
 
-/// What the annotations of an object say.
+/// The options that an object sets through annotations.
 #[derive(Debug)]
 pub struct Annotations {
-    /// Every option that could be read.
+    /// The options from all valid annotations.
     pub options: Options,
-    /// The first annotation that could not: unknown, or malformed.
-    pub fault: Option<Rejection>,
+    /// The rejection for the first annotation that is unknown or has an invalid value.
+    pub error: Option<Rejection>,
 }
 
 impl Annotations {
-    /// Reads all options. `at` is where the object stands.
-    pub fn of(annotations: &Map<'_>, at: &Pointer) -> Self {
-        let path = |key| at.key("metadata").key("annotations").key(key);
-        let mut said = Self { options: Options::default(), fault: None };
-        for (key, text) in annotations.iter() {
+    /// Parses the annotations of the object at `object_path`.
+    pub fn parse(annotations: &StringMap<'_>, object_path: &Pointer) -> Self {
+        let path_of = |key| object_path.key("metadata").key("annotations").key(key);
+        let mut options = Options::default();
+        let mut error = None;
+        for (key, value) in annotations.iter() {
             let Some(name) = key.strip_prefix(DOMAIN).and_then(|rest| rest.strip_prefix('/')) else { continue };
-            if OWN.contains(&key) {
+            if INTERNAL_ANNOTATIONS.contains(&key) {
                 continue;
             }
-            let Some(row) = TABLE.iter().find(|row| row.name == name) else {
-                said.fault.get_or_insert_with(|| unknown(path(key), name));
+            let Some(option) = TABLE.iter().find(|option| option.name == name) else {
+                error.get_or_insert_with(|| unknown_annotation(path_of(key), name));
                 continue;
             };
-            if let Err(allowed) = row.read(&mut said.options, text) {
-                said.fault.get_or_insert_with(|| malformed(path(key), text, &allowed));
+            if let Err(cause) = option.read(&mut options, value) {
+                error.get_or_insert_with(|| invalid_value(path_of(key), value, &cause));
             }
         }
-        said
+        Self { options, error }
     }
 }
 
-fn malformed(path: Pointer, text: &str, allowed: &NotAllowed) -> Rejection {
+fn invalid_value(path: Pointer, value: &str, cause: &NotAllowed) -> Rejection {
     Rejection {
         code: diagnostics::MALFORMED_ANNOTATION,
         path,
-        problem: format!("{:?} is not allowed", shortened(text, 60)),
-        fix: allowed.to_string(),
+        problem: format!("invalid value {:?}", truncate(value, 60)),
+        fix: cause.to_string(),
     }
 }
 
-fn unknown(path: Pointer, name: &str) -> Rejection {
-    let close = |known: &&str| strsim::damerau_levenshtein(known, name) <= 1 + known.len() / 3;
-    // Comparing takes room for each pair of letters, and names may have any length.
-    let known = TABLE.iter().map(|row| row.name).filter(|known| name.len() <= 2 * known.len());
-    let near = known.min_by_key(|known| strsim::damerau_levenshtein(known, name)).filter(close);
-    let fix = match near {
-        _ if ["inject", "injection"].contains(&name) => "this is a label: write it into labels".into(),
+fn unknown_annotation(path: Pointer, name: &str) -> Rejection {
+    let known_names = || TABLE.iter().map(|option| option.name);
+    let distance = |known: &str| strsim::damerau_levenshtein(known, name);
+    // The edit distance needs memory for every pair of characters, so it is not computed for very long names.
+    let comparable = known_names().filter(|known| name.len() <= 2 * known.len());
+    let closest = comparable.min_by_key(|known| distance(known)).filter(|known| distance(known) <= 1 + known.len() / 3);
+    let fix = match closest {
+        _ if ["inject", "injection"].contains(&name) => "this is a label, so move it to metadata.labels".into(),
         Some(known) => format!("did you mean {DOMAIN}/{known}?"),
-        None => format!("known: {}", TABLE.iter().map(|row| row.name).collect::<Vec<_>>().join(", ")),
+        None => format!("valid names: {}", known_names().collect::<Vec<_>>().join(", ")),
     };
-    Rejection { code: diagnostics::UNKNOWN_ANNOTATION, path, problem: "no such annotation".into(), fix }
+    Rejection { code: diagnostics::UNKNOWN_ANNOTATION, path, problem: "unknown annotation".into(), fix }
 }
 
 #[cfg(test)]
@@ -67,30 +70,31 @@ mod tests {
     use super::*;
     use crate::common::config::options::Role;
 
-    fn reading(text: &str) -> Result<Options, Rejection> {
-        let Annotations { options, fault } = Annotations::of(&serde_json::from_str(text).unwrap(), &Pointer::root());
-        fault.map_or(Ok(options), Err)
+    fn parse(json: &str) -> Result<Options, Rejection> {
+        let Annotations { options, error } = Annotations::parse(&serde_json::from_str(json).unwrap(), &Pointer::root());
+        error.map_or(Ok(options), Err)
     }
 
     #[test]
-    fn others_annotations_are_nobodys_business() {
+    fn ignores_annotations_that_are_not_options() {
         let options =
-            reading(r#"{"a/b":"c","dkron-ha.iox/role":"x","dkron-ha.io/role":"agent","dkron-ha.io/status":"{"}"#);
+            parse(r#"{"a/b":"c","dkron-ha.iox/role":"x","dkron-ha.io/role":"agent","dkron-ha.io/status":"{"}"#);
         assert_eq!(options.unwrap().role, Some(Role::Agent));
     }
 
     #[test]
-    fn a_slip_of_the_pen_is_answered_with_the_nearest_name() {
-        let rejection = reading(r#"{"dkron-ha.io/initial-clustersize":"3"}"#).unwrap_err();
+    fn suggests_the_closest_name_for_a_typo() {
+        let rejection = parse(r#"{"dkron-ha.io/initial-clustersize":"3"}"#).unwrap_err();
         assert_eq!(rejection.code, diagnostics::UNKNOWN_ANNOTATION);
         assert_eq!(rejection.fix, "did you mean dkron-ha.io/initial-cluster-size?");
         assert_eq!(rejection.path.as_str(), "/metadata/annotations/dkron-ha.io~1initial-clustersize");
-        assert!(reading(r#"{"dkron-ha.io/quite-something-else":""}"#).unwrap_err().fix.starts_with("known: container"));
+        let rejection = parse(r#"{"dkron-ha.io/quite-something-else":""}"#).unwrap_err();
+        assert!(rejection.fix.starts_with("valid names: container"));
     }
 
     #[test]
-    fn a_malformed_value_is_answered_with_what_is_allowed() {
-        let rejection = reading(r#"{"dkron-ha.io/role":"leader"}"#).unwrap_err();
+    fn lists_the_allowed_values_for_an_invalid_value() {
+        let rejection = parse(r#"{"dkron-ha.io/role":"leader"}"#).unwrap_err();
         assert_eq!(rejection.code, diagnostics::MALFORMED_ANNOTATION);
         assert_eq!(rejection.fix, "allowed: server | agent");
     }

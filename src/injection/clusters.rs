@@ -1,4 +1,4 @@
-//! Which clusters are known: asked only for agents that name none.
+//! How the engine looks up the dkron clusters of a namespace, to decide which one an agent joins.
 
 use std::collections::BTreeSet;
 
@@ -6,45 +6,46 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 
 use crate::common::names::label;
 
-/// More than one is a refusal, which nobody reads to the end of a long list.
-const MOST: usize = 20;
+/// The maximum number of clusters that a lookup returns. Any clusters beyond the first only appear in a rejection
+/// message, where a longer list would not help.
+const MAX_RESULTS: usize = 20;
 
-/// Who knows them.
+/// A source of the existing dkron clusters.
 pub trait Clusters: Send + Sync {
-    /// The stamped clusters of a namespace: the one of that `name`, if any is given.
+    /// Returns the injected clusters of `namespace`. If `name` is given, returns only the cluster with that name.
     fn of(&self, namespace: &str, name: Option<&str>) -> KnownClusters;
 }
 
-/// What is known of the clusters of a namespace.
+/// The result of looking up the clusters of a namespace.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KnownClusters {
-    /// Nobody watches them: agents name theirs.
+    /// StatefulSets are not watched, so agents must name their cluster.
     NotWatched,
-    /// The first complete list is on its way.
+    /// The watch has not delivered its first complete list yet.
     NotYet,
-    /// These, by name. No more than the first of many, since each agent asks.
+    /// The matching clusters, sorted by name. The length is limited, because every agent pod causes a lookup.
     These(Vec<KnownCluster>),
 }
 
 impl KnownClusters {
-    /// What is known where these are `all` clusters of a namespace.
-    pub fn among(all: impl Iterator<Item = KnownCluster>, name: Option<&str>) -> Self {
-        let asked: BTreeSet<_> = all.filter(|known| name.is_none_or(|name| name == known.name)).collect();
-        Self::These(asked.into_iter().take(MOST).collect())
+    /// Builds the result of a lookup for `name` from all clusters of a namespace.
+    pub fn among(clusters: impl Iterator<Item = KnownCluster>, name: Option<&str>) -> Self {
+        let matching: BTreeSet<_> = clusters.filter(|cluster| name.is_none_or(|name| name == cluster.name)).collect();
+        Self::These(matching.into_iter().take(MAX_RESULTS).collect())
     }
 }
 
-/// A cluster of a stamped StatefulSet.
+/// A dkron cluster whose servers belong to an injected StatefulSet.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct KnownCluster {
-    /// Its name, which is the set's.
+    /// The name of the cluster, which is also the name of the StatefulSet.
     pub name: String,
-    /// The headless Service that names its servers.
+    /// The headless Service that gives the servers their DNS names.
     pub service: String,
 }
 
 impl KnownCluster {
-    /// The cluster whose servers this set makes. One of agents is stamped too, and serves none.
+    /// Returns the cluster that `set` runs, or `None` if the StatefulSet is uninjected or runs agents.
     pub fn of(set: &StatefulSet) -> Option<Self> {
         let spec = set.spec.as_ref()?;
         let name = spec.template.metadata.as_ref()?.labels.as_ref()?.get(label::SERVER_OF)?.clone();
@@ -53,7 +54,7 @@ impl KnownCluster {
     }
 }
 
-/// Nobody watches clusters.
+/// The cluster lookup for an engine that does not watch StatefulSets.
 #[derive(Clone, Copy, Debug)]
 pub struct NoClusters;
 

@@ -1,235 +1,264 @@
-//! What a container's command line runs, as far as words can tell.
+//! Finds dkron and its flags in a container's command line, including inside a shell script.
 
-use crate::common::dkron_args::{self, Environment, Token, UNKNOWN, is_dkron, is_shell, split_flag, truth};
-use crate::common::names::LONGEST_TEXT;
-use crate::injection::json::step;
 use std::borrow::Cow;
 use std::ffi::OsStr;
 
-/// What was found on a command line.
+use crate::common::dkron_args::{self, Environment, Token, UNKNOWN, is_dkron, is_shell, split_flag, truth};
+use crate::common::names::LONGEST_TEXT;
+use crate::injection::json::add_steps;
+
+/// Shell commands whose arguments can mention a program without running it.
+const NON_EXECUTING_COMMANDS: [&str; 16] = [
+    "echo", "printf", "pgrep", "pkill", "killall", "grep", "which", "type", "test", "[", "ls", "cat", "cp", "mv", "ln",
+    "cd",
+];
+
+/// What a command line runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Runs {
-    /// `dkron … agent …`, with the words behind `dkron`.
+pub enum Invocation {
+    /// `dkron agent`, with these flags.
     Agent(Flags),
-    /// A flag first, where the image's own entry point is not visible: it may end in `agent`.
-    FlagsFirst(Flags),
-    /// dkron with another verb, or none.
-    OtherVerb,
-    /// No dkron in sight.
+    /// The arguments start with a flag and follow the image's entry point, which may end in `agent`.
+    FlagsOnly(Flags),
+    /// dkron with a subcommand other than `agent`, or without one.
+    OtherSubcommand,
+    /// The command line does not visibly run dkron.
     Unknown,
 }
 
-/// Long flags of a dkron command line, in order, last one valid.
+impl Invocation {
+    /// Returns the flags for `dkron agent`, or `None` if the command line does not visibly run it.
+    pub fn flags(&self) -> Option<&Flags> {
+        match self {
+            Self::Agent(flags) | Self::FlagsOnly(flags) => Some(flags),
+            Self::OtherSubcommand | Self::Unknown => None,
+        }
+    }
+}
+
+/// The long flags of a dkron command line.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Flags {
-    list: Vec<(String, Option<String>)>,
-    /// More may be said than can be seen: a variable stands where a flag may be, or a script says several things.
-    partial: bool,
+    /// The name and value of each flag, in order.
+    entries: Vec<(String, Option<String>)>,
+    is_incomplete: bool,
 }
 
 impl Flags {
-    /// Nothing was said.
-    pub const NONE: Self = Self { list: Vec::new(), partial: false };
+    pub const EMPTY: Self = Self { entries: Vec::new(), is_incomplete: false };
 
-    /// The value of a flag; `Some("")` for a bare one.
+    /// Returns the value of the last occurrence of a flag. A flag without a value gives `Some("")`.
     pub fn get(&self, name: &str) -> Option<&str> {
-        let found = self.list.iter().rev().find(|(flag, _)| flag == name);
-        found.map(|(_, value)| value.as_deref().unwrap_or(""))
+        let last = self.entries.iter().rev().find(|(flag, _)| flag == name);
+        last.map(|(_, value)| value.as_deref().unwrap_or(""))
     }
 
-    /// Every value of a flag that may be given several times.
-    pub fn all<'f>(&'f self, name: &'f str) -> impl Iterator<Item = &'f str> {
-        self.list.iter().filter(move |(flag, _)| flag == name).filter_map(|(_, value)| value.as_deref())
+    /// Returns all values of a flag that can be repeated.
+    pub fn get_all<'f>(&'f self, name: &'f str) -> impl Iterator<Item = &'f str> {
+        self.entries.iter().filter(move |(flag, _)| flag == name).filter_map(|(_, value)| value.as_deref())
     }
 
-    /// Whether a switch is on: `--x` and `--x=true` (in Go's spellings) yes, `--x=false` no; `None` if it is not given
-    /// or cannot be read.
-    pub fn switch(&self, name: &str) -> Option<bool> {
+    /// Returns a boolean flag, parsed as Go does. A flag without a value is true, and a missing or invalid flag gives
+    /// `None`.
+    pub fn get_bool(&self, name: &str) -> Option<bool> {
         match self.get(name)? {
             "" => Some(true),
-            text => truth(text),
+            value => truth(value),
         }
     }
 
-    /// Whether flags may be given that cannot be seen here.
-    pub fn is_partial(&self) -> bool {
-        self.partial
+    /// Whether dkron may get other flags at run time. That is the case if a variable appears where a flag could be, or
+    /// if a script has several `dkron agent` commands or sets dkron's variables.
+    pub fn is_incomplete(&self) -> bool {
+        self.is_incomplete
     }
 
-    fn read(words: &[Cow<'_, str>]) -> Self {
+    fn parse(args: &[Cow<'_, str>]) -> Self {
         let mut flags = Self::default();
-        let mut words = words.iter();
-        while let Some(word) = words.next() {
-            let Some(flag) = word.strip_prefix("--") else {
-                flags.partial |= word.starts_with('$');
+        let mut args = args.iter();
+        while let Some(arg) = args.next() {
+            let Some(flag) = arg.strip_prefix("--") else {
+                flags.is_incomplete |= arg.starts_with('$');
                 continue;
             };
-            let (name, value, length) = split_flag(flag);
-            let next = if length == 2 { words.next().map(|word| &**word) } else { None };
-            flags.list.push((name.to_owned(), value.or(next).map(str::to_owned)));
+            let (name, inline_value, arg_count) = split_flag(flag);
+            let next_arg = if arg_count == 2 { args.next().map(|arg| &**arg) } else { None };
+            flags.entries.push((name.to_owned(), inline_value.or(next_arg).map(str::to_owned)));
         }
         flags
     }
 }
 
-/// Looks at the words of a container, its `command` and then its `args`. Without a `command` they follow an entry point that
-/// only the image knows; `image_is_dkron` says whether that is dkron.
-pub fn runs(words: &[Cow<'_, str>], has_command: bool, image_is_dkron: bool) -> Runs {
-    if !has_command && image_is_dkron && words.first().is_none_or(|word| !names_program(word)) {
-        return match verb(words) {
-            Runs::OtherVerb if words.first().is_some_and(|word| word.starts_with("--")) => {
-                Runs::FlagsFirst(Flags::read(words))
+/// Determines what a container runs. `args` is its `command` followed by its `args`.
+///
+/// Without a `command`, the arguments follow the image's entry point. That is assumed to be dkron if `has_dkron_image`
+/// is true.
+pub fn classify(args: &[Cow<'_, str>], has_command: bool, has_dkron_image: bool) -> Invocation {
+    let entry_point_is_dkron = !has_command && has_dkron_image && args.first().is_none_or(|arg| !is_dkron_path(arg));
+    if entry_point_is_dkron {
+        return match classify_dkron_args(args) {
+            Invocation::OtherSubcommand if args.first().is_some_and(|arg| arg.starts_with("--")) => {
+                Invocation::FlagsOnly(Flags::parse(args))
             }
-            other => other,
+            invocation => invocation,
         };
     }
-    match script(words) {
-        Some(script) => in_script(script),
-        None => best(programs(words).map(|program| program.runs())),
+    match find_shell_script(args) {
+        Some(script) => classify_script(script),
+        None => prefer_agent(dkron_calls(args).map(|call| call.classify())),
     }
 }
 
-/// The text that a shell among the words is to run.
-fn script<'w>(words: &'w [Cow<'_, str>]) -> Option<&'w str> {
-    let script = words.iter().find(|word| word.contains(char::is_whitespace))?;
-    (script.len() <= LONGEST_TEXT && words.iter().any(|word| is_shell(OsStr::new(&**word)))).then_some(script)
+/// If the command line runs a shell, returns its script: the first argument that contains whitespace.
+fn find_shell_script<'s>(args: &'s [Cow<'_, str>]) -> Option<&'s str> {
+    let script = args.iter().find(|arg| arg.contains(char::is_whitespace))?;
+    (script.len() <= LONGEST_TEXT && args.iter().any(|arg| is_shell(OsStr::new(&**arg)))).then_some(script)
 }
 
-/// A place where a command line runs dkron.
-struct Program<'w, 'a> {
-    verb: Option<&'w str>,
-    behind: &'w [Cow<'a, str>],
+/// One occurrence of the dkron binary in a command line.
+struct DkronCall<'s, 'a> {
+    subcommand: Option<&'s str>,
+    /// All arguments after the binary.
+    args: &'s [Cow<'a, str>],
 }
 
-impl Program<'_, '_> {
-    fn runs(&self) -> Runs {
-        if self.verb == Some("agent") { Runs::Agent(Flags::read(self.behind)) } else { Runs::OtherVerb }
+impl DkronCall<'_, '_> {
+    fn classify(&self) -> Invocation {
+        if self.subcommand == Some("agent") {
+            Invocation::Agent(Flags::parse(self.args))
+        } else {
+            Invocation::OtherSubcommand
+        }
     }
 }
 
-/// Every place where a command line runs dkron. The verbs are looked up once from the end on: a line may name dkron many times,
-/// and each with many flags behind it.
-fn programs<'w, 'a>(words: &'w [Cow<'a, str>]) -> impl Iterator<Item = Program<'w, 'a>> {
-    let mut verbs = vec![None; words.len() + 2];
-    for (at, word) in words.iter().enumerate().rev() {
-        verbs[at] = match flag_length(word) {
-            Some(length) => verbs[at + length],
-            None => Some(word.as_ref()),
+/// Returns every occurrence of the dkron binary in a command line.
+fn dkron_calls<'s, 'a>(args: &'s [Cow<'a, str>]) -> impl Iterator<Item = DkronCall<'s, 'a>> {
+    // `next_positional[i]` is the first argument from index `i` on that is neither a flag nor a flag's value. One
+    // backward pass fills it, because a forward search from each occurrence of dkron could take quadratic time.
+    let mut next_positional = vec![None; args.len() + 2];
+    for (index, arg) in args.iter().enumerate().rev() {
+        next_positional[index] = match flag_arg_count(arg) {
+            Some(count) => next_positional[index + count],
+            None => Some(arg.as_ref()),
         };
     }
-    let places = (0..words.len()).filter(|at| is_program(words, *at));
-    places.map(move |at| Program { verb: verbs[at + 1], behind: &words[at + 1..] })
+    let indexes = (0..args.len()).filter(|index| is_dkron_binary_at(args, *index));
+    indexes.map(move |index| DkronCall { subcommand: next_positional[index + 1], args: &args[index + 1..] })
 }
 
-/// Whether the word at `at` of an argument list is dkron rather than a value that looks like it.
-fn is_program(words: &[Cow<'_, str>], at: usize) -> bool {
-    step(1);
-    let before = at.checked_sub(1).map(|at| words[at].as_ref());
-    // `--data-dir /var/lib/dkron` ends like the program; `tini -- dkron` and `gosu nobody dkron` are the program.
-    let is_value = before.is_some_and(|word| word.starts_with("--") && word != "--" && !word.contains('='));
-    names_program(&words[at]) && !is_value
+/// Whether `args[index]` is the dkron binary, and not the value of a flag.
+fn is_dkron_binary_at(args: &[Cow<'_, str>], index: usize) -> bool {
+    add_steps(1);
+    let previous = index.checked_sub(1).map(|index| args[index].as_ref());
+    // `--data-dir /var/lib/dkron` is a flag with its value, while `tini -- dkron` and `gosu nobody dkron` run dkron.
+    let is_flag_value = previous.is_some_and(|arg| arg.starts_with("--") && arg != "--" && !arg.contains('='));
+    is_dkron_path(&args[index]) && !is_flag_value
 }
 
-fn names_program(word: &str) -> bool {
-    !word.starts_with('-') && is_dkron(OsStr::new(word))
+fn is_dkron_path(arg: &str) -> bool {
+    !arg.starts_with('-') && is_dkron(OsStr::new(arg))
 }
 
-/// Looks through a shell script, command by command. A script that starts several agents, or sets dkron's variables, says
-/// more than can be seen.
-fn in_script(script: &str) -> Runs {
-    let (mut agents, mut sets_variables) = (0, false);
-    let seen = commands(script).filter_map(|words| {
-        sets_variables |= words.iter().any(|word| word.starts_with("DKRON_"));
-        in_command(&words).inspect(|runs| agents += u32::from(matches!(runs, Runs::Agent(_))))
-    });
-    // Whatever stands behind the first agent counts too.
-    let first = seen.fold(Runs::Unknown, |first, runs| best([first, runs].into_iter()));
-    match first {
-        Runs::Agent(flags) => Runs::Agent(Flags { partial: flags.partial || agents > 1 || sets_variables, ..flags }),
-        other => other,
+/// Classifies a shell script by its first `dkron agent` command.
+///
+/// The flags are marked as incomplete if the script has several such commands or sets dkron's variables.
+fn classify_script(script: &str) -> Invocation {
+    let mut result = Invocation::Unknown;
+    let mut agent_count = 0_u32;
+    let mut sets_dkron_variables = false;
+    for args in script_commands(script) {
+        sets_dkron_variables |= args.iter().any(|arg| arg.starts_with("DKRON_"));
+        if let Some(invocation) = classify_simple_command(&args) {
+            agent_count += u32::from(matches!(invocation, Invocation::Agent(_)));
+            result = prefer_agent([result, invocation].into_iter());
+        }
     }
+    if let Invocation::Agent(flags) = &mut result {
+        flags.is_incomplete |= agent_count > 1 || sets_dkron_variables;
+    }
+    result
 }
 
-/// One simple command of a script: dkron itself, or behind whatever starts it.
-fn in_command(words: &[Cow<'_, str>]) -> Option<Runs> {
-    // These name programs without starting them.
-    const TALKERS: [&str; 16] = [
-        "echo", "printf", "pgrep", "pkill", "killall", "grep", "which", "type", "test", "[", "ls", "cat", "cp", "mv",
-        "ln", "cd",
-    ];
-    let first = words.iter().find(|word| !matches!(word.as_ref(), "then" | "do" | "else" | "!" | "if" | "while"))?;
-    if TALKERS.contains(&first.rsplit('/').next().unwrap_or_default()) {
+/// Classifies one command of a script. Returns `None` unless it runs dkron, directly or through another program.
+fn classify_simple_command(args: &[Cow<'_, str>]) -> Option<Invocation> {
+    let program = args.iter().find(|arg| !matches!(arg.as_ref(), "then" | "do" | "else" | "!" | "if" | "while"))?;
+    if NON_EXECUTING_COMMANDS.contains(&program.rsplit('/').next().unwrap_or_default()) {
         return None;
     }
-    programs(words).next().map(|program| program.runs())
+    dkron_calls(args).next().map(|call| call.classify())
 }
 
-/// The first agent, else the first thing that was seen at all.
-fn best(seen: impl Iterator<Item = Runs>) -> Runs {
-    let mut other = Runs::Unknown;
-    for runs in seen {
-        match runs {
-            Runs::Agent(_) => return runs,
-            runs if other == Runs::Unknown => other = runs,
+/// Returns the first `Agent`, or else the first invocation that is not `Unknown`.
+fn prefer_agent(invocations: impl Iterator<Item = Invocation>) -> Invocation {
+    let mut fallback = Invocation::Unknown;
+    for invocation in invocations {
+        match invocation {
+            Invocation::Agent(_) => return invocation,
+            _ if fallback == Invocation::Unknown => fallback = invocation,
             _ => {}
         }
     }
-    other
+    fallback
 }
 
-/// Reads the words behind `dkron`: which verb, which flags.
-fn verb(words: &[Cow<'_, str>]) -> Runs {
-    let mut at = 0;
-    while let Some(length) = words.get(at).and_then(|word| flag_length(word)) {
-        at += length;
+/// Classifies the arguments that follow the dkron binary.
+///
+/// The subcommand is the first argument that is not part of a flag. Up to dkron 3, `--config` comes before it.
+fn classify_dkron_args(args: &[Cow<'_, str>]) -> Invocation {
+    let mut index = 0;
+    while let Some(count) = args.get(index).and_then(|arg| flag_arg_count(arg)) {
+        index += count;
     }
-    Program { verb: words.get(at).map(AsRef::as_ref), behind: words }.runs()
+    DkronCall { subcommand: args.get(index).map(AsRef::as_ref), args }.classify()
 }
 
-/// How many words a flag and its value are; `None` for a word that is no flag. The first of those behind `dkron` is the verb:
-/// up to v3 `--config` stands before it.
-fn flag_length(word: &str) -> Option<usize> {
-    step(1);
-    word.strip_prefix("--").map(|flag| split_flag(flag).2)
+/// Returns how many arguments a flag occupies together with its value, or `None` if `arg` is not a long flag.
+fn flag_arg_count(arg: &str) -> Option<usize> {
+    add_steps(1);
+    let (_, _, count) = split_flag(arg.strip_prefix("--")?);
+    Some(count)
 }
 
-/// Whether a command line, or a command of its script, runs dkron with that verb.
-pub fn runs_verb(words: &[Cow<'_, str>], wanted: &str) -> bool {
-    let runs = |words: &[Cow<'_, str>]| programs(words).any(|program| program.verb == Some(wanted));
-    match script(words) {
-        Some(script) => commands(script).any(|words| runs(&words)),
-        None => runs(words),
+/// Whether a command line, or a command in its shell script, runs `dkron <subcommand>`.
+pub fn runs_subcommand(args: &[Cow<'_, str>], subcommand: &str) -> bool {
+    let has_call = |args: &[Cow<'_, str>]| dkron_calls(args).any(|call| call.subcommand == Some(subcommand));
+    match find_shell_script(args) {
+        Some(script) => script_commands(script).any(|args| has_call(&args)),
+        None => has_call(args),
     }
 }
 
-/// The words of each command of a shell script, as the wrapper reads them.
-fn commands(script: &str) -> impl Iterator<Item = Vec<Cow<'_, str>>> {
-    let word = |word: Token| Cow::Owned(word.value.replace(UNKNOWN, "$"));
-    dkron_args::commands(script, Environment::UNKNOWN).map(move |words| words.into_iter().map(word).collect())
+/// Splits a shell script into commands and their arguments, with the same parser as the wrapper. A value that only the
+/// shell knows becomes `$`.
+fn script_commands(script: &str) -> impl Iterator<Item = Vec<Cow<'_, str>>> {
+    let to_argument = |token: Token| Cow::Owned(token.value.replace(UNKNOWN, "$"));
+    dkron_args::commands(script, Environment::UNKNOWN).map(move |tokens| tokens.into_iter().map(to_argument).collect())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn words(text: &[&str]) -> Vec<Cow<'static, str>> {
-        text.iter().map(|word| Cow::Owned((*word).to_string())).collect()
+    fn to_arguments(args: &[&str]) -> Vec<Cow<'static, str>> {
+        args.iter().map(|arg| Cow::Owned((*arg).to_string())).collect()
     }
 
-    fn line(command: Option<&[&str]>, args: &[&str]) -> Runs {
-        let all = [command.unwrap_or_default(), args].concat();
-        runs(&words(&all), command.is_some(), true)
+    /// Classifies the command line of a container that has a dkron image.
+    fn parse(command: Option<&[&str]>, args: &[&str]) -> Invocation {
+        let command_line = [command.unwrap_or_default(), args].concat();
+        classify(&to_arguments(&command_line), command.is_some(), true)
     }
 
-    fn flags(runs: Runs) -> Flags {
-        match runs {
-            Runs::Agent(flags) => flags,
-            other => panic!("no agent: {other:?}"),
+    fn agent_flags(invocation: Invocation) -> Flags {
+        match invocation {
+            Invocation::Agent(flags) => flags,
+            other => panic!("expected dkron agent, got {other:?}"),
         }
     }
 
     #[test]
-    fn sees_an_agent_in_every_form() {
+    fn finds_dkron_agent_in_commands_args_and_scripts() {
         let forms: [(Option<&[&str]>, &[&str]); 12] = [
             (None, &["agent", "--server"]),
             (None, &["dkron", "agent", "--server"]),
@@ -245,27 +274,30 @@ mod tests {
             (Some(&["env", "A=b", "dkron", "agent", "--server=1"]), &[]),
         ];
         for (command, args) in forms {
-            assert_eq!(flags(line(command, args)).switch("server"), Some(true), "{command:?} {args:?}");
+            assert_eq!(agent_flags(parse(command, args)).get_bool("server"), Some(true), "{command:?} {args:?}");
         }
     }
 
     #[test]
-    fn other_verbs_and_other_programs_are_told_apart() {
-        assert_eq!(line(Some(&["dkron"]), &["raft", "list-peers"]), Runs::OtherVerb);
-        assert_eq!(line(Some(&["dkron", "--help"]), &[]), Runs::OtherVerb);
-        assert_eq!(line(None, &["version"]), Runs::OtherVerb);
-        assert_eq!(line(None, &[]), Runs::OtherVerb);
-        assert_eq!(line(Some(&["sh", "-c"]), &["dkron leave; echo agent"]), Runs::OtherVerb);
-        assert_eq!(line(Some(&["sh", "-c"]), &["echo dkron agent; pgrep -f dkron agent; sleep 1"]), Runs::Unknown);
-        assert_eq!(line(Some(&["sh", "-c"]), &["# dkron agent\nsleep 1"]), Runs::Unknown);
-        assert_eq!(line(Some(&["/tmp/startup.sh"]), &[]), Runs::Unknown);
-        assert_eq!(line(Some(&["nginx"]), &["-g", "dkron agents welcome"]), Runs::Unknown);
-        assert!(matches!(line(None, &["--server", "--node-name=a"]), Runs::FlagsFirst(_)));
-        assert_eq!(runs(&words(&["agent"]), false, false), Runs::Unknown);
+    fn distinguishes_other_subcommands_from_other_programs() {
+        assert_eq!(parse(Some(&["dkron"]), &["raft", "list-peers"]), Invocation::OtherSubcommand);
+        assert_eq!(parse(Some(&["dkron", "--help"]), &[]), Invocation::OtherSubcommand);
+        assert_eq!(parse(None, &["version"]), Invocation::OtherSubcommand);
+        assert_eq!(parse(None, &[]), Invocation::OtherSubcommand);
+        assert_eq!(parse(Some(&["sh", "-c"]), &["dkron leave; echo agent"]), Invocation::OtherSubcommand);
+        assert_eq!(
+            parse(Some(&["sh", "-c"]), &["echo dkron agent; pgrep -f dkron agent; sleep 1"]),
+            Invocation::Unknown
+        );
+        assert_eq!(parse(Some(&["sh", "-c"]), &["# dkron agent\nsleep 1"]), Invocation::Unknown);
+        assert_eq!(parse(Some(&["/tmp/startup.sh"]), &[]), Invocation::Unknown);
+        assert_eq!(parse(Some(&["nginx"]), &["-g", "dkron agents welcome"]), Invocation::Unknown);
+        assert!(matches!(parse(None, &["--server", "--node-name=a"]), Invocation::FlagsOnly(_)));
+        assert_eq!(classify(&to_arguments(&["agent"]), false, false), Invocation::Unknown);
     }
 
     #[test]
-    fn values_that_look_like_the_program_are_values() {
+    fn does_not_mistake_a_flag_value_for_the_dkron_binary() {
         let forms: [&[&str]; 4] = [
             &["agent", "--server", "--data-dir=/var/lib/dkron"],
             &["agent", "--server", "--data-dir", "/data/dkron", "--tag", "role", "agent"],
@@ -273,43 +305,43 @@ mod tests {
             &["--config=/etc/dkron", "agent", "--server"],
         ];
         for args in forms {
-            assert_eq!(flags(line(None, args)).switch("server"), Some(true), "{args:?}");
-            assert_eq!(flags(line(Some(&["dkron"]), args)).switch("server"), Some(true), "{args:?}");
+            assert_eq!(agent_flags(parse(None, args)).get_bool("server"), Some(true), "{args:?}");
+            assert_eq!(agent_flags(parse(Some(&["dkron"]), args)).get_bool("server"), Some(true), "{args:?}");
         }
     }
 
     #[test]
-    fn what_cannot_be_seen_is_not_taken_for_absent() {
-        let partial: [(Option<&[&str]>, &[&str]); 4] = [
+    fn marks_flags_as_incomplete_if_some_may_be_hidden() {
+        let incomplete: [(Option<&[&str]>, &[&str]); 4] = [
             (None, &["agent", "$(ROLE_FLAG)"]),
             (Some(&["sh", "-c"]), &["exec dkron agent $DKRON_OPTS"]),
             (Some(&["sh", "-c"]), &["export DKRON_SERVER=true; exec dkron agent"]),
             (Some(&["sh", "-c"]), &["if x; then dkron agent --server; else dkron agent; fi"]),
         ];
-        for (command, args) in partial {
-            assert!(flags(line(command, args)).is_partial(), "{args:?}");
+        for (command, args) in incomplete {
+            assert!(agent_flags(parse(command, args)).is_incomplete(), "{args:?}");
         }
-        let whole = line(Some(&["sh", "-c"]), &["echo Starting dkron agent; exec dkron agent --join=$PEERS"]);
-        assert!(!flags(whole).is_partial());
+        let complete = parse(Some(&["sh", "-c"]), &["echo Starting dkron agent; exec dkron agent --join=$PEERS"]);
+        assert!(!agent_flags(complete).is_incomplete());
     }
 
     #[test]
-    fn flags_are_read_in_both_forms() {
-        let flags = flags(line(
+    fn parses_flag_values_with_and_without_an_equals_sign() {
+        let flags = agent_flags(parse(
             Some(&["dkron"]),
             &["agent", "--server=false", "--data-dir", "/d", "--join=a", "--join", "b", "--ui", "--http-addr=:9"],
         ));
-        assert_eq!(flags.switch("server"), Some(false));
+        assert_eq!(flags.get_bool("server"), Some(false));
         assert_eq!(flags.get("data-dir"), Some("/d"));
         assert_eq!(flags.get("join"), Some("b"));
-        assert_eq!(flags.switch("ui"), Some(true));
+        assert_eq!(flags.get_bool("ui"), Some(true));
         assert_eq!(flags.get("http-addr"), Some(":9"));
         assert_eq!(flags.get("node-name"), None);
     }
 
     #[test]
-    fn a_flag_without_its_value_takes_the_next_word_as_in_dkron() {
-        let flags = flags(line(Some(&["dkron"]), &["agent", "--data-dir", "--server"]));
-        assert_eq!((flags.get("data-dir"), flags.switch("server")), (Some("--server"), None));
+    fn a_flag_that_needs_a_value_consumes_the_next_argument_like_dkron() {
+        let flags = agent_flags(parse(Some(&["dkron"]), &["agent", "--data-dir", "--server"]));
+        assert_eq!((flags.get("data-dir"), flags.get_bool("server")), (Some("--server"), None));
     }
 }

@@ -1,220 +1,262 @@
-//! A container of a pod, with the questions that the engine asks of it.
+//! Reads dkron's settings from a container: its command line, environment and mounts.
 
-use super::command::{self, Flags, Runs};
-use super::said::{By, Said};
-use super::{image, object};
-use crate::common::dkron_args::{AGENT, is_variable_of};
-use crate::common::names::{LONGEST_TEXT, path, port};
-use crate::injection::json::{Pointer, Text, step};
-use foldhash::fast::RandomState;
 use std::borrow::Cow;
 use std::cell::{Cell, OnceCell};
 use std::collections::HashMap;
 
-/// How much text variables may put into the words of a pod, or into one setting, in bytes: none of them could be longer.
-pub const MOST_PUT_IN: usize = LONGEST_TEXT;
+use foldhash::fast::RandomState;
 
-/// Targets of joining that are looked at: ten for each server of the largest cluster.
-const MOST_JOINED: usize = 1_000;
+use super::command::{self, Flags, Invocation};
+use super::image;
+use super::object::{ContainerSpec, EnvVar};
+use super::sourced::{Source, Sourced};
+use crate::common::dkron_args::{AGENT, is_variable_of};
+use crate::common::names::{LONGEST_TEXT, path, port};
+use crate::injection::json::{Pointer, Text, add_steps};
 
-/// Endings of configuration files that dkron's reader knows.
-const FILE_FORMATS: [&str; 9] = ["yml", "yaml", "json", "toml", "hcl", "ini", "properties", "props", "env"];
+/// The number of bytes that `$(VAR)` references may expand to, in all command lines of a pod or in one setting. Linux
+/// accepts no longer argument or variable.
+pub const EXPANSION_BUDGET: usize = LONGEST_TEXT;
 
-type Words<'n> = Vec<Cow<'n, str>>;
+/// The maximum number of join targets that are examined: ten for each server of the largest cluster.
+const MAX_JOIN_TARGETS: usize = 1_000;
 
-/// A container and where it stands.
+/// The file extensions that dkron's configuration reader supports.
+const CONFIG_EXTENSIONS: [&str; 9] = ["yml", "yaml", "json", "toml", "hcl", "ini", "properties", "props", "env"];
+
+type Arguments<'a> = Vec<Cow<'a, str>>;
+
+/// A container, with the analysis of its command line.
 #[derive(Clone, Debug)]
-pub struct Container<'n> {
-    /// What the manifest says of it.
-    pub json: &'n object::Container<'n>,
-    /// Its place in the object.
+pub struct Container<'a> {
+    pub spec: &'a ContainerSpec<'a>,
+    /// The path of the container in the admitted object.
     pub path: Pointer,
-    /// `command` as the user gave it, the wrapper taken off; empty where the image's entry point runs.
-    pub command: Words<'n>,
-    /// Whether the wrapper already stands in its command.
-    pub wrapped: bool,
-    /// Whether the image is called dkron.
+    /// The user's `command`, without the wrapper. Empty if the image's entry point runs.
+    pub command: Arguments<'a>,
+    pub args: Arguments<'a>,
+    /// Whether the command line already starts the wrapper.
+    pub is_wrapped: bool,
+    /// Whether the image is named `dkron` or `dkron-pro`.
     pub has_dkron_image: bool,
-    /// `args`.
-    pub args: Words<'n>,
-    /// What its words run, Kubernetes' variables put in where the manifest has their values.
-    pub runs: Runs,
-    /// Something was longer than anybody writes, and counts as unknown.
-    pub overfull: Cell<bool>,
-    /// `env` by name, for words that refer to variables: there may be any number of both.
-    variables: OnceCell<HashMap<&'n str, &'n object::Variable<'n>, RandomState>>,
+    /// What the command line runs, after expanding the `$(VAR)` references whose values are in the manifest.
+    pub invocation: Invocation,
+    /// Set once an argument or a setting has exceeded the size limit, and was therefore treated as unknown.
+    pub has_oversized_value: Cell<bool>,
+    /// An index of `env`, built on first use. With many references and many variables, searching would be quadratic.
+    env_by_name: OnceCell<HashMap<&'a str, &'a EnvVar<'a>, RandomState>>,
 }
 
-impl<'n> Container<'n> {
-    /// The container at `path`. `room` is for what variables put into the words of a pod; it begins with [`MOST_PUT_IN`].
-    pub fn at(json: &'n object::Container<'n>, path: Pointer, room: &mut usize) -> Self {
-        let words = |list: &[Text<'n>]| list.iter().map(|word| word.0.clone()).collect();
-        let (command, args, wrapped) = unwrapped(words(&json.command), words(&json.args));
-        let (overfull, variables) = (Cell::new(false), OnceCell::new());
-        let has_dkron_image = image::is_dkron(&json.image);
-        let mut container =
-            Self { json, path, command, wrapped, has_dkron_image, args, runs: Runs::Unknown, overfull, variables };
-        let words: Vec<_> =
-            container.command.iter().chain(&container.args).map(|word| container.known(word, room)).collect();
-        container.runs = command::runs(&words, !container.command.is_empty(), has_dkron_image);
+impl<'a> Container<'a> {
+    /// Analyzes the container at `path`. All containers of a pod share `budget`, which starts at [`EXPANSION_BUDGET`].
+    pub fn analyze(spec: &'a ContainerSpec<'a>, path: Pointer, budget: &mut usize) -> Self {
+        let to_arguments = |list: &[Text<'a>]| list.iter().map(|arg| arg.0.clone()).collect();
+        let mut command = to_arguments(&spec.command);
+        let mut args = to_arguments(&spec.args);
+        let is_wrapped = strip_wrapper(&mut command, &mut args);
+        let has_dkron_image = image::is_dkron(&spec.image);
+        let mut container = Self {
+            spec,
+            path,
+            command,
+            args,
+            is_wrapped,
+            has_dkron_image,
+            invocation: Invocation::Unknown,
+            has_oversized_value: Cell::new(false),
+            env_by_name: OnceCell::new(),
+        };
+        let command_line: Vec<_> =
+            container.command.iter().chain(&container.args).map(|arg| container.expand_or_keep(arg, budget)).collect();
+        container.invocation = command::classify(&command_line, !container.command.is_empty(), has_dkron_image);
         container
     }
 
-    /// Whether it may be dkron under another name: somebody's own image, whose words name an agent.
-    pub fn is_like_dkron(&self) -> bool {
-        image::is_like_dkron(&self.json.image) && self.command.iter().chain(&self.args).any(|word| word == AGENT)
+    /// Whether this may be a custom dkron image: its name contains `dkron`, and one of its arguments is `agent`.
+    pub fn resembles_dkron(&self) -> bool {
+        image::name_contains_dkron(&self.spec.image) && self.command.iter().chain(&self.args).any(|arg| arg == AGENT)
     }
 
-    /// Flags of `dkron agent`, as far as they can be seen.
+    /// Returns the flags of `dkron agent` that the manifest shows.
     pub fn flags(&self) -> &Flags {
-        static NONE: Flags = Flags::NONE;
-        if let Runs::Agent(flags) | Runs::FlagsFirst(flags) = &self.runs { flags } else { &NONE }
+        static EMPTY: Flags = Flags::EMPTY;
+        self.invocation.flags().unwrap_or(&EMPTY)
     }
 
-    /// Whether something may be said that the manifest does not show.
-    pub fn hides(&self) -> bool {
-        // Somebody's own start-up script, or a variable that stands where a flag may be.
-        let readable = matches!(self.runs, Runs::Agent(_) | Runs::FlagsFirst(_));
-        !readable || self.flags().is_partial() || self.may_have_configuration()
+    /// Whether dkron may get settings that the manifest does not show: from a custom start script, from a variable in
+    /// place of a flag, or from a configuration file.
+    pub fn may_have_hidden_settings(&self) -> bool {
+        self.invocation.flags().is_none_or(Flags::is_incomplete) || self.may_have_external_config()
     }
 
-    /// The entry of `env` of that name. The last of two counts for the kubelet, as it does in a map.
-    pub fn variable(&self, name: &str) -> Option<&'n object::Variable<'n>> {
-        step(self.json.env.len());
-        self.json.env.iter().rfind(|variable| *variable.name == *name)
+    /// Returns the `env` entry with this name. Like the kubelet, uses the last one if there are several.
+    pub fn env_var(&self, name: &str) -> Option<&'a EnvVar<'a>> {
+        add_steps(self.spec.env.len());
+        self.spec.env.iter().rfind(|variable| *variable.name == *name)
     }
 
-    /// The entry by which dkron reads that flag.
-    fn variable_of(&self, flag: &str) -> Option<&'n object::Variable<'n>> {
-        self.json.env.iter().rfind(|variable| is_variable_of(flag, &variable.name))
+    /// Returns the `env` entry that dkron reads in place of `flag`, such as `DKRON_DATA_DIR` for `data-dir`.
+    fn env_var_for_flag(&self, flag: &str) -> Option<&'a EnvVar<'a>> {
+        self.spec.env.iter().rfind(|variable| is_variable_of(flag, &variable.name))
     }
 
-    /// The value of a variable, with those that it refers to.
-    pub fn value(&self, variable: Option<&object::Variable<'_>>) -> Said<String> {
-        let by = variable.map_or(By::Nobody, |_| By::Variable);
-        let variable = variable.filter(|variable| variable.from.is_null());
-        Said { value: variable.and_then(|variable| self.expanded(&variable.value, &mut { MOST_PUT_IN })), by }
+    /// Returns the value of `variable` with its references expanded. A value from `valueFrom` is unknown.
+    pub fn env_value(&self, variable: Option<&EnvVar<'_>>) -> Sourced<String> {
+        match variable {
+            None => Sourced::unknown(Source::Default),
+            Some(variable) if !variable.value_from.is_null() => Sourced::unknown(Source::Environment),
+            Some(variable) => Sourced { value: self.expand_setting(&variable.value), source: Source::Environment },
+        }
     }
 
-    /// A dkron setting from the flags, else from the environment, with `$(VAR)` resolved where the manifest has the value.
-    pub fn setting(&self, name: &str) -> Said<String> {
+    /// Returns a dkron setting from the flags, or else from the environment, with its references expanded.
+    pub fn setting(&self, name: &str) -> Sourced<String> {
         match self.flags().get(name) {
-            Some(text) => Said { value: self.expanded(text, &mut { MOST_PUT_IN }), by: By::CommandLine },
-            None => self.value(self.variable_of(name)),
+            Some(value) => Sourced { value: self.expand_setting(value), source: Source::CommandLine },
+            None => self.env_value(self.env_var_for_flag(name)),
         }
     }
 
-    /// Whom dkron is told to join, one by one; without a text where that cannot be seen, or is looked up.
-    pub fn joins(&self) -> Vec<Option<String>> {
-        let (mut all, mut room) = (Vec::new(), MOST_PUT_IN);
+    /// Returns the addresses in dkron's settings `join` and `retry-join`.
+    ///
+    /// An item is `None` if the manifest does not show the address, or if dkron discovers it with a `provider=` query.
+    pub fn join_targets(&self) -> Vec<Option<String>> {
+        let mut values = Vec::new();
+        let mut budget = EXPANSION_BUDGET;
         for name in ["join", "retry-join"] {
-            let before = all.len();
-            all.extend(self.flags().all(name).map(|text| self.expanded(text, &mut room)));
-            let variable = self.value(self.variable_of(name));
-            all.extend((all.len() == before && variable.by != By::Nobody).then_some(variable.value));
-        }
-        let seen = all
-            .iter()
-            .map(|text| text.as_deref().filter(|text| text.len() <= LONGEST_TEXT && !text.contains("provider=")));
-        let apart = seen.flat_map(|text| {
-            text.unwrap_or_default().split(',').map(move |one| text.and(Some(one.trim_matches(['"', ' ']))))
-        });
-        apart.filter(|one| *one != Some("")).take(MOST_JOINED).map(|one| one.map(str::to_owned)).collect()
-    }
-
-    /// Whether dkron's discovery asks for pods of this namespace, or may: where nobody says how it joins, or that cannot be seen.
-    pub fn asks_in(&self, namespace: &str) -> bool {
-        let said = ["join", "retry-join"].map(|name| self.setting(name));
-        let asks = |text: &str| {
-            let text = text.replace('"', "");
-            let other = text.split_once("namespace=").and_then(|(_, rest)| rest.split(' ').next());
-            text.contains("provider=k8s") && other.is_none_or(|other| other == namespace)
-        };
-        let mut said = said.iter().filter(|said| said.by != By::Nobody).peekable();
-        said.peek().is_none() || said.any(|said| said.value.as_deref().is_none_or(asks))
-    }
-
-    /// Port of dkron's HTTP API.
-    pub fn http_port(&self) -> Said<u16> {
-        self.port("http-addr", port::DKRON_HTTP)
-    }
-
-    /// Where other dkrons find this one.
-    pub fn gossip_port(&self) -> Said<u16> {
-        self.port("bind-addr", port::DKRON_SERF)
-    }
-
-    /// The last part of an address that is a setting of dkron's, else the usual one.
-    fn port(&self, setting: &str, usual: u16) -> Said<u16> {
-        match self.setting(setting) {
-            Said { by: By::Nobody, .. } if self.may_have_configuration() || self.flags().is_partial() => {
-                Said::unseen(By::File)
+            let count_before = values.len();
+            values.extend(self.flags().get_all(name).map(|value| self.expand(value, &mut budget)));
+            let has_flag = values.len() > count_before;
+            let from_env = self.env_value(self.env_var_for_flag(name));
+            if !has_flag && from_env.is_configured() {
+                values.push(from_env.value);
             }
-            Said { by: By::Nobody, .. } => Said::is(usual, By::Nobody),
-            Said { value, by } => Said { value: value.and_then(|text| text.rsplit(':').next()?.parse().ok()), by },
+        }
+        let address_lists = values
+            .iter()
+            .map(|value| value.as_deref().filter(|value| value.len() <= LONGEST_TEXT && !value.contains("provider=")));
+        // A known list yields its comma-separated addresses, and an unknown list yields a single `None`.
+        let targets = address_lists.flat_map(|list| {
+            let addresses = list.unwrap_or_default().split(',');
+            addresses.map(move |address| list.is_some().then_some(address.trim_matches(['"', ' '])))
+        });
+        let targets = targets.filter(|target| *target != Some("")).take(MAX_JOIN_TARGETS);
+        targets.map(|target| target.map(str::to_owned)).collect()
+    }
+
+    /// Whether dkron may list the pods of `namespace` to find servers. That is also assumed if joining is not
+    /// configured, or if the manifest does not show the value.
+    pub fn may_discover_in(&self, namespace: &str) -> bool {
+        let settings = ["join", "retry-join"].map(|name| self.setting(name));
+        let queries_namespace = |value: &str| {
+            let value = value.replace('"', "");
+            let queried = value.split_once("namespace=").and_then(|(_, rest)| rest.split(' ').next());
+            value.contains("provider=k8s") && queried.is_none_or(|queried| queried == namespace)
+        };
+        let mut configured = settings.iter().filter(|setting| setting.is_configured()).peekable();
+        configured.peek().is_none() || configured.any(|setting| setting.value.as_deref().is_none_or(queries_namespace))
+    }
+
+    /// Returns the port of dkron's HTTP API.
+    pub fn http_port(&self) -> Sourced<u16> {
+        self.port_from_setting("http-addr", port::DKRON_HTTP)
+    }
+
+    /// Returns the port on which other members join this one.
+    pub fn serf_port(&self) -> Sourced<u16> {
+        self.port_from_setting("bind-addr", port::DKRON_SERF)
+    }
+
+    /// Returns the port of the address in the dkron setting `name`, or `default` if that setting is not configured.
+    fn port_from_setting(&self, name: &str, default: u16) -> Sourced<u16> {
+        let address = self.setting(name);
+        if address.is_configured() {
+            let port = address.value.and_then(|address| address.rsplit(':').next()?.parse().ok());
+            Sourced { value: port, source: address.source }
+        } else if self.may_have_external_config() || self.flags().is_incomplete() {
+            Sourced::unknown(Source::ConfigFile)
+        } else {
+            Sourced::known(default, Source::Default)
         }
     }
 
-    /// A word with the variables of the manifest in it, or as it is written.
-    fn known(&self, word: &Cow<'n, str>, room: &mut usize) -> Cow<'n, str> {
-        let known =
-            word.contains("$(").then(|| self.expanded(word, room)).flatten().map_or_else(|| word.clone(), Cow::Owned);
-        if known.len() > LONGEST_TEXT {
-            self.overfull.set(true);
+    /// Expands the references in an argument. Returns the argument unchanged if one of them cannot be expanded.
+    fn expand_or_keep(&self, arg: &Cow<'a, str>, budget: &mut usize) -> Cow<'a, str> {
+        let expanded = if arg.contains("$(") { self.expand(arg, budget) } else { None };
+        let arg = expanded.map_or_else(|| arg.clone(), Cow::Owned);
+        if arg.len() > LONGEST_TEXT {
+            self.has_oversized_value.set(true);
         }
-        known
+        arg
     }
 
-    /// Resolves Kubernetes' `$(VAR)` as long as there is `room` for the values; a shell's variables stay unknown.
-    fn expanded(&self, text: &str, room: &mut usize) -> Option<String> {
-        let mut out = String::new();
+    /// Expands the references in the value of one setting, which has a budget of its own.
+    fn expand_setting(&self, value: &str) -> Option<String> {
+        let mut budget = EXPANSION_BUDGET;
+        self.expand(value, &mut budget)
+    }
+
+    /// Expands Kubernetes' `$(VAR)` references, and subtracts the length of their values from `budget`.
+    ///
+    /// Returns `None` if the budget runs out, if the manifest lacks a value, or if `text` uses a shell variable.
+    fn expand(&self, text: &str, budget: &mut usize) -> Option<String> {
+        let mut expanded = String::new();
         let mut rest = text;
-        while let Some(at) = rest.find('$') {
-            out.push_str(&rest[..at]);
-            let (name, behind) = rest[at..].strip_prefix("$(")?.split_once(')')?;
-            let by_name = || self.json.env.iter().map(|variable| (&*variable.name, variable)).collect();
-            let variable = self.variables.get_or_init(by_name).get(name).filter(|variable| variable.from.is_null())?;
-            let Some(left) = room.checked_sub(variable.value.len()) else {
-                self.overfull.set(true);
+        while let Some(dollar) = rest.find('$') {
+            expanded.push_str(&rest[..dollar]);
+            let (name, after_reference) = rest[dollar..].strip_prefix("$(")?.split_once(')')?;
+            let build_index = || self.spec.env.iter().map(|variable| (&*variable.name, variable)).collect();
+            let env_by_name = self.env_by_name.get_or_init(build_index);
+            let variable = env_by_name.get(name).filter(|variable| variable.value_from.is_null())?;
+            let Some(remaining) = budget.checked_sub(variable.value.len()) else {
+                self.has_oversized_value.set(true);
                 return None;
             };
-            *room = left;
-            out.push_str(&variable.value);
-            rest = behind;
+            *budget = remaining;
+            expanded.push_str(&variable.value);
+            rest = after_reference;
         }
-        out.push_str(rest);
-        Some(out)
+        expanded.push_str(rest);
+        Some(expanded)
     }
 
-    /// Whether a configuration file that the manifest does not show may speak: `--config`, `envFrom`, or a mount where
-    /// dkron searches (`/etc/dkron`, `.dkron` of the home directory, `config` of the working directory).
-    pub fn may_have_configuration(&self) -> bool {
-        let searched = |mount: &str| {
-            let file = mount.rsplit('/').next().unwrap_or_default();
-            mount.starts_with("/etc/dkron")
-                || mount == "/etc"
-                || mount.contains("/.dkron")
-                || mount.ends_with("/config")
-                || file.strip_prefix("dkron.").is_some_and(|ending| FILE_FORMATS.contains(&ending))
+    /// Whether dkron may read configuration from outside the manifest.
+    ///
+    /// The signs are `--config`, `envFrom`, and a mount where dkron searches for its file: `/etc/dkron`, `.dkron` in
+    /// the home directory, or `config` in the working directory.
+    pub fn may_have_external_config(&self) -> bool {
+        let is_config_location = |mount_path: &str| {
+            let file_name = mount_path.rsplit('/').next().unwrap_or_default();
+            mount_path.starts_with("/etc/dkron")
+                || mount_path == "/etc"
+                || mount_path.contains("/.dkron")
+                || mount_path.ends_with("/config")
+                || file_name.strip_prefix("dkron.").is_some_and(|extension| CONFIG_EXTENSIONS.contains(&extension))
         };
         self.flags().get("config").is_some()
-            || !self.json.env_from.is_empty()
-            || self.json.mounts.iter().any(|mount| searched(&mount.path))
+            || !self.spec.env_from.is_empty()
+            || self.spec.volume_mounts.iter().any(|mount| is_config_location(&mount.mount_path))
     }
 }
 
-/// Takes `…/dkron-ha-init run [--find-dkron] --` off a command line, and whatever another injector put in front of it; some
-/// of them move the whole command into the arguments.
-fn unwrapped<'n>(mut command: Words<'n>, mut args: Words<'n>) -> (Words<'n>, Words<'n>, bool) {
-    let behind_wrapper = |words: &[Cow<'_, str>]| {
-        let wrapper = words.iter().position(|word| word == path::WRAPPER)?;
-        Some(words[wrapper..].iter().position(|word| word == "--").map_or(words.len(), |at| wrapper + at + 1))
+/// Removes `…/dkron-ha-init run [--find-dkron] --` from a command line, and returns whether it was there.
+///
+/// Anything that another webhook has put in front of the wrapper is removed too. Some webhooks move the whole command
+/// into `args`, so both lists are searched.
+fn strip_wrapper<'a>(command: &mut Arguments<'a>, args: &mut Arguments<'a>) -> bool {
+    let original_command_start = |list: &[Cow<'_, str>]| {
+        let wrapper = list.iter().position(|arg| arg == path::WRAPPER)?;
+        let separator = list[wrapper..].iter().position(|arg| arg == "--");
+        Some(separator.map_or(list.len(), |offset| wrapper + offset + 1))
     };
-    if let Some(behind) = behind_wrapper(&command) {
-        return (command.split_off(behind), args, true);
-    }
-    match behind_wrapper(&args) {
-        Some(behind) => (args.split_off(behind), Vec::new(), true),
-        None => (command, args, false),
+    if let Some(start) = original_command_start(command) {
+        *command = command.split_off(start);
+        true
+    } else if let Some(start) = original_command_start(args) {
+        *command = args.split_off(start);
+        args.clear();
+        true
+    } else {
+        false
     }
 }

@@ -1,162 +1,197 @@
-//! A patch under construction, with the record of what it changes.
+//! Builds the injection patch, and records each change for the status annotation that `uninject` reads.
+//!
+//! Each change is recorded under a *record key*, such as `labels/dkron-ha.io/cluster` or `container/env/POD_IP`. Record
+//! keys identify list items by name, because other webhooks can shift their indexes. The prefix `container/` means the
+//! dkron container. Record keys are stored in the object, so their format must not change.
 
 use super::object::Metadata;
 use crate::common::names::annotation;
-use crate::injection::json::{Map, Operation, Part, Patch, Pointer, Raw, escaped, quoted};
+use crate::injection::json::{Operation, Patch, Pointer, Raw, StringMap, WithRaw, escaped, quoted};
 
-/// How much text of changed and removed parts is recorded, in bytes. Kubernetes takes 256 KiB of annotations for one object, its
-/// author's included.
-const MOST_RECORDED: usize = 64 * 1024;
+/// The maximum total size of the original values in the status annotation. Kubernetes limits all annotations of an
+/// object to 256 KiB, including the user's.
+const MAX_RECORDED_BYTES: usize = 64 * 1024;
 
-/// Operations, and what `uninject` and `kubectl describe` need to know of them: the places that were added, and what stood at others.
-/// A place is called without list indexes, which other injectors shift.
+/// The combined size from which two JSON texts are no longer parsed for a comparison. A parsed value takes about 50
+/// times as much memory as its text.
+const MAX_PARSED_COMPARISON_BYTES: usize = 16 * 1024;
+
+/// A patch under construction, and the record of its changes.
+///
+/// In all methods, `value` is JSON text, `token` is an escaped member name or a list index, and `record_key` is given
+/// as fragments to concatenate.
 #[derive(Debug, Default)]
 pub struct Edit {
     patch: Patch,
-    added: String,
-    was: String,
+    /// The items of the record's list `added`, already escaped for use inside the annotation's string.
+    added_keys: String,
+    /// The members of the record's object `was`, already escaped for use inside the annotation's string.
+    original_values: String,
 }
 
 impl Edit {
-    /// Adds a member or an item of what stands at `at`.
-    pub fn add(&mut self, at: &Pointer, step: &str, place: &[&str], value: &str) {
-        self.record(place);
-        self.patch.push(Operation::Add, &[at.as_str(), "/", step], &[value]);
+    /// Adds a member or an item to the object or list at `parent`.
+    pub fn add(&mut self, parent: &Pointer, token: &str, record_key: &[&str], value: &str) {
+        self.record_addition(record_key);
+        self.patch.push(Operation::Add, &[parent.as_str(), "/", token], &[value]);
     }
 
-    /// Puts a member to a value: added, replaced, or left where it already is that.
-    pub fn set(&mut self, old: Raw<'_>, at: &Pointer, name: &str, value: &str) {
-        if !same(old.0, value) {
-            self.put(old, at, name, &[name], value);
+    /// Sets the member `name` to `value`, unless `old` is already equal to it. The record key is `name`.
+    pub fn set(&mut self, old: Raw<'_>, parent: &Pointer, name: &str, value: &str) {
+        if !is_same_json(old.0, value) {
+            self.overwrite(old, parent, name, &[name], value);
         }
     }
 
-    /// Puts a member to a value that cannot be there yet.
-    pub fn put(&mut self, old: Raw<'_>, at: &Pointer, step: &str, place: &[&str], value: &str) {
-        if old.0.is_empty() {
-            return self.add(at, step, place, value);
-        }
-        self.remember(place, old.0);
-        self.patch.push(Operation::Replace, &[at.as_str(), "/", step], &[value]);
-    }
-
-    /// Makes sure that an object stands at `at`. An empty one needs no record.
-    pub fn object(&mut self, is_there: bool, at: &Pointer) {
-        if !is_there {
-            self.patch.push(Operation::Add, &[at.as_str()], &["{}"]);
+    /// Adds a member or replaces its value `old`, without comparing the two values.
+    pub fn overwrite(&mut self, old: Raw<'_>, parent: &Pointer, token: &str, record_key: &[&str], value: &str) {
+        if old.is_absent() {
+            self.add(parent, token, record_key, value);
+        } else {
+            self.record_original(record_key, old.0);
+            self.patch.push(Operation::Replace, &[parent.as_str(), "/", token], &[value]);
         }
     }
 
-    /// Removes a member or an item.
-    pub fn remove(&mut self, at: &Pointer, step: &str, place: &[&str], old: &str) {
-        self.remember(place, old);
-        self.patch.push(Operation::Remove, &[at.as_str(), "/", step], &[]);
+    /// Adds an empty object at `path` unless one exists. This is not recorded, since `uninject` removes empty objects.
+    pub fn ensure_object(&mut self, exists: bool, path: &Pointer) {
+        if !exists {
+            self.patch.push(Operation::Add, &[path.as_str()], &["{}"]);
+        }
     }
 
-    /// Removes those items of the list at `at` that `goes` picks. `place` names each of them.
+    /// Removes a member or an item. `old` is its JSON text.
+    pub fn remove(&mut self, parent: &Pointer, token: &str, record_key: &[&str], old: &str) {
+        self.record_original(record_key, old);
+        self.patch.push(Operation::Remove, &[parent.as_str(), "/", token], &[]);
+    }
+
+    /// Removes the items of `list` that match `should_remove`, and records each of them under `record_key`.
     pub fn remove_items<T>(
         &mut self,
-        at: impl Fn() -> Pointer,
-        place: &[&str],
-        list: &[Part<'_, T>],
-        goes: impl Fn(&T) -> bool,
+        list_path: impl Fn() -> Pointer,
+        record_key: &[&str],
+        list: &[WithRaw<'_, T>],
+        should_remove: impl Fn(&T) -> bool,
     ) {
-        let gone: Vec<_> = list.iter().enumerate().filter(|(_, item)| goes(item)).collect();
-        match gone.as_slice() {
+        let removed: Vec<_> = list.iter().enumerate().filter(|(_, item)| should_remove(item)).collect();
+        match removed.as_slice() {
             [] => {}
-            [(number, item)] => self.remove(&at(), &number.to_string(), place, item.text.0),
-            // One by one, each removal would move all items behind it.
+            [(index, item)] => self.remove(&list_path(), &index.to_string(), record_key, item.raw.0),
+            // Replace the whole list, because each single removal would shift all later items.
             several => {
                 for (_, item) in several {
-                    self.remember(place, item.text.0);
+                    self.record_original(record_key, item.raw.0);
                 }
-                let kept: Vec<&str> = list.iter().filter(|item| !goes(item)).map(|item| item.text.0).collect();
-                self.patch.push(Operation::Replace, &[at().as_str()], &["[", &kept.join(","), "]"]);
+                let kept: Vec<&str> = list.iter().filter(|item| !should_remove(item)).map(|item| item.raw.0).collect();
+                self.patch.push(Operation::Replace, &[list_path().as_str()], &["[", &kept.join(","), "]"]);
             }
         }
     }
 
-    /// Adds the entries that the map `name` of the metadata at `at` lacks or holds with another value.
-    pub fn merge(&mut self, map: &Map<'_>, at: &Pointer, name: &str, entries: &[(&str, &str)]) {
-        let missing = entries.iter().filter(|(key, value)| map.get(key) != Some(value));
-        for (number, (key, value)) in missing.enumerate() {
-            if !map.is_empty() {
+    /// Sets `entries` in `map`, which is the member `field` (`labels` or `annotations`) of the metadata at
+    /// `metadata_path`. Skips entries that already have the right value, and creates the map if necessary.
+    pub fn merge_map(&mut self, map: &StringMap<'_>, metadata_path: &Pointer, field: &str, entries: &[(&str, &str)]) {
+        let changed = entries.iter().filter(|(key, value)| map.get(key) != Some(value));
+        for (index, (key, value)) in changed.enumerate() {
+            let record_key = [field, "/", key];
+            if map.is_empty() {
+                if index == 0 {
+                    self.ensure_object(false, &metadata_path.key(field));
+                }
+                self.record_addition(&record_key);
+                self.patch.extend_last_value(&[&quoted(key), ":", &quoted(value)]);
+            } else {
                 let old = map.get(key).map(quoted).unwrap_or_default();
-                self.put(Raw(&old), &at.key(name), &Pointer::step(key), &[name, "/", key], &quoted(value));
-                continue;
+                let token = Pointer::escape_token(key);
+                self.overwrite(Raw(&old), &metadata_path.key(field), &token, &record_key, &quoted(value));
             }
-            if number == 0 {
-                self.object(false, &at.key(name));
-            }
-            self.record(&[name, "/", key]);
-            self.patch.push_into_last(&[&quoted(key), ":", &quoted(value)]);
         }
     }
 
-    /// Appends items to the list `name` of what stands at `at`; it may be absent. Each has a name, which stands behind `place` in the record.
-    pub fn append<'i, const PIECES: usize>(
+    /// Appends items to the list `field` of the object at `parent`. Creates the list if it is empty or absent.
+    ///
+    /// Each item is given as its name and the fragments of its JSON. Its record key is `<record_prefix>/<name>`.
+    pub fn append<'i, const FRAGMENTS: usize>(
         &mut self,
-        at: &Pointer,
-        name: &str,
-        is_empty: bool,
-        place: &str,
-        items: impl IntoIterator<Item = (&'i str, [&'i str; PIECES])>,
+        parent: &Pointer,
+        field: &str,
+        is_list_empty: bool,
+        record_prefix: &str,
+        items: impl IntoIterator<Item = (&'i str, [&'i str; FRAGMENTS])>,
     ) {
-        for (number, (item, value)) in items.into_iter().enumerate() {
-            self.record(&[place, "/", item]);
-            if !is_empty {
-                self.patch.push(Operation::Add, &[at.as_str(), "/", name, "/-"], &value);
-                continue;
+        for (index, (name, value)) in items.into_iter().enumerate() {
+            self.record_addition(&[record_prefix, "/", name]);
+            if is_list_empty {
+                if index == 0 {
+                    self.patch.push(Operation::Add, &[parent.as_str(), "/", field], &["[]"]);
+                }
+                self.patch.extend_last_value(&value);
+            } else {
+                self.patch.push(Operation::Add, &[parent.as_str(), "/", field, "/-"], &value);
             }
-            if number == 0 {
-                self.patch.push(Operation::Add, &[at.as_str(), "/", name], &["[]"]);
-            }
-            self.patch.push_into_last(&value);
         }
     }
 
-    fn record(&mut self, place: &[&str]) {
-        push_place(&mut self.added, place);
+    fn record_addition(&mut self, record_key: &[&str]) {
+        push_record_key(&mut self.added_keys, record_key);
     }
 
-    /// Records what stood at `place`, unless that is too much.
-    fn remember(&mut self, place: &[&str], old: &str) {
-        if self.was.len() + old.len() <= MOST_RECORDED {
-            push_place(&mut self.was, place);
-            self.was.extend([":", &escaped(old)]);
+    /// Records the original value of something that is replaced or removed, unless that would exceed the size limit.
+    fn record_original(&mut self, record_key: &[&str], old: &str) {
+        if self.original_values.len() + old.len() <= MAX_RECORDED_BYTES {
+            push_record_key(&mut self.original_values, record_key);
+            self.original_values.extend([":", &escaped(old)]);
         }
     }
 
-    /// The finished patch.
     pub fn into_patch(self) -> Patch {
         self.patch
     }
 
-    /// Notes in an annotation, beside another one, what was changed, as JSON: `added` lists places to take out again, `was` the former value of every other place.
-    pub fn sign(&mut self, metadata: &Metadata<'_>, at: &Pointer, container: &str) {
-        // The texts are within a text already.
-        let version = concat!(r#""{\"version\":\""#, env!("CARGO_PKG_VERSION"), r#"\",\"container\":\""#);
-        let (added, was) = (std::mem::take(&mut self.added), std::mem::take(&mut self.was));
-        let status = [version, container, r#"\",\"added\":["#, &added, r#"],\"was\":{"#, &was, r#"}}""#];
-        let is_there = metadata.annotations.get(annotation::STATUS).is_some();
-        let operation = if is_there { Operation::Replace } else { Operation::Add };
-        self.patch.push(operation, &[at.as_str(), "/annotations/", &Pointer::step(annotation::STATUS)], &status);
+    /// Writes the record of all changes so far into the status annotation. The annotations map must already exist, or
+    /// have been added by this patch.
+    ///
+    /// The record is a JSON object. `version` is the version of dkron-ha, `container` is the name of the dkron
+    /// container, `added` lists the record keys of additions, and `was` maps the other record keys to original values.
+    pub fn write_status(&mut self, metadata: &Metadata<'_>, metadata_path: &Pointer, container_name: &str) {
+        let added_keys = std::mem::take(&mut self.added_keys);
+        let original_values = std::mem::take(&mut self.original_values);
+        // The record is JSON inside a JSON string, so its quotes are escaped.
+        let status = [
+            concat!(r#""{\"version\":\""#, env!("CARGO_PKG_VERSION"), r#"\",\"container\":\""#),
+            container_name,
+            r#"\",\"added\":["#,
+            &added_keys,
+            r#"],\"was\":{"#,
+            &original_values,
+            r#"}}""#,
+        ];
+        let exists = metadata.annotations.get(annotation::STATUS).is_some();
+        let operation = if exists { Operation::Replace } else { Operation::Add };
+        let token = Pointer::escape_token(annotation::STATUS);
+        self.patch.push(operation, &[metadata_path.as_str(), "/annotations/", &token], &status);
     }
 }
 
-/// Appends a place to a list of them, in quotes within a text.
-fn push_place(list: &mut String, place: &[&str]) {
+/// Appends a record key in escaped quotes to a comma-separated list.
+fn push_record_key(list: &mut String, record_key: &[&str]) {
     if list.is_empty() {
         list.reserve(1024);
     }
     list.push_str(if list.is_empty() { r#"\""# } else { r#",\""# });
-    // Names of containers are a person's, and were looked at.
-    list.extend(place.iter().copied());
+    // The key needs no escaping. Container names are its only user input, and `Workload::analyze` has validated them.
+    list.extend(record_key.iter().copied());
     list.push_str(r#"\""#);
 }
 
-/// Whether two JSON texts mean the same. Long ones have to be written alike, as an API server does: read, they take 50 times the memory.
-pub fn same(old: &str, text: &str) -> bool {
-    let parsed = |text| serde_json::from_str::<serde_json::Value>(text).ok();
-    old == text || (!old.is_empty() && old.len() + text.len() < 16 * 1024 && parsed(old) == parsed(text))
+/// Whether two JSON texts have the same value.
+///
+/// Long texts only match if they are identical. That is enough for the API server, which serializes equal values alike.
+pub fn is_same_json(old: &str, new: &str) -> bool {
+    if old == new {
+        return true;
+    }
+    let parse = |json| serde_json::from_str::<serde_json::Value>(json).ok();
+    !old.is_empty() && old.len() + new.len() < MAX_PARSED_COMPARISON_BYTES && parse(old) == parse(new)
 }

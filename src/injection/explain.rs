@@ -1,84 +1,93 @@
-//! What was understood of a workload, for people.
+//! The output of `dkron-ha inject --explain`: the settings that the engine detected, and the source of each.
 
-use super::account;
+use std::fmt::Write as _;
+
+use super::find_dkron::Hints;
 use super::identity::Owner;
+use super::labels::inject_label;
 use super::object::Object;
-use super::probes::Asks;
-use super::program::program;
-use super::said::{By, Said};
+use super::probes::ProbeTarget;
+use super::sourced::{Source, Sourced};
 use super::workload::Workload;
-use super::{Engine, Kind, Request, opted};
+use super::{Engine, Kind, Request, entry_point, service_account};
 use crate::common::config::options::Role;
 use crate::common::diagnostics::QUIET;
 use crate::common::names::label;
 use crate::injection::json::Pointer;
-use std::fmt::Write as _;
+
+/// One line of the table.
+struct Row {
+    name: &'static str,
+    setting: Sourced<String>,
+}
 
 impl Engine {
-    /// What is understood of a Pod or of a StatefulSet of a namespace, and who says it: a table, and below it what nobody has to act on. Nothing
-    /// where it is left alone for a reason that is told anyway.
+    /// Describes the Pod or StatefulSet in `json` as a table of settings. The table is followed by the informational
+    /// warnings that `kubectl apply` does not print.
+    ///
+    /// Returns `None` if the object cannot be analyzed as a dkron workload. The verdict reports the reason for that.
     pub fn explain(&self, namespace: &str, json: &str) -> Option<String> {
         let object: Object<'_> = serde_json::from_str(json).ok()?;
-        let (pod, at, kind) = match &object.spec.template {
+        let (pod, pod_path, kind) = match &object.spec.template {
             Some(template) => (&**template, Pointer::of("/spec/template"), Kind::StatefulSet),
             None => (&object, Pointer::root(), Kind::Pod),
         };
-        let wishes = [&object, pod].map(|object| opted(&object.metadata.labels));
-        let view =
-            (wishes.contains(&Some(true)), object.spec.template.is_some() || Owner::of(&object.metadata).is_lasting());
-        let workload = Workload::understand(pod, at, namespace, &self.settings.options, view).ok()?;
-        if wishes.contains(&Some(false)) {
-            return Some(format!("left as it is, by the label {}\n", label::INJECT));
+        let inject_labels = [inject_label(&object.metadata.labels), inject_label(&pod.metadata.labels)];
+        let hints = Hints {
+            is_opted_in: inject_labels.contains(&Some(true)),
+            is_long_running: kind == Kind::StatefulSet || Owner::from_metadata(&object.metadata).keeps_pods_running(),
+        };
+        let workload = Workload::analyze(pod, pod_path, namespace, &self.settings.options, hints).continue_value()?;
+        if inject_labels.contains(&Some(false)) {
+            return Some(format!("not injected: the label {} is \"false\"\n", label::INJECT));
         }
-        let mut table = format!("dkron is the container {:?}\n", &*workload.container.json.name);
-        for (what, is, by) in workload.rows(self, object.spec.replicas.read()) {
-            // A table is written into memory.
-            _ = writeln!(table, "  {what:<16} {is:<24} {by}");
+        // Writing to a `String` cannot fail.
+        let mut output = format!("dkron runs in container {:?}\n", &*workload.container.spec.name);
+        for Row { name, setting } in table_rows(&workload, self, object.spec.replicas.read()) {
+            let value = setting.value.as_deref().unwrap_or("determined at run time");
+            _ = writeln!(output, "  {name:<16} {value:<24} {}", setting.source);
         }
         let verdict = self.decide(&Request { kind, namespace, object: &object, old: None, templates: None });
         for warning in verdict.warnings.iter().filter(|warning| QUIET.contains(&warning.code)) {
-            _ = writeln!(table, "  {warning}");
+            _ = writeln!(output, "  {warning}");
         }
-        Some(table)
+        Some(output)
     }
 }
 
-impl Workload<'_> {
-    fn rows(&self, engine: &Engine, replicas: Option<u32>) -> Vec<(&'static str, String, String)> {
-        let mut rows = Vec::new();
-        let mut row = |what, said: Said<String>| {
-            rows.push((what, said.value.unwrap_or_else(|| "known when it runs".into()), said.by.to_string()));
-        };
-        row("role", self.role.clone().map(|role| role.text().to_owned()));
-        if let Ok(program) = program(&self.container, &self.options) {
-            row("program", program.map(|words| words.join(" ")));
-        }
-        let serves = self.role.value != Some(Role::Agent);
-        if let Some(sizes) = self.sizes(engine, replicas).ok().filter(|_| serves) {
-            row("servers", sizes.chosen().map(|size| size.to_string()));
-            row("data", self.storage.clone().map(|storage| storage.text().to_owned()));
-            row("copy of jobs", self.jobs_copy().map(|copy| copy.text().to_owned()));
-        }
-        row("HTTP port", self.http_port.clone().map(|port| port.to_string()));
-        let joins = ["retry-join", "join"].map(|name| self.container.setting(name));
-        let said = joins.into_iter().find(|said| said.by != By::Nobody);
-        let usual = if serves { "the other servers" } else { "the servers of its namespace" };
-        row("joins", said.unwrap_or(Said::is(usual.into(), By::Nobody)));
-        let role = self.role.value.unwrap_or(Role::Server);
-        row(
-            "account",
-            match account::needed(self, role) {
-                Some(ours) => Said::is(ours.into(), By::Nobody),
-                None => Said::is(self.account.as_deref().unwrap_or("default").into(), By::Manifest),
-            },
-        );
-        for probe in &self.probes {
-            match probe.asks {
-                Asks::Http(_) | Asks::Tcp(_) => row(probe.name, Said::is("asks the wrapper".into(), By::Manifest)),
-                Asks::Late(what) => row(probe.name, Said::is(format!("stays ({what})"), By::Manifest)),
-                Asks::Other => {}
-            }
-        }
-        rows
+fn table_rows(workload: &Workload<'_>, engine: &Engine, replicas: Option<u32>) -> Vec<Row> {
+    let mut rows = Vec::new();
+    let mut add_row = |name, setting| rows.push(Row { name, setting });
+    add_row("role", workload.role.clone().map(|role| role.text().to_owned()));
+    if let Ok(entry_point) = entry_point::resolve(&workload.container, &workload.options) {
+        add_row("entry point", entry_point.map(|args| args.join(" ")));
     }
+    let may_be_server = workload.role.value != Some(Role::Agent);
+    if may_be_server && let Ok(sizes) = workload.size_sources(engine, replicas) {
+        add_row("cluster size", sizes.effective().map(|size| size.to_string()));
+        add_row("storage", workload.storage.clone().map(|storage| storage.text().to_owned()));
+        add_row("job backup", workload.job_backup().map(|backup| backup.text().to_owned()));
+    }
+    add_row("HTTP port", workload.http_port.clone().map(|port| port.to_string()));
+
+    let join_settings = ["retry-join", "join"].map(|name| workload.container.setting(name));
+    let configured_join = join_settings.into_iter().find(Sourced::is_configured);
+    let default_join = if may_be_server { "the other servers" } else { "servers in its namespace" };
+    add_row("joins", configured_join.unwrap_or(Sourced::known(default_join.into(), Source::Default)));
+
+    let account = match service_account::required(workload, workload.role.value.unwrap_or(Role::Server)) {
+        Some(managed) => Sourced::known(managed.into(), Source::Default),
+        None => Sourced::known(workload.service_account.as_deref().unwrap_or("default").into(), Source::Manifest),
+    };
+    add_row("ServiceAccount", account);
+
+    for probe in &workload.probes {
+        let treatment = match probe.target {
+            ProbeTarget::DkronHttp(_) | ProbeTarget::DkronTcp(_) => "answered by the wrapper".into(),
+            ProbeTarget::MayFailBeforeJoin(kind) => format!("unchanged ({kind})"),
+            ProbeTarget::Other => continue,
+        };
+        add_row(probe.field, Sourced::known(treatment, Source::Manifest));
+    }
+    rows
 }

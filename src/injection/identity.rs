@@ -1,4 +1,4 @@
-//! Who a pod is: who made it, and which server of which cluster it is.
+//! Identifies a pod: which controller owns it, and which server of which cluster it is.
 
 use super::object::Metadata;
 use super::verdict::Rejection;
@@ -9,19 +9,21 @@ use crate::injection::json::Pointer;
 /// The controller that owns a pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Owner {
-    /// Nobody: applied by hand.
+    /// The pod has no controller. It is a *bare pod*.
     None,
-    /// A StatefulSet of the group `apps`, of this name.
+    /// The StatefulSet with this name, from the API group `apps`.
     StatefulSet(String),
-    /// Something else, `Kind/name`: ReplicaSet, DaemonSet, Job, or another group's StatefulSet.
+    /// Any other controller, as `Kind/name`: a ReplicaSet, a DaemonSet, a Job, or a StatefulSet of another API group.
     Other(String),
 }
 
 impl Owner {
-    /// Reads the controlling owner reference.
-    pub fn of(metadata: &Metadata<'_>) -> Self {
-        let Some(owner) = metadata.owners.iter().find(|owner| owner.controller.read()) else { return Self::None };
-        // Anybody may write an owner, and peers are called after this one.
+    /// Reads the owner reference that has `controller: true`.
+    pub fn from_metadata(metadata: &Metadata<'_>) -> Self {
+        let Some(owner) = metadata.owner_references.iter().find(|owner| owner.controller.read()) else {
+            return Self::None;
+        };
+        // Any client can write an owner reference. The name is validated because it goes into the peers' DNS names.
         if *owner.kind == *"StatefulSet" && owner.api_version.starts_with("apps/") && is_name(&owner.name) {
             Self::StatefulSet(owner.name.to_string())
         } else {
@@ -29,8 +31,8 @@ impl Owner {
         }
     }
 
-    /// Whether it keeps its pods running, rather than having them finish.
-    pub fn is_lasting(&self) -> bool {
+    /// Whether the pod has a controller that keeps it running. A Job runs its pods to completion instead.
+    pub fn keeps_pods_running(&self) -> bool {
         match self {
             Self::None => false,
             Self::StatefulSet(_) => true,
@@ -39,62 +41,66 @@ impl Owner {
     }
 }
 
-/// A server's identity, known from names alone.
+/// The identity of a server, derived from names in the pod alone.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Identity {
-    /// The StatefulSet's name, or the common part of bare pods' names.
+pub struct ServerIdentity {
+    /// The name of the StatefulSet. For a bare pod, the pod's name without its ordinal.
     pub cluster: String,
-    /// The number behind the last dash of the pod's name.
+    /// The number after the last dash in the pod's name.
     pub ordinal: Option<u32>,
-    /// Headless Service that gives the peers their names.
+    /// The headless Service that gives the servers their DNS names.
     pub service: String,
 }
 
-impl Identity {
-    /// `<cluster>-<ordinal>` taken apart; a name without a number is a cluster of its own.
-    pub fn of_bare_pod(name: &str) -> (&str, Option<u32>) {
-        match name.rsplit_once('-') {
-            Some((cluster, number)) if !cluster.is_empty() && is_ordinal(number) => (cluster, number.parse().ok()),
-            _ => (name, None),
-        }
-    }
-
-    /// The peers of the first boot, `<pod>.<service>.<namespace>.svc`; the wrapper adds the cluster domain.
-    pub fn peers(&self, namespace: &str, start: u32, size: u32) -> String {
-        let behind = [".", &self.service, ".", namespace, ".svc"].concat();
+impl ServerIdentity {
+    /// Returns the comma-separated names of the servers for the first bootstrap, as `<pod>.<service>.<namespace>.svc`.
+    /// The wrapper appends the cluster domain. A pod without an ordinal is the only server of its cluster.
+    pub fn peers(&self, namespace: &str, first_ordinal: u32, count: u32) -> String {
+        let suffix = [".", &self.service, ".", namespace, ".svc"].concat();
         if self.ordinal.is_none() {
-            return self.cluster.clone() + &behind;
+            return self.cluster.clone() + &suffix;
         }
         let mut peers = String::with_capacity(256);
-        for ordinal in start..start.saturating_add(size) {
-            peers.extend([if ordinal == start { "" } else { "," }, &self.cluster, "-", &ordinal.to_string(), &behind]);
+        for ordinal in first_ordinal..first_ordinal.saturating_add(count) {
+            let separator = if ordinal == first_ordinal { "" } else { "," };
+            peers.extend([separator, &self.cluster, "-", &ordinal.to_string(), &suffix]);
         }
         peers
     }
 }
 
-fn is_ordinal(text: &str) -> bool {
-    let digits = !text.is_empty() && text.len() <= 9 && text.bytes().all(|b| b.is_ascii_digit());
-    digits && (text == "0" || !text.starts_with('0'))
+/// Splits a pod name of the form `<cluster>-<ordinal>`. Any other name is returned whole, without an ordinal.
+pub fn split_ordinal(name: &str) -> (&str, Option<u32>) {
+    match name.rsplit_once('-') {
+        Some((cluster, ordinal)) if !cluster.is_empty() && is_ordinal(ordinal) => (cluster, ordinal.parse().ok()),
+        _ => (name, None),
+    }
 }
 
-/// A server's name must serve as a host name and as a label's value.
+/// Whether `text` is a number of at most nine digits, without leading zeros.
+fn is_ordinal(text: &str) -> bool {
+    let is_number = !text.is_empty() && text.len() <= 9 && text.bytes().all(|byte| byte.is_ascii_digit());
+    is_number && (text == "0" || !text.starts_with('0'))
+}
+
+/// Checks that the name of a server or a cluster can be used as a hostname and as a label value.
 ///
 /// # Errors
-/// A [`Rejection`] for a name that is missing, longer than 63 characters, or has dots in it.
-pub fn usable(name: &str) -> Result<(), Rejection> {
-    let fault = if name.is_empty() {
-        "a dkron server needs a name of its own (generateName gives a new one each time)"
+/// Fails if the name is empty or is not a DNS label, for example because it has dots or more than 63 characters.
+pub fn validate_server_name(name: &str) -> Result<(), Rejection> {
+    let problem = if name.is_empty() {
+        "a dkron server needs a stable name, which generateName does not provide"
     } else if !is_name(name) || name.contains('.') {
-        "the name of a dkron server becomes a host name and a label"
+        "the name of a dkron server must be valid as a hostname and as a label value"
     } else {
         return Ok(());
     };
     Err(Rejection {
         code: diagnostics::SERVER_WITHOUT_NAME,
         path: Pointer::of("/metadata/name"),
-        problem: fault.into(),
-        fix: "give metadata.name, at most 63 characters without dots; bare servers are called <cluster>-0, -1, …"
+        problem: problem.into(),
+        fix: "set metadata.name to at most 63 characters without dots, \
+              and name bare server pods <cluster>-0, <cluster>-1 and so on"
             .into(),
     })
 }
@@ -104,38 +110,37 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bare_pods_are_numbered_behind_the_last_dash() {
-        let of = |name| Identity::of_bare_pod(name);
-        assert_eq!(of("dkron-0"), ("dkron", Some(0)));
-        assert_eq!(of("my-dkron-12"), ("my-dkron", Some(12)));
-        for alone in ["dkron", "dkron-01", "dkron-x2", "-1", "a-9999999999"] {
-            assert_eq!(of(alone), (alone, None));
+    fn splits_the_ordinal_at_the_last_dash() {
+        assert_eq!(split_ordinal("dkron-0"), ("dkron", Some(0)));
+        assert_eq!(split_ordinal("my-dkron-12"), ("my-dkron", Some(12)));
+        for name in ["dkron", "dkron-01", "dkron-x2", "-1", "a-9999999999"] {
+            assert_eq!(split_ordinal(name), (name, None));
         }
     }
 
     #[test]
-    fn a_server_is_called_what_a_host_can_be_called() {
-        assert!(usable("dkron-0").is_ok());
+    fn a_server_name_must_be_a_valid_hostname() {
+        assert!(validate_server_name("dkron-0").is_ok());
         for name in ["", "a.b", "a\"b", "Dkron", &"x".repeat(64)] {
-            assert!(usable(name).is_err(), "{name}");
+            assert!(validate_server_name(name).is_err(), "{name}");
         }
     }
 
     #[test]
-    fn peers_begin_at_the_first_ordinal() {
-        let identity = Identity { cluster: "d".into(), ordinal: Some(6), service: "s".into() };
+    fn peers_start_at_the_first_ordinal() {
+        let identity = ServerIdentity { cluster: "d".into(), ordinal: Some(6), service: "s".into() };
         assert_eq!(identity.peers("n", 5, 2), "d-5.s.n.svc,d-6.s.n.svc");
-        let single = Identity { cluster: "d".into(), ordinal: None, service: "s".into() };
+        let single = ServerIdentity { cluster: "d".into(), ordinal: None, service: "s".into() };
         assert_eq!(single.peers("n", 0, 1), "d.s.n.svc");
     }
 
     #[test]
-    fn a_stateful_set_has_a_name_that_kubernetes_gives() {
-        let of = |name: &str| {
+    fn an_owner_with_an_invalid_name_does_not_count_as_a_stateful_set() {
+        let owner_named = |name: &str| {
             let owner = format!(r#"{{"apiVersion":"apps/v1","kind":"StatefulSet","name":"{name}","controller":true}}"#);
-            Owner::of(&serde_json::from_str(&format!(r#"{{"ownerReferences":[{owner}]}}"#)).unwrap())
+            Owner::from_metadata(&serde_json::from_str(&format!(r#"{{"ownerReferences":[{owner}]}}"#)).unwrap())
         };
-        assert_eq!(of("dkron"), Owner::StatefulSet("dkron".into()));
-        assert!(matches!(of(&"x".repeat(300)), Owner::Other(_)));
+        assert_eq!(owner_named("dkron"), Owner::StatefulSet("dkron".into()));
+        assert!(matches!(owner_named(&"x".repeat(300)), Owner::Other(_)));
     }
 }

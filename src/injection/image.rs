@@ -1,59 +1,70 @@
-//! Image references: is it dkron, and where does that image keep the program?
+//! Recognises dkron images by their reference, and knows where the official ones keep the dkron binary.
 
-/// Whether the image's last path segment is `dkron` or `dkron-pro`, whatever registry, tag or digest stands around it.
+/// The repository of the official images on Docker Hub, in all its spellings.
+const OFFICIAL_REPOSITORIES: [&str; 3] = ["dkron/dkron", "docker.io/dkron/dkron", "index.docker.io/dkron/dkron"];
+
+/// The dkron binary in official images since 3.2.
+const BINARY_SINCE_3_2: &str = "/usr/local/bin/dkron";
+
+/// The dkron binary in official images from 2.0 to 3.1.
+const BINARY_BEFORE_3_2: &str = "/opt/local/dkron/dkron";
+
+/// Whether the last path segment of the image is `dkron` or `dkron-pro`, with any registry, tag or digest.
 pub fn is_dkron(image: &str) -> bool {
-    let (repository, _) = split(image);
-    ends_in(repository, "dkron") || ends_in(repository, "dkron-pro")
+    let (repository, _) = split_reference(image);
+    ends_with_segments(repository, "dkron") || ends_with_segments(repository, "dkron-pro")
 }
 
-fn ends_in(repository: &str, segments: &str) -> bool {
-    repository.strip_suffix(segments).is_some_and(|before| before.is_empty() || before.ends_with('/'))
+fn ends_with_segments(repository: &str, segments: &str) -> bool {
+    repository.strip_suffix(segments).is_some_and(|prefix| prefix.is_empty() || prefix.ends_with('/'))
 }
 
-/// Whether that segment has dkron in it.
-pub fn is_like_dkron(image: &str) -> bool {
-    split(image).0.rsplit('/').next().is_some_and(|name| name.contains("dkron"))
+/// Whether the last path segment of the image contains `dkron`.
+pub fn name_contains_dkron(image: &str) -> bool {
+    let (repository, _) = split_reference(image);
+    repository.rsplit('/').next().is_some_and(|name| name.contains("dkron"))
 }
 
-/// Whether it is called as the project's own, in whatever registry: nobody else's entry point is in it.
-pub fn is_the_projects(image: &str) -> bool {
-    let (repository, _) = split(image);
-    ends_in(repository, "dkron/dkron") || repository.ends_with("/dkron-pro")
+/// Whether the image is named like an official one, in any registry. It is then assumed to have no custom entry point.
+pub fn is_official_or_mirror(image: &str) -> bool {
+    let (repository, _) = split_reference(image);
+    ends_with_segments(repository, "dkron/dkron") || repository.ends_with("/dkron-pro")
 }
 
-/// Path of the program in an image of the dkron project itself, where tag and repository tell.
+/// Returns the path of the dkron binary in an official image with a version tag, as given in dkron's Dockerfiles.
 ///
-/// Facts: the project's Dockerfiles. Up to v3.1 the program lies in `/opt/local/dkron`, from 3.2 on in `/usr/local/bin`.
-/// Mirrors, derived images, digests and moving tags tell nothing for sure: `None`, and the wrapper looks for itself.
-pub fn known_program(image: &str) -> Option<&'static str> {
-    let (repository, tag) = split(image);
-    let official = ["dkron/dkron", "docker.io/dkron/dkron", "index.docker.io/dkron/dkron"];
-    if !official.contains(&repository) {
+/// Returns `None` for mirrors, derived images, digests and tags such as `latest`, whose layout is not certain. The
+/// wrapper then searches for the binary at run time.
+pub fn known_binary_path(image: &str) -> Option<&'static str> {
+    let (repository, tag) = split_reference(image);
+    if !OFFICIAL_REPOSITORIES.contains(&repository) {
         return None;
     }
-    let mut numbers = tag?.trim_start_matches('v').split(['.', '-']).map(|part| part.parse::<u32>().ok());
-    let major = numbers.next()??;
-    let minor = numbers.next().flatten();
+    let mut version = tag?.trim_start_matches('v').split(['.', '-']).map(|part| part.parse::<u32>().ok());
+    let major = version.next()??;
+    let minor = version.next().flatten();
     match (major, minor) {
-        (4.., _) | (3, Some(2..)) => Some("/usr/local/bin/dkron"),
-        (2, _) | (3, Some(0 | 1)) => Some("/opt/local/dkron/dkron"),
+        (4.., _) | (3, Some(2..)) => Some(BINARY_SINCE_3_2),
+        (2, _) | (3, Some(0 | 1)) => Some(BINARY_BEFORE_3_2),
         _ => None,
     }
 }
 
-/// Working directory of dkron's own images: `/` since 3.2, the program's directory before.
+/// Returns the image's working directory: the directory of the binary in official images before 3.2, and otherwise `/`.
 pub fn working_directory(image: &str) -> &'static str {
-    match known_program(image) {
-        Some("/opt/local/dkron/dkron") => "/opt/local/dkron",
+    match known_binary_path(image) {
+        Some(BINARY_BEFORE_3_2) => "/opt/local/dkron",
         _ => "/",
     }
 }
 
-/// Repository and tag; a digest is dropped. A colon before the last slash belongs to a registry's port.
-fn split(image: &str) -> (&str, Option<&str>) {
+/// Splits an image reference into its repository and tag.
+///
+/// Returns no tag if there is a digest, because the digest alone decides which image is pulled.
+fn split_reference(image: &str) -> (&str, Option<&str>) {
     let (name, digest) = image.split_once('@').map_or((image, None), |(name, digest)| (name, Some(digest)));
+    // A colon before the last slash introduces the registry's port, and not a tag.
     match name.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')) {
-        // A digest decides what is pulled, so the tag beside it proves nothing.
         Some((repository, tag)) => (repository, digest.is_none().then_some(tag)),
         None => (name, None),
     }
@@ -64,8 +75,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn dkron_is_the_last_segment() {
-        let yes = [
+    fn recognises_dkron_by_the_last_path_segment() {
+        let dkron_images = [
             "dkron/dkron",
             "dkron",
             "dkron:4",
@@ -73,18 +84,19 @@ mod tests {
             "registry.example/mirror/dkron@sha256:0123",
             "registry.gitlab.com/distribworks/dkron-pro:4.0.0-beta5",
         ];
-        let no = ["dkron/dashboard", "registry/dkron/exporter:1", "mydkron", "dkron-ha:0.1", "dkron-proxy", ""];
-        for image in yes {
+        let other_images =
+            ["dkron/dashboard", "registry/dkron/exporter:1", "mydkron", "dkron-ha:0.1", "dkron-proxy", ""];
+        for image in dkron_images {
             assert!(is_dkron(image), "{image}");
         }
-        for image in no {
+        for image in other_images {
             assert!(!is_dkron(image), "{image}");
         }
     }
 
     #[test]
-    fn only_the_projects_own_tags_tell_the_path() {
-        let table = [
+    fn knows_the_binary_path_only_for_official_version_tags() {
+        let cases = [
             ("dkron/dkron:4.0.9", Some("/usr/local/bin/dkron")),
             ("docker.io/dkron/dkron:v4.0.0-beta6-light", Some("/usr/local/bin/dkron")),
             ("dkron/dkron:4", Some("/usr/local/bin/dkron")),
@@ -98,8 +110,8 @@ mod tests {
             ("mirror.example/dkron/dkron:4.0.9", None),
             ("dkron/dkron:v0.11.0", None),
         ];
-        for (image, path) in table {
-            assert_eq!(known_program(image), path, "{image}");
+        for (image, path) in cases {
+            assert_eq!(known_binary_path(image), path, "{image}");
         }
     }
 }

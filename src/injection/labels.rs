@@ -1,30 +1,45 @@
-//! Labels of dkron-ha that say nothing where they stand.
+//! Reads and validates the `dkron-ha.io/` labels that users set.
 
 use super::verdict::Rejection;
 use crate::common::config::options::TABLE;
 use crate::common::diagnostics;
 use crate::common::names::{DOMAIN, label};
-use crate::injection::json::{Map, Pointer};
+use crate::injection::json::{Pointer, StringMap};
 
-/// Whether each says something: `inject` has two values, and options are annotations.
+/// Returns the value of the label `dkron-ha.io/inject`, or `None` if it is missing or invalid.
+pub fn inject_label(labels: &StringMap<'_>) -> Option<bool> {
+    match labels.get(label::INJECT) {
+        Some("true") => Some(true),
+        Some("false") => Some(false),
+        _ => None,
+    }
+}
+
+/// Checks for labels that would have no effect: an invalid `dkron-ha.io/inject`, or an option that was set as a label
+/// instead of an annotation.
+///
+/// Only call this for new objects that a user submits. A running workload must never be rejected because of a label.
 ///
 /// # Errors
-/// A [`Rejection`] of the first that does not. For objects that a person sends: what runs already is never refused for it.
-pub fn speak(labels: &Map<'_>, path: &Pointer) -> Result<(), Rejection> {
-    let fault = labels.iter().find_map(|(key, value)| {
-        let name = key.strip_prefix(DOMAIN)?.strip_prefix('/')?;
+/// The rejection names the first such label.
+pub fn validate(labels: &StringMap<'_>, labels_path: &Pointer) -> Result<(), Rejection> {
+    for (key, value) in labels.iter() {
+        let Some(name) = key.strip_prefix(DOMAIN).and_then(|rest| rest.strip_prefix('/')) else { continue };
         let fix = match key {
-            label::INJECT if !["true", "false"].contains(&value) => r#"allowed: "true" and "false""#,
-            label::CLUSTER => return None,
-            _ if TABLE.iter().any(|row| row.name == name) => {
-                "this is an annotation: write it into metadata.annotations"
+            label::INJECT if !["true", "false"].contains(&value) => r#"use "true" or "false""#,
+            // `dkron-ha.io/cluster` is both an option and a label that injection adds.
+            label::CLUSTER => continue,
+            _ if TABLE.iter().any(|option| option.name == name) => {
+                "this is an annotation, so move it to metadata.annotations"
             }
-            _ => return None,
+            _ => continue,
         };
-        Some((key, value, fix))
-    });
-    fault.map_or(Ok(()), |(key, value, fix)| {
-        let problem = format!("the label {value:?} says nothing");
-        Err(Rejection { code: diagnostics::IDLE_LABEL, path: path.key(key), problem, fix: fix.into() })
-    })
+        return Err(Rejection {
+            code: diagnostics::IDLE_LABEL,
+            path: labels_path.key(key),
+            problem: format!("the label value {value:?} would have no effect"),
+            fix: fix.into(),
+        });
+    }
+    Ok(())
 }

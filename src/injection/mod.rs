@@ -1,32 +1,37 @@
-//! The injection engine: an object in, a verdict out. No I/O, no async, no clock.
+//! Decides what to add to a Pod or StatefulSet that runs dkron. Uses no I/O, no async code and no clock.
 //!
-//! [`Engine::decide`] is the whole decision. `workload` has all that is understood of a pod, with a file for each question; `pod` and
-//! `stateful_set` are the two passes that change something, and `warnings` what people are told.
+//! [`Engine::decide`] is the entry point. It takes an object and returns a [`Verdict`] in three steps:
+//!
+//! 1. `workload` analyzes the pod or pod template: which container runs dkron, in which role and with which settings.
+//! 2. `stateful_set` or `pod` decides on the changes, and records them through `edit`.
+//! 3. `warnings` collects what the user should know about the result.
+//!
+//! [`uninject`] reverts an injection.
 
-mod account;
 mod annotations;
+mod argument_mistakes;
+mod cluster_size;
 mod clusters;
 mod command;
 mod container;
-mod containers;
+mod discovery;
+mod dkron_pro;
 mod edit;
+mod entry_point;
 mod explain;
+mod find_dkron;
 mod identity;
 mod image;
-mod joining;
+mod injected_containers;
+mod join_targets;
 pub mod json;
 mod labels;
-mod misplaced;
 mod object;
-mod others;
 mod pod;
-mod pro;
 mod probes;
-mod program;
-mod recognise;
 mod role;
-mod said;
-mod size;
+mod service_account;
+mod sourced;
 mod stateful_set;
 mod storage;
 pub mod uninject;
@@ -35,54 +40,49 @@ mod volumes;
 mod warnings;
 mod workload;
 
+use std::borrow::Cow;
+use std::ops::ControlFlow::{Break, Continue};
+
 pub use clusters::{Clusters, KnownCluster, KnownClusters, NoClusters};
 pub use object::{MAX_CONTAINERS, Object};
 pub use verdict::{Decision, Rejection, Verdict, WARNING_LENGTH, Warning};
 
 use crate::common::config::options::is_name;
 use crate::common::config::settings::Settings;
-use crate::common::names::{EXCLUDED_NAMESPACES, label};
-use crate::injection::json::{Map, Pointer};
-use containers::Injected;
-use std::borrow::Cow;
+use crate::common::names::EXCLUDED_NAMESPACES;
+use injected_containers::{ContainerInputs, InjectedContainers};
+use json::Pointer;
 
-/// What is reviewed.
+/// The kinds of object that can be injected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// `v1` Pod.
+    /// A `v1` Pod.
     Pod,
-    /// `apps/v1` StatefulSet.
+    /// An `apps/v1` StatefulSet.
     StatefulSet,
 }
 
-/// An object on its way into the API server.
+/// The parts of an admission request that injection needs.
 #[derive(Debug)]
-pub struct Request<'n> {
-    /// Its kind.
+pub struct Request<'a> {
     pub kind: Kind,
-    /// Namespace of the request; objects need not carry it.
-    pub namespace: &'n str,
-    /// The object.
-    pub object: &'n Object<'n>,
-    /// The object before an UPDATE; `None` at CREATE.
-    pub old: Option<&'n Object<'n>>,
-    /// Texts of a set's template before and after an UPDATE.
-    pub templates: Option<(&'n str, &'n str)>,
+    /// The namespace of the request. The object's own metadata may not contain one.
+    pub namespace: &'a str,
+    pub object: &'a Object<'a>,
+    /// The stored object for an UPDATE, and `None` for a CREATE.
+    pub old: Option<&'a Object<'a>>,
+    /// For an UPDATE of a StatefulSet, the JSON text of the old pod template and of the new one, in that order.
+    pub templates: Option<(&'a str, &'a str)>,
 }
 
-/// Texts of the injected containers.
-#[derive(Clone, Debug)]
-struct ContainerTexts {
-    install: String,
-    label_updater: String,
-}
-
-/// The engine: settings, and what was prepared from them once.
+/// Decides how objects are injected, given the settings of the installation.
 pub struct Engine {
     settings: Settings,
     clusters: Box<dyn Clusters>,
-    /// For pods that override nothing, of others and of root.
-    prepared: [ContainerTexts; 2],
+    /// Cached JSON of the injected containers, for pods that use the default options and do not run as root.
+    default_containers: InjectedContainers,
+    /// Cached JSON of the injected containers, for pods that use the default options and run as root.
+    default_containers_for_root: InjectedContainers,
 }
 
 impl std::fmt::Debug for Engine {
@@ -92,51 +92,43 @@ impl std::fmt::Debug for Engine {
 }
 
 impl Engine {
-    /// Prepares an engine.
     pub fn new(settings: Settings, clusters: Box<dyn Clusters>) -> Self {
-        let text = |is_root| {
-            let plain = Injected { options: &settings.options, is_root, dkron_port: None, of_pro: &[] };
-            ContainerTexts { install: plain.install(), label_updater: plain.label_updater(&settings) }
+        let render_defaults = |pod_runs_as_root| {
+            let options = &settings.options;
+            ContainerInputs { options, pod_runs_as_root, dkron_port: None, dkron_pro_env: &[] }.render(&settings)
         };
-        let prepared = [text(false), text(true)];
-        Self { settings, clusters, prepared }
+        let default_containers = render_defaults(false);
+        let default_containers_for_root = render_defaults(true);
+        Self { settings, clusters, default_containers, default_containers_for_root }
     }
 
-    /// Decides about an object.
+    /// Decides whether to patch, skip or reject the object of `request`.
     pub fn decide(&self, request: &Request<'_>) -> Verdict {
         let namespace = request.namespace;
         if EXCLUDED_NAMESPACES.contains(&namespace) || namespace == self.settings.namespace {
             return Verdict::skip();
         }
-        // Names of servers are made of it.
+        // The namespace becomes part of the servers' DNS names.
         if !namespace.is_empty() && !is_name(namespace) {
-            return *Box::<Verdict>::from(Rejection::misfit(
-                Pointer::of("/metadata/namespace"),
-                "the name of a namespace",
-            ));
+            return Verdict::reject(Rejection::misfit(Pointer::of("/metadata/namespace"), "a valid namespace name"));
         }
-        let verdict = match request.kind {
-            Kind::Pod => pod::pod(self, request),
-            Kind::StatefulSet => stateful_set::stateful_set(self, request),
+        let flow = match request.kind {
+            Kind::Pod => pod::decide(self, request),
+            Kind::StatefulSet => stateful_set::decide(self, request),
         };
-        verdict.unwrap_or_else(|early| *early)
-    }
-
-    /// Texts of the injected containers, prepared where the pod overrides nothing that they show.
-    fn containers<'a>(&'a self, wanted: &Injected<'_>) -> Cow<'a, ContainerTexts> {
-        let ours = Injected { options: &self.settings.options, ..wanted.clone() };
-        if wanted.dkron_port.is_none() && wanted.of_pro.is_empty() && wanted.shown() == ours.shown() {
-            return Cow::Borrowed(&self.prepared[usize::from(wanted.is_root)]);
+        match flow {
+            Continue(verdict) | Break(verdict) => verdict,
         }
-        Cow::Owned(ContainerTexts { install: wanted.install(), label_updater: wanted.label_updater(&self.settings) })
     }
-}
 
-/// What the label `dkron-ha.io/inject` says.
-fn opted(labels: &Map<'_>) -> Option<bool> {
-    match labels.get(label::INJECT) {
-        Some("true") => Some(true),
-        Some("false") => Some(false),
-        _ => None,
+    /// Returns the JSON of the injected containers. Uses the cache unless the pod overrides something in them.
+    fn injected_containers<'a>(&'a self, inputs: &ContainerInputs<'_>) -> Cow<'a, InjectedContainers> {
+        if !inputs.uses_defaults(&self.settings.options) {
+            Cow::Owned(inputs.render(&self.settings))
+        } else if inputs.pod_runs_as_root {
+            Cow::Borrowed(&self.default_containers_for_root)
+        } else {
+            Cow::Borrowed(&self.default_containers)
+        }
     }
 }

@@ -1,158 +1,166 @@
-//! What the engine reads of a Pod and of a StatefulSet. All else is passed over, and stays as it is.
+//! The fields of a Pod or StatefulSet that injection reads. All other fields are skipped, and never changed.
 
 use std::borrow::Cow;
 
 use crate::common::names::label;
-use crate::injection::json::{Given, List, Map, Part, Raw, Text, objects};
+use crate::injection::json::{List, Presence, Raw, StringMap, Text, WithRaw, objects};
 
-/// The most containers of a pod. Each takes a hundred times the memory of the two bytes that it may be written with.
+/// The maximum length of `containers` and of `initContainers`. It bounds memory use, since a parsed container takes
+/// about a hundred times as much memory as its shortest JSON form, `{}`.
 pub const MAX_CONTAINERS: usize = 1_000;
 
 objects! {
-    /// A Pod, a StatefulSet, or its template.
+    /// A Pod, a StatefulSet, or the pod template of a StatefulSet.
     Object {
         metadata: Metadata<'a> = "metadata",
         spec: Spec<'a> = "spec",
     }
 
-    /// Who it is.
     Metadata {
         name: Text<'a> = "name",
-        labels: Map<'a> = "labels",
-        annotations: Map<'a> = "annotations",
-        owners: List<Owner<'a>> = "ownerReferences",
+        labels: StringMap<'a> = "labels",
+        annotations: StringMap<'a> = "annotations",
+        owner_references: List<OwnerReference<'a>> = "ownerReferences",
     }
 
-    /// Who made it.
-    Owner {
+    OwnerReference {
         api_version: Text<'a> = "apiVersion",
         kind: Text<'a> = "kind",
         name: Text<'a> = "name",
         controller: Raw<'a> = "controller",
     }
 
-    /// The spec of a pod; that of a StatefulSet has the second half.
+    /// The spec of a pod or of a StatefulSet. Each kind leaves the fields of the other one empty.
     Spec {
-        containers: List<Container<'a>, MAX_CONTAINERS> = "containers",
-        init_containers: List<Container<'a>, MAX_CONTAINERS> = "initContainers",
-        volumes: List<Part<'a, Volume<'a>>> = "volumes",
-        node_selector: Map<'a> = "nodeSelector",
-        os: Os<'a> = "os",
-        security: Security<'a> = "securityContext",
+        // Fields of a pod.
+        containers: List<ContainerSpec<'a>, MAX_CONTAINERS> = "containers",
+        init_containers: List<ContainerSpec<'a>, MAX_CONTAINERS> = "initContainers",
+        volumes: List<WithRaw<'a, Volume<'a>>> = "volumes",
+        node_selector: StringMap<'a> = "nodeSelector",
+        os: PodOs<'a> = "os",
+        security_context: SecurityContext<'a> = "securityContext",
         affinity: Affinity<'a> = "affinity",
-        spread: Raw<'a> = "topologySpreadConstraints",
+        topology_spread_constraints: Raw<'a> = "topologySpreadConstraints",
         host_network: Raw<'a> = "hostNetwork",
         hostname: Raw<'a> = "hostname",
         subdomain: Raw<'a> = "subdomain",
-        account: Raw<'a> = "serviceAccountName",
-        old_account: Raw<'a> = "serviceAccount",
-        mounts_token: Raw<'a> = "automountServiceAccountToken",
-        grace: Raw<'a> = "terminationGracePeriodSeconds",
+        service_account_name: Raw<'a> = "serviceAccountName",
+        deprecated_service_account: Raw<'a> = "serviceAccount",
+        automount_token: Raw<'a> = "automountServiceAccountToken",
+        grace_period: Raw<'a> = "terminationGracePeriodSeconds",
 
+        // Fields of a StatefulSet.
         template: Option<Box<Object<'a>>> = "template",
         replicas: Raw<'a> = "replicas",
         ordinals: Ordinals<'a> = "ordinals",
-        pod_management: Raw<'a> = "podManagementPolicy",
-        service: Raw<'a> = "serviceName",
+        pod_management_policy: Raw<'a> = "podManagementPolicy",
+        service_name: Raw<'a> = "serviceName",
         update_strategy: Raw<'a> = "updateStrategy",
     }
 
-    /// The operating system.
-    Os { name: Text<'a> = "name", }
+    PodOs { name: Text<'a> = "name", }
 
-    /// The user of all containers.
-    Security { user: Raw<'a> = "runAsUser", }
+    SecurityContext { run_as_user: Raw<'a> = "runAsUser", }
 
-    /// Whether somebody chose where pods go.
+    #[allow(clippy::struct_field_names, reason = "the fields are named as in Kubernetes")]
     Affinity {
-        near: Raw<'a> = "podAffinity",
-        apart: Raw<'a> = "podAntiAffinity",
+        pod_affinity: Raw<'a> = "podAffinity",
+        pod_anti_affinity: Raw<'a> = "podAntiAffinity",
     }
 
-    /// Numbers of a set's pods.
     Ordinals { start: Raw<'a> = "start", }
 
-    /// How pods are replaced.
-    Strategy { kind: Text<'a> = "type", }
+    UpdateStrategy { kind: Text<'a> = "type", }
 
-    /// A volume: what decides whether it outlives the pod.
+    /// A volume, with the source types whose data does not outlive the pod.
     Volume {
         name: Text<'a> = "name",
-        empty: Given = "emptyDir",
-        ephemeral: Given = "ephemeral",
-        csi: Given = "csi",
-        projected: Given = "projected",
+        empty_dir: Presence = "emptyDir",
+        ephemeral: Presence = "ephemeral",
+        csi: Presence = "csi",
+        projected: Presence = "projected",
     }
 
-    /// A container.
-    Container {
+    /// A container as the manifest declares it.
+    ContainerSpec {
         name: Text<'a> = "name",
         image: Text<'a> = "image",
-        command: Part<'a, List<Text<'a>>> = "command",
+        command: WithRaw<'a, List<Text<'a>>> = "command",
         args: List<Text<'a>> = "args",
-        env: List<Variable<'a>> = "env",
-        env_from: List<Given> = "envFrom",
-        ports: List<Port<'a>> = "ports",
-        mounts: List<Part<'a, Mount<'a>>> = "volumeMounts",
-        working_directory: Text<'a> = "workingDir",
-        liveness: Handler<'a> = "livenessProbe",
-        readiness: Handler<'a> = "readinessProbe",
-        startup: Handler<'a> = "startupProbe",
+        env: List<EnvVar<'a>> = "env",
+        env_from: List<Presence> = "envFrom",
+        ports: List<ContainerPort<'a>> = "ports",
+        volume_mounts: List<WithRaw<'a, VolumeMount<'a>>> = "volumeMounts",
+        working_dir: Text<'a> = "workingDir",
+        liveness_probe: Handler<'a> = "livenessProbe",
+        readiness_probe: Handler<'a> = "readinessProbe",
+        startup_probe: Handler<'a> = "startupProbe",
         lifecycle: Raw<'a> = "lifecycle",
     }
 
-    /// An environment variable.
-    Variable {
+    EnvVar {
         name: Text<'a> = "name",
         value: Text<'a> = "value",
-        from: Raw<'a> = "valueFrom",
+        value_from: Raw<'a> = "valueFrom",
     }
 
-    /// A port.
-    Port {
+    ContainerPort {
         name: Text<'a> = "name",
         number: Raw<'a> = "containerPort",
     }
 
-    /// A place of a volume.
-    Mount {
+    VolumeMount {
         name: Text<'a> = "name",
-        path: Text<'a> = "mountPath",
+        mount_path: Text<'a> = "mountPath",
     }
 
-    /// What a probe or a hook does.
+    /// The action of a probe or of a lifecycle hook.
     Handler {
-        http: Raw<'a> = "httpGet",
-        tcp: Raw<'a> = "tcpSocket",
+        http_get: Raw<'a> = "httpGet",
+        tcp_socket: Raw<'a> = "tcpSocket",
         exec: Raw<'a> = "exec",
     }
 
-    /// Whom it asks.
-    Address {
+    /// The value of a handler's `httpGet` or `tcpSocket`.
+    NetworkAction {
         host: Text<'a> = "host",
         path: Text<'a> = "path",
         port: Raw<'a> = "port",
     }
 
-    /// What it runs.
-    Exec { command: List<Text<'a>> = "command", }
+    /// The value of a handler's `exec`.
+    ExecAction { command: List<Text<'a>> = "command", }
 }
 
-impl<'a> Spec<'a> {
-    /// Containers of both kinds, each with its list and its number there.
-    pub fn all_containers(&self) -> impl Iterator<Item = (&'static str, usize, &Container<'a>)> {
-        let lists = [("containers", &self.containers), ("initContainers", &self.init_containers)];
-        lists.into_iter().flat_map(|(list, all)| all.iter().enumerate().map(move |(number, one)| (list, number, one)))
+/// A container and its position in the pod spec.
+#[derive(Clone, Copy, Debug)]
+pub struct ContainerEntry<'s, 'a> {
+    /// `"containers"` or `"initContainers"`.
+    pub list: &'static str,
+    pub index: usize,
+    pub container: &'s ContainerSpec<'a>,
+}
+
+impl Metadata<'_> {
+    /// Whether the object has the label that marks it as injected.
+    pub fn is_injected(&self) -> bool {
+        self.labels.get(label::INJECTED) == Some("true")
     }
 }
 
-/// Whether these metadata carry the label of an injected object.
-pub fn is_injected(metadata: &Metadata<'_>) -> bool {
-    metadata.labels.get(label::INJECTED) == Some("true")
-}
+impl<'a> Spec<'a> {
+    /// Returns the containers, followed by the init containers.
+    pub fn all_containers(&self) -> impl Iterator<Item = ContainerEntry<'_, 'a>> {
+        let lists = [("containers", &self.containers), ("initContainers", &self.init_containers)];
+        lists.into_iter().flat_map(|(list, containers)| {
+            containers.iter().enumerate().map(move |(index, container)| ContainerEntry { list, index, container })
+        })
+    }
 
-/// The service account that the manifest names, unless that is `default`.
-pub fn chosen_account<'n>(spec: &Spec<'n>) -> Option<Cow<'n, str>> {
-    // `serviceAccount` is the old spelling; the API server fills both from either.
-    spec.account.text().or_else(|| spec.old_account.text()).filter(|name| name != "default")
+    /// Returns the ServiceAccount that the pod spec names, unless that is `default`.
+    pub fn explicit_service_account(&self) -> Option<Cow<'a, str>> {
+        // `serviceAccount` is a deprecated alias. The API server fills both fields from whichever is set.
+        let name = self.service_account_name.non_empty_string();
+        name.or_else(|| self.deprecated_service_account.non_empty_string()).filter(|name| name != "default")
+    }
 }

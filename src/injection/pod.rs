@@ -1,347 +1,399 @@
-//! The Pod pass: everything that makes dkron highly available.
+//! Injects a Pod: wraps dkron's command, and adds the containers, volumes, variables and labels that dkron-ha needs.
 
-use super::containers::{FIELDS, Injected, changed};
+use std::ops::ControlFlow::{Break, Continue};
+
+use super::discovery::{self, JoinPlan};
 use super::edit::Edit;
-use super::identity::{self, Identity, Owner};
-use super::joining::{Belonging, belonging};
-use super::object::is_injected;
-use super::others::{Own, joins_own};
-use super::probes::Asks;
-use super::program::{Program, program};
-use super::role;
-use super::stateful_set::{grace, raise_grace, same_service};
-use super::verdict::{Decision, Outcome, Rejection, Verdict, Warning};
-use super::warnings::Part;
-use super::workload::Workload;
-use super::{Engine, Request, account, labels, opted, volumes};
+use super::entry_point::{self, EntryPoint};
+use super::find_dkron::Hints;
+use super::identity::{self, Owner, ServerIdentity, split_ordinal};
+use super::injected_containers::{ContainerInputs, DOWNWARD_API_ENV, non_default_port};
+use super::join_targets::{self, OwnNames};
+use super::labels::{self, inject_label};
+use super::probes::ProbeTarget;
+use super::stateful_set::{grace_period_seconds, raise_grace_period, validate_service_annotation};
+use super::verdict::{Decision, Flow, OrReject, Rejection, Verdict, Warning};
+use super::warnings::RoleDetails;
+use super::workload::{LeaveHook, Workload};
+use super::{Engine, Request, role, service_account, volumes};
 use crate::common::config::options::{JobsCopy, Role, SidecarMode, Storage, is_name};
 use crate::common::diagnostics;
 use crate::common::names::{annotation, env, injected, label, path, port};
 use crate::injection::json::{Pointer, escaped, quoted};
 
-/// The pod under review.
-struct Pod<'r, 'n> {
+/// The injection of one Pod, while its patch is being built.
+struct PodInjection<'r, 'a> {
     engine: &'r Engine,
-    request: &'r Request<'n>,
-    workload: Workload<'n>,
+    request: &'r Request<'a>,
+    workload: Workload<'a>,
     owner: Owner,
-    /// It was injected already: names are ours, and what is there stays as it is.
-    again: bool,
-    /// What a person has to hear first.
+    /// Whether the pod is already injected, as when the API server calls the webhook again after another webhook has
+    /// changed the pod. Only missing parts are added then.
+    is_reinjection: bool,
     warnings: Vec<Warning>,
 }
 
-/// Decides about a Pod.
-///
-/// # Errors
-/// The verdict of a pod that is not injected.
-pub fn pod(engine: &Engine, request: &Request<'_>) -> Outcome<Verdict> {
-    let meta = &request.object.metadata;
-    if opted(&meta.labels) == Some(false) || meta.annotations.get(annotation::MIRROR_POD).is_some() {
-        return Ok(Verdict::skip());
+/// Decides what to do with a Pod. Continues with the patch, or breaks if the pod is not injected.
+pub fn decide(engine: &Engine, request: &Request<'_>) -> Flow<Verdict> {
+    let metadata = &request.object.metadata;
+    let opt_in = inject_label(&metadata.labels);
+    if opt_in == Some(false) || metadata.annotations.get(annotation::MIRROR_POD).is_some() {
+        return Break(Verdict::skip());
     }
-    let owner = Owner::of(meta);
-    let lasting = owner.is_lasting() || owner == Owner::None && is_numbered(&meta.name);
-    let view = (opted(&meta.labels) == Some(true), lasting);
+    let owner = Owner::from_metadata(metadata);
+    let hints = Hints {
+        is_opted_in: opt_in == Some(true),
+        is_long_running: owner.keeps_pods_running() || (owner == Owner::None && has_ordinal(&metadata.name)),
+    };
     let namespace = request.namespace;
-    let workload = Workload::understand(request.object, Pointer::root(), namespace, &engine.settings.options, view);
+    let analysis = Workload::analyze(request.object, Pointer::root(), namespace, &engine.settings.options, hints);
     if let Owner::StatefulSet(set) = &owner
-        && !is_injected(meta)
+        && !metadata.is_injected()
     {
-        return of_plain_set(workload, set, namespace);
+        return skip_pod_of_uninjected_set(analysis, set, namespace);
     }
-    let mut workload = workload?;
-    // Only now: a stray annotation of another workload is not ours to refuse. Nor are those of a set's pod: the set was
-    // accepted with them, perhaps by a newer version, and a refusal would stop its restarts.
+    let mut workload = analysis?;
+    // Annotations are checked only after dkron was found, so that other workloads are never rejected because of them.
     let mut warnings = Vec::new();
-    match (workload.annotations.fault.take(), &owner) {
+    match (workload.annotations.error.take(), &owner) {
         (None, _) => {}
-        (Some(fault), Owner::StatefulSet(_)) => {
-            let text = format!("{} is left out: {}", fault.path.for_people(), fault.problem);
+        // The StatefulSet was admitted with this annotation, perhaps by a newer release. Rejecting its pods would keep
+        // it from replacing them.
+        (Some(rejection), Owner::StatefulSet(_)) => {
+            let text = format!("ignored {}: {}", rejection.path.for_people(), rejection.problem);
             warnings.push(Warning::new(diagnostics::ANNOTATION_UNREAD, text));
         }
-        (Some(fault), _) => return Err(fault.into()),
+        (Some(rejection), _) => return Break(Verdict::reject(rejection)),
     }
     if owner == Owner::None {
-        labels::speak(&meta.labels, &Pointer::of("/metadata/labels"))?;
-        workload.resources_fit()?;
+        labels::validate(&metadata.labels, &Pointer::of("/metadata/labels")).or_reject()?;
+        workload.validate_resources().or_reject()?;
     }
-    let again = workload.container.wrapped && meta.annotations.get(annotation::STATUS).is_some();
-    if again && let Some(written) = role::written(&workload.container) {
-        workload.role = written;
+    let is_reinjection = workload.container.is_wrapped && metadata.annotations.get(annotation::STATUS).is_some();
+    if is_reinjection && let Some(role) = role::previously_injected(&workload.container) {
+        workload.role = role;
     }
-    let pod = Pod { engine, request, workload, owner, again, warnings };
-    match pod.server_of()? {
-        Some(identity) => Ok(pod.server(&identity)?),
-        None => pod.agent(),
+    let injection = PodInjection { engine, request, workload, owner, is_reinjection, warnings };
+    match injection.server_identity()? {
+        Some(identity) => injection.inject_server(&identity).or_reject(),
+        None => injection.inject_agent(),
     }
 }
 
-/// A pod of a set that was never injected, with the reason for that. Whatever may be wrong with it is said when its set is stamped, not when
-/// a pod restarts.
-fn of_plain_set(workload: Outcome<Workload<'_>>, set: &str, namespace: &str) -> Outcome<Verdict> {
-    match workload {
-        Err(verdict) if matches!(verdict.decision, Decision::Skip(_)) => return Err(verdict),
-        Err(_) => {}
-        Ok(workload) => {
-            let service = workload.spec().subdomain.text();
-            joins_own(&workload, &Own { set, service: service.as_deref().unwrap_or(set), namespace })?;
+/// Skips a pod whose StatefulSet is not injected, and reports the most specific reason.
+///
+/// Such a pod is never rejected. Mistakes in its template are reported when the StatefulSet is injected, and must not
+/// block a restart.
+fn skip_pod_of_uninjected_set(analysis: Flow<Workload<'_>>, set: &str, namespace: &str) -> Flow<Verdict> {
+    match analysis {
+        Break(verdict) if matches!(verdict.decision, Decision::Skip(_)) => return Break(verdict),
+        Break(_) => {}
+        Continue(workload) => {
+            let service = workload.spec().subdomain.non_empty_string();
+            join_targets::check(&workload, &OwnNames { set, service: service.as_deref().unwrap_or(set), namespace })?;
         }
     }
-    let text =
-        format!("StatefulSet {set} was never injected; older than the opt-in: kubectl rollout restart sts/{set}");
-    Ok(Verdict::left(diagnostics::SET_NOT_STAMPED, text))
+    let text = format!("this pod's StatefulSet is not injected; to inject it: kubectl rollout restart sts/{set}");
+    Break(Verdict::skip_with_warning(diagnostics::SET_NOT_STAMPED, text))
 }
 
-/// `<cluster>-<ordinal>`, as servers are called.
-fn is_numbered(name: &str) -> bool {
-    Identity::of_bare_pod(name).1.is_some()
+/// Whether a pod name has the form `<cluster>-<ordinal>`, like the name of a server.
+fn has_ordinal(name: &str) -> bool {
+    let (_, ordinal) = split_ordinal(name);
+    ordinal.is_some()
 }
 
-impl Pod<'_, '_> {
-    /// Which server of which cluster it is; nothing for an agent.
-    fn server_of(&self) -> Outcome<Option<Identity>> {
-        let is_server = self.workload.role.value == Some(Role::Server);
+impl PodInjection<'_, '_> {
+    /// Returns the pod's identity if it is injected as a server, and `None` if it is injected as an agent.
+    fn server_identity(&self) -> Flow<Option<ServerIdentity>> {
+        let role = self.workload.role.value;
+        let is_server = role == Some(Role::Server);
         let name = &*self.request.object.metadata.name;
-        // What was stamped stands, whatever others have added to the pod since.
-        let serves = self.request.object.metadata.labels.get(label::SERVER_OF).is_some();
-        let (cluster, ordinal) = Identity::of_bare_pod(name);
-        match &self.owner {
-            Owner::StatefulSet(set) if serves => Ok(Some(self.identity(set, ordinal)?)),
-            Owner::None if self.again && !serves => Ok(None),
-            Owner::None if is_server || (self.workload.role.value.is_none() && is_numbered(name)) => {
-                identity::usable(name).and(identity::usable(cluster))?;
-                Ok(Some(self.identity(cluster, ordinal)?))
+        // The label from an earlier injection decides, even if other webhooks have changed the pod since.
+        let has_server_label = self.request.object.metadata.labels.get(label::SERVER_OF).is_some();
+        let (name_prefix, ordinal) = split_ordinal(name);
+        let cluster = match &self.owner {
+            Owner::StatefulSet(set) if has_server_label => set,
+            Owner::None if self.is_reinjection && !has_server_label => return Continue(None),
+            Owner::None if is_server || (role.is_none() && ordinal.is_some()) => {
+                identity::validate_server_name(name).or_reject()?;
+                identity::validate_server_name(name_prefix).or_reject()?;
+                name_prefix
             }
             Owner::Other(owner) if is_server => {
-                let text = format!(
-                    "a dkron server owned by {owner} is left as it is; servers need a StatefulSet of group apps"
-                );
-                Err(Verdict::left(diagnostics::OWNER_WITHOUT_NAMES, text).into())
+                let text = format!("not injected: dkron servers need an apps/v1 StatefulSet, but the owner is {owner}");
+                return Break(Verdict::skip_with_warning(diagnostics::OWNER_WITHOUT_NAMES, text));
             }
-            _ => Ok(None),
-        }
+            _ => return Continue(None),
+        };
+        let service = self.headless_service(cluster).or_reject()?;
+        Continue(Some(ServerIdentity { cluster: cluster.to_owned(), ordinal, service }))
     }
 
-    fn identity(&self, cluster: &str, ordinal: Option<u32>) -> Result<Identity, Rejection> {
-        // What is no name is refused by the API server.
-        let subdomain = self.workload.spec().subdomain.text().filter(|name| is_name(name));
+    /// Returns the name of the headless Service that gives this server of `cluster` its DNS name.
+    fn headless_service(&self, cluster: &str) -> Result<String, Rejection> {
+        // An invalid subdomain is ignored here, because the API server will reject it.
+        let subdomain = self.workload.spec().subdomain.non_empty_string().filter(|name| is_name(name));
         let Workload { annotations, options, .. } = &self.workload;
-        if let (Some(subdomain), Some(said), Owner::None) = (&subdomain, &annotations.options.service, &self.owner) {
-            same_service(subdomain, said, &Pointer::of("/metadata"))?;
+        if self.owner == Owner::None
+            && let (Some(subdomain), Some(annotated)) = (&subdomain, &annotations.options.service)
+        {
+            validate_service_annotation(subdomain, annotated, &Pointer::of("/metadata"))?;
         }
-        // A pod's DNS name comes from its subdomain; the annotation only fills an empty one.
-        let service = subdomain.as_deref().or(options.service.as_deref()).unwrap_or(cluster).to_owned();
-        Ok(Identity { service, cluster: cluster.to_owned(), ordinal })
+        // A pod's DNS name comes from its subdomain, so the option only applies if the subdomain is empty.
+        Ok(subdomain.as_deref().or(options.service.as_deref()).unwrap_or(cluster).to_owned())
     }
 
-    fn server(mut self, identity: &Identity) -> Result<Verdict, Rejection> {
+    fn inject_server(mut self, identity: &ServerIdentity) -> Result<Verdict, Rejection> {
         let spec = self.workload.spec();
-        let at = Pointer::of("/spec");
-        let mut edit = self.common(Role::Server)?;
-        // A set's own number stands in its annotation since the StatefulSet pass; bare pods have no replicas to ask.
-        let sizes = self.workload.sizes(self.engine, None)?;
-        let otherwise = || (self.owner == Owner::None).then_some(if identity.ordinal.is_some() { 3 } else { 1 });
-        let size = sizes.chosen().value.or_else(otherwise);
-        let start = self.request.object.metadata.annotations.get(annotation::ORDINALS_START);
-        let start = start.and_then(|text| text.parse().ok()).unwrap_or(0);
-        // Of a set that was made without replicas nobody knows yet how many there will be; the own name tells how they are named.
-        let (start, count) = size.map_or((identity.ordinal.unwrap_or(start), 1), |size| (start, size));
+        let spec_path = Pointer::of("/spec");
+        let metadata = &self.request.object.metadata;
+        let is_bare_pod = self.owner == Owner::None;
+        let mut edit = self.inject_common(Role::Server)?;
 
-        let overrules = self.workload.container.variable(env::INITIAL_CLUSTER_SIZE).is_some() && sizes.variable != size;
-        let (size, peers) = (size.map(|size| size.to_string()), identity.peers(self.request.namespace, start, count));
-        let variables = [
+        // No replica count is passed. A StatefulSet has pinned its size in an annotation, and a bare pod has none.
+        let sizes = self.workload.size_sources(self.engine, None)?;
+        let bare_pod_size = if identity.ordinal.is_some() { 3 } else { 1 };
+        let size = sizes.effective().value.or(is_bare_pod.then_some(bare_pod_size));
+        let first_ordinal = metadata.annotations.get(annotation::ORDINALS_START);
+        let first_ordinal = first_ordinal.and_then(|text| text.parse().ok()).unwrap_or(0);
+        let peers = match size {
+            Some(size) => identity.peers(self.request.namespace, first_ordinal, size),
+            // The StatefulSet was created with 0 replicas. The pod's own name shows the wrapper how peers are named.
+            None => identity.peers(self.request.namespace, identity.ordinal.unwrap_or(first_ordinal), 1),
+        };
+        // The user's `INITIAL_CLUSTER_SIZE` is never changed. If it differs, a second variable carries the real size.
+        let overrides_user_size =
+            self.workload.container.env_var(env::INITIAL_CLUSTER_SIZE).is_some() && sizes.env_var != size;
+        let size = size.map(|size| size.to_string());
+        let server_env = [
             (env::INITIAL_CLUSTER_SIZE, size.as_deref()),
-            (env::SIZE, size.as_deref().filter(|_| overrules)),
+            (env::SIZE, size.as_deref().filter(|_| overrides_user_size)),
             (env::STATEFULSET_NAME, Some(&identity.cluster)),
             (env::PEERS, Some(&peers)),
             (env::CLUSTER, Some(&identity.cluster)),
-            (env::DOOR, (!self.workload.of_pro.is_empty()).then_some(path::DOOR)),
+            (env::DOOR, (!self.workload.dkron_pro_env.is_empty()).then_some(path::DOOR)),
         ];
-        self.variables(&mut edit, &variables, self.workload.storage.value);
+        self.add_env(&mut edit, &server_env, self.workload.storage.value);
 
-        // On a later pass a probe may be another injector's work already.
-        if !self.again {
-            self.probes(&mut edit);
+        // After the first injection, another webhook may have rewritten the probes. Its changes must stay.
+        if !self.is_reinjection {
+            self.redirect_probes(&mut edit);
+            self.remove_leave_hook(&mut edit);
         }
-        self.spread(&mut edit, &identity.cluster);
-        if self.owner == Owner::None && spec.hostname.is_empty() {
-            edit.set(spec.hostname, &at, "hostname", &quoted(&self.request.object.metadata.name));
+        self.add_topology_spread(&mut edit, &identity.cluster);
+        if is_bare_pod && spec.hostname.is_unset() {
+            edit.set(spec.hostname, &spec_path, "hostname", &quoted(&metadata.name));
         }
-        if spec.subdomain.is_empty() {
-            edit.set(spec.subdomain, &at, "subdomain", &quoted(&identity.service));
+        if spec.subdomain.is_unset() {
+            edit.set(spec.subdomain, &spec_path, "subdomain", &quoted(&identity.service));
         }
-        self.warnings.extend(self.workload.warnings(Part::Server(&sizes), self.engine.settings.ports));
+        self.warnings.extend(self.workload.warnings(RoleDetails::Server(&sizes), self.engine.settings.ports));
         let labels =
             [(label::INJECTED, "true"), (label::CLUSTER, &identity.cluster), (label::SERVER_OF, &identity.cluster)];
         Ok(self.finish(edit, &labels, Role::Server))
     }
 
-    fn agent(mut self) -> Outcome<Verdict> {
-        let Belonging { by, cluster } = if self.again {
-            // Decided on the first pass; its variables are there.
-            Belonging::default()
+    fn inject_agent(mut self) -> Flow<Verdict> {
+        let JoinPlan { join_variable, cluster } = if self.is_reinjection {
+            // The first injection has already added the variables for joining.
+            JoinPlan::default()
         } else {
-            let clusters = self.engine.clusters.as_ref();
-            belonging(&self.workload, self.request, clusters, Pointer::of("/metadata"))?
+            discovery::plan(&self.workload, self.request, self.engine.clusters.as_ref(), Pointer::of("/metadata"))?
         };
-        let mut edit = self.common(Role::Agent)?;
-        self.warnings.extend(self.workload.warnings(Part::Agent(by.is_some()), self.engine.settings.ports));
+        let mut edit = self.inject_common(Role::Agent).or_reject()?;
+        let details = RoleDetails::Agent { uses_injected_discovery: join_variable.is_some() };
+        self.warnings.extend(self.workload.warnings(details, self.engine.settings.ports));
         let servers = cluster.as_ref().map(|cluster| format!("{}.{}.svc", cluster.service, self.request.namespace));
-        let mut variables = Vec::from_iter(by.as_ref().map(|(variable, value)| (*variable, Some(&**value))));
-        variables.extend([
+        let join_entry = join_variable.as_ref().map(|variable| (variable.name, Some(&*variable.value)));
+        let mut agent_env = Vec::from_iter(join_entry);
+        agent_env.extend([
             (env::CLUSTER, cluster.as_ref().map(|cluster| &*cluster.name)),
             (env::SERVERS, servers.as_deref()),
         ]);
-        self.variables(&mut edit, &variables, None);
-        Ok(self.finish(edit, &[(label::INJECTED, "true")], Role::Agent))
+        self.add_env(&mut edit, &agent_env, None);
+        Continue(self.finish(edit, &[(label::INJECTED, "true")], Role::Agent))
     }
 
-    /// Account, volumes, command, mounts, containers, grace: what servers and agents share.
-    fn common(&self, role: Role) -> Result<Edit, Rejection> {
+    /// Starts the patch with the changes that servers and agents share: the ServiceAccount, volumes, mounts, wrapped
+    /// command, injected containers and grace period.
+    fn inject_common(&self, role: Role) -> Result<Edit, Rejection> {
         let Workload { container, options, .. } = &self.workload;
-        let (spec, at) = (self.workload.spec(), Pointer::of("/spec"));
-        let program = if container.wrapped { None } else { Some(program(container, options)?) };
-        if !self.again {
-            volumes::free(spec, &at, container)?;
+        let spec = self.workload.spec();
+        let spec_path = Pointer::of("/spec");
+        let entry_point = if container.is_wrapped { None } else { Some(entry_point::resolve(container, options)?) };
+        if !self.is_reinjection {
+            volumes::check_conflicts(spec, &spec_path, container)?;
         }
         let mut edit = Edit::default();
-        // Removals first: their list indexes hold only while nothing was inserted.
-        account::swap(&mut edit, &self.workload, &at, role);
-        volumes::add(&mut edit, spec, &at, role == Role::Server);
-        volumes::mount(&mut edit, container);
-        if let Some(program) = program {
-            let command = wrapped(&program);
-            edit.put(container.json.command.text, &container.path, "command", &["container/command"], &command);
+        // This must come first. It removes list items by index, and any insertion would shift the indexes.
+        service_account::assign(&mut edit, &self.workload, &spec_path, role);
+        volumes::add_volumes(&mut edit, spec, &spec_path, role);
+        volumes::add_mounts(&mut edit, container);
+        if let Some(entry_point) = entry_point {
+            let command = wrapped_command(&entry_point);
+            edit.overwrite(container.spec.command.raw, &container.path, "command", &["container/command"], &command);
         }
-        self.containers(&mut edit, role);
-        raise_grace(&mut edit, spec, &at, options.grace.unwrap_or_default());
+        self.add_containers(&mut edit, role);
+        raise_grace_period(&mut edit, spec, &spec_path, options.grace.unwrap_or_default());
         Ok(edit)
     }
 
-    /// Points probes of dkron's HTTP port at the wrapper, and takes out a hook that leaves. Timing fields stay.
-    fn probes(&self, edit: &mut Edit) {
-        let container = &self.workload.container;
-        for probe in self.workload.probes.iter().filter(|probe| !matches!(probe.asks, Asks::Other)) {
-            let at = container.path.key(probe.name);
-            let place = |handler| ["container/", probe.name, handler];
+    /// Points the probes that target dkron's HTTP port at the wrapper instead. Their timing fields are kept.
+    fn redirect_probes(&self, edit: &mut Edit) {
+        for probe in self.workload.probes.iter().filter(|probe| !matches!(probe.target, ProbeTarget::Other)) {
+            let probe_path = self.workload.container.path.key(probe.field);
+            let record_key = |handler| ["container/", probe.field, handler];
             let port = self.engine.settings.ports.wrapper.to_string();
-            let target = [r#"{"path":""#, probe.answer, r#"","port":"#, &port, "}"].concat();
-            match probe.asks {
-                Asks::Http(old) => edit.put(old, &at, "httpGet", &place("/httpGet"), &target),
-                Asks::Tcp(old) => {
-                    edit.remove(&at, "tcpSocket", &place("/tcpSocket"), old.0);
-                    edit.add(&at, "httpGet", &place("/httpGet"), &target);
+            let http_get = [r#"{"path":""#, probe.wrapper_route, r#"","port":"#, &port, "}"].concat();
+            match probe.target {
+                ProbeTarget::DkronHttp(old) => {
+                    edit.overwrite(old, &probe_path, "httpGet", &record_key("/httpGet"), &http_get);
                 }
-                Asks::Late(_) | Asks::Other => {}
+                ProbeTarget::DkronTcp(old) => {
+                    edit.remove(&probe_path, "tcpSocket", &record_key("/tcpSocket"), old.0);
+                    edit.add(&probe_path, "httpGet", &record_key("/httpGet"), &http_get);
+                }
+                ProbeTarget::MayFailBeforeJoin(_) | ProbeTarget::Other => {}
             }
         }
-        match self.workload.leaving_hook {
-            Some((hook, true)) => {
-                edit.remove(&container.path.key("lifecycle"), "preStop", &["container/lifecycle/preStop"], hook.0);
+    }
+
+    /// Removes a preStop hook that makes dkron leave the cluster, and `lifecycle` too if it contains nothing else.
+    fn remove_leave_hook(&self, edit: &mut Edit) {
+        let container = &self.workload.container;
+        match self.workload.leave_hook {
+            Some(LeaveHook { raw, has_siblings: true }) => {
+                edit.remove(&container.path.key("lifecycle"), "preStop", &["container/lifecycle/preStop"], raw.0);
             }
-            Some((_, false)) => {
-                edit.remove(&container.path, "lifecycle", &["container/lifecycle"], container.json.lifecycle.0);
+            Some(LeaveHook { has_siblings: false, .. }) => {
+                edit.remove(&container.path, "lifecycle", &["container/lifecycle"], container.spec.lifecycle.0);
             }
             None => {}
         }
     }
 
-    fn containers(&self, edit: &mut Edit, role: Role) {
-        let (spec, at) = (self.workload.spec(), Pointer::of("/spec"));
-        let user: Option<i64> = spec.security.user.read();
-        let text = self.engine.containers(&Injected {
+    /// Adds the installer, and for a server the sidecar, unless the pod already has them.
+    fn add_containers(&self, edit: &mut Edit, role: Role) {
+        let spec = self.workload.spec();
+        let spec_path = Pointer::of("/spec");
+        let run_as_user: Option<i64> = spec.security_context.run_as_user.read();
+        let containers = self.engine.injected_containers(&ContainerInputs {
             options: &self.workload.options,
-            is_root: user == Some(0),
-            dkron_port: self.changed_dkron_port(),
-            of_pro: if role == Role::Server { &self.workload.of_pro } else { &[] },
+            pod_runs_as_root: run_as_user == Some(0),
+            dkron_port: self.non_default_dkron_port(),
+            dkron_pro_env: if role == Role::Server { &self.workload.dkron_pro_env } else { &[] },
         });
-        let inits = &spec.init_containers;
-        let there = |name: &str| spec.all_containers().any(|(.., container)| *container.name == *name);
-        let native = self.workload.options.sidecar_mode == Some(SidecarMode::Native);
-        let missing = |name, text| (!there(name)).then_some((name, [text]));
-        let mut install = missing(injected::INSTALL, &*text.install);
-        let mut updater = missing(injected::LABEL_UPDATER, &*text.label_updater).filter(|_| role == Role::Server);
-        // First: it needs nothing, and another init container may already be wrapped dkron one day.
-        if let Some((name, [text])) = install.take_if(|_| !inits.is_empty()) {
-            edit.add(&at.key("initContainers"), "0", &["initContainers/", name], text);
+        let exists = |name: &str| spec.all_containers().any(|entry| *entry.container.name == *name);
+        let if_missing = |name, json| (!exists(name)).then_some((name, [json]));
+        let mut installer = if_missing(injected::INSTALL, &*containers.installer);
+        let mut sidecar = if_missing(injected::LABEL_UPDATER, &*containers.sidecar).filter(|_| role == Role::Server);
+        let has_init_containers = !spec.init_containers.is_empty();
+        // The installer goes first. It depends on nothing, and a later init container could then use the wrapper.
+        if let Some((name, [json])) = installer.take_if(|_| has_init_containers) {
+            edit.add(&spec_path.key("initContainers"), "0", &["initContainers/", name], json);
         }
-        // Last: the user's own init containers need no label and are not to wait for it.
-        let new_inits = install.into_iter().chain(updater.take_if(|_| native));
-        edit.append(&at, "initContainers", inits.is_empty(), "initContainers", new_inits);
-        edit.append(&at, "containers", false, "containers", updater);
+        // A native sidecar goes last. The user's init containers do not need it, and should not wait for it.
+        let is_native_sidecar = self.workload.options.sidecar_mode == Some(SidecarMode::Native);
+        let init_containers = installer.into_iter().chain(sidecar.take_if(|_| is_native_sidecar));
+        edit.append(&spec_path, "initContainers", !has_init_containers, "initContainers", init_containers);
+        edit.append(&spec_path, "containers", false, "containers", sidecar);
     }
 
-    /// dkron's HTTP port, where it is known and not the usual one.
-    fn changed_dkron_port(&self) -> Option<u16> {
-        changed(self.workload.http_port.value?, port::DKRON_HTTP)
+    /// Returns dkron's HTTP port if it is known and differs from the default.
+    fn non_default_dkron_port(&self) -> Option<u16> {
+        non_default_port(self.workload.http_port.value?, port::DKRON_HTTP)
     }
 
-    /// Variables of every dkron container, and those that the role adds. Only names that the user left free are written.
-    fn variables(&self, edit: &mut Edit, more: &[(&str, Option<&str>)], storage: Option<Storage>) {
+    /// Adds the variables that every dkron container gets, followed by `role_env`. Skips variables without a value, and
+    /// never overwrites one that the container already has.
+    fn add_env(&self, edit: &mut Edit, role_env: &[(&str, Option<&str>)], storage: Option<Storage>) {
         let Workload { container, options, .. } = &self.workload;
-        let grace = grace(self.workload.spec()).max(options.grace.unwrap_or_default().into());
-        let wrapper_port = changed(self.engine.settings.ports.wrapper, port::WRAPPER);
-        let usual = [
-            (env::ROLE, Some(role::text(self.workload.role.value).into())),
-            (env::GRACE, Some(grace.to_string().into())),
+        let grace_period = grace_period_seconds(self.workload.spec()).max(options.grace.unwrap_or_default().into());
+        let wrapper_port = non_default_port(self.engine.settings.ports.wrapper, port::WRAPPER);
+        let common_env = [
+            (env::ROLE, Some(role::env_value(self.workload.role.value).into())),
+            (env::GRACE, Some(grace_period.to_string().into())),
             (env::STORAGE, storage.map(|storage| storage.text().into())),
             (env::CLUSTER_DOMAIN, options.cluster_domain.as_deref().map(escaped)),
             (env::WRAPPER_PORT, wrapper_port.map(|port| port.to_string().into())),
-            (env::DKRON_HTTP_PORT, self.changed_dkron_port().map(|port| port.to_string().into())),
+            (env::DKRON_HTTP_PORT, self.non_default_dkron_port().map(|port| port.to_string().into())),
         ];
-        let more: Vec<_> = more.iter().map(|(name, text)| (*name, text.map(escaped))).collect();
-        let values = usual.iter().chain(&more).filter_map(|(name, text)| {
-            Some((*name, [r#"{"name":""#, name, r#"","value":""#, text.as_deref()?, r#""}"#]))
+        let role_env: Vec<_> = role_env.iter().map(|(name, value)| (*name, value.map(escaped))).collect();
+        let entries = common_env.iter().chain(&role_env).filter_map(|(name, value)| {
+            Some((*name, [r#"{"name":""#, name, r#"","value":""#, value.as_deref()?, r#""}"#]))
         });
-        let missing = FIELDS.into_iter().chain(values).filter(|(name, _)| container.variable(name).is_none());
-        edit.append(&container.path, "env", container.json.env.is_empty(), "container/env", missing);
+        let missing = DOWNWARD_API_ENV.into_iter().chain(entries).filter(|(name, _)| container.env_var(name).is_none());
+        edit.append(&container.path, "env", container.spec.env.is_empty(), "container/env", missing);
     }
 
-    /// Spreads the servers of a cluster over zones and nodes as far as possible, where the user said nothing of the kind: three on one
-    /// node are no high availability.
-    fn spread(&self, edit: &mut Edit, cluster: &str) {
+    /// Asks the scheduler to spread the servers of a cluster over zones and nodes, since servers on one node fail
+    /// together. Does nothing if the user has set pod affinity, anti-affinity or spread constraints.
+    fn add_topology_spread(&self, edit: &mut Edit, cluster: &str) {
         let spec = self.workload.spec();
-        if !spec.affinity.near.is_empty() || !spec.affinity.apart.is_empty() || !spec.spread.is_empty() {
+        let user_rules =
+            [spec.affinity.pod_affinity, spec.affinity.pod_anti_affinity, spec.topology_spread_constraints];
+        if user_rules.iter().any(|rule| !rule.is_unset()) {
             return;
         }
-        let spread = r#""whenUnsatisfiable":"ScheduleAnyway","labelSelector":{"matchLabels":{""#;
-        let rest = [spread, label::CLUSTER, r#"":""#, &escaped(cluster), r#""}}}"#].concat();
-        let zones = r#"[{"maxSkew":1,"topologyKey":"topology.kubernetes.io/zone","#;
-        let constraints =
-            [zones, &rest, r#",{"maxSkew":1,"topologyKey":"kubernetes.io/hostname","#, &rest, "]"].concat();
-        edit.set(spec.spread, &Pointer::of("/spec"), "topologySpreadConstraints", &constraints);
+        let shared_fields = [
+            r#""whenUnsatisfiable":"ScheduleAnyway","labelSelector":{"matchLabels":{""#,
+            label::CLUSTER,
+            r#"":""#,
+            &escaped(cluster),
+            r#""}}"#,
+        ]
+        .concat();
+        let constraints = [
+            r#"[{"maxSkew":1,"topologyKey":"topology.kubernetes.io/zone","#,
+            &shared_fields,
+            r#"},{"maxSkew":1,"topologyKey":"kubernetes.io/hostname","#,
+            &shared_fields,
+            "}]",
+        ]
+        .concat();
+        edit.set(spec.topology_spread_constraints, &Pointer::of("/spec"), "topologySpreadConstraints", &constraints);
     }
 
+    /// Adds the labels and annotations, and returns the verdict.
     fn finish(self, mut edit: Edit, labels: &[(&str, &str)], role: Role) -> Verdict {
-        let at = Pointer::of("/metadata");
-        let meta = &self.request.object.metadata;
-        edit.object(meta.is_there, &at);
-        edit.merge(&meta.labels, &at, "labels", labels);
-        let theirs = meta.annotations.get(annotation::EVICTABLE).filter(|names| !names.is_empty());
-        let evictable = volumes::evictable(theirs);
+        let metadata = &self.request.object.metadata;
+        let metadata_path = Pointer::of("/metadata");
+        edit.ensure_object(metadata.is_present, &metadata_path);
+        edit.merge_map(&metadata.labels, &metadata_path, "labels", labels);
+
+        let user_evictable = metadata.annotations.get(annotation::EVICTABLE).filter(|names| !names.is_empty());
+        let evictable = volumes::safe_to_evict_volumes(user_evictable);
         let mut annotations = vec![(annotation::EVICTABLE, &*evictable)];
-        let theirs = meta.annotations.get(annotation::JOIN_PORT);
-        let gossip = self.workload.container.gossip_port().value.and_then(|port| changed(port, port::DKRON_SERF));
-        let gossip = gossip.filter(|_| role == Role::Server && theirs.is_none()).map(|port| port.to_string());
-        annotations.extend(gossip.as_deref().map(|port| (annotation::JOIN_PORT, port)));
-        if role == Role::Server && self.workload.jobs_copy().value == Some(JobsCopy::Secret) {
+        // dkron's discovery needs an annotation to join a server whose Serf port is not the default.
+        let serf_port = self.workload.container.serf_port().value;
+        let needs_join_port = role == Role::Server && metadata.annotations.get(annotation::JOIN_PORT).is_none();
+        let join_port = serf_port.and_then(|port| non_default_port(port, port::DKRON_SERF));
+        let join_port = join_port.filter(|_| needs_join_port).map(|port| port.to_string());
+        annotations.extend(join_port.as_deref().map(|port| (annotation::JOIN_PORT, port)));
+        if role == Role::Server && self.workload.job_backup().value == Some(JobsCopy::Secret) {
             annotations.push((annotation::JOBS_COPY, JobsCopy::Secret.text()));
         }
-        edit.merge(&meta.annotations, &at, "annotations", &annotations);
-        if !self.again {
-            edit.sign(meta, &at, &self.workload.container.json.name);
-        }
-        // The record of the first pass stays; what somebody took out in between is only put back.
-        let warnings = if self.again { Vec::new() } else { self.warnings };
-        let account = account::needed(&self.workload, role);
-        Verdict { account, ..Verdict::of(Decision::Patch(edit.into_patch()), warnings) }
+        edit.merge_map(&metadata.annotations, &metadata_path, "annotations", &annotations);
+
+        // A reinjection only restores what was removed in between. It keeps the status annotation of the first
+        // injection, and does not repeat its warnings.
+        let warnings = if self.is_reinjection {
+            Vec::new()
+        } else {
+            edit.write_status(metadata, &metadata_path, &self.workload.container.spec.name);
+            self.warnings
+        };
+        let account = service_account::required(&self.workload, role);
+        Verdict { decision: Decision::Patch(edit.into_patch()), warnings, account }
     }
 }
 
-/// JSON of the wrapped command. `args` of the container follow it, as they followed the original.
-fn wrapped(program: &Program<'_>) -> String {
-    let find = if program.value.is_none() { r#""--find-dkron","# } else { "" };
-    let words: String = program.value.iter().flatten().map(|word| [",\"", &escaped(word), "\""].concat()).collect();
-    ["[\"", path::WRAPPER, r#"","run","#, find, r#""--""#, &words, "]"].concat()
+/// Returns the JSON of the `command` that runs `entry_point` under the wrapper. The container's `args` are unchanged,
+/// and follow this command as they followed the original one.
+fn wrapped_command(entry_point: &EntryPoint<'_>) -> String {
+    let find_flag = if entry_point.value.is_none() { r#""--find-dkron","# } else { "" };
+    let original: String =
+        entry_point.value.iter().flatten().map(|arg| [",\"", &escaped(arg), "\""].concat()).collect();
+    ["[\"", path::WRAPPER, r#"","run","#, find_flag, r#""--""#, &original, "]"].concat()
 }

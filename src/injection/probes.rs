@@ -1,81 +1,88 @@
-//! What probes and hooks of the dkron container ask for.
+//! Analyzes the probes and the preStop hook of the dkron container.
+//!
+//! dkron serves no requests while it waits for its first join. A liveness probe would kill it during that time and
+//! break the bootstrap, so probes of dkron's HTTP port are redirected to the wrapper.
 
 use super::command;
 use super::container::Container;
-use super::object::{Address, Exec, Handler};
+use super::object::{ExecAction, Handler, NetworkAction};
 use crate::common::names::{path, port};
 use crate::injection::json::Raw;
 
-/// A probe, and where the wrapper answers it.
+/// The liveness, readiness or startup probe of the dkron container.
 #[derive(Clone, Copy, Debug)]
-pub struct Probe<'n> {
-    /// Its member of the container.
-    pub name: &'static str,
-    /// The wrapper's path for it.
-    pub answer: &'static str,
-    /// What it does.
-    pub asks: Asks<'n>,
+pub struct Probe<'a> {
+    /// The container's field for this probe, such as `livenessProbe`.
+    pub field: &'static str,
+    /// The wrapper's route that answers this kind of probe.
+    pub wrapper_route: &'static str,
+    pub target: ProbeTarget<'a>,
 }
 
-/// What a probe asks. Those of dkron's HTTP port go to the wrapper: dkron serves nothing while it waits for its first join, and a liveness
-/// kill then destroys the bootstrap (dkron issues 676, 1191, 1323).
+/// What a probe checks.
 #[derive(Clone, Copy, Debug)]
-pub enum Asks<'n> {
-    /// dkron's HTTP port, by this `httpGet`.
-    Http(Raw<'n>),
-    /// dkron's HTTP port, by this `tcpSocket`.
-    Tcp(Raw<'n>),
-    /// Something that answers only once dkron has joined, or that cannot be read.
-    Late(&'static str),
-    /// Something else, or nothing.
+pub enum ProbeTarget<'a> {
+    /// dkron's HTTP port, with this `httpGet`.
+    DkronHttp(Raw<'a>),
+    /// dkron's HTTP port, with this `tcpSocket`.
+    DkronTcp(Raw<'a>),
+    /// A command or dkron's RPC port. The probe cannot be redirected, and may fail until dkron has joined the cluster.
+    /// The string describes the probe in messages.
+    MayFailBeforeJoin(&'static str),
+    /// The probe is absent, or checks something other than dkron.
     Other,
 }
 
-/// The probes of the dkron container.
-pub fn probes<'n>(container: &Container<'n>, http_port: Option<u16>) -> [Probe<'n>; 3] {
-    let json = container.json;
+/// Analyzes the three probes of the dkron container. `http_port` is dkron's HTTP port, if that is known.
+pub fn analyze<'a>(container: &Container<'a>, http_port: Option<u16>) -> [Probe<'a>; 3] {
+    let probe =
+        |field, wrapper_route, handler| Probe { field, wrapper_route, target: classify(handler, container, http_port) };
     [
-        ("livenessProbe", path::PROBE_LIVE, &json.liveness),
-        ("readinessProbe", path::PROBE_READY, &json.readiness),
-        ("startupProbe", path::PROBE_START, &json.startup),
+        probe("livenessProbe", path::PROBE_LIVE, &container.spec.liveness_probe),
+        probe("readinessProbe", path::PROBE_READY, &container.spec.readiness_probe),
+        probe("startupProbe", path::PROBE_START, &container.spec.startup_probe),
     ]
-    .map(|(name, answer, probe)| Probe { name, answer, asks: asks(probe, container, http_port) })
 }
 
-fn asks<'n>(probe: &Handler<'n>, container: &Container<'_>, http_port: Option<u16>) -> Asks<'n> {
-    let Handler { http, tcp, exec, .. } = *probe;
-    if !exec.is_null() {
-        return Asks::Late("exec");
+fn classify<'a>(handler: &Handler<'a>, container: &Container<'_>, http_port: Option<u16>) -> ProbeTarget<'a> {
+    if !handler.exec.is_null() {
+        return ProbeTarget::MayFailBeforeJoin("exec");
     }
-    let (handler, found) = if http.is_null() { (tcp, Asks::Tcp(tcp)) } else { (http, Asks::Http(http)) };
-    let Address { host, port: asked, .. } = handler.read();
-    if handler.is_null() || !host.is_empty() {
-        return Asks::Other;
+    let is_http = !handler.http_get.is_null();
+    let action = if is_http { handler.http_get } else { handler.tcp_socket };
+    let NetworkAction { host, port: port_json, .. } = action.read();
+    if action.is_null() || !host.is_empty() {
+        return ProbeTarget::Other;
     }
-    let asked = asked.text().map_or_else(|| asked.read(), |name| named_port(&name, container));
+    let probed_port = match port_json.non_empty_string() {
+        Some(name) => resolve_named_port(&name, container),
+        None => port_json.read(),
+    };
+    let dkron_target = if is_http { ProbeTarget::DkronHttp(action) } else { ProbeTarget::DkronTcp(action) };
     match http_port {
-        Some(port) if asked == Some(port) => found,
-        _ if asked == Some(port::DKRON_RPC) => Asks::Late("dkron's RPC port"),
-        // A configuration file may say any port: by HTTP there is nothing else to ask in this container, and by TCP the
-        // usual port is dkron's until something else is known.
-        None if !http.is_null() && asked.is_some() || asked == Some(port::DKRON_HTTP) => found,
-        _ => Asks::Other,
+        Some(port) if probed_port == Some(port) => dkron_target,
+        _ if probed_port == Some(port::DKRON_RPC) => ProbeTarget::MayFailBeforeJoin("RPC port"),
+        // A configuration file may set any HTTP port. Nothing else in this container serves HTTP, so every HTTP probe
+        // counts as dkron's. A TCP probe only counts if it uses the default port.
+        None if (is_http && probed_port.is_some()) || probed_port == Some(port::DKRON_HTTP) => dkron_target,
+        _ => ProbeTarget::Other,
     }
 }
 
-fn named_port(name: &str, container: &Container<'_>) -> Option<u16> {
-    let named = container.json.ports.iter().find(|port| *port.name == *name);
-    named.map_or_else(|| name.parse().ok(), |port| port.number.read())
+/// Returns the number of the container port called `name`. Without such a port, parses `name` as a number.
+fn resolve_named_port(name: &str, container: &Container<'_>) -> Option<u16> {
+    let declared = container.spec.ports.iter().find(|port| *port.name == *name);
+    declared.map_or_else(|| name.parse().ok(), |port| port.number.read())
 }
 
-/// Whether a preStop hook makes dkron leave: it would leave before leadership is handed over.
-pub fn leaves(hook: Raw<'_>) -> bool {
-    let hook: Handler<'_> = hook.read();
-    let words = hook.exec.read::<Exec<'_>>().command;
-    let words: Vec<_> = words.iter().map(|word| word.0.clone()).collect();
-    hook.http.read::<Address<'_>>().path.contains("/v1/leave")
-        || command::runs_verb(&words, "leave")
-        || words.iter().any(|word| word.contains("/v1/leave"))
+/// Whether a preStop hook makes dkron leave the cluster. Such a hook would run before the leadership transfer.
+pub fn is_leave_hook(hook: Raw<'_>) -> bool {
+    let handler: Handler<'_> = hook.read();
+    let exec: ExecAction<'_> = handler.exec.read();
+    let args: Vec<_> = exec.command.iter().map(|arg| arg.0.clone()).collect();
+    handler.http_get.read::<NetworkAction<'_>>().path.contains("/v1/leave")
+        || command::runs_subcommand(&args, "leave")
+        || args.iter().any(|arg| arg.contains("/v1/leave"))
 }
 
 #[cfg(test)]
@@ -83,8 +90,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_hooks_that_leave_are_dropped() {
-        let leaving = [
+    fn recognises_only_hooks_that_make_dkron_leave() {
+        let leave_hooks = [
             r#"{"exec":{"command":["./dkron","leave"]}}"#,
             r#"{"exec":{"command":["/bin/sh","-c","sleep 5; /usr/local/bin/dkron leave --rpc-addr x"]}}"#,
             r#"{"exec":{"command":["sh","-c","wget --post-data='' -qO- http://127.0.0.1:8080/v1/leave"]}}"#,
@@ -92,15 +99,15 @@ mod tests {
             r#"{"exec":{"command":["curl","-XPOST","localhost:8080/v1/leave"]}}"#,
             r#"{"httpGet":{"path":"/v1/leave","port":8080}}"#,
         ];
-        let staying = [
+        let other_hooks = [
             "null",
             r#"{"exec":{"command":["sleep","5"]}}"#,
             r#"{"exec":{"command":["sh","-c","echo dkron; echo leave"]}}"#,
             r#"{"sleep":{"seconds":5}}"#,
             r#"{"httpGet":{"path":"/leaver","port":8080}}"#,
         ];
-        let leaves = |hook| leaves(Raw(hook));
-        assert!(leaving.into_iter().all(leaves), "{leaving:?}");
-        assert!(!staying.into_iter().any(leaves), "{staying:?}");
+        let leaves = |hook| is_leave_hook(Raw(hook));
+        assert!(leave_hooks.into_iter().all(leaves), "{leave_hooks:?}");
+        assert!(!other_hooks.into_iter().any(leaves), "{other_hooks:?}");
     }
 }

@@ -1,41 +1,44 @@
-//! Server or agent.
+//! Determines whether dkron runs as a server or as an agent.
 
 use super::container::Container;
-use super::said::{By, Said};
+use super::sourced::{Source, Sourced};
 use crate::common::config::options::{Options, Role};
 use crate::common::dkron_args::truth;
 use crate::common::names::env;
 
-/// The role; without a value a configuration file, or a script, may say either.
-pub type Known = Said<Role>;
-
-/// Value of `DKRON_HA_ROLE`.
-pub fn text(role: Option<Role>) -> &'static str {
+/// Returns the value of `DKRON_HA_ROLE`. With `auto`, the wrapper determines the role at run time.
+pub fn env_value(role: Option<Role>) -> &'static str {
     role.map_or("auto", Role::text)
 }
 
-/// Decides by annotation, then flag, then environment; where none speaks, an agent, unless something unseen may speak.
-pub fn role(container: &Container<'_>, options: &Options) -> Known {
-    let of = |server: bool| if server { Role::Server } else { Role::Agent };
+/// Determines the role from the annotation, the flag `--server` or the variable `DKRON_SERVER`, in that order.
+///
+/// If none of them is set, dkron is an agent, unless configuration outside the manifest could make it a server.
+pub fn detect(container: &Container<'_>, options: &Options) -> Sourced<Role> {
+    let to_role = |is_server: bool| if is_server { Role::Server } else { Role::Agent };
     if let Some(role) = options.role {
-        return Said::is(role, By::Annotation);
+        return Sourced::known(role, Source::Annotation);
     }
     if container.flags().get("server").is_some() {
-        return Said { value: container.flags().switch("server").map(of), by: By::CommandLine };
+        return Sourced { value: container.flags().get_bool("server").map(to_role), source: Source::CommandLine };
     }
-    match container.variable("DKRON_SERVER") {
-        Some(variable) if !variable.from.is_null() => Said::unseen(By::Variable),
-        Some(variable) => Said { value: truth(&variable.value).map(of), by: By::Variable },
-        // One baked into an image that is not dkron's own, too.
-        None if container.hides() || !container.has_dkron_image => Said::unseen(By::File),
-        None => Said::is(Role::Agent, By::Nobody),
+    match container.env_var("DKRON_SERVER") {
+        Some(variable) if !variable.value_from.is_null() => Sourced::unknown(Source::Environment),
+        Some(variable) => Sourced { value: truth(&variable.value).map(to_role), source: Source::Environment },
+        // An image that is not named dkron may have a configuration file built in.
+        None if container.may_have_hidden_settings() || !container.has_dkron_image => {
+            Sourced::unknown(Source::ConfigFile)
+        }
+        None => Sourced::known(Role::Agent, Source::Default),
     }
 }
 
-/// What a first pass wrote into the container; it stands whatever others have added to the pod since.
-pub fn written(container: &Container<'_>) -> Option<Known> {
-    let variable = container.variable(env::ROLE).filter(|variable| variable.from.is_null())?;
-    let all = [Some(Role::Server), Some(Role::Agent), None];
-    let value = all.into_iter().find(|role| text(*role) == &*variable.value)?;
-    Some(Said { value, by: By::Annotation })
+/// Returns the role that an earlier injection wrote into `DKRON_HA_ROLE`.
+///
+/// That role stays valid even if other webhooks have changed the pod since.
+pub fn previously_injected(container: &Container<'_>) -> Option<Sourced<Role>> {
+    let variable = container.env_var(env::ROLE).filter(|variable| variable.value_from.is_null())?;
+    let roles = [Some(Role::Server), Some(Role::Agent), None];
+    let value = roles.into_iter().find(|role| env_value(*role) == &*variable.value)?;
+    Some(Sourced { value, source: Source::Annotation })
 }

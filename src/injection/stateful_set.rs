@@ -1,314 +1,349 @@
-//! The StatefulSet pass: only what a pod cannot be given later, written once and carried forward ever after.
+//! Injects a StatefulSet.
+//!
+//! Only changes that cannot be made on the pods later are made here. They are decided at the first injection and
+//! carried forward on every update, so that upgrading dkron-ha or scaling the StatefulSet never triggers a rollout.
+//! Values that must not change after the first injection are *pinned* as annotations on the pod template.
+
+use std::ops::ControlFlow::{Break, Continue};
 
 use super::annotations::Annotations;
-use super::edit::{Edit, same};
-use super::joining::belonging;
-use super::object::{Metadata, Object, Spec, Strategy, chosen_account, is_injected};
-use super::others::{Own, joins_own};
-use super::program::program;
-use super::said::By;
-use super::verdict::{Decision, Outcome, Rejection, Verdict, Warning};
-use super::warnings::Part;
+use super::discovery;
+use super::edit::{Edit, is_same_json};
+use super::find_dkron::Hints;
+use super::join_targets::{self, OwnNames};
+use super::labels::{self, inject_label};
+use super::object::{Metadata, Object, Spec, UpdateStrategy};
+use super::sourced::Source;
+use super::verdict::{Decision, Flow, OrReject, Rejection, Verdict, Warning};
+use super::warnings::RoleDetails;
 use super::workload::Workload;
-use super::{Engine, KnownClusters, Request, account, identity, labels, opted, volumes};
+use super::{Engine, KnownClusters, Request, entry_point, identity, service_account, volumes};
 use crate::common::config::options::{Options, Role, Rollout};
 use crate::common::diagnostics;
 use crate::common::names::{annotation, label};
 use crate::injection::json::{Pointer, quoted};
 
-/// The set under review.
-struct Set<'r, 'n> {
+/// Kubernetes' default for `terminationGracePeriodSeconds`.
+const DEFAULT_GRACE_PERIOD_SECONDS: i64 = 30;
+
+/// The key and value of an annotation that pins a setting on the pod template.
+type PinnedAnnotation = (&'static str, String);
+
+/// The injection of one StatefulSet, while its patch is being built.
+struct SetInjection<'r, 'a> {
     engine: &'r Engine,
-    request: &'r Request<'n>,
-    /// What its template runs.
-    workload: Workload<'n>,
-    /// The template of the old object, if it was stamped already.
-    stamped: Option<&'n Object<'n>>,
-    /// Whether it is a cluster of its own.
-    doubt: Option<Warning>,
+    request: &'r Request<'a>,
+    /// The analysis of the new pod template.
+    workload: Workload<'a>,
+    /// The stored pod template, if this is an update of a StatefulSet that is already injected.
+    injected_template: Option<&'a Object<'a>>,
+    /// A warning that the servers may be configured to join another cluster.
+    join_warning: Option<Warning>,
     edit: Edit,
 }
 
-/// Decides about a StatefulSet.
-///
-/// # Errors
-/// The verdict of a set that is not stamped.
-pub fn stateful_set(engine: &Engine, request: &Request<'_>) -> Outcome<Verdict> {
-    let Some(template) = &request.object.spec.template else { return Ok(Verdict::skip()) };
-    let meta = &template.metadata;
-    let both = [&request.object.metadata.labels, &meta.labels];
-    if both.iter().any(|labels| opted(labels) == Some(false)) {
-        return Ok(Verdict::skip());
+/// Decides what to do with a StatefulSet. Continues with the patch, or breaks if the StatefulSet is not injected.
+pub fn decide(engine: &Engine, request: &Request<'_>) -> Flow<Verdict> {
+    let set = request.object;
+    let Some(template) = &set.spec.template else { return Break(Verdict::skip()) };
+    let inject_labels = [inject_label(&set.metadata.labels), inject_label(&template.metadata.labels)];
+    if inject_labels.contains(&Some(false)) {
+        return Break(Verdict::skip());
     }
-    let old = request.old.and_then(|old| old.spec.template.as_deref());
-    let stamped = old.filter(|old| is_injected(&old.metadata));
-    if stamped.is_none() && request.templates.is_some_and(|(old, new)| same(old, new)) {
-        // A set from before the opt-in is stamped when its template changes anyway; stamping it now would roll it.
-        return Ok(Verdict::skip());
+    let old_template = request.old.and_then(|old| old.spec.template.as_deref());
+    let injected_template = old_template.filter(|old| old.metadata.is_injected());
+    if injected_template.is_none() && request.templates.is_some_and(|(old, new)| is_same_json(old, new)) {
+        // Injecting an existing StatefulSet restarts its pods, so wait for an update that changes the template anyway.
+        return Break(Verdict::skip());
     }
-    let wanted = both.iter().any(|labels| opted(labels) == Some(true));
-    let (namespace, options) = (request.namespace, &engine.settings.options);
-    let mut workload = Workload::understand(template, at_template(), namespace, options, (wanted, true))?;
-    // Only now: a stray annotation of another workload is not ours to refuse.
-    if let Some(fault) = workload.annotations.fault.take() {
-        return Err(fault.into());
+    let namespace = request.namespace;
+    let hints = Hints { is_opted_in: inject_labels.contains(&Some(true)), is_long_running: true };
+    let mut workload = Workload::analyze(template, template_path(), namespace, &engine.settings.options, hints)?;
+    // Annotations are checked only after dkron was found, so that other workloads are never rejected because of them.
+    if let Some(rejection) = workload.annotations.error.take() {
+        return Break(Verdict::reject(rejection));
     }
-    misplaced(&request.object.metadata)?;
-    let mut doubt = None;
-    if let Some(old) = stamped {
-        // What runs stays: neither does it lose an account, nor is it refused for what was accepted.
-        workload.asks_here |= chosen_account(&old.spec).as_deref() == Some(account::ours(Role::Agent));
+    validate_set_annotations(&set.metadata).or_reject()?;
+    let mut join_warning = None;
+    if let Some(old) = injected_template {
+        // A running StatefulSet keeps its ServiceAccount, and skips the checks that apply to a first injection.
+        let agent_account = service_account::managed_name(Role::Agent);
+        workload.may_discover_in_namespace |= old.spec.explicit_service_account().as_deref() == Some(agent_account);
     } else {
-        labels::speak(&request.object.metadata.labels, &Pointer::of("/metadata/labels"))?;
-        labels::speak(&meta.labels, &at_template().key("metadata").key("labels"))?;
-        let (set, service) = (&*request.object.metadata.name, request.object.spec.service.text());
-        doubt = joins_own(&workload, &Own { set, service: service.as_deref().unwrap_or(set), namespace })?;
+        labels::validate(&set.metadata.labels, &Pointer::of("/metadata/labels")).or_reject()?;
+        labels::validate(&template.metadata.labels, &template_path().key("metadata").key("labels")).or_reject()?;
+        let name = &*set.metadata.name;
+        let service = set.spec.service_name.non_empty_string();
+        let own_names = OwnNames { set: name, service: service.as_deref().unwrap_or(name), namespace };
+        join_warning = join_targets::check(&workload, &own_names)?;
     }
-    workload.resources_fit()?;
-    // Faults of the template are said here, where `kubectl apply` shows them, and not when the controller makes pods.
-    if !workload.container.wrapped {
-        program(&workload.container, &workload.options)?;
-        volumes::free(&template.spec, &at_template().key("spec"), &workload.container)?;
+    workload.validate_resources().or_reject()?;
+    // Report what would make the pods fail now, while `kubectl apply` can show it to the user.
+    if !workload.container.is_wrapped {
+        entry_point::resolve(&workload.container, &workload.options).or_reject()?;
+        volumes::check_conflicts(&template.spec, &template_path().key("spec"), &workload.container).or_reject()?;
     }
-    // Where nothing plain is said, what was stamped once stands: a variable that somebody took away must not turn servers
-    // into agents. A first time it may be a server, unless everything visible speaks for an agent.
-    let is_said = matches!(workload.role.by, By::Annotation | By::CommandLine | By::Variable);
-    let stamp = || stamped_role(meta).or_else(|| stamped_role(&old?.metadata));
-    let role = if is_said { None } else { stamp() }.or(workload.role.value);
-    let set = Set { engine, request, workload, stamped, doubt, edit: Edit::default() };
-    if role == Some(Role::Agent) { set.agent() } else { Ok(set.server()?) }
+    let role = effective_role(&workload, old_template);
+    let injection = SetInjection { engine, request, workload, injected_template, join_warning, edit: Edit::default() };
+    // A StatefulSet whose role is unknown is injected as a set of servers.
+    if role == Some(Role::Agent) { injection.inject_agents() } else { injection.inject_servers().or_reject() }
 }
 
-/// The role that a template was stamped with; `None` if it never was.
-fn stamped_role(meta: &Metadata<'_>) -> Option<Role> {
-    let role = if meta.labels.get(label::SERVER_OF).is_some() { Role::Server } else { Role::Agent };
-    is_injected(meta).then_some(role)
+/// Returns the role that the manifest sets explicitly, or else the role of an earlier injection, or else the detected
+/// role. This order keeps servers from turning into agents when a user removes a variable.
+fn effective_role(workload: &Workload<'_>, old_template: Option<&Object<'_>>) -> Option<Role> {
+    if matches!(workload.role.source, Source::Annotation | Source::CommandLine | Source::Environment) {
+        return workload.role.value;
+    }
+    injected_role(&workload.object.metadata).or_else(|| injected_role(&old_template?.metadata)).or(workload.role.value)
 }
 
-type Frozen = Vec<(&'static str, String)>;
+/// Returns the role that a pod template was injected with, or `None` if the template is uninjected.
+fn injected_role(metadata: &Metadata<'_>) -> Option<Role> {
+    let role = if metadata.labels.get(label::SERVER_OF).is_some() { Role::Server } else { Role::Agent };
+    metadata.is_injected().then_some(role)
+}
 
-impl Set<'_, '_> {
-    fn server(mut self) -> Result<Verdict, Rejection> {
+impl SetInjection<'_, '_> {
+    fn inject_servers(mut self) -> Result<Verdict, Rejection> {
         let name = &*self.request.object.metadata.name;
-        identity::usable(name)?;
-        let told = self.doubt.take().into_iter().chain(self.immutable(name)?).collect();
-        self.update_strategy();
-        let mut frozen = vec![self.grace()];
-        let replicas = match self.request.object.spec.replicas {
-            _ if self.stamped.is_some() => None,
-            absent if absent.is_null() => Some(1),
-            written => written.read(),
-        };
-        // Of a stamped set only for its refusals: pods with a number that is none would be refused too, one by one.
-        let sizes = self.workload.sizes(self.engine, replicas)?;
-        sizes.fits()?;
-        if self.stamped.is_some() {
-            for name in [annotation::INITIAL_CLUSTER_SIZE, annotation::ORDINALS_START, annotation::DEFAULTS] {
-                let present = self.workload.object.metadata.annotations.get(name).is_some();
-                frozen.extend(self.carried(name).filter(|_| !present).map(|value| (name, value.to_owned())));
-            }
+        let set_spec = &self.request.object.spec;
+        let template_metadata = &self.workload.object.metadata;
+        identity::validate_server_name(name)?;
+        let policy_warning = self.set_immutable_fields(name)?;
+        let warnings = self.join_warning.take().into_iter().chain(policy_warning).collect();
+        self.set_update_strategy();
+        let mut pinned = vec![self.pin_grace_period()];
+        let replicas = if self.injected_template.is_some() {
+            // The size is already pinned, and scaling must not change it.
+            None
+        } else if set_spec.replicas.is_null() {
+            Some(1)
         } else {
-            let size = sizes.chosen().value;
-            frozen.extend(size.map(|size| (annotation::INITIAL_CLUSTER_SIZE, size.to_string())));
-            let start: u32 = self.request.object.spec.ordinals.start.read();
-            frozen.push((annotation::ORDINALS_START, start.to_string()));
-            // A set that comes back from a backup is as old as its stamp.
-            frozen.extend((!is_injected(&self.workload.object.metadata)).then(|| (annotation::DEFAULTS, "2".into())));
-        }
-        self.metadata(&[(label::INJECTED, "true"), (label::CLUSTER, name), (label::SERVER_OF, name)], &frozen);
-        Ok(self.done(Part::Server(&sizes), told))
-    }
-
-    fn agent(mut self) -> Outcome<Verdict> {
-        let mut frozen = vec![self.grace()];
-        let cluster = self.cluster_to_join()?;
-        let finds = cluster.is_some();
-        frozen.extend(cluster.map(|cluster| (annotation::CLUSTER, cluster)));
-        for name in [label::CLUSTER, label::SERVER_OF] {
-            // A set of servers that became one of agents must not be found as servers any more.
-            if let Some(old) = self.workload.object.metadata.labels.get(name) {
-                let at = at_template().key("metadata").key("labels");
-                self.edit.remove(&at, &Pointer::step(name), &["labels/", name], &quoted(old));
-            }
-        }
-        self.metadata(&[(label::INJECTED, "true")], &frozen);
-        Ok(self.done(Part::Agent(finds), Vec::new()))
-    }
-
-    /// The cluster is frozen at stamping, so that an update never depends on what else lives in the namespace. Agents may be
-    /// applied before their servers: then the pods find out.
-    ///
-    /// `None` where the user configured the joining, or nothing is known yet.
-    fn cluster_to_join(&self) -> Outcome<Option<String>> {
-        if self.stamped.is_some() {
-            let said = self.workload.annotations.options.cluster.is_some();
-            return Ok(self.carried(annotation::CLUSTER).filter(|_| !said).map(str::to_owned));
-        }
-        let (path, clusters) = (at_template().key("metadata"), self.engine.clusters.as_ref());
-        match belonging(&self.workload, self.request, clusters, path) {
-            Err(refused) if matches!(refused.decision, Decision::Reject(_)) => {
-                match clusters.of(self.request.namespace, None) {
-                    KnownClusters::These(these) if these.len() > 1 => Err(refused),
-                    _ => Ok(None),
+            set_spec.replicas.read()
+        };
+        // Sizes are validated on updates too. Otherwise an invalid size would cause each new pod to be rejected.
+        let sizes = self.workload.size_sources(self.engine, replicas)?;
+        sizes.validate_replicas()?;
+        if self.injected_template.is_some() {
+            for key in [annotation::INITIAL_CLUSTER_SIZE, annotation::ORDINALS_START, annotation::DEFAULTS] {
+                if template_metadata.annotations.get(key).is_none() {
+                    pinned.extend(self.stored_annotation(key).map(|value| (key, value.to_owned())));
                 }
             }
-            Ok(belonging) => Ok(belonging.cluster.filter(|_| belonging.by.is_some()).map(|known| known.name)),
-            Err(undecided) => Err(undecided),
+        } else {
+            pinned.extend(sizes.effective().value.map(|size| (annotation::INITIAL_CLUSTER_SIZE, size.to_string())));
+            let first_ordinal: u32 = set_spec.ordinals.start.read();
+            pinned.push((annotation::ORDINALS_START, first_ordinal.to_string()));
+            // An injected StatefulSet that is restored from a backup keeps the defaults of its first injection.
+            if !template_metadata.is_injected() {
+                pinned.push((annotation::DEFAULTS, "2".into()));
+            }
+        }
+        self.set_metadata(&[(label::INJECTED, "true"), (label::CLUSTER, name), (label::SERVER_OF, name)], &pinned);
+        Ok(self.finish(RoleDetails::Server(&sizes), warnings))
+    }
+
+    fn inject_agents(mut self) -> Flow<Verdict> {
+        let mut pinned = vec![self.pin_grace_period()];
+        let cluster = self.cluster_to_pin()?;
+        let uses_injected_discovery = cluster.is_some();
+        pinned.extend(cluster.map(|cluster| (annotation::CLUSTER, cluster)));
+        // If the StatefulSet used to run servers, its pods must no longer be discovered as servers.
+        for key in [label::CLUSTER, label::SERVER_OF] {
+            if let Some(value) = self.workload.object.metadata.labels.get(key) {
+                let labels_path = template_path().key("metadata").key("labels");
+                self.edit.remove(&labels_path, &Pointer::escape_token(key), &["labels/", key], &quoted(value));
+            }
+        }
+        self.set_metadata(&[(label::INJECTED, "true")], &pinned);
+        Continue(self.finish(RoleDetails::Agent { uses_injected_discovery }, Vec::new()))
+    }
+
+    /// Returns the cluster to pin on a template of agents, so that later updates do not depend on which other clusters
+    /// exist in the namespace.
+    ///
+    /// Returns `None` if the user configured how to join, or if the namespace has no cluster yet. Agents may be applied
+    /// before their servers, in which case the cluster is chosen when each pod is injected.
+    fn cluster_to_pin(&self) -> Flow<Option<String>> {
+        if self.injected_template.is_some() {
+            let is_annotated = self.workload.annotations.options.cluster.is_some();
+            return Continue(self.stored_annotation(annotation::CLUSTER).filter(|_| !is_annotated).map(str::to_owned));
+        }
+        let clusters = self.engine.clusters.as_ref();
+        match discovery::plan(&self.workload, self.request, clusters, template_path().key("metadata")) {
+            Continue(plan) => {
+                Continue(plan.cluster.filter(|_| plan.join_variable.is_some()).map(|cluster| cluster.name))
+            }
+            // Only an ambiguous choice rejects the StatefulSet. A missing cluster may still be created.
+            Break(verdict) if matches!(verdict.decision, Decision::Reject(_)) => {
+                match clusters.of(self.request.namespace, None) {
+                    KnownClusters::These(found) if found.len() > 1 => Break(verdict),
+                    _ => Continue(None),
+                }
+            }
+            Break(verdict) => Break(verdict),
         }
     }
 
-    /// Fields that Kubernetes never lets change again: decided at CREATE, carried forward at UPDATE, since a re-applied
-    /// manifest arrives with the API server's defaults in their place.
-    fn immutable(&mut self, name: &str) -> Result<Option<Warning>, Rejection> {
-        let at = Pointer::of("/spec");
-        let new = &self.request.object.spec;
-        let spec = self.request.old.map_or(new, |old| &old.spec);
-        let service = spec.service.text();
-        if let (Some(service), Some(said)) = (&service, &self.workload.annotations.options.service) {
-            same_service(service, said, &at_template().key("metadata"))?;
+    /// Sets `podManagementPolicy` and `serviceName`, which Kubernetes does not allow to change after creation.
+    ///
+    /// An update gets the stored values, because a manifest that is applied again arrives with the API server's
+    /// defaults in their place. Returns a warning about the policy, if there is one.
+    fn set_immutable_fields(&mut self, set_name: &str) -> Result<Option<Warning>, Rejection> {
+        let spec_path = Pointer::of("/spec");
+        let new_spec = &self.request.object.spec;
+        let old_spec = self.request.old.map(|old| &old.spec);
+        let service = old_spec.unwrap_or(new_spec).service_name.non_empty_string();
+        if let (Some(service), Some(annotated)) = (&service, &self.workload.annotations.options.service) {
+            validate_service_annotation(service, annotated, &template_path().key("metadata"))?;
         }
-        let mut set = |old, field, value: &str| self.edit.set(old, &at, field, value);
-        if self.request.old.is_none() {
-            set(new.pod_management, "podManagementPolicy", "\"Parallel\"");
+        let Some(old_spec) = old_spec else {
+            self.edit.set(new_spec.pod_management_policy, &spec_path, "podManagementPolicy", "\"Parallel\"");
             if service.is_none() {
-                set(new.service, "serviceName", &quoted(self.workload.options.service.as_deref().unwrap_or(name)));
+                let service = self.workload.options.service.as_deref().unwrap_or(set_name);
+                self.edit.set(new_spec.service_name, &spec_path, "serviceName", &quoted(service));
             }
-            // The object has the default in it; only kubectl's note tells that a person wrote it.
-            let applied = self.request.object.metadata.annotations.get(annotation::LAST_APPLIED);
-            let is_written = applied.is_some_and(|text| text.contains(r#""podManagementPolicy":"OrderedReady""#));
-            let text = "podManagementPolicy becomes Parallel; take OrderedReady out, or GitOps tools show a difference";
-            return Ok(is_written.then(|| Warning::new(diagnostics::ORDERED_READY_REPLACED, text)));
-        }
-        for (was, is, field) in [
-            (spec.pod_management, new.pod_management, "podManagementPolicy"),
-            (spec.service, new.service, "serviceName"),
+            // OrderedReady is also the default, so only kubectl's annotation shows whether the user wrote it.
+            let last_applied = self.request.object.metadata.annotations.get(annotation::LAST_APPLIED);
+            let is_explicit = last_applied.is_some_and(|json| json.contains(r#""podManagementPolicy":"OrderedReady""#));
+            let text = "podManagementPolicy was changed to Parallel; \
+                        remove OrderedReady from the manifest to avoid GitOps drift";
+            return Ok(is_explicit.then(|| Warning::new(diagnostics::ORDERED_READY_REPLACED, text)));
+        };
+        for (field, stored, submitted) in [
+            ("podManagementPolicy", old_spec.pod_management_policy, new_spec.pod_management_policy),
+            ("serviceName", old_spec.service_name, new_spec.service_name),
         ] {
-            if !was.is_null() {
-                set(is, field, was.0);
+            if !stored.is_null() {
+                self.edit.set(submitted, &spec_path, field, stored.0);
             }
         }
-        let ordered = self.stamped.is_none() && spec.pod_management.text().as_deref() != Some("Parallel");
-        let text = "the set stays OrderedReady, which cannot be changed; its servers start one after another";
-        Ok(ordered.then(|| Warning::new(diagnostics::ORDERED_READY_KEPT, text)))
+        let stays_ordered = self.injected_template.is_none()
+            && old_spec.pod_management_policy.non_empty_string().as_deref() != Some("Parallel");
+        let text = "podManagementPolicy is immutable and stays OrderedReady, so the servers will start one at a time";
+        Ok(stays_ordered.then(|| Warning::new(diagnostics::ORDERED_READY_KEPT, text)))
     }
 
-    /// `OnDelete` where the controller of dkron-ha replaces the pods; back to the default where it was that and is no more.
-    fn update_strategy(&mut self) {
-        let old = self.request.object.spec.update_strategy;
-        let on_delete = *old.read::<Strategy<'_>>().kind == *"OnDelete";
-        let leader_last = self.workload.options.rollout == Some(Rollout::LeaderLast);
-        let was_leader_last = self.carried(annotation::ROLLOUT) == Some("leader-last");
-        let strategy = match (leader_last, on_delete) {
+    /// Sets `updateStrategy` to `OnDelete` for leader-last rollouts, in which dkron-ha's controller replaces the pods.
+    /// Sets it back to `RollingUpdate` when leader-last rollouts are turned off.
+    fn set_update_strategy(&mut self) {
+        let submitted = self.request.object.spec.update_strategy;
+        let is_on_delete = *submitted.read::<UpdateStrategy<'_>>().kind == *"OnDelete";
+        let is_leader_last = self.workload.options.rollout == Some(Rollout::LeaderLast);
+        let was_leader_last = self.stored_annotation(annotation::ROLLOUT) == Some("leader-last");
+        let strategy = match (is_leader_last, is_on_delete) {
             (true, false) => r#"{"type":"OnDelete"}"#,
             (false, true) if was_leader_last => r#"{"type":"RollingUpdate"}"#,
             _ => return,
         };
-        self.edit.set(old, &Pointer::of("/spec"), "updateStrategy", strategy);
+        self.edit.set(submitted, &Pointer::of("/spec"), "updateStrategy", strategy);
     }
 
-    /// Raises the grace period, never lowers it, and freezes the floor: a later default must not change the template.
-    fn grace(&mut self) -> (&'static str, String) {
+    /// Raises the grace period to the configured minimum, and returns the annotation that pins that minimum. Without
+    /// the annotation, a new default would change the template.
+    fn pin_grace_period(&mut self) -> PinnedAnnotation {
         let Workload { annotations, options, .. } = &self.workload;
-        let carried = self.carried(annotation::GRACE).filter(|_| annotations.options.grace.is_none());
-        let floor = carried.map_or_else(|| options.grace.unwrap_or_default().to_string(), str::to_owned);
-        let (spec, seconds) = (self.workload.spec(), floor.parse().unwrap_or_default());
-        raise_grace(&mut self.edit, spec, &at_template().key("spec"), seconds);
-        (annotation::GRACE, floor)
+        let stored = self.stored_annotation(annotation::GRACE).filter(|_| annotations.options.grace.is_none());
+        let minimum = stored.map_or_else(|| options.grace.unwrap_or_default().to_string(), str::to_owned);
+        let minimum_seconds = minimum.parse().unwrap_or_default();
+        raise_grace_period(&mut self.edit, self.workload.spec(), &template_path().key("spec"), minimum_seconds);
+        (annotation::GRACE, minimum)
     }
 
-    /// An annotation of the stamped template.
-    fn carried(&self, name: &str) -> Option<&str> {
-        self.stamped?.metadata.annotations.get(name)
+    /// Returns an annotation of the stored pod template, if the StatefulSet is already injected.
+    fn stored_annotation(&self, key: &str) -> Option<&str> {
+        self.injected_template?.metadata.annotations.get(key)
     }
 
-    fn metadata(&mut self, labels: &[(&str, &str)], frozen: &Frozen) {
-        let (set, template) = (&self.request.object.metadata, &self.workload.object.metadata);
-        let at = Pointer::of("/metadata");
-        self.edit.object(set.is_there, &at);
-        self.edit.merge(&set.labels, &at, "labels", &[(label::INJECTED, "true")]);
-        let at = at_template().key("metadata");
-        self.edit.object(template.is_there, &at);
-        // Pods never see the set's own labels: a wish that stands there has to reach them, from the first time on.
-        let wishes = self.stamped.map_or(&set.labels, |old| &old.metadata.labels);
-        let wish = opted(wishes).map(|_| (label::INJECT, "true"));
-        let labels: Vec<_> = labels.iter().copied().chain(wish).collect();
-        let frozen: Vec<(&str, &str)> = frozen.iter().map(|(name, value)| (*name, value.as_str())).collect();
-        self.edit.merge(&template.labels, &at, "labels", &labels);
-        self.edit.merge(&template.annotations, &at, "annotations", &frozen);
+    /// Labels the StatefulSet as injected, and adds labels and pinned annotations to its pod template.
+    fn set_metadata(&mut self, template_labels: &[(&str, &str)], pinned: &[PinnedAnnotation]) {
+        let set_metadata = &self.request.object.metadata;
+        let path = Pointer::of("/metadata");
+        self.edit.ensure_object(set_metadata.is_present, &path);
+        self.edit.merge_map(&set_metadata.labels, &path, "labels", &[(label::INJECTED, "true")]);
+
+        let template_metadata = &self.workload.object.metadata;
+        let path = template_path().key("metadata");
+        self.edit.ensure_object(template_metadata.is_present, &path);
+        // Pods do not inherit the StatefulSet's own labels. So the first injection copies an opt-in label from there to
+        // the template, and updates carry it forward from the stored template.
+        let opt_in_source = self.injected_template.map_or(&set_metadata.labels, |old| &old.metadata.labels);
+        let opt_in = inject_label(opt_in_source).map(|_| (label::INJECT, "true"));
+        let labels: Vec<_> = template_labels.iter().copied().chain(opt_in).collect();
+        let annotations: Vec<_> = pinned.iter().map(|(key, value)| (*key, value.as_str())).collect();
+        self.edit.merge_map(&template_metadata.labels, &path, "labels", &labels);
+        self.edit.merge_map(&template_metadata.annotations, &path, "annotations", &annotations);
     }
 
-    /// The account, and the warnings: those are for the moment of stamping, and an update that only carries forward repeats
-    /// none.
-    fn done(mut self, part: Part<'_>, mut told: Vec<Warning>) -> Verdict {
-        let role = if matches!(part, Part::Server(_)) { Role::Server } else { Role::Agent };
-        account::swap(&mut self.edit, &self.workload, &at_template().key("spec"), role);
-        let already = self.stamped.is_some() || is_injected(&self.workload.object.metadata);
-        let (meta, at) = (&self.request.object.metadata, Pointer::of("/metadata"));
-        if already {
-            told.clear();
-            let record = self.request.old.and_then(|old| old.metadata.annotations.get(annotation::STATUS));
-            self.edit.merge(
-                &meta.annotations,
-                &at,
-                "annotations",
-                record.map(|text| (annotation::STATUS, text)).as_slice(),
-            );
+    /// Assigns the ServiceAccount, writes or preserves the status annotation, and returns the verdict. Only the first
+    /// injection produces warnings.
+    fn finish(mut self, details: RoleDetails<'_>, mut warnings: Vec<Warning>) -> Verdict {
+        service_account::assign(&mut self.edit, &self.workload, &template_path().key("spec"), details.role());
+        let metadata = &self.request.object.metadata;
+        let path = Pointer::of("/metadata");
+        let was_injected = self.injected_template.is_some() || self.workload.object.metadata.is_injected();
+        if was_injected {
+            warnings.clear();
+            let stored_status = self.request.old.and_then(|old| old.metadata.annotations.get(annotation::STATUS));
+            let entry = stored_status.map(|status| (annotation::STATUS, status));
+            self.edit.merge_map(&metadata.annotations, &path, "annotations", entry.as_slice());
         } else {
-            // For `uninject`. On the set itself: in the template it would be part of what rolls it.
-            self.edit.object(!meta.annotations.is_empty(), &at.key("annotations"));
-            self.edit.sign(meta, &at, &self.workload.container.json.name);
-            told.extend(self.workload.warnings(part, self.engine.settings.ports));
+            // The status annotation goes on the StatefulSet itself, where changing it cannot trigger a rollout.
+            self.edit.ensure_object(!metadata.annotations.is_empty(), &path.key("annotations"));
+            self.edit.write_status(metadata, &path, &self.workload.container.spec.name);
+            warnings.extend(self.workload.warnings(details, self.engine.settings.ports));
         }
-        Verdict::of(Decision::Patch(self.edit.into_patch()), told)
+        Verdict::new(Decision::Patch(self.edit.into_patch()), warnings)
     }
 }
 
-/// A pod has one DNS name, and its Service is the set's or its own.
+/// Checks that the annotation `dkron-ha.io/service` matches `service`, which is the StatefulSet's `serviceName` or the
+/// pod's `subdomain`. A pod has only one DNS name, so the two cannot differ.
 ///
 /// # Errors
-/// A [`Rejection`] where the annotation asks for another.
-pub fn same_service(service: &str, said: &str, metadata: &Pointer) -> Result<(), Rejection> {
-    if service == said {
+/// The rejection points at the annotation.
+pub fn validate_service_annotation(service: &str, annotated: &str, metadata_path: &Pointer) -> Result<(), Rejection> {
+    if service == annotated {
         return Ok(());
     }
     Err(Rejection {
         code: diagnostics::MALFORMED_ANNOTATION,
-        path: metadata.key("annotations").key(annotation::SERVICE),
-        problem: format!("{said:?} differs from the Service {service:?} that names the pods"),
-        fix: "take the annotation out, or leave serviceName (subdomain) empty".into(),
+        path: metadata_path.key("annotations").key(annotation::SERVICE),
+        problem: format!("{annotated:?} differs from the Service {service:?} that gives the pods their DNS names"),
+        fix: "remove the annotation, or leave serviceName (subdomain for a bare pod) empty".into(),
     })
 }
 
-/// `terminationGracePeriodSeconds` of a pod.
-pub fn grace(spec: &Spec<'_>) -> i64 {
-    spec.grace.read::<Option<i64>>().unwrap_or(30)
+/// Returns the pod's `terminationGracePeriodSeconds`, or Kubernetes' default.
+pub fn grace_period_seconds(spec: &Spec<'_>) -> i64 {
+    spec.grace_period.read::<Option<i64>>().unwrap_or(DEFAULT_GRACE_PERIOD_SECONDS)
 }
 
-/// Raises it to `floor` seconds where it is lower.
-pub fn raise_grace(edit: &mut Edit, spec: &Spec<'_>, at: &Pointer, floor: u32) {
-    if grace(spec) < floor.into() {
-        edit.set(spec.grace, at, "terminationGracePeriodSeconds", &floor.to_string());
+/// Raises the pod's `terminationGracePeriodSeconds` to `minimum_seconds`. Never lowers it.
+pub fn raise_grace_period(edit: &mut Edit, spec: &Spec<'_>, spec_path: &Pointer, minimum_seconds: u32) {
+    if grace_period_seconds(spec) < minimum_seconds.into() {
+        edit.set(spec.grace_period, spec_path, "terminationGracePeriodSeconds", &minimum_seconds.to_string());
     }
 }
 
-fn at_template() -> Pointer {
+fn template_path() -> Pointer {
     Pointer::of("/spec/template")
 }
 
-/// Options on the set itself would be ignored in silence: pods never see them.
-fn misplaced(metadata: &Metadata<'_>) -> Result<(), Rejection> {
-    let path = Pointer::of("/metadata/annotations");
-    let Annotations { options, fault } = Annotations::of(&metadata.annotations, &Pointer::root());
-    if let Some(fault) = fault {
-        return Err(fault);
+/// Rejects options in the StatefulSet's own annotations. Pods do not inherit those, so they would be silently ignored.
+fn validate_set_annotations(metadata: &Metadata<'_>) -> Result<(), Rejection> {
+    let Annotations { options, error } = Annotations::parse(&metadata.annotations, &Pointer::root());
+    if let Some(rejection) = error {
+        return Err(rejection);
     }
     if options == Options::default() {
         return Ok(());
     }
     Err(Rejection {
         code: diagnostics::UNKNOWN_ANNOTATION,
-        path,
-        problem: "dkron-ha.io annotations on the StatefulSet itself are not read".into(),
+        path: Pointer::of("/metadata/annotations"),
+        problem: "dkron-ha.io annotations on the StatefulSet itself have no effect".into(),
         fix: "move them to spec.template.metadata.annotations".into(),
     })
 }

@@ -1,45 +1,50 @@
-//! What lies under dkron's data directory.
+//! Determines whether dkron's data directory outlives the pod.
 
 use super::container::Container;
 use super::image;
 use super::object::Spec;
-use super::said::{By, Said};
+use super::sourced::{Source, Sourced};
 use crate::common::config::options::{Options, Storage};
 
-/// Decides by annotation, else by the volume that is mounted at or above the data directory; no volume is the
-/// container's own file system. Without a value where the data directory cannot be known here.
-pub fn storage(container: &Container<'_>, spec: &Spec<'_>, options: &Options) -> Said<Storage> {
+/// Determines the storage from the annotation, or else from the volume that contains the data directory.
+///
+/// Without such a volume, the data is in the container's file system and therefore ephemeral. The value is `None` if
+/// the manifest does not show where the data directory is.
+pub fn detect(container: &Container<'_>, spec: &Spec<'_>, options: &Options) -> Sourced<Storage> {
     if let Some(storage) = options.storage {
-        return Said::is(storage, By::Annotation);
+        return Sourced::known(storage, Source::Annotation);
     }
-    let Some(directory) = data_directory(container) else { return Said::unseen(By::File) };
-    let above = |place: &str| {
-        let rest = directory.strip_prefix(place.trim_end_matches('/'));
+    let Some(directory) = data_directory(container) else { return Sourced::unknown(Source::ConfigFile) };
+    let contains_directory = |mount_path: &str| {
+        let rest = directory.strip_prefix(mount_path.trim_end_matches('/'));
         rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
     };
-    let mounts = container.json.mounts.iter().filter(|mount| above(&mount.path));
-    let Some(mount) = mounts.max_by_key(|mount| mount.path.len()) else {
-        return Said::is(Storage::Ephemeral, By::Nobody);
+    let mounts = container.spec.volume_mounts.iter().filter(|mount| contains_directory(&mount.mount_path));
+    let Some(innermost_mount) = mounts.max_by_key(|mount| mount.mount_path.len()) else {
+        return Sourced::known(Storage::Ephemeral, Source::Default);
     };
-    // Volumes that live and die with the pod. A claim template's volume is not in the template yet, only in the pod.
-    let volume = spec.volumes.iter().find(|volume| volume.name == mount.name);
-    let passing = volume.is_some_and(|volume| volume.empty.0 || volume.ephemeral.0 || volume.csi.0);
-    Said::is(if passing { Storage::Ephemeral } else { Storage::Persistent }, By::Volume)
+    // A mount without a volume counts as persistent. Volumes from `volumeClaimTemplates` appear only in the pods, and
+    // not in the pod template.
+    let volume = spec.volumes.iter().find(|volume| volume.name == innermost_mount.name);
+    let is_ephemeral = volume.is_some_and(|volume| volume.empty_dir.0 || volume.ephemeral.0 || volume.csi.0);
+    Sourced::known(if is_ephemeral { Storage::Ephemeral } else { Storage::Persistent }, Source::Volume)
 }
 
-/// dkron's data directory as an absolute path: the flag or variable, else its own default `dkron.data`; relative ones lie
-/// in the working directory.
+/// Returns the absolute path of dkron's data directory: the setting `data-dir`, or else dkron's default `dkron.data`.
+/// A relative path is resolved against the container's working directory.
 fn data_directory(container: &Container<'_>) -> Option<String> {
     let directory = match container.setting("data-dir") {
-        Said { by: By::Nobody, .. } if container.hides() => return None,
-        Said { by: By::Nobody, .. } => "dkron.data".to_owned(),
-        Said { value, .. } => value?,
+        Sourced { source: Source::Default, .. } if container.may_have_hidden_settings() => return None,
+        Sourced { source: Source::Default, .. } => "dkron.data".to_owned(),
+        Sourced { value, .. } => value?,
     };
     let directory = directory.trim_end_matches('/');
     if directory.starts_with('/') {
         return Some(directory.into());
     }
-    let working = Some(&*container.json.working_directory).filter(|working| !working.is_empty());
-    let working = working.unwrap_or_else(|| image::working_directory(&container.json.image));
-    Some(format!("{}/{}", working.trim_end_matches('/'), directory.trim_start_matches("./")))
+    let working_dir = match &*container.spec.working_dir {
+        "" => image::working_directory(&container.spec.image),
+        configured => configured,
+    };
+    Some(format!("{}/{}", working_dir.trim_end_matches('/'), directory.trim_start_matches("./")))
 }

@@ -1,180 +1,228 @@
-//! An injection undone: what was added goes, what was replaced comes back. Pure.
+//! Reverts an injection: removes what was added, and restores what was replaced or removed.
 //!
-//! The record is the annotation `dkron-ha.io/status`. A set of the first release has none; one is made up of what kubectl has noted.
+//! The changes are read from the annotation `dkron-ha.io/status`; `edit` describes its record keys. A StatefulSet that
+//! the first release injected has no such annotation, so its record is reconstructed from kubectl's last applied
+//! configuration.
 
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use crate::common::names::{annotation, label, object};
 
-/// Places of a set's own spec. All others are of its template.
-const OF_THE_SET: [&str; 3] = ["podManagementPolicy", "serviceName", "updateStrategy"];
-const ACCOUNT: [&str; 3] = ["serviceAccountName", "serviceAccount", "automountServiceAccountToken"];
-const GRACE: &str = "terminationGracePeriodSeconds";
+const POD_MANAGEMENT_POLICY: &str = "podManagementPolicy";
+const SERVICE_NAME: &str = "serviceName";
+const UPDATE_STRATEGY: &str = "updateStrategy";
+const SERVICE_ACCOUNT_NAME: &str = "serviceAccountName";
+const DEPRECATED_SERVICE_ACCOUNT: &str = "serviceAccount";
+const AUTOMOUNT_TOKEN: &str = "automountServiceAccountToken";
+const GRACE_PERIOD: &str = "terminationGracePeriodSeconds";
 
+/// The record keys that refer to a StatefulSet's own spec. All other keys refer to its pod template.
+const SET_SPEC_FIELDS: [&str; 3] = [POD_MANAGEMENT_POLICY, SERVICE_NAME, UPDATE_STRATEGY];
+const SERVICE_ACCOUNT_FIELDS: [&str; 3] = [SERVICE_ACCOUNT_NAME, DEPRECATED_SERVICE_ACCOUNT, AUTOMOUNT_TOKEN];
+
+/// The contents of the status annotation.
 #[derive(Default, Deserialize)]
 struct Record {
+    /// The name of the dkron container.
     container: String,
+    /// The record keys of everything that was added.
     added: Vec<String>,
-    was: Map<String, Value>,
+    /// The original values of everything that was replaced or removed, by record key.
+    #[serde(rename = "was")]
+    originals: Map<String, Value>,
 }
 
-/// Undoes the injection of a Pod or a StatefulSet, or of all in a list, and says what is not known of their former selves.
+/// Reverts the injection of a Pod, a StatefulSet, or every item of a list. Returns warnings about anything that could
+/// not be restored.
 pub fn uninject(object: &mut Value) -> Vec<String> {
     if let Some(items) = object.get_mut("items").and_then(Value::as_array_mut) {
         return items.iter_mut().flat_map(uninject).collect();
     }
-    let (kind, name) = (object["kind"].as_str().unwrap_or_default(), object["metadata"]["name"].as_str());
-    let (title, is_set) = (format!("{kind} {}", name.unwrap_or_default()), kind == "StatefulSet");
-    if !is_injected(object) || !is_set && kind != "Pod" {
+    let kind = object["kind"].as_str().unwrap_or_default();
+    let title = format!("{kind} {}", object["metadata"]["name"].as_str().unwrap_or_default());
+    let is_set = kind == "StatefulSet";
+    if !is_injected(object) || !(is_set || kind == "Pod") {
         return Vec::new();
     }
-    let mut unknown = Vec::new();
-    let Record { container, added, was } = match annotated(object, annotation::STATUS) {
+    let mut warnings = Vec::new();
+    let Record { container, added, originals } = match parse_annotation(object, annotation::STATUS) {
         Some(record) => record,
-        None if is_set => made_up(object, &mut unknown),
-        None => return vec![format!("{title} is left as it is: it has no annotation {}", annotation::STATUS)],
+        None if is_set => reconstruct_record(object, &mut warnings),
+        None => return vec![format!("{title} was not changed: it has no valid annotation {}", annotation::STATUS)],
     };
-    let changes =
-        added.into_iter().map(|place| (place, None)).chain(was.into_iter().map(|(place, was)| (place, Some(was))));
-    let changes: Vec<_> = changes.filter(|(place, _)| !is_set || is_still_ours(object, place)).collect();
-    for (place, was) in changes {
-        if place == ACCOUNT[0] && was.is_none() {
-            // The API server has copied it to its old spelling, and would copy it back.
-            put(object, &steps(ACCOUNT[1], &container, is_set), None);
+    // Each change is a record key and the value to restore. `None` removes the current value.
+    let removals = added.into_iter().map(|key| (key, None));
+    let restorations = originals.into_iter().map(|(key, original)| (key, Some(original)));
+    let changes: Vec<_> =
+        removals.chain(restorations).filter(|(key, _)| !is_set || still_has_injected_value(object, key)).collect();
+    for (key, original) in changes {
+        if key == SERVICE_ACCOUNT_NAME && original.is_none() {
+            // The API server has copied the name to the deprecated field, and would copy it back from there.
+            set_or_remove(object, &path_of(DEPRECATED_SERVICE_ACCOUNT, &container, is_set), None);
         }
-        put(object, &steps(&place, &container, is_set), was);
+        set_or_remove(object, &path_of(&key, &container, is_set), original);
     }
     for key in [annotation::STATUS, annotation::ROLLOUT_STATUS, annotation::FORMED] {
-        put(object, &["metadata", "annotations", key], None);
+        set_or_remove(object, &["metadata", "annotations", key], None);
     }
-    put(object, &["metadata", "labels", if is_set { label::INJECTED } else { label::LEADER }], None);
-    if is_set && has_our_account(object) {
-        unknown.push("it keeps an account of dkron-ha: what it had before is not known".into());
+    set_or_remove(object, &["metadata", "labels", if is_set { label::INJECTED } else { label::LEADER }], None);
+    if is_set && uses_managed_account(object) {
+        warnings.push("it still uses a dkron-ha ServiceAccount, because the original one is unknown".into());
     }
-    if object["spec"]["updateStrategy"]["type"] == "OnDelete" {
-        unknown.push("its updateStrategy stays OnDelete: nobody but you replaces its pods".into());
+    if object["spec"][UPDATE_STRATEGY]["type"] == "OnDelete" {
+        warnings.push("updateStrategy is still OnDelete, so you must delete its pods yourself to update them".into());
     }
-    unknown.into_iter().map(|what| format!("{title}: {what}")).collect()
+    warnings.into_iter().map(|warning| format!("{title}: {warning}")).collect()
 }
 
-/// The same for a set that is stored: what Kubernetes never lets change stays, and a label keeps the webhook away.
+/// Reverts the injection of a StatefulSet that exists in a cluster, and returns warnings.
+///
+/// Unlike [`uninject`], this keeps the immutable fields, and labels the template so that it is not injected again.
 pub fn uninject_live(set: &mut Value) -> Vec<String> {
-    let before = set["spec"].clone();
-    // It may have been asked for after the record was made, and nobody would replace a pod.
-    if before["template"]["metadata"]["annotations"][annotation::ROLLOUT] == "leader-last"
+    let injected_spec = set["spec"].clone();
+    // Leader-last rollouts may have been enabled after the record was written. `OnDelete` must be removed in that case
+    // too, or nothing would replace the pods.
+    if injected_spec["template"]["metadata"]["annotations"][annotation::ROLLOUT] == "leader-last"
         || set["metadata"]["annotations"][annotation::ROLLOUT_STATUS].is_string()
     {
-        put(set, &["spec", "updateStrategy"], None);
+        set_or_remove(set, &["spec", UPDATE_STRATEGY], None);
     }
-    let mut told = uninject(set);
-    if let Some(cluster) = before["template"]["metadata"]["labels"][label::SERVER_OF].as_str() {
-        // Agents and the headless Service go on finding the servers by it.
-        put(set, &["spec", "template", "metadata", "labels", label::SERVER_OF], Some(cluster.into()));
-        told.push(format!("nobody labels a leader any more: the Service {cluster}-leader will lead nowhere"));
+    let mut warnings = uninject(set);
+    if let Some(cluster) = injected_spec["template"]["metadata"]["labels"][label::SERVER_OF].as_str() {
+        // Agents and the headless Service still select the servers by this label.
+        set_or_remove(set, &["spec", "template", "metadata", "labels", label::SERVER_OF], Some(cluster.into()));
+        warnings.push(format!(
+            "the leader will no longer be labelled, so the Service {cluster}-leader will have no endpoints"
+        ));
     }
-    for field in &OF_THE_SET[..2] {
-        if set["spec"][field] != before[field] {
-            told.push(format!("{field} stays {}, which cannot be changed: write it into your manifest", before[field]));
-            put(set, &["spec", field], Some(before[field].clone()));
+    for field in [POD_MANAGEMENT_POLICY, SERVICE_NAME] {
+        let stored = &injected_spec[field];
+        if set["spec"][field] != *stored {
+            warnings.push(format!("{field} is immutable and stays {stored}; set this value in your manifest"));
+            set_or_remove(set, &["spec", field], Some(stored.clone()));
         }
     }
-    put(set, &["spec", "template", "metadata", "labels", label::INJECT], Some("false".into()));
-    told
+    set_or_remove(set, &["spec", "template", "metadata", "labels", label::INJECT], Some("false".into()));
+    warnings
 }
 
-/// Whether any flag, script or variable of a set speaks of joining: without, its plain pods find nobody.
+/// Whether a flag, script or variable in the StatefulSet's containers mentions joining. Without one, its uninjected
+/// pods cannot find each other.
 pub fn joins_by_itself(set: &Value) -> bool {
     set["spec"]["template"]["spec"]["containers"].to_string().to_lowercase().contains("join")
 }
 
-/// Whether it carries the label of all that was injected.
+/// Whether the object has the label that marks it as injected.
 pub fn is_injected(object: &Value) -> bool {
     object["metadata"]["labels"][label::INJECTED] == "true"
 }
 
-fn annotated<T: serde::de::DeserializeOwned>(object: &Value, key: &str) -> Option<T> {
+/// Parses the value of an annotation as JSON. Returns `None` if the annotation is missing or invalid.
+fn parse_annotation<T: serde::de::DeserializeOwned>(object: &Value, key: &str) -> Option<T> {
     serde_json::from_str(object["metadata"]["annotations"][key].as_str()?).ok()
 }
 
-/// The record of a set that has none.
-fn made_up(set: &Value, unknown: &mut Vec<String>) -> Record {
-    let applied = annotated(set, annotation::LAST_APPLIED).filter(|applied| !is_injected(applied));
+/// Builds a record for a StatefulSet that has no status annotation.
+///
+/// Each field that injection may have set gets its value from kubectl's last applied configuration. A field that is not
+/// found there counts as added.
+fn reconstruct_record(set: &Value, warnings: &mut Vec<String>) -> Record {
+    let last_applied = parse_annotation(set, annotation::LAST_APPLIED).filter(|applied| !is_injected(applied));
     let labels = [label::INJECT, label::INJECTED, label::CLUSTER, label::SERVER_OF].map(|key| format!("labels/{key}"));
-    let frozen = [
+    let pinned_annotations = [
         annotation::GRACE,
         annotation::INITIAL_CLUSTER_SIZE,
         annotation::ORDINALS_START,
         annotation::DEFAULTS,
         annotation::CLUSTER,
-    ];
-    let mut fields = ACCOUNT.to_vec();
-    if applied.is_some() {
-        fields.extend(OF_THE_SET.into_iter().chain([GRACE]));
+    ]
+    .map(|key| format!("annotations/{key}"));
+    let mut fields = SERVICE_ACCOUNT_FIELDS.to_vec();
+    if last_applied.is_some() {
+        fields.extend(SET_SPEC_FIELDS.into_iter().chain([GRACE_PERIOD]));
     } else {
-        unknown.push(format!("not known, and left as they are: {}, {GRACE}", OF_THE_SET.join(", ")));
-        unknown.extend(has_our_account(set).then(|| format!("not known, and taken out: {}", ACCOUNT[2])));
+        let set_fields = SET_SPEC_FIELDS.join(", ");
+        warnings
+            .push(format!("kept these fields because their original values are unknown: {set_fields}, {GRACE_PERIOD}"));
+        if uses_managed_account(set) {
+            warnings.push(format!("removed {AUTOMOUNT_TOKEN} because its original value is unknown"));
+        }
     }
     let mut record = Record::default();
-    let frozen = frozen.map(|key| format!("annotations/{key}"));
-    for place in labels.into_iter().chain(frozen).chain(fields.into_iter().map(str::to_owned)) {
-        match applied.as_ref().and_then(|applied| steps(&place, "", true).into_iter().try_fold(applied, Value::get)) {
-            Some(was) => drop(record.was.insert(place, was.clone())),
-            None => record.added.push(place),
+    for key in labels.into_iter().chain(pinned_annotations).chain(fields.into_iter().map(str::to_owned)) {
+        let original =
+            last_applied.as_ref().and_then(|applied| path_of(&key, "", true).into_iter().try_fold(applied, Value::get));
+        if let Some(original) = original {
+            record.originals.insert(key, original.clone());
+        } else {
+            record.added.push(key);
         }
     }
     record
 }
 
-fn has_our_account(set: &Value) -> bool {
-    let account = &set["spec"]["template"]["spec"][ACCOUNT[0]];
+fn uses_managed_account(set: &Value) -> bool {
+    let account = &set["spec"]["template"]["spec"][SERVICE_ACCOUNT_NAME];
     account == object::SERVER_ACCOUNT || account == object::AGENT_ACCOUNT
 }
 
-/// A set's record is of its first day: what a person has chosen since stays.
-fn is_still_ours(set: &Value, place: &str) -> bool {
+/// Whether the field for `record_key` still has the value that injection gave it.
+///
+/// The record of a StatefulSet dates from its first injection. Values that the user has changed since must be kept.
+fn still_has_injected_value(set: &Value, record_key: &str) -> bool {
     let template = &set["spec"]["template"];
-    match place {
-        GRACE => template["spec"][GRACE].as_u64() == annotated(template, annotation::GRACE),
-        "updateStrategy" => set["spec"][place]["type"] == "OnDelete",
-        _ if place.ends_with(label::INJECT) => template["metadata"]["labels"][label::INJECT] == "true",
-        _ => !ACCOUNT.contains(&place) || has_our_account(set),
+    match record_key {
+        GRACE_PERIOD => template["spec"][GRACE_PERIOD].as_u64() == parse_annotation(template, annotation::GRACE),
+        UPDATE_STRATEGY => set["spec"][UPDATE_STRATEGY]["type"] == "OnDelete",
+        _ if record_key.ends_with(label::INJECT) => template["metadata"]["labels"][label::INJECT] == "true",
+        _ if SERVICE_ACCOUNT_FIELDS.contains(&record_key) => uses_managed_account(set),
+        _ => true,
     }
 }
 
-/// The way to a place of the record: members of objects, and items of lists by their names.
-fn steps<'a>(place: &'a str, container: &'a str, is_set: bool) -> Vec<&'a str> {
-    let mut steps = if is_set && !OF_THE_SET.contains(&place) { vec!["spec", "template"] } else { Vec::new() };
-    match place.split_once('/') {
-        Some((map @ ("labels" | "annotations"), key)) => steps.extend(["metadata", map, key]),
+/// Converts a record key into a path in the object. Each segment is a member name, or the `name` of a list item.
+fn path_of<'a>(record_key: &'a str, container: &'a str, is_set: bool) -> Vec<&'a str> {
+    let is_in_template = is_set && !SET_SPEC_FIELDS.contains(&record_key);
+    let mut path = if is_in_template { vec!["spec", "template"] } else { Vec::new() };
+    // The number of splits is limited because the last segment can contain slashes, as in a mount path.
+    match record_key.split_once('/') {
+        Some((map @ ("labels" | "annotations"), key)) => path.extend(["metadata", map, key]),
         Some(("container", rest)) => {
-            steps.extend(["spec", "containers", container].into_iter().chain(rest.splitn(2, '/')));
+            path.extend(["spec", "containers", container].into_iter().chain(rest.splitn(2, '/')));
         }
-        _ => steps.extend(["spec"].into_iter().chain(place.splitn(4, '/'))),
+        _ => path.extend(["spec"].into_iter().chain(record_key.splitn(4, '/'))),
     }
-    steps
+    path
 }
 
-/// Puts a value there, or takes out what is there; and a list or a map that has nothing else.
-fn put(within: &mut Value, steps: &[&str], value: Option<Value>) {
-    let Some((step, rest)) = steps.split_first() else { return };
-    match (within, value) {
+/// Sets the value at `path` below `parent`, or removes it if `value` is `None`. Creates missing lists and objects along
+/// the path, and removes those that end up empty.
+fn set_or_remove(parent: &mut Value, path: &[&str], value: Option<Value>) {
+    let Some((segment, rest)) = path.split_first() else { return };
+    match (parent, value) {
         (Value::Array(items), value) if rest.is_empty() => {
-            items.retain(|item| item["name"] != *step);
+            items.retain(|item| item["name"] != *segment);
             items.extend(value);
         }
         (Value::Array(items), value) => {
-            if let Some(item) = items.iter_mut().find(|item| item["name"] == *step) {
-                put(item, rest, value);
+            if let Some(item) = items.iter_mut().find(|item| item["name"] == *segment) {
+                set_or_remove(item, rest, value);
             }
         }
-        (Value::Object(members), Some(value)) if rest.is_empty() => drop(members.insert((*step).into(), value)),
-        (Value::Object(members), None) if rest.is_empty() => drop(members.shift_remove(*step)),
+        (Value::Object(members), Some(value)) if rest.is_empty() => {
+            members.insert((*segment).into(), value);
+        }
+        (Value::Object(members), None) if rest.is_empty() => {
+            members.shift_remove(*segment);
+        }
         (Value::Object(members), value) => {
-            let inner = members.entry(*step).or_insert(if step.starts_with("volume") { json!([]) } else { json!({}) });
-            put(inner, rest, value);
-            if *inner == json!([]) || *inner == json!({}) {
-                members.shift_remove(*step);
+            // `volumes` and `volumeMounts` are the only lists into which items are restored.
+            let empty = if segment.starts_with("volume") { json!([]) } else { json!({}) };
+            let child = members.entry(*segment).or_insert(empty);
+            set_or_remove(child, rest, value);
+            if *child == json!([]) || *child == json!({}) {
+                members.shift_remove(*segment);
             }
         }
         _ => {}

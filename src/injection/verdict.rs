@@ -1,92 +1,137 @@
-//! What the engine answers.
+//! The result of an injection decision: a patch, a skip or a rejection, and warnings for the user.
+
+use std::borrow::Cow;
+use std::ops::ControlFlow::{self, Break, Continue};
 
 use crate::common::diagnostics::{self, Code};
 use crate::injection::json::{Patch, Pointer};
-use std::borrow::Cow;
 
-/// The answer for one object.
+/// The maximum length of a warning in characters, including its code. Kubernetes recommends this limit for webhooks.
+pub const WARNING_LENGTH: usize = 120;
+
+/// The maximum length of the path, the problem and the fix in a rejection message, in characters. Each can contain
+/// names and values of any length from the manifest.
+const MAX_REJECTION_PART_LENGTH: usize = 1000;
+
+/// The engine's answer for one object.
 #[derive(Debug)]
 pub struct Verdict {
-    /// What is to happen.
     pub decision: Decision,
-    /// Lines for the person who sent the object.
     pub warnings: Vec<Warning>,
-    /// The account of ours that a pod will have: the API server takes no pod whose account does not exist.
+    /// The dkron-ha ServiceAccount that a pod will use. The API server rejects the pod unless that account exists.
     pub account: Option<&'static str>,
 }
 
-/// What a step of the decision gives, or the verdict after which no other step is needed.
-pub type Outcome<T> = Result<T, Box<Verdict>>;
+impl Verdict {
+    /// Creates a verdict that needs no ServiceAccount.
+    pub fn new(decision: Decision, warnings: Vec<Warning>) -> Self {
+        Self { decision, warnings, account: None }
+    }
 
-/// What is to happen with an object.
+    /// Admits the object unchanged, without a warning.
+    pub fn skip() -> Self {
+        Self::new(Decision::Skip(None), Vec::new())
+    }
+
+    /// Admits the object unchanged, with a warning that explains why it was not injected.
+    pub fn skip_with_warning(code: Code, text: impl Into<String>) -> Self {
+        Self::new(Decision::Skip(Some(code)), vec![Warning::new(code, text)])
+    }
+
+    pub fn reject(rejection: Rejection) -> Self {
+        Self::new(Decision::Reject(rejection), Vec::new())
+    }
+}
+
+/// What to do with an object.
 #[derive(Debug)]
 pub enum Decision {
-    /// Apply this patch; an empty one means that nothing is left to do.
+    /// Apply this patch. It is empty if the object already has everything that it needs.
     Patch(Patch),
-    /// Leave it alone. The code tells why, where somebody may wonder.
+    /// Admit the object unchanged. The code gives the reason if the user may have expected an injection.
     Skip(Option<Code>),
-    /// Refuse it.
     Reject(Rejection),
-    /// Whether the cluster that an agent joins is the only one is not known yet: ask again.
+    /// The request must be retried. The object is an agent that names no cluster, and the list of clusters in its
+    /// namespace has not been loaded yet.
     NotYet,
 }
 
-/// A refusal that the author of the object can mend.
+/// The result of one step of a decision. `Continue` carries a value for the next step, and `Break` ends the decision
+/// early with its final verdict, such as a skip or a rejection.
+pub type Flow<T> = ControlFlow<Verdict, T>;
+
+/// Turns the result of a validation into a step of a decision.
+pub trait OrReject<T> {
+    /// Continues with the value, or ends the decision with the rejection.
+    fn or_reject(self) -> Flow<T>;
+}
+
+impl<T> OrReject<T> for Result<T, Rejection> {
+    fn or_reject(self) -> Flow<T> {
+        match self {
+            Ok(value) => Continue(value),
+            Err(rejection) => Break(Verdict::reject(rejection)),
+        }
+    }
+}
+
+/// A mistake in a manifest that the user must fix before the object is admitted.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{code}: {}: {}; {} ({})", part(&path.for_people()), part(problem), part(fix), code.anchor())]
+#[error(
+    "{code}: {}: {}; {} ({})",
+    truncate_part(&path.for_people()),
+    truncate_part(problem),
+    truncate_part(fix),
+    code.anchor()
+)]
 pub struct Rejection {
-    /// Stable code.
     pub code: Code,
-    /// The offending place.
+    /// The field that contains the mistake.
     pub path: Pointer,
-    /// What is wrong with it.
+    /// What is wrong with the field.
     pub problem: String,
-    /// What to do.
+    /// What the user should do about it.
     pub fix: String,
 }
 
 impl Rejection {
-    /// The object is not written as its kind is.
+    /// Rejects a value that does not match the Kubernetes schema. `expected` is a phrase such as "a list".
     pub fn misfit(path: Pointer, expected: &str) -> Self {
         Self {
             code: diagnostics::MALFORMED_OBJECT,
             path,
             problem: format!("{expected} is expected here"),
-            fix: "see the API reference of the kind".into(),
+            fix: "see the Kubernetes API reference for this field".into(),
         }
     }
 }
 
-/// A part of a refusal as it is shown: names and values in it may have any length, and nobody reads on.
-fn part(text: &str) -> Cow<'_, str> {
-    shortened(text, 1000)
+fn truncate_part(text: &str) -> Cow<'_, str> {
+    truncate(text, MAX_REJECTION_PART_LENGTH)
 }
 
-/// A text of at most `most` characters, which ends in an ellipsis if it was longer.
-pub fn shortened(text: &str, most: usize) -> Cow<'_, str> {
-    if text.len() <= most || text.chars().nth(most).is_none() {
+/// Limits `text` to `max_chars` characters. A text that was cut ends in an ellipsis.
+pub fn truncate(text: &str, max_chars: usize) -> Cow<'_, str> {
+    if text.len() <= max_chars || text.chars().nth(max_chars).is_none() {
         return Cow::Borrowed(text);
     }
-    Cow::Owned(text.chars().take(most - 1).chain(['…']).collect())
+    Cow::Owned(text.chars().take(max_chars - 1).chain(['…']).collect())
 }
 
-/// A line that `kubectl apply` prints. Kubernetes advises 120 characters at most.
+/// An admission warning, which `kubectl apply` prints as one line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Warning {
-    /// Stable code.
     pub code: Code,
-    /// The text behind the code.
+    /// The message, without the code.
     pub text: String,
 }
 
-/// Longest warning, in characters, code included (Kubernetes' advice for admission webhooks).
-pub const WARNING_LENGTH: usize = 120;
-
 impl Warning {
-    /// A warning; an overlong text (user-given names may be long) is cut with an ellipsis.
+    /// Creates a warning that fits into `MAX_WARNING_LENGTH`. The text is truncated if necessary, since it can contain
+    /// long names from the manifest.
     pub fn new(code: Code, text: impl Into<String>) -> Self {
-        let room = WARNING_LENGTH - code.to_string().len() - 2;
-        Self { code, text: shortened(&text.into(), room).into_owned() }
+        let max_text_length = WARNING_LENGTH - code.to_string().len() - ": ".len();
+        Self { code, text: truncate(&text.into(), max_text_length).into_owned() }
     }
 }
 
@@ -96,35 +141,12 @@ impl std::fmt::Display for Warning {
     }
 }
 
-impl Verdict {
-    /// An answer that needs no account.
-    pub fn of(decision: Decision, warnings: Vec<Warning>) -> Self {
-        Self { decision, warnings, account: None }
-    }
-
-    /// Leave the object alone, silently.
-    pub fn skip() -> Self {
-        Self::of(Decision::Skip(None), Vec::new())
-    }
-
-    /// Leave the object alone and say why.
-    pub fn left(code: Code, text: impl Into<String>) -> Self {
-        Self::of(Decision::Skip(Some(code)), vec![Warning::new(code, text)])
-    }
-}
-
-impl From<Rejection> for Box<Verdict> {
-    fn from(rejection: Rejection) -> Self {
-        Verdict::of(Decision::Reject(rejection), Vec::new()).into()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn warnings_fit_into_a_line() {
+    fn truncates_only_warnings_over_the_length_limit() {
         let warning = Warning::new(diagnostics::EVEN_SIZE, "é".repeat(500));
         assert_eq!(warning.to_string().chars().count(), WARNING_LENGTH);
         assert!(warning.to_string().ends_with('…'));
@@ -133,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rejection_says_everything() {
+    fn a_rejection_shows_its_code_path_problem_fix_and_link() {
         let rejection = Rejection {
             code: diagnostics::SEVERAL_DKRON_CONTAINERS,
             path: Pointer::of("/spec/containers/1"),

@@ -1,82 +1,106 @@
-//! Volumes, their mounts in the dkron container, and what may stand in their way.
+//! Adds dkron-ha's volumes and mounts to a pod, and checks that their names and paths are not already in use.
 
 use super::container::Container;
 use super::edit::Edit;
 use super::object::Spec;
 use super::verdict::Rejection;
+use crate::common::config::options::Role;
 use crate::common::diagnostics;
 use crate::common::names::{injected, path};
 use crate::injection::json::Pointer;
 
-/// Wrapper and `desired.json`: half a megabyte and little more. A limit keeps a fault from filling the node's disk.
-const SHARED: &str = r#"{"name":"dkron-ha","emptyDir":{"sizeLimit":"16Mi"}}"#;
-/// Merged configuration of dkron.
-const RUN: &str = r#"{"name":"dkron-ha-run","emptyDir":{"sizeLimit":"4Mi"}}"#;
-/// The label updater's own token, in no other container. `kube-root-ca.crt` is in every namespace.
-const TOKEN: &str = concat!(
+/// Holds the wrapper binary and `desired.json`, a little over half a megabyte. The size limit keeps a bug from filling
+/// the node's disk.
+const SHARED_VOLUME: &str = r#"{"name":"dkron-ha","emptyDir":{"sizeLimit":"16Mi"}}"#;
+
+/// Holds the merged dkron configuration.
+const RUN_VOLUME: &str = r#"{"name":"dkron-ha-run","emptyDir":{"sizeLimit":"4Mi"}}"#;
+
+/// The ServiceAccount token, which only the sidecar mounts. Kubernetes creates `kube-root-ca.crt` in every namespace.
+const TOKEN_VOLUME: &str = concat!(
     r#"{"name":"dkron-ha-token","projected":{"defaultMode":420,"sources":["#,
     r#"{"serviceAccountToken":{"expirationSeconds":3607,"path":"token"}},"#,
     r#"{"configMap":{"name":"kube-root-ca.crt","items":[{"key":"ca.crt","path":"ca.crt"}]}},"#,
-    r#"{"downwardAPI":{"items":[{"path":"namespace","fieldRef":{"apiVersion":"v1","fieldPath":"metadata.namespace"}}]}}]}}"#
+    r#"{"downwardAPI":{"items":[{"path":"namespace","#,
+    r#""fieldRef":{"apiVersion":"v1","fieldPath":"metadata.namespace"}}]}}]}}"#
 );
 
-const VOLUMES: [&str; 3] = [injected::VOLUME, injected::RUN_VOLUME, injected::TOKEN_VOLUME];
-const CONTAINERS: [&str; 2] = [injected::INSTALL, injected::LABEL_UPDATER];
-
+/// Read-only, because jobs run in the dkron container and must not be able to change the wrapper.
 const SHARED_MOUNT: &str = r#"{"name":"dkron-ha","mountPath":"/dkron-ha","readOnly":true}"#;
 const RUN_MOUNT: &str = r#"{"name":"dkron-ha-run","mountPath":"/dkron-ha-run"}"#;
 
-/// Adds the volumes that are not there yet; the token only where the label updater needs one.
-pub fn add(edit: &mut Edit, spec: &Spec<'_>, at: &Pointer, token: bool) {
-    let wanted = [(injected::VOLUME, SHARED), (injected::RUN_VOLUME, RUN), (injected::TOKEN_VOLUME, TOKEN)];
-    let wanted = &wanted[..if token { 3 } else { 2 }];
-    let missing = wanted.iter().filter(|(name, _)| !spec.volumes.iter().any(|volume| *volume.name == **name));
-    edit.append(at, "volumes", spec.volumes.is_empty(), "volumes", missing.map(|(name, volume)| (*name, [*volume])));
+const RESERVED_VOLUME_NAMES: [&str; 3] = [injected::VOLUME, injected::RUN_VOLUME, injected::TOKEN_VOLUME];
+const RESERVED_CONTAINER_NAMES: [&str; 2] = [injected::INSTALL, injected::LABEL_UPDATER];
+
+/// Adds the volumes that the pod does not have yet. Only servers have a sidecar, so only they get the token volume.
+pub fn add_volumes(edit: &mut Edit, spec: &Spec<'_>, spec_path: &Pointer, role: Role) {
+    let common = [(injected::VOLUME, [SHARED_VOLUME]), (injected::RUN_VOLUME, [RUN_VOLUME])];
+    let token = (role == Role::Server).then_some((injected::TOKEN_VOLUME, [TOKEN_VOLUME]));
+    let exists = |name: &str| spec.volumes.iter().any(|volume| *volume.name == *name);
+    let missing = common.into_iter().chain(token).filter(|(name, _)| !exists(name));
+    edit.append(spec_path, "volumes", spec.volumes.is_empty(), "volumes", missing);
 }
 
-/// The volumes that keep no node from being taken away, in the cluster autoscaler's words: somebody's own, and those that are added.
-pub fn evictable(theirs: Option<&str>) -> String {
-    let is_theirs = |ours: &str| theirs.is_some_and(|names| names.split(',').any(|name| name == ours));
-    let ours = [injected::VOLUME, injected::RUN_VOLUME].into_iter().filter(|ours| !is_theirs(ours));
-    let names: Vec<&str> = theirs.into_iter().chain(ours).collect();
+/// Returns the value of the cluster autoscaler's annotation `safe-to-evict-local-volumes`: the user's `existing` list,
+/// followed by the injected `emptyDir` volumes. Without it, those volumes would keep the node from being scaled down.
+pub fn safe_to_evict_volumes(existing: Option<&str>) -> String {
+    let is_listed = |volume: &str| existing.is_some_and(|names| names.split(',').any(|name| name == volume));
+    let unlisted = [injected::VOLUME, injected::RUN_VOLUME].into_iter().filter(|volume| !is_listed(volume));
+    let names: Vec<&str> = existing.into_iter().chain(unlisted).collect();
     names.join(",")
 }
 
-/// Mounts the wrapper (read-only: jobs run in this container) and the configuration volume in the dkron container.
-pub fn mount(edit: &mut Edit, container: &Container<'_>) {
-    let mounts = &container.json.mounts;
-    let wanted = [(injected::VOLUME, [SHARED_MOUNT]), (injected::RUN_VOLUME, [RUN_MOUNT])];
-    let missing = wanted.into_iter().filter(|(name, _)| !mounts.iter().any(|mount| *mount.name == **name));
+/// Mounts the shared volume and the configuration volume in the dkron container, unless they are already mounted.
+pub fn add_mounts(edit: &mut Edit, container: &Container<'_>) {
+    let mounts = &container.spec.volume_mounts;
+    let required = [(injected::VOLUME, [SHARED_MOUNT]), (injected::RUN_VOLUME, [RUN_MOUNT])];
+    let missing = required.into_iter().filter(|(name, _)| !mounts.iter().any(|mount| *mount.name == **name));
     edit.append(&container.path, "volumeMounts", mounts.is_empty(), "container/volumeMounts", missing);
 }
 
-/// Whether a name or a path that dkron-ha needs is used by somebody else.
+/// Checks that an uninjected pod uses none of the volume names, container names and mount paths that dkron-ha needs.
 ///
 /// # Errors
-/// A [`Rejection`] that names the place. Not to be asked of a pod that is already injected.
-pub fn free(spec: &Spec<'_>, at: &Pointer, container: &Container<'_>) -> Result<(), Rejection> {
-    let volumes = spec.volumes.iter().enumerate().map(|(number, volume)| ("volumes", number, &*volume.name));
-    let containers = spec.all_containers().map(|(list, number, container)| (list, number, &*container.name));
-    let taken = volumes.filter(|(.., name)| VOLUMES.contains(name));
-    if let Some((list, number, name)) = taken.chain(containers.filter(|(.., name)| CONTAINERS.contains(name))).next() {
-        let (path, problem) = (at.key(list).index(number), format!("the name {name:?} is needed by dkron-ha"));
-        return Err(Rejection { code: diagnostics::NAME_TAKEN, path, problem, fix: "rename it".into() });
+/// The rejection points at the first conflict.
+pub fn check_conflicts(spec: &Spec<'_>, spec_path: &Pointer, container: &Container<'_>) -> Result<(), Rejection> {
+    for (index, volume) in spec.volumes.iter().enumerate() {
+        if RESERVED_VOLUME_NAMES.contains(&&*volume.name) {
+            return Err(reserved_name(spec_path.key("volumes").index(index), &volume.name));
+        }
     }
-    let is_ours = |place: &str| {
-        [path::SHARED, path::RUN]
-            .iter()
-            .any(|ours| place.strip_prefix(ours).is_some_and(|rest| rest.is_empty() || rest.starts_with('/')))
-    };
-    let mounts = container.json.mounts.iter().map(|mount| mount.path.trim_end_matches('/'));
-    match mounts.enumerate().find(|(_, place)| is_ours(place)) {
-        None => Ok(()),
-        Some((number, place)) => Err(Rejection {
-            code: diagnostics::MOUNT_PATH_TAKEN,
-            path: container.path.key("volumeMounts").index(number),
-            problem: format!("{place:?} is needed by dkron-ha"),
-            fix: "mount it elsewhere".into(),
-        }),
+    for entry in spec.all_containers() {
+        if RESERVED_CONTAINER_NAMES.contains(&&*entry.container.name) {
+            return Err(reserved_name(spec_path.key(entry.list).index(entry.index), &entry.container.name));
+        }
     }
+    for (index, mount) in container.spec.volume_mounts.iter().enumerate() {
+        let mount_path = mount.mount_path.trim_end_matches('/');
+        if is_reserved_path(mount_path) {
+            return Err(Rejection {
+                code: diagnostics::MOUNT_PATH_TAKEN,
+                path: container.path.key("volumeMounts").index(index),
+                problem: format!("the mount path {mount_path:?} is reserved for dkron-ha"),
+                fix: "mount the volume at another path".into(),
+            });
+        }
+    }
+    Ok(())
+}
+
+fn reserved_name(path: Pointer, name: &str) -> Rejection {
+    Rejection {
+        code: diagnostics::NAME_TAKEN,
+        path,
+        problem: format!("the name {name:?} is reserved for dkron-ha"),
+        fix: "choose another name".into(),
+    }
+}
+
+/// Whether `mount_path` is one of dkron-ha's mount paths, or lies below one.
+fn is_reserved_path(mount_path: &str) -> bool {
+    [path::SHARED, path::RUN]
+        .iter()
+        .any(|reserved| mount_path.strip_prefix(reserved).is_some_and(|rest| rest.is_empty() || rest.starts_with('/')))
 }
 
 #[cfg(test)]
@@ -84,13 +108,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_texts_say_what_the_contract_says() {
-        let parse = |text| serde_json::from_str::<serde_json::Value>(text).unwrap();
-        assert_eq!([SHARED, RUN, TOKEN].map(|text| parse(text)["name"].clone()), VOLUMES);
-        for (text, name, place) in
+    fn json_constants_match_the_shared_names_and_paths() {
+        let parse = |json| serde_json::from_str::<serde_json::Value>(json).unwrap();
+        let volume_names = [SHARED_VOLUME, RUN_VOLUME, TOKEN_VOLUME].map(|json| parse(json)["name"].clone());
+        assert_eq!(volume_names, RESERVED_VOLUME_NAMES);
+        for (json, name, mount_path) in
             [(SHARED_MOUNT, injected::VOLUME, path::SHARED), (RUN_MOUNT, injected::RUN_VOLUME, path::RUN)]
         {
-            assert_eq!((&parse(text)["name"], &parse(text)["mountPath"]), (&name.into(), &place.into()));
+            assert_eq!((&parse(json)["name"], &parse(json)["mountPath"]), (&name.into(), &mount_path.into()));
         }
     }
 }

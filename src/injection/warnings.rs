@@ -1,134 +1,157 @@
-//! What a person should hear about an object that is injected all the same.
+//! The warnings for an object that is injected, but may need the user's attention.
 //!
-//! A set's pods are made by its controller, and nobody reads what is said to a controller: so all of it is said of the set, too.
+//! No user sees the warnings for a pod that a controller creates. So a StatefulSet gets the warnings for its pods too.
 
-use super::account::{needed, ours};
+use super::cluster_size::SizeSources;
 use super::container::Container;
-use super::image;
-use super::probes::Asks;
-use super::size::Sizes;
+use super::probes::ProbeTarget;
 use super::verdict::Warning;
 use super::workload::Workload;
+use super::{image, service_account};
 use crate::common::config::options::Role;
 use crate::common::config::settings::Ports;
 use crate::common::diagnostics;
 use crate::common::dkron_args::AGENT;
 use crate::common::names::LONGEST_TEXT;
 
-/// What the role of a workload brings with it.
+/// The role that a workload is injected with, and the facts that the warnings for that role depend on.
 #[derive(Clone, Copy, Debug)]
-pub enum Part<'a> {
-    /// A server, of a cluster of that size.
-    Server(&'a Sizes),
-    /// An agent, and whether dkron is to find the servers through the API server.
-    Agent(bool),
+pub enum RoleDetails<'a> {
+    Server(&'a SizeSources),
+    Agent {
+        /// Whether injection configures dkron to find its servers through the API server.
+        uses_injected_discovery: bool,
+    },
+}
+
+impl RoleDetails<'_> {
+    pub fn role(self) -> Role {
+        match self {
+            Self::Server(_) => Role::Server,
+            Self::Agent { .. } => Role::Agent,
+        }
+    }
 }
 
 impl Workload<'_> {
-    /// All doubts about a pod.
-    pub fn warnings(&self, part: Part<'_>, ports: Ports) -> Vec<Warning> {
-        let mut all = Vec::new();
-        let role = if matches!(part, Part::Server(_)) { Role::Server } else { Role::Agent };
-        let of_part = |all: &mut _| match part {
-            Part::Server(sizes) => of_size(sizes, all),
-            Part::Agent(finds) => self.of_discovery(finds, all),
-        };
-        // A set is told first what it is about.
-        let is_template = !self.at.as_str().is_empty();
+    /// Returns all warnings for this pod or pod template.
+    pub fn warnings(&self, details: RoleDetails<'_>, ports: Ports) -> Vec<Warning> {
+        let mut warnings = Vec::new();
+        let role = details.role();
+        let is_template = !self.path.as_str().is_empty();
+        // For a StatefulSet, the warnings about the cluster come before those about the pod spec.
         if is_template {
-            of_part(&mut all);
-            self.of_account(role, &mut all);
+            self.warn_about_role(details, &mut warnings);
+            self.warn_about_service_account(role, &mut warnings);
+            self.warn_about_pod_spec(ports, &mut warnings);
+        } else {
+            self.warn_about_pod_spec(ports, &mut warnings);
+            self.warn_about_service_account(role, &mut warnings);
+            self.warn_about_role(details, &mut warnings);
         }
-        self.of_pod(ports, &mut all);
-        if !is_template {
-            self.of_account(role, &mut all);
-            of_part(&mut all);
+        if role == Role::Server || (is_template && self.role.value != Some(Role::Agent)) {
+            self.warn_about_probes_and_hooks(&mut warnings);
         }
-        if role == Role::Server || is_template && self.role.value != Some(Role::Agent) {
-            self.of_probes(&mut all);
-        }
-        all
+        warnings
     }
 
-    fn of_pod(&self, ports: Ports, all: &mut Vec<Warning>) {
-        if self.container.overfull.get() {
-            let most = LONGEST_TEXT / 1024;
-            let text = format!("a word or a setting beyond {most} KiB, variables put in, counts as unknown");
-            all.push(Warning::new(diagnostics::TEXT_TOO_LONG, text));
+    fn warn_about_pod_spec(&self, ports: Ports, warnings: &mut Vec<Warning>) {
+        if self.container.has_oversized_value.get() {
+            let limit = LONGEST_TEXT / 1024;
+            let text = format!(
+                "an argument or setting exceeds {limit} KiB with its variables expanded, so it is treated as unknown"
+            );
+            warnings.push(Warning::new(diagnostics::TEXT_TOO_LONG, text));
         }
         if self.spec().host_network.read() {
-            let Ports { wrapper, label, .. } = ports;
-            let text = format!("hostNetwork: one dkron pod a node, and ports {wrapper} and {label} must be free there");
-            all.push(Warning::new(diagnostics::HOST_NETWORK, text));
+            let text = format!(
+                "with hostNetwork, each node can run only one dkron pod and must have ports {} and {} free",
+                ports.wrapper, ports.label
+            );
+            warnings.push(Warning::new(diagnostics::HOST_NETWORK, text));
         }
-        if self.skips_entry_point() {
-            let text = "an entry point that the image may have is skipped; annotation dkron-ha.io/command keeps it";
-            all.push(Warning::new(diagnostics::ENTRY_POINT_SKIPPED, text));
+        if self.may_bypass_entry_point() {
+            let text = "the image's entry point, if any, is bypassed; \
+                        to keep it, set command or the annotation dkron-ha.io/command";
+            warnings.push(Warning::new(diagnostics::ENTRY_POINT_SKIPPED, text));
         }
         if self.role.value.is_none() {
-            let text = "dkron's configuration decides server or agent; annotation dkron-ha.io/role says it for sure";
-            all.push(Warning::new(diagnostics::ROLE_AT_RUN_TIME, text));
+            let text =
+                "the manifest does not show whether dkron is a server or an agent; set the annotation dkron-ha.io/role";
+            warnings.push(Warning::new(diagnostics::ROLE_AT_RUN_TIME, text));
         }
     }
 
-    fn of_account(&self, role: Role, all: &mut Vec<Warning>) {
-        match (needed(self, role), &self.account) {
+    fn warn_about_service_account(&self, role: Role, warnings: &mut Vec<Warning>) {
+        match (service_account::required(self, role), &self.service_account) {
             (Some(_), None) if role == Role::Agent && self.spec().containers.len() > 1 => {
-                let text =
-                    "every container of this pod now acts as dkron-ha-agent; set serviceAccountName if one needs more";
-                all.push(Warning::new(diagnostics::TOKEN_TAKEN_AWAY, text));
+                let text = "all containers now use ServiceAccount dkron-ha-agent; \
+                            set serviceAccountName if one needs other permissions";
+                warnings.push(Warning::new(diagnostics::TOKEN_TAKEN_AWAY, text));
             }
             (None, Some(name)) => {
-                let text = format!("service account {name:?} stays; the role {} has to be bound to it", ours(role));
-                all.push(Warning::new(diagnostics::ACCOUNT_KEPT, text));
+                // The role has the same name as the managed ServiceAccount.
+                let rbac_role = service_account::managed_name(role);
+                let text = format!("kept ServiceAccount {name:?}; it must be bound to the role {rbac_role}");
+                warnings.push(Warning::new(diagnostics::ACCOUNT_KEPT, text));
             }
             _ => {}
         }
     }
 
-    /// An agent that is to find the servers through the API server needs its token.
-    fn of_discovery(&self, finds: bool, all: &mut Vec<Warning>) {
-        if finds && self.spec().mounts_token.0 == "false" {
-            let text = "automountServiceAccountToken is false: dkron's discovery of the servers needs the token";
-            all.push(Warning::new(diagnostics::AGENT_WITHOUT_TOKEN, text));
+    fn warn_about_role(&self, details: RoleDetails<'_>, warnings: &mut Vec<Warning>) {
+        match details {
+            RoleDetails::Server(sizes) => warn_about_cluster_size(sizes, warnings),
+            RoleDetails::Agent { uses_injected_discovery: true } if self.spec().automount_token.0 == "false" => {
+                let text =
+                    "the agent needs an API token to discover its servers; remove automountServiceAccountToken: false";
+                warnings.push(Warning::new(diagnostics::AGENT_WITHOUT_TOKEN, text));
+            }
+            RoleDetails::Agent { .. } => {}
         }
     }
 
-    fn of_probes(&self, all: &mut Vec<Warning>) {
+    fn warn_about_probes_and_hooks(&self, warnings: &mut Vec<Warning>) {
         for probe in &self.probes {
-            if let Asks::Late(what) = probe.asks {
-                let text = format!("the {} ({what}) stays; it may fail while dkron waits for its peers", probe.name);
-                all.push(Warning::new(diagnostics::PROBE_KEPT, text));
+            if let ProbeTarget::MayFailBeforeJoin(kind) = probe.target {
+                let text = format!(
+                    "{} ({kind}) may fail while dkron waits for its peers; use httpGet on dkron's HTTP port",
+                    probe.field
+                );
+                warnings.push(Warning::new(diagnostics::PROBE_KEPT, text));
             }
         }
-        if self.leaving_hook.is_some() {
-            let text = "the preStop hook that leaves was taken out; the wrapper does it";
-            all.push(Warning::new(diagnostics::LEAVING_HOOK_REMOVED, text));
+        if self.leave_hook.is_some() {
+            let text = "removed the preStop hook that makes dkron leave the cluster; the wrapper does that at shutdown";
+            warnings.push(Warning::new(diagnostics::LEAVING_HOOK_REMOVED, text));
         }
     }
 
-    /// Somebody's own image, called dkron, may do something before it starts dkron.
-    fn skips_entry_point(&self) -> bool {
-        let Container { command, args, json, .. } = &self.container;
-        let begins = args.first().is_some_and(|word| word == AGENT);
-        command.is_empty() && self.options.command.is_none() && begins && !image::is_the_projects(&json.image)
+    /// Whether the wrapper starts dkron directly in a custom image, whose entry point may do other work first.
+    fn may_bypass_entry_point(&self) -> bool {
+        let Container { command, args, spec, .. } = &self.container;
+        let has_explicit_command = !command.is_empty() || self.options.command.is_some();
+        let args_start_with_agent = args.first().is_some_and(|arg| arg == AGENT);
+        !has_explicit_command && args_start_with_agent && !image::is_official_or_mirror(&spec.image)
     }
 }
 
-fn of_size(sizes: &Sizes, all: &mut Vec<Warning>) {
-    let Some(size) = sizes.chosen().value else { return };
-    if let Some(variable) = sizes.variable.filter(|variable| *variable != size) {
-        let text = format!("the annotation's {size} servers count, not INITIAL_CLUSTER_SIZE {variable}");
-        all.push(Warning::new(diagnostics::SIZE_OVERRULED, text));
+fn warn_about_cluster_size(sizes: &SizeSources, warnings: &mut Vec<Warning>) {
+    let Some(size) = sizes.effective().value else { return };
+    if let Some(ignored) = sizes.env_var.filter(|env_var| *env_var != size) {
+        let text = format!(
+            "INITIAL_CLUSTER_SIZE={ignored} is ignored; the annotation dkron-ha.io/initial-cluster-size is {size}"
+        );
+        warnings.push(Warning::new(diagnostics::SIZE_OVERRULED, text));
     }
     let Some(replicas) = sizes.replicas else { return };
-    if let Some(expect) = sizes.expect.filter(|expect| *expect < replicas) {
+    if let Some(expect) = sizes.bootstrap_expect.filter(|expect| *expect < replicas) {
         let text =
-            format!("--bootstrap-expect {expect} is below the {replicas} replicas and is replaced by {replicas}");
-        all.push(Warning::new(diagnostics::EXPECT_BELOW_REPLICAS, text));
+            format!("--bootstrap-expect {expect} is lower than the replica count, so {replicas} is used instead");
+        warnings.push(Warning::new(diagnostics::EXPECT_BELOW_REPLICAS, text));
     }
     if size % 2 == 0 {
-        let text = format!("{size} servers tolerate no more losses than {}; use an odd number", size - 1);
-        all.push(Warning::new(diagnostics::EVEN_SIZE, text));
+        let text = format!("{size} servers tolerate no more failures than {} would; use an odd number", size - 1);
+        warnings.push(Warning::new(diagnostics::EVEN_SIZE, text));
     }
 }

@@ -1,147 +1,166 @@
-//! What was understood of a pod that runs dkron. Injection, warnings and `inject --explain` read it; nothing here edits.
+//! Analyzes a pod or pod template that runs dkron. Injection, warnings and `inject --explain` all read the result.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::ops::ControlFlow::{Break, Continue};
 
 use super::annotations::Annotations;
+use super::cluster_size::SizeSources;
 use super::container::Container;
-use super::object::{Object, Spec, chosen_account, is_injected};
-use super::probes::{Probe, leaves, probes};
-use super::recognise::{View, recognise};
-use super::role::{self, Known};
-use super::said::{By, Said};
-use super::size::Sizes;
-use super::storage::storage;
-use super::verdict::{Decision, Outcome, Rejection, Verdict};
-use super::{Engine, pro};
-use crate::common::config::options::{JobsCopy, Options, Storage, is_name};
+use super::find_dkron::{Criteria, Hints, find_dkron_container};
+use super::object::{Object, Spec};
+use super::probes::{self, Probe};
+use super::sourced::{Source, Sourced};
+use super::verdict::{Decision, Flow, Rejection, Verdict};
+use super::{Engine, dkron_pro, role, storage};
+use crate::common::config::options::{JobsCopy, Options, Role, Storage, is_name};
 use crate::common::diagnostics;
 use crate::common::names::annotation;
 use crate::injection::json::{Pointer, Raw};
-use std::borrow::Cow;
-use std::collections::BTreeMap;
 
-/// A pod, or the template of one, that runs dkron.
+/// What is known about a pod or pod template that runs dkron.
 #[derive(Debug)]
-pub struct Workload<'n> {
-    /// The object.
-    pub object: &'n Object<'n>,
-    /// Where it stands in what is reviewed: a template has a path.
-    pub at: Pointer,
-    /// What its annotations say.
+pub struct Workload<'a> {
+    /// The pod or pod template.
+    pub object: &'a Object<'a>,
+    /// The path of `object` in the admitted object: the root for a Pod, and `/spec/template` for a StatefulSet.
+    pub path: Pointer,
+    /// The options that the annotations set.
     pub annotations: Annotations,
-    /// The same, with the defaults of the installation.
+    /// The effective options: the annotations, or else the installation's defaults.
     pub options: Options,
-    /// dkron's container.
-    pub container: Container<'n>,
-    /// Server or agent.
-    pub role: Known,
-    /// What lies under the data directory.
-    pub storage: Said<Storage>,
-    /// Port of dkron's HTTP API.
-    pub http_port: Said<u16>,
-    /// What its probes ask.
-    pub probes: [Probe<'n>; 3],
-    /// Its discovery asks the API server for pods of its own namespace, or may: the account of agents is for that.
-    pub asks_here: bool,
-    /// The service account that somebody chose.
-    pub account: Option<Cow<'n, str>>,
-    /// Variables by which the label updater speaks with dkron Pro, as JSON.
-    pub of_pro: Vec<String>,
-    /// The preStop hook, if it makes dkron leave, and whether there are other hooks.
-    pub leaving_hook: Option<(Raw<'n>, bool)>,
+    /// The container that runs dkron.
+    pub container: Container<'a>,
+    /// The value is `None` if a configuration file or a script may set the role.
+    pub role: Sourced<Role>,
+    /// Whether dkron's data directory outlives the pod.
+    pub storage: Sourced<Storage>,
+    /// The port of dkron's HTTP API.
+    pub http_port: Sourced<u16>,
+    /// The liveness, readiness and startup probes of the dkron container.
+    pub probes: [Probe<'a>; 3],
+    /// Whether dkron may list the pods of its own namespace to find servers. The agent ServiceAccount allows that.
+    pub may_discover_in_namespace: bool,
+    /// The ServiceAccount that the pod spec names, unless that is `default`.
+    pub service_account: Option<Cow<'a, str>>,
+    /// The `env` entries, as JSON, that the sidecar needs to call dkron Pro. Empty if plain HTTP is enough.
+    pub dkron_pro_env: Vec<String>,
+    pub leave_hook: Option<LeaveHook<'a>>,
 }
 
-impl<'n> Workload<'n> {
-    /// Looks at the pod `object` at the place `at`. `wanted`: the label asks for injection; `lasting`: it is kept running.
+/// A preStop hook that makes dkron leave the cluster.
+#[derive(Clone, Copy, Debug)]
+pub struct LeaveHook<'a> {
+    /// The value of `lifecycle.preStop`.
+    pub raw: Raw<'a>,
+    /// Whether `lifecycle` has other members, which must be kept when this hook is removed.
+    pub has_siblings: bool,
+}
+
+impl<'a> Workload<'a> {
+    /// Analyzes the pod or pod template `object`, which is at `path` in the admitted object.
     ///
-    /// # Errors
-    /// The verdict of what is no dkron, cannot be told, or is to stay as it is.
-    pub fn understand(
-        object: &'n Object<'n>,
-        at: Pointer,
+    /// Breaks with a skip if the pod does not run dkron or cannot be injected, and with a rejection if the user has to
+    /// say which container is dkron or a container name is invalid.
+    pub fn analyze(
+        object: &'a Object<'a>,
+        path: Pointer,
         namespace: &str,
         defaults: &Options,
-        (wanted, lasting): (bool, bool),
-    ) -> Outcome<Self> {
-        let annotations = Annotations::of(&object.metadata.annotations, &at);
+        hints: Hints,
+    ) -> Flow<Self> {
+        let spec = &object.spec;
+        let annotations = Annotations::parse(&object.metadata.annotations, &path);
         let options = annotations.options.clone().over(defaults);
-        let view = View { annotations: &annotations.options, options: &options, wanted, lasting };
-        let found = recognise(&object.spec, &at.key("spec"), view);
-        let is_nothing = matches!(&found, Err(verdict) if matches!(verdict.decision, Decision::Skip(None)));
-        if let Some(left) = elsewhere(&object.spec).filter(|_| !is_nothing) {
-            return Err(left.into());
+        let criteria = Criteria { annotations: &annotations.options, options: &options, hints };
+        let search = find_dkron_container(spec, &path.key("spec"), criteria);
+        // An unsupported platform takes precedence over other problems, but only in pods that involve dkron.
+        let is_unrelated = matches!(search, Break(Verdict { decision: Decision::Skip(None), .. }));
+        if !is_unrelated {
+            check_platform(spec)?;
         }
-        let container = found?;
-        // Containers are called by name in the record of what was changed.
-        if let Some((list, number, _)) = object.spec.all_containers().find(|(.., one)| !is_name(&one.name)) {
-            let path = at.key("spec").key(list).index(number).key("name");
-            return Err(Rejection::misfit(path, "the name of a container").into());
+        let container = search?;
+        // Container names are written into the status annotation without escaping.
+        if let Some(entry) = spec.all_containers().find(|entry| !is_name(&entry.container.name)) {
+            let name_path = path.key("spec").key(entry.list).index(entry.index).key("name");
+            return Break(Verdict::reject(Rejection::misfit(name_path, "a valid container name")));
         }
-        let hooks: BTreeMap<String, Raw<'n>> = container.json.lifecycle.read();
-        let hook = hooks.get("preStop").copied().filter(|hook| leaves(*hook));
+        let hooks: BTreeMap<String, Raw<'a>> = container.spec.lifecycle.read();
+        let leave_hook = hooks.get("preStop").copied().filter(|hook| probes::is_leave_hook(*hook));
         let http_port = container.http_port();
-        Ok(Self {
-            role: role::role(&container, &options),
-            storage: storage(&container, &object.spec, &options),
-            probes: probes(&container, http_port.value),
+        Continue(Self {
+            role: role::detect(&container, &options),
+            storage: storage::detect(&container, spec, &options),
+            probes: probes::analyze(&container, http_port.value),
             http_port,
-            leaving_hook: hook.map(|hook| (hook, hooks.len() > 1)),
-            asks_here: container.asks_in(namespace),
-            account: chosen_account(&object.spec),
-            of_pro: pro::variables(&container),
+            leave_hook: leave_hook.map(|raw| LeaveHook { raw, has_siblings: hooks.len() > 1 }),
+            may_discover_in_namespace: container.may_discover_in(namespace),
+            service_account: spec.explicit_service_account(),
+            dkron_pro_env: dkron_pro::sidecar_env(&container),
             object,
-            at,
+            path,
             annotations,
             options,
             container,
         })
     }
 
-    /// All that speaks for the size of its cluster; `replicas` are those of a set.
+    /// Collects the settings that can determine the initial cluster size. `replicas` is the StatefulSet's, if any.
     ///
     /// # Errors
-    /// A [`Rejection`] for a number that is none.
-    pub fn sizes(&self, engine: &Engine, replicas: Option<u32>) -> Result<Sizes, Rejection> {
+    /// Fails if the container configures a size that is not a number in the allowed range.
+    pub fn size_sources(&self, engine: &Engine, replicas: Option<u32>) -> Result<SizeSources, Rejection> {
         let annotation = self.annotations.options.initial_cluster_size;
         let default = engine.settings.options.initial_cluster_size;
         let replicas = replicas.filter(|replicas| *replicas > 0);
-        Sizes { annotation, default, replicas, ..Sizes::default() }.read(&self.container)
+        SizeSources { annotation, default, replicas, ..SizeSources::default() }.with_container(&self.container)
     }
 
-    /// Where a server keeps a copy of the jobs. What the first release has stamped has none until somebody asks.
-    pub fn jobs_copy(&self) -> Said<JobsCopy> {
-        let meta = &self.object.metadata;
-        let is_old = is_injected(meta) && meta.annotations.get(annotation::DEFAULTS).is_none();
-        let usual = Said::is(if is_old { JobsCopy::None } else { JobsCopy::Secret }, By::Nobody);
-        self.options.jobs_copy.map_or(usual, |said| Said::is(said, By::Annotation))
+    /// Returns where the job backup is stored. Templates that the first release injected have no backup by default.
+    pub fn job_backup(&self) -> Sourced<JobsCopy> {
+        let metadata = &self.object.metadata;
+        let is_from_first_release = metadata.is_injected() && metadata.annotations.get(annotation::DEFAULTS).is_none();
+        match self.options.jobs_copy {
+            Some(configured) => Sourced::known(configured, Source::Annotation),
+            None if is_from_first_release => Sourced::known(JobsCopy::None, Source::Default),
+            None => Sourced::known(JobsCopy::Secret, Source::Default),
+        }
     }
 
-    /// The pod's spec.
-    pub fn spec(&self) -> &'n Spec<'n> {
+    /// The pod spec.
+    pub fn spec(&self) -> &'a Spec<'a> {
         &self.object.spec
     }
 
-    /// Requests and limits that do not go together are refused by the API server, where only the controller would hear it.
+    /// Checks that no resource request of the injected containers exceeds its limit.
+    ///
+    /// The API server would reject such a pod too, but only the controller that creates the pod would see that error.
     ///
     /// # Errors
-    /// A [`Rejection`] that names the pair.
-    pub fn resources_fit(&self) -> Result<(), Rejection> {
-        self.options.above_its_limit().map_or(Ok(()), |problem| {
-            Err(Rejection {
-                code: diagnostics::MALFORMED_ANNOTATION,
-                path: self.at.key("metadata").key("annotations"),
-                problem,
-                fix: "set both, the request not above the limit".into(),
-            })
+    /// The rejection names the request and the limit.
+    pub fn validate_resources(&self) -> Result<(), Rejection> {
+        let Some(problem) = self.options.above_its_limit() else { return Ok(()) };
+        Err(Rejection {
+            code: diagnostics::MALFORMED_ANNOTATION,
+            path: self.path.key("metadata").key("annotations"),
+            problem,
+            fix: "set both annotations so that the request does not exceed the limit".into(),
         })
     }
 }
 
-/// The verdict of a pod for nodes on which no wrapper runs.
-fn elsewhere(spec: &Spec<'_>) -> Option<Verdict> {
+/// Skips a pod that selects nodes on which the wrapper cannot run.
+fn check_platform(spec: &Spec<'_>) -> Flow<()> {
     if *spec.os.name == *"windows" || spec.node_selector.get("kubernetes.io/os") == Some("windows") {
-        return Some(Verdict::left(diagnostics::WINDOWS, "a pod for Windows nodes is left as it is"));
+        let text = "not injected: the pod is for Windows nodes, and the wrapper only runs on Linux";
+        return Break(Verdict::skip_with_warning(diagnostics::WINDOWS, text));
     }
-    let architecture =
-        spec.node_selector.get("kubernetes.io/arch").filter(|name| !["amd64", "arm64"].contains(name))?;
-    let text = format!("a pod for {architecture} nodes is left as it is; the wrapper runs on amd64 and arm64");
-    Some(Verdict::left(diagnostics::ARCHITECTURE, text))
+    match spec.node_selector.get("kubernetes.io/arch") {
+        None | Some("amd64" | "arm64") => Continue(()),
+        Some(architecture) => {
+            let text =
+                format!("not injected: the pod is for {architecture} nodes, and the wrapper needs amd64 or arm64");
+            Break(Verdict::skip_with_warning(diagnostics::ARCHITECTURE, text))
+        }
+    }
 }

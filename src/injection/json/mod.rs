@@ -1,31 +1,32 @@
-//! JSON that is read in one pass into structs which borrow from its text, and patches of it.
+//! A JSON reader that parses in one pass into structs that borrow from the input, and a writer for JSON Patches.
 
+mod check;
 mod patch;
-mod places;
 mod pointer;
 mod read;
-mod steps;
+mod step_counter;
 
 use std::borrow::Cow;
 
+pub use check::Node;
 pub use patch::{Operation, Patch};
-pub use places::Place;
 pub use pointer::Pointer;
 pub(crate) use read::objects;
-pub use read::{Given, List, MAX_ITEMS, Map, Members, Name, Part, Raw, Text, misfit, object};
-pub use steps::{step, steps};
+pub use read::{FromMembers, List, MAX_ITEMS, Presence, Raw, StringMap, Text, WithRaw, deserialize_object, misfit};
+pub use step_counter::{add_steps, steps};
 
-/// JSON text of a string.
+/// Encodes `text` as a JSON string, including the quotes.
 pub fn quoted(text: &str) -> String {
     ["\"", &escaped(text), "\""].concat()
 }
 
-/// The same without its quotes.
+/// Escapes `text` for use inside a JSON string. Adds no quotes.
 pub fn escaped(text: &str) -> Cow<'_, str> {
-    // Most texts need no escapes, and a fold takes many bytes at once.
-    if !text.bytes().fold(false, |any, byte| any || byte < b' ' || byte == b'"' || byte == b'\\') {
+    // Most strings need no escaping. Unlike `any`, a fold has no early exit, so it can check many bytes at once.
+    let needs_escaping = text.bytes().fold(false, |found, byte| found || byte < b' ' || byte == b'"' || byte == b'\\');
+    if !needs_escaping {
         return text.into();
     }
-    // Text is always written into memory.
+    // Serializing a string into memory cannot fail.
     serde_json::to_string(text).map(|json| json[1..json.len() - 1].to_owned()).unwrap_or_default().into()
 }

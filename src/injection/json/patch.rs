@@ -1,28 +1,29 @@
-//! RFC 6902 patches: the three operations that an injector needs.
+//! Builds a JSON Patch (RFC 6902) directly as text. Supports only the three operations that injection needs.
 
 use std::ops::Range;
 
-/// What is done with a place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operation {
-    /// Adds a member, or inserts an item before an index or (`-`) at the end.
+    /// Adds a member to an object, or inserts an item into a list. The index `-` means the end of the list.
     Add,
-    /// Replaces what is there.
     Replace,
-    /// Removes what is there.
     Remove,
 }
 
-/// Operations in order, as JSON text.
+/// A sequence of JSON Patch operations.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Patch {
+    /// The serialized operations, without the closing bracket of the list.
     text: String,
+    /// Each operation, and the position of its path in `text`.
     paths: Vec<(Operation, Range<usize>)>,
 }
 
 impl Patch {
-    /// Adds an operation at the end. Path and value come in pieces; the path is of names that Kubernetes and this program give, and needs no
-    /// escapes of JSON.
+    /// Appends an operation. `path` and `value` are passed as fragments, which are concatenated without an extra
+    /// allocation.
+    ///
+    /// The path is not JSON-escaped, so it may only contain names that Kubernetes or dkron-ha define.
     pub fn push(&mut self, operation: Operation, path: &[&str], value: &[&str]) {
         if self.text.is_empty() {
             self.text.reserve(8 * 1024);
@@ -34,9 +35,9 @@ impl Patch {
             Operation::Replace => r#"{"op":"replace","path":""#,
             Operation::Remove => r#"{"op":"remove","path":""#,
         });
-        let begin = self.text.len();
+        let path_start = self.text.len();
         self.text.extend(path.iter().copied());
-        self.paths.push((operation, begin..self.text.len()));
+        self.paths.push((operation, path_start..self.text.len()));
         self.text.push('"');
         if operation != Operation::Remove {
             self.text.push_str(r#","value":"#);
@@ -45,28 +46,27 @@ impl Patch {
         self.text.push('}');
     }
 
-    /// Puts one more item into the list, or member into the object, that is the value of the last operation.
-    pub fn push_into_last(&mut self, pieces: &[&str]) {
-        let end = if self.text.ends_with("]}") { "]}" } else { "}}" };
-        self.text.truncate(self.text.len().saturating_sub(end.len()));
+    /// Appends an item or a member to the value of the last operation, which must be a list or an object.
+    pub fn extend_last_value(&mut self, fragments: &[&str]) {
+        let closing = if self.text.ends_with("]}") { "]}" } else { "}}" };
+        self.text.truncate(self.text.len().saturating_sub(closing.len()));
         if !self.text.ends_with(['[', '{']) {
             self.text.push(',');
         }
-        self.text.extend(pieces.iter().copied());
-        self.text.push_str(end);
+        self.text.extend(fragments.iter().copied());
+        self.text.push_str(closing);
     }
 
-    /// What is done, and where.
-    pub fn paths(&self) -> impl Iterator<Item = (Operation, &str)> {
-        self.paths.iter().map(|(operation, path)| (*operation, &self.text[path.clone()]))
+    /// Returns each operation with its path, in order.
+    pub fn operations(&self) -> impl Iterator<Item = (Operation, &str)> {
+        self.paths.iter().map(|(operation, range)| (*operation, &self.text[range.clone()]))
     }
 
-    /// Nothing to do.
     pub fn is_empty(&self) -> bool {
         self.paths.is_empty()
     }
 
-    /// The patch as JSON text, as `AdmissionResponse.patch` carries it (before base64).
+    /// Returns the JSON text for `AdmissionResponse.patch`, before base64 encoding.
     pub fn into_json(mut self) -> String {
         self.text.push_str(if self.is_empty() { "[]" } else { "]" });
         self.text
@@ -75,11 +75,12 @@ impl Patch {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use serde_json::json;
 
+    use super::*;
+
     #[test]
-    fn the_written_patch_means_what_it_says() {
+    fn serializes_to_a_patch_that_a_json_patch_library_can_apply() {
         let mut patch = Patch::default();
         patch.push(Operation::Add, &["/l", "/0"], &[r#"{"q":"#, r#""\""}"#]);
         patch.push(Operation::Remove, &["/o/a~1b"], &[]);

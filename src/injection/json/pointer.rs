@@ -1,64 +1,65 @@
-//! RFC 6901 pointers.
+//! JSON Pointers (RFC 6901), used as paths in patches and in rejection messages.
 
 use std::borrow::Cow;
 use std::fmt;
 
-/// A path into a document, held in its written form.
+/// A path into a JSON document, stored in its escaped form.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Pointer(Cow<'static, str>);
 
 impl Pointer {
-    /// The document itself.
+    /// The pointer to the whole document.
     pub fn root() -> Self {
         Self::default()
     }
 
-    /// A pointer from its written form, such as `/spec/containers/0`, taken as it is.
-    pub fn of(written: impl Into<Cow<'static, str>>) -> Self {
-        Self(written.into())
+    /// Wraps a pointer that is already escaped, such as `/spec/containers/0`. Does not validate it.
+    pub fn of(pointer: impl Into<Cow<'static, str>>) -> Self {
+        Self(pointer.into())
     }
 
-    /// A member's name as a step: `~` and `/` in it are escaped.
-    pub fn step(name: &str) -> Cow<'_, str> {
-        let (mut step, mut done) = (String::new(), 0);
-        for at in memchr::memchr2_iter(b'~', b'/', name.as_bytes()) {
-            step.reserve(name.len() - done + 1);
-            step.extend([&name[done..at], if name[at..].starts_with('~') { "~0" } else { "~1" }]);
-            done = at + 1;
+    /// Escapes `~` and `/` in a member name, so that the name can be used as one token of a pointer.
+    pub fn escape_token(name: &str) -> Cow<'_, str> {
+        let mut token = String::new();
+        let mut copied = 0;
+        for position in memchr::memchr2_iter(b'~', b'/', name.as_bytes()) {
+            token.reserve(name.len() - copied + 1);
+            let escape = if name[position..].starts_with('~') { "~0" } else { "~1" };
+            token.extend([&name[copied..position], escape]);
+            copied = position + 1;
         }
-        if done == 0 { name.into() } else { (step + &name[done..]).into() }
+        if copied == 0 { name.into() } else { (token + &name[copied..]).into() }
     }
 
-    /// This path and one member more.
+    /// Returns the pointer to the member `name` of the object at this pointer.
     #[must_use]
     pub fn key(&self, name: &str) -> Self {
-        Self([&self.0, "/", &Self::step(name)].concat().into())
+        Self([&self.0, "/", &Self::escape_token(name)].concat().into())
     }
 
-    /// This path and one list index more.
+    /// Returns the pointer to an item of the list at this pointer.
     #[must_use]
-    pub fn index(&self, at: usize) -> Self {
-        self.key(&at.to_string())
+    pub fn index(&self, index: usize) -> Self {
+        self.key(&index.to_string())
     }
 
-    /// The written form.
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
-    /// The path as Kubernetes writes it in messages: `spec.containers[0].name`.
+    /// Formats the pointer like a field path in a Kubernetes error message: `spec.containers[0].name`.
     pub fn for_people(&self) -> String {
-        let mut text = String::new();
-        for step in self.0.split('/').skip(1).map(|step| step.replace("~1", "/").replace("~0", "~")) {
-            let index = step.bytes().all(|b| b.is_ascii_digit());
-            let (before, after) = match (index || step.contains(['.', '/']), text.is_empty()) {
-                (true, _) => ("[", "]"),
-                (false, true) => ("", ""),
-                (false, false) => (".", ""),
-            };
-            text.extend([before, &step, after]);
+        let mut field_path = String::new();
+        for token in self.0.split('/').skip(1).map(|token| token.replace("~1", "/").replace("~0", "~")) {
+            let is_index = token.bytes().all(|byte| byte.is_ascii_digit());
+            if is_index || token.contains(['.', '/']) {
+                field_path.extend(["[", &token, "]"]);
+            } else {
+                let separator = if field_path.is_empty() { "" } else { "." };
+                field_path.extend([separator, &token]);
+            }
         }
-        text
+        field_path
     }
 }
 
@@ -73,14 +74,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn escapes_and_unescapes() {
+    fn escapes_keys_and_unescapes_them_in_field_paths() {
         let pointer = Pointer::of("/metadata/annotations").key("dkron-ha.io/a~b");
         assert_eq!(pointer.as_str(), "/metadata/annotations/dkron-ha.io~1a~0b");
         assert_eq!(pointer.for_people(), "metadata.annotations[dkron-ha.io/a~b]");
     }
 
     #[test]
-    fn people_read_indexes_in_brackets() {
+    fn field_paths_show_indexes_in_brackets() {
         assert_eq!(Pointer::of("/spec/containers").index(2).key("env").for_people(), "spec.containers[2].env");
     }
 }

@@ -1,35 +1,42 @@
-//! What a struct of borrowed members is made of. Null is an absent value, and of two members with one name the last counts: so Kubernetes
-//! reads them, and serde's own structs do not.
+//! The `objects!` macro and its field types, for structs that borrow from JSON text.
+//!
+//! These structs read JSON as Kubernetes does: null counts as absent, and the last of two members with the same name
+//! wins. Structs that derive `Deserialize` do neither.
 
-use super::Pointer;
-use serde::de::{Deserialize, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
-use serde_json::value::RawValue;
 use std::borrow::Cow;
 use std::fmt;
 use std::marker::PhantomData;
 use std::ops::Deref;
 
-/// The most items of a list. The largest manifests that people write have some thousand.
+use serde::de::{Deserialize, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
+use serde_json::value::RawValue;
+
+use super::Pointer;
+
+/// The default limit on the length of a list. The largest real manifests have a few thousand items.
 pub const MAX_ITEMS: usize = 128 * 1024;
 
-/// Structs of the members that are asked for, `field: Type = "member"`; all others are passed over.
+/// Defines structs that are read from JSON objects. Each field is declared as `field: Type = "jsonName"`, and members
+/// that are not declared are skipped.
+///
+/// Each struct has the lifetime `'a`, and a field `is_present` that is false if the object was absent or null.
 macro_rules! objects {
-    ($($(#[$about:meta])* $name:ident { $($field:ident: $type:ty = $member:literal,)* })*) => {$(
-        $(#[$about])*
+    ($($(#[$attribute:meta])* $name:ident { $($field:ident: $type:ty = $member:literal,)* })*) => {$(
+        $(#[$attribute])*
         #[derive(Clone, Debug, Default)]
         pub struct $name<'a> {
-            pub(crate) is_there: bool,
+            pub(crate) is_present: bool,
             $(pub(crate) $field: $type,)*
         }
 
-        impl<'a> $crate::injection::json::Members<'a> for $name<'a> {
-            fn found(&mut self) {
-                self.is_there = true;
+        impl<'a> $crate::injection::json::FromMembers<'a> for $name<'a> {
+            fn begin_object(&mut self) {
+                self.is_present = true;
             }
 
-            fn read<M: serde::de::MapAccess<'a>>(
+            fn read_member<M: serde::de::MapAccess<'a>>(
                 &mut self,
-                name: &$crate::injection::json::Name<'a>,
+                name: &$crate::injection::json::Text<'a>,
                 members: &mut M,
             ) -> Result<(), M::Error> {
                 match &**name {
@@ -40,13 +47,13 @@ macro_rules! objects {
             }
         }
 
-        impl $crate::injection::json::Place for $name<'_> {
-            fn is_there(&self) -> bool {
-                self.is_there
+        impl $crate::injection::json::Node for $name<'_> {
+            fn is_present(&self) -> bool {
+                self.is_present
             }
 
-            fn part(&self, step: &str) -> Option<&dyn $crate::injection::json::Place> {
-                match step {
+            fn child(&self, token: &str) -> Option<&dyn $crate::injection::json::Node> {
+                match token {
                     $($member => Some(&self.$field),)*
                     _ => None,
                 }
@@ -54,37 +61,35 @@ macro_rules! objects {
         }
 
         impl<'a> serde::Deserialize<'a> for $name<'a> {
-            fn deserialize<D: serde::Deserializer<'a>>(json: D) -> Result<Self, D::Error> {
-                $crate::injection::json::object(json)
+            fn deserialize<D: serde::Deserializer<'a>>(deserializer: D) -> Result<Self, D::Error> {
+                $crate::injection::json::deserialize_object(deserializer)
             }
         }
     )*};
 }
 pub(crate) use objects;
 
-/// Something that is read member by member.
-pub trait Members<'a>: Default {
-    /// It is there, even if it has no members.
-    fn found(&mut self);
+/// A type that is filled from a JSON object, one member at a time.
+pub trait FromMembers<'a>: Default {
+    /// Called once before the members are read, even if the object is empty. Not called for null.
+    fn begin_object(&mut self);
 
-    /// Reads the value of the member that is next.
+    /// Consumes the value of the member `name` from `members`.
     ///
     /// # Errors
-    /// What the text says is no JSON, or of another kind.
-    fn read<M: MapAccess<'a>>(&mut self, name: &Name<'a>, members: &mut M) -> Result<(), M::Error>;
+    /// Fails if the value is not valid JSON or has the wrong type.
+    fn read_member<M: MapAccess<'a>>(&mut self, name: &Text<'a>, members: &mut M) -> Result<(), M::Error>;
 }
 
-/// The name of a member.
-pub type Name<'a> = Text<'a>;
-
-/// Reads an object, or null.
+/// Deserializes a JSON object. Null gives `T::default()`.
 ///
 /// # Errors
-/// As [`Members::read`], behind the path of the place.
-pub fn object<'a, T: Members<'a>, D: Deserializer<'a>>(json: D) -> Result<T, D::Error> {
-    struct Object<T>(PhantomData<T>);
+/// Fails if the input is not an object, or if a member cannot be read. In the second case the message starts with the
+/// member's path.
+pub fn deserialize_object<'a, T: FromMembers<'a>, D: Deserializer<'a>>(deserializer: D) -> Result<T, D::Error> {
+    struct ObjectVisitor<T>(PhantomData<T>);
 
-    impl<'a, T: Members<'a>> Visitor<'a> for Object<T> {
+    impl<'a, T: FromMembers<'a>> Visitor<'a> for ObjectVisitor<T> {
         type Value = T;
 
         fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -97,33 +102,37 @@ pub fn object<'a, T: Members<'a>, D: Deserializer<'a>>(json: D) -> Result<T, D::
 
         fn visit_map<M: MapAccess<'a>>(self, mut members: M) -> Result<T, M::Error> {
             let mut object = T::default();
-            object.found();
-            while let Some(name) = members.next_key::<Name<'a>>()? {
-                object.read(&name, &mut members).map_err(|error| within(&Pointer::root().key(&name), &error))?;
+            object.begin_object();
+            while let Some(name) = members.next_key::<Text<'a>>()? {
+                object
+                    .read_member(&name, &mut members)
+                    .map_err(|error| prepend_path(&Pointer::root().key(&name), &error))?;
             }
             Ok(object)
         }
     }
 
-    json.deserialize_any(Object(PhantomData))
+    deserializer.deserialize_any(ObjectVisitor(PhantomData))
 }
 
-/// An error of a part, behind the path that leads to it.
-fn within<E: Error>(step: &Pointer, error: &E) -> E {
-    let error = error.to_string();
-    let between = if error.starts_with('/') { "" } else { ": " };
-    E::custom(format_args!("{step}{between}{error}"))
+/// Prefixes the message of `error` with `path`. Each enclosing object and list adds its own token, so the final message
+/// looks like `/spec/containers/0: invalid type: …`.
+fn prepend_path<E: Error>(path: &Pointer, error: &E) -> E {
+    let message = error.to_string();
+    let separator = if message.starts_with('/') { "" } else { ": " };
+    E::custom(format_args!("{path}{separator}{message}"))
 }
 
-/// Where a value is of another kind than it was to be, and what was expected there.
+/// If `error` is about a value of the wrong type, returns the path of that value and the type that was expected.
 pub fn misfit(error: &serde_json::Error) -> Option<(Pointer, String)> {
-    let error = error.to_string();
-    let (path, why) = error.split_once(": ").filter(|_| error.starts_with('/'))?;
-    let (_, expected) = why.strip_prefix("invalid type: ")?.rsplit_once("expected ")?;
-    Some((Pointer::of(path.to_owned()), expected.split(" at line ").next().unwrap_or_default().to_owned()))
+    let message = error.to_string();
+    let (path, cause) = message.split_once(": ").filter(|_| message.starts_with('/'))?;
+    let (_, expected) = cause.strip_prefix("invalid type: ")?.rsplit_once("expected ")?;
+    let expected = expected.split(" at line ").next().unwrap_or_default();
+    Some((Pointer::of(path.to_owned()), expected.to_owned()))
 }
 
-/// A text; null is an empty one.
+/// A JSON string, borrowed from the input unless it contains escapes. Null gives an empty string.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Text<'a>(pub Cow<'a, str>);
 
@@ -136,14 +145,14 @@ impl Deref for Text<'_> {
 }
 
 impl<'de: 'a, 'a> Deserialize<'de> for Text<'a> {
-    fn deserialize<D: Deserializer<'de>>(json: D) -> Result<Self, D::Error> {
-        struct Letters;
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        struct TextVisitor;
 
-        impl<'de> Visitor<'de> for Letters {
+        impl<'de> Visitor<'de> for TextVisitor {
             type Value = Text<'de>;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a text in quotes")
+                f.write_str("a string")
             }
 
             fn visit_unit<E>(self) -> Result<Text<'de>, E> {
@@ -159,59 +168,59 @@ impl<'de: 'a, 'a> Deserialize<'de> for Text<'a> {
             }
         }
 
-        json.deserialize_any(Letters)
+        deserializer.deserialize_any(TextVisitor)
     }
 }
 
-/// Texts by name, as labels and annotations are.
+/// A JSON object whose values are strings, such as labels or annotations.
 #[derive(Clone, Debug, Default)]
-pub struct Map<'a>(Vec<(Name<'a>, Text<'a>)>);
+pub struct StringMap<'a>(Vec<(Text<'a>, Text<'a>)>);
 
-impl Map<'_> {
-    /// The text of that name.
-    pub fn get(&self, name: &str) -> Option<&str> {
-        self.0.iter().rev().find(|(key, _)| **key == *name).map(|(_, text)| &**text)
+impl StringMap<'_> {
+    /// Returns the value of the last entry with this key.
+    pub fn get(&self, key: &str) -> Option<&str> {
+        self.0.iter().rev().find(|(candidate, _)| **candidate == *key).map(|(_, value)| &**value)
     }
 
-    /// All of them.
+    /// Returns all entries in document order, including duplicates.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.0.iter().map(|(name, text)| (&**name, &**text))
+        self.0.iter().map(|(key, value)| (&**key, &**value))
     }
 
-    /// Whether nothing is there, so that a map of its own has to be added.
+    /// Whether the map is empty, null or absent. A patch must then add the map before it can add entries.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 }
 
-impl<'a> Members<'a> for Map<'a> {
-    fn found(&mut self) {
+impl<'a> FromMembers<'a> for StringMap<'a> {
+    fn begin_object(&mut self) {
         self.0.reserve(16);
     }
 
-    fn read<M: MapAccess<'a>>(&mut self, name: &Name<'a>, members: &mut M) -> Result<(), M::Error> {
+    fn read_member<M: MapAccess<'a>>(&mut self, name: &Text<'a>, members: &mut M) -> Result<(), M::Error> {
         self.0.push((name.clone(), members.next_value()?));
         Ok(())
     }
 }
 
-impl<'a> Deserialize<'a> for Map<'a> {
-    fn deserialize<D: Deserializer<'a>>(json: D) -> Result<Self, D::Error> {
-        object(json)
+impl<'a> Deserialize<'a> for StringMap<'a> {
+    fn deserialize<D: Deserializer<'a>>(deserializer: D) -> Result<Self, D::Error> {
+        deserialize_object(deserializer)
     }
 }
 
-/// Items in order; null has none.
+/// A JSON list of at most `MAX` items. Null gives an empty list.
 #[derive(Clone, Debug)]
-pub struct List<T, const MOST: usize = MAX_ITEMS>(Vec<T>);
+pub struct List<T, const MAX: usize = MAX_ITEMS>(Vec<T>);
 
-impl<T, const MOST: usize> Default for List<T, MOST> {
+impl<T, const MAX: usize> Default for List<T, MAX> {
     fn default() -> Self {
         Self(Vec::new())
     }
 }
 
-impl<T, const MOST: usize> Deref for List<T, MOST> {
+impl<T, const MAX: usize> Deref for List<T, MAX> {
     type Target = [T];
 
     fn deref(&self) -> &[T] {
@@ -219,28 +228,29 @@ impl<T, const MOST: usize> Deref for List<T, MOST> {
     }
 }
 
-impl<'de, T: Deserialize<'de>, const MOST: usize> Deserialize<'de> for List<T, MOST> {
-    fn deserialize<D: Deserializer<'de>>(json: D) -> Result<Self, D::Error> {
-        struct Items<T, const MOST: usize>(PhantomData<T>);
+impl<'de, T: Deserialize<'de>, const MAX: usize> Deserialize<'de> for List<T, MAX> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        struct ListVisitor<T, const MAX: usize>(PhantomData<T>);
 
-        impl<'de, T: Deserialize<'de>, const MOST: usize> Visitor<'de> for Items<T, MOST> {
-            type Value = List<T, MOST>;
+        impl<'de, T: Deserialize<'de>, const MAX: usize> Visitor<'de> for ListVisitor<T, MAX> {
+            type Value = List<T, MAX>;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.write_str("a list")
             }
 
-            fn visit_unit<E>(self) -> Result<List<T, MOST>, E> {
+            fn visit_unit<E>(self) -> Result<List<T, MAX>, E> {
                 Ok(List::default())
             }
 
-            fn visit_seq<S: SeqAccess<'de>>(self, mut list: S) -> Result<List<T, MOST>, S::Error> {
+            fn visit_seq<S: SeqAccess<'de>>(self, mut sequence: S) -> Result<List<T, MAX>, S::Error> {
                 let mut items = Vec::new();
-                while let Some(item) =
-                    list.next_element().map_err(|error| within(&Pointer::root().index(items.len()), &error))?
+                while let Some(item) = sequence
+                    .next_element()
+                    .map_err(|error| prepend_path(&Pointer::root().index(items.len()), &error))?
                 {
-                    if items.len() == MOST {
-                        return Err(S::Error::custom(format_args!("more than {MOST} items")));
+                    if items.len() == MAX {
+                        return Err(S::Error::custom(format_args!("more than {MAX} items")));
                     }
                     items.push(item);
                 }
@@ -248,54 +258,64 @@ impl<'de, T: Deserialize<'de>, const MOST: usize> Deserialize<'de> for List<T, M
             }
         }
 
-        json.deserialize_any(Items::<T, MOST>(PhantomData))
+        deserializer.deserialize_any(ListVisitor::<T, MAX>(PhantomData))
     }
 }
 
-/// A value in its author's words, for what a patch replaces: the old text is kept. Empty where there is none.
+/// The unparsed JSON text of a value, or an empty string if the value is absent.
+///
+/// Used for values that a patch may replace, because the status annotation records their original text.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Raw<'a>(pub &'a str);
 
 impl<'a> Raw<'a> {
-    /// Absent or null.
+    pub const ABSENT: Self = Self("");
+
+    /// Whether the document lacks this value. An explicit null is not absent.
+    pub fn is_absent(self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Whether the value is absent or null.
     pub fn is_null(self) -> bool {
         matches!(self.0, "" | "null")
     }
 
-    /// Absent, null, `""`, `{}` or `[]`: what Kubernetes takes for "not set".
-    pub fn is_empty(self) -> bool {
+    /// Whether the value is absent, null, `""`, `{}` or `[]`. Kubernetes treats all of these as unset.
+    pub fn is_unset(self) -> bool {
         matches!(self.0, "" | "null" | "\"\"" | "{}" | "[]")
     }
 
-    /// What it says; the default where it is of another kind.
+    /// Parses the value. Returns `T::default()` if the value is absent or has another type.
     pub fn read<T: Deserialize<'a> + Default>(self) -> T {
-        // An error costs more than all the rest.
-        if self.0.is_empty() { T::default() } else { serde_json::from_str(self.0).unwrap_or_default() }
+        // Absent values skip the parser, because creating a parse error is expensive.
+        if self.is_absent() { T::default() } else { serde_json::from_str(self.0).unwrap_or_default() }
     }
 
-    /// What it says, unless it says nothing.
-    pub fn text(self) -> Option<Cow<'a, str>> {
-        let text = self.0.strip_prefix('"')?.strip_suffix('"')?;
-        let text = if text.contains('\\') { self.read::<Text<'a>>().0 } else { text.into() };
+    /// Returns the value if it is a string that is not empty.
+    pub fn non_empty_string(self) -> Option<Cow<'a, str>> {
+        let unquoted = self.0.strip_prefix('"')?.strip_suffix('"')?;
+        let text = if unquoted.contains('\\') { self.read::<Text<'a>>().0 } else { unquoted.into() };
         Some(text).filter(|text| !text.is_empty())
     }
 }
 
 impl<'a> Deserialize<'a> for Raw<'a> {
-    fn deserialize<D: Deserializer<'a>>(json: D) -> Result<Self, D::Error> {
-        <&RawValue>::deserialize(json).map(|raw| Self(raw.get()))
+    fn deserialize<D: Deserializer<'a>>(deserializer: D) -> Result<Self, D::Error> {
+        <&RawValue>::deserialize(deserializer).map(|raw| Self(raw.get()))
     }
 }
 
-/// A part that may be changed as a whole, with its text. It is read anew, and so is its depth: never for a type that holds itself.
+/// A parsed value together with its JSON text, for values that a patch may replace or remove as a whole.
+///
+/// Never use this for a recursive type. The text is parsed by a new parser, which restarts serde_json's depth limit.
 #[derive(Clone, Debug, Default)]
-pub struct Part<'a, T> {
-    /// The author's words.
-    pub text: Raw<'a>,
+pub struct WithRaw<'a, T> {
+    pub raw: Raw<'a>,
     value: T,
 }
 
-impl<T> Deref for Part<'_, T> {
+impl<T> Deref for WithRaw<'_, T> {
     type Target = T;
 
     fn deref(&self) -> &T {
@@ -303,20 +323,20 @@ impl<T> Deref for Part<'_, T> {
     }
 }
 
-impl<'a, T: Deserialize<'a>> Deserialize<'a> for Part<'a, T> {
-    fn deserialize<D: Deserializer<'a>>(json: D) -> Result<Self, D::Error> {
-        let text = Raw::deserialize(json)?;
-        let value = serde_json::from_str(text.0).map_err(D::Error::custom)?;
-        Ok(Self { text, value })
+impl<'a, T: Deserialize<'a>> Deserialize<'a> for WithRaw<'a, T> {
+    fn deserialize<D: Deserializer<'a>>(deserializer: D) -> Result<Self, D::Error> {
+        let raw = Raw::deserialize(deserializer)?;
+        let value = serde_json::from_str(raw.0).map_err(D::Error::custom)?;
+        Ok(Self { raw, value })
     }
 }
 
-/// Whether something stands there, whatever it is.
+/// Records only whether a member has a value other than null. The value itself is skipped.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Given(pub bool);
+pub struct Presence(pub bool);
 
-impl<'de> Deserialize<'de> for Given {
-    fn deserialize<D: Deserializer<'de>>(json: D) -> Result<Self, D::Error> {
-        Option::<IgnoredAny>::deserialize(json).map(|value| Self(value.is_some()))
+impl<'de> Deserialize<'de> for Presence {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Option::<IgnoredAny>::deserialize(deserializer).map(|value| Self(value.is_some()))
     }
 }

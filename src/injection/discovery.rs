@@ -1,0 +1,94 @@
+//! Decides which cluster an agent joins, and how the agent discovers that cluster's servers.
+
+use std::ops::ControlFlow::{Break, Continue};
+
+use super::Request;
+use super::clusters::{Clusters, KnownCluster, KnownClusters};
+use super::verdict::{Decision, Flow, Rejection, Verdict};
+use super::workload::Workload;
+use crate::common::config::options::Options;
+use crate::common::diagnostics;
+use crate::common::names::{env, label};
+use crate::injection::json::Pointer;
+
+/// How an agent joins its cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct JoinPlan {
+    /// The variable to inject. `None` if joining is left to the user's own configuration.
+    pub join_variable: Option<JoinVariable>,
+    /// The cluster that the agent names, or else the only cluster in its namespace.
+    pub cluster: Option<KnownCluster>,
+}
+
+/// An environment variable that makes an agent discover its servers through the API server.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct JoinVariable {
+    pub name: &'static str,
+    pub value: String,
+}
+
+/// Decides which cluster the agent joins, and how.
+///
+/// Breaks if the agent needs a cluster but names none, and the namespace does not have exactly one. The verdict is a
+/// rejection of `metadata_path`, or a retry if the list of clusters has not been loaded yet.
+pub fn plan(
+    workload: &Workload<'_>,
+    request: &Request<'_>,
+    clusters: &dyn Clusters,
+    metadata_path: Pointer,
+) -> Flow<JoinPlan> {
+    let Workload { container, options, .. } = workload;
+    let known = clusters.of(request.namespace, options.cluster.as_deref());
+    let cluster = select_cluster(options, &known);
+    if ["retry-join", "join"].iter().any(|name| container.setting(name).is_configured()) {
+        return Continue(JoinPlan { join_variable: None, cluster });
+    }
+    let may_have_hidden_join = container.invocation.flags().is_none() || container.may_have_external_config();
+    let cluster = match (cluster, known) {
+        (Some(cluster), _) => cluster,
+        (None, _) if may_have_hidden_join => return Continue(JoinPlan::default()),
+        (None, KnownClusters::NotYet) => return Break(Verdict::new(Decision::NotYet, Vec::new())),
+        (None, KnownClusters::These(found)) => return Break(reject_unknown_cluster(metadata_path, &found)),
+        (None, KnownClusters::NotWatched) => return Break(reject_unknown_cluster(metadata_path, &[])),
+    };
+    // The selector can only have one label, because dkron splits environment values at commas. That label must identify
+    // the servers of this cluster alone, since a wider selector would merge two clusters.
+    let value = format!(
+        "provider=k8s namespace={} label_selector=\"{}={}\"",
+        request.namespace,
+        label::SERVER_OF,
+        cluster.name
+    );
+    // dkron's own variable would override a join setting in a configuration file. If there may be one, the value goes
+    // to the wrapper instead, which checks the configuration first.
+    let name = if may_have_hidden_join { env::JOIN } else { env::DKRON_RETRY_JOIN };
+    Continue(JoinPlan { join_variable: Some(JoinVariable { name, value }), cluster: Some(cluster) })
+}
+
+/// Returns the cluster that the options name, even if it does not exist yet. Without such an option, returns the only
+/// cluster of the namespace.
+fn select_cluster(options: &Options, known: &KnownClusters) -> Option<KnownCluster> {
+    let found = if let KnownClusters::These(found) = known { found.as_slice() } else { &[] };
+    let Some(name) = &options.cluster else {
+        return if let [only] = found { Some(only.clone()) } else { None };
+    };
+    let existing = found.iter().find(|cluster| cluster.name == *name).cloned();
+    let assumed = || KnownCluster { name: name.clone(), service: options.service.as_ref().unwrap_or(name).clone() };
+    Some(existing.unwrap_or_else(assumed))
+}
+
+fn reject_unknown_cluster(path: Pointer, candidates: &[KnownCluster]) -> Verdict {
+    let names: Vec<&str> = candidates.iter().map(|cluster| cluster.name.as_str()).collect();
+    let problem = if names.is_empty() {
+        "no dkron cluster is known in this namespace".into()
+    } else {
+        format!("this namespace has several dkron clusters: {}", names.join(", "))
+    };
+    Verdict::reject(Rejection {
+        code: diagnostics::WHICH_CLUSTER,
+        path,
+        problem,
+        fix: "set the annotation dkron-ha.io/cluster to the cluster that the agent should join, or pass --retry-join"
+            .into(),
+    })
+}

@@ -1,0 +1,83 @@
+//! Passes the credentials of dkron Pro to the sidecar.
+//!
+//! The HTTP API of dkron Pro uses TLS and can require a username and password. The wrapper has no TLS library, so it
+//! calls dkron through the sidecar's API proxy. The sidecar gets the credentials from the same sources as dkron.
+
+use std::collections::BTreeSet;
+
+use super::container::Container;
+use super::object::EnvVar;
+use crate::common::dkron_args::{is_variable_of, truth};
+use crate::common::names::{env, path};
+use crate::injection::json::{Raw, quoted};
+
+/// Settings that only dkron Pro has.
+const PRO_SETTINGS: [&str; 4] = ["username", "cert-file", "auto-tls", "disable-http-tls"];
+
+/// Returns the `env` entries for the sidecar, as JSON. Returns none if dkron serves plain HTTP without authentication.
+pub fn sidecar_env(container: &Container<'_>) -> Vec<String> {
+    let is_configured = |name: &str| container.setting(name).is_configured();
+    let is_pro = container.spec.image.contains("/dkron-pro") || PRO_SETTINGS.iter().any(|name| is_configured(name));
+    let is_tls_disabled = container.setting("disable-http-tls").value.is_some_and(|value| truth(&value) != Some(false));
+    if !is_pro || (is_tls_disabled && !is_configured("username")) {
+        return Vec::new();
+    }
+    let mut entries = vec![env_entry(env::DOOR, path::DOOR, Raw::ABSENT)];
+    let dkron_env = &*container.spec.env;
+    let mut copied = BTreeSet::new();
+    for (flag, sidecar_variable) in [("username", env::DKRON_USERNAME), ("password", env::DKRON_PASSWORD)] {
+        if let Some(value) = container.flags().get(flag) {
+            copy_referenced(dkron_env, value, &mut copied, &mut entries);
+            entries.push(env_entry(sidecar_variable, value, Raw::ABSENT));
+        } else if let Some(index) = dkron_env.iter().rposition(|variable| is_variable_of(flag, &variable.name)) {
+            let variable = &dkron_env[index];
+            copy_referenced(&dkron_env[..index], &variable.value, &mut copied, &mut entries);
+            entries.push(env_entry(sidecar_variable, &variable.value, variable.value_from));
+        }
+    }
+    entries
+}
+
+/// Appends the variables that `value` refers to, directly or indirectly, so that Kubernetes can expand `value` in the
+/// sidecar too. `copied` holds the indexes of the variables that are already in `entries`.
+fn copy_referenced(variables: &[EnvVar<'_>], value: &str, copied: &mut BTreeSet<usize>, entries: &mut Vec<String>) {
+    let mut unresolved: BTreeSet<&str> = referenced_names(value).collect();
+    let first_new_entry = entries.len();
+    // A variable can only refer to earlier ones, so one backward pass finds them all.
+    for (index, variable) in variables.iter().enumerate().rev() {
+        if unresolved.remove(&*variable.name) && copied.insert(index) {
+            unresolved.extend(referenced_names(&variable.value));
+            entries.push(env_entry(&variable.name, &variable.value, variable.value_from));
+        }
+    }
+    entries[first_new_entry..].reverse();
+}
+
+/// Returns the names in the `$(VAR)` references of `value`.
+fn referenced_names(value: &str) -> impl Iterator<Item = &str> {
+    value.split("$(").skip(1).filter_map(|rest| Some(rest.split_once(')')?.0))
+}
+
+/// Returns the JSON of an `env` entry. It uses `value_from` if that is set, and `value` otherwise.
+fn env_entry(name: &str, value: &str, value_from: Raw<'_>) -> String {
+    if value_from.is_null() {
+        [r#"{"name":"#, &quoted(name), r#","value":"#, &quoted(value), "}"].concat()
+    } else {
+        [r#"{"name":"#, &quoted(name), r#","valueFrom":"#, value_from.0, "}"].concat()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reference_resolves_to_the_closest_earlier_variable() {
+        let variables = [("A", "1"), ("C", "2"), ("B", "$(A)$(D)"), ("A", "3"), ("D", "4")];
+        let json = variables.map(|(name, value)| env_entry(name, value, Raw::ABSENT));
+        let mut entries = Vec::new();
+        let parsed = json.each_ref().map(|entry| Raw(entry).read());
+        copy_referenced(&parsed, "$(A)$(B)", &mut BTreeSet::new(), &mut entries);
+        assert_eq!(entries, [0, 2, 3].map(|index| &*json[index]));
+    }
+}

@@ -1,0 +1,41 @@
+//! Determines a container's original entry point, which the wrapper will run.
+
+use super::command::Invocation;
+use super::container::Container;
+use super::image;
+use super::sourced::{Source, Sourced};
+use super::verdict::Rejection;
+use crate::common::config::options::Options;
+use crate::common::diagnostics;
+
+/// The arguments that go between `dkron-ha-init run --` and the container's own `args`. If the value is `None`, the
+/// wrapper searches the container for the dkron binary.
+pub type EntryPoint<'a> = Sourced<Vec<&'a str>>;
+
+/// Determines the entry point from the container's `command`, the option `command` or the image, in that order.
+///
+/// # Errors
+/// Fails if no command is set and `args` do not run `dkron agent`. A webhook cannot inspect the image to find out.
+pub fn resolve<'a>(container: &'a Container<'_>, options: &'a Options) -> Result<EntryPoint<'a>, Rejection> {
+    if !container.command.is_empty() {
+        return Ok(Sourced::known(container.command.iter().map(AsRef::as_ref).collect(), Source::CommandLine));
+    }
+    if let Some(command) = &options.command {
+        return Ok(Sourced::known(command.iter().map(String::as_str).collect(), Source::Annotation));
+    }
+    let args_start_with_program = container.args.first().is_some_and(|arg| arg != "agent" && !arg.starts_with('-'));
+    match container.invocation {
+        // `args` are a complete command line, so the image is assumed to have no entry point.
+        Invocation::Agent(_) if args_start_with_program => Ok(Sourced::known(Vec::new(), Source::CommandLine)),
+        Invocation::Agent(_) => {
+            let binary = image::known_binary_path(&container.spec.image);
+            Ok(Sourced { value: binary.map(|binary| vec![binary]), source: Source::Image })
+        }
+        _ => Err(Rejection {
+            code: diagnostics::UNKNOWN_ENTRY_POINT,
+            path: container.path.clone(),
+            problem: format!("cannot determine the entry point of image {:?}", &*container.spec.image),
+            fix: r#"set `command` or the annotation dkron-ha.io/command, for example to ["dkron","agent"]"#.into(),
+        }),
+    }
+}

@@ -1,0 +1,24 @@
+//! Counts the work that injection does on a document, in debug builds only.
+//!
+//! Tests compare the count with the size of the document. That detects quadratic behaviour without measuring time.
+
+#[cfg(debug_assertions)]
+thread_local! {
+    static STEPS: std::cell::Cell<u64> = const { std::cell::Cell::new(0) };
+}
+
+/// Records that `count` elements of a document were visited. Does nothing in a release build.
+pub fn add_steps(count: usize) {
+    #[cfg(debug_assertions)]
+    STEPS.set(STEPS.get() + count as u64);
+    #[cfg(not(debug_assertions))]
+    let _ = count;
+}
+
+/// Returns the number of steps that this thread has recorded, or `None` in a release build.
+pub fn steps() -> Option<u64> {
+    #[cfg(debug_assertions)]
+    return Some(STEPS.get());
+    #[cfg(not(debug_assertions))]
+    None
+}

@@ -1,0 +1,76 @@
+//! Assigns a ServiceAccount to a dkron pod, and keeps the token of a server away from its jobs.
+
+use std::collections::BTreeSet;
+
+use super::edit::Edit;
+use super::object::{ContainerEntry, Spec, Volume, VolumeMount};
+use super::workload::Workload;
+use crate::common::config::options::Role;
+use crate::common::names::{object, path};
+use crate::injection::json::{Pointer, quoted};
+
+/// The name prefix of the token volume that the API server adds to a pod before it calls webhooks.
+const AUTOMOUNTED_VOLUME_PREFIX: &str = "kube-api-access-";
+
+/// Returns the name of the ServiceAccount that dkron-ha manages for a role.
+pub fn managed_name(role: Role) -> &'static str {
+    match role {
+        Role::Server => object::SERVER_ACCOUNT,
+        Role::Agent => object::AGENT_ACCOUNT,
+    }
+}
+
+/// Returns the managed ServiceAccount that the pod will use.
+///
+/// Returns `None` if the user chose another account, or if the pod is an agent that needs no access to the API server.
+pub fn required(workload: &Workload<'_>, role: Role) -> Option<&'static str> {
+    let uses_managed_account = match workload.service_account.as_deref() {
+        Some(name) => name == managed_name(role),
+        None => role == Role::Server || workload.may_discover_in_namespace,
+    };
+    uses_managed_account.then_some(managed_name(role))
+}
+
+/// Sets the managed ServiceAccount in the pod spec at `spec_path`, if the pod needs it.
+///
+/// Only the sidecar may hold a server's token, because jobs run in the dkron container and must not get the server's
+/// permissions. So for a server this also turns off automounting, and removes a token that is already mounted.
+///
+/// Call this before anything is inserted into the lists of volumes or containers, since it removes items by index.
+pub fn assign(edit: &mut Edit, workload: &Workload<'_>, spec_path: &Pointer, role: Role) {
+    let Some(name_json) = required(workload, role).map(quoted) else { return };
+    let spec = workload.spec();
+    edit.set(spec.service_account_name, spec_path, "serviceAccountName", &name_json);
+    if !spec.deprecated_service_account.is_absent() {
+        edit.set(spec.deprecated_service_account, spec_path, "serviceAccount", &name_json);
+    }
+    if role == Role::Server {
+        edit.set(spec.automount_token, spec_path, "automountServiceAccountToken", "false");
+        remove_automounted_token(edit, spec, spec_path);
+    }
+}
+
+/// Removes the `kube-api-access-*` volume and its mounts.
+fn remove_automounted_token(edit: &mut Edit, spec: &Spec<'_>, spec_path: &Pointer) {
+    let is_automount = |mount: &VolumeMount<'_>| {
+        *mount.mount_path == *path::SERVICE_ACCOUNT && mount.name.starts_with(AUTOMOUNTED_VOLUME_PREFIX)
+    };
+    for ContainerEntry { list, index, container } in spec.all_containers() {
+        let mounts_path = || spec_path.key(list).index(index).key("volumeMounts");
+        let record_key = [list, "/", &container.name, "/volumeMounts/", path::SERVICE_ACCOUNT];
+        edit.remove_items(mounts_path, &record_key, &container.volume_mounts, is_automount);
+    }
+    // A volume that the user has also mounted at another path must stay.
+    let still_mounted: BTreeSet<&str> = spec
+        .all_containers()
+        .flat_map(|entry| entry.container.volume_mounts.iter())
+        .filter(|mount| mount.name.starts_with(AUTOMOUNTED_VOLUME_PREFIX) && !is_automount(mount))
+        .map(|mount| &*mount.name)
+        .collect();
+    let is_unused_token = |volume: &Volume<'_>| {
+        volume.name.starts_with(AUTOMOUNTED_VOLUME_PREFIX)
+            && volume.projected.0
+            && !still_mounted.contains(&*volume.name)
+    };
+    edit.remove_items(|| spec_path.key("volumes"), &["volumes/kube-api-access"], &spec.volumes, is_unused_token);
+}

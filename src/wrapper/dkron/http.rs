@@ -28,6 +28,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(400);
 /// The size of a connection's input buffer and of its output buffer. The headers of a message must fit into it.
 const BUFFER_SIZE: usize = 4096;
 
+/// The sidecar's API proxy sends only a few headers, because it forwards none of dkron's except `Content-Type`.
+const MAX_PROXY_HEADERS: usize = 32;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Method {
     Get,
@@ -132,15 +135,17 @@ fn send_to_proxy(socket: &Path, method: Method, path: &str, deadline: Instant) -
 
 /// Consumes the status line and the headers of a response, and returns the status code.
 fn read_head(reader: &mut impl BufRead) -> io::Result<u16> {
-    let mut line = String::new();
-    reader.by_ref().take(MAX_BODY_SIZE).read_line(&mut line)?;
-    let status = line.split(' ').nth(1).and_then(|status| status.parse().ok());
-    let status = status.ok_or_else(|| invalid_data("the sidecar's API proxy sent no HTTP status line"))?;
-    while !line.trim_end().is_empty() {
-        line.clear();
-        reader.by_ref().take(MAX_BODY_SIZE).read_line(&mut line)?;
+    let mut reader = reader.take(MAX_BODY_SIZE);
+    let mut head = Vec::new();
+    loop {
+        // Read one line at a time, so that no part of the body is consumed.
+        let is_at_end = reader.read_until(b'\n', &mut head)? == 0;
+        let mut headers = [httparse::EMPTY_HEADER; MAX_PROXY_HEADERS];
+        let mut response = httparse::Response::new(&mut headers);
+        if response.parse(&head).map_err(invalid_data)?.is_complete() || is_at_end {
+            return response.code.ok_or_else(|| invalid_data("the sidecar's API proxy sent no HTTP status line"));
+        }
     }
-    Ok(status)
 }
 
 /// A Unix stream whose reads fail with `TimedOut` at the deadline.

@@ -94,3 +94,14 @@ fn gives_up_on_a_hanging_or_endless_response() {
     });
     assert!(stopped.expect_err("the callback's error").to_string().contains("too many"));
 }
+
+#[test]
+fn reads_the_head_of_a_proxy_response_and_leaves_the_body() {
+    let mut response = b"HTTP/1.0 404 Not Found\r\ncontent-type: application/json\r\n\r\n[1,\n2]".as_slice();
+    assert_eq!(read_head(&mut response).expect("a valid head"), 404);
+    assert_eq!(response, b"[1,\n2]");
+
+    for mut invalid in [b"".as_slice(), b"HTTP/1.0 ", b"220 mail\r\n"] {
+        assert_eq!(read_head(&mut invalid).map_err(|error| error.kind()), Err(ErrorKind::InvalidData));
+    }
+}

@@ -1,8 +1,9 @@
-//! The wrapper's door to a dkron that speaks TLS or wants credentials: a Unix socket in the shared volume. The wrapper has neither a
-//! TLS library nor a Secret, and dkron's jobs, which run in the same container, are not to have one either.
+//! The API proxy: a Unix socket in the shared volume, through which the wrapper calls a dkron that needs TLS or
+//! credentials.
 //!
-//! What comes in is looked up in [`LETS_THROUGH`]; what goes out is a new request without the other's headers and body. So whoever
-//! connects may ask what the wrapper asks, and no more.
+//! The wrapper has no TLS library. It has no credentials either, because dkron's jobs run in the same container and
+//! could read them. Jobs can also connect to this socket, so the proxy only accepts [`ALLOWED_REQUESTS`], and it sends
+//! dkron a new request without the caller's headers or body.
 
 use std::fs::{self, Permissions};
 use std::io::{self, ErrorKind};
@@ -22,8 +23,8 @@ use tokio::time::{sleep, timeout};
 
 use super::LabelConfig;
 
-/// What the wrapper asks of its dkron, and nothing else.
-const LETS_THROUGH: [(Method, &str); 6] = [
+/// The requests that the wrapper sends to dkron.
+const ALLOWED_REQUESTS: [(Method, &str); 6] = [
     (Method::GET, "/health"),
     (Method::GET, "/v1/leader"),
     (Method::GET, "/v1/isleader"),
@@ -32,53 +33,60 @@ const LETS_THROUGH: [(Method, &str); 6] = [
     (Method::POST, "/v1/leave"),
 ];
 
-/// Whoever may enter the directory may connect: the wrapper's user is the image's, and often not ours.
-const MODE: u32 = 0o666;
+/// Any user with access to the directory may connect. The wrapper runs as the dkron image's user, which often differs
+/// from the sidecar's.
+const SOCKET_MODE: u32 = 0o666;
 
-/// dkron itself gives a leave up after 11 s.
-const PATIENCE: Duration = Duration::from_secs(20);
+/// This is longer than the 11 s after which dkron itself gives up on `/v1/leave`.
+const UPSTREAM_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Serves for ever.
+/// Serves the socket forever, and retries if it cannot be bound.
 pub(super) async fn serve(config: LabelConfig) {
     let config = Arc::new(config);
-    let router = Router::new().fallback(pass_on).with_state(Arc::clone(&config));
+    let router = Router::new().fallback(forward).with_state(Arc::clone(&config));
     loop {
         match bind(&config.door) {
             Ok(listener) => drop(axum::serve(listener, router.clone()).await),
             Err(error) => {
-                tracing::error!(path = %config.door.display(), %error, "no door to dkron: cannot bind, so the wrapper cannot ask it; is the volume writable?");
+                tracing::error!(
+                    path = %config.door.display(),
+                    %error,
+                    "failed to bind the API proxy socket, so the wrapper cannot reach the dkron API; \
+                     check that the volume is writable"
+                );
             }
         }
         sleep(config.pace.retry).await;
     }
 }
 
-/// In the place of what an earlier life of this container has left there.
+/// Binds the socket, replacing any file that a previous run of this container left at `path`.
 fn bind(path: &Path) -> io::Result<UnixListener> {
     match fs::remove_file(path) {
         Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
         _ => {}
     }
     let listener = UnixListener::bind(path)?;
-    fs::set_permissions(path, Permissions::from_mode(MODE))?;
+    fs::set_permissions(path, Permissions::from_mode(SOCKET_MODE))?;
     Ok(listener)
 }
 
-async fn pass_on(State(config): State<Arc<LabelConfig>>, request: Request) -> Response {
-    let (method, asked) = (request.method(), request.uri());
-    // A query would be another question.
-    let known = LETS_THROUGH.iter().find(|(may, path)| may == method && *path == asked.path());
-    let Some((method, path)) = known.filter(|_| asked.query().is_none()) else {
-        return (StatusCode::FORBIDDEN, "this door is for the wrapper's questions only\n").into_response();
+async fn forward(State(config): State<Arc<LabelConfig>>, request: Request) -> Response {
+    let uri = request.uri();
+    let allowed = ALLOWED_REQUESTS.iter().find(|(method, path)| method == request.method() && *path == uri.path());
+    // The wrapper never sends a query string, so a request with one is not on the list.
+    let Some((method, path)) = allowed.filter(|_| uri.query().is_none()) else {
+        return (StatusCode::FORBIDDEN, "the API proxy only forwards the requests that the wrapper needs\n")
+            .into_response();
     };
-    match timeout(PATIENCE, config.dkron.send(method.clone(), path)).await {
-        Ok(Ok(answer)) => {
-            let (head, body) = answer.into_parts();
-            let mut response = (head.status, Body::new(body)).into_response();
-            response.headers_mut().extend(head.headers.get(CONTENT_TYPE).map(|kind| (CONTENT_TYPE, kind.clone())));
+    match timeout(UPSTREAM_TIMEOUT, config.dkron.send(method.clone(), path)).await {
+        Ok(Ok(upstream)) => {
+            let (parts, body) = upstream.into_parts();
+            let mut response = (parts.status, Body::new(body)).into_response();
+            response.headers_mut().extend(parts.headers.get(CONTENT_TYPE).map(|value| (CONTENT_TYPE, value.clone())));
             response
         }
         Ok(Err(error)) => (StatusCode::BAD_GATEWAY, format!("{error}\n")).into_response(),
-        Err(_) => (StatusCode::BAD_GATEWAY, "dkron does not answer\n").into_response(),
+        Err(_) => (StatusCode::BAD_GATEWAY, "the request to dkron timed out\n").into_response(),
     }
 }

@@ -1,6 +1,7 @@
-//! The API server: where a pod finds it, and the token, which is read anew for each request.
+//! The sidecar's Kubernetes client, which reads the ServiceAccount token from disk for every request.
 //!
-//! kube keeps a token for a minute. One that has been taken away meanwhile would leave the label wrong for as long.
+//! kube would cache the token for a minute. If the token were revoked in that time, the leader label would stay wrong
+//! until the cache expired.
 
 use std::io;
 use std::path::PathBuf;
@@ -16,47 +17,52 @@ use tower::service_fn;
 use super::LabelError;
 use crate::common::names::{env, path};
 
-/// What a container is told by its variables and by the mounted directory of its account.
-///
-/// # Errors
-/// [`LabelError`] naming what is missing.
-pub(super) async fn from_within(variable: impl Fn(&str) -> Option<String>) -> Result<Config, LabelError> {
-    let text = |name| variable(name).filter(|value| !value.is_empty()).ok_or(LabelError::Missing(name));
-    let (host, port) = (text(env::KUBERNETES_HOST)?, text(env::KUBERNETES_PORT)?);
-    let host = if host.contains(':') { format!("[{host}]") } else { host };
-    let account = PathBuf::from(variable(env::ACCOUNT).unwrap_or_else(|| path::SERVICE_ACCOUNT.into()));
-    let authority = account.join("ca.crt");
+/// Builds the client configuration from the container's environment and its mounted ServiceAccount files.
+pub(super) async fn in_cluster_config(get_env: impl Fn(&str) -> Option<String>) -> Result<Config, LabelError> {
+    let required = |name| get_env(name).filter(|value| !value.is_empty()).ok_or(LabelError::MissingVariable(name));
+    let host = required(env::KUBERNETES_HOST)?;
+    let port = required(env::KUBERNETES_PORT)?;
+    let is_ipv6 = host.contains(':');
+    let server = if is_ipv6 { format!("https://[{host}]:{port}") } else { format!("https://{host}:{port}") };
+    let account_dir = PathBuf::from(get_env(env::ACCOUNT).unwrap_or_else(|| path::SERVICE_ACCOUNT.into()));
+    let ca_file = account_dir.join("ca.crt");
     let kubeconfig: Kubeconfig = serde_json::from_value(json!({
-        "clusters": [{"name": "", "cluster": {"server": format!("https://{host}:{port}"), "certificate-authority": authority}}],
-        "users": [{"name": "", "user": {"tokenFile": account.join("token")}}],
+        "clusters": [{"name": "", "cluster": {"server": server, "certificate-authority": ca_file}}],
+        "users": [{"name": "", "user": {"tokenFile": account_dir.join("token")}}],
         "contexts": [{"name": "", "context": {"cluster": "", "user": ""}}],
         "current-context": "",
     }))
     .map_err(kube::Error::SerdeError)
     .map_err(LabelError::Client)?;
     let mut config = Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await?;
-    // Read again by kube from time to time.
-    config.root_cert_file = Some(authority);
+    // This makes kube reload the CA certificate periodically.
+    config.root_cert_file = Some(ca_file);
     Ok(config)
 }
 
-/// A client that tries nothing again by itself: who asks knows when, and what has become outdated meanwhile.
+/// Creates a client without automatic retries. Only the caller knows when to retry, and whether the request is out of
+/// date by then.
 pub(super) fn client(mut config: Config) -> kube::Result<Client> {
     config.default_retry = false;
-    let token = config.auth_info.token_file.take();
+    let token_file = config.auth_info.token_file.take();
     let namespace = config.default_namespace.clone();
     let inner = Client::try_from(config)?;
-    let Some(token) = token else { return Ok(inner) };
-    let with_token = move |mut request: Request<Body>| {
-        let (inner, token) = (inner.clone(), std::fs::read_to_string(&token));
+    let Some(token_file) = token_file else { return Ok(inner) };
+    let send_with_token = move |mut request: Request<Body>| {
+        let inner = inner.clone();
+        let token = std::fs::read_to_string(&token_file);
         async move {
-            let bearer =
-                |token: String| HeaderValue::from_str(&format!("Bearer {}", token.trim())).map_err(io::Error::other);
-            let mut bearer = token.and_then(bearer).map_err(|error| kube::Error::Service(error.into()))?;
-            bearer.set_sensitive(true);
-            request.headers_mut().insert(AUTHORIZATION, bearer);
+            let header = token.and_then(|token| bearer_header(&token));
+            let header = header.map_err(|error| kube::Error::Service(error.into()))?;
+            request.headers_mut().insert(AUTHORIZATION, header);
             inner.send(request).await
         }
     };
-    Ok(Client::new(service_fn(with_token), namespace))
+    Ok(Client::new(service_fn(send_with_token), namespace))
+}
+
+fn bearer_header(token: &str) -> io::Result<HeaderValue> {
+    let mut header = HeaderValue::from_str(&format!("Bearer {}", token.trim())).map_err(io::Error::other)?;
+    header.set_sensitive(true);
+    Ok(header)
 }

@@ -1,4 +1,4 @@
-//! What the label updater is told, and how often it does what.
+//! The sidecar's settings, which come from environment variables, and its intervals and timeouts.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -7,58 +7,54 @@ use std::time::Duration;
 use kube::config::KubeconfigError;
 
 use super::api_server;
-use super::neighbours::{DkronApi, LOCALHOST};
+use super::local_client::{DEFAULT_SERVER_NAME, DkronApi};
 use crate::common::names::{env, path, port};
 
-/// What the label updater has to know.
 #[derive(Clone)]
 pub struct LabelConfig {
-    /// Name of the pod that it runs in.
+    /// The name of the pod that the sidecar runs in.
     pub pod: String,
-    /// Namespace of that pod.
     pub namespace: String,
-    /// The HTTP API of its dkron.
     pub dkron: DkronApi,
-    /// The wrapper, on the loopback interface, which the containers of a pod share.
+    /// The wrapper's HTTP port. The sidecar reaches it on the loopback interface, which a pod's containers share.
     pub wrapper_port: u16,
-    /// Own port, for probes and metrics.
+    /// The sidecar's own port, for the readiness probe and metrics.
     pub port: u16,
-    /// Where the wrapper reads what Kubernetes wants.
+    /// The path of `desired.json`, which the sidecar writes and the wrapper reads.
     pub desired: PathBuf,
-    /// The wrapper's door to a dkron that speaks TLS or wants credentials; not there for another one.
+    /// The path of the API proxy's Unix socket. The socket only exists if dkron needs TLS or credentials.
     pub door: PathBuf,
-    /// How to reach the API server.
     pub api: kube::Config,
-    /// How often what is done, and for how long.
     pub pace: Pace,
 }
 
-/// How often what is done, and for how long.
+/// The sidecar's intervals and timeouts.
 #[derive(Clone, Copy, Debug)]
 pub struct Pace {
-    /// Between two questions to dkron.
+    /// How often dkron is asked whether it is the leader.
     pub poll: Duration,
-    /// For one question, to dkron or the wrapper.
+    /// The timeout of one request to dkron or the wrapper.
     pub ask: Duration,
-    /// For one patch, or one read of the set and its pods.
+    /// The timeout of one patch, one Event, or one complete read of the StatefulSet and its pods.
     pub api: Duration,
-    /// After what has failed: a patch, a read, or a port that is taken.
+    /// The delay before a failed patch, read or bind is retried.
     pub retry: Duration,
-    /// Between two reads of the set and its pods while nothing changes. What the wrapper is told holds for 30 s.
+    /// How often the StatefulSet and its pods are read while nothing changes. `desired.json` expires after 30 s.
     pub confirm: Duration,
-    /// A server leads for so long before it takes the label of another one away.
+    /// How long a server must have been the leader before it resets the leader label of other pods.
     pub reign: Duration,
-    /// Between two questions to the wrapper for what people must know.
+    /// How often the wrapper is polled for notices.
     pub notices: Duration,
-    /// A server leads for so long before its jobs are believed: after a start it has them only when it has applied its log.
+    /// How long a server must have been the leader before its jobs are read. A server that has just started does not
+    /// have all jobs until it has applied its Raft log. This is also the retry delay after a transient backup failure.
     pub settle: Duration,
-    /// Between two readings of a few jobs.
+    /// How often the jobs are read from dkron. Each job adds a few milliseconds to this interval.
     pub jobs: Duration,
-    /// Between two copies of them; and for so long a copy may fail before people are told.
+    /// The minimum time between two job backups, and how long a transient failure may last before it is reported.
     pub copy: Duration,
-    /// For taking the label away at the end.
+    /// How long the sidecar tries to set the leader label to `"false"` before it exits.
     pub farewell: Duration,
-    /// After TERM, for as long as the wrapper is still there. The kubelet's KILL comes first.
+    /// How long the sidecar waits after SIGTERM for the wrapper to exit. The kubelet normally sends SIGKILL sooner.
     pub outlive: Duration,
 }
 
@@ -81,71 +77,67 @@ impl Default for Pace {
     }
 }
 
-/// Why the label updater cannot start.
+/// Why the sidecar cannot start.
 #[derive(Debug, thiserror::Error)]
 pub enum LabelError {
-    /// The pod lacks a variable that the webhook gives it.
+    /// A variable that the webhook or the kubelet should have set is missing or empty.
     #[error("environment variable {0} is not set")]
-    Missing(&'static str),
-    /// A variable holds something else than a port.
+    MissingVariable(&'static str),
     #[error("environment variable {name} is not a port: {value:?}")]
-    NotAPort {
-        /// Which one.
-        name: &'static str,
-        /// What it holds.
-        value: String,
-    },
-    /// The token or the certificate that Kubernetes mounts is missing or unreadable.
-    #[error("the API server cannot be found from within this pod")]
+    InvalidPort { name: &'static str, value: String },
+    /// The mounted ServiceAccount token or CA certificate is missing or unreadable.
+    #[error("failed to load the in-cluster Kubernetes configuration; check that the ServiceAccount token is mounted")]
     InCluster(#[from] KubeconfigError),
-    /// These make no client.
-    #[error("no client for the API server")]
+    #[error("failed to create the Kubernetes client")]
     Client(#[source] kube::Error),
 }
 
 impl LabelConfig {
-    /// Reads the environment that the webhook gives the container, and what Kubernetes mounts there.
+    /// Loads the settings from the container's environment and its mounted ServiceAccount files.
     ///
     /// # Errors
-    /// [`LabelError`] naming the variable or file that is missing or wrong.
-    pub async fn in_cluster(variable: impl Fn(&str) -> Option<String>) -> Result<Self, LabelError> {
-        let api = api_server::from_within(&variable).await?;
-        Self::from_variables(variable, api)
+    /// Fails if a variable or file is missing or invalid.
+    pub async fn in_cluster(get_env: impl Fn(&str) -> Option<String>) -> Result<Self, LabelError> {
+        let kube_config = api_server::in_cluster_config(&get_env).await?;
+        Self::from_env(get_env, kube_config)
     }
 
-    /// Reads the environment that the webhook gives the container.
+    /// Loads the settings from the environment variables that the webhook injects.
     ///
     /// # Errors
-    /// [`LabelError`] naming the variable that is missing or wrong.
-    pub fn from_variables(variable: impl Fn(&str) -> Option<String>, api: kube::Config) -> Result<Self, LabelError> {
-        let text = |name| variable(name).filter(|value| !value.is_empty()).ok_or(LabelError::Missing(name));
-        // A Service of an unlucky name makes Kubernetes write `tcp://…` into a variable that nobody set.
-        let port = |name, otherwise| match variable(name).filter(|value| !value.contains("://")) {
-            None => Ok(otherwise),
+    /// Fails if a variable is missing or invalid.
+    pub fn from_env(get_env: impl Fn(&str) -> Option<String>, kube_config: kube::Config) -> Result<Self, LabelError> {
+        let optional = |name| get_env(name).filter(|value| !value.is_empty());
+        let required = |name| optional(name).ok_or(LabelError::MissingVariable(name));
+        let optional_path = |name| optional(name).map(PathBuf::from);
+        // Kubernetes sets `<SERVICE>_PORT=tcp://…` for each Service in the namespace. Ignore such a value if a
+        // Service's name happens to produce one of our variables.
+        let port_or = |name, default| match get_env(name).filter(|value| !value.contains("://")) {
+            None => Ok(default),
             Some(value) => match value.parse() {
-                Ok(0) | Err(_) => Err(LabelError::NotAPort { name, value }),
+                Ok(0) | Err(_) => Err(LabelError::InvalidPort { name, value }),
                 Ok(port) => Ok(port),
             },
         };
-        let said = |name| variable(name).filter(|value| !value.is_empty());
-        let file = |name| said(name).map(PathBuf::from);
         Ok(Self {
-            pod: text(env::POD_NAME)?,
-            namespace: text(env::STATEFULSET_NAMESPACE)?,
+            pod: required(env::POD_NAME)?,
+            namespace: required(env::STATEFULSET_NAMESPACE)?,
             dkron: DkronApi {
-                pod_ip: variable(env::POD_IP).and_then(|ip| ip.parse().ok()),
-                authority: file(env::DKRON_AUTHORITY),
-                credentials: file(env::DKRON_CREDENTIALS),
-                server_name: said(env::DKRON_SERVER_NAME).unwrap_or_else(|| LOCALHOST.into()),
-                pro: said(env::DOOR).map(|_| Arc::default()),
-                login: said(env::DKRON_USERNAME).map(|name| (name, said(env::DKRON_PASSWORD).unwrap_or_default())),
-                ..DkronApi::plain(port(env::DKRON_HTTP_PORT, port::DKRON_HTTP)?)
+                pod_ip: get_env(env::POD_IP).and_then(|ip| ip.parse().ok()),
+                authority: optional_path(env::DKRON_AUTHORITY),
+                credentials: optional_path(env::DKRON_CREDENTIALS),
+                server_name: optional(env::DKRON_SERVER_NAME).unwrap_or_else(|| DEFAULT_SERVER_NAME.into()),
+                // The webhook sets the proxy socket's variable for Dkron Pro.
+                pro: optional(env::DOOR).map(|_| Arc::default()),
+                login: optional(env::DKRON_USERNAME)
+                    .map(|username| (username, optional(env::DKRON_PASSWORD).unwrap_or_default())),
+                ..DkronApi::plain(port_or(env::DKRON_HTTP_PORT, port::DKRON_HTTP)?)
             },
-            wrapper_port: port(env::WRAPPER_PORT, port::WRAPPER)?,
-            port: port(env::LABEL_PORT, port::LABEL)?,
-            desired: file(env::DESIRED).unwrap_or_else(|| path::DESIRED.into()),
-            door: file(env::DOOR).unwrap_or_else(|| path::DOOR.into()),
-            api,
+            wrapper_port: port_or(env::WRAPPER_PORT, port::WRAPPER)?,
+            port: port_or(env::LABEL_PORT, port::LABEL)?,
+            desired: optional_path(env::DESIRED).unwrap_or_else(|| path::DESIRED.into()),
+            door: optional_path(env::DOOR).unwrap_or_else(|| path::DOOR.into()),
+            api: kube_config,
             pace: Pace::default(),
         })
     }
@@ -155,36 +147,36 @@ impl LabelConfig {
 mod tests {
     use super::*;
 
-    fn read(set: &[(&str, &str)]) -> Result<LabelConfig, LabelError> {
-        let find = |name: &str| set.iter().find(|(set, _)| *set == name).map(|(_, value)| (*value).into());
-        LabelConfig::from_variables(find, kube::Config::new("http://localhost".parse().expect("an address")))
+    fn load(variables: &[(&str, &str)]) -> Result<LabelConfig, LabelError> {
+        let get_env = |name: &str| variables.iter().find(|(key, _)| *key == name).map(|(_, value)| (*value).into());
+        LabelConfig::from_env(get_env, kube::Config::new("http://localhost".parse().expect("a valid URL")))
     }
 
     #[test]
-    fn a_missing_or_empty_name_is_said() {
-        assert!(matches!(read(&[]), Err(LabelError::Missing(env::POD_NAME))));
-        let nameless = [(env::POD_NAME, "dkron-0"), (env::STATEFULSET_NAMESPACE, "")];
-        assert!(matches!(read(&nameless), Err(LabelError::Missing(env::STATEFULSET_NAMESPACE))));
+    fn rejects_a_missing_or_empty_required_variable() {
+        assert!(matches!(load(&[]), Err(LabelError::MissingVariable(env::POD_NAME))));
+        let empty_namespace = [(env::POD_NAME, "dkron-0"), (env::STATEFULSET_NAMESPACE, "")];
+        assert!(matches!(load(&empty_namespace), Err(LabelError::MissingVariable(env::STATEFULSET_NAMESPACE))));
     }
 
     #[test]
-    fn a_port_that_is_none_is_said() {
-        for wrong in ["", "0", "http", "65536"] {
-            let set = [(env::POD_NAME, "a"), (env::STATEFULSET_NAMESPACE, "b"), (env::DKRON_HTTP_PORT, wrong)];
-            assert!(matches!(read(&set), Err(LabelError::NotAPort { name: env::DKRON_HTTP_PORT, .. })), "{wrong}");
+    fn rejects_an_invalid_port() {
+        for port in ["", "0", "http", "65536"] {
+            let result = load(&[(env::POD_NAME, "a"), (env::STATEFULSET_NAMESPACE, "b"), (env::DKRON_HTTP_PORT, port)]);
+            assert!(matches!(result, Err(LabelError::InvalidPort { name: env::DKRON_HTTP_PORT, .. })), "{port}");
         }
     }
 
     #[test]
-    fn ports_are_the_contracts_unless_said_otherwise() {
-        let named = [(env::POD_NAME, "dkron-0"), (env::STATEFULSET_NAMESPACE, "jobs")];
-        let plain = read(&named).expect("a configuration");
-        assert_eq!((plain.pod.as_str(), plain.namespace.as_str()), ("dkron-0", "jobs"));
-        assert_eq!((plain.dkron.port, plain.wrapper_port, plain.port), (8080, 8947, 8948));
+    fn uses_the_default_ports_unless_overridden() {
+        let required = [(env::POD_NAME, "dkron-0"), (env::STATEFULSET_NAMESPACE, "jobs")];
+        let defaults = load(&required).expect("a valid configuration");
+        assert_eq!((defaults.pod.as_str(), defaults.namespace.as_str()), ("dkron-0", "jobs"));
+        assert_eq!((defaults.dkron.port, defaults.wrapper_port, defaults.port), (8080, 8947, 8948));
 
-        let mut set = named.to_vec();
-        set.extend([(env::DKRON_HTTP_PORT, "1"), (env::WRAPPER_PORT, "2"), (env::LABEL_PORT, "3")]);
-        let other = read(&set).expect("a configuration");
-        assert_eq!((other.dkron.port, other.wrapper_port, other.port), (1, 2, 3));
+        let mut variables = required.to_vec();
+        variables.extend([(env::DKRON_HTTP_PORT, "1"), (env::WRAPPER_PORT, "2"), (env::LABEL_PORT, "3")]);
+        let overridden = load(&variables).expect("a valid configuration");
+        assert_eq!((overridden.dkron.port, overridden.wrapper_port, overridden.port), (1, 2, 3));
     }
 }

@@ -1,4 +1,6 @@
-//! What Kubernetes wants of the own set, and what that says of the labels: from the objects as they were read. No I/O and no clock.
+//! Derives the wrapper's desired state, and the state of the leader labels, from a StatefulSet and its pods.
+//!
+//! These functions do no I/O and read no clock. A "bare" pod is one without a controller.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Pod;
@@ -8,96 +10,109 @@ use kube::ResourceExt;
 use crate::common::names::{annotation, label};
 use crate::common::protocol::desired::{Desired, DesiredPod};
 
-/// The policy of a set that makes its pods one after another.
+/// The default `podManagementPolicy`, with which a StatefulSet creates its pods one at a time.
 const ORDERED_READY: &str = "OrderedReady";
 
-/// Whoever controls a pod; nobody does where it is bare.
 fn controller(pod: &Pod) -> Option<&OwnerReference> {
     pod.metadata.owner_references.iter().flatten().find(|owner| owner.controller == Some(true))
 }
 
-/// The StatefulSet that controls a pod.
-pub(super) fn owner(pod: &Pod) -> Option<&OwnerReference> {
+fn is_bare(pod: &Pod) -> bool {
+    controller(pod).is_none()
+}
+
+/// Returns the pod's controller if that is a StatefulSet.
+pub(super) fn owning_set(pod: &Pod) -> Option<&OwnerReference> {
     controller(pod).filter(|owner| owner.kind == "StatefulSet")
 }
 
-/// Whether a pod may be of the set of this name, or bare like the own one. A set that was deleted without its pods leaves them to nobody,
-/// until another one of its name takes them over.
-pub(super) fn is_kin(set: Option<&str>, pod: &Pod) -> bool {
-    controller(pod).is_none() || owner(pod).is_some_and(|owner| Some(&*owner.name) == set)
+fn is_controlled_by(pod: &Pod, set: &StatefulSet) -> bool {
+    owning_set(pod).is_some_and(|owner| Some(&owner.uid) == set.metadata.uid.as_ref())
 }
 
-/// The pods of the set: those that it controls. A pod of the same labels that nobody controls is somebody else's.
-pub(super) fn of_set<'a>(set: &'a StatefulSet, pods: &'a [Pod]) -> impl Iterator<Item = &'a Pod> {
-    pods.iter().filter(|pod| owner(pod).is_some_and(|owner| Some(&owner.uid) == set.metadata.uid.as_ref()))
+/// Whether the pod is bare or belongs to a StatefulSet named `set_name`. Bare pods always count, because deleting a
+/// StatefulSet with `--cascade=orphan` leaves its pods bare until a new one with the same name adopts them.
+pub(super) fn is_possible_peer(set_name: Option<&str>, pod: &Pod) -> bool {
+    is_bare(pod) || owning_set(pod).is_some_and(|owner| Some(&*owner.name) == set_name)
 }
 
-/// What Kubernetes wants of the set, as the pod `own` tells its wrapper; `None` where the set has no UID or specification.
-pub(super) fn desired(set: &StatefulSet, pods: &[Pod], own: &str) -> Option<Desired> {
+/// Returns the pods that the StatefulSet controls. Matching its selector is not enough.
+fn controlled_pods<'a>(set: &'a StatefulSet, pods: &'a [Pod]) -> impl Iterator<Item = &'a Pod> {
+    pods.iter().filter(|pod| is_controlled_by(pod, set))
+}
+
+/// Returns the desired state for the wrapper in the pod `own_name`. Returns `None` if the StatefulSet does not control
+/// that pod, or has no UID or spec.
+pub(super) fn desired_state(set: &StatefulSet, pods: &[Pod], own_name: &str) -> Option<Desired> {
     let spec = set.spec.as_ref()?;
-    let grace = of_set(set, pods).find(|pod| pod.name_any() == own)?.metadata.deletion_grace_period_seconds;
+    let own_pod = controlled_pods(set, pods).find(|pod| pod.name_any() == own_name)?;
     Some(Desired {
-        // The API server fills in 1 where the user said nothing.
-        replicas: count(spec.replicas.unwrap_or(1)),
-        ordinals_start: count(spec.ordinals.as_ref().and_then(|ordinals| ordinals.start).unwrap_or(0)),
+        // The API server defaults `replicas` to 1.
+        replicas: non_negative(spec.replicas.unwrap_or(1)),
+        ordinals_start: non_negative(spec.ordinals.as_ref().and_then(|ordinals| ordinals.start).unwrap_or(0)),
         set_uid: set.metadata.uid.as_deref()?.into(),
         set_deleting: set.metadata.deletion_timestamp.is_some(),
         ordered_ready: spec.pod_management_policy.as_deref().is_none_or(|policy| policy == ORDERED_READY),
-        grace_seconds: grace.and_then(|seconds| u64::try_from(seconds).ok()),
-        pods: of_set(set, pods).filter_map(pod).collect(),
+        grace_seconds: own_pod.metadata.deletion_grace_period_seconds.and_then(|seconds| u64::try_from(seconds).ok()),
+        pods: controlled_pods(set, pods).filter_map(to_desired_pod).collect(),
     })
 }
 
-/// A set that is no longer there, as one that is being deleted: Kubernetes deletes it first, and then its pods, the own one among them.
-/// `None` where the own pod stays, as with `--cascade=orphan`.
-pub(super) fn gone_with(mut set: StatefulSet, own: &Pod) -> Option<StatefulSet> {
-    let was_its = owner(own).is_some_and(|owner| Some(&owner.uid) == set.metadata.uid.as_ref());
-    let deleted = own.metadata.deletion_timestamp.clone().filter(|_| was_its)?;
-    set.metadata.deletion_timestamp.get_or_insert(deleted);
+/// Takes the last known version of a StatefulSet that no longer exists, and marks it as being deleted. Kubernetes
+/// deletes a StatefulSet before its pods, and the wrapper still needs to know why its pod is terminating.
+///
+/// Returns `None` if `own_pod` is not being deleted along with the StatefulSet, as with `--cascade=orphan`.
+pub(super) fn as_deleting(mut set: StatefulSet, own_pod: &Pod) -> Option<StatefulSet> {
+    if !is_controlled_by(own_pod, &set) {
+        return None;
+    }
+    let deleted_at = own_pod.metadata.deletion_timestamp.clone()?;
+    set.metadata.deletion_timestamp.get_or_insert(deleted_at);
     Some(set)
 }
 
-fn count(number: i32) -> u32 {
+fn non_negative(number: i32) -> u32 {
     u32::try_from(number).unwrap_or(0)
 }
 
-fn pod(pod: &Pod) -> Option<DesiredPod> {
+fn to_desired_pod(pod: &Pod) -> Option<DesiredPod> {
     let ip = pod.status.as_ref().and_then(|status| status.pod_ip.as_deref());
     Some(DesiredPod {
         name: pod.metadata.name.as_deref()?.into(),
         uid: pod.metadata.uid.as_deref()?.into(),
-        // A pod that has ended has given its address back.
-        ip: ip.filter(|_| !has_ended(pod)).and_then(|ip| ip.parse().ok()),
+        // A terminated pod has released its IP address, even if its status still shows it.
+        ip: ip.filter(|_| !has_terminated(pod)).and_then(|ip| ip.parse().ok()),
         deleting: pod.metadata.deletion_timestamp.is_some(),
-        formed: is_formed(pod),
+        formed: has_formed_annotation(pod),
     })
 }
 
-fn has_ended(pod: &Pod) -> bool {
+fn has_terminated(pod: &Pod) -> bool {
     let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
     matches!(phase, Some("Succeeded" | "Failed"))
 }
 
-/// Its label updater has noted that it has known a leader.
-pub(super) fn is_formed(pod: &Pod) -> bool {
+/// Whether the pod's sidecar has recorded that its server has seen a leader.
+pub(super) fn has_formed_annotation(pod: &Pod) -> bool {
     pod.annotations().get(annotation::FORMED).is_some_and(|value| value == "true")
 }
 
-/// What the leader label of a pod says; `None` where it says nothing, or nothing that the label updater ever writes.
+/// Returns the pod's leader label, or `None` if it is missing or is neither `"true"` nor `"false"`.
 pub(super) fn leader_label(pod: &Pod) -> Option<bool> {
     pod.labels().get(label::LEADER)?.parse().ok()
 }
 
-/// Other servers of the own cluster that say that they lead: of the own set, or bare pods like the own one.
-pub(super) fn rivals(set: Option<&StatefulSet>, pods: &[Pod], own: &Pod) -> Vec<String> {
-    let kin: Vec<&Pod> = match set {
-        Some(set) => of_set(set, pods).collect(),
-        None if controller(own).is_none() => pods.iter().filter(|pod| controller(pod).is_none()).collect(),
-        // Whose set has just gone.
+/// Returns the names of the other pods in `own_pod`'s cluster whose leader label is `"true"`. The cluster consists of
+/// the StatefulSet's pods, or of the bare pods if `own_pod` is bare.
+pub(super) fn other_labeled_leaders(set: Option<&StatefulSet>, pods: &[Pod], own_pod: &Pod) -> Vec<String> {
+    let peers: Vec<&Pod> = match set {
+        Some(set) => controlled_pods(set, pods).collect(),
+        None if is_bare(own_pod) => pods.iter().filter(|pod| is_bare(pod)).collect(),
+        // The pod still names a controller, but its StatefulSet has just been deleted.
         None => Vec::new(),
     };
-    let names = kin.into_iter().filter(|pod| leader_label(pod) == Some(true)).map(ResourceExt::name_any);
-    names.filter(|name| *name != own.name_any()).collect()
+    let names = peers.into_iter().filter(|pod| leader_label(pod) == Some(true)).map(ResourceExt::name_any);
+    names.filter(|name| *name != own_pod.name_any()).collect()
 }
 
 #[cfg(test)]
@@ -106,16 +121,18 @@ mod tests {
 
     use super::*;
 
-    fn set(changes: &Value) -> StatefulSet {
+    fn set(overrides: &Value) -> StatefulSet {
         let mut set = json!({
             "metadata": {"name": "dkron", "uid": "set-1"},
-            "spec": {"replicas": 3, "podManagementPolicy": "Parallel", "selector": {}, "serviceName": "dkron", "template": {}}
+            "spec": {
+                "replicas": 3, "podManagementPolicy": "Parallel", "selector": {}, "serviceName": "dkron", "template": {}
+            }
         });
-        json_patch::merge(&mut set, changes);
-        serde_json::from_value(set).expect("a set")
+        json_patch::merge(&mut set, overrides);
+        serde_json::from_value(set).expect("a valid StatefulSet")
     }
 
-    fn pod(name: &str, changes: &Value) -> Pod {
+    fn pod(name: &str, overrides: &Value) -> Pod {
         let mut pod = json!({
             "metadata": {
                 "name": name, "uid": format!("uid of {name}"), "labels": {}, "annotations": {},
@@ -125,16 +142,16 @@ mod tests {
             },
             "status": {"phase": "Running", "podIP": "10.0.0.7"}
         });
-        json_patch::merge(&mut pod, changes);
-        serde_json::from_value(pod).expect("a pod")
+        json_patch::merge(&mut pod, overrides);
+        serde_json::from_value(pod).expect("a valid Pod")
     }
 
-    fn none() -> Value {
+    fn no_overrides() -> Value {
         json!({})
     }
 
     #[test]
-    fn everything_that_the_wrapper_asks_for_is_told() {
+    fn fills_in_every_field_of_the_desired_state() {
         let set = set(&json!({
             "metadata": {"deletionTimestamp": "2026-01-01T00:00:00Z"},
             "spec": {"ordinals": {"start": 5}, "podManagementPolicy": "OrderedReady"}
@@ -173,20 +190,21 @@ mod tests {
                 },
             ],
         };
-        assert_eq!(desired(&set, &pods, "dkron-5"), Some(expected));
+        assert_eq!(desired_state(&set, &pods, "dkron-5"), Some(expected));
     }
 
     #[test]
-    fn defaults_are_those_of_the_api_server() {
-        let plain = set(&json!({"spec": {"replicas": null, "podManagementPolicy": null}}));
-        let told = desired(&plain, &[pod("dkron-0", &none())], "dkron-0").expect("told");
-        assert_eq!((told.replicas, told.ordered_ready, told.grace_seconds), (1, true, None));
-        let none_wanted = desired(&set(&json!({"spec": {"replicas": 0}})), &[pod("dkron-0", &none())], "dkron-0");
-        assert_eq!(none_wanted.expect("told").replicas, 0);
+    fn uses_the_api_server_defaults() {
+        let unset = set(&json!({"spec": {"replicas": null, "podManagementPolicy": null}}));
+        let desired = desired_state(&unset, &[pod("dkron-0", &no_overrides())], "dkron-0").expect("a desired state");
+        assert_eq!((desired.replicas, desired.ordered_ready, desired.grace_seconds), (1, true, None));
+        let scaled_to_zero =
+            desired_state(&set(&json!({"spec": {"replicas": 0}})), &[pod("dkron-0", &no_overrides())], "dkron-0");
+        assert_eq!(scaled_to_zero.expect("a desired state").replicas, 0);
     }
 
     #[test]
-    fn only_what_the_set_controls_is_of_the_set() {
+    fn ignores_pods_that_the_set_does_not_control() {
         let foreign = [
             pod("dkron-1", &json!({"metadata": {"ownerReferences": null}})),
             pod(
@@ -202,71 +220,90 @@ mod tests {
                 }]}}),
             ),
         ];
-        assert_eq!(desired(&set(&none()), &foreign, "dkron-1"), None, "the own pod is not of this set");
+        assert_eq!(
+            desired_state(&set(&no_overrides()), &foreign, "dkron-1"),
+            None,
+            "the StatefulSet does not control dkron-1"
+        );
         let mut pods = foreign.to_vec();
-        pods.push(pod("dkron-0", &none()));
-        let told = desired(&set(&none()), &pods, "dkron-0").expect("told");
-        assert_eq!(told.pods.iter().map(|pod| &*pod.name).collect::<Vec<_>>(), ["dkron-0"]);
+        pods.push(pod("dkron-0", &no_overrides()));
+        let desired = desired_state(&set(&no_overrides()), &pods, "dkron-0").expect("a desired state");
+        assert_eq!(desired.pods.iter().map(|pod| &*pod.name).collect::<Vec<_>>(), ["dkron-0"]);
     }
 
     #[test]
-    fn an_address_of_a_pod_that_has_ended_is_not_its_own_any_more() {
+    fn omits_the_ip_of_a_terminated_pod() {
         for phase in ["Succeeded", "Failed"] {
-            let told = desired(&set(&none()), &[pod("dkron-0", &json!({"status": {"phase": phase}}))], "dkron-0");
-            assert_eq!(told.expect("told").pods[0].ip, None, "{phase}");
+            let desired = desired_state(
+                &set(&no_overrides()),
+                &[pod("dkron-0", &json!({"status": {"phase": phase}}))],
+                "dkron-0",
+            );
+            assert_eq!(desired.expect("a desired state").pods[0].ip, None, "{phase}");
         }
     }
 
     #[test]
-    fn a_label_says_one_of_two_things_or_nothing() {
-        let says = |labels: &Value| leader_label(&pod("dkron-0", &json!({"metadata": {"labels": labels}})));
-        assert_eq!(says(&json!({"dkron-ha.io/leader": "true"})), Some(true));
-        assert_eq!(says(&json!({"dkron-ha.io/leader": "false"})), Some(false));
-        for nothing in [json!({}), json!({"dkron-ha.io/leader": ""}), json!({"dkron-ha.io/leader": "yes"})] {
-            assert_eq!(says(&nothing), None, "{nothing}");
+    fn parses_only_true_and_false_as_a_leader_label() {
+        let parse = |labels: &Value| leader_label(&pod("dkron-0", &json!({"metadata": {"labels": labels}})));
+        assert_eq!(parse(&json!({"dkron-ha.io/leader": "true"})), Some(true));
+        assert_eq!(parse(&json!({"dkron-ha.io/leader": "false"})), Some(false));
+        for labels in [json!({}), json!({"dkron-ha.io/leader": ""}), json!({"dkron-ha.io/leader": "yes"})] {
+            assert_eq!(parse(&labels), None, "{labels}");
         }
     }
 
     #[test]
-    fn kin_are_pods_of_the_set_and_those_of_nobody() {
+    fn possible_peers_are_bare_or_belong_to_the_named_set() {
         let owned = |kind: &str, name: &str| {
             let owner = json!({"apiVersion": "apps/v1", "kind": kind, "name": name, "uid": "1", "controller": true});
             pod("dkron-0", &json!({"metadata": {"ownerReferences": [owner]}}))
         };
         let bare = pod("dkron-0", &json!({"metadata": {"ownerReferences": null}}));
         let cases = [(owned("StatefulSet", "dkron"), true), (bare, true), (owned("StatefulSet", "other"), false)];
-        for (pod, is) in cases.into_iter().chain([(owned("ReplicaSet", "dkron"), false)]) {
-            assert_eq!(is_kin(Some("dkron"), &pod), is, "{:?}", pod.metadata.owner_references);
+        for (pod, expected) in cases.into_iter().chain([(owned("ReplicaSet", "dkron"), false)]) {
+            assert_eq!(is_possible_peer(Some("dkron"), &pod), expected, "{:?}", pod.metadata.owner_references);
         }
-        assert!(!is_kin(None, &owned("StatefulSet", "dkron")), "bare pods are of no set");
+        assert!(
+            !is_possible_peer(None, &owned("StatefulSet", "dkron")),
+            "a StatefulSet's pod is not a peer of a bare pod"
+        );
     }
 
     #[test]
-    fn bare_pods_have_bare_rivals() {
+    fn a_bare_pod_only_considers_the_labels_of_bare_pods() {
         let bare = json!({"metadata": {"labels": {"dkron-ha.io/leader": "true"}, "ownerReferences": null}});
-        let of_a_set = json!({"metadata": {"labels": {"dkron-ha.io/leader": "true"}}});
-        let pods = [pod("x-0", &bare), pod("x-1", &bare), pod("x-2", &of_a_set)];
-        assert_eq!(rivals(None, &pods, &pods[0]), ["x-1"]);
+        let owned = json!({"metadata": {"labels": {"dkron-ha.io/leader": "true"}}});
+        let pods = [pod("x-0", &bare), pod("x-1", &bare), pod("x-2", &owned)];
+        assert_eq!(other_labeled_leaders(None, &pods, &pods[0]), ["x-1"]);
     }
 
     #[test]
-    fn rivals_are_the_others_that_say_they_lead() {
-        let leads = json!({"metadata": {"labels": {"dkron-ha.io/leader": "true"}}});
-        let follows = json!({"metadata": {"labels": {"dkron-ha.io/leader": "false"}}});
-        let pods = [pod("dkron-0", &leads), pod("dkron-1", &leads), pod("dkron-2", &follows), pod("dkron-3", &none())];
-        let set = set(&none());
-        assert_eq!(rivals(Some(&set), &pods, &pods[0]), ["dkron-1"]);
-        assert_eq!(rivals(Some(&set), &pods, &pods[2]), ["dkron-0", "dkron-1"]);
-        assert!(rivals(None, &pods, &pods[2]).is_empty(), "its set is gone");
+    fn lists_the_other_pods_that_are_labeled_as_leader() {
+        let leader = json!({"metadata": {"labels": {"dkron-ha.io/leader": "true"}}});
+        let follower = json!({"metadata": {"labels": {"dkron-ha.io/leader": "false"}}});
+        let pods = [
+            pod("dkron-0", &leader),
+            pod("dkron-1", &leader),
+            pod("dkron-2", &follower),
+            pod("dkron-3", &no_overrides()),
+        ];
+        let set = set(&no_overrides());
+        assert_eq!(other_labeled_leaders(Some(&set), &pods, &pods[0]), ["dkron-1"]);
+        assert_eq!(other_labeled_leaders(Some(&set), &pods, &pods[2]), ["dkron-0", "dkron-1"]);
+        assert!(other_labeled_leaders(None, &pods, &pods[2]).is_empty(), "the StatefulSet was deleted");
     }
 
     #[test]
-    fn a_set_that_is_gone_went_with_its_pods_where_the_own_one_is_deleted() {
-        let deleted = json!({"metadata": {"deletionTimestamp": "2026-01-01T00:00:00Z"}});
-        let gone = gone_with(set(&json!({})), &pod("dkron-0", &deleted)).expect("the set");
-        assert!(gone.metadata.deletion_timestamp.is_some());
-        assert!(gone_with(set(&json!({})), &pod("dkron-0", &json!({}))).is_none(), "its pods stay");
+    fn a_missing_set_counts_as_deleting_only_if_its_pod_is_terminating() {
+        let terminating = json!({"metadata": {"deletionTimestamp": "2026-01-01T00:00:00Z"}});
+        let deleting_set = as_deleting(set(&no_overrides()), &pod("dkron-0", &terminating)).expect("a StatefulSet");
+        assert!(deleting_set.metadata.deletion_timestamp.is_some());
+        assert!(
+            as_deleting(set(&no_overrides()), &pod("dkron-0", &no_overrides())).is_none(),
+            "the pod is not terminating"
+        );
         let orphan = json!({"metadata": {"deletionTimestamp": "2026-01-01T00:00:00Z", "ownerReferences": null}});
-        assert!(gone_with(set(&json!({})), &pod("dkron-0", &orphan)).is_none(), "nobody's");
+        assert!(as_deleting(set(&no_overrides()), &pod("dkron-0", &orphan)).is_none(), "the pod was orphaned");
     }
 }

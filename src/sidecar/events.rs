@@ -1,4 +1,8 @@
-//! What the wrapper of this pod says, and nobody else's word: Events on the own pod, and the annotation that its cluster has formed.
+//! Passes on to Kubernetes what this pod's wrapper reports.
+//!
+//! A notice is a message that the wrapper queues for the sidecar, which publishes it as an Event on the pod. The
+//! wrapper keeps only the latest notice for each Event reason, with a count. This module also annotates the pod once
+//! the wrapper reports that its cluster has formed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,139 +18,156 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::metrics::Metrics;
-use super::set::Seen;
-use super::{LabelConfig, labels, neighbours};
+use super::stateful_set::Snapshot;
+use super::{LabelConfig, labels, local_client};
 use crate::common::clock;
 use crate::common::moment::Moment;
 use crate::common::names::{DOMAIN, annotation, injected, path};
 use crate::common::protocol::notices::{Notice, Notices};
 use crate::common::protocol::state::Owner;
 
-/// What the reporter did: it looked.
-const ACTION: &str = "Watching";
+/// The `action` field of the Events that are made from notices.
+const EVENT_ACTION: &str = "Watching";
 
-/// What was said so long before this program began was told by an earlier life of it.
-const EARLIER: Duration = Duration::from_secs(60);
+/// If a notice was already this old when the sidecar started, a previous sidecar process is assumed to have published
+/// it.
+const ALREADY_PUBLISHED_AGE: Duration = Duration::from_secs(60);
 
-/// An Event says at most so often at a time that something happened: an outage of the API server may last for hours.
-const AT_ONCE: u32 = 5;
+/// At most this many occurrences of a notice are published in one poll. An API server outage can last for hours and
+/// leave a large backlog.
+const MAX_BACKLOG: u32 = 5;
 
-/// Bytes of a note: Kubernetes takes no more than 1024.
-const LONGEST_NOTE: usize = 1000;
+/// Longer notes are truncated. Kubernetes rejects an Event whose note exceeds 1024 bytes.
+const MAX_NOTE_BYTES: usize = 1000;
 
-/// What was told of one reason.
-struct Line {
+/// What has been published so far for one Event reason.
+struct EventSeries {
     text: String,
+    /// How many occurrences of the notice have been published or skipped.
     count: u32,
-    /// It raises the count of its last Event of this reason, whatever the text: another text has another one.
+    /// A recorder increments the count of its last Event with the same reason, even if the text differs. A new text
+    /// therefore needs a new recorder.
     recorder: Recorder,
 }
 
-/// What is read of the wrapper's state.
+/// The fields of the wrapper's state that the sidecar uses.
 #[derive(Deserialize)]
-pub(super) struct State {
+pub(super) struct WrapperState {
     namespace: String,
     pod: String,
     formed: bool,
     pub owner: Option<Owner>,
 }
 
-/// Asks the wrapper and writes, for ever. Whose Events they are is known with the first read.
-pub(super) async fn tell(
+/// Polls the wrapper and publishes its notices, forever. Events refer to the pod object, so nothing is published before
+/// the first snapshot arrives.
+pub(super) async fn run(
     client: Client,
     config: LabelConfig,
     metrics: Arc<Metrics>,
-    seen: watch::Receiver<Option<Seen>>,
+    snapshots: watch::Receiver<Option<Snapshot>>,
 ) {
-    let began = clock::now().at;
+    let sidecar_started = clock::now().at;
     let pods = Api::<Pod>::namespaced(client.clone(), &config.namespace);
-    let (mut lines, mut life, mut formed) = (BTreeMap::<String, Line>::new(), None, false);
+    let mut series_by_reason = BTreeMap::<String, EventSeries>::new();
+    let mut wrapper_started = None;
+    let mut has_annotated = false;
     loop {
         sleep(config.pace.notices).await;
-        let Some(seen) = seen.borrow().clone() else { continue };
-        if !formed && !seen.own_formed && state(&config).await.is_some_and(|state| state.formed) {
-            let formed_too = json!({ "annotations": { annotation::FORMED: "true" } });
-            formed = labels::patch(&pods, &config.pod, formed_too, config.pace.api).await.is_ok();
+        let Some(snapshot) = snapshots.borrow().clone() else { continue };
+        let lacks_annotation = !has_annotated && !snapshot.has_formed_annotation;
+        if lacks_annotation && fetch_wrapper_state(&config).await.is_some_and(|state| state.formed) {
+            let metadata = json!({ "annotations": { annotation::FORMED: "true" } });
+            has_annotated = labels::patch_metadata(&pods, &config.pod, metadata, config.pace.api).await.is_ok();
         }
-        let Some(notices) = ask::<Notices>(&config, path::NOTICES).await else { continue };
+
+        let Some(notices) = fetch_json::<Notices>(&config, path::NOTICES).await else { continue };
         if !notices.is_of(&config.namespace, &config.pod) {
             continue;
         }
-        if life.replace(notices.began()) != Some(notices.began()) {
-            for line in lines.values_mut() {
-                line.count = 0;
+        // A restarted wrapper counts its notices from zero again.
+        if wrapper_started.replace(notices.began()) != Some(notices.began()) {
+            for series in series_by_reason.values_mut() {
+                series.count = 0;
             }
         }
         for notice in notices.all() {
-            let recorder = || recorder(&client, &config);
-            let line = lines.entry(notice.reason.to_string()).or_insert_with(|| {
-                let is_old = began.since(Moment(notice.at)) > EARLIER;
-                Line { text: notice.text.clone(), count: if is_old { notice.count } else { 0 }, recorder: recorder() }
+            let series = series_by_reason.entry(notice.reason.to_string()).or_insert_with(|| {
+                let is_already_published = sidecar_started.since(Moment(notice.at)) > ALREADY_PUBLISHED_AGE;
+                let count = if is_already_published { notice.count } else { 0 };
+                EventSeries { text: notice.text.clone(), count, recorder: new_recorder(&client, &config) }
             });
-            if line.text != notice.text {
-                (line.text, line.recorder) = (notice.text.clone(), recorder());
+            if series.text != notice.text {
+                series.text.clone_from(&notice.text);
+                series.recorder = new_recorder(&client, &config);
             }
-            line.count = line.count.max(notice.count.saturating_sub(AT_ONCE));
-            while line.count < notice.count && line.write(notice, &seen, &metrics, config.pace.api).await {
-                line.count += 1;
+            series.count = series.count.max(notice.count.saturating_sub(MAX_BACKLOG));
+            while series.count < notice.count && series.publish(notice, &snapshot, &metrics, config.pace.api).await {
+                series.count += 1;
             }
         }
     }
 }
 
-impl Line {
-    /// Writes an Event, or raises its count; says whether nothing is left to be tried.
-    async fn write(&self, notice: &Notice, seen: &Seen, metrics: &Metrics, limit: Duration) -> bool {
+impl EventSeries {
+    /// Creates the Event or increments its count. Returns `false` if the attempt should be retried.
+    async fn publish(&self, notice: &Notice, snapshot: &Snapshot, metrics: &Metrics, limit: Duration) -> bool {
         let event = Event {
             type_: if notice.warning { EventType::Warning } else { EventType::Normal },
             reason: notice.reason.to_string(),
-            note: Some(shortened(&notice.text)),
-            action: ACTION.into(),
-            secondary: seen.set.clone(),
+            note: Some(truncate_note(&notice.text)),
+            action: EVENT_ACTION.into(),
+            secondary: snapshot.set.clone(),
         };
-        publish(&self.recorder, &event, &seen.pod, metrics, limit).await
+        publish(&self.recorder, &event, &snapshot.pod, metrics, limit).await
     }
 }
 
-/// Who writes Events in the name of this label updater.
-pub(super) fn recorder(client: &Client, config: &LabelConfig) -> Recorder {
+/// Creates a recorder that names this sidecar as the reporter of its Events.
+pub(super) fn new_recorder(client: &Client, config: &LabelConfig) -> Recorder {
     let controller = format!("{DOMAIN}/{}", injected::LABEL_UPDATER);
     Recorder::new(client.clone(), Reporter { controller, instance: Some(config.pod.clone()) })
 }
 
-/// Says whether nothing is left to be tried.
+/// Publishes an Event. Returns `false` if the attempt should be retried, which is not the case if the API server
+/// responded with an error.
 pub(super) async fn publish(
     recorder: &Recorder,
     event: &Event,
-    about: &ObjectReference,
+    regarding: &ObjectReference,
     metrics: &Metrics,
     limit: Duration,
 ) -> bool {
-    let told = match timeout(limit, recorder.publish(event, about)).await {
+    let outcome = match timeout(limit, recorder.publish(event, regarding)).await {
         Ok(Ok(())) => "written",
         Ok(Err(error @ kube::Error::Api(_))) => {
-            tracing::warn!(%error, event.reason, "Event refused; dkron-ha check tells whether the account has its role");
+            tracing::warn!(
+                %error,
+                event.reason,
+                "the API server rejected an Event; run dkron-ha check to verify the ServiceAccount's permissions"
+            );
             "refused"
         }
         _ => "failed",
     };
-    metrics.told(told);
-    told != "failed"
+    metrics.told(outcome);
+    outcome != "failed"
 }
 
-/// What the own wrapper says of itself.
-pub(super) async fn state(config: &LabelConfig) -> Option<State> {
-    // On the network of a node the port may be another pod's.
-    let is_own = |state: &State| (&state.namespace, &state.pod) == (&config.namespace, &config.pod);
-    ask::<State>(config, path::STATE).await.filter(is_own)
+/// Fetches the state of this pod's wrapper.
+pub(super) async fn fetch_wrapper_state(config: &LabelConfig) -> Option<WrapperState> {
+    // With `hostNetwork`, the port may belong to the wrapper of another pod.
+    let is_own_pod = |state: &WrapperState| state.namespace == config.namespace && state.pod == config.pod;
+    fetch_json::<WrapperState>(config, path::STATE).await.filter(is_own_pod)
 }
 
-/// What the wrapper says there, if that is understood.
-async fn ask<T: DeserializeOwned>(config: &LabelConfig, path: &str) -> Option<T> {
-    let (status, text) = neighbours::wrapper(config, path).await.ok()?;
-    (status == 200).then(|| serde_json::from_str(&text).ok()).flatten()
+/// Fetches a JSON document from the wrapper. Returns `None` if the request fails or the response cannot be parsed.
+async fn fetch_json<T: DeserializeOwned>(config: &LabelConfig, path: &str) -> Option<T> {
+    let (status, body) = local_client::get_from_wrapper(config, path).await.ok()?;
+    if status == 200 { serde_json::from_str(&body).ok() } else { None }
 }
 
-pub(super) fn shortened(text: &str) -> String {
-    text.char_indices().take_while(|(at, _)| *at < LONGEST_NOTE).map(|(_, letter)| letter).collect()
+/// Keeps the characters that start within the first [`MAX_NOTE_BYTES`] bytes.
+pub(super) fn truncate_note(text: &str) -> String {
+    text.char_indices().take_while(|(offset, _)| *offset < MAX_NOTE_BYTES).map(|(_, character)| character).collect()
 }

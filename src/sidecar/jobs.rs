@@ -1,4 +1,6 @@
-//! The copy of the jobs, kept while this server leads. What is to be done is decided in [`crate::job_backup::copies`].
+//! Backs up the jobs to a Secret, and restores them, while this server is the leader.
+//!
+//! This module does the I/O. [`crate::job_backup`] decides when to write or restore a backup.
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
@@ -14,140 +16,167 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::metrics::Metrics;
-use super::set::Seen;
+use super::stateful_set::Snapshot;
 use super::{LabelConfig, events};
 use crate::common::diagnostics::{self, Code};
 use crate::common::names::{injected, object};
 use crate::job_backup::copies::{Copies, Live, Next, Summary};
 use crate::job_backup::{Problem, dkron, list, order};
 
-/// While no job changes the Secret is read so often: somebody may have deleted it, and what is kept expires.
-const CONFIRM: Duration = Duration::from_secs(600);
+/// How often the Secret is read while no job changes. It may have been deleted, and old backups in it expire.
+const SECRET_RESYNC_INTERVAL: Duration = Duration::from_secs(600);
 
-/// Each job makes the pause between two readings so much longer: 10,000 are read once a minute.
-const PER_JOB: Duration = Duration::from_micros(4500);
+/// Each job lengthens the poll interval by this much, so that 10,000 jobs are read once a minute.
+const POLL_DELAY_PER_JOB: Duration = Duration::from_micros(4500);
 
-/// A problem that lasts is told again before Kubernetes forgets its Event.
-const TOLD: Duration = Duration::from_secs(50 * 60);
+/// A lasting problem is reported again at this interval, before Kubernetes expires its Event.
+const WARNING_REPEAT_INTERVAL: Duration = Duration::from_secs(50 * 60);
 
-/// For a Secret of 1 MiB, with a tenth of a processor.
-const PATIENCE: Duration = Duration::from_secs(20);
+/// This is long enough to transfer a 1 MiB Secret with a tenth of a CPU.
+const SECRET_REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// What lasts for one time as the leader.
-struct Copier<'a> {
+/// The state of the backup loop. It is discarded when this server loses leadership.
+struct BackupLoop<'a> {
     client: &'a Client,
     config: &'a LabelConfig,
     metrics: &'a Metrics,
-    /// How many jobs were read last.
-    jobs: u32,
-    /// A hash of the cluster with which the Secret agreed, and when it did.
-    agreed: Option<(u64, Instant)>,
-    told: BTreeMap<Code, Instant>,
+    /// The number of jobs that were last read from dkron.
+    job_count: u32,
+    last_sync: Option<LastSync>,
+    /// When each problem was last reported as an Event.
+    warned_at: BTreeMap<Code, Instant>,
 }
 
-/// Copies and restores whenever this server `leads`, for ever.
-pub(super) async fn keep(
+/// The last time that the Secret was known to be up to date.
+#[derive(Clone, Copy)]
+struct LastSync {
+    /// A hash of the cluster ID and the jobs at that time.
+    hash: u64,
+    at: Instant,
+}
+
+/// Runs the backup loop whenever this server is the leader.
+pub(super) async fn run(
     client: Client,
     config: LabelConfig,
     metrics: Arc<Metrics>,
-    seen: watch::Receiver<Option<Seen>>,
-    mut leads: watch::Receiver<bool>,
+    snapshots: watch::Receiver<Option<Snapshot>>,
+    mut is_leader: watch::Receiver<bool>,
 ) {
-    while leads.wait_for(|leads| *leads).await.is_ok() {
-        let (client, config, told) = (&client, &config, BTreeMap::new());
-        // May be given up at any point: all that the next leader must know stands in the Secret.
+    while is_leader.wait_for(|is_leader| *is_leader).await.is_ok() {
+        // The loop can be cancelled at any point, because the Secret holds everything that the next leader needs.
         tokio::select! {
-            () = Copier { client, config, metrics: &metrics, jobs: 0, agreed: None, told }.run(&seen) => {}
-            _ = leads.wait_for(|leads| !*leads) => {}
+            () = BackupLoop::new(&client, &config, &metrics).run(&snapshots) => {}
+            _ = is_leader.wait_for(|is_leader| !*is_leader) => {}
         }
         metrics.copy_problem(None);
     }
 }
 
-impl Copier<'_> {
-    async fn run(mut self, seen: &watch::Receiver<Option<Seen>>) {
-        let pace = self.config.pace;
-        let (mut pause, mut failing) = (pace.settle, None);
+impl<'a> BackupLoop<'a> {
+    fn new(client: &'a Client, config: &'a LabelConfig, metrics: &'a Metrics) -> Self {
+        Self { client, config, metrics, job_count: 0, last_sync: None, warned_at: BTreeMap::new() }
+    }
+
+    async fn run(mut self, snapshots: &watch::Receiver<Option<Snapshot>>) {
+        let timing = self.config.pace;
+        let mut delay = timing.settle;
+        let mut failing_since = None;
         loop {
-            sleep(pause).await;
-            let Some(seen) = seen.borrow().clone().filter(|seen| seen.wants_copy) else {
+            sleep(delay).await;
+            let Some(snapshot) = snapshots.borrow().clone().filter(|snapshot| snapshot.backup_enabled) else {
                 self.metrics.copy_problem(None);
                 continue;
             };
-            let problem = self.reconcile(&seen).await.err();
-            // These are over at once, and an alert has to see them.
-            let missed = [diagnostics::CLUSTER_HAS_JOBS, diagnostics::JOBS_REFUSED]
+            let problem = self.reconcile(&snapshot).await.err();
+            // These two problems occur once and do not persist. Keep them in the metric so that an alert can fire.
+            let recent_restore_problem = [diagnostics::CLUSTER_HAS_JOBS, diagnostics::JOBS_REFUSED]
                 .into_iter()
-                .find(|code| self.has_told(*code));
-            self.metrics.copy_problem(problem.as_ref().map(|problem| problem.code).or(missed));
-            pause = pace.jobs + PER_JOB * self.jobs;
-            let may_pass = problem.as_ref().is_some_and(|problem| problem.code == diagnostics::JOBS_OUT_OF_REACH);
-            failing = may_pass.then(|| failing.unwrap_or_else(Instant::now));
+                .find(|code| self.has_warned_recently(*code));
+            self.metrics.copy_problem(problem.as_ref().map(|problem| problem.code).or(recent_restore_problem));
+            delay = timing.jobs + POLL_DELAY_PER_JOB * self.job_count;
+            let is_transient = problem.as_ref().is_some_and(|problem| problem.code == diagnostics::JOBS_OUT_OF_REACH);
+            failing_since = is_transient.then(|| failing_since.unwrap_or_else(Instant::now));
             match problem {
-                Some(problem) if failing.is_some_and(|since| since.elapsed() < pace.copy) => {
+                // Retry a transient failure sooner, and publish an Event only if it lasts.
+                Some(problem) if failing_since.is_some_and(|since| since.elapsed() < timing.copy) => {
                     tracing::info!("{problem}");
-                    pause = pace.settle;
+                    delay = timing.settle;
                 }
-                Some(problem) => self.warn(&seen, &problem).await,
+                Some(problem) => self.warn(&snapshot, &problem).await,
                 None => {}
             }
         }
     }
 
-    async fn reconcile(&mut self, seen: &Seen) -> Result<(), Problem> {
-        if let Some(container) = &seen.shares_token_with {
-            return Err(Problem::new(diagnostics::COPY_EXPOSED, format!("container {container} mounts it")));
+    /// Compares dkron's jobs with the Secret, and writes or restores a backup if necessary.
+    async fn reconcile(&mut self, snapshot: &Snapshot) -> Result<(), Problem> {
+        if let Some(container) = &snapshot.token_shared_with {
+            let detail = format!("container {container} mounts the ServiceAccount token");
+            return Err(Problem::new(diagnostics::COPY_EXPOSED, detail));
         }
-        let state = events::state(self.config).await.ok_or_else(|| Problem::failed("the wrapper does not answer"))?;
-        // A cluster that is being adopted has no id yet. It then takes the UID of its set.
-        let Some((id, owner)) = state.owner.and_then(|owner| Some((owner.cluster_id.clone()?, owner))) else {
-            return Ok(());
-        };
-        let bootstrapped = !owner.set_uid.iter().chain(&owner.former).any(|uid| *uid == id);
-        let live =
-            Live { id: id.to_string(), bootstrapped, list: dkron::read(&self.config.dkron, list::LONGEST).await? };
-        self.jobs = live.list.names.len().try_into().unwrap_or_default();
-        self.metrics.copy_size(live.list.packed.len());
+        let state = events::fetch_wrapper_state(self.config).await;
+        let state = state.ok_or_else(|| Problem::failed("failed to read the wrapper's state"))?;
+        // A cluster that is being adopted from plain dkron has no ID yet. It later takes its StatefulSet's UID as its
+        // ID, which distinguishes it from a cluster that was bootstrapped on empty disks.
+        let Some(owner) = state.owner else { return Ok(()) };
+        let Some(cluster_id) = &owner.cluster_id else { return Ok(()) };
+        let was_adopted = owner.set_uid.iter().chain(&owner.former).any(|uid| uid == cluster_id);
+        let jobs = dkron::read(&self.config.dkron, list::LONGEST).await?;
+        let live = Live { id: cluster_id.to_string(), bootstrapped: !was_adopted, list: jobs };
+        self.job_count = live.list.names.len().try_into().unwrap_or_default();
+        self.metrics.set_backup_size(live.list.packed.len());
+
         let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one((&live.id, &live.list.packed));
-        if self.agreed.is_some_and(|(agreed, at)| agreed == hash && at.elapsed() < CONFIRM) {
+        if self.last_sync.is_some_and(|sync| sync.hash == hash && sync.at.elapsed() < SECRET_RESYNC_INTERVAL) {
             return Ok(());
         }
-        self.agreed = None;
-        let mut secret = within(self.secrets().get(object::JOBS)).await?;
-        match self.open(&mut secret, &owner.cluster)?.reconcile(&live, Timestamp::now(), self.config.pace.copy)? {
+        self.last_sync = None;
+        let mut secret = self.read_secret().await?;
+        let backups = self.open_backups(&mut secret, &owner.cluster)?;
+        match backups.reconcile(&live, Timestamp::now(), self.config.pace.copy)? {
             Next::Wait => return Ok(()),
             Next::Nothing => {}
-            Next::Write(passed_over) => {
-                self.write(secret).await?;
-                self.metrics.copied();
-                tracing::info!(jobs = self.jobs, "the jobs are copied into the Secret {}", object::JOBS);
-                if let Some(Summary { at, jobs }) = passed_over {
-                    let detail = format!("{jobs} jobs of {at:.0} are kept for 7 days");
-                    self.warn(seen, &Problem::new(diagnostics::CLUSTER_HAS_JOBS, detail)).await;
+            Next::Write(not_restored) => {
+                self.write_secret(secret).await?;
+                self.metrics.record_backup();
+                tracing::info!(jobs = self.job_count, "backed up the jobs to Secret {}", object::JOBS);
+                if let Some(Summary { at, jobs }) = not_restored {
+                    let detail = format!("the backup of {jobs} jobs from {at:.0} is kept for 7 days");
+                    self.warn(snapshot, &Problem::new(diagnostics::CLUSTER_HAS_JOBS, detail)).await;
                 }
             }
-            Next::Restore(list, summary) => {
-                self.write(secret).await?;
-                let refused = dkron::restore(&self.config.dkron, &order::ordered(&list)?, &live.list.names).await?;
-                drop(list);
-                return self.restored(seen, &owner.cluster, summary, &refused).await;
+            Next::Restore(json, summary) => {
+                // Record the start of the restore first, so that the next leader can finish it.
+                self.write_secret(secret).await?;
+                let rejected = dkron::restore(&self.config.dkron, &order::ordered(&json)?, &live.list.names).await?;
+                drop(json);
+                return self.finish_restore(snapshot, &owner.cluster, summary, &rejected).await;
             }
         }
-        self.agreed = Some((hash, Instant::now()));
+        self.last_sync = Some(LastSync { hash, at: Instant::now() });
         Ok(())
     }
 
-    async fn restored(&mut self, seen: &Seen, cluster: &str, copy: Summary, refused: &[String]) -> Result<(), Problem> {
-        // Anew: another cluster of the namespace may have written meanwhile.
-        let mut secret = within(self.secrets().get(object::JOBS)).await?;
-        self.open(&mut secret, cluster)?.restored(refused.is_empty(), Timestamp::now())?;
-        self.write(secret).await?;
-        let note =
-            format!("{} jobs are back, from the copy of {:.0}", copy.jobs.saturating_sub(refused.len()), copy.at);
+    /// Marks the restore as complete in the Secret, and reports it. `rejected` lists the jobs that dkron did not
+    /// accept.
+    async fn finish_restore(
+        &mut self,
+        snapshot: &Snapshot,
+        cluster: &str,
+        backup: Summary,
+        rejected: &[String],
+    ) -> Result<(), Problem> {
+        // Read the Secret again, because another cluster in the namespace may have written to it during the restore.
+        let mut secret = self.read_secret().await?;
+        self.open_backups(&mut secret, cluster)?.restored(rejected.is_empty(), Timestamp::now())?;
+        self.write_secret(secret).await?;
+        let restored = backup.jobs.saturating_sub(rejected.len());
+        let note = format!("restored {restored} jobs from the backup taken at {:.0}", backup.at);
         tracing::info!("{note}");
-        self.tell(seen, EventType::Normal, "JobsRestored", &note).await;
-        if let Some(problem) = dkron::refusal(refused) {
-            self.warn(seen, &problem).await;
+        self.publish_event(snapshot, EventType::Normal, "JobsRestored", &note).await;
+        if let Some(problem) = dkron::refusal(rejected) {
+            self.warn(snapshot, &problem).await;
         }
         Ok(())
     }
@@ -156,22 +185,27 @@ impl Copier<'_> {
         Api::namespaced(self.client.clone(), &self.config.namespace)
     }
 
-    fn open<'s>(&self, secret: &'s mut Secret, cluster: &'s str) -> Result<Copies<'s>, Problem> {
+    fn open_backups<'s>(&self, secret: &'s mut Secret, cluster: &'s str) -> Result<Copies<'s>, Problem> {
         Copies::open(secret.data.get_or_insert_default(), &self.config.namespace, cluster)
     }
 
-    /// Over the version that was read, or not at all.
-    async fn write(&self, secret: Secret) -> Result<(), Problem> {
+    async fn read_secret(&self) -> Result<Secret, Problem> {
+        with_timeout(self.secrets().get(object::JOBS)).await
+    }
+
+    /// Replaces the Secret. This fails if its `resourceVersion` has changed since it was read.
+    async fn write_secret(&self, secret: Secret) -> Result<(), Problem> {
         let params = PostParams { field_manager: Some(injected::LABEL_UPDATER.into()), ..PostParams::default() };
-        within(self.secrets().replace(object::JOBS, &params, &secret)).await.map(drop)
+        with_timeout(self.secrets().replace(object::JOBS, &params, &secret)).await.map(drop)
     }
 
-    fn has_told(&self, code: Code) -> bool {
-        self.told.get(&code).is_some_and(|at| at.elapsed() < TOLD)
+    fn has_warned_recently(&self, code: Code) -> bool {
+        self.warned_at.get(&code).is_some_and(|at| at.elapsed() < WARNING_REPEAT_INTERVAL)
     }
 
-    async fn warn(&mut self, seen: &Seen, problem: &Problem) {
-        if self.has_told(problem.code) {
+    /// Logs the problem and publishes a warning Event, unless a problem with the same code was reported recently.
+    async fn warn(&mut self, snapshot: &Snapshot, problem: &Problem) {
+        if self.has_warned_recently(problem.code) {
             return;
         }
         let reason = match problem.code {
@@ -181,24 +215,26 @@ impl Copier<'_> {
             _ => "JobsCopyFailed",
         };
         tracing::warn!("{problem}");
-        if self.tell(seen, EventType::Warning, reason, &problem.to_string()).await {
-            self.told.insert(problem.code, Instant::now());
+        if self.publish_event(snapshot, EventType::Warning, reason, &problem.to_string()).await {
+            self.warned_at.insert(problem.code, Instant::now());
         }
     }
 
-    /// On the set, which outlives its pods.
-    async fn tell(&self, seen: &Seen, type_: EventType, reason: &str, note: &str) -> bool {
-        let note = Some(events::shortened(note));
+    /// Publishes an Event on the StatefulSet, which outlives its pods, or on this pod if it has no StatefulSet. Returns
+    /// `false` if the attempt should be retried.
+    async fn publish_event(&self, snapshot: &Snapshot, type_: EventType, reason: &str, note: &str) -> bool {
+        let note = Some(events::truncate_note(note));
         let event = Event { type_, reason: reason.into(), note, action: "CopyingJobs".into(), secondary: None };
-        let (recorder, about) = (events::recorder(self.client, self.config), seen.set.as_ref().unwrap_or(&seen.pod));
-        events::publish(&recorder, &event, about, self.metrics, self.config.pace.api).await
+        let recorder = events::new_recorder(self.client, self.config);
+        let regarding = snapshot.set.as_ref().unwrap_or(&snapshot.pod);
+        events::publish(&recorder, &event, regarding, self.metrics, self.config.pace.api).await
     }
 }
 
-async fn within(request: impl Future<Output = kube::Result<Secret>>) -> Result<Secret, Problem> {
-    match timeout(PATIENCE, request).await {
+async fn with_timeout(request: impl Future<Output = kube::Result<Secret>>) -> Result<Secret, Problem> {
+    match timeout(SECRET_REQUEST_TIMEOUT, request).await {
         Ok(Ok(secret)) => Ok(secret),
         Ok(Err(kube::Error::Api(status))) => Err(Problem::failed(status.message)),
-        Ok(Err(_)) | Err(_) => Err(Problem::failed("the API server does not answer")),
+        Ok(Err(_)) | Err(_) => Err(Problem::failed("the API server is not responding")),
     }
 }

@@ -1,4 +1,4 @@
-//! The label `dkron-ha.io/leader`: on the own pod, and on those of servers that lead no more.
+//! Maintains the label `dkron-ha.io/leader` on this pod, and resets it on the pods of former leaders.
 
 use std::error::Error;
 use std::time::{Duration, Instant};
@@ -11,107 +11,130 @@ use tokio::time::{sleep, timeout};
 
 use super::LabelConfig;
 use super::metrics::Metrics;
-use super::set::Seen;
+use super::stateful_set::Snapshot;
 use crate::common::names::{injected, label};
 
-/// Between two attempts to take the label away at the end.
-const FAREWELL_PAUSE: Duration = Duration::from_millis(250);
+/// The delay between attempts to reset the label at shutdown.
+const SHUTDOWN_RETRY_DELAY: Duration = Duration::from_millis(250);
 
-/// Why a patch is not known to have been carried out.
+/// A patch was not confirmed. The API server may still have applied it.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum PatchError {
-    #[error("no answer from the API server within {0:?}")]
+    #[error("the API server did not respond within {0:?}")]
     TimedOut(Duration),
     #[error("the request failed: {0}")]
     Failed(#[source] kube::Error),
 }
 
-/// What is known of the labels.
-pub(super) struct Labels<'a> {
+pub(super) struct LeaderLabels<'a> {
     pods: Api<Pod>,
     config: &'a LabelConfig,
     metrics: &'a Metrics,
-    /// What the own one says, where that is known, and since when.
-    own: (Option<bool>, Instant),
-    /// Since when this server leads.
-    reigns: Option<Instant>,
-    /// When a patch failed last, if none was accepted since.
-    failed: Option<Instant>,
-    /// The read whose rivals have lost their labels.
-    cleared: Option<Instant>,
+    /// The value of this pod's leader label, or `None` if it is unknown.
+    own_label: Option<bool>,
+    /// When `own_label` was last written or read.
+    own_label_updated: Instant,
+    leader_since: Option<Instant>,
+    /// When a patch last failed. A successful patch clears this.
+    last_failure: Option<Instant>,
+    /// The `read_started` time of the last snapshot whose stale labels have all been reset.
+    handled_snapshot: Option<Instant>,
 }
 
-impl<'a> Labels<'a> {
-    /// Nothing is known yet: a container that died may have left anything.
+impl<'a> LeaderLabels<'a> {
+    /// The label starts as unknown, because a previous sidecar process may have left any value.
     pub fn new(client: Client, config: &'a LabelConfig, metrics: &'a Metrics) -> Self {
-        let pods = Api::namespaced(client, &config.namespace);
-        Self { pods, config, metrics, own: (None, Instant::now()), reigns: None, failed: None, cleared: None }
+        Self {
+            pods: Api::namespaced(client, &config.namespace),
+            config,
+            metrics,
+            own_label: None,
+            own_label_updated: Instant::now(),
+            leader_since: None,
+            last_failure: None,
+            handled_snapshot: None,
+        }
     }
 
-    /// Makes them true: dkron `leads` or does not, and they were `seen` so.
-    pub async fn keep(&mut self, leads: bool, seen: Option<&Seen>) {
-        let pace = self.config.pace;
-        self.reigns = if leads { self.reigns.or(Some(Instant::now())) } else { None };
-        // Somebody may have changed it since it was written.
-        if let Some(seen) = seen.filter(|seen| seen.at > self.own.1) {
-            self.own = (seen.own_label, seen.at);
+    /// Sets this pod's label to `is_leader` if it differs. On the leader, also resets the labels of other pods.
+    pub async fn reconcile(&mut self, is_leader: bool, snapshot: Option<&Snapshot>) {
+        self.leader_since = if is_leader { self.leader_since.or(Some(Instant::now())) } else { None };
+        // A user or another sidecar may have changed the label since this sidecar wrote it.
+        if let Some(snapshot) = snapshot.filter(|snapshot| snapshot.read_started > self.own_label_updated) {
+            self.own_label = snapshot.leader_label;
+            self.own_label_updated = snapshot.read_started;
         }
-        if self.failed.is_some_and(|failed| failed.elapsed() < pace.retry) {
+        if self.last_failure.is_some_and(|failed_at| failed_at.elapsed() < self.config.pace.retry) {
             return;
         }
-        if self.own.0 != Some(leads) && !self.write(leads).await {
+        if self.own_label != Some(is_leader) && !self.set_own_label(is_leader).await {
             return;
         }
-        // A leader that died leaves its label behind. Who has led for a moment, and has seen the labels since, takes it away.
-        let reigns = self.reigns.filter(|since| since.elapsed() >= pace.reign);
-        let news = |seen: &&Seen| reigns.is_some_and(|since| seen.at >= since) && self.cleared != Some(seen.at);
-        let Some(seen) = seen.filter(news) else { return };
-        for rival in &seen.rivals {
-            if !self.set(rival, false).await {
+        if let Some(snapshot) = snapshot {
+            self.reset_stale_labels(snapshot).await;
+        }
+    }
+
+    /// A leader that crashes leaves its label behind. Its successor resets that label once it has been the leader for
+    /// `stale_label_delay`, and only from a snapshot that was read after it became the leader.
+    async fn reset_stale_labels(&mut self, snapshot: &Snapshot) {
+        let Some(leader_since) = self.leader_since else { return };
+        let is_established = leader_since.elapsed() >= self.config.pace.reign;
+        let is_new_snapshot =
+            snapshot.read_started >= leader_since && self.handled_snapshot != Some(snapshot.read_started);
+        if !is_established || !is_new_snapshot {
+            return;
+        }
+        for pod in &snapshot.other_labeled_leaders {
+            if !self.set_label(pod, false).await {
                 return;
             }
         }
-        self.cleared = Some(seen.at);
+        self.handled_snapshot = Some(snapshot.read_started);
     }
 
-    /// The last word is `"false"`, if the API server takes it in time.
-    pub async fn farewell(&mut self) {
+    /// Sets this pod's label to `"false"`, retrying for up to `label_reset_timeout`.
+    pub async fn reset_on_shutdown(&mut self) {
         let limit = self.config.pace.farewell;
         let attempts = async {
-            while !self.write(false).await {
-                sleep(FAREWELL_PAUSE).await;
+            while !self.set_own_label(false).await {
+                sleep(SHUTDOWN_RETRY_DELAY).await;
             }
         };
         if timeout(limit, attempts).await.is_err() {
-            tracing::error!("the label could not be taken away in time; the next leader does that");
+            tracing::error!("timed out resetting the leader label at shutdown; the next leader will reset it");
         }
     }
 
-    /// Writes the own one; says whether that is known to be done.
-    async fn write(&mut self, leads: bool) -> bool {
-        let done = self.set(&self.config.pod, leads).await;
-        self.metrics.patched(leads, done);
-        self.own = (done.then_some(leads), Instant::now());
-        done
+    /// Returns whether the API server confirmed the patch. If it did not, the label's value becomes unknown.
+    async fn set_own_label(&mut self, is_leader: bool) -> bool {
+        let succeeded = self.set_label(&self.config.pod, is_leader).await;
+        self.metrics.patched(is_leader, succeeded);
+        self.own_label = succeeded.then_some(is_leader);
+        self.own_label_updated = Instant::now();
+        succeeded
     }
 
-    async fn set(&mut self, pod: &str, leads: bool) -> bool {
-        let labels = json!({ "labels": { label::LEADER: leads.to_string() } });
-        match patch(&self.pods, pod, labels, self.config.pace.api).await {
+    /// Returns whether the API server confirmed the patch.
+    async fn set_label(&mut self, pod: &str, is_leader: bool) -> bool {
+        let metadata = json!({ "labels": { label::LEADER: is_leader.to_string() } });
+        match patch_metadata(&self.pods, pod, metadata, self.config.pace.api).await {
             Ok(()) => {
-                tracing::info!(pod, leader = leads, "label written");
-                self.failed = None;
+                tracing::info!(pod, leader = is_leader, "updated the leader label");
+                self.last_failure = None;
                 true
             }
             Err(error) => {
-                // An outage is told once, with what led to it: kube alone says no more than "client error (Connect)".
-                if self.failed.replace(Instant::now()).is_none() {
+                let is_first_failure = self.last_failure.replace(Instant::now()).is_none();
+                if is_first_failure {
+                    // Logging a `dyn Error` includes its causes. kube's own message is only "client error (Connect)".
                     let error: &dyn Error = &error;
                     tracing::warn!(
                         error,
                         pod,
-                        leader = leads,
-                        "label not written, trying again; the leader's Service may mislead; run dkron-ha check"
+                        leader = is_leader,
+                        "failed to update the leader label, retrying; the leader Service may not point to the leader; \
+                         run dkron-ha check"
                     );
                 }
                 false
@@ -120,12 +143,17 @@ impl<'a> Labels<'a> {
     }
 }
 
-/// Changes the metadata of a pod, and asks for no more than that in return.
-pub(super) async fn patch(pods: &Api<Pod>, pod: &str, metadata: Value, limit: Duration) -> Result<(), PatchError> {
+/// Merges `metadata` into a pod's metadata. The API server responds with only the metadata, not the whole pod.
+pub(super) async fn patch_metadata(
+    pods: &Api<Pod>,
+    pod: &str,
+    metadata: Value,
+    limit: Duration,
+) -> Result<(), PatchError> {
     let params = PatchParams { field_manager: Some(injected::LABEL_UPDATER.into()), ..PatchParams::default() };
-    let body = Patch::Merge(json!({ "metadata": metadata }));
-    match timeout(limit, pods.patch_metadata(pod, &params, &body)).await {
-        Ok(answer) => answer.map(drop).map_err(PatchError::Failed),
+    let patch = Patch::Merge(json!({ "metadata": metadata }));
+    match timeout(limit, pods.patch_metadata(pod, &params, &patch)).await {
+        Ok(response) => response.map(drop).map_err(PatchError::Failed),
         Err(_) => Err(PatchError::TimedOut(limit)),
     }
 }

@@ -1,52 +1,60 @@
-//! What the label updater counts.
+//! The sidecar's Prometheus metrics.
 
 use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
-use prometheus_client::registry::Registry;
+use prometheus_client::registry::{Metric, Registry};
 
 use crate::common::diagnostics::Code;
 
-/// Content type of [`Metrics::text`].
+/// The content type of the `/metrics` response.
 pub(super) const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-/// One series for each value of a label.
-type Counters = Family<[(&'static str, &'static str); 1], Counter>;
+/// A counter with one label.
+type LabeledCounter = Family<[(&'static str, &'static str); 1], Counter>;
 
-/// Everything that is counted.
 pub struct Metrics {
     registry: Registry,
     leader: Gauge,
-    polls: Counters,
-    patches: Counters,
-    reads: Counters,
-    events: Counters,
-    copies: Counter,
-    copy_size: Gauge,
-    copy_problem: Family<[(&'static str, String); 1], Gauge>,
+    polls: LabeledCounter,
+    patches: LabeledCounter,
+    reads: LabeledCounter,
+    events: LabeledCounter,
+    backups: Counter,
+    backup_size: Gauge,
+    backup_problem: Family<[(&'static str, String); 1], Gauge>,
 }
 
 impl Default for Metrics {
     fn default() -> Self {
         let mut registry = Registry::with_prefix("dkron_ha_label");
-        let (leader, polls) = (Gauge::default(), Family::default());
-        let (patches, reads, events) = (Family::default(), Family::default(), Family::default());
-        registry.register("leader", "1 if the label was last written as true", leader.clone());
-        registry.register("polls", "Questions to dkron by its answer", polls.clone());
-        registry.register("patches", "Patches of the label by outcome", patches.clone());
-        registry.register("reads", "Reads of the set and its pods by outcome", reads.clone());
-        registry.register("events", "Writes of Events by outcome", events.clone());
-        let (copies, copy_size, copy_problem) = (Counter::default(), Gauge::default(), Family::default());
-        registry.register("jobs_copies", "Copies of the jobs that were written", copies.clone());
-        registry.register("jobs_copy_bytes", "The jobs as they were read last, compressed", copy_size.clone());
-        registry.register("jobs_copy_problem", "1 for the code that keeps jobs uncopied", copy_problem.clone());
-        Self { registry, leader, polls, patches, reads, events, copies, copy_size, copy_problem }
+        Self {
+            leader: register(&mut registry, "leader", "1 if the sidecar last set this pod's leader label to true"),
+            polls: register(&mut registry, "polls", "Requests that ask dkron whether it is the leader, by answer"),
+            patches: register(&mut registry, "patches", "Patches of this pod's leader label, by outcome"),
+            reads: register(&mut registry, "reads", "Reads of the StatefulSet and its pods, by outcome"),
+            events: register(&mut registry, "events", "Attempts to publish a Kubernetes Event, by outcome"),
+            backups: register(&mut registry, "jobs_copies", "Job backups written to the Secret"),
+            backup_size: register(&mut registry, "jobs_copy_bytes", "Compressed size of the jobs last read from dkron"),
+            backup_problem: register(
+                &mut registry,
+                "jobs_copy_problem",
+                "1 for the error code that prevents the jobs from being backed up or restored",
+            ),
+            registry,
+        }
     }
 }
 
+fn register<M: Metric + Clone + Default>(registry: &mut Registry, name: &str, help: &str) -> M {
+    let metric = M::default();
+    registry.register(name, help, metric.clone());
+    metric
+}
+
 impl Metrics {
-    /// dkron answered with this status, or not at all.
+    /// Counts a leader poll. `status` is dkron's HTTP status, or `None` if the request failed.
     pub fn polled(&self, status: Option<u16>) {
         let answer = match status {
             Some(200) => "leader",
@@ -57,47 +65,47 @@ impl Metrics {
         self.polls.get_or_create(&[("answer", answer)]).inc();
     }
 
-    /// A patch was tried.
-    pub fn patched(&self, leads: bool, accepted: bool) {
-        let outcome = if accepted { "written" } else { "failed" };
+    /// Counts an attempt to set this pod's leader label to `is_leader`.
+    pub fn patched(&self, is_leader: bool, succeeded: bool) {
+        let outcome = if succeeded { "written" } else { "failed" };
         self.patches.get_or_create(&[("outcome", outcome)]).inc();
-        if accepted {
-            self.leader.set(leads.into());
+        if succeeded {
+            self.leader.set(is_leader.into());
         }
     }
 
-    /// The set and its pods were read, or could not be.
-    pub fn read(&self, done: bool) {
-        self.reads.get_or_create(&[("outcome", if done { "read" } else { "failed" })]).inc();
+    /// Counts an attempt to read the StatefulSet and its pods.
+    pub fn read(&self, succeeded: bool) {
+        let outcome = if succeeded { "read" } else { "failed" };
+        self.reads.get_or_create(&[("outcome", outcome)]).inc();
     }
 
-    /// An Event was `written`, `refused` for good, or has `failed`, and is tried again.
+    /// Counts an attempt to publish an Event. `outcome` is `written`, `refused` (not retried) or `failed` (retried).
     pub fn told(&self, outcome: &'static str) {
         self.events.get_or_create(&[("outcome", outcome)]).inc();
     }
 
-    /// A copy of the jobs was written.
-    pub fn copied(&self) {
-        self.copies.inc();
+    pub fn record_backup(&self) {
+        self.backups.inc();
     }
 
-    /// The jobs take so many bytes, whether or not there is room for them.
-    pub fn copy_size(&self, bytes: usize) {
-        self.copy_size.set(bytes.try_into().unwrap_or(i64::MAX));
+    /// Sets the compressed size of the jobs, whether or not they fit into the Secret.
+    pub fn set_backup_size(&self, bytes: usize) {
+        self.backup_size.set(bytes.try_into().unwrap_or(i64::MAX));
     }
 
-    /// What keeps the jobs from being copied or put back at present.
+    /// Sets the problem that currently prevents a backup or restore, replacing the previous one.
     pub fn copy_problem(&self, code: Option<Code>) {
-        self.copy_problem.clear();
+        self.backup_problem.clear();
         if let Some(code) = code {
-            self.copy_problem.get_or_create(&[("code", code.to_string())]).set(1);
+            self.backup_problem.get_or_create(&[("code", code.to_string())]).set(1);
         }
     }
 
-    /// All of it as `OpenMetrics` text.
+    /// Renders all metrics in the `OpenMetrics` text format.
     ///
     /// # Errors
-    /// Never in practice: writing to a string.
+    /// Does not fail in practice, because it only writes to a `String`.
     pub fn text(&self) -> Result<String, std::fmt::Error> {
         let mut text = String::new();
         encode(&mut text, &self.registry)?;

@@ -1,34 +1,37 @@
-//! `dkron-ha label`: the sidecar that speaks with Kubernetes for its pod. It keeps the label `dkron-ha.io/leader` true to what its dkron
-//! says, tells the wrapper what Kubernetes wants, and Kubernetes what the wrapper says.
+//! The sidecar (`dkron-ha label`), which makes all Kubernetes API calls for a dkron server pod.
 //!
-//! | module | what it is |
+//! It keeps the label `dkron-ha.io/leader` in sync with dkron, passes the StatefulSet's state to the wrapper, publishes
+//! the wrapper's notices as Events, and backs up the jobs.
+//!
+//! | module | purpose |
 //! | --- | --- |
-//! | `labels` | the own label, and those of servers that lead no more |
-//! | `desired` | what the set and its pods, as they were read, say; pure |
-//! | `set` | reads them, and writes `desired.json` |
-//! | `events` | what the wrapper says, as Events |
-//! | `jobs` | the copy of the jobs, while this server leads |
-//! | `neighbours` | questions to dkron, with TLS and credentials where it wants them, and to the wrapper |
-//! | `own_certificate` | TLS with a dkron Pro that nobody vouches for |
-//! | `api_proxy` | dkron's HTTP API for the wrapper, which knows no TLS, by a Unix socket |
-//! | `port`, `metrics` | the own port |
-//! | `config`, `api_server` | what it is told, and where the API server is |
+//! | `labels` | sets this pod's leader label, and resets the label of former leaders |
+//! | `stateful_set` | reads the StatefulSet and its pods, and writes `desired.json` |
+//! | `desired` | derives the desired state from those objects, without I/O |
+//! | `events` | publishes the wrapper's notices as Events |
+//! | `jobs` | backs up and restores the jobs while this server is the leader |
+//! | `local_client` | HTTP client for dkron and the wrapper in this pod |
+//! | `self_signed` | TLS configuration for the self-signed certificate of Dkron Pro |
+//! | `api_proxy` | Unix socket through which the wrapper calls a dkron that needs TLS or credentials |
+//! | `http_server`, `metrics` | the sidecar's readiness and metrics endpoints |
+//! | `config`, `api_server` | the sidecar's settings, and its Kubernetes client |
 //!
-//! A native sidecar is told to stop after dkron is gone. As a plain container it is told at the same time as dkron, and goes on until
-//! the wrapper is gone: the wrapper's farewell needs Kubernetes' word, and the leader its label.
+//! A native sidecar receives SIGTERM after dkron has exited, but an ordinary container receives it at the same time as
+//! dkron. The sidecar therefore keeps running until the wrapper has exited: a graceful shutdown needs an up-to-date
+//! `desired.json`, and the leader still needs its label.
 
 mod api_proxy;
 mod api_server;
 mod config;
 mod desired;
 mod events;
+mod http_server;
 mod jobs;
 mod labels;
+mod local_client;
 mod metrics;
-mod neighbours;
-mod own_certificate;
-mod port;
-mod set;
+mod self_signed;
+mod stateful_set;
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -39,81 +42,85 @@ use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
 pub use config::{LabelConfig, LabelError, Pace};
-pub use neighbours::DkronApi;
+pub use local_client::DkronApi;
+pub use metrics::Metrics;
 
 use crate::common::names::path;
-use labels::Labels;
-pub use metrics::Metrics;
-use neighbours::AskError;
+use labels::LeaderLabels;
+use local_client::RequestError;
 
-/// What dkron answers: 200 where this server leads, 404 where it does not.
-const IS_LEADER: &str = "/v1/isleader";
+/// dkron responds with 200 on this path if it is the leader, and with 404 if it is not.
+const IS_LEADER_PATH: &str = "/v1/isleader";
 
-/// Between two questions whether the wrapper is still there.
-const GONE_PAUSE: Duration = Duration::from_millis(200);
+/// How often the sidecar checks during shutdown whether the wrapper has exited.
+const WRAPPER_EXIT_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// So often in a row nobody listened: the wrapper is gone.
-const GONE: u32 = 3;
+/// The wrapper is considered to have exited after this many consecutive failures to connect to it.
+const WRAPPER_EXIT_THRESHOLD: u32 = 3;
 
-/// Keeps the label until `shutdown` completes and the wrapper is gone, then sets it to `"false"`, for [`Pace::farewell`] at most.
+/// Runs the sidecar until `shutdown` completes and the wrapper has exited, then sets the leader label to `"false"`.
 ///
 /// # Errors
-/// [`LabelError`] where no client for the API server can be made. Nothing that happens afterwards ends it.
+/// Fails only if the Kubernetes client cannot be created. Later failures never stop the sidecar.
 pub async fn run(config: LabelConfig, shutdown: impl Future<Output = ()>) -> Result<(), LabelError> {
     let client = api_server::client(config.api.clone()).map_err(LabelError::Client)?;
     let metrics = Arc::new(Metrics::default());
-    let (tell, seen) = watch::channel(None);
-    // They end with this.
-    let mut beside = JoinSet::new();
-    beside.spawn(port::serve(config.clone(), Arc::clone(&metrics)));
-    beside.spawn(set::follow(client.clone(), config.clone(), Arc::clone(&metrics), tell));
-    beside.spawn(events::tell(client.clone(), config.clone(), Arc::clone(&metrics), seen.clone()));
-    let leading = watch::Sender::new(false);
-    beside.spawn(jobs::keep(client.clone(), config.clone(), Arc::clone(&metrics), seen.clone(), leading.subscribe()));
-    if config.dkron.is_guarded() {
-        beside.spawn(api_proxy::serve(config.clone()));
+    let (snapshot_tx, snapshots) = watch::channel(None);
+    let is_leader_tx = watch::Sender::new(false);
+
+    // Dropping the `JoinSet` aborts these tasks when this function returns.
+    let mut tasks = JoinSet::new();
+    tasks.spawn(http_server::serve(config.clone(), Arc::clone(&metrics)));
+    tasks.spawn(stateful_set::run(client.clone(), config.clone(), Arc::clone(&metrics), snapshot_tx));
+    tasks.spawn(events::run(client.clone(), config.clone(), Arc::clone(&metrics), snapshots.clone()));
+    let is_leader_rx = is_leader_tx.subscribe();
+    tasks.spawn(jobs::run(client.clone(), config.clone(), Arc::clone(&metrics), snapshots.clone(), is_leader_rx));
+    if config.dkron.needs_proxy() {
+        tasks.spawn(api_proxy::serve(config.clone()));
     }
-    let mut over = pin!(async {
+
+    let mut stop = pin!(async {
         shutdown.await;
-        let _ = timeout(config.pace.outlive, wrapper_is_gone(&config)).await;
+        let _ = timeout(config.pace.outlive, wait_for_wrapper_exit(&config)).await;
     });
-    let mut labels = Labels::new(client, &config, &metrics);
-    let mut polls = interval(config.pace.poll);
-    polls.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut labels = LeaderLabels::new(client, &config, &metrics);
+    let mut ticker = interval(config.pace.poll);
+    ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        let leads = tokio::select! {
+        let is_leader = tokio::select! {
             biased;
-            () = &mut over => break,
-            leads = async {
-                polls.tick().await;
-                leads(&config, &metrics).await
-            } => leads,
+            () = &mut stop => break,
+            is_leader = async {
+                ticker.tick().await;
+                poll_is_leader(&config, &metrics).await
+            } => is_leader,
         };
-        leading.send_replace(leads);
-        let seen = seen.borrow().clone();
-        // Never abandoned: a patch might be carried out after the last one.
-        labels.keep(leads, seen.as_ref()).await;
+        is_leader_tx.send_replace(is_leader);
+        let snapshot = snapshots.borrow().clone();
+        // This is outside the `select!` so that shutdown cannot cancel it. The API server could apply a cancelled patch
+        // after the final one, which would leave the label `"true"`.
+        labels.reconcile(is_leader, snapshot.as_ref()).await;
     }
-    labels.farewell().await;
+    labels.reset_on_shutdown().await;
     Ok(())
 }
 
-/// Whether dkron says that it leads.
-async fn leads(config: &LabelConfig, metrics: &Metrics) -> bool {
-    let answer = neighbours::dkron(config, IS_LEADER).await;
-    if let Err(error) = &answer {
-        tracing::debug!(%error, "no answer from dkron");
+/// Asks dkron whether it is the leader. A failed request counts as "no".
+async fn poll_is_leader(config: &LabelConfig, metrics: &Metrics) -> bool {
+    let status = local_client::get_dkron_status(config, IS_LEADER_PATH).await;
+    if let Err(error) = &status {
+        tracing::debug!(%error, "failed to ask dkron whether it is the leader");
     }
-    metrics.polled(answer.as_ref().ok().copied());
-    answer.is_ok_and(|status| status == 200)
+    metrics.polled(status.as_ref().ok().copied());
+    status.is_ok_and(|status| status == 200)
 }
 
-/// Completes when nobody listens at the wrapper's port any more.
-async fn wrapper_is_gone(config: &LabelConfig) {
-    let mut missed = 0;
-    while missed < GONE {
-        let answer = neighbours::wrapper(config, path::PROBE_LIVE).await;
-        missed = if let Err(AskError::Connect { .. }) = answer { missed + 1 } else { 0 };
-        sleep(GONE_PAUSE).await;
+/// Completes once the wrapper's port no longer accepts connections.
+async fn wait_for_wrapper_exit(config: &LabelConfig) {
+    let mut failures = 0;
+    while failures < WRAPPER_EXIT_THRESHOLD {
+        let response = local_client::get_from_wrapper(config, path::PROBE_LIVE).await;
+        failures = if let Err(RequestError::Connect { .. }) = response { failures + 1 } else { 0 };
+        sleep(WRAPPER_EXIT_POLL_INTERVAL).await;
     }
 }

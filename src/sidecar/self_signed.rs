@@ -1,6 +1,7 @@
-//! TLS with a dkron Pro that has made its certificate for itself, at its start: nobody could vouch for it.
+//! TLS configuration for Dkron Pro, which generates a self-signed certificate at startup. No CA can verify it.
 //!
-//! It is asked within the pod alone. Who could listen there in its place is a job, which can read the password on dkron's command line.
+//! Skipping verification is acceptable because the connection stays inside the pod. Only a dkron job could listen on
+//! dkron's port in its place, and a job can already read the password from dkron's command line.
 
 use std::sync::Arc;
 
@@ -9,16 +10,16 @@ use rustls::crypto::{WebPkiSupportedAlgorithms, ring, verify_tls12_signature, ve
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
 
-/// Takes whatever certificate is shown.
-pub fn trusting_anybody() -> ClientConfig {
-    let anybody = Anybody(ring::default_provider().signature_verification_algorithms);
-    ClientConfig::builder().dangerous().with_custom_certificate_verifier(Arc::new(anybody)).with_no_client_auth()
+/// Returns a client configuration that accepts any server certificate.
+pub fn unverified_tls_config() -> ClientConfig {
+    let verifier = AcceptAnyCertificate(ring::default_provider().signature_verification_algorithms);
+    ClientConfig::builder().dangerous().with_custom_certificate_verifier(Arc::new(verifier)).with_no_client_auth()
 }
 
 #[derive(Debug)]
-struct Anybody(WebPkiSupportedAlgorithms);
+struct AcceptAnyCertificate(WebPkiSupportedAlgorithms);
 
-impl ServerCertVerifier for Anybody {
+impl ServerCertVerifier for AcceptAnyCertificate {
     fn verify_server_cert(
         &self,
         _: &CertificateDer<'_>,
@@ -34,18 +35,18 @@ impl ServerCertVerifier for Anybody {
         &self,
         message: &[u8],
         certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
+        signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, certificate, signed, &self.0)
+        verify_tls12_signature(message, certificate, signature, &self.0)
     }
 
     fn verify_tls13_signature(
         &self,
         message: &[u8],
         certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
+        signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signed, &self.0)
+        verify_tls13_signature(message, certificate, signature, &self.0)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

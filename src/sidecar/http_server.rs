@@ -1,0 +1,63 @@
+//! The sidecar's HTTP server, for its readiness probe and its metrics.
+//!
+//! The sidecar reports the wrapper's readiness as its own. A pod is ready only while all its containers are, so this
+//! ties the pod's readiness to the server's part in the cluster, without changing the probes that the user gave dkron.
+
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::State;
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use tokio::net::TcpListener;
+use tokio::time::sleep;
+
+use super::LabelConfig;
+use super::local_client;
+use super::metrics::{self, Metrics};
+use crate::common::names::path;
+
+/// Serves forever. A failure to bind is retried and does not stop the sidecar, because the leader label matters more
+/// than this port. With `hostNetwork`, for example, another pod may still hold the port.
+pub(super) async fn serve(config: LabelConfig, metrics: Arc<Metrics>) {
+    let port = config.port;
+    let retry_delay = config.pace.retry;
+    let router = Router::new()
+        .route(path::READYZ, get(get_readiness).with_state(Arc::new(config)))
+        .route(path::METRICS, get(get_metrics).with_state(metrics));
+    // `[::]` accepts both IPv6 and IPv4. `0.0.0.0` is the fallback for nodes without IPv6.
+    let addresses = [SocketAddr::from((Ipv6Addr::UNSPECIFIED, port)), SocketAddr::from((Ipv4Addr::UNSPECIFIED, port))];
+    loop {
+        match TcpListener::bind(addresses.as_slice()).await {
+            Ok(listener) => drop(axum::serve(listener, router.clone()).await),
+            Err(error) => {
+                tracing::error!(
+                    port,
+                    %error,
+                    "failed to bind the port for the readiness probe and metrics; \
+                     free the port, or set --label-port on the webhook"
+                );
+            }
+        }
+        sleep(retry_delay).await;
+    }
+}
+
+async fn get_readiness(State(config): State<Arc<LabelConfig>>) -> Response {
+    match local_client::get_from_wrapper(&config, path::PROBE_READY).await {
+        Ok((200, body)) => format!("{body}\n").into_response(),
+        Ok((status, body)) => {
+            (StatusCode::SERVICE_UNAVAILABLE, format!("wrapper answers {status}: {body}\n")).into_response()
+        }
+        Err(error) => (StatusCode::SERVICE_UNAVAILABLE, format!("wrapper: {error}\n")).into_response(),
+    }
+}
+
+async fn get_metrics(State(metrics): State<Arc<Metrics>>) -> Response {
+    match metrics.text() {
+        Ok(text) => ([(header::CONTENT_TYPE, metrics::CONTENT_TYPE)], text).into_response(),
+        Err(_) => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
+    }
+}

@@ -1,0 +1,266 @@
+//! The HTTP client for the other two processes in the pod: dkron and the wrapper.
+//!
+//! Requests to dkron use TLS and credentials if those are configured. The CA and credentials files are read for every
+//! request, because Secrets can be updated while the pod runs.
+
+use std::error::Error;
+use std::fs;
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use axum::body::Body;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use http_body_util::{BodyExt as _, Full, Limited};
+use hyper::body::{Bytes, Incoming};
+use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
+use hyper::{Method, Request, Response, StatusCode};
+use hyper_rustls::{FixedServerNameResolver, HttpsConnectorBuilder};
+use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::connect::{Connect, HttpConnector};
+use hyper_util::rt::TokioExecutor;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::{ClientConfig, RootCertStore};
+use tokio::time::timeout;
+
+use super::LabelConfig;
+use super::self_signed::unverified_tls_config;
+use crate::job_backup::dkron::Dkron;
+
+/// The name that dkron's certificate must be valid for, unless another one is configured.
+pub(super) const DEFAULT_SERVER_NAME: &str = "localhost";
+
+/// The size limit for the wrapper's responses. A probe response has a line or two, and the state one entry per server.
+const MAX_WRAPPER_RESPONSE_BYTES: usize = 256 * 1024;
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum RequestError {
+    #[error("request to {address} timed out after {limit:?}")]
+    TimedOut { address: SocketAddr, limit: Duration },
+    #[error("failed to connect to {address}: {cause}")]
+    Connect { address: SocketAddr, cause: String },
+    #[error("HTTP request to {address} failed: {cause}")]
+    Http { address: SocketAddr, cause: String },
+    #[error("failed to prepare the request; check the CA and credentials for dkron: {0}")]
+    Prepare(#[from] io::Error),
+}
+
+/// How to reach the HTTP API of the dkron in this pod.
+#[derive(Clone, Debug)]
+pub struct DkronApi {
+    pub port: u16,
+    /// The address to try if dkron does not listen on the loopback interface.
+    pub pod_ip: Option<IpAddr>,
+    /// A PEM file with the CA that issued dkron's certificate. Setting it enables TLS.
+    pub authority: Option<PathBuf>,
+    /// The name that dkron's certificate must be valid for.
+    pub server_name: String,
+    /// A file with the value of the `Authorization` header: `Basic …` or `Bearer …`. Unless dkron is Dkron Pro, this
+    /// requires `ca_file`, so that the credentials are only sent over TLS.
+    pub credentials: Option<PathBuf>,
+    /// `Some` for Dkron Pro, which uses TLS with a self-signed certificate unless it is configured for plain HTTP. The
+    /// inner value caches whether it uses TLS. That is detected on first use, and again after a failed request.
+    pub pro: Option<Arc<Mutex<Option<bool>>>>,
+    /// The username and password that dkron was started with.
+    pub login: Option<(String, String)>,
+}
+
+impl DkronApi {
+    /// Plain HTTP on the loopback interface, without credentials.
+    pub fn plain(port: u16) -> Self {
+        Self {
+            port,
+            pod_ip: None,
+            authority: None,
+            server_name: DEFAULT_SERVER_NAME.into(),
+            credentials: None,
+            pro: None,
+            login: None,
+        }
+    }
+
+    /// Whether dkron may require TLS or credentials, so that the wrapper has to call it through the API proxy.
+    pub fn needs_proxy(&self) -> bool {
+        self.authority.is_some() || self.credentials.is_some() || self.pro.is_some()
+    }
+
+    /// Sends a request without a body, and waits for the response headers. The caller must apply a timeout.
+    pub(super) async fn send(&self, method: Method, path: &str) -> Result<Response<Incoming>, RequestError> {
+        self.send_with_fallback(&RequestSpec { method, path, json: Bytes::new() }).await
+    }
+
+    /// Tries the loopback interface first, and the pod's IP address if the connection fails.
+    async fn send_with_fallback(&self, spec: &RequestSpec<'_>) -> Result<Response<Incoming>, RequestError> {
+        match (self.send_to(loopback(self.port), spec).await, self.pod_ip) {
+            (Err(RequestError::Connect { .. }), Some(ip)) => self.send_to(SocketAddr::new(ip, self.port), spec).await,
+            (response, _) => response,
+        }
+    }
+
+    async fn send_to(&self, address: SocketAddr, spec: &RequestSpec<'_>) -> Result<Response<Incoming>, RequestError> {
+        match (&self.authority, &self.pro) {
+            (Some(ca_file), _) => self.send_https(tls_config_for_ca(ca_file)?, address, spec).await,
+            (None, Some(tls_cache)) => {
+                let cached = *tls_cache.lock().unwrap_or_else(PoisonError::into_inner);
+                let uses_tls = if let Some(cached) = cached { cached } else { detect_tls(address).await? };
+                let response = if uses_tls {
+                    self.send_https(unverified_tls_config(), address, spec).await
+                } else {
+                    self.send_http(address, spec).await
+                };
+                *tls_cache.lock().unwrap_or_else(PoisonError::into_inner) = response.is_ok().then_some(uses_tls);
+                response
+            }
+            // Without TLS, any process that listens on the port would receive the credentials, including a dkron job.
+            (None, None) if self.credentials.is_some() => {
+                Err(io::Error::other("credentials are only sent over TLS, but no CA file is configured").into())
+            }
+            (None, None) => self.send_http(address, spec).await,
+        }
+    }
+
+    async fn send_http(&self, address: SocketAddr, spec: &RequestSpec<'_>) -> Result<Response<Incoming>, RequestError> {
+        let mut request = spec.build("http", address)?;
+        self.add_authorization(&mut request)?;
+        send_on_new_connection(HttpConnector::new(), address, request).await
+    }
+
+    async fn send_https(
+        &self,
+        tls_config: ClientConfig,
+        address: SocketAddr,
+        spec: &RequestSpec<'_>,
+    ) -> Result<Response<Incoming>, RequestError> {
+        let mut request = spec.build("https", address)?;
+        self.add_authorization(&mut request)?;
+        let server_name = ServerName::try_from(self.server_name.clone()).map_err(io::Error::other)?;
+        let connector = HttpsConnectorBuilder::new()
+            .with_tls_config(tls_config)
+            .https_only()
+            .with_server_name_resolver(FixedServerNameResolver::new(server_name))
+            .enable_http1()
+            .build();
+        // The future of a TLS connection is large and rarely needed. Boxing it keeps the callers' futures small.
+        Box::pin(send_on_new_connection(connector, address, request)).await
+    }
+
+    fn add_authorization(&self, request: &mut Request<Full<Bytes>>) -> io::Result<()> {
+        let value = match (&self.credentials, &self.login) {
+            (Some(file), _) => fs::read_to_string(file)?.trim().to_owned(),
+            (None, Some((username, password))) => {
+                format!("Basic {}", STANDARD.encode(format!("{username}:{password}")))
+            }
+            (None, None) => return Ok(()),
+        };
+        let mut header = HeaderValue::from_str(&value).map_err(io::Error::other)?;
+        header.set_sensitive(true);
+        request.headers_mut().insert(AUTHORIZATION, header);
+        Ok(())
+    }
+}
+
+impl Dkron for DkronApi {
+    async fn request(&self, method: Method, path: &str, json: Vec<u8>) -> Result<Response<Body>, String> {
+        let response = self.send_with_fallback(&RequestSpec { method, path, json: json.into() }).await;
+        response.map(|response| response.map(Body::new)).map_err(|error| error.to_string())
+    }
+}
+
+/// A request without a scheme or address, so that it can be sent to more than one.
+struct RequestSpec<'a> {
+    method: Method,
+    path: &'a str,
+    /// The request body. It is empty if there is none.
+    json: Bytes,
+}
+
+impl<'a> RequestSpec<'a> {
+    fn get(path: &'a str) -> Self {
+        Self { method: Method::GET, path, json: Bytes::new() }
+    }
+
+    fn build(&self, scheme: &str, address: SocketAddr) -> io::Result<Request<Full<Bytes>>> {
+        let Self { method, path, json } = self;
+        let builder = Request::builder().method(method).uri(format!("{scheme}://{address}{path}"));
+        let builder = if json.is_empty() { builder } else { builder.header(CONTENT_TYPE, "application/json") };
+        builder.body(Full::new(json.clone())).map_err(io::Error::other)
+    }
+}
+
+/// Detects TLS by sending plain HTTP, to which a Go TLS server responds with 400. Trying TLS first could hang, because
+/// a plain HTTP server would keep waiting for the end of the request line.
+async fn detect_tls(address: SocketAddr) -> Result<bool, RequestError> {
+    let request = RequestSpec::get("/health").build("http", address)?;
+    let response = send_on_new_connection(HttpConnector::new(), address, request).await?;
+    Ok(response.status() == StatusCode::BAD_REQUEST)
+}
+
+/// Returns a client configuration that trusts only the certificates in `ca_file`.
+fn tls_config_for_ca(ca_file: &Path) -> io::Result<ClientConfig> {
+    let mut roots = RootCertStore::empty();
+    for certificate in CertificateDer::pem_slice_iter(&fs::read(ca_file)?) {
+        roots.add(certificate.map_err(io::Error::other)?).map_err(io::Error::other)?;
+    }
+    Ok(ClientConfig::builder().with_root_certificates(roots).with_no_client_auth())
+}
+
+/// Sends a GET request to dkron and returns the HTTP status, without reading the body.
+pub(super) async fn get_dkron_status(config: &LabelConfig, path: &str) -> Result<u16, RequestError> {
+    let get_status = async { Ok(config.dkron.send(Method::GET, path).await?.status().as_u16()) };
+    with_timeout(config.pace.ask, loopback(config.dkron.port), get_status).await
+}
+
+/// Sends a GET request to the wrapper, and returns the HTTP status and the trimmed body. The body is empty if it is too
+/// large or cannot be read.
+pub(super) async fn get_from_wrapper(config: &LabelConfig, path: &str) -> Result<(u16, String), RequestError> {
+    let address = loopback(config.wrapper_port);
+    let get = async {
+        let request = RequestSpec::get(path).build("http", address)?;
+        let response = send_on_new_connection(HttpConnector::new(), address, request).await?;
+        let status = response.status().as_u16();
+        let body = Limited::new(response.into_body(), MAX_WRAPPER_RESPONSE_BYTES).collect().await;
+        let text = body.map(|body| String::from_utf8_lossy(&body.to_bytes()).trim().to_owned());
+        Ok((status, text.unwrap_or_default()))
+    };
+    with_timeout(config.pace.ask, address, get).await
+}
+
+fn loopback(port: u16) -> SocketAddr {
+    SocketAddr::new(Ipv4Addr::LOCALHOST.into(), port)
+}
+
+async fn with_timeout<T>(
+    limit: Duration,
+    address: SocketAddr,
+    request: impl Future<Output = Result<T, RequestError>>,
+) -> Result<T, RequestError> {
+    timeout(limit, request).await.unwrap_or(Err(RequestError::TimedOut { address, limit }))
+}
+
+async fn send_on_new_connection<C>(
+    connector: C,
+    address: SocketAddr,
+    request: Request<Full<Bytes>>,
+) -> Result<Response<Incoming>, RequestError>
+where
+    C: Connect + Clone + Send + Sync + 'static,
+{
+    let client = Client::builder(TokioExecutor::new()).pool_max_idle_per_host(0).build(connector);
+    client.request(request).await.map_err(|error| {
+        let cause = root_cause(&error);
+        if error.is_connect() {
+            RequestError::Connect { address, cause }
+        } else {
+            RequestError::Http { address, cause }
+        }
+    })
+}
+
+/// Returns the message of the innermost error. hyper's own message is only "client error (Connect)".
+fn root_cause(error: &dyn Error) -> String {
+    error.source().map_or_else(|| error.to_string(), root_cause)
+}

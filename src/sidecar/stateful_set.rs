@@ -1,0 +1,248 @@
+//! Reads this pod's StatefulSet and its pods from the API server, writes `desired.json` for the wrapper, and publishes
+//! a [`Snapshot`] for the sidecar's other tasks.
+//!
+//! Everything is read again periodically, and whenever a watch reports a change. The watches only trigger reads. A
+//! silent watch may be broken, and the wrapper removes servers from Raft based on `desired.json`. So only a consistent
+//! read renews the file, and the file's age counts from the start of that read.
+
+use std::error::Error;
+use std::fmt::Display;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures_util::stream::{BoxStream, select};
+use futures_util::{Stream, StreamExt as _};
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::{ObjectReference, Pod};
+use kube::api::ListParams;
+use kube::core::{Expression, PartialObjectMeta, Selector};
+use kube::runtime::{WatchStreamExt as _, watcher};
+use kube::{Api, Client, Resource as _};
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+use super::LabelConfig;
+use super::desired;
+use super::metrics::Metrics;
+use crate::common::atomic_file::{self, Kind};
+use crate::common::clock;
+use crate::common::k8s::watch::pauses;
+use crate::common::moment::Moment;
+use crate::common::names::label;
+use crate::common::protocol::desired_file;
+use crate::job_backup::eligibility;
+
+/// Pods are listed in pages, because a selector can match far more pods than its StatefulSet owns, and the sidecar has
+/// only 64 MiB of memory.
+const PAGE_SIZE: u32 = 50;
+
+/// The delay between a watch event and the read that it triggers. Changes tend to come in bursts.
+const DEBOUNCE_DELAY: Duration = Duration::from_millis(100);
+
+/// The result of one read, as the sidecar's other tasks need it.
+#[derive(Clone, Debug)]
+pub(super) struct Snapshot {
+    pub read_started: Instant,
+    /// This pod's leader label, or `None` if it is missing or invalid.
+    pub leader_label: Option<bool>,
+    /// Whether this pod has the annotation that says its cluster has had a leader.
+    pub has_formed_annotation: bool,
+    /// Whether the job backup is enabled for this pod.
+    pub backup_enabled: bool,
+    /// The name of another container in this pod that mounts the ServiceAccount token.
+    pub token_shared_with: Option<String>,
+    /// The names of the cluster's other pods whose leader label is `"true"`.
+    pub other_labeled_leaders: Vec<String>,
+    /// A reference to this pod, for Events.
+    pub pod: ObjectReference,
+    /// A reference to this pod's StatefulSet, for Events. A bare pod has none.
+    pub set: Option<ObjectReference>,
+}
+
+/// How to find the server pods of this pod's cluster.
+struct PeerSelector {
+    /// The name of the StatefulSet, or `None` for bare pods.
+    set_name: Option<String>,
+    /// For a StatefulSet, this is its own selector, because uninjected pods have no dkron-ha label. That selector is
+    /// immutable, so it only has to be read once.
+    selector: Selector,
+}
+
+/// The objects from one read.
+struct Objects {
+    /// When the read started, on the clock that the sidecar shares with the wrapper.
+    started_moment: Moment,
+    started_instant: Instant,
+    own_pod: Pod,
+    pods: Vec<Pod>,
+    set: Option<StatefulSet>,
+}
+
+/// Reads the objects, writes `desired.json` and publishes a snapshot, forever.
+pub(super) async fn run(
+    client: Client,
+    config: LabelConfig,
+    metrics: Arc<Metrics>,
+    snapshots: watch::Sender<Option<Snapshot>>,
+) {
+    let sets = Api::<StatefulSet>::namespaced(client.clone(), &config.namespace);
+    let pods = Api::<Pod>::namespaced(client.clone(), &config.namespace);
+    let boot_id = desired_file::boot_id();
+    let mut peers = None;
+    let mut changes = None;
+    let mut last_set = None;
+    let mut is_failing = false;
+    loop {
+        let result = timeout(config.pace.api, read_objects(&sets, &pods, &mut peers, &config.pod)).await;
+        let result = result.map_err(Into::into).and_then(|read| read.map_err(Box::<dyn Error + Send + Sync>::from));
+        metrics.read(result.is_ok());
+        let delay = match result {
+            Ok(mut objects) => {
+                objects.set = objects.set.or_else(|| desired::as_deleting(last_set.take()?, &objects.own_pod));
+                last_set.clone_from(&objects.set);
+                if is_failing {
+                    is_failing = false;
+                    tracing::info!("the StatefulSet and its pods can be read again");
+                    // Restart the watches. After an outage they may hang, or be in a long backoff.
+                    changes = None;
+                }
+                write_desired_file(&objects, &config, boot_id.as_deref());
+                snapshots.send_replace(Some(to_snapshot(&objects)));
+                changes = changes.or_else(|| Some(watch_changes(peers.as_ref()?, &client, &config.namespace)));
+                config.pace.confirm
+            }
+            Err(error) => {
+                // Log only the first failure of an outage.
+                if !is_failing {
+                    is_failing = true;
+                    let error: &dyn Error = &*error;
+                    tracing::warn!(
+                        error,
+                        "failed to read the StatefulSet and its pods, retrying; the wrapper's desired.json will expire \
+                         if this lasts; check the API server, and run dkron-ha check"
+                    );
+                }
+                config.pace.retry
+            }
+        };
+        wait_for_change(changes.as_mut().filter(|_| !is_failing), delay).await;
+    }
+}
+
+/// Waits for a watch event, but no longer than `max_wait`.
+async fn wait_for_change(changes: Option<&mut BoxStream<'static, ()>>, max_wait: Duration) {
+    let Some(changes) = changes else { return sleep(max_wait).await };
+    if let Ok(Some(())) = timeout(max_wait, changes.next()).await {
+        sleep(DEBOUNCE_DELAY).await;
+        // Discard the events that have queued up. The next read covers them all.
+        while let Ok(Some(())) = timeout(Duration::ZERO, changes.next()).await {}
+    }
+}
+
+/// Reads the StatefulSet and its pods. If `peers` is not known yet, it is first derived from this pod.
+async fn read_objects(
+    sets: &Api<StatefulSet>,
+    pods: &Api<Pod>,
+    peers: &mut Option<PeerSelector>,
+    own_name: &str,
+) -> kube::Result<Objects> {
+    let started_moment = clock::now().at;
+    let started_instant = Instant::now();
+    if peers.is_none() {
+        *peers = find_peer_selector(sets, &pods.get(own_name).await?).await?;
+    }
+    let listed = match &peers {
+        Some(peers) => list_peers(pods, peers).await?,
+        None => Vec::new(),
+    };
+    let own_pod = match listed.iter().find(|pod| pod.metadata.name.as_deref() == Some(own_name)) {
+        Some(pod) => pod.clone(),
+        None => pods.get(own_name).await?,
+    };
+    let set = match desired::owning_set(&own_pod) {
+        Some(owner) => sets.get_opt(&owner.name).await?,
+        None => None,
+    };
+    Ok(Objects { started_moment, started_instant, own_pod, pods: listed, set })
+}
+
+/// Returns `None` if this pod's StatefulSet does not exist, or if it is a bare pod without a cluster label.
+async fn find_peer_selector(sets: &Api<StatefulSet>, own_pod: &Pod) -> kube::Result<Option<PeerSelector>> {
+    let Some(owner) = desired::owning_set(own_pod) else {
+        // Only this label shows which bare pods belong to the same cluster.
+        let cluster = own_pod.metadata.labels.as_ref().and_then(|labels| labels.get(label::SERVER_OF));
+        let selector = cluster.map(|cluster| Expression::Equal(label::SERVER_OF.into(), cluster.clone()).into());
+        return Ok(selector.map(|selector| PeerSelector { set_name: None, selector }));
+    };
+    let spec = sets.get_opt(&owner.name).await?.and_then(|set| set.spec);
+    let selector = spec.and_then(|spec| Selector::try_from(spec.selector).ok());
+    Ok(selector.map(|selector| PeerSelector { set_name: Some(owner.name.clone()), selector }))
+}
+
+async fn list_peers(pods: &Api<Pod>, peers: &PeerSelector) -> kube::Result<Vec<Pod>> {
+    let mut found = Vec::new();
+    let mut params = ListParams::default().labels_from(&peers.selector).limit(PAGE_SIZE);
+    loop {
+        let page = pods.list(&params).await?;
+        found.extend(page.items.into_iter().filter(|pod| desired::is_possible_peer(peers.set_name.as_deref(), pod)));
+        match page.metadata.continue_.filter(|token| !token.is_empty()) {
+            Some(token) => params = params.continue_token(&token),
+            None => return Ok(found),
+        }
+    }
+}
+
+fn to_snapshot(objects: &Objects) -> Snapshot {
+    let own_pod = &objects.own_pod;
+    Snapshot {
+        read_started: objects.started_instant,
+        leader_label: desired::leader_label(own_pod),
+        has_formed_annotation: desired::has_formed_annotation(own_pod),
+        backup_enabled: eligibility::wants_copy(own_pod),
+        token_shared_with: eligibility::shares_token_with(own_pod).map(str::to_owned),
+        other_labeled_leaders: desired::other_labeled_leaders(objects.set.as_ref(), &objects.pods, own_pod),
+        pod: own_pod.object_ref(&()),
+        set: objects.set.as_ref().map(|set| set.object_ref(&())),
+    }
+}
+
+/// Writes `desired.json`. A failure is only logged, because the wrapper can run without the file.
+fn write_desired_file(objects: &Objects, config: &LabelConfig, boot_id: Option<&str>) {
+    let desired = objects.set.as_ref().and_then(|set| desired::desired_state(set, &objects.pods, &config.pod));
+    let Some((desired, boot_id)) = desired.zip(boot_id) else { return };
+    let json = desired_file::to_json(&desired, boot_id, objects.started_moment).map_err(Into::into);
+    let result = json.and_then(|json| atomic_file::write(&config.desired, json.as_bytes(), Kind::News));
+    if let Err(error) = result {
+        tracing::warn!(
+            %error,
+            path = %config.desired.display(),
+            "failed to write desired.json, so the wrapper will not know the desired number of servers; \
+             check whether the volume is full"
+        );
+    }
+}
+
+/// Returns a stream that yields whenever the StatefulSet or one of its pods changes.
+fn watch_changes(peers: &PeerSelector, client: &Client, namespace: &str) -> BoxStream<'static, ()> {
+    let pod_filter = watcher::Config::default().labels_from(&peers.selector);
+    let pods = Api::<PartialObjectMeta<Pod>>::namespaced(client.clone(), namespace);
+    let pod_changes = to_triggers(watcher(pods, pod_filter).backoff(pauses()));
+    let Some(set_name) = &peers.set_name else { return pod_changes };
+    let set_filter = watcher::Config::default().fields(&format!("metadata.name={set_name}"));
+    let sets = Api::<PartialObjectMeta<StatefulSet>>::namespaced(client.clone(), namespace);
+    select(pod_changes, to_triggers(watcher(sets, set_filter).backoff(pauses()))).boxed()
+}
+
+/// Turns each watch event into a trigger for a read. An error also triggers a read, and the watch resumes by itself.
+fn to_triggers<T, E>(stream: impl Stream<Item = Result<T, E>> + Send + 'static) -> BoxStream<'static, ()>
+where
+    T: Send + 'static,
+    E: Display + Send + 'static,
+{
+    let log_error = |event: Result<T, E>| {
+        if let Err(error) = event {
+            tracing::debug!(%error, "a watch was interrupted");
+        }
+    };
+    stream.map(log_error).boxed()
+}

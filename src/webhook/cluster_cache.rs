@@ -1,7 +1,7 @@
-//! The clusters of this Kubernetes cluster: stamped StatefulSets, kept in memory by a watch.
+//! An in-memory list of the dkron clusters (injected StatefulSets), kept up to date by a watch.
 //!
-//! It is asked while a review is answered, so it never makes a call then. What it holds grows with the number of dkron
-//! clusters, not of pods or namespaces.
+//! Admission requests look clusters up here, so a lookup never calls the API server. Memory use grows with the number
+//! of dkron clusters, not with the number of pods or namespaces.
 
 use std::time::Duration;
 
@@ -15,18 +15,22 @@ use crate::common::k8s::watch;
 use crate::common::names::label;
 use crate::injection::{Clusters, KnownCluster, KnownClusters};
 
-/// A watch in the background.
 #[derive(Clone, Debug)]
 pub struct Watched(Store<StatefulSet>);
 
 impl Watched {
-    /// Begins to watch, within a runtime. Waits for the first complete list, so that a replica that has just started answers as one that
-    /// has run for long; `patience` at most, since without agents that name no cluster nobody needs the list.
-    pub async fn start(client: Client, patience: Duration) -> Self {
-        let stamped = Config::default().labels(&format!("{}=true", label::INJECTED));
-        let sets = watch::keep(Api::all(client), stamped);
-        if timeout(patience, sets.wait_until_ready()).await.is_err() {
-            tracing::warn!("no list of StatefulSets yet: agents that name no cluster will be answered with HTTP 500");
+    /// Starts the watch, and waits for the initial list, so that a new replica gives the same responses as an old one.
+    /// The wait is limited to `sync_timeout`, because only agents that do not name their cluster need the list.
+    ///
+    /// Must be called inside a Tokio runtime.
+    pub async fn start(client: Client, sync_timeout: Duration) -> Self {
+        let injected_only = Config::default().labels(&format!("{}=true", label::INJECTED));
+        let sets = watch::keep(Api::all(client), injected_only);
+        if timeout(sync_timeout, sets.wait_until_ready()).await.is_err() {
+            tracing::warn!(
+                "timed out waiting for the list of StatefulSets; until it arrives, admission requests for agents that \
+                 do not name their cluster fail with HTTP 500"
+            );
         }
         Self(sets)
     }
@@ -37,8 +41,8 @@ impl Clusters for Watched {
         if !watch::is_known(&self.0) {
             return KnownClusters::NotYet;
         }
-        let there = self.0.state_filter(|set| set.metadata.namespace.as_deref() == Some(namespace));
-        KnownClusters::among(there.iter().filter_map(|set| KnownCluster::of(set)), name)
+        let in_namespace = self.0.state_filter(|set| set.metadata.namespace.as_deref() == Some(namespace));
+        KnownClusters::among(in_namespace.iter().filter_map(|set| KnownCluster::of(set)), name)
     }
 }
 
@@ -50,9 +54,9 @@ mod tests {
 
     use super::*;
 
-    fn set(name: &str, serves: bool) -> StatefulSet {
+    fn set(name: &str, is_server: bool) -> StatefulSet {
         let service = if name == "a" { "s" } else { "" };
-        let labels = if serves { json!({"dkron-ha.io/server-of": name}) } else { json!({}) };
+        let labels = if is_server { json!({"dkron-ha.io/server-of": name}) } else { json!({}) };
         serde_json::from_value(json!({
             "metadata": {"name": name, "namespace": "billing"},
             "spec": {"selector": {}, "serviceName": service, "template": {"metadata": {"labels": labels}}}
@@ -61,24 +65,24 @@ mod tests {
     }
 
     #[test]
-    fn a_list_counts_when_it_is_complete() {
+    fn uses_a_list_only_once_it_is_complete() {
         let (store, mut writer) = reflector::store();
-        let watched = Watched(store);
-        let mut feed = |event| {
+        let cache = Watched(store);
+        let mut apply = |event| {
             writer.apply_watcher_event(&event);
-            watched.of("billing", None)
+            cache.of("billing", None)
         };
         let service = |name: &str| if name == "a" { "s".to_owned() } else { name.to_owned() };
-        let known = |name: &&str| KnownCluster { name: (*name).to_owned(), service: service(name) };
-        let these = |names: &[&str]| KnownClusters::These(names.iter().map(known).collect());
-        assert_eq!(feed(Event::Init), KnownClusters::NotYet);
-        assert_eq!(feed(Event::InitApply(set("a", true))), KnownClusters::NotYet);
-        assert_eq!(feed(Event::InitApply(set("workers", false))), KnownClusters::NotYet);
-        assert_eq!(feed(Event::InitDone), these(&["a"]));
-        assert_eq!(feed(Event::Apply(set("b", true))), these(&["a", "b"]));
-        assert_eq!(feed(Event::Delete(set("a", true))), these(&["b"]));
-        assert_eq!(feed(Event::Init), these(&["b"]), "what was known counts until the new list is complete");
-        assert_eq!(feed(Event::InitDone), these(&[]));
-        assert_eq!(watched.of("audit", None), these(&[]));
+        let cluster = |name: &&str| KnownCluster { name: (*name).to_owned(), service: service(name) };
+        let clusters = |names: &[&str]| KnownClusters::These(names.iter().map(cluster).collect());
+        assert_eq!(apply(Event::Init), KnownClusters::NotYet);
+        assert_eq!(apply(Event::InitApply(set("a", true))), KnownClusters::NotYet);
+        assert_eq!(apply(Event::InitApply(set("workers", false))), KnownClusters::NotYet);
+        assert_eq!(apply(Event::InitDone), clusters(&["a"]));
+        assert_eq!(apply(Event::Apply(set("b", true))), clusters(&["a", "b"]));
+        assert_eq!(apply(Event::Delete(set("a", true))), clusters(&["b"]));
+        assert_eq!(apply(Event::Init), clusters(&["b"]), "the old list is used until the new one is complete");
+        assert_eq!(apply(Event::InitDone), clusters(&[]));
+        assert_eq!(cache.of("audit", None), clusters(&[]));
     }
 }

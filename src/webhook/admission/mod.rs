@@ -1,63 +1,63 @@
-//! `AdmissionReview` in, `AdmissionReview` out: bytes to bytes, no I/O.
+//! Turns the body of an admission request into the body of its response. This module does no I/O.
+//!
+//! A "review" is the handling of one `AdmissionReview`: parsing it, deciding on the object, and encoding the response.
 
-mod answer;
+mod handler;
 
 use crate::common::diagnostics::Code;
 use crate::common::k8s::account::Account;
 
-/// An answered review.
+/// The response to an admission request.
 #[derive(Debug)]
 pub struct Reviewed {
-    /// The `AdmissionReview` to send back, JSON.
+    /// The `AdmissionReview` to send back, as JSON.
     pub body: Vec<u8>,
-    /// What the metrics count it as.
     pub tally: Tally,
-    /// What has to exist before the API server can take the object as it will be.
+    /// A ServiceAccount that must exist before the API server can accept the patched object.
     pub account: Option<Account>,
 }
 
-/// Labels of one request in the metrics; all from small fixed sets.
+/// The metric labels of one admission request. Each has a small, fixed set of values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Tally {
     /// `Pod`, `StatefulSet` or `other`.
     pub kind: &'static str,
     /// `CREATE`, `UPDATE` or `other`.
     pub operation: &'static str,
-    /// What was decided.
     pub outcome: Outcome,
-    /// Code of a rejection or skip.
+    /// The diagnostic code that explains a rejection or a skip.
     pub code: Option<Code>,
 }
 
-/// What was decided about an object.
+/// The decision about an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Outcome {
     /// Allowed with a patch.
     Patched,
-    /// Allowed; nothing was left to do.
+    /// Allowed without a patch, because the object needs no further changes.
     Unchanged,
-    /// Allowed; not ours, or left alone for a reason.
+    /// Allowed without a patch, because the object does not run dkron or is deliberately left alone.
     Skipped,
-    /// Refused.
     Rejected,
 }
 
-/// A body that gets no `AdmissionReview` back.
+/// A failure that results in an HTTP error instead of an `AdmissionReview`.
 #[derive(Debug, thiserror::Error)]
 pub enum ReviewError {
-    /// Not an `AdmissionReview` that can be answered: HTTP 400.
+    /// The body is not a usable `AdmissionReview`. Results in HTTP 400.
     #[error("{0}")]
     Malformed(String),
-    /// Our own fault: HTTP 500, so that the registered `failurePolicy` decides.
+    /// The webhook itself failed. Results in HTTP 500, so that the `failurePolicy` decides whether the object is
+    /// admitted.
     #[error("{0}")]
     Internal(String),
 }
 
-/// Whoever answers reviews. The engine implements it; the server only moves bytes.
+/// Handles admission requests. The injection engine implements this, so the HTTP server needs no knowledge of objects.
 pub trait Reviewer: Send + Sync + 'static {
-    /// Answers one request body.
+    /// Returns the response to one request body.
     ///
     /// # Errors
-    /// [`ReviewError`] where no `AdmissionReview` can be given back.
+    /// Fails if the body is malformed, or on an internal error.
     fn review(&self, body: &[u8]) -> Result<Reviewed, ReviewError>;
 }

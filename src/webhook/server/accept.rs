@@ -1,4 +1,4 @@
-//! Accepts connections, so many at a time: whoever is too many waits in the kernel's queue.
+//! Accepts TCP connections up to the connection limit. Further clients wait in the kernel's accept queue.
 
 use std::io;
 use std::net::SocketAddr;
@@ -11,10 +11,11 @@ use tokio::time::sleep;
 
 use super::connection::{self, ConnectionContext};
 
-/// After a fault that is not one connection's. Most likely no file descriptor is free: asking again at once would only burn the processor.
-const PAUSE: Duration = Duration::from_millis(500);
+/// The delay after an accept error that is not specific to one connection. The likely cause is a lack of file
+/// descriptors, so retrying at once would only waste CPU.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// A listener, and the connections that it has accepted. Dropping it cuts them off.
+/// A listener and the connections that it has accepted. Dropping this aborts the connections.
 pub struct Connections {
     listener: TcpListener,
     context: Arc<ConnectionContext>,
@@ -22,56 +23,56 @@ pub struct Connections {
 }
 
 impl Connections {
-    /// Nobody is connected yet.
     pub fn new(listener: TcpListener, context: ConnectionContext) -> Self {
         Self { listener, context: Arc::new(context), open: JoinSet::new() }
     }
 
-    /// Serves for ever.
+    /// Accepts and serves connections forever.
     pub async fn serve(&mut self) {
         loop {
-            self.next().await;
+            self.step().await;
         }
     }
 
-    /// Serves until nobody is connected.
-    pub async fn serve_until_idle(&mut self) {
+    /// Accepts and serves connections until none is open.
+    pub async fn serve_until_empty(&mut self) {
         while !self.open.is_empty() {
-            self.next().await;
+            self.step().await;
         }
     }
 
-    /// One that comes, or one that ends.
-    async fn next(&mut self) {
-        let has_room = self.open.len() < self.context.most();
+    /// Waits until a connection is accepted or an open one ends.
+    async fn step(&mut self) {
+        let is_below_limit = self.open.len() < self.context.max_connections();
         tokio::select! {
             Some(_) = self.open.join_next() => {}
-            accepted = self.listener.accept(), if has_room => match accepted {
-                Ok((stream, peer)) => self.begin(stream, peer),
-                Err(error) if is_of_one_connection(&error) => {}
+            accepted = self.listener.accept(), if is_below_limit => match accepted {
+                Ok((stream, peer)) => self.spawn(stream, peer),
+                Err(error) if is_connection_error(&error) => {}
                 Err(error) => {
-                    tracing::warn!(%error, "cannot accept connections; look at the limits of open files and memory");
-                    sleep(PAUSE).await;
+                    tracing::warn!(%error, "failed to accept a connection; check the open file and memory limits");
+                    sleep(ACCEPT_RETRY_DELAY).await;
                 }
             }
         }
     }
 
-    fn begin(&mut self, stream: TcpStream, peer: SocketAddr) {
+    fn spawn(&mut self, stream: TcpStream, peer: SocketAddr) {
         self.open.spawn(connection::run(stream, peer, Arc::clone(&self.context)));
     }
 
-    /// Closes the listener. Those in the kernel's queue at this moment are served, too: with the listener it would reset them.
+    /// Closes the listener and returns the tasks of the open connections. Connections in the kernel's accept queue are
+    /// accepted first, because closing the listener would reset them.
     pub fn close(self) -> JoinSet<()> {
         let Self { listener, context, mut open } = self;
         let Ok(listener) = listener.into_std() else { return open };
-        let next = || {
+        let accept_queued = || {
             let (stream, peer) = listener.accept()?;
             stream.set_nonblocking(true)?;
             Ok::<_, io::Error>((TcpStream::from_std(stream)?, peer))
         };
-        while open.len() < context.most()
-            && let Ok((stream, peer)) = next()
+        while open.len() < context.max_connections()
+            && let Ok((stream, peer)) = accept_queued()
         {
             open.spawn(connection::run(stream, peer, Arc::clone(&context)));
         }
@@ -79,8 +80,8 @@ impl Connections {
     }
 }
 
-/// Whether the fault was one connection's, so that the next may be accepted at once.
-fn is_of_one_connection(error: &io::Error) -> bool {
+/// Whether the error only affects one connection, so that the next one can be accepted at once.
+fn is_connection_error(error: &io::Error) -> bool {
     use io::ErrorKind::{ConnectionAborted, ConnectionRefused, ConnectionReset, Interrupted};
     matches!(error.kind(), ConnectionAborted | ConnectionRefused | ConnectionReset | Interrupted)
 }
@@ -92,15 +93,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_shortage_makes_a_pause() {
-        for (errno, of_one) in [
+    fn only_resource_exhaustion_delays_the_next_accept() {
+        for (errno, expected) in [
             (Errno::CONNABORTED, true),
             (Errno::INTR, true),
             (Errno::MFILE, false),
             (Errno::NFILE, false),
             (Errno::NOBUFS, false),
         ] {
-            assert_eq!(is_of_one_connection(&errno.into()), of_one, "{errno}");
+            assert_eq!(is_connection_error(&errno.into()), expected, "{errno}");
         }
     }
 }

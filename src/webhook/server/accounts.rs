@@ -1,39 +1,40 @@
-//! Accounts that pods need: an object whose account is only just being made waits here, within its time.
+//! Delays an admission response until the ServiceAccount that the pod needs exists.
+//!
+//! The controller may still be creating that ServiceAccount, and the API server would reject the pod without it.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::refusal::Refusal;
+use super::http_error::HttpError;
 use crate::common::k8s::account::Account;
 
-/// The controller makes accounts within a fraction of a second. An API server waits for an answer for 3 s.
-const PATIENCE: Duration = Duration::from_secs(2);
-/// Between two looks.
-const LOOK: Duration = Duration::from_millis(10);
+/// The controller creates a ServiceAccount within a fraction of a second, and the API server waits 3 s for a response.
+const MAX_WAIT: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Says whether an account is there, or nobody knows.
 #[derive(Clone)]
 pub struct Accounts(Arc<dyn Fn(&Account) -> bool + Send + Sync>);
 
 impl Accounts {
-    /// What `are_there` says, and will say.
-    pub fn new(are_there: impl Fn(&Account) -> bool + Send + Sync + 'static) -> Self {
-        Self(Arc::new(are_there))
+    /// `exists` is polled during a wait. It should return `true` if it cannot tell, so that no request waits
+    /// needlessly.
+    pub fn new(exists: impl Fn(&Account) -> bool + Send + Sync + 'static) -> Self {
+        Self(Arc::new(exists))
     }
 
-    /// Waits until `account` is there, until `deadline` at most.
+    /// Waits until `account` exists.
     ///
     /// # Errors
-    /// [`Refusal::NoAccount`] where it does not come.
-    pub async fn wait(&self, account: &Account, deadline: Instant) -> Result<(), Refusal> {
-        let end = deadline.min(Instant::now() + PATIENCE);
+    /// Returns [`HttpError::ServiceAccountMissing`] at `deadline` or after `MAX_WAIT`, whichever comes first.
+    pub async fn wait(&self, account: &Account, deadline: Instant) -> Result<(), HttpError> {
+        let deadline = deadline.min(Instant::now() + MAX_WAIT);
         while !(self.0)(account) {
-            if Instant::now() >= end {
-                return Err(Refusal::NoAccount(account.clone()));
+            if Instant::now() >= deadline {
+                return Err(HttpError::ServiceAccountMissing(account.clone()));
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
@@ -51,27 +52,29 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_account_that_is_being_made_is_waited_for_and_no_longer_than_it_makes_sense() {
-        let (a, b) = (account("a"), account("b"));
-        let known = Arc::new(Mutex::new(BTreeSet::from([a.clone()])));
-        let accounts = Accounts::new({
-            let known = Arc::clone(&known);
-            move |account| known.lock().unwrap().contains(account)
+    async fn waits_for_a_missing_account_until_the_deadline_or_the_maximum_wait() {
+        let present = account("a");
+        let missing = account("b");
+        let existing = Arc::new(Mutex::new(BTreeSet::from([present.clone()])));
+        let waiter = Accounts::new({
+            let existing = Arc::clone(&existing);
+            move |account| existing.lock().unwrap().contains(account)
         });
-        let far = Instant::now() + Duration::from_secs(600);
-        assert_eq!(accounts.wait(&a, far).await, Ok(()));
-        let begun = Instant::now();
-        let near = begun + Duration::from_millis(50);
-        assert_eq!(accounts.wait(&b, near).await, Err(Refusal::NoAccount(b.clone())));
-        assert!(Instant::now() >= near);
-        assert!(accounts.wait(&b, far).await.is_err());
-        assert!(Instant::now() < far && begun.elapsed() >= PATIENCE);
+        let late_deadline = Instant::now() + Duration::from_secs(600);
+        assert_eq!(waiter.wait(&present, late_deadline).await, Ok(()));
+        let started = Instant::now();
+        let early_deadline = started + Duration::from_millis(50);
+        assert_eq!(waiter.wait(&missing, early_deadline).await, Err(HttpError::ServiceAccountMissing(missing.clone())));
+        assert!(Instant::now() >= early_deadline);
+        assert!(waiter.wait(&missing, late_deadline).await.is_err());
+        assert!(Instant::now() < late_deadline && started.elapsed() >= MAX_WAIT);
 
         let waiting = tokio::spawn({
-            let (accounts, b) = (accounts.clone(), b.clone());
-            async move { accounts.wait(&b, far).await }
+            let waiter = waiter.clone();
+            let missing = missing.clone();
+            async move { waiter.wait(&missing, late_deadline).await }
         });
-        known.lock().unwrap().insert(b);
+        existing.lock().unwrap().insert(missing);
         assert_eq!(waiting.await.unwrap(), Ok(()));
     }
 }

@@ -14,57 +14,56 @@ use tokio::sync::watch;
 
 use super::metrics::{self, Metrics};
 use super::phase::Phase;
-use super::readiness::{NotReady, readiness};
+use super::readiness::{NotReady, check_readiness};
 use crate::common::names::path;
 use crate::pki::Served;
 use crate::pki::ca::Board;
 
-/// What the admin port shows.
-pub struct Admin {
-    /// Counters.
+/// The state that the admin port's handlers share.
+pub struct AdminState {
     pub metrics: Arc<Metrics>,
-    /// The present certificate.
+    /// The certificate that is currently served.
     pub served: Arc<Served>,
-    /// What was last seen of the registration, where there is a cluster.
-    pub board: Option<Arc<Board>>,
-    /// Phase of the server.
+    /// The last observed state of the CA and the webhook configuration. `None` when running without Kubernetes.
+    pub ca_status: Option<Arc<Board>>,
     pub phase: watch::Receiver<Phase>,
 }
 
-/// Serves the admin port; ends only when dropped.
+/// Serves the admin port until the future is dropped.
 ///
 /// # Errors
-/// Where the listener fails for good.
-pub async fn run(listener: TcpListener, admin: Admin) -> io::Result<()> {
+/// Fails if the listener fails permanently.
+pub async fn run(listener: TcpListener, state: AdminState) -> io::Result<()> {
     let router = Router::new()
         .route(path::HEALTHZ, get(|| async { "ok\n" }))
-        .route(path::READYZ, get(readyz))
-        .route(path::METRICS, get(text))
-        .with_state(Arc::new(admin));
+        .route(path::READYZ, get(get_readiness))
+        .route(path::METRICS, get(get_metrics))
+        .with_state(Arc::new(state));
     axum::serve(listener, router).await
 }
 
-impl Admin {
+impl AdminState {
     fn readiness(&self) -> Result<(), NotReady> {
-        let registration = self.board.as_ref().map(|board| board.registration());
-        readiness(*self.phase.borrow(), &self.served.pair(), registration.as_deref(), SystemTime::now())
+        let webhook_config = self.ca_status.as_ref().map(|status| status.registration());
+        check_readiness(*self.phase.borrow(), &self.served.pair(), webhook_config.as_deref(), SystemTime::now())
     }
 }
 
-async fn readyz(State(admin): State<Arc<Admin>>) -> Response {
-    match admin.readiness() {
+async fn get_readiness(State(state): State<Arc<AdminState>>) -> Response {
+    match state.readiness() {
         Ok(()) => "ok\n".into_response(),
         Err(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")).into_response(),
     }
 }
 
-async fn text(State(admin): State<Arc<Admin>>) -> Response {
-    admin.metrics.readiness(admin.readiness().err().map(|why| why.reason()));
-    admin.metrics.certificate(admin.served.pair().validity().not_after);
-    if let Some(authority) = admin.board.as_ref().and_then(|board| board.authority()) {
-        admin.metrics.authority(authority.not_after);
+/// Updates the gauges that are computed at scrape time, and renders all metrics.
+async fn get_metrics(State(state): State<Arc<AdminState>>) -> Response {
+    state.metrics.readiness(state.readiness().err().map(|not_ready| not_ready.reason()));
+    state.metrics.set_certificate_expiry(state.served.pair().validity().not_after);
+    if let Some(ca) = state.ca_status.as_ref().and_then(|status| status.authority()) {
+        state.metrics.authority(ca.not_after);
     }
-    match admin.metrics.text() {
+    match state.metrics.text() {
         Ok(text) => ([(header::CONTENT_TYPE, metrics::CONTENT_TYPE)], text).into_response(),
         Err(_) => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
     }

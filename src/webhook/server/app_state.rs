@@ -7,30 +7,25 @@ use axum::http::Response;
 
 use super::accounts::Accounts;
 use super::body::BodyBudget;
+use super::concurrency::ReviewLimiter;
+use super::http_error::HttpError;
 use super::limits::Limits;
 use super::metrics::Metrics;
-use super::refusal::Refusal;
-use super::turn::Turns;
 
-/// What answering a request needs.
 pub struct AppState {
-    /// Limits of a request.
     pub limits: Limits,
-    /// Memory for bodies.
-    pub budget: BodyBudget,
-    /// Turns of the reviewer.
-    pub turns: Turns,
-    /// Accounts that there are, where somebody watches them.
+    pub body_budget: BodyBudget,
+    pub limiter: ReviewLimiter,
+    /// `None` if there is no controller to create a missing ServiceAccount.
     pub accounts: Option<Accounts>,
-    /// Counters.
     pub metrics: Arc<Metrics>,
 }
 
 impl AppState {
-    /// Counts, logs and answers a refusal.
-    pub fn refuse(&self, refusal: &Refusal) -> Response<Body> {
-        refusal.log();
-        self.metrics.refused(refusal.status());
-        refusal.response()
+    /// Logs and counts the error, and returns its response.
+    pub fn error_response(&self, error: &HttpError) -> Response<Body> {
+        error.log();
+        self.metrics.refused(error.status());
+        error.to_response()
     }
 }

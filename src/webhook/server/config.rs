@@ -1,4 +1,4 @@
-//! What `serve` is told.
+//! The settings of the webhook server.
 
 use std::io;
 use std::net::{Ipv6Addr, SocketAddr};
@@ -11,46 +11,44 @@ use crate::common::names::port;
 use crate::pki::Source;
 use crate::pki::ca::Board;
 
-/// Everything that `serve` is told.
 pub struct Config {
-    /// Address of the HTTPS port. `[::]` also takes IPv4, and becomes `0.0.0.0` where there is no IPv6.
+    /// The address of the HTTPS port. `[::]` also accepts IPv4, and falls back to `0.0.0.0` on hosts without IPv6.
     pub webhook: SocketAddr,
-    /// Address of the admin port.
+    /// The address of the plain HTTP port for probes and metrics.
     pub admin: SocketAddr,
-    /// Where certificates come from.
     pub certificates: Source,
-    /// How often to look for new ones.
+    /// How often the certificate files are checked for changes.
     pub certificate_poll: Duration,
-    /// What was last seen of the registration, where there is a cluster: readiness asks whether it trusts the certificate.
+    /// The last observed state of the CA and the webhook configuration. Readiness requires that configuration to trust
+    /// the served certificate. `None` when running without Kubernetes.
     pub board: Option<Arc<Board>>,
-    /// Accounts that pods need, where there is a controller that makes them.
+    /// Delays a response until the pod's ServiceAccount exists. `None` if there is no controller to create it.
     pub accounts: Option<Accounts>,
-    /// Limits.
     pub limits: Limits,
-    /// The way out.
     pub drain: Drain,
 }
 
-/// How the server ends.
+/// The timing of a graceful shutdown.
 #[derive(Clone, Copy, Debug)]
 pub struct Drain {
-    /// How long everything is still served after readiness is gone: until every API server has learnt that this replica
-    /// is no endpoint any more.
+    /// How long the server keeps serving after it becomes unready. This gives every API server time to learn that this
+    /// replica is no longer an endpoint.
     pub delay: Duration,
-    /// How long, from the same moment, a connection that asks nothing is left to its client. An API server closes it after 90 s
-    /// and may use it until then; if it were closed here while a review is on its way, that review would be lost.
+    /// How long idle connections stay open after the server becomes unready. An API server may reuse a connection until
+    /// it closes it after 90 s. If the webhook closed it first, a request that was just being sent would be lost.
     pub idle: Duration,
-    /// How long requests may take to finish after both.
+    /// How long in-flight requests may take to finish after the delay and the idle timeout.
     pub finish: Duration,
 }
 
-/// A little more than an API server keeps a connection that it does not use.
-const KEPT: Duration = Duration::from_secs(92);
+/// Slightly longer than the 90 s for which an API server keeps an idle connection.
+const DRAIN_IDLE_TIMEOUT: Duration = Duration::from_secs(92);
 
 impl Drain {
-    /// The usual way out with this delay. Without one nobody is waited for but those who have asked.
+    /// Returns the default timing with the given delay. With a zero delay, the server only waits for in-flight
+    /// requests.
     pub fn of(delay: Duration) -> Self {
-        let idle = if delay.is_zero() { Duration::ZERO } else { KEPT };
+        let idle = if delay.is_zero() { Duration::ZERO } else { DRAIN_IDLE_TIMEOUT };
         Self { delay, idle, finish: Duration::from_secs(10) }
     }
 }
@@ -61,29 +59,25 @@ impl Default for Drain {
     }
 }
 
-/// Why the server did not start, or ended other than asked.
+/// Why the server failed to start, or stopped unexpectedly.
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
-    /// TLS could not be set up.
-    #[error("TLS could not be set up")]
+    #[error("failed to set up TLS")]
     Tls(#[from] rustls::Error),
-    /// A port could not be opened.
     #[error("cannot listen on {address} ({purpose})")]
     Listen {
         /// `webhook` or `admin`.
         purpose: &'static str,
-        /// The address.
         address: SocketAddr,
-        /// What the system said.
         source: io::Error,
     },
-    /// A part of the server ended although nobody asked.
-    #[error("a part of the server ended unexpectedly: {0}")]
-    Ended(String),
+    /// A background task exited although no shutdown was requested.
+    #[error("a background task of the server exited unexpectedly: {0}")]
+    TaskExited(String),
 }
 
 impl Config {
-    /// The contract's ports on all addresses, and the defaults of everything else.
+    /// Returns the default settings, which listen on all addresses.
     pub fn new(certificates: Source) -> Self {
         Self {
             webhook: (Ipv6Addr::UNSPECIFIED, port::WEBHOOK).into(),

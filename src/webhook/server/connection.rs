@@ -1,4 +1,5 @@
-//! One connection: handshake, HTTP/1.1 requests one after another, and an end that lets the last answer arrive.
+//! Serves one connection: the TLS handshake, a sequence of HTTP/1.1 requests, and a close that lets the last response
+//! reach the client.
 
 use std::convert::Infallible;
 use std::future::poll_fn;
@@ -28,102 +29,102 @@ use super::Limits;
 use super::metrics::Metrics;
 use super::phase::Phase;
 
-/// Buffer of a connection, and so the largest head of a request. Bodies pass through it in parts.
-const BUFFER: usize = 64 * 1024;
-/// How much a client may send after our last word before we stop listening.
-const LINGER_BYTES: usize = 8 * 1024 * 1024;
+/// The size of a connection's buffer, which also limits the size of the request headers. Bodies are streamed through
+/// it.
+const BUFFER_BYTES: usize = 64 * 1024;
+/// How much data is read and discarded from a closing connection before it is dropped.
+const MAX_LINGER_BYTES: usize = 8 * 1024 * 1024;
 
-/// Boxed because hyper lets a connection be left without a shutdown only if the answer can be moved.
-type Answer = Pin<Box<dyn Future<Output = Result<Response<Body>, Infallible>> + Send>>;
+/// The future is boxed because hyper's `poll_without_shutdown` requires it to be `Unpin`.
+type ResponseFuture = Pin<Box<dyn Future<Output = Result<Response<Body>, Infallible>> + Send>>;
 
-/// What every connection shares.
+/// The state that all connections share.
 pub struct ConnectionContext {
-    /// TLS.
     pub acceptor: TlsAcceptor,
-    /// Where requests go.
     pub router: Router,
-    /// Limits of a connection.
     pub limits: Limits,
-    /// Counters.
     pub metrics: Arc<Metrics>,
-    /// Phase of the server.
     pub phase: watch::Receiver<Phase>,
 }
 
 impl ConnectionContext {
-    /// How many there may be at a time.
-    pub fn most(&self) -> usize {
+    pub fn max_connections(&self) -> usize {
         usize::try_from(self.limits.connections).unwrap_or(usize::MAX)
     }
 }
 
-/// Serves `stream` until either side is done, or a limit is met.
+/// Serves `stream` until either side closes it, or a timeout expires.
 pub async fn run(stream: TcpStream, peer: SocketAddr, context: Arc<ConnectionContext>) {
-    let _present = context.metrics.connection();
-    // Answers are written whole; waiting for more of them only adds delay.
+    let _gauge_guard = context.metrics.track_connection();
+    // Responses are written in one piece, so Nagle's algorithm would only add latency.
     let _ = stream.set_nodelay(true);
     match timeout(context.limits.handshake, context.acceptor.accept(stream)).await {
         Ok(Ok(stream)) => {
-            if let Some(stream) = requests(stream, peer, &context).await {
-                let _ = timeout(context.limits.linger, linger(stream)).await;
+            if let Some(stream) = serve_requests(stream, peer, &context).await {
+                let _ = timeout(context.limits.linger_timeout, linger(stream)).await;
             }
         }
-        Ok(Err(error)) => handshake_failed(peer, &context.metrics, &error),
+        Ok(Err(error)) => report_handshake_failure(peer, &context.metrics, &error),
         Err(_) => {
             context.metrics.handshake_failed("deadline");
-            tracing::debug!(%peer, "the TLS handshake took too long");
+            tracing::debug!(%peer, "the TLS handshake timed out");
         }
     }
 }
 
-/// Answers requests. Gives the stream back unless there is nobody to say goodbye to.
-async fn requests(
+/// Serves requests until the connection ends, and returns the stream so that it can be closed gracefully. Returns
+/// `None` if the first request did not arrive in time.
+async fn serve_requests(
     stream: TlsStream<TcpStream>,
     peer: SocketAddr,
     context: &ConnectionContext,
 ) -> Option<TlsStream<TcpStream>> {
-    let has_asked = Arc::new(AtomicBool::new(false));
+    let has_received_request = Arc::new(AtomicBool::new(false));
     let mut connection = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(context.limits.idle)
-        .max_buf_size(BUFFER)
-        .serve_connection(TokioIo::new(stream), service(context, Arc::clone(&has_asked)));
+        .max_buf_size(BUFFER_BYTES)
+        .serve_connection(TokioIo::new(stream), service(context, Arc::clone(&has_received_request)));
 
-    let mut first_request = pin!(sleep(context.limits.first_request));
+    let mut first_request_timer = pin!(sleep(context.limits.first_request));
     let mut phase = context.phase.clone();
     let mut closing = pin!(async { phase.wait_for(|phase| *phase == Phase::Closing).await.map(drop) });
-    let (mut is_waiting, mut is_open) = (true, true);
-    let end = loop {
+    // These flags keep `select!` from polling a future again after it has completed.
+    let mut is_timer_pending = true;
+    let mut is_closing = false;
+    let result = loop {
         tokio::select! {
-            end = poll_fn(|task| connection.poll_without_shutdown(task)) => break end,
-            () = &mut first_request, if is_waiting => {
-                is_waiting = false;
-                if !has_asked.load(Ordering::Relaxed) {
-                    tracing::debug!(%peer, "no request came in time");
+            result = poll_fn(|cx| connection.poll_without_shutdown(cx)) => break result,
+            () = &mut first_request_timer, if is_timer_pending => {
+                is_timer_pending = false;
+                if !has_received_request.load(Ordering::Relaxed) {
+                    tracing::debug!(%peer, "closing a connection that sent no request in time");
                     return None;
                 }
             }
-            _ = &mut closing, if is_open => {
-                is_open = false;
+            _ = &mut closing, if !is_closing => {
+                is_closing = true;
                 Pin::new(&mut connection).graceful_shutdown();
             }
         }
     };
-    if let Err(error) = end {
-        tracing::debug!(%peer, %error, "connection ended");
+    if let Err(error) = result {
+        tracing::debug!(%peer, %error, "the connection ended with an error");
     }
     Some(connection.into_parts().io.into_inner())
 }
 
-/// The router, and a goodbye in each answer while the server drains.
+/// Wraps the router to record that a request has arrived, and to add `Connection: close` to responses during shutdown.
 fn service(
     context: &ConnectionContext,
-    has_asked: Arc<AtomicBool>,
-) -> impl HttpService<Incoming, ResBody = Body, Error = Infallible, Future = Answer> + Unpin {
-    let (router, phase) = (context.router.clone(), context.phase.clone());
-    service_fn(move |request: Request<Incoming>| -> Answer {
-        has_asked.store(true, Ordering::Relaxed);
-        let (mut router, phase) = (router.clone(), phase.clone());
+    has_received_request: Arc<AtomicBool>,
+) -> impl HttpService<Incoming, ResBody = Body, Error = Infallible, Future = ResponseFuture> + Unpin {
+    let router = context.router.clone();
+    let phase = context.phase.clone();
+    service_fn(move |request: Request<Incoming>| -> ResponseFuture {
+        has_received_request.store(true, Ordering::Relaxed);
+        let mut router = router.clone();
+        let phase = phase.clone();
         Box::pin(async move {
             let mut response = router.call(request).await?;
             if *phase.borrow() > Phase::Serving {
@@ -134,36 +135,40 @@ fn service(
     })
 }
 
-/// Says goodbye and reads on for a while: closing with unread data would reset the connection, and the client might
-/// lose an answer such as 413 that it has not read yet.
+/// Shuts down the write side, and discards whatever the client still sends. Closing a socket with unread data resets
+/// the connection, and the client could then lose a response that it has not read yet, such as a 413.
 async fn linger(mut stream: TlsStream<TcpStream>) {
     if stream.shutdown().await.is_err() {
         return;
     }
-    // What still comes is thrown away, so it need not be decrypted.
+    // Read from the TCP stream directly, because discarded data does not need to be decrypted.
     let (tcp, _) = stream.get_mut();
-    let mut scratch = vec![0; 16 * 1024];
-    let mut left = LINGER_BYTES;
-    while let Ok(length @ 1..) = tcp.read(&mut scratch).await {
-        let Some(rest) = left.checked_sub(length) else { return };
-        left = rest;
+    let mut buffer = vec![0; 16 * 1024];
+    let mut remaining = MAX_LINGER_BYTES;
+    while let Ok(length @ 1..) = tcp.read(&mut buffer).await {
+        let Some(rest) = remaining.checked_sub(length) else { return };
+        remaining = rest;
     }
 }
 
-fn handshake_failed(peer: SocketAddr, metrics: &Metrics, error: &io::Error) {
-    let tls = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
-    let Some(tls) = tls else {
+fn report_handshake_failure(peer: SocketAddr, metrics: &Metrics, error: &io::Error) {
+    let tls_error = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
+    let Some(tls_error) = tls_error else {
         metrics.handshake_failed("closed");
-        tracing::debug!(%peer, %error, "the client left during the TLS handshake");
+        tracing::debug!(%peer, %error, "the client disconnected during the TLS handshake");
         return;
     };
     metrics.handshake_failed("tls");
     if let rustls::Error::AlertReceived(
         AlertDescription::BadCertificate | AlertDescription::UnknownCA | AlertDescription::CertificateUnknown,
-    ) = tls
+    ) = tls_error
     {
-        tracing::warn!(%peer, error = %tls, "a client does not trust us; compare the caBundle of the registration");
+        tracing::warn!(
+            %peer,
+            error = %tls_error,
+            "a client rejected the webhook's certificate; check the caBundle of the MutatingWebhookConfiguration"
+        );
     } else {
-        tracing::info!(%peer, error = %tls, "the TLS handshake failed");
+        tracing::info!(%peer, error = %tls_error, "the TLS handshake failed");
     }
 }

@@ -1,15 +1,15 @@
-//! How long a request may take.
+//! Derives a request's timeout from its query string.
 
 use std::time::Duration;
 
-/// What the network and the client need of the time that the client gives.
-const FOR_THE_WAY: Duration = Duration::from_millis(200);
-/// `timeoutSeconds` of a registration is 30 at most.
-const LONGEST: u64 = 30;
+/// The part of the client's timeout that is reserved for the network and for the client itself.
+const NETWORK_MARGIN: Duration = Duration::from_millis(200);
+/// Kubernetes limits a webhook's `timeoutSeconds` to 30.
+const MAX_TIMEOUT_SECONDS: u64 = 30;
 
-/// Time for an answer. The API server sends its patience as `?timeout=3s`; without it, or where it is not of that form,
-/// `otherwise` holds.
-pub fn allowed(query: Option<&str>, otherwise: Duration) -> Duration {
+/// Returns how long the server may take to respond. The API server sends its own timeout in the form `?timeout=3s`. If
+/// that parameter is missing or has another form, `default` applies.
+pub fn request_timeout(query: Option<&str>, default: Duration) -> Duration {
     query
         .into_iter()
         .flat_map(|query| query.split('&'))
@@ -17,7 +17,7 @@ pub fn allowed(query: Option<&str>, otherwise: Duration) -> Duration {
         .and_then(|value| value.strip_suffix('s'))
         .and_then(|seconds| seconds.parse::<u64>().ok())
         .filter(|&seconds| seconds > 0)
-        .map_or(otherwise, |seconds| Duration::from_secs(seconds.min(LONGEST)).saturating_sub(FOR_THE_WAY))
+        .map_or(default, |seconds| Duration::from_secs(seconds.min(MAX_TIMEOUT_SECONDS)).saturating_sub(NETWORK_MARGIN))
 }
 
 #[cfg(test)]
@@ -25,8 +25,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_clients_patience_counts_less_the_way() {
-        let otherwise = Duration::from_secs(10);
+    fn uses_the_client_timeout_minus_the_network_margin() {
+        let default = Duration::from_secs(10);
         for (query, millis) in [
             ("timeout=3s", 2_800),
             ("a=b&timeout=1s", 800),
@@ -40,8 +40,8 @@ mod tests {
             ("timeouts=3s", 10_000),
             ("", 10_000),
         ] {
-            assert_eq!(allowed(Some(query), otherwise), Duration::from_millis(millis), "{query}");
+            assert_eq!(request_timeout(Some(query), default), Duration::from_millis(millis), "{query}");
         }
-        assert_eq!(allowed(None, otherwise), otherwise);
+        assert_eq!(request_timeout(None, default), default);
     }
 }

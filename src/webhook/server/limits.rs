@@ -1,40 +1,44 @@
-//! Every limit of the server. Whatever a client does, memory, time and connections stay within these.
+//! The server's resource limits. They bound its memory, time and connections, whatever clients do.
 
 use std::time::Duration;
 
-/// Limits with documented defaults; sizes in bytes.
 #[derive(Clone, Debug)]
 pub struct Limits {
-    /// Largest request body, else 413. The API server itself accepts objects of 3 MiB, and the review of an update has
-    /// two; 64 KiB are for the envelope around them.
+    /// A larger request body gets HTTP 413. The API server accepts objects of up to 3 MiB, and an UPDATE request
+    /// contains two of them. The default adds 64 KiB for the rest of the `AdmissionReview`.
     pub body: u32,
-    /// Sum of the bodies that are read or reviewed at one time; more wait, and get 503 when their time is over.
+    /// The total size of the bodies that are being read or reviewed. Further requests wait, and get HTTP 503 at their
+    /// deadline.
     pub body_budget: u32,
-    /// A body announced as no larger than this takes nothing from the budget, so that ordinary reviews never queue behind
-    /// huge or slow ones. At worst `connections` of them are in memory.
+    /// A body with a `Content-Length` up to this size does not count against the budget, so ordinary requests never
+    /// queue behind large or slow ones. At most `max_connections` such bodies are in memory.
     pub small_body: u32,
-    /// A body at least this large is reviewed on a thread of its own, in a queue of its own, and does not hold up the others.
+    /// A body of at least this size is reviewed on a blocking thread and has a separate queue, so that it does not
+    /// delay smaller ones.
     pub large_review: u32,
-    /// From the connection to the end of the TLS handshake.
+    /// The time from accepting a connection to the end of the TLS handshake.
     pub handshake: Duration,
-    /// From the end of the handshake to the end of the first request's head.
+    /// The time from the end of the handshake to the end of the first request's headers.
     pub first_request: Duration,
-    /// From one answer to the end of the next request's head, so also how long an idle connection is kept. The API server
-    /// keeps its end for 90 s and does not repeat a POST that meets a closing connection: stay well above.
+    /// The time from a response to the end of the next request's headers, and thus how long an idle connection stays
+    /// open. Keep this well above 90 s. The API server keeps idle connections for that long, and does not retry a POST
+    /// that fails because the connection was closing.
     pub idle: Duration,
-    /// From a request's head to the end of its body, else 408.
+    /// The time allowed for reading a request body. A slower request gets HTTP 408.
     pub body_read: Duration,
-    /// From a request's head to its answer where the client names no time of its own (`?timeout=`), else 503.
+    /// The time from a request's headers to its response, unless the client sets `?timeout=`. A slower request gets
+    /// HTTP 503.
     pub request: Duration,
-    /// Open connections; more wait in the kernel's queue.
+    /// Further connections wait in the kernel's accept queue.
     pub connections: u32,
-    /// Small reviews that run at one time; more wait, and get 503 when their time is over. A review takes about 40 times the memory of
-    /// its text where that is dense, and a large one 32 MiB at most.
+    /// The number of small reviews that can run concurrently. Further requests wait, and get HTTP 503 at their
+    /// deadline. A review of dense JSON needs about 40 times the size of its body in memory.
     pub reviews: u32,
-    /// Large reviews that run at one time.
+    /// The number of large reviews that can run concurrently. Each needs at most 32 MiB of memory.
     pub large_reviews: u32,
-    /// How long a connection that we close is still read, so that the client gets the answer and not a reset.
-    pub linger: Duration,
+    /// How long the server keeps reading from a connection that it is closing, so that the client receives the response
+    /// instead of a TCP reset.
+    pub linger_timeout: Duration,
 }
 
 impl Default for Limits {
@@ -52,7 +56,7 @@ impl Default for Limits {
             connections: 512,
             reviews: 16,
             large_reviews: 1,
-            linger: Duration::from_secs(1),
+            linger_timeout: Duration::from_secs(1),
         }
     }
 }
@@ -62,13 +66,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_largest_body_fits_into_the_memory_for_all() {
+    fn the_largest_body_fits_into_the_body_budget() {
         let limits = Limits::default();
         assert!(limits.body <= limits.body_budget);
     }
 
     #[test]
-    fn an_idle_connection_is_kept_longer_than_the_api_server_keeps_it() {
+    fn keeps_idle_connections_longer_than_the_api_server() {
         assert!(Limits::default().idle >= Duration::from_secs(120));
     }
 }

@@ -1,4 +1,4 @@
-//! What is counted, as `OpenMetrics` text.
+//! The webhook's Prometheus metrics.
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -16,157 +16,173 @@ use super::readiness::REASONS;
 use crate::pki::ca::Observer;
 use crate::webhook::admission::{Outcome, Tally};
 
-/// Content type of [`Metrics::text`].
+/// The content type of the `/metrics` response.
 pub const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-/// Upper bounds in seconds: from a small review to the usual `timeoutSeconds` of 3, each about twice the one before.
-const BUCKETS: [f64; 16] =
+/// The histogram's upper bounds in seconds. They roughly double, from the duration of a small review to the usual
+/// `timeoutSeconds` of 3.
+const DURATION_BUCKETS: [f64; 16] =
     [0.0001, 0.0002, 0.0004, 0.0008, 0.0015, 0.003, 0.006, 0.0125, 0.025, 0.05, 0.1, 0.2, 0.4, 0.8, 1.6, 3.2];
 
-/// One series for each set of labels.
-type By<const LABELS: usize, M> = Family<[(&'static str, Cow<'static, str>); LABELS], M>;
+/// A metric of type `M` with `LABELS` labels.
+type Labeled<const LABELS: usize, M> = Family<[(&'static str, Cow<'static, str>); LABELS], M>;
 
-/// Everything that the server counts.
 #[derive(Debug)]
 pub struct Metrics {
     registry: Registry,
-    requests: By<4, Counter>,
+    requests: Labeled<4, Counter>,
     duration: Histogram,
     in_flight: Gauge,
-    refused: By<1, Counter>,
-    expiry: Gauge,
-    /// Not always there, and without labels.
-    authority_expiry: By<0, Gauge>,
-    not_ready: By<1, Gauge>,
-    kubernetes: By<2, Counter>,
-    reloads: By<1, Counter>,
+    http_errors: Labeled<1, Counter>,
+    certificate_expiry: Gauge,
+    /// This is a family without labels, so that the series is absent unless the built-in CA is used.
+    ca_expiry: Labeled<0, Gauge>,
+    not_ready: Labeled<1, Gauge>,
+    kubernetes_requests: Labeled<2, Counter>,
+    reloads: Labeled<1, Counter>,
     connections: Gauge,
-    handshake_failures: By<1, Counter>,
+    handshake_failures: Labeled<1, Counter>,
 }
 
-/// Counts one while it lives.
+/// Increments a gauge, and decrements it again when dropped.
 #[derive(Debug)]
-pub struct Present(Gauge);
+pub struct GaugeGuard(Gauge);
 
-impl Present {
-    fn of(gauge: &Gauge) -> Self {
+impl GaugeGuard {
+    fn new(gauge: &Gauge) -> Self {
         gauge.inc();
         Self(gauge.clone())
     }
 }
 
-impl Drop for Present {
+impl Drop for GaugeGuard {
     fn drop(&mut self) {
         self.0.dec();
     }
 }
 
 impl Metrics {
-    /// All at zero.
     pub fn new() -> Self {
-        fn counted<M: Metric + Clone>(registry: &mut Registry, name: &str, help: &str, metric: M) -> M {
+        fn register_with<M: Metric + Clone>(registry: &mut Registry, name: &str, help: &str, metric: M) -> M {
             registry.register(name, help, metric.clone());
             metric
         }
-        fn new<M: Metric + Clone + Default>(registry: &mut Registry, name: &str, help: &str) -> M {
-            counted(registry, name, help, M::default())
+        fn register<M: Metric + Clone + Default>(registry: &mut Registry, name: &str, help: &str) -> M {
+            register_with(registry, name, help, M::default())
         }
         let mut registry = Registry::with_prefix("dkron_ha");
-        let all = &mut registry;
-        all.register("build", "Version of dkron-ha", Info::new([("version", env!("CARGO_PKG_VERSION"))]));
+        registry.register("build", "Version of dkron-ha", Info::new([("version", env!("CARGO_PKG_VERSION"))]));
         let metrics = Self {
-            requests: new(all, "admission_requests", "Reviews answered with an AdmissionReview"),
-            duration: counted(
-                all,
+            requests: register(
+                &mut registry,
+                "admission_requests",
+                "Admission requests answered with an AdmissionReview",
+            ),
+            duration: register_with(
+                &mut registry,
                 "admission_duration_seconds",
-                "From a request's head to its AdmissionReview",
-                Histogram::new(BUCKETS),
+                "Time from receiving the headers of an admission request to having its response",
+                Histogram::new(DURATION_BUCKETS),
             ),
-            in_flight: new(all, "admission_in_flight", "Requests that are being answered"),
-            refused: new(all, "http_responses", "Requests answered without an AdmissionReview"),
-            expiry: new(all, "certificate_expiry_seconds", "End of the served certificate, seconds since 1970"),
-            authority_expiry: new(
-                all,
+            in_flight: register(&mut registry, "admission_in_flight", "Admission requests currently being handled"),
+            http_errors: register(
+                &mut registry,
+                "http_responses",
+                "Requests answered with an HTTP error instead of an AdmissionReview",
+            ),
+            certificate_expiry: register(
+                &mut registry,
+                "certificate_expiry_seconds",
+                "Expiry of the serving certificate, as a Unix timestamp",
+            ),
+            ca_expiry: register(
+                &mut registry,
                 "authority_expiry_seconds",
-                "End of the authority that is kept, seconds since 1970",
+                "Expiry of the built-in CA certificate, as a Unix timestamp",
             ),
-            not_ready: new(all, "not_ready", "1 for the reason why this replica is not ready"),
-            kubernetes: new(
-                all,
+            not_ready: register(&mut registry, "not_ready", "1 for the reason why this replica is not ready"),
+            kubernetes_requests: register(
+                &mut registry,
                 "kubernetes_requests",
-                "Requests to the API server for the registration and the authority",
+                "API server requests for the webhook configuration and the CA Secret",
             ),
-            reloads: new(all, "certificate_reloads", "New certificates, served or not"),
-            connections: new(all, "connections", "Open connections"),
-            handshake_failures: new(all, "handshake_failures", "Connections that never got to HTTP"),
-            registry: Registry::default(),
+            reloads: register(
+                &mut registry,
+                "certificate_reloads",
+                "Attempts to load a new serving certificate, by result",
+            ),
+            connections: register(&mut registry, "connections", "Open connections to the HTTPS port"),
+            handshake_failures: register(&mut registry, "handshake_failures", "Failed TLS handshakes, by reason"),
+            registry,
         };
+        // Export both series from the start, with a value of zero.
         for result in ["swapped", "kept"] {
             let _ = metrics.reloads.get_or_create(&[("result", result.into())]);
         }
-        Self { registry, ..metrics }
+        metrics
     }
 
-    /// A review was answered.
-    pub fn answered(&self, tally: &Tally, took: Duration) {
-        let code = tally.code.map(|code| code.to_string()).unwrap_or_default();
+    /// Counts a request that was answered with an `AdmissionReview`.
+    pub fn answered(&self, review: &Tally, duration: Duration) {
+        let code = review.code.map(|code| code.to_string()).unwrap_or_default();
         let labels = [
-            ("kind", tally.kind.into()),
-            ("operation", tally.operation.into()),
-            ("outcome", outcome(tally.outcome).into()),
+            ("kind", review.kind.into()),
+            ("operation", review.operation.into()),
+            ("outcome", outcome_label(review.outcome).into()),
             ("code", code.into()),
         ];
         self.requests.get_or_create(&labels).inc();
-        self.duration.observe(took.as_secs_f64());
+        self.duration.observe(duration.as_secs_f64());
     }
 
-    /// A request was answered without a review.
+    /// Counts a request that was answered with an HTTP error.
     pub fn refused(&self, status: StatusCode) {
-        self.refused.get_or_create(&[("status", status.as_str().to_owned().into())]).inc();
+        self.http_errors.get_or_create(&[("status", status.as_str().to_owned().into())]).inc();
     }
 
-    /// A request is being answered while the value lives.
-    pub fn request(&self) -> Present {
-        Present::of(&self.in_flight)
+    /// Counts a request as in flight until the guard is dropped.
+    pub fn track_request(&self) -> GaugeGuard {
+        GaugeGuard::new(&self.in_flight)
     }
 
-    /// A connection is open while the value lives.
-    pub fn connection(&self) -> Present {
-        Present::of(&self.connections)
+    /// Counts a connection as open until the guard is dropped.
+    pub fn track_connection(&self) -> GaugeGuard {
+        GaugeGuard::new(&self.connections)
     }
 
-    /// A connection never got to HTTP: the `deadline` was over, `tls` said no on either side, or the client had `closed` it, as probes do
-    /// that only connect.
+    /// Counts a failed TLS handshake. `reason` is `deadline` for a timeout, `tls` for a TLS error on either side, or
+    /// `closed` if the client disconnected, as TCP probes do.
     pub fn handshake_failed(&self, reason: &'static str) {
         self.handshake_failures.get_or_create(&[("reason", reason.into())]).inc();
     }
 
-    /// A certificate that ends at `not_after` (seconds since 1970) is served.
-    pub fn certificate(&self, not_after: i64) {
-        self.expiry.set(not_after);
+    /// Sets the expiry of the served certificate, in seconds since the Unix epoch.
+    pub fn set_certificate_expiry(&self, not_after: i64) {
+        self.certificate_expiry.set(not_after);
     }
 
-    /// The authority that is kept ends at `not_after` (seconds since 1970).
+    /// Sets the expiry of the built-in CA, in seconds since the Unix epoch.
     pub fn authority(&self, not_after: i64) {
-        self.authority_expiry.get_or_create(&[]).set(not_after);
+        self.ca_expiry.get_or_create(&[]).set(not_after);
     }
 
-    /// This replica is not ready for this reason, one of [`REASONS`], or it is ready.
+    /// Sets why this replica is not ready: one of [`REASONS`], or `None` if it is ready.
     pub fn readiness(&self, not_ready: Option<&str>) {
         for reason in REASONS {
             self.not_ready.get_or_create(&[("reason", reason.into())]).set(i64::from(not_ready == Some(reason)));
         }
     }
 
-    /// A new certificate was found: it is served (`swapped`), or could not be, and the old one still is (`kept`).
-    pub fn reloaded(&self, result: &'static str) {
+    /// Counts a certificate reload. `result` is `swapped` if the new certificate is now served, or `kept` if it was
+    /// unusable and the old one is still served.
+    pub fn record_reload(&self, result: &'static str) {
         self.reloads.get_or_create(&[("result", result.into())]).inc();
     }
 
-    /// The exposition.
+    /// Renders all metrics in the `OpenMetrics` text format.
     ///
     /// # Errors
-    /// Never in practice: writing to a string.
+    /// Does not fail in practice, because it only writes to a `String`.
     pub fn text(&self) -> Result<String, std::fmt::Error> {
         let mut text = String::with_capacity(4 * 1024);
         encode(&mut text, &self.registry)?;
@@ -176,11 +192,11 @@ impl Metrics {
 
 impl Observer for Metrics {
     fn asked(&self, request: &'static str, outcome: &'static str) {
-        self.kubernetes.get_or_create(&[("request", request.into()), ("outcome", outcome.into())]).inc();
+        self.kubernetes_requests.get_or_create(&[("request", request.into()), ("outcome", outcome.into())]).inc();
     }
 
     fn swapped(&self) {
-        self.reloaded("swapped");
+        self.record_reload("swapped");
     }
 }
 
@@ -190,8 +206,8 @@ impl Default for Metrics {
     }
 }
 
-/// The label of an outcome; also what the log says.
-pub fn outcome(outcome: Outcome) -> &'static str {
+/// Returns the name of an outcome in metrics and logs.
+pub fn outcome_label(outcome: Outcome) -> &'static str {
     match outcome {
         Outcome::Patched => "patched",
         Outcome::Unchanged => "unchanged",
@@ -206,27 +222,28 @@ mod tests {
     use crate::common::diagnostics;
 
     #[test]
-    fn the_text_holds_every_series_under_its_documented_name() {
+    fn renders_every_series_under_its_documented_name() {
         let metrics = Metrics::new();
-        let tally = Tally {
+        let review = Tally {
             kind: "Pod",
             operation: "CREATE",
             outcome: Outcome::Rejected,
             code: Some(diagnostics::UNKNOWN_ANNOTATION),
         };
-        metrics.answered(&tally, Duration::from_micros(150));
+        metrics.answered(&review, Duration::from_micros(150));
         metrics.refused(StatusCode::PAYLOAD_TOO_LARGE);
-        metrics.certificate(1_800_000_000);
-        assert!(!metrics.text().unwrap().contains("dkron_ha_authority_expiry_seconds{"), "none is kept");
+        metrics.set_certificate_expiry(1_800_000_000);
+        assert!(!metrics.text().unwrap().contains("dkron_ha_authority_expiry_seconds{"), "no CA expiry has been set");
         metrics.authority(1_900_000_000);
         metrics.readiness(Some("untrusted"));
         metrics.asked("read_secret", "failed");
-        metrics.reloaded("kept");
+        metrics.record_reload("kept");
         metrics.handshake_failed("deadline");
-        let open = metrics.connection();
+        let open = metrics.track_connection();
         let text = metrics.text().unwrap();
         for line in [
-            "dkron_ha_admission_requests_total{kind=\"Pod\",operation=\"CREATE\",outcome=\"rejected\",code=\"DKHA-001\"} 1",
+            "dkron_ha_admission_requests_total{kind=\"Pod\",operation=\"CREATE\",\
+             outcome=\"rejected\",code=\"DKHA-001\"} 1",
             "dkron_ha_admission_duration_seconds_bucket{le=\"0.0001\"} 0",
             "dkron_ha_admission_duration_seconds_bucket{le=\"0.0002\"} 1",
             "dkron_ha_admission_duration_seconds_bucket{le=\"3.2\"} 1",
@@ -244,7 +261,7 @@ mod tests {
             "dkron_ha_handshake_failures_total{reason=\"deadline\"} 1",
             concat!("dkron_ha_build_info{version=\"", env!("CARGO_PKG_VERSION"), "\"} 1"),
         ] {
-            assert!(text.lines().any(|have| have == line), "no {line:?} in\n{text}");
+            assert!(text.lines().any(|actual| actual == line), "missing {line:?} in\n{text}");
         }
         assert!(text.ends_with("# EOF\n"));
         drop(open);
@@ -254,8 +271,8 @@ mod tests {
     #[test]
     fn a_review_without_a_code_has_an_empty_label() {
         let metrics = Metrics::new();
-        let tally = Tally { kind: "other", operation: "other", outcome: Outcome::Skipped, code: None };
-        metrics.answered(&tally, Duration::ZERO);
+        let review = Tally { kind: "other", operation: "other", outcome: Outcome::Skipped, code: None };
+        metrics.answered(&review, Duration::ZERO);
         assert!(metrics.text().unwrap().contains("outcome=\"skipped\",code=\"\"} 1"));
     }
 }

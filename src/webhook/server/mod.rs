@@ -1,46 +1,46 @@
-//! The HTTPS admission server and its admin port. It moves bytes between the API server and a
-//! [`Reviewer`](crate::webhook::admission::Reviewer), within limits; it decides nothing about objects.
+//! The webhook's HTTPS server and its admin port. The server enforces resource limits, and passes each request body to
+//! a [`Reviewer`](crate::webhook::admission::Reviewer). It makes no decisions about objects.
 //!
-//! A life: [`Config`] → [`Config::bind`] → [`Bound`] → [`Bound::run`] until a [`Shutdown`] asks for the end.
+//! [`Config::bind`] opens the ports and returns a [`Server`]. [`Server::run`] then serves until a [`Shutdown`] is
+//! requested.
 //!
-//! | file | what it is |
+//! | module | purpose |
 //! | --- | --- |
-//! | [`config`] | what `serve` is told; opens the listeners |
-//! | [`limits`] | every limit with its default |
-//! | [`bound`] | the order of life, and the way out |
-//! | [`phase`], [`shutdown`] | where in its life the server is; who asks for the end |
-//! | [`accept`], [`tls`], [`connection`] | TCP, TLS, HTTP/1.1 |
-//! | [`router`], [`mutate`] | from a request to an answer |
-//! | [`deadline`], [`body`], [`turn`] | time, memory, and processors for a request |
-//! | [`accounts`] | waits for the account that a pod needs |
-//! | [`refusal`] | every answer that is no `AdmissionReview` |
-//! | [`admin`], [`readiness`], [`metrics`] | what operators and the kubelet see |
-//! | [`renewal`] | looks for new certificates |
+//! | [`config`], [`limits`] | settings and resource limits, with their defaults |
+//! | [`lifecycle`] | opening the ports, serving, and graceful shutdown |
+//! | [`phase`], [`shutdown`] | the current lifecycle phase, and shutdown requests |
+//! | [`accept`], [`tls`], [`connection`] | TCP, TLS and HTTP/1.1 |
+//! | [`router`], [`mutate`], [`app_state`] | routes, the admission handler, and its shared state |
+//! | [`deadline`], [`body`], [`concurrency`] | limits on the time, memory and CPU that requests use |
+//! | [`accounts`] | waiting for the ServiceAccount that a pod needs |
+//! | [`http_error`] | all responses other than an `AdmissionReview` |
+//! | [`admin`], [`readiness`], [`metrics`] | probes and Prometheus metrics |
+//! | [`renewal`] | reloading certificates from files |
 
 pub mod accept;
 pub mod accounts;
 pub mod admin;
 pub mod app_state;
 pub mod body;
-pub mod bound;
+pub mod concurrency;
 pub mod config;
 pub mod connection;
 pub mod deadline;
+pub mod http_error;
+pub mod lifecycle;
 pub mod limits;
 pub mod metrics;
 pub mod mutate;
 pub mod phase;
 pub mod readiness;
-pub mod refusal;
 pub mod renewal;
 pub mod router;
 pub mod shutdown;
 pub mod tls;
-pub mod turn;
 
 pub use accounts::Accounts;
-pub use bound::{Bound, Ended};
 pub use config::{Config, Drain, ServeError};
+pub use lifecycle::{Ended, Server};
 pub use limits::Limits;
 pub use metrics::Metrics;
 pub use shutdown::{Shutdown, Trigger};

@@ -1,4 +1,4 @@
-//! `POST /mutate`: a body in, an `AdmissionReview` out, within all limits.
+//! The handler for `POST /mutate`, which turns a request body into an `AdmissionReview` within the server's limits.
 
 use std::sync::Arc;
 
@@ -8,48 +8,49 @@ use axum::http::{HeaderMap, HeaderValue, Response, header};
 use tokio::time::Instant;
 
 use super::app_state::AppState;
-use super::refusal::Refusal;
+use super::http_error::HttpError;
 use super::{deadline, metrics};
 use crate::webhook::admission::{Outcome, Reviewed};
 
-/// Answers one request.
 pub async fn mutate(State(state): State<Arc<AppState>>, request: Request) -> Response<Body> {
     let started = Instant::now();
-    let _present = state.metrics.request();
-    match answer(&state, request, started).await {
-        Ok(reviewed) => {
-            let took = started.elapsed();
-            state.metrics.answered(&reviewed.tally, took);
-            log(&reviewed, took.as_micros());
-            let mut response = Response::new(Body::from(reviewed.body));
+    let _gauge_guard = state.metrics.track_request();
+    match handle(&state, request, started).await {
+        Ok(review) => {
+            let duration = started.elapsed();
+            state.metrics.answered(&review.tally, duration);
+            log_review(&review, duration.as_micros());
+            let mut response = Response::new(Body::from(review.body));
             response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
             response
         }
-        Err(refusal) => state.refuse(&refusal),
+        Err(error) => state.error_response(&error),
     }
 }
 
-async fn answer(state: &AppState, request: Request, started: Instant) -> Result<Reviewed, Refusal> {
+async fn handle(state: &AppState, request: Request, started: Instant) -> Result<Reviewed, HttpError> {
     if !is_json(request.headers()) {
-        return Err(Refusal::NotJson);
+        return Err(HttpError::UnsupportedContentType);
     }
-    let end = started + deadline::allowed(request.uri().query(), state.limits.request);
-    let (body, permit) = state.budget.read(request.into_body(), &state.limits, end).await?;
-    let reviewed = state.turns.review(body, permit, end).await?;
-    if let (Some(accounts), Some(account)) = (&state.accounts, &reviewed.account) {
-        accounts.wait(account, end).await?;
+    let deadline = started + deadline::request_timeout(request.uri().query(), state.limits.request);
+    let (body, permit) = state.body_budget.read(request.into_body(), &state.limits, deadline).await?;
+    let review = state.limiter.review(body, permit, deadline).await?;
+    if let (Some(accounts), Some(account)) = (&state.accounts, &review.account) {
+        accounts.wait(account, deadline).await?;
     }
-    Ok(reviewed)
+    Ok(review)
 }
 
-fn log(reviewed: &Reviewed, micros: u128) {
-    let tally = &reviewed.tally;
-    let code = tally.code.map(tracing::field::display);
-    let (kind, operation, outcome) = (tally.kind, tally.operation, metrics::outcome(tally.outcome));
-    if tally.outcome == Outcome::Rejected {
-        tracing::info!(kind, operation, outcome, code, micros, "reviewed");
+fn log_review(review: &Reviewed, micros: u128) {
+    let labels = &review.tally;
+    let code = labels.code.map(tracing::field::display);
+    let kind = labels.kind;
+    let operation = labels.operation;
+    let outcome = metrics::outcome_label(labels.outcome);
+    if labels.outcome == Outcome::Rejected {
+        tracing::info!(kind, operation, outcome, code, micros, "handled an admission request");
     } else {
-        tracing::debug!(kind, operation, outcome, code, micros, "reviewed");
+        tracing::debug!(kind, operation, outcome, code, micros, "handled an admission request");
     }
 }
 
@@ -59,7 +60,7 @@ fn is_json(headers: &HeaderMap) -> bool {
         .get(header::CONTENT_TYPE)
         .and_then(|value| value.to_str().ok())
         .and_then(|value| value.split(';').next())
-        .is_some_and(|essence| essence.trim().eq_ignore_ascii_case("application/json"))
+        .is_some_and(|media_type| media_type.trim().eq_ignore_ascii_case("application/json"))
 }
 
 #[cfg(test)]
@@ -67,8 +68,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn json_is_told_by_the_type_whatever_its_parameters() {
-        for (value, json) in [
+    fn recognizes_json_regardless_of_case_and_parameters() {
+        for (value, expected) in [
             ("application/json", true),
             ("Application/JSON ; charset=utf-8", true),
             ("application/json-patch+json", false),
@@ -76,7 +77,7 @@ mod tests {
             ("", false),
         ] {
             let headers = HeaderMap::from_iter([(header::CONTENT_TYPE, HeaderValue::from_static(value))]);
-            assert_eq!(is_json(&headers), json, "{value}");
+            assert_eq!(is_json(&headers), expected, "{value}");
         }
         assert!(!is_json(&HeaderMap::new()));
     }

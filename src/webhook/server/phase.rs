@@ -1,12 +1,11 @@
-//! Where in its life the server is. It only ever moves forward.
+//! The phases of the server's lifecycle.
 
-/// Phases, in order. After the last one whatever is left is dropped.
+/// The phase only ever advances, in this order. Connections that are still open after the last phase are dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Phase {
-    /// Everything is served.
     Serving,
-    /// Not ready any more; everything is still served, each answer closes its connection.
+    /// The server reports unready but still serves all requests. Every response closes its connection.
     Draining,
-    /// Connections that ask nothing are closed; requests that are under way are finished.
+    /// Idle connections are closed, and in-flight requests may finish.
     Closing,
 }

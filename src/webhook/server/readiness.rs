@@ -1,4 +1,4 @@
-//! Whether the API server should send requests here.
+//! Decides whether this replica is ready to receive admission requests.
 
 use std::time::{Duration, SystemTime};
 
@@ -7,24 +7,21 @@ use crate::pki::ca::RegistrationState;
 use crate::pki::ca::registration::Untrusted;
 use crate::pki::{Pair, Standing};
 
-/// Why not.
+/// Why this replica is not ready. The message is the body of the `/readyz` response.
 #[derive(Debug, thiserror::Error)]
 pub enum NotReady {
-    /// The end has begun.
     #[error("shutting down")]
     ShuttingDown,
-    /// Clients would refuse the certificate.
     #[error("the certificate expired {} s ago", .0.as_secs())]
     Expired(Duration),
-    /// Clients would refuse the certificate.
-    #[error("the certificate is valid in {} s only; is the clock right?", .0.as_secs())]
+    #[error("the certificate is not valid for another {} s; check the node's clock", .0.as_secs())]
     NotYetValid(Duration),
-    /// The API server would refuse the certificate.
+    /// The API server would reject the certificate, or it is not known whether it would.
     #[error(transparent)]
     Untrusted(#[from] Untrusted),
 }
 
-/// Every [`NotReady::reason`].
+/// All values of [`NotReady::reason`].
 pub const REASONS: [&str; 7] = [
     "shutting_down",
     "certificate_expired",
@@ -36,7 +33,7 @@ pub const REASONS: [&str; 7] = [
 ];
 
 impl NotReady {
-    /// One word of [`REASONS`], for metrics.
+    /// Returns the `reason` label for the `dkron_ha_not_ready` metric.
     pub fn reason(&self) -> &'static str {
         match self {
             Self::ShuttingDown => REASONS[0],
@@ -50,15 +47,15 @@ impl NotReady {
     }
 }
 
-/// Ready while everything is served under a certificate that holds now, and that the live registration lets the API server trust.
-/// Without a cluster there is no registration to ask.
+/// A replica is ready if it is not shutting down, its certificate is currently valid, and the webhook configuration
+/// trusts that certificate. `webhook_config` is `None` when running without Kubernetes, which skips the last check.
 ///
 /// # Errors
-/// [`NotReady`] with the reason.
-pub fn readiness(
+/// Returns the reason why the replica is not ready.
+pub fn check_readiness(
     phase: Phase,
     served: &Pair,
-    registration: Option<&RegistrationState>,
+    webhook_config: Option<&RegistrationState>,
     now: SystemTime,
 ) -> Result<(), NotReady> {
     if phase > Phase::Serving {
@@ -67,9 +64,9 @@ pub fn readiness(
     match served.validity().at(now) {
         Standing::Valid => {}
         Standing::Expired(ago) => return Err(NotReady::Expired(ago)),
-        Standing::NotYet(until) => return Err(NotReady::NotYetValid(until)),
+        Standing::NotYet(remaining) => return Err(NotReady::NotYetValid(remaining)),
     }
-    registration.map_or(Ok(()), |registration| Ok(registration.vouch(served, now)?))
+    webhook_config.map_or(Ok(()), |config| Ok(config.vouch(served, now)?))
 }
 
 #[cfg(test)]
@@ -80,55 +77,55 @@ mod tests {
     use crate::pki::issue::BACKDATE;
     use crate::pki::{Authority, Jitter};
 
-    const LIFE: Duration = Duration::from_secs(100);
+    const LIFETIME: Duration = Duration::from_secs(100);
 
-    fn served(now: SystemTime) -> (Authority, Pair) {
-        let authority = Authority::create("an authority", now, LIFE).unwrap();
-        let leaf = authority.sign(&["s.n.svc".into()], now, LIFE).unwrap();
+    fn issue_certificate(now: SystemTime) -> (Authority, Pair) {
+        let ca = Authority::create("test CA", now, LIFETIME).unwrap();
+        let leaf = ca.sign(&["s.n.svc".into()], now, LIFETIME).unwrap();
         let pair = Pair::try_from(&leaf).unwrap();
-        (authority, pair)
+        (ca, pair)
     }
 
     fn reason(
         phase: Phase,
         pair: &Pair,
-        registration: Option<&RegistrationState>,
+        webhook_config: Option<&RegistrationState>,
         now: SystemTime,
     ) -> Result<(), &'static str> {
-        readiness(phase, pair, registration, now).map_err(|why| why.reason())
+        check_readiness(phase, pair, webhook_config, now).map_err(|not_ready| not_ready.reason())
     }
 
     #[test]
-    fn without_a_cluster_ready_means_serving_under_a_valid_certificate() {
+    fn without_kubernetes_requires_only_serving_and_a_valid_certificate() {
         let now = SystemTime::now();
-        let (_, pair) = served(now);
+        let (_, pair) = issue_certificate(now);
         assert_eq!(reason(Phase::Serving, &pair, None, now), Ok(()));
         assert_eq!(reason(Phase::Draining, &pair, None, now), Err("shutting_down"));
-        assert_eq!(reason(Phase::Serving, &pair, None, now + 2 * LIFE), Err("certificate_expired"));
+        assert_eq!(reason(Phase::Serving, &pair, None, now + 2 * LIFETIME), Err("certificate_expired"));
         assert_eq!(reason(Phase::Serving, &pair, None, now - 2 * BACKDATE), Err("certificate_not_yet_valid"));
     }
 
     #[test]
-    fn in_a_cluster_the_live_registration_has_to_trust_it_too() {
+    fn in_kubernetes_also_requires_the_webhook_configuration_to_trust_the_certificate() {
         let now = SystemTime::now();
-        let (authority, pair) = served(now);
-        let seen = |bundle: &str| {
+        let (ca, pair) = issue_certificate(now);
+        let config_with_bundle = |bundle: &str| {
             let entry = Webhook { name: "a".into(), host: "s.n.svc".into(), bundle: bundle.into() };
             RegistrationState::Seen(Registration { version: "1".into(), webhooks: vec![entry] })
         };
-        let stranger = Rotation::new("s", "n", now, Jitter::NONE).unwrap();
+        let other_ca = Rotation::new("s", "n", now, Jitter::NONE).unwrap();
         let cases = [
-            (seen(authority.pem()), Ok(())),
-            (seen(""), Err("untrusted")),
+            (config_with_bundle(ca.pem()), Ok(())),
+            (config_with_bundle(""), Err("untrusted")),
             (RegistrationState::Seen(Registration::default()), Err("registration_empty")),
             (RegistrationState::Absent, Err("registration_absent")),
             (RegistrationState::Unread("refused".into()), Err("registration_unread")),
         ];
-        for (registration, expected) in cases {
-            assert_eq!(reason(Phase::Serving, &pair, Some(&registration), now), expected);
-            assert_eq!(reason(Phase::Draining, &pair, Some(&registration), now), Err("shutting_down"));
+        for (webhook_config, expected) in cases {
+            assert_eq!(reason(Phase::Serving, &pair, Some(&webhook_config), now), expected);
+            assert_eq!(reason(Phase::Draining, &pair, Some(&webhook_config), now), Err("shutting_down"));
         }
-        let trusting = seen(authority.pem());
-        assert_eq!(reason(Phase::Serving, stranger.served(), Some(&trusting), now), Err("untrusted"));
+        let trusting_config = config_with_bundle(ca.pem());
+        assert_eq!(reason(Phase::Serving, other_ca.served(), Some(&trusting_config), now), Err("untrusted"));
     }
 }

@@ -1,4 +1,4 @@
-//! Looks for new certificates in files, and serves them.
+//! Polls the certificate files, and serves a new certificate when they change.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -9,46 +9,48 @@ use tokio::time::sleep;
 use super::metrics::Metrics;
 use crate::pki::{CertDir, Pair, Served};
 
-/// Looks into `files` `every` so often; ends only when dropped. What cannot be served is logged and counted, and the old pair stays.
+/// Polls `files` until the future is dropped. If a new certificate is unusable, that is logged and counted, and the
+/// current one stays in use.
 ///
 /// # Errors
-/// Where looking panicked.
+/// Fails if a poll panics.
 pub async fn run(
     mut files: CertDir,
     served: Arc<Served>,
     metrics: Arc<Metrics>,
-    every: Duration,
+    poll_interval: Duration,
 ) -> Result<(), JoinError> {
     loop {
-        sleep(every).await;
-        let present = served.pair();
-        // They may lie on a volume that hangs.
-        let look = move || {
-            let next = files.next(&present, SystemTime::now());
-            (files, next)
+        sleep(poll_interval).await;
+        let current = served.pair();
+        // Read the files on a blocking thread, because their volume may hang.
+        let poll = move || {
+            let reloaded = files.next(&current, SystemTime::now());
+            (files, reloaded)
         };
-        let next;
-        (files, next) = spawn_blocking(look).await?;
-        match next {
+        let reloaded;
+        (files, reloaded) = spawn_blocking(poll).await?;
+        match reloaded {
             Ok(None) => {}
             Ok(Some(pair)) => {
-                announce(&pair, Some(&files), "a new certificate is served");
+                log_certificate(&pair, Some(&files), "serving a new certificate");
                 served.replace(Arc::new(pair));
-                metrics.reloaded("swapped");
+                metrics.record_reload("swapped");
             }
             Err(error) => {
-                tracing::warn!(%error, "a new certificate cannot be served; the present one stays");
-                metrics.reloaded("kept");
+                tracing::warn!(%error, "failed to load the new certificate; still serving the current one");
+                metrics.record_reload("kept");
             }
         }
     }
 }
 
-/// Says in the log what is served from now on.
-pub fn announce(pair: &Pair, files: Option<&CertDir>, what: &str) {
-    let (names, not_after) = (pair.names().join(" "), pair.validity().not_after);
-    tracing::info!(names, not_after, "{what}");
-    if let Some(doubt) = files.and_then(|files| files.doubt(pair, SystemTime::now())) {
-        tracing::warn!("{doubt}");
+/// Logs the certificate that is served from now on, and warns if the CA file beside it does not verify it.
+pub fn log_certificate(pair: &Pair, files: Option<&CertDir>, message: &str) {
+    let names = pair.names().join(" ");
+    let not_after = pair.validity().not_after;
+    tracing::info!(names, not_after, "{message}");
+    if let Some(warning) = files.and_then(|files| files.doubt(pair, SystemTime::now())) {
+        tracing::warn!("{warning}");
     }
 }

@@ -1,4 +1,4 @@
-//! Which request goes where on the HTTPS port.
+//! The routes of the HTTPS port.
 
 use std::sync::Arc;
 
@@ -9,23 +9,22 @@ use axum::http::Response;
 use axum::routing::post;
 
 use super::app_state::AppState;
+use super::http_error::HttpError;
 use super::mutate;
-use super::refusal::Refusal;
 use crate::common::names::path;
 
-/// The routes.
 pub fn router(state: Arc<AppState>) -> Router {
     Router::new()
         .route(path::MUTATE, post(mutate::mutate))
-        .method_not_allowed_fallback(not_a_post)
-        .fallback(no_such_path)
+        .method_not_allowed_fallback(method_not_allowed)
+        .fallback(not_found)
         .with_state(state)
 }
 
-async fn not_a_post(State(state): State<Arc<AppState>>) -> Response<Body> {
-    state.refuse(&Refusal::NotAPost)
+async fn method_not_allowed(State(state): State<Arc<AppState>>) -> Response<Body> {
+    state.error_response(&HttpError::MethodNotAllowed)
 }
 
-async fn no_such_path(State(state): State<Arc<AppState>>) -> Response<Body> {
-    state.refuse(&Refusal::NoSuchPath)
+async fn not_found(State(state): State<Arc<AppState>>) -> Response<Body> {
+    state.error_response(&HttpError::NotFound)
 }

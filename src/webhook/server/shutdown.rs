@@ -1,79 +1,86 @@
-//! Who asks for the end: signals in production, a [`Trigger`] in tests and in `demo`.
+//! Shutdown requests. They come from signals in production, and from a `ShutdownTrigger` in tests and `dkron-ha demo`.
 
 use std::io;
 
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
+/// What the server has been asked to do, in order of increasing urgency.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Wish {
+enum Requested {
     Serve,
     Drain,
-    End,
+    Abort,
 }
 
-/// What [`Bound::run`](super::Bound::run) listens to.
+/// Receives shutdown requests, for example in [`Server::run`](super::Server::run).
 #[derive(Clone, Debug)]
-pub struct Shutdown(watch::Receiver<Wish>);
+pub struct Shutdown(watch::Receiver<Requested>);
 
-/// Asks for the end. Dropped unused, it asks for nothing.
+/// Sends shutdown requests. Dropping the trigger does not request a shutdown.
 #[derive(Debug)]
-pub struct Trigger(watch::Sender<Wish>);
+pub struct Trigger(watch::Sender<Requested>);
 
 impl Shutdown {
-    /// A pair of one who asks and one who listens.
     pub fn channel() -> (Trigger, Self) {
-        let (sender, receiver) = watch::channel(Wish::Serve);
+        let (sender, receiver) = watch::channel(Requested::Serve);
         (Trigger(sender), Self(receiver))
     }
 
-    /// Listens to SIGTERM and SIGINT from now on: the first drains, the second ends at once.
+    /// Installs handlers for SIGTERM and SIGINT. The first signal requests a graceful shutdown, and the second an
+    /// immediate one. Must be called inside a Tokio runtime.
     ///
     /// # Errors
-    /// Where the system lets no handler be set. Must be called within a runtime.
+    /// Fails if a signal handler cannot be installed.
     pub fn on_signals() -> io::Result<Self> {
         let mut terminate = signal(SignalKind::terminate())?;
         let mut interrupt = signal(SignalKind::interrupt())?;
         let (trigger, shutdown) = Self::channel();
         tokio::spawn(async move {
-            for wish in [Wish::Drain, Wish::End] {
+            for requested in [Requested::Drain, Requested::Abort] {
                 let name = tokio::select! {
                     _ = terminate.recv() => "SIGTERM",
                     _ = interrupt.recv() => "SIGINT",
                 };
-                tracing::info!(signal = name, second = wish == Wish::End, "asked to end");
-                trigger.0.send_replace(wish);
+                tracing::info!(signal = name, second = requested == Requested::Abort, "received a shutdown signal");
+                trigger.0.send_replace(requested);
             }
         });
         Ok(shutdown)
     }
 
-    /// Waits until an orderly end, or one at once, is asked for.
+    /// Waits until a graceful or an immediate shutdown is requested.
     pub async fn drain(&mut self) {
-        self.wished(Wish::Drain).await;
+        self.wait_for(Requested::Drain).await;
     }
 
-    /// Waits until an end at once is asked for.
-    pub async fn end(&mut self) {
-        self.wished(Wish::End).await;
+    /// Waits until an immediate shutdown is requested.
+    pub async fn abort_requested(&mut self) {
+        self.wait_for(Requested::Abort).await;
     }
 
-    async fn wished(&mut self, wish: Wish) {
-        if self.0.wait_for(|present| *present >= wish).await.is_err() {
-            // Nobody is left to ask.
+    async fn wait_for(&mut self, requested: Requested) {
+        if self.0.wait_for(|current| *current >= requested).await.is_err() {
+            // The trigger was dropped, so the request can never arrive.
             std::future::pending::<()>().await;
         }
     }
 }
 
 impl Trigger {
-    /// Asks for an orderly end, as the first signal does.
+    /// Requests a graceful shutdown, like the first signal. This never overrides a request for an immediate shutdown.
     pub fn drain(&self) {
-        self.0.send_if_modified(|present| std::mem::replace(present, Wish::Drain.max(*present)) < Wish::Drain);
+        self.0.send_if_modified(|current| {
+            let is_serving = *current == Requested::Serve;
+            if is_serving {
+                *current = Requested::Drain;
+            }
+            is_serving
+        });
     }
 
-    /// Asks for an end at once, as the second signal does.
+    /// Requests an immediate shutdown, like the second signal.
     pub fn end(&self) {
-        self.0.send_replace(Wish::End);
+        self.0.send_replace(Requested::Abort);
     }
 }

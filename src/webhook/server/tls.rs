@@ -1,4 +1,4 @@
-//! TLS of the HTTPS port: versions 1.2 and 1.3, HTTP/1.1 only, the certificate of the moment.
+//! The TLS configuration of the HTTPS port: TLS 1.2 or 1.3, and HTTP/1.1 only.
 
 use std::sync::Arc;
 
@@ -8,18 +8,19 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::pki::{Served, provider};
 
-/// An acceptor that presents whatever `served` holds when a connection begins.
+/// Returns an acceptor that presents the certificate that `served` holds at the time of each handshake.
 ///
 /// # Errors
-/// Where the provider lacks a version; ours does not.
+/// Fails if the crypto provider lacks TLS 1.2 or 1.3. The built-in provider supports both.
 pub fn acceptor(served: Arc<Served>) -> Result<TlsAcceptor, rustls::Error> {
     let mut config = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&rustls::version::TLS13, &rustls::version::TLS12])?
         .with_no_client_auth()
         .with_cert_resolver(served);
-    // The API server's webhook client offers nothing else.
+    // The API server's webhook client only offers HTTP/1.1.
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
-    // That client keeps connections and resumes no sessions; without sessions each connection shows the present leaf.
+    // The API server reuses connections and never resumes sessions. Disabling resumption also ensures that every new
+    // connection sees the current certificate.
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
     Ok(TlsAcceptor::from(Arc::new(config)))

@@ -1,0 +1,76 @@
+//! Limits how many reviews run concurrently, moves large ones to a blocking thread, and confines a panic to the request
+//! that caused it.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, timeout_at};
+
+use super::Limits;
+use super::body::BodyPermit;
+use super::http_error::HttpError;
+use crate::webhook::admission::{Reviewed, Reviewer};
+
+/// Runs reviews within the concurrency [`Limits`]. Small and large reviews have separate permits.
+#[derive(Clone)]
+pub struct ReviewLimiter {
+    reviewer: Arc<dyn Reviewer>,
+    small_permits: Arc<Semaphore>,
+    large_permits: Arc<Semaphore>,
+    /// A body of at least this many bytes is large.
+    large_threshold: usize,
+}
+
+impl ReviewLimiter {
+    pub fn new(reviewer: Arc<dyn Reviewer>, limits: &Limits) -> Self {
+        let to_usize = |limit: u32| usize::try_from(limit).unwrap_or(usize::MAX);
+        let new_semaphore = |limit| Arc::new(Semaphore::new(to_usize(limit).min(Semaphore::MAX_PERMITS)));
+        Self {
+            reviewer,
+            small_permits: new_semaphore(limits.reviews),
+            large_permits: new_semaphore(limits.large_reviews),
+            large_threshold: to_usize(limits.large_review),
+        }
+    }
+
+    /// Waits for a concurrency permit and reviews `body`. `body_permit` is the body's memory reservation.
+    ///
+    /// # Errors
+    /// Fails if the deadline passes while waiting for a permit or for a large review, or if the reviewer fails or
+    /// panics.
+    pub async fn review(
+        &self,
+        body: Vec<u8>,
+        body_permit: BodyPermit,
+        deadline: Instant,
+    ) -> Result<Reviewed, HttpError> {
+        let is_large = body.len() >= self.large_threshold;
+        let semaphore = if is_large { &self.large_permits } else { &self.small_permits };
+        let Ok(Ok(review_permit)) = timeout_at(deadline, Arc::clone(semaphore).acquire_owned()).await else {
+            return Err(HttpError::Overloaded);
+        };
+        if !is_large {
+            return review_catching_panics(&*self.reviewer, &body);
+        }
+        let reviewer = Arc::clone(&self.reviewer);
+        // A blocking task cannot be cancelled. If it outlives its request, it holds both permits until it finishes.
+        let task = tokio::task::spawn_blocking(move || {
+            let result = review_catching_panics(&*reviewer, &body);
+            drop((body, body_permit, review_permit));
+            result
+        });
+        match timeout_at(deadline, task).await {
+            Ok(Ok(result)) => result,
+            Ok(Err(_)) => Err(HttpError::Panicked),
+            Err(_) => Err(HttpError::ReviewTimeout),
+        }
+    }
+}
+
+fn review_catching_panics(reviewer: &dyn Reviewer, body: &[u8]) -> Result<Reviewed, HttpError> {
+    match catch_unwind(AssertUnwindSafe(|| reviewer.review(body))) {
+        Ok(result) => result.map_err(HttpError::from),
+        Err(_) => Err(HttpError::Panicked),
+    }
+}

@@ -1,0 +1,132 @@
+//! All responses other than an `AdmissionReview`. Each is an HTTP status with one line of plain text.
+//!
+//! With `failurePolicy: Fail`, the API server shows that text to the user. It must therefore say what happened, and
+//! must never contain the object.
+
+use axum::body::Body;
+use axum::http::{HeaderValue, Response, StatusCode, header};
+
+use crate::common::k8s::account::Account;
+use crate::common::names::path;
+use crate::webhook::admission::ReviewError;
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum HttpError {
+    #[error("not found; send admission requests to POST {}", path::MUTATE)]
+    NotFound,
+    #[error("{} only accepts POST", path::MUTATE)]
+    MethodNotAllowed,
+    #[error("the content type must be application/json")]
+    UnsupportedContentType,
+    /// The body exceeds `Limits::max_body_bytes`.
+    #[error("the body is larger than {0} bytes")]
+    BodyTooLarge(u32),
+    #[error("timed out reading the request body")]
+    BodyTimeout,
+    /// The connection closed, or the HTTP framing was invalid, before the end of the body.
+    #[error("the request body is incomplete")]
+    IncompleteBody,
+    /// The body is not a usable `AdmissionReview`.
+    #[error("{0}")]
+    Malformed(String),
+    /// The body budget had no room for the body before the deadline.
+    #[error("too many large requests at once; try again")]
+    BodyBudgetExhausted,
+    /// No concurrency permit became available before the deadline.
+    #[error("too many requests at once; try again")]
+    Overloaded,
+    /// The review was still running at the deadline.
+    #[error("timed out handling the admission request; try again")]
+    ReviewTimeout,
+    /// The ServiceAccount that the pod needs was not created in time.
+    #[error(
+        "ServiceAccount {} does not exist in namespace {}; the dkron-ha controller creates it in namespaces that have \
+         opted in; try again",
+        .0.name, .0.namespace
+    )]
+    ServiceAccountMissing(Account),
+    /// The reviewer failed through no fault of the request.
+    #[error("{0}")]
+    Internal(String),
+    #[error("internal error in dkron-ha; see the webhook's log for details")]
+    Panicked,
+}
+
+impl HttpError {
+    pub fn status(&self) -> StatusCode {
+        match self {
+            Self::NotFound => StatusCode::NOT_FOUND,
+            Self::MethodNotAllowed => StatusCode::METHOD_NOT_ALLOWED,
+            Self::UnsupportedContentType => StatusCode::UNSUPPORTED_MEDIA_TYPE,
+            Self::BodyTooLarge(_) => StatusCode::PAYLOAD_TOO_LARGE,
+            Self::BodyTimeout => StatusCode::REQUEST_TIMEOUT,
+            Self::IncompleteBody | Self::Malformed(_) => StatusCode::BAD_REQUEST,
+            Self::BodyBudgetExhausted | Self::Overloaded | Self::ReviewTimeout => StatusCode::SERVICE_UNAVAILABLE,
+            Self::ServiceAccountMissing(_) | Self::Internal(_) | Self::Panicked => StatusCode::INTERNAL_SERVER_ERROR,
+        }
+    }
+
+    /// Whether part of the body may be unread. The next request on the connection could not be parsed then.
+    fn may_leave_body_unread(&self) -> bool {
+        match self {
+            Self::NotFound
+            | Self::MethodNotAllowed
+            | Self::UnsupportedContentType
+            | Self::BodyTooLarge(_)
+            | Self::BodyTimeout
+            | Self::IncompleteBody
+            | Self::BodyBudgetExhausted => true,
+            Self::Malformed(_)
+            | Self::Overloaded
+            | Self::ReviewTimeout
+            | Self::ServiceAccountMissing(_)
+            | Self::Internal(_)
+            | Self::Panicked => false,
+        }
+    }
+
+    pub fn to_response(&self) -> Response<Body> {
+        let mut response = Response::new(Body::from(format!("{self}\n")));
+        *response.status_mut() = self.status();
+        let headers = response.headers_mut();
+        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
+        if *self == Self::MethodNotAllowed {
+            headers.insert(header::ALLOW, HeaderValue::from_static("POST"));
+        }
+        if self.may_leave_body_unread() {
+            headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
+        }
+        response
+    }
+
+    /// Logs the error. The details of a malformed body are left out, because they may quote the object.
+    pub fn log(&self) {
+        let status = self.status().as_u16();
+        match self {
+            Self::Malformed(_) => tracing::info!(status, "request failed: the body is not a valid AdmissionReview"),
+            Self::Internal(reason) => tracing::error!(
+                status,
+                reason,
+                "internal error while handling an admission request, so the API server will reject the object; \
+                 apply it again"
+            ),
+            Self::Panicked => tracing::error!(
+                status,
+                "panicked while handling an admission request; report this bug and include the manifest"
+            ),
+            Self::BodyBudgetExhausted | Self::Overloaded | Self::ReviewTimeout | Self::ServiceAccountMissing(_) => {
+                tracing::warn!(status, reason = %self, "request failed");
+            }
+            _ => tracing::info!(status, reason = %self, "request failed"),
+        }
+    }
+}
+
+impl From<ReviewError> for HttpError {
+    fn from(error: ReviewError) -> Self {
+        match error {
+            ReviewError::Malformed(reason) => Self::Malformed(reason),
+            ReviewError::Internal(reason) => Self::Internal(reason),
+        }
+    }
+}

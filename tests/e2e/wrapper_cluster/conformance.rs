@@ -1,47 +1,65 @@
-//! What dkron does, checked on the stand-in and, where `DKRON_BIN` and `DKRON_BIN_V3` name one, on a real dkron: the same
-//! checks, and where the two differ the stand-in is wrong. Every dkron runs on loopback addresses of its own.
+//! Conformance checks, which pin down how dkron behaves.
+//!
+//! The same checks run against the fake dkron and, if `DKRON_BIN` or `DKRON_BIN_V3` is set, against real dkron. If the
+//! results differ, the fake is wrong. Every dkron runs on its own loopback address.
 
-#![expect(clippy::unnecessary_wraps, reason = "all checks have one form, also those that fail by assertions only")]
+#![expect(clippy::unnecessary_wraps, reason = "all checks share one signature, even those that only assert")]
 
 mod agents;
-mod agreement;
-mod answers;
-mod calls;
 mod cluster;
 mod command_line;
-mod farewell;
+mod configuration;
 mod faults;
 mod http;
+mod http_api;
 mod jobs;
-mod names;
+mod member_names;
 mod node;
-mod returns;
+mod raft_membership;
+mod restart;
+mod rpc;
 mod runs;
-mod sources;
-mod starts;
+mod shutdown;
+mod startup;
 mod subject;
+
+use std::ops::RangeInclusive;
 
 use libtest_mimic::{Failed, Trial};
 
 use subject::Subject;
 
-/// One check: its name, the first generation of dkron that it holds for, the last, and what it does.
-type Check = (&'static str, u8, u8, fn(&Subject) -> Result<(), Failed>);
+type CheckFn = fn(&Subject) -> Result<(), Failed>;
 
-/// All of it, once for each dkron there is.
+#[derive(Clone)]
+struct Check {
+    /// Completes a sentence that starts with "dkron".
+    name: &'static str,
+    /// The major versions of dkron that behave this way.
+    versions: RangeInclusive<u8>,
+    run: CheckFn,
+}
+
+impl Check {
+    const fn new(name: &'static str, versions: RangeInclusive<u8>, run: CheckFn) -> Self {
+        Self { name, versions, run }
+    }
+}
+
+/// Creates a test for each check and each available dkron that the check applies to.
 pub fn trials() -> Vec<Trial> {
     let checks = || {
         [
             command_line::CHECKS,
-            starts::CHECKS,
-            sources::CHECKS,
-            answers::CHECKS,
+            startup::CHECKS,
+            configuration::CHECKS,
+            http_api::CHECKS,
             cluster::CHECKS,
-            agreement::CHECKS,
+            raft_membership::CHECKS,
             agents::CHECKS,
-            farewell::CHECKS,
-            names::CHECKS,
-            returns::CHECKS,
+            shutdown::CHECKS,
+            member_names::CHECKS,
+            restart::CHECKS,
             jobs::CHECKS,
             runs::CHECKS,
         ]
@@ -49,11 +67,11 @@ pub fn trials() -> Vec<Trial> {
     };
     let mut trials = Vec::new();
     for subject in Subject::all() {
-        let asked_for = if subject.stands_in { faults::CHECKS } else { &[] };
-        for (name, first, last, check) in checks().into_iter().chain(asked_for.iter().copied()) {
-            if (first..=last).contains(&subject.generation) {
+        let fault_checks = if subject.is_fake { faults::CHECKS } else { &[] };
+        for Check { name, versions, run } in checks().into_iter().chain(fault_checks.iter().cloned()) {
+            if versions.contains(&subject.major_version) {
                 let subject = subject.clone();
-                trials.push(Trial::test(format!("dkron {name} [{}]", subject.label), move || check(&subject)));
+                trials.push(Trial::test(format!("dkron {name} [{}]", subject.label), move || run(&subject)));
             }
         }
     }

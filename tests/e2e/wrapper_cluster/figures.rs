@@ -1,4 +1,4 @@
-//! What the scenarios showed: a line for each, and a table of all at the end.
+//! Reports the scenarios' measurements: one line as each scenario ends, and a table when the suite ends.
 
 #[path = "../../support/report/mod.rs"]
 mod shared;
@@ -7,25 +7,25 @@ use std::time::Duration;
 
 use anyhow::Result;
 
-use crate::cluster::{Dkron, Kind};
+use crate::cluster::{Dkron, DkronKind};
 
 pub use shared::{Row, Times};
 
 impl Times {
-    /// How many are not longer than this.
+    /// Counts the times that do not exceed `limit`.
     pub fn within(&self, limit: Duration) -> usize {
         self.0.iter().filter(|time| **time <= limit).count()
     }
 }
 
 impl Row {
-    /// What this scenario showed on this dkron in so many runs, and what it must show.
-    pub fn new(scenario: &str, dkron: &Dkron, runs: usize, must: &str) -> Self {
-        let cells = vec![scenario.to_owned(), must.to_owned(), dkron.to_string(), runs.to_string()];
-        Self::of(cells, matches!(dkron.kind(), Kind::Real))
+    /// Starts the row of a scenario that was repeated `runs` times. `expected` describes the required result.
+    pub fn new(scenario: &str, dkron: &Dkron, runs: usize, expected: &str) -> Self {
+        let cells = vec![scenario.to_owned(), expected.to_owned(), dkron.to_string(), runs.to_string()];
+        Self::of(cells, matches!(dkron.kind(), DkronKind::Real))
     }
 
-    /// Prints it and keeps it for the table; an error names what does not hold.
+    /// Prints the row and adds it to the table. Fails if any of its checks failed.
     pub fn finish(self) -> Result<()> {
         if let [scenario, _, dkron, _] = &self.cells[..] {
             println!("    {scenario} | {dkron} | {} | {}", self.shown.join("; "), self.verdict());
@@ -34,7 +34,7 @@ impl Row {
     }
 }
 
-/// Prints all rows as a table in Markdown, and writes it to the file that `DKRON_HA_TABLE` names.
+/// Prints all rows as a Markdown table, and writes it to the file that `DKRON_HA_TABLE` names.
 pub fn print_table() -> Result<()> {
-    shared::print_table_of(&["scenario", "must show", "dkron", "runs"])
+    shared::print_table_of(&["scenario", "expected", "dkron", "runs"])
 }

@@ -1,12 +1,13 @@
-//! The process tier of the wrapper: servers of one cluster, each in a network namespace of its own.
+//! End-to-end tests of the wrapper. They run whole clusters, with each server in its own network namespace.
 //!
-//! Called `dkron`, this program is the stand-in for dkron that the wrappers start, or [dkron Pro](pro); called otherwise it runs the tests: three scenarios
-//! by `cargo test`, all of them and the conformance suite by `tests/e2e/wrapper_cluster/run`. With `DKRON_BIN` (and `DKRON_BIN_V3`) the same tests
-//! run on real dkron.
+//! `cargo test` runs three scenarios. `tests/e2e/wrapper_cluster/run` runs all of them, and the conformance checks.
+//! With `DKRON_BIN` and `DKRON_BIN_V3`, the same tests use real dkron.
+//!
+//! When this program is invoked under the name `dkron`, it runs no tests, and acts as the fake dkron or as a
+//! [fake Dkron Pro](pro) instead.
 
-#![allow(clippy::expect_used, clippy::print_stdout, clippy::print_stderr, reason = "helpers of tests are tests")]
+#![allow(clippy::expect_used, clippy::print_stdout, clippy::print_stderr, reason = "test helpers may panic and print")]
 
-mod checks;
 mod cluster;
 mod conformance;
 #[path = "../../support/fake_dkron_pro/mod.rs"]
@@ -18,6 +19,7 @@ mod namespaces;
 mod pod_client;
 mod pro;
 mod scenarios;
+mod self_tests;
 mod standin;
 #[path = "../../support/workload/mod.rs"]
 #[allow(dead_code, reason = "shared with another suite, which uses the rest")]
@@ -31,39 +33,43 @@ use libtest_mimic::Arguments;
 use crate::namespaces::interrupt;
 
 fn main() -> ExitCode {
-    let name = std::env::args_os().next().unwrap_or_default();
-    if Path::new(&name).file_name().is_some_and(|name| name == "dkron") {
-        if pro::is_one() {
+    let program = std::env::args_os().next().unwrap_or_default();
+    if Path::new(&program).file_name().is_some_and(|file_name| file_name == "dkron") {
+        if pro::is_installed() {
             return pro::main(std::env::args().skip(1).collect());
         }
         return standin::main(std::env::args_os().skip(1));
     }
-    let given = Arguments::from_args();
-    // Real figures are measured one after the other; the stand-in shows no times, and waits for clocks more than for processors.
-    let real = std::env::var_os("DKRON_BIN").is_some();
-    let threads = |usual| Arguments { test_threads: given.test_threads.or(usual), ..given.clone() };
+    let cli_arguments = Arguments::from_args();
+    // With real dkron, scenarios run one at a time so that they do not distort each other's measurements. With the fake
+    // dkron, timings are meaningless and most of the time is spent waiting for timers, so scenarios run in parallel.
+    let uses_real_dkron = std::env::var_os("DKRON_BIN").is_some();
+    let with_default_threads =
+        |default| Arguments { test_threads: cli_arguments.test_threads.or(default), ..cli_arguments.clone() };
     if namespaces::is_inside() {
-        return measure(&threads(Some(if real { 1 } else { 10 })));
+        return run_scenarios(&with_default_threads(Some(if uses_real_dkron { 1 } else { 10 })));
     }
-    let arguments = threads((!real).then_some(16));
-    // On loopback, many at once, and before the clusters that are to have the machine for themselves.
-    let asked = if scenarios::is_whole() { conformance::trials() } else { Vec::new() };
-    let conformance = libtest_mimic::run(&arguments, checks::trials().into_iter().chain(asked).collect());
-    let measured = namespaces::enter(&[]).unwrap_or_else(|why| {
-        let why = format!("{why:#}");
-        libtest_mimic::run(&arguments, scenarios::skipped_for(&why)).exit_code()
+    let arguments = with_default_threads((!uses_real_dkron).then_some(16));
+    // The conformance checks run in parallel on loopback. They go first, so that the scenarios have the machine to
+    // themselves.
+    let conformance_trials = if scenarios::is_full_suite() { conformance::trials() } else { Vec::new() };
+    let conformance =
+        libtest_mimic::run(&arguments, self_tests::trials().into_iter().chain(conformance_trials).collect());
+    let scenario_exit_code = namespaces::enter(&[]).unwrap_or_else(|reason| {
+        let reason = format!("{reason:#}");
+        libtest_mimic::run(&arguments, scenarios::all_skipped(&reason)).exit_code()
     });
-    if conformance.has_failed() { conformance.exit_code() } else { measured }
+    if conformance.has_failed() { conformance.exit_code() } else { scenario_exit_code }
 }
 
-/// The scenarios, in the namespaces of the tier.
-fn measure(arguments: &Arguments) -> ExitCode {
+/// Runs the scenarios and prints the results table. Must be called inside the suite's namespaces.
+fn run_scenarios(arguments: &Arguments) -> ExitCode {
     if let Err(error) = interrupt::install() {
         eprintln!("{error:#}");
         return ExitCode::FAILURE;
     }
     let conclusion = libtest_mimic::run(arguments, scenarios::trials());
-    // Separately, because an election on an overloaded machine loses job results whatever the wrapper does.
+    // These run separately, because an election on an overloaded machine loses job results whatever the wrapper does.
     let job_runs = libtest_mimic::run(arguments, scenarios::job_run_trials());
     if let Err(error) = figures::print_table() {
         eprintln!("{error:#}");

@@ -1,5 +1,5 @@
-//! A dkron Pro: another dkron, real or not, behind its own [end](crate::fake_dkron_pro) of the HTTP API. It takes the flags that Pro has beside
-//! those of dkron.
+//! A fake Dkron Pro. It runs another dkron, real or fake, behind a [proxy](crate::fake_dkron_pro) that imitates Pro's
+//! HTTP API, and accepts Pro's `--username` and `--password` flags.
 
 use std::env::current_exe;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -14,50 +14,50 @@ use tokio::runtime::Runtime;
 
 use crate::fake_dkron_pro::End;
 
-/// The other dkron, in the image of this one.
-const DKRON: &str = "/usr/lib/dkron/dkron";
+/// Where the fake Pro image has the dkron that runs behind the proxy.
+const INNER_DKRON: &str = "/usr/lib/dkron/dkron";
 
-/// First argument of the process that serves.
-const END: &str = "end-of-pro";
+/// The first argument of the child process that runs the proxy.
+const PROXY_SUBCOMMAND: &str = "pro-proxy";
 
-/// Where people ask, and where dkron answers.
-const PORTS: (u16, u16) = (8080, 18080);
+/// The port on which the proxy accepts clients.
+const PROXY_PORT: u16 = 8080;
 
-/// Whether there is another dkron to put in front of.
-pub fn is_one() -> bool {
-    Path::new(DKRON).exists() && current_exe().is_ok_and(|own| own != Path::new(DKRON))
+/// The loopback port on which the inner dkron serves its API.
+const INNER_PORT: u16 = 18080;
+
+/// Whether this program should act as Dkron Pro: the inner dkron exists, and is not this program.
+pub fn is_installed() -> bool {
+    Path::new(INNER_DKRON).exists() && current_exe().is_ok_and(|this_program| this_program != Path::new(INNER_DKRON))
 }
 
-#[allow(
-    clippy::zombie_processes,
-    reason = "dkron takes the place of this process, and its end of the API goes with it"
-)]
-pub fn main(mut words: Vec<String>) -> ExitCode {
-    if let [first, name, password] = &words[..]
-        && first == END
+#[allow(clippy::zombie_processes, reason = "this process execs dkron, and the proxy exits when dkron does")]
+pub fn main(mut args: Vec<String>) -> ExitCode {
+    if let [first, username, password] = &args[..]
+        && first == PROXY_SUBCOMMAND
     {
-        return serve(name, password);
+        return serve(username, password);
     }
-    if words.first().is_some_and(|word| word == "agent") {
-        let [name, password] = ["--username=", "--password="].map(|flag| take(&mut words, flag));
-        words.push(format!("--http-addr=127.0.0.1:{}", PORTS.1));
-        let own = current_exe().expect("a program");
-        // Called as this one is.
-        Command::new(own).args([END, &name, &password]).spawn().expect("its end of the API");
+    if args.first().is_some_and(|arg| arg == "agent") {
+        let [username, password] = ["--username=", "--password="].map(|flag| take_flag(&mut args, flag));
+        args.push(format!("--http-addr=127.0.0.1:{INNER_PORT}"));
+        let this_program = current_exe().expect("the path of this program");
+        // In the image, this executable is named `dkron`, so the child also ends up in this function.
+        Command::new(this_program).args([PROXY_SUBCOMMAND, &username, &password]).spawn().expect("the proxy starts");
     }
     // Pro always has TLS on Raft. Only the fake dkron can imitate that; a real one ignores the variable.
-    eprintln!("{}", Command::new(DKRON).args(words).env("DKRON_STANDIN_RAFT_TLS", "1").exec());
+    eprintln!("{}", Command::new(INNER_DKRON).args(args).env("DKRON_STANDIN_RAFT_TLS", "1").exec());
     ExitCode::FAILURE
 }
 
-/// The value of a flag that dkron itself does not know.
-fn take(words: &mut Vec<String>, flag: &str) -> String {
-    let at = words.iter().position(|word| word.starts_with(flag)).expect(flag);
-    words.remove(at)[flag.len()..].to_owned()
+/// Removes a Pro-only flag from the arguments, and returns its value.
+fn take_flag(args: &mut Vec<String>, flag: &str) -> String {
+    let index = args.iter().position(|arg| arg.starts_with(flag)).expect(flag);
+    args.remove(index)[flag.len()..].to_owned()
 }
 
-/// As long as dkron lives.
-fn serve(name: &str, password: &str) -> ExitCode {
+/// Runs the proxy until its parent process, dkron, exits.
+fn serve(username: &str, password: &str) -> ExitCode {
     let dkron = parent_id();
     spawn(move || {
         while parent_id() == dkron {
@@ -65,12 +65,12 @@ fn serve(name: &str, password: &str) -> ExitCode {
         }
         std::process::exit(0);
     });
-    let end = End::new(true, name, password, SocketAddr::from((Ipv4Addr::LOCALHOST, PORTS.1)));
+    let proxy = End::new(true, username, password, SocketAddr::from((Ipv4Addr::LOCALHOST, INNER_PORT)));
     Runtime::new().expect("a runtime").block_on(async {
-        // The one before may take a moment to notice.
+        // After a restart, the previous proxy holds the port until it notices that its dkron has exited.
         loop {
-            if let Ok(listener) = TcpListener::bind((Ipv4Addr::UNSPECIFIED, PORTS.0)).await {
-                return end.serve(listener).await;
+            if let Ok(listener) = TcpListener::bind((Ipv4Addr::UNSPECIFIED, PROXY_PORT)).await {
+                return proxy.serve(listener).await;
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
         }

@@ -1,43 +1,43 @@
-//! Agents: pods that are no part of the set, found by no name.
+//! Runs dkron agents. Their pods are not part of the StatefulSet, and have no DNS names.
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use rustix::process::Signal;
 
 use super::Cluster;
-use super::lifecycle::Stop;
-use super::plan::{self, Places, agent_name};
+use super::lifecycle::StopResult;
 use super::pod::Pod;
+use super::spec::{self, ContainerPaths, agent_name};
 use super::wait::wait_until;
 
-/// Between two looks at all members.
-const LOOK: Duration = Duration::from_millis(100);
+const MEMBER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Cluster {
-    /// Creates so many agents.
-    pub fn start_agents(&self, number: u32) -> Result<()> {
-        (0..number).try_for_each(|number| self.start_agent(number))
+    /// Starts the agents numbered `0..count`.
+    pub fn start_agents(&self, count: u32) -> Result<()> {
+        (0..count).try_for_each(|number| self.start_agent(number))
     }
 
     fn start_agent(&self, number: u32) -> Result<()> {
         let pod = self.agent(number)?;
-        let (sandbox, log) = self.place(pod)?;
+        let (sandbox, log) = self.create_sandbox(pod)?;
         let address = sandbox.address();
         log.line(format_args!("--- {} at {address}", pod.name()));
-        let program = self.folder.join("bin");
-        let (life, _) = pod.begin(sandbox, &log, |folders| {
-            let places = Places {
-                program: &program,
-                data: folders.data.clone(),
-                shared: folders.shared.clone(),
-                run: folders.run.clone(),
+        let bin_dir = self.dir.join("bin");
+        let (instance, _) = pod.start_instance(sandbox, &log, |dirs| {
+            let paths = ContainerPaths {
+                bin_dir: &bin_dir,
+                data: dirs.data.clone(),
+                shared: dirs.shared.clone(),
+                run: dirs.run.clone(),
             };
-            plan::agent_words(&self.plan, pod.name(), address, &places)
+            spec::agent_container(&self.spec, pod.name(), address, &paths)
         })?;
-        self.note(&format!("{life} starts at {address}"));
+        self.note(&format!("{instance} starts at {address}"));
         Ok(())
     }
 
@@ -45,55 +45,55 @@ impl Cluster {
         self.agents.get(number as usize).with_context(|| format!("there is no agent {number}"))
     }
 
-    /// Waits until the leader sees so many agents alive where they are; returns when each was seen so, by its number, as time since
-    /// `from`.
-    pub fn await_agents(&self, number: u32, from: Duration, deadline: Duration) -> Result<BTreeMap<u32, Duration>> {
-        let mut seen = BTreeMap::new();
-        let look = || {
+    /// Waits until the leader lists `count` agents as alive at their current addresses. Returns, by agent number, how
+    /// long after `start` each was first listed.
+    pub fn wait_for_agents(&self, count: u32, start: Duration, timeout: Duration) -> Result<BTreeMap<u32, Duration>> {
+        let mut seen_after = BTreeMap::new();
+        let poll = || {
             let alive = self.alive_members().unwrap_or_default();
-            for agent in 0..number {
-                let here = self.agent(agent)?.life().map(|(_, address)| (agent_name(agent), address.to_string()));
-                if here.is_some_and(|here| alive.contains(&here)) && !seen.contains_key(&agent) {
-                    seen.insert(agent, self.since(from));
-                    self.note(&format!("{} is seen", agent_name(agent)));
+            for agent in 0..count {
+                let member = self.agent(agent)?.instance().map(|(_, address)| (agent_name(agent), address.to_string()));
+                if member.is_some_and(|member| alive.contains(&member)) && !seen_after.contains_key(&agent) {
+                    seen_after.insert(agent, self.since(start));
+                    self.note(&format!("the leader lists {} as alive", agent_name(agent)));
                 }
             }
-            Ok((seen.len() == number as usize).then_some(()))
+            Ok((seen_after.len() == count as usize).then_some(()))
         };
-        let waited = wait_until("all agents", deadline.saturating_sub(self.since(from)), LOOK, look);
-        waited.with_context(|| format!("seen were only {seen:?}"))?;
-        Ok(seen)
+        let result =
+            wait_until("all agents to be alive", timeout.saturating_sub(self.since(start)), MEMBER_POLL_INTERVAL, poll);
+        result.with_context(|| format!("the leader listed only these agents: {seen_after:?}"))?;
+        Ok(seen_after)
     }
 
-    /// Creates a job that runs on this agent two seconds later, once.
+    /// Creates a job that runs once on this agent, two seconds from now.
     pub fn run_on_agent(&self, number: u32, name: &str, command: &str) -> Result<()> {
-        self.run_in(&agent_name(number), name, command)
+        self.run_in_pod(&agent_name(number), name, command)
     }
 
-    /// Deletes the agent's pod.
-    pub fn delete_agent(&self, number: u32) -> Result<Stop> {
+    /// Deletes the agent's pod: sends SIGTERM, and SIGKILL when the grace period ends.
+    pub fn delete_agent(&self, number: u32) -> Result<StopResult> {
         let pod = self.agent(number)?;
         let container = pod.container()?;
         self.note(&format!("{} is deleted", pod.name()));
         pod.mark_deleting();
-        let begun = Instant::now();
+        let started = Instant::now();
         container.signal(Signal::TERM);
-        let ended = container.wait(self.plan.grace);
-        let took = begun.elapsed();
-        pod.end();
-        Ok(Stop { took, code: ended.and_then(|status| status.code()) })
+        let status = container.wait(self.spec.grace);
+        let elapsed = started.elapsed();
+        pod.destroy();
+        Ok(StopResult { elapsed, code: status.and_then(|status| status.code()) })
     }
 
-    /// How often the agent said this so far.
-    pub fn agent_said(&self, number: u32, what: &str) -> Result<usize> {
-        let path = self.folder.join(format!("{}.log", agent_name(number)));
+    /// Counts the lines of the agent's log that contain any of `needles`.
+    pub fn count_agent_log_lines(&self, number: u32, needles: &[&str]) -> Result<usize> {
+        let path = self.dir.join(format!("{}.log", agent_name(number)));
         let text = fs::read_to_string(&path).with_context(|| format!("reading {}", path.display()))?;
-        Ok(text.lines().filter(|line| line.contains(what)).count())
+        Ok(text.lines().filter(|line| needles.iter().any(|needle| line.contains(needle))).count())
     }
 
-    /// A file that a job on this agent writes; whether it has.
-    pub fn mark_of(&self, number: u32) -> (String, bool) {
-        let path = self.folder.join(format!("{}.mark", agent_name(number)));
-        (path.display().to_string(), path.exists())
+    /// The path of a file that a job on this agent can create to prove that it ran to completion.
+    pub fn job_done_file(&self, number: u32) -> PathBuf {
+        self.dir.join(format!("{}.mark", agent_name(number)))
     }
 }

@@ -1,5 +1,5 @@
-//! The dkron container of a pod: a process namespace in the pod's sandbox, the first process of which is the wrapper (or, in
-//! a pod without it, dkron).
+//! Runs a pod's dkron container as a PID namespace inside the pod's sandbox. PID 1 is the wrapper, or dkron itself in a
+//! pod without the wrapper.
 
 use std::ffi::OsString;
 use std::fs;
@@ -17,78 +17,84 @@ use crate::namespaces::only_child;
 use super::log::Log;
 use super::sandbox::Sandbox;
 
-/// What is executed.
+/// What a container executes.
 #[derive(Clone)]
-pub struct Words {
-    /// Program and arguments.
-    pub words: Vec<OsString>,
-    /// The whole environment.
+pub struct ContainerSpec {
+    pub argv: Vec<OsString>,
+    /// The complete environment. Nothing is inherited from the test process.
     pub environment: Vec<(String, OsString)>,
 }
 
-/// A container that was started.
+/// A started container. Dropping it kills all of its processes.
 pub struct Container {
     init: Pid,
-    ended: Arc<(Mutex<Option<ExitStatus>>, Condvar)>,
+    exit: Arc<Exit>,
+}
+
+/// Passes the exit status from the thread that waits for the container to other threads.
+#[derive(Default)]
+struct Exit {
+    status: Mutex<Option<ExitStatus>>,
+    exited: Condvar,
 }
 
 impl Container {
-    /// Starts it; what it says goes to `log`.
-    pub fn start(sandbox: &Sandbox, words: &Words, log: &Log) -> Result<Self> {
-        let (reader, writer) = std::io::pipe().context("a pipe for a container")?;
+    /// Starts the container, and copies its stdout and stderr to `log`.
+    pub fn start(sandbox: &Sandbox, spec: &ContainerSpec, log: &Log) -> Result<Self> {
+        let (reader, writer) = std::io::pipe().context("creating the container's output pipe")?;
         let mut child = Command::new("nsenter")
             .args(["--target", &sandbox.pid().to_string(), "--net", "--uts", "--mount", "--"])
-            // Everything in it ends with its first process, and that with this program.
+            // Every process in the container dies with its PID 1, and PID 1 dies with the test program.
             .args(["unshare", "--pid", "--fork", "--kill-child", "--mount-proc", "--"])
-            .args(&words.words)
+            .args(&spec.argv)
             .env_clear()
-            .envs(words.environment.iter().map(|(name, value)| (name, value)))
+            .envs(spec.environment.iter().map(|(name, value)| (name, value)))
             .stdin(Stdio::null())
-            .stdout(writer.try_clone().context("a pipe for a container")?)
+            .stdout(writer.try_clone().context("creating the container's output pipe")?)
             .stderr(writer)
             .spawn()
             .context("starting a container")?;
         log.follow(reader);
-        let init = first_process(&mut child)?;
-        let ended: Arc<(Mutex<Option<ExitStatus>>, Condvar)> = Arc::default();
-        let tell = Arc::clone(&ended);
+        let init = wait_for_init(&mut child)?;
+        let exit: Arc<Exit> = Arc::default();
+        let shared_exit = Arc::clone(&exit);
         thread::spawn(move || {
             let status = child.wait().unwrap_or_else(|_| ExitStatus::from_raw(-1));
-            *tell.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(status);
-            tell.1.notify_all();
+            *shared_exit.status.lock().unwrap_or_else(PoisonError::into_inner) = Some(status);
+            shared_exit.exited.notify_all();
         });
-        Ok(Self { init, ended })
+        Ok(Self { init, exit })
     }
 
-    /// Sends a signal to its first process. Failing means: gone already.
+    /// Sends a signal to the container's PID 1, unless that has already exited.
     pub fn signal(&self, signal: Signal) {
-        if self.ended().is_none() {
+        if self.exit_status().is_none() {
             let _ = kill_process(self.init, signal);
         }
     }
 
-    /// Sends a signal to the dkron that the wrapper started; says whether there was one.
+    /// Sends a signal to the dkron that the wrapper started. Returns false if there is none.
     pub fn signal_dkron(&self, signal: Signal) -> bool {
-        let found = dkron_below(self.init);
+        let found = find_dkron(self.init);
         found.is_some_and(|dkron| kill_process(dkron, signal).is_ok())
     }
 
-    /// Sends KILL to the plugins that dkron runs; says whether there were some.
+    /// Sends SIGKILL to dkron's plugin processes. Returns false if there are none.
     pub fn kill_plugins(&self) -> bool {
-        let Some(dkron) = dkron_below(self.init) else { return false };
+        let Some(dkron) = find_dkron(self.init) else { return false };
         let plugins = children_of(dkron).into_iter().filter_map(|pid| Pid::from_raw(pid.parse().ok()?));
         plugins.filter(|plugin| kill_process(*plugin, Signal::KILL).is_ok()).count() > 0
     }
 
-    /// How it ended, if it has.
-    pub fn ended(&self) -> Option<ExitStatus> {
-        *self.ended.0.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Returns `None` while the container is running.
+    pub fn exit_status(&self) -> Option<ExitStatus> {
+        *self.exit.status.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits for its end.
-    pub fn wait(&self, within: Duration) -> Option<ExitStatus> {
-        let ended = self.ended.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let waited = self.ended.1.wait_timeout_while(ended, within, |ended| ended.is_none());
+    /// Waits for the container to exit. Returns `None` on timeout.
+    pub fn wait(&self, timeout: Duration) -> Option<ExitStatus> {
+        let status = self.exit.status.lock().unwrap_or_else(PoisonError::into_inner);
+        let waited = self.exit.exited.wait_timeout_while(status, timeout, |status| status.is_none());
         *waited.unwrap_or_else(PoisonError::into_inner).0
     }
 }
@@ -100,34 +106,34 @@ impl Drop for Container {
     }
 }
 
-/// `nsenter` becomes `unshare`, which forks once.
-fn first_process(child: &mut Child) -> Result<Pid> {
-    let begun = Instant::now();
+/// Returns the host PID of the container's PID 1. `nsenter` execs `unshare`, whose only child is that process.
+fn wait_for_init(child: &mut Child) -> Result<Pid> {
+    let started = Instant::now();
     loop {
         if let Some(init) = only_child(Pid::from_child(child)) {
             return Ok(init);
         }
-        if let Some(status) = child.try_wait().context("asking after a container")? {
-            bail!("a container ended before it began: {status}");
+        if let Some(status) = child.try_wait().context("checking whether the container has exited")? {
+            bail!("the container exited during startup: {status}");
         }
-        if begun.elapsed() > Duration::from_secs(5) {
+        if started.elapsed() > Duration::from_secs(5) {
             let _ = child.kill();
-            bail!("a container does not begin");
+            bail!("the container did not start within 5 s");
         }
         thread::sleep(Duration::from_millis(1));
     }
 }
 
-/// The child of the wrapper that executes `dkron agent`.
-fn dkron_below(init: Pid) -> Option<Pid> {
+/// Finds the wrapper's child process that runs `dkron agent`.
+fn find_dkron(init: Pid) -> Option<Pid> {
     let is_agent = |pid: &&String| {
-        let words = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-        words.split(|byte| *byte == 0).any(|word| word == b"agent")
+        let cmdline = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+        cmdline.split(|byte| *byte == 0).any(|arg| arg == b"agent")
     };
     Pid::from_raw(children_of(init).iter().find(is_agent)?.parse().ok()?)
 }
 
-/// Processes that any thread of another one has started.
+/// Lists the PIDs of the children of all threads of a process.
 fn children_of(process: Pid) -> Vec<String> {
     let tasks = fs::read_dir(format!("/proc/{}/task", process.as_raw_nonzero())).into_iter().flatten().flatten();
     let children = tasks.filter_map(|task| fs::read_to_string(task.path().join("children")).ok());

@@ -1,4 +1,4 @@
-//! Which dkron the servers run: a real one, named by the environment, or the stand-in.
+//! Selects the dkron that the servers run: a real one named by an environment variable, or the fake dkron.
 
 use std::fmt;
 use std::fs::Permissions;
@@ -8,98 +8,96 @@ use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
 
-/// How much a figure is worth that was measured on it.
+/// Timings are only meaningful if they were measured with real dkron.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
-    /// dkron itself.
+pub enum DkronKind {
     Real,
-    /// This program, called `dkron`.
-    StandIn,
+    /// This test program, invoked under the name `dkron`.
+    Fake,
 }
 
-/// A dkron.
+/// A dkron executable and its version.
 #[derive(Clone, Debug)]
 pub struct Dkron {
-    kind: Kind,
+    kind: DkronKind,
     program: PathBuf,
     version: String,
     raft_tls: bool,
 }
 
 impl Dkron {
-    /// What `DKRON_BIN` names, else the stand-in.
-    pub fn main() -> Result<Self> {
+    /// The dkron that `DKRON_BIN` names, or else the fake dkron as version 4.
+    pub fn primary() -> Result<Self> {
         match std::env::var_os("DKRON_BIN") {
             Some(program) => Self::real(Path::new(&program)),
-            None => Self::stand_in("4"),
+            None => Self::fake("4"),
         }
     }
 
-    /// What `DKRON_BIN_V3` names, else the stand-in as version 3.
-    pub fn three() -> Result<Self> {
-        let Some(program) = std::env::var_os("DKRON_BIN_V3") else { return Self::stand_in("3") };
+    /// The dkron that `DKRON_BIN_V3` names, or else the fake dkron as version 3.
+    pub fn v3() -> Result<Self> {
+        let Some(program) = std::env::var_os("DKRON_BIN_V3") else { return Self::fake("3") };
         let dkron = Self::real(Path::new(&program))?;
-        ensure!(dkron.version.starts_with("3."), "DKRON_BIN_V3 is {dkron}");
+        ensure!(dkron.version.starts_with("3."), "DKRON_BIN_V3 must be dkron 3, but is {dkron}");
         Ok(dkron)
     }
 
     /// The fake dkron with TLS on its Raft port, like Dkron Pro. Open-source dkron has no such option.
     pub fn with_raft_tls() -> Result<Self> {
-        Ok(Self { raft_tls: true, ..Self::stand_in("4")? })
+        Ok(Self { raft_tls: true, ..Self::fake("4")? })
     }
 
-    /// Those that `DKRON_BINS` names, separated by colons, the oldest first.
+    /// The releases that `DKRON_BINS` lists, separated by colons and oldest first.
     pub fn releases() -> Result<Vec<Self>> {
-        let programs = std::env::var_os("DKRON_BINS").unwrap_or_default();
-        let named = std::env::split_paths(&programs).filter(|program| !program.as_os_str().is_empty());
-        named.map(|program| Self::real(&program)).collect()
+        let server_bin_dir = std::env::var_os("DKRON_BINS").unwrap_or_default();
+        let paths = std::env::split_paths(&server_bin_dir).filter(|program| !program.as_os_str().is_empty());
+        paths.map(|program| Self::real(&program)).collect()
     }
 
     fn real(program: &Path) -> Result<Self> {
         let program = program.canonicalize().with_context(|| format!("{}", program.display()))?;
-        Ok(Self { kind: Kind::Real, version: version(&program)?, program, raft_tls: false })
+        Ok(Self { kind: DkronKind::Real, version: version(&program)?, program, raft_tls: false })
     }
 
-    fn stand_in(generation: &str) -> Result<Self> {
+    fn fake(major_version: &str) -> Result<Self> {
         let program = std::env::current_exe().context("finding this program")?;
-        Ok(Self { kind: Kind::StandIn, program, version: generation.to_owned(), raft_tls: false })
+        Ok(Self { kind: DkronKind::Fake, program, version: major_version.to_owned(), raft_tls: false })
     }
 
-    /// How much a figure is worth that was measured on it.
-    pub fn kind(&self) -> Kind {
+    pub fn kind(&self) -> DkronKind {
         self.kind
     }
 
-    /// Whether it sends an execution to another server when the first is not ready: since 4.1.
-    pub fn retries(&self) -> bool {
+    /// Since 4.1, dkron retries a run on another server if the first is not ready, and reports dead plugins in
+    /// `/health`.
+    pub fn is_v4_1_or_later(&self) -> bool {
         let mut numbers = self.version.split('.').map(|number| number.parse().unwrap_or(0));
         (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0)) >= (4, 1)
     }
 
-    /// Whether it is version 4 or later.
-    pub fn follows_names(&self) -> bool {
+    pub fn is_v4_or_later(&self) -> bool {
         !self.version.starts_with('3')
     }
 
-    /// Makes a folder with a `dkron` in it, for `PATH`.
-    pub fn install(&self, folder: &Path) -> Result<PathBuf> {
-        std::fs::create_dir_all(folder).with_context(|| format!("creating {}", folder.display()))?;
-        let program = folder.join("dkron");
-        if self.kind == Kind::Real {
+    /// Creates a directory for `PATH` that contains this program as `dkron`. Returns the path of that file.
+    pub fn install(&self, dir: &Path) -> Result<PathBuf> {
+        std::fs::create_dir_all(dir).with_context(|| format!("creating {}", dir.display()))?;
+        let program = dir.join("dkron");
+        if self.kind == DkronKind::Real {
             symlink(&self.program, &program).with_context(|| format!("linking {}", program.display()))?;
             return Ok(program);
         }
-        // Its generation must not depend on an environment that the wrapper may change.
-        let named = folder.join("stand-in");
-        std::fs::create_dir_all(&named).with_context(|| format!("creating {}", named.display()))?;
-        let named = named.join("dkron");
-        symlink(&self.program, &named).with_context(|| format!("linking {}", named.display()))?;
+        // A script sets the fake dkron's variables, because the wrapper may change the environment that it passes on.
+        let link_dir = dir.join("fake");
+        std::fs::create_dir_all(&link_dir).with_context(|| format!("creating {}", link_dir.display()))?;
+        let link = link_dir.join("dkron");
+        symlink(&self.program, &link).with_context(|| format!("linking {}", link.display()))?;
         let variables =
             format!("DKRON_STANDIN_GENERATION={} DKRON_STANDIN_RAFT_TLS={}", self.version, u8::from(self.raft_tls));
-        let script = format!("#!/bin/sh\n{variables} exec {} \"$@\"\n", named.display());
+        let script = format!("#!/bin/sh\n{variables} exec {} \"$@\"\n", link.display());
         std::fs::write(&program, script).with_context(|| format!("writing {}", program.display()))?;
         let mode = Permissions::from_mode(0o755);
-        std::fs::set_permissions(&program, mode).with_context(|| format!("making {} a program", program.display()))?;
+        std::fs::set_permissions(&program, mode).with_context(|| format!("making {} executable", program.display()))?;
         Ok(program)
     }
 }
@@ -107,8 +105,8 @@ impl Dkron {
 impl fmt::Display for Dkron {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.kind {
-            Kind::StandIn => write!(f, "stand-in for dkron {}", self.version),
-            Kind::Real => write!(f, "dkron {}", self.version),
+            DkronKind::Fake => write!(f, "fake dkron {}", self.version),
+            DkronKind::Real => write!(f, "dkron {}", self.version),
         }
     }
 }
@@ -117,7 +115,7 @@ fn version(program: &Path) -> Result<String> {
     let output = Command::new(program).arg("version").output().with_context(|| format!("{}", program.display()))?;
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     let Some(version) = text.lines().find_map(|line| line.strip_prefix("Version: ")) else {
-        bail!("{} version: {text}", program.display());
+        bail!("`{} version` printed no version: {text}", program.display());
     };
     Ok(version.trim().trim_start_matches('v').to_owned())
 }

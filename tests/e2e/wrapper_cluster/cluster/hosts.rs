@@ -1,4 +1,5 @@
-//! The names of the pods: one hosts file that every pod sees, rewritten in place since it is mounted.
+//! Provides the pods' DNS names through one hosts file that all pods share. The file is bind-mounted, so it must be
+//! rewritten in place.
 
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
@@ -9,7 +10,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use anyhow::{Context, Result};
 
-/// The file.
 pub struct Hosts {
     path: PathBuf,
     file: File,
@@ -17,16 +17,15 @@ pub struct Hosts {
 }
 
 impl Hosts {
-    /// Creates the file with nothing but localhost in it.
+    /// Creates the file with only `localhost` in it.
     pub fn create(path: &Path) -> Result<Self> {
         let file = OpenOptions::new().create(true).write(true).truncate(true).open(path);
         let file = file.with_context(|| format!("creating {}", path.display()))?;
         let hosts = Self { path: path.to_owned(), file, names: Arc::default() };
-        hosts.change(|_| ())?;
+        hosts.update(|_| ())?;
         Ok(hosts)
     }
 
-    /// Where it is.
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -37,24 +36,22 @@ impl Hosts {
         move || names.lock().unwrap_or_else(PoisonError::into_inner).values().copied().collect()
     }
 
-    /// The name leads to this address from now on.
     pub fn add(&self, name: &str, address: Ipv4Addr) -> Result<()> {
-        self.change(|names| {
+        self.update(|names| {
             names.insert(name.to_owned(), address);
         })
     }
 
-    /// The name leads nowhere.
     pub fn remove(&self, name: &str) -> Result<()> {
-        self.change(|names| {
+        self.update(|names| {
             names.remove(name);
         })
     }
 
-    fn change(&self, change: impl FnOnce(&mut BTreeMap<String, Ipv4Addr>)) -> Result<()> {
+    fn update(&self, update: impl FnOnce(&mut BTreeMap<String, Ipv4Addr>)) -> Result<()> {
         let mut names = self.names.lock().unwrap_or_else(PoisonError::into_inner);
-        change(&mut names);
-        // A name is asked for with and without its last dot.
+        update(&mut names);
+        // Clients look names up both with and without the trailing dot.
         let lines = names.iter().map(|(name, address)| format!("{address} {name} {name}.\n"));
         let text = format!("127.0.0.1 localhost\n{}", lines.collect::<String>());
         self.file.write_all_at(text.as_bytes(), 0).context("writing the hosts file")?;

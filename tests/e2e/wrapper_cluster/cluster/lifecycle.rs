@@ -1,4 +1,4 @@
-//! What Kubernetes does to pods.
+//! Starts, deletes and kills pods as Kubernetes does, and injects faults.
 
 use std::sync::PoisonError;
 use std::thread;
@@ -9,106 +9,106 @@ use dkron_ha::common::protocol::desired::DesiredPod;
 use rustix::process::Signal;
 
 use super::log::Log;
-use super::plan::{self, Manner, Places, host_name};
 use super::pod::Pod;
 use super::sandbox::Sandbox;
+use super::spec::{self, ContainerPaths, LaunchMode, host_name};
 use super::wait::pause;
 use super::{Cluster, Dkron, Ordinal};
 
-/// Between the end of a pod and the start of its successor: scheduling, volumes, containers.
-pub const POD_GAP: Duration = Duration::from_secs(2);
+/// The time that Kubernetes takes to replace a pod: to schedule it, mount its volumes and start its containers.
+pub const POD_RECREATE_DELAY: Duration = Duration::from_secs(2);
 
-/// How a pod went.
+/// How a deleted pod stopped.
 #[derive(Debug)]
-pub struct Stop {
-    /// From TERM until everything had ended.
-    pub took: Duration,
-    /// Exit code of the container.
+pub struct StopResult {
+    /// The time from SIGTERM until the container exited or the grace period ended.
+    pub elapsed: Duration,
+    /// The container's exit code, or `None` if it had to be killed.
     pub code: Option<i32>,
 }
 
 impl Cluster {
-    /// Creates the pod, with an address that nobody had before.
+    /// Creates the pod with a new IP address.
     pub fn start(&self, ordinal: Ordinal) -> Result<()> {
-        self.start_as(ordinal, self.plan.manner)
+        self.start_as(ordinal, self.spec.launch_mode)
     }
 
-    /// Creates the pod with or without the wrapper.
-    pub fn start_as(&self, ordinal: Ordinal, manner: Manner) -> Result<()> {
+    /// Creates the pod with a new IP address, overriding the cluster's launch mode.
+    pub fn start_as(&self, ordinal: Ordinal, launch_mode: LaunchMode) -> Result<()> {
         let pod = self.pod(ordinal)?;
-        if !self.plan.persistent {
-            pod.wipe()?;
+        if !self.spec.persistent {
+            pod.wipe_disk()?;
         }
-        let (sandbox, log) = self.place(pod)?;
+        let (sandbox, log) = self.create_sandbox(pod)?;
         let address = sandbox.address();
-        log.line(format_args!("--- {} at {address}, {manner:?}", pod.name()));
+        log.line(format_args!("--- {} at {address}, {launch_mode:?}", pod.name()));
         let host = host_name(pod.name());
         self.hosts.add(&host, address)?;
-        let program = self.programs.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let (life, folders) = pod.begin(sandbox, &log, |folders| {
-            let places = Places {
-                program: &program,
-                data: folders.data.clone(),
-                shared: folders.shared.clone(),
-                run: folders.run.clone(),
+        let bin_dir = self.server_bin_dir.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let (instance, dirs) = pod.start_instance(sandbox, &log, |dirs| {
+            let paths = ContainerPaths {
+                bin_dir: &bin_dir,
+                data: dirs.data.clone(),
+                shared: dirs.shared.clone(),
+                run: dirs.run.clone(),
             };
-            plan::words(&self.plan, manner, pod.name(), address, &places)
+            spec::server_container(&self.spec, launch_mode, pod.name(), address, &paths)
         })?;
         let desired = DesiredPod {
             name: pod.name().into(),
-            uid: life.as_str().into(),
+            uid: instance.as_str().into(),
             ip: Some(address.into()),
             deleting: false,
             formed: false,
         };
-        self.desk.add(desired, &folders.shared);
-        self.log.line(format_args!("{life} starts at {address}"));
-        self.observer.watch(&life, address);
+        self.sidecar.add_pod(desired, &dirs.shared);
+        self.log.line(format_args!("{instance} starts at {address}"));
+        self.observer.start_polling(&instance, address);
         Ok(())
     }
 
-    /// A network for one life of the pod, and its log.
-    pub(super) fn place(&self, pod: &Pod) -> Result<(Sandbox, Log)> {
+    /// Creates the sandbox for a new instance of the pod, and opens the pod's log.
+    pub(super) fn create_sandbox(&self, pod: &Pod) -> Result<(Sandbox, Log)> {
         let sandbox = Sandbox::build(pod.name(), self.hosts.path(), &self.resolv_conf, &self.network)?;
-        Ok((sandbox, Log::open(&self.folder.join(format!("{}.log", pod.name())), self.clock)?))
+        Ok((sandbox, Log::open(&self.dir.join(format!("{}.log", pod.name())), self.clock)?))
     }
 
-    /// Deletes the pod: TERM, then KILL when the grace period is over.
-    pub fn delete(&self, ordinal: Ordinal) -> Result<Stop> {
+    /// Deletes the pod: sends SIGTERM, and SIGKILL when the grace period ends.
+    pub fn delete(&self, ordinal: Ordinal) -> Result<StopResult> {
         let pod = self.pod(ordinal)?;
         let container = pod.container()?;
         self.log.line(format_args!("{} is deleted", pod.name()));
         pod.mark_deleting();
-        self.desk.deleting(pod.name(), self.plan.grace);
-        let begun = Instant::now();
+        self.sidecar.mark_deleting(pod.name(), self.spec.grace);
+        let started = Instant::now();
         container.signal(Signal::TERM);
-        let ended = container.wait(self.plan.grace);
-        let took = begun.elapsed();
-        self.log.line(format_args!("{} ended with {ended:?} after {:.2} s", pod.name(), took.as_secs_f64()));
+        let status = container.wait(self.spec.grace);
+        let elapsed = started.elapsed();
+        self.log.line(format_args!("{} exited with {status:?} after {:.2} s", pod.name(), elapsed.as_secs_f64()));
         self.remove(ordinal)?;
-        Ok(Stop { took, code: ended.and_then(|status| status.code()) })
+        Ok(StopResult { elapsed, code: status.and_then(|status| status.code()) })
     }
 
-    /// Creates the successor of a pod that was deleted, as late as Kubernetes does.
-    pub fn come_back(&self, ordinal: Ordinal) -> Result<()> {
-        pause(POD_GAP)?;
+    /// Replaces a deleted pod, after the delay that Kubernetes would need.
+    pub fn recreate(&self, ordinal: Ordinal) -> Result<()> {
+        pause(POD_RECREATE_DELAY)?;
         self.start(ordinal)
     }
 
-    /// Deletes the pod and creates its successor; returns how it went.
-    pub fn restart(&self, ordinal: Ordinal) -> Result<Stop> {
+    /// Deletes the pod and creates its replacement.
+    pub fn restart(&self, ordinal: Ordinal) -> Result<StopResult> {
         let stop = self.delete(ordinal)?;
-        self.come_back(ordinal)?;
+        self.recreate(ordinal)?;
         Ok(stop)
     }
 
-    /// `kubectl delete --force --grace-period=0`: everything in the pod is killed, and its successor comes at once.
+    /// Acts like `kubectl delete --force --grace-period=0`: kills the pod, and replaces it immediately.
     pub fn force_delete(&self, ordinal: Ordinal) -> Result<()> {
         self.kill(ordinal)?;
         self.start(ordinal)
     }
 
-    /// Everything in the pod is killed, and it is gone.
+    /// Kills every process in the pod, and removes the pod.
     pub fn kill(&self, ordinal: Ordinal) -> Result<()> {
         let pod = self.pod(ordinal)?;
         self.log.line(format_args!("{} is killed", pod.name()));
@@ -117,16 +117,16 @@ impl Cluster {
         self.remove(ordinal)
     }
 
-    /// The container is killed; the kubelet starts it again in the same pod.
+    /// Kills the container. The kubelet restarts it in the same pod, at the same address.
     pub fn kill_container(&self, ordinal: Ordinal) -> Result<()> {
         let pod = self.pod(ordinal)?;
         self.log.line(format_args!("the container of {} is killed", pod.name()));
-        pod.forgive();
+        pod.reset_backoff();
         pod.container()?.signal(Signal::KILL);
         Ok(())
     }
 
-    /// dkron is killed and nothing else.
+    /// Kills only dkron, and leaves the wrapper running.
     pub fn kill_dkron(&self, ordinal: Ordinal) -> Result<()> {
         self.signal_dkron(ordinal, Signal::KILL)
     }
@@ -138,78 +138,82 @@ impl Cluster {
 
     fn signal_dkron(&self, ordinal: Ordinal, signal: Signal) -> Result<()> {
         let pod = self.pod(ordinal)?;
-        self.log.line(format_args!("dkron of {} gets {signal:?}", pod.name()));
-        if pod.container()?.signal_dkron(signal) { Ok(()) } else { Err(anyhow!("{} runs no dkron", pod.name())) }
+        self.log.line(format_args!("sending {signal:?} to dkron in {}", pod.name()));
+        if pod.container()?.signal_dkron(signal) {
+            Ok(())
+        } else {
+            Err(anyhow!("dkron is not running in {}", pod.name()))
+        }
     }
 
-    /// The plugins of its dkron are killed and nothing else.
+    /// Kills only dkron's plugin processes.
     pub fn kill_plugins(&self, ordinal: Ordinal) -> Result<()> {
         let pod = self.pod(ordinal)?;
         self.log.line(format_args!("the plugins of {} are killed", pod.name()));
-        if pod.container()?.kill_plugins() { Ok(()) } else { Err(anyhow!("{} runs no plugin", pod.name())) }
+        if pod.container()?.kill_plugins() { Ok(()) } else { Err(anyhow!("no plugin is running in {}", pod.name())) }
     }
 
-    /// Servers that are started from now on run this dkron.
+    /// Makes all servers that start from now on run this dkron.
     pub fn upgrade(&self, dkron: &Dkron) -> Result<()> {
-        let folder = self.folder.join(format!("{dkron}").replace(' ', "-"));
-        dkron.install(&folder)?;
-        *self.programs.lock().unwrap_or_else(PoisonError::into_inner) = folder;
+        let dir = self.dir.join(format!("{dkron}").replace(' ', "-"));
+        dkron.install(&dir)?;
+        *self.server_bin_dir.lock().unwrap_or_else(PoisonError::into_inner) = dir;
         Ok(())
     }
 
-    /// Takes the disk of a pod that does not run.
+    /// Erases the data volume of a pod that is not running.
     pub fn lose_disk(&self, ordinal: Ordinal) -> Result<()> {
-        self.log.line(format_args!("the disk of {ordinal} is lost"));
-        self.pod(ordinal)?.wipe()
+        self.log.line(format_args!("erasing the disk of server {ordinal}"));
+        self.pod(ordinal)?.wipe_disk()
     }
 
-    /// Tells the wrappers that the set wants so many pods; pods are started and stopped by whoever calls this.
-    pub fn want(&self, replicas: u32) {
-        self.log.line(format_args!("{replicas} replicas are wanted"));
-        self.desk.want(replicas);
+    /// Sets `spec.replicas` in `desired.json`. The caller must start or stop the pods itself.
+    pub fn set_replicas(&self, replicas: u32) {
+        self.log.line(format_args!("scaling to {replicas} replicas"));
+        self.sidecar.set_replicas(replicas);
     }
 
-    /// The label updaters write nothing any more.
-    pub fn silence_desired(&self) {
-        self.desk.fall_silent();
+    /// Stops all updates of `desired.json`, as if the sidecars had died.
+    pub fn stop_sidecars(&self) {
+        self.sidecar.stop_writing();
     }
 
     fn remove(&self, ordinal: Ordinal) -> Result<()> {
         let pod = self.pod(ordinal)?;
-        let life = pod.life();
+        let instance = pod.instance();
         self.hosts.remove(&host_name(pod.name()))?;
-        self.desk.remove(pod.name());
-        pod.end();
-        if let Some((life, _)) = life {
-            self.observer.forget(&life);
+        self.sidecar.remove_pod(pod.name());
+        pod.destroy();
+        if let Some((instance, _)) = instance {
+            self.observer.stop_polling(&instance);
         }
         Ok(())
     }
 
-    /// Starts all pods up to `replicas`, each after a random part of `spread`.
-    pub fn start_all(&self, spread: Duration, dice: &mut Dice) -> Result<()> {
-        let ordinals: Vec<Ordinal> = (0..self.plan.replicas).collect();
-        let pauses: Vec<Duration> = ordinals.iter().map(|_| dice.part_of(spread)).collect();
-        each(&ordinals, &pauses, |ordinal| self.start(ordinal)).map(drop)
+    /// Starts the initial replicas in parallel, each after a random delay of up to `max_delay`.
+    pub fn start_all(&self, max_delay: Duration, rng: &mut Rng) -> Result<()> {
+        let ordinals: Vec<Ordinal> = (0..self.spec.replicas).collect();
+        let delays: Vec<Duration> = ordinals.iter().map(|_| rng.duration_up_to(max_delay)).collect();
+        in_parallel(&ordinals, &delays, |ordinal| self.start(ordinal)).map(drop)
     }
 }
 
-/// Does something to several pods at once, each after a pause of its own.
-pub fn each<T: Send>(
+/// Runs `action` on several pods in parallel. `delays[i]` delays the action on `ordinals[i]`, and defaults to zero.
+pub fn in_parallel<T: Send>(
     ordinals: &[Ordinal],
-    pauses: &[Duration],
-    act: impl Fn(Ordinal) -> Result<T> + Sync,
+    delays: &[Duration],
+    action: impl Fn(Ordinal) -> Result<T> + Sync,
 ) -> Result<Vec<T>> {
-    let act = &act;
+    let action = &action;
     thread::scope(|scope| {
         let threads: Vec<_> = ordinals
             .iter()
             .enumerate()
-            .map(|(number, ordinal)| {
-                let before = pauses.get(number).copied().unwrap_or_default();
+            .map(|(index, ordinal)| {
+                let delay = delays.get(index).copied().unwrap_or_default();
                 scope.spawn(move || {
-                    pause(before)?;
-                    act(*ordinal)
+                    pause(delay)?;
+                    action(*ordinal)
                 })
             })
             .collect();
@@ -217,20 +221,18 @@ pub fn each<T: Send>(
     })
 }
 
-/// Chance that is the same in every run.
-pub struct Dice(u64);
+/// A seeded xorshift generator, so that random delays are reproducible.
+pub struct Rng(u64);
 
-impl Dice {
-    /// The dice of this number.
-    pub fn new(number: u64) -> Self {
-        Self(number.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1)
+impl Rng {
+    pub fn new(seed: u64) -> Self {
+        Self(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1)
     }
 
-    /// A time from zero to this one.
-    pub fn part_of(&mut self, most: Duration) -> Duration {
+    pub fn duration_up_to(&mut self, max: Duration) -> Duration {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
         self.0 ^= self.0 << 17;
-        most.mul_f64(f64::from(u32::try_from(self.0 >> 40).unwrap_or(0)) / f64::from(1_u32 << 24))
+        max.mul_f64(f64::from(u32::try_from(self.0 >> 40).unwrap_or(0)) / f64::from(1_u32 << 24))
     }
 }

@@ -1,4 +1,5 @@
-//! What happened, with the time of the trial before each line: the story of the cluster, and what each container says.
+//! Writes the cluster's event log and the containers' output. Each line starts with the seconds since the cluster was
+//! created.
 
 use std::fmt::Display;
 use std::fs::{File, OpenOptions};
@@ -10,23 +11,21 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
-/// The clock of one trial.
+/// Measures the time since a cluster was created.
 #[derive(Clone, Copy)]
 pub struct Clock(Instant);
 
 impl Clock {
-    /// Zero is now.
     pub fn start() -> Self {
         Self(Instant::now())
     }
 
-    /// Time since zero.
     pub fn now(self) -> Duration {
         self.0.elapsed()
     }
 }
 
-/// A file of lines with times.
+/// A log file with timestamped lines.
 #[derive(Clone)]
 pub struct Log {
     clock: Clock,
@@ -34,22 +33,21 @@ pub struct Log {
 }
 
 impl Log {
-    /// Opens the file for adding to it.
+    /// Opens the file for appending.
     pub fn open(path: &Path, clock: Clock) -> Result<Self> {
         let file = OpenOptions::new().create(true).append(true).open(path);
         let file = file.with_context(|| format!("opening {}", path.display()))?;
         Ok(Self { clock, file: Arc::new(Mutex::new(file)) })
     }
 
-    /// Adds a line.
     pub fn line(&self, text: impl Display) {
         let line = format!("{:9.3} {text}\n", self.clock.now().as_secs_f64());
         let mut file = self.file.lock().unwrap_or_else(PoisonError::into_inner);
-        // A log that cannot be written is missed only when something else fails too.
+        // Logs are mainly for debugging, so a write error does not fail the scenario.
         let _ = file.write_all(line.as_bytes());
     }
 
-    /// Adds every line that comes out of the pipe, until its last writer is gone.
+    /// Copies lines from the pipe to the log in a background thread, until all of the pipe's writers are closed.
     pub fn follow(&self, pipe: PipeReader) {
         let log = self.clone();
         thread::spawn(move || {

@@ -1,33 +1,34 @@
-//! A cluster of pods on this machine, and what Kubernetes does to it.
+//! Simulates a StatefulSet of dkron servers on this machine, including what Kubernetes does to its pods.
 //!
-//! | module | what it is |
+//! | module | purpose |
 //! | --- | --- |
-//! | `plan`, `dkron` | what is to run |
-//! | `network`, `hosts`, `name_server`, `sandbox` | addresses, names, namespaces |
-//! | `container`, `pod` | processes, and the pods they belong to |
-//! | `desired` | the label updater's file |
-//! | `observer`, `timeline` | what is seen of it from outside |
-//! | `agents` | agents beside the set |
+//! | `spec`, `dkron` | what the pods run |
+//! | `network`, `hosts`, `name_server`, `sandbox` | addresses, DNS names and namespaces |
+//! | `container`, `pod` | processes, and the pods that they belong to |
+//! | `sidecar` | writes `desired.json` in place of the real sidecar |
+//! | `observer`, `timeline` | record which server is the leader |
+//! | `agents` | dkron agents outside the StatefulSet |
 //! | `jobs` | jobs and their executions |
-//! | `lifecycle`, `watch` | what is done to pods; what is waited for |
-//! | `log`, `record`, `folders` | what is kept of it |
+//! | `lifecycle` | starts, deletes and kills pods |
+//! | `watch`, `wait` | query the cluster, and wait for it to reach a state |
+//! | `log`, `state_dump`, `log_dirs` | logs for debugging a failure |
 
 mod agents;
 mod container;
-mod desired;
 mod dkron;
-pub mod folders;
 mod hosts;
 mod jobs;
 mod lifecycle;
 mod log;
+pub mod log_dirs;
 mod name_server;
 mod network;
 mod observer;
-mod plan;
 mod pod;
-mod record;
 mod sandbox;
+mod sidecar;
+mod spec;
+mod state_dump;
 mod timeline;
 mod wait;
 mod watch;
@@ -42,102 +43,101 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow};
 use dkron_ha::common::names::port;
 
-pub use dkron::{Dkron, Kind};
-pub use lifecycle::{Dice, each};
-pub use network::Gone;
-pub use plan::{Manner, Plan, agent_name, pod_name};
+pub use dkron::{Dkron, DkronKind};
+pub use lifecycle::{Rng, in_parallel};
+pub use network::DeadAddress;
+pub use spec::{ClusterSpec, LaunchMode, agent_name, pod_name};
 pub use timeline::Timeline;
 pub use wait::{pause, wait_until};
 
 use crate::pod_client;
 
-use desired::Desk;
 use hosts::Hosts;
 use log::{Clock, Log};
-use network::{Network, OWN, Router};
+use network::{HOST_ADDRESS, Network, Router};
 use observer::Observer;
 use pod::Pod;
+use sidecar::FakeSidecar;
 
-const HTTP: u16 = port::DKRON_HTTP;
-const RPC: u16 = port::DKRON_RPC;
-const WRAPPER: u16 = port::WRAPPER;
+const HTTP_PORT: u16 = port::DKRON_HTTP;
+const RPC_PORT: u16 = port::DKRON_RPC;
+const WRAPPER_PORT: u16 = port::WRAPPER;
 
-/// More servers than any scenario has.
-const MOST: u32 = 5;
+/// Upper bounds on the number of servers and agents in any scenario.
+const MAX_SERVERS: u32 = 5;
+const MAX_AGENTS: u32 = 20;
 
-/// The same of agents.
-const MOST_AGENTS: u32 = 20;
+/// How often the simulated kubelet checks for containers that have exited.
+const KUBELET_INTERVAL: Duration = Duration::from_millis(20);
 
-/// How often the kubelet looks after its containers.
-const KUBELET: Duration = Duration::from_millis(20);
+static ROUTER: LazyLock<Result<Router>> = LazyLock::new(Router::set_up);
 
-static ROUTER: LazyLock<Result<Router>> = LazyLock::new(Router::open);
-
-/// Ordinal of a pod.
+/// The index of a pod in its StatefulSet.
 pub type Ordinal = u32;
 
-/// A StatefulSet, its pods, and those who watch them.
+/// A simulated StatefulSet with its pods, network and observers.
 pub struct Cluster {
-    plan: Plan,
-    folder: PathBuf,
-    program: PathBuf,
-    /// Where the dkron of servers is that are started now.
-    programs: Mutex<PathBuf>,
+    spec: ClusterSpec,
+    dir: PathBuf,
+    /// The `dkron` that the tests use to query the Raft configuration.
+    dkron_cli: PathBuf,
+    /// The directory with the `dkron` that newly started servers run.
+    server_bin_dir: Mutex<PathBuf>,
     resolv_conf: PathBuf,
     clock: Clock,
     log: Log,
     hosts: Hosts,
     network: Network,
-    desk: Desk,
+    sidecar: FakeSidecar,
     observer: Observer,
     pods: Vec<Pod>,
     agents: Vec<Pod>,
-    over: AtomicBool,
+    finished: AtomicBool,
 }
 
 impl Cluster {
-    /// Runs `body` on a cluster that has no pod yet; everything but the logs is gone afterwards.
-    pub fn with<T>(plan: Plan, name: &str, body: impl FnOnce(&Self) -> Result<T>) -> Result<T> {
-        let cluster = Self::open(plan, folders::create(name)?)?;
+    /// Creates a cluster with no running pods, and passes it to `body`. Afterwards, removes everything except the logs.
+    pub fn with<T>(spec: ClusterSpec, name: &str, body: impl FnOnce(&Self) -> Result<T>) -> Result<T> {
+        let cluster = Self::new(spec, log_dirs::create(name)?)?;
         let outcome = thread::scope(|scope| {
-            let _over = Over(&cluster.over);
-            scope.spawn(|| cluster.keep());
+            let _finish_guard = FinishOnDrop(&cluster.finished);
+            scope.spawn(|| cluster.run_kubelet());
             let outcome = body(&cluster);
             if let Err(error) = &outcome {
                 cluster.log.line(format_args!("failed: {error:#}"));
-                cluster.record();
+                cluster.dump_state();
             }
             outcome
         });
         for pod in cluster.agents.iter().chain(&cluster.pods) {
-            pod.end();
-            pod.wipe()?;
+            pod.destroy();
+            pod.wipe_disk()?;
         }
         outcome
     }
 
-    fn open(plan: Plan, folder: PathBuf) -> Result<Self> {
-        let router = ROUTER.as_ref().map_err(|error| anyhow!("the network of the pods: {error:#}"))?;
+    fn new(spec: ClusterSpec, dir: PathBuf) -> Result<Self> {
+        let router = ROUTER.as_ref().map_err(|error| anyhow!("setting up the pod network: {error:#}"))?;
         let clock = Clock::start();
-        let log = Log::open(&folder.join("story.log"), clock)?;
-        let resolv_conf = folder.join("resolv.conf");
-        fs::write(&resolv_conf, format!("nameserver {OWN}\n")).context("writing resolv.conf")?;
-        let pod = |name: String| Pod::new(name.clone(), folder.join(name));
+        let log = Log::open(&dir.join("story.log"), clock)?;
+        let resolv_conf = dir.join("resolv.conf");
+        fs::write(&resolv_conf, format!("nameserver {HOST_ADDRESS}\n")).context("writing resolv.conf")?;
+        let pod = |name: String| Pod::new(name.clone(), dir.join(name));
         Ok(Self {
-            program: plan.dkron.install(&folder.join("bin"))?,
-            programs: Mutex::new(folder.join("bin")),
-            hosts: Hosts::create(&folder.join("hosts"))?,
-            desk: Desk::open("3c8a1f0e-0001-4000-8000-000000000001", plan.replicas, false)?,
-            network: router.network(plan.gone)?,
+            dkron_cli: spec.dkron.install(&dir.join("bin"))?,
+            server_bin_dir: Mutex::new(dir.join("bin")),
+            hosts: Hosts::create(&dir.join("hosts"))?,
+            sidecar: FakeSidecar::start("3c8a1f0e-0001-4000-8000-000000000001", spec.replicas, false)?,
+            network: router.network(spec.dead_address)?,
             observer: Observer::new(clock, log.clone()),
-            pods: (0..MOST).map(pod_name).map(pod).collect(),
-            agents: (0..MOST_AGENTS).map(agent_name).map(pod).collect(),
-            over: AtomicBool::new(false),
-            plan,
+            pods: (0..MAX_SERVERS).map(pod_name).map(pod).collect(),
+            agents: (0..MAX_AGENTS).map(agent_name).map(pod).collect(),
+            finished: AtomicBool::new(false),
+            spec,
             resolv_conf,
             clock,
             log,
-            folder,
+            dir,
         })
     }
 
@@ -145,41 +145,45 @@ impl Cluster {
         self.pods.get(ordinal as usize).with_context(|| format!("there is no pod {ordinal}"))
     }
 
-    /// Kubelet and label updaters, until the trial is over.
-    fn keep(&self) {
-        let mut formed = Vec::new();
+    /// Restarts exited containers as the kubelet does, and marks pods as formed as the sidecar does, until the cluster
+    /// is finished.
+    fn run_kubelet(&self) {
+        let mut formed_instances = Vec::new();
         for round in 0_u32.. {
-            if self.over.load(Ordering::Relaxed) {
+            if self.finished.load(Ordering::Relaxed) {
                 return;
             }
             for pod in self.pods.iter().chain(&self.agents) {
-                match pod.keep() {
+                match pod.restart_if_exited() {
                     Ok(None) => {}
-                    Ok(Some(done)) => self.log.line(format_args!("{}: {done}", pod.name())),
+                    Ok(Some(action)) => self.log.line(format_args!("{}: {action}", pod.name())),
                     Err(error) => self.log.line(format_args!("{}: {error:#}", pod.name())),
                 }
             }
             if round.is_multiple_of(25) {
-                self.note_formed(&mut formed);
+                self.mark_formed_pods(&mut formed_instances);
             }
-            thread::sleep(KUBELET);
+            thread::sleep(KUBELET_INTERVAL);
         }
     }
 
-    fn note_formed(&self, formed: &mut Vec<String>) {
-        for (pod, (life, address)) in self.pods.iter().filter_map(|pod| Some((pod, pod.life()?))) {
-            if !formed.contains(&life) && pod_client::leader(address, Duration::from_millis(300)).is_some() {
-                self.desk.formed(pod.name());
-                formed.push(life);
+    /// Marks each pod instance as formed in `desired.json` the first time that its dkron reports a leader.
+    fn mark_formed_pods(&self, formed_instances: &mut Vec<String>) {
+        for (pod, (instance, address)) in self.pods.iter().filter_map(|pod| Some((pod, pod.instance()?))) {
+            if !formed_instances.contains(&instance)
+                && pod_client::leader(address, Duration::from_millis(300)).is_some()
+            {
+                self.sidecar.mark_formed(pod.name());
+                formed_instances.push(instance);
             }
         }
     }
 }
 
-/// Ends the threads of a cluster whatever ends its trial.
-struct Over<'a>(&'a AtomicBool);
+/// Stops the kubelet thread when dropped, so that it also stops if the scenario panics.
+struct FinishOnDrop<'a>(&'a AtomicBool);
 
-impl Drop for Over<'_> {
+impl Drop for FinishOnDrop<'_> {
     fn drop(&mut self) {
         self.0.store(true, Ordering::Relaxed);
     }

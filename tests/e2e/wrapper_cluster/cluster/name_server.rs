@@ -1,31 +1,32 @@
-//! A name server that knows nobody: the names of the pods are in their hosts file, and whoever is not in it does not exist. A cluster's
-//! name server says that at once; without one, resolvers wait in their own ways.
+//! A DNS server that answers every query with NXDOMAIN.
+//!
+//! Existing pods are in the hosts file, so only lookups of missing pods get here. A real cluster's DNS rejects those
+//! immediately. Without a server, each resolver would wait for its own timeout.
 
 use std::net::{Ipv4Addr, UdpSocket};
 use std::thread;
 
 use anyhow::{Context, Result};
 
-/// Length of the head of a DNS message.
-const HEAD: usize = 12;
+const HEADER_LENGTH: usize = 12;
 
-/// `QR`: an answer.
-const ANSWER: u8 = 0x80;
+/// The `QR` bit, in the third byte of the header.
+const RESPONSE_FLAG: u8 = 0x80;
 
-/// `RA` and the code `NXDOMAIN`.
-const NO_SUCH_NAME: u8 = 0x80 | 3;
+/// The `RA` bit and the response code `NXDOMAIN`, in the fourth byte of the header.
+const NXDOMAIN_FLAGS: u8 = 0x80 | 3;
 
-/// Answers every question at this address with "no such name", until the process ends.
-pub fn serve(at: Ipv4Addr) -> Result<()> {
-    let socket = UdpSocket::bind((at, 53)).context("binding the port of the name server")?;
+/// Serves on port 53 of this address in a background thread, until the process exits.
+pub fn serve(address: Ipv4Addr) -> Result<()> {
+    let socket = UdpSocket::bind((address, 53)).context("binding the DNS port")?;
     thread::spawn(move || {
         let mut message = [0; 512];
-        while let Ok((length, from)) = socket.recv_from(&mut message) {
-            if length >= HEAD {
-                message[2] |= ANSWER;
-                message[3] = NO_SUCH_NAME;
-                // Whoever is gone by now does not wait for it.
-                let _ = socket.send_to(&message[..length], from);
+        while let Ok((length, client)) = socket.recv_from(&mut message) {
+            if length >= HEADER_LENGTH {
+                message[2] |= RESPONSE_FLAG;
+                message[3] = NXDOMAIN_FLAGS;
+                // Sending fails if the client's pod is already gone, which is harmless.
+                let _ = socket.send_to(&message[..length], client);
             }
         }
     });

@@ -1,7 +1,7 @@
-//! The network of the pods: this process' own network namespace is the router, and each pod hangs on a link of its own.
+//! The pod network. The test process's network namespace is the router, and each pod is connected to it by a veth pair.
 //!
-//! Each cluster has a range of addresses, and no address is used twice. Packets to the address of a pod that is gone vanish without an answer, as with those
-//! networks of Kubernetes that drop them; or they are refused, as with others.
+//! Each cluster gets its own /24, and no address is used twice. Depending on the network plugin, Kubernetes either
+//! drops packets to a deleted pod or refuses the connection. [`DeadAddress`] selects between the two.
 
 use std::fs;
 use std::io::Write;
@@ -13,68 +13,67 @@ use anyhow::{Context, Result, ensure};
 
 use super::name_server;
 
-/// Address of this process; those of the pods begin with the same two numbers. The namespace is the tier's own, so that nobody
-/// else can use them.
-pub const OWN: Ipv4Addr = Ipv4Addr::new(10, 77, 255, 254);
+/// The address of the test process, in the same /16 as the pods. The suite has its own network namespace, so these
+/// addresses cannot conflict with any other program's.
+pub const HOST_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 77, 255, 254);
 
-/// Gateway of every pod; each link has it once.
+/// The default gateway of every pod. The router's end of each veth pair has this address.
 const GATEWAY: &str = "169.254.1.1";
 
-/// What answers at the address of a pod that is gone.
+/// What happens to traffic for the address of a pod that no longer exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Gone {
-    /// Nobody: packets are dropped.
-    Silent,
-    /// The node: connections are refused.
+pub enum DeadAddress {
+    /// Packets are dropped.
+    Blackhole,
+    /// Connections are refused.
     Refused,
 }
 
-/// The router.
 pub struct Router {
-    clusters: AtomicU8,
+    cluster_count: AtomicU8,
 }
 
 impl Router {
-    /// Makes this process' network namespace the router.
-    pub fn open() -> Result<Self> {
-        fs::write("/proc/sys/net/ipv4/ip_forward", "1").context("switching forwarding on")?;
-        ip(&[], &format!("link set lo up\naddr add {OWN}/32 dev lo\n"))?;
-        name_server::serve(OWN)?;
-        Ok(Self { clusters: AtomicU8::new(0) })
+    /// Turns this process's network namespace into the router, and starts the DNS server.
+    pub fn set_up() -> Result<Self> {
+        fs::write("/proc/sys/net/ipv4/ip_forward", "1").context("enabling IP forwarding")?;
+        ip(&[], &format!("link set lo up\naddr add {HOST_ADDRESS}/32 dev lo\n"))?;
+        name_server::serve(HOST_ADDRESS)?;
+        Ok(Self { cluster_count: AtomicU8::new(0) })
     }
 
-    /// A range of addresses for one more cluster.
-    pub fn network(&self, gone: Gone) -> Result<Network> {
-        let cluster = self.clusters.fetch_add(1, Ordering::Relaxed);
-        ensure!(cluster < 255, "there were too many clusters");
-        let route = match gone {
-            Gone::Silent => format!("blackhole 10.77.{cluster}.0/24"),
-            Gone::Refused => format!("local 10.77.{cluster}.0/24 dev lo table main"),
+    /// Allocates the address range for a new cluster.
+    pub fn network(&self, dead_address: DeadAddress) -> Result<Network> {
+        let cluster = self.cluster_count.fetch_add(1, Ordering::Relaxed);
+        ensure!(cluster < 255, "no address range is left for another cluster");
+        let route = match dead_address {
+            DeadAddress::Blackhole => format!("blackhole 10.77.{cluster}.0/24"),
+            DeadAddress::Refused => format!("local 10.77.{cluster}.0/24 dev lo table main"),
         };
         ip(&[], &format!("route add {route}\n"))?;
-        Ok(Network { cluster, route, pods: AtomicU8::new(0) })
+        Ok(Network { cluster, route, pod_count: AtomicU8::new(0) })
     }
 }
 
-/// The addresses of one cluster.
+/// The address range of one cluster.
 pub struct Network {
     cluster: u8,
     route: String,
-    pods: AtomicU8,
+    pod_count: AtomicU8,
 }
 
 impl Drop for Network {
     fn drop(&mut self) {
-        // Failing means: the namespace goes anyway.
+        // A failure is harmless, because the route disappears with the suite's namespace.
         let _ = ip(&[], &format!("route del {}\n", self.route));
     }
 }
 
 impl Network {
-    /// Links the network namespace of process `pid` to the router, under an address that nobody had before.
-    pub fn plug(&self, pid: u32) -> Result<Link> {
-        let pod = self.pods.fetch_add(1, Ordering::Relaxed) + 1;
-        ensure!(pod < 255, "the cluster had too many pods");
+    /// Connects the network namespace of process `pid` to the router, with a new address.
+    pub fn connect(&self, pid: u32) -> Result<Link> {
+        let pod = self.pod_count.fetch_add(1, Ordering::Relaxed) + 1;
+        ensure!(pod < 255, "the cluster has no address left for another pod");
         let address = Ipv4Addr::new(10, 77, self.cluster, pod);
         let name = format!("pod{}-{pod}", self.cluster);
         ip(
@@ -83,13 +82,13 @@ impl Network {
                 "link add {name} type veth peer name eth0 netns {pid}\n\
                  addr add {GATEWAY}/32 dev {name}\n\
                  link set {name} up\n\
-                 route add {address}/32 dev {name} src {OWN}\n"
+                 route add {address}/32 dev {name} src {HOST_ADDRESS}\n"
             ),
         )?;
         let link = Link { name, address };
-        let inside = ["nsenter", "--target", &pid.to_string(), "--net", "--"];
+        let prefix = ["nsenter", "--target", &pid.to_string(), "--net", "--"];
         ip(
-            &inside,
+            &prefix,
             &format!(
                 "addr add {address}/32 dev eth0\n\
                  link set eth0 up\n\
@@ -101,31 +100,36 @@ impl Network {
     }
 }
 
-/// The link of one pod; cut when dropped.
+/// The veth pair of one pod. Dropping it disconnects the pod.
 pub struct Link {
     name: String,
-    /// Address of the pod.
+    /// The pod's IP address.
     pub address: Ipv4Addr,
 }
 
 impl Drop for Link {
     fn drop(&mut self) {
-        // Failing means: it went with its namespace.
+        // This fails if the link was already removed together with the pod's namespace.
         let _ = ip(&[], &format!("link del {}\n", self.name));
     }
 }
 
-/// Runs `ip` with a list of its commands, behind the words of `inside`.
-fn ip(inside: &[&str], commands: &str) -> Result<()> {
-    let words: Vec<&str> = inside.iter().copied().chain(["ip", "-4", "-batch", "-"]).collect();
-    let mut child = Command::new(words[0])
-        .args(&words[1..])
+/// Runs `commands` with `ip -batch`. `prefix` is an optional command to run it through, such as `nsenter`.
+fn ip(prefix: &[&str], commands: &str) -> Result<()> {
+    let argv: Vec<&str> = prefix.iter().copied().chain(["ip", "-4", "-batch", "-"]).collect();
+    let mut child = Command::new(argv[0])
+        .args(&argv[1..])
         .stdin(Stdio::piped())
         .stdout(Stdio::null())
         .stderr(Stdio::piped())
         .spawn()
         .context("starting ip")?;
-    child.stdin.take().context("input of ip")?.write_all(commands.as_bytes()).context("telling ip")?;
+    child
+        .stdin
+        .take()
+        .context("opening the stdin of ip")?
+        .write_all(commands.as_bytes())
+        .context("writing commands to ip")?;
     let output = child.wait_with_output().context("waiting for ip")?;
     ensure!(output.status.success(), "ip: {}\n{commands}", String::from_utf8_lossy(&output.stderr).trim());
     Ok(())

@@ -1,4 +1,4 @@
-//! Looks at every running pod all the time: who leads.
+//! Polls every running server continuously, to record which one is the leader.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -8,100 +8,102 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use super::log::{Clock, Log};
-use super::timeline::{Story, Timeline};
+use super::timeline::{LeadershipSummary, Timeline};
 use crate::pod_client;
 
-/// Between two looks at one pod.
-const PAUSE: Duration = Duration::from_millis(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(30);
 
-/// An answer of dkron takes less than a millisecond on an idle machine.
-const PATIENCE: Duration = Duration::from_millis(500);
+/// dkron responds in less than a millisecond on an idle machine.
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 
 #[derive(Default)]
-struct Seen {
+struct Observations {
     timeline: Timeline,
-    /// Lives that led at the last look.
-    leading: BTreeMap<String, Ipv4Addr>,
+    /// The pod instances that claimed leadership at their latest poll, with their addresses.
+    leaders: BTreeMap<String, Ipv4Addr>,
 }
 
-/// Threads that look, one for each pod.
+/// Runs one polling thread per pod instance.
 pub struct Observer {
     clock: Clock,
     log: Log,
-    seen: Arc<Mutex<Seen>>,
-    watched: Mutex<BTreeMap<String, Watch>>,
+    observations: Arc<Mutex<Observations>>,
+    pollers: Mutex<BTreeMap<String, Poller>>,
 }
 
-struct Watch {
-    over: Arc<AtomicBool>,
+struct Poller {
+    stop: Arc<AtomicBool>,
     thread: JoinHandle<()>,
 }
 
 impl Observer {
-    /// Watches nobody yet.
     pub fn new(clock: Clock, log: Log) -> Self {
-        Self { clock, log, seen: Arc::default(), watched: Mutex::default() }
+        Self { clock, log, observations: Arc::default(), pollers: Mutex::default() }
     }
 
-    /// Watches this life of a pod.
-    pub fn watch(&self, life: &str, address: Ipv4Addr) {
-        let over = Arc::new(AtomicBool::new(false));
-        let (ended, seen, clock, log) = (Arc::clone(&over), Arc::clone(&self.seen), self.clock, self.log.clone());
-        let name = life.to_owned();
+    pub fn start_polling(&self, instance: &str, address: Ipv4Addr) {
+        let stop = Arc::new(AtomicBool::new(false));
+        let should_stop = Arc::clone(&stop);
+        let observations = Arc::clone(&self.observations);
+        let clock = self.clock;
+        let log = self.log.clone();
+        let name = instance.to_owned();
         let thread = thread::spawn(move || {
-            let mut led = false;
-            while !ended.load(Ordering::Relaxed) {
-                let asked = clock.now();
-                let leads = is_leader(address);
-                if leads != led {
-                    log.line(format_args!("{name} {}", if leads { "leads" } else { "leads no more" }));
+            let mut was_leader = false;
+            while !should_stop.load(Ordering::Relaxed) {
+                let polled_at = clock.now();
+                let is_leader_now = is_leader(address);
+                if is_leader_now != was_leader {
+                    log.line(format_args!(
+                        "{name} {}",
+                        if is_leader_now { "is the leader" } else { "is no longer the leader" }
+                    ));
                 }
                 {
-                    let mut seen = lock(&seen);
-                    if leads {
-                        seen.timeline.leads(&name, asked, led);
-                        seen.leading.insert(name.clone(), address);
+                    let mut observations = lock(&observations);
+                    if is_leader_now {
+                        observations.timeline.record_leader(&name, polled_at, was_leader);
+                        observations.leaders.insert(name.clone(), address);
                     } else {
-                        seen.leading.remove(&name);
+                        observations.leaders.remove(&name);
                     }
                 }
-                led = leads;
-                thread::sleep(PAUSE.saturating_sub(clock.now().saturating_sub(asked)));
+                was_leader = is_leader_now;
+                thread::sleep(POLL_INTERVAL.saturating_sub(clock.now().saturating_sub(polled_at)));
             }
-            lock(&seen).leading.remove(&name);
+            lock(&observations).leaders.remove(&name);
         });
-        lock(&self.watched).insert(life.to_owned(), Watch { over, thread });
+        lock(&self.pollers).insert(instance.to_owned(), Poller { stop, thread });
     }
 
-    /// This life is over.
-    pub fn forget(&self, life: &str) {
-        let watch = lock(&self.watched).remove(life);
-        if let Some(watch) = watch {
-            watch.over.store(true, Ordering::Relaxed);
-            let _ = watch.thread.join();
+    pub fn stop_polling(&self, instance: &str) {
+        let poller = lock(&self.pollers).remove(instance);
+        if let Some(poller) = poller {
+            poller.stop.store(true, Ordering::Relaxed);
+            let _ = poller.thread.join();
         }
     }
 
-    /// Who led at the last look: life and address.
+    /// The name and address of the pod instance that was the leader at the latest poll.
     pub fn leader(&self) -> Option<(String, Ipv4Addr)> {
-        lock(&self.seen).leading.iter().next().map(|(life, address)| (life.clone(), *address))
+        lock(&self.observations).leaders.iter().next().map(|(instance, address)| (instance.clone(), *address))
     }
 
-    /// What happened since.
-    pub fn story_since(&self, from: Duration) -> Story {
-        lock(&self.seen).timeline.story(from, self.clock.now())
+    /// Summarizes leadership between `from` and now.
+    pub fn leadership_since(&self, from: Duration) -> LeadershipSummary {
+        lock(&self.observations).timeline.summarize(from, self.clock.now())
     }
 
-    /// Time of the first look after `from` that saw somebody lead.
-    pub fn leader_since(&self, from: Duration) -> Option<Duration> {
-        lock(&self.seen).timeline.leader_since(from)
+    /// The earliest time at or after `from` at which there was a leader.
+    pub fn first_leader_after(&self, from: Duration) -> Option<Duration> {
+        lock(&self.observations).timeline.first_leader_after(from)
     }
 
-    /// All reigns, for people.
-    pub fn reigns(&self) -> String {
-        let seen = lock(&self.seen);
-        let lines = seen.timeline.reigns().iter().map(|reign| {
-            format!("{:9.3} {:9.3} {}\n", reign.first.as_secs_f64(), reign.last.as_secs_f64(), reign.life)
+    /// Formats all tenures for debugging, one per line.
+    pub fn format_tenures(&self) -> String {
+        let observations = lock(&self.observations);
+        let lines = observations.timeline.tenures().iter().map(|tenure| {
+            format!("{:9.3} {:9.3} {}\n", tenure.first.as_secs_f64(), tenure.last.as_secs_f64(), tenure.instance)
         });
         lines.collect()
     }
@@ -109,12 +111,12 @@ impl Observer {
 
 impl Drop for Observer {
     fn drop(&mut self) {
-        let watched = std::mem::take(&mut *lock(&self.watched));
-        for watch in watched.values() {
-            watch.over.store(true, Ordering::Relaxed);
+        let pollers = std::mem::take(&mut *lock(&self.pollers));
+        for poller in pollers.values() {
+            poller.stop.store(true, Ordering::Relaxed);
         }
-        for watch in watched.into_values() {
-            let _ = watch.thread.join();
+        for poller in pollers.into_values() {
+            let _ = poller.thread.join();
         }
     }
 }
@@ -124,5 +126,6 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 fn is_leader(address: Ipv4Addr) -> bool {
-    pod_client::get((address, super::HTTP), "/v1/isleader", PATIENCE).is_ok_and(|answer| answer.status == 200)
+    pod_client::get((address, super::HTTP_PORT), "/v1/isleader", REQUEST_TIMEOUT)
+        .is_ok_and(|answer| answer.status == 200)
 }

@@ -1,4 +1,5 @@
-//! One pod of the set through all its lives: each has an address and a sandbox of its own, the disk stays.
+//! One pod name of the StatefulSet. Each time the pod is created, it is a new *instance* with its own address and
+//! sandbox. The data volume is kept from one instance to the next.
 
 use std::fs;
 use std::net::Ipv4Addr;
@@ -8,154 +9,153 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
-use super::container::{Container, Words};
+use super::container::{Container, ContainerSpec};
 use super::log::Log;
 use super::sandbox::Sandbox;
 
-/// The kubelet starts a container that ended at once, then with pauses.
-const PAUSES: [u64; 3] = [0, 10, 20];
+/// The kubelet restarts an exited container immediately the first time, and backs off after that.
+const RESTART_BACKOFF_SECONDS: [u64; 3] = [0, 10, 20];
 
-/// A place of the set.
 pub struct Pod {
     name: String,
-    folder: PathBuf,
-    inner: Mutex<Inner>,
+    dir: PathBuf,
+    state: Mutex<State>,
 }
 
 #[derive(Default)]
-struct Inner {
-    lives: u32,
-    life: Option<Life>,
+struct State {
+    instance_count: u32,
+    instance: Option<Instance>,
 }
 
-/// A pod while it exists. Fields are dropped in this order.
-struct Life {
+/// A pod from its creation to its deletion. The field order matters: the container is dropped before its sandbox.
+struct Instance {
     name: String,
     container: Arc<Container>,
     sandbox: Sandbox,
-    words: Words,
+    spec: ContainerSpec,
     log: Log,
     deleting: bool,
     restarts: usize,
-    ended_at: Option<Instant>,
+    exited_at: Option<Instant>,
 }
 
-/// Folders of one life.
-pub struct Folders {
+/// The volumes of one pod instance.
+pub struct PodDirs {
     pub data: PathBuf,
     pub shared: PathBuf,
     pub run: PathBuf,
 }
 
 impl Pod {
-    /// A pod that does not exist yet.
-    pub fn new(name: String, folder: PathBuf) -> Self {
-        Self { name, folder, inner: Mutex::default() }
+    /// Creates a pod that has no running instance yet.
+    pub fn new(name: String, dir: PathBuf) -> Self {
+        Self { name, dir, state: Mutex::default() }
     }
 
-    /// `dkron-0`.
+    /// The pod's name, such as `dkron-0`.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// The disk: kept through all lives.
-    pub fn data(&self) -> PathBuf {
-        self.folder.join("data")
+    /// The data volume, which all instances share.
+    pub fn data_dir(&self) -> PathBuf {
+        self.dir.join("data")
     }
 
-    /// Takes the disk away.
-    pub fn wipe(&self) -> Result<()> {
-        let data = self.data();
+    pub fn wipe_disk(&self) -> Result<()> {
+        let data = self.data_dir();
         if data.exists() {
             fs::remove_dir_all(&data).with_context(|| format!("removing {}", data.display()))?;
         }
         Ok(())
     }
 
-    /// Begins a life in this sandbox; returns its name, `dkron-0.2` for the second.
-    pub fn begin(
+    /// Starts a new instance in this sandbox. Returns its volumes and its name, such as `dkron-0.2` for the second
+    /// instance.
+    pub fn start_instance(
         &self,
         sandbox: Sandbox,
         log: &Log,
-        words: impl FnOnce(&Folders) -> Words,
-    ) -> Result<(String, Folders)> {
-        let mut inner = self.lock();
-        inner.lives += 1;
-        let name = format!("{}.{}", self.name, inner.lives);
-        let own = self.folder.join(inner.lives.to_string());
-        let folders = Folders { data: self.data(), shared: own.join("shared"), run: own.join("run") };
-        for folder in [&folders.data, &folders.shared, &folders.run] {
-            fs::create_dir_all(folder).with_context(|| format!("creating {}", folder.display()))?;
+        build_spec: impl FnOnce(&PodDirs) -> ContainerSpec,
+    ) -> Result<(String, PodDirs)> {
+        let mut state = self.lock();
+        state.instance_count += 1;
+        let name = format!("{}.{}", self.name, state.instance_count);
+        let instance_dir = self.dir.join(state.instance_count.to_string());
+        let dirs =
+            PodDirs { data: self.data_dir(), shared: instance_dir.join("shared"), run: instance_dir.join("run") };
+        for dir in [&dirs.data, &dirs.shared, &dirs.run] {
+            fs::create_dir_all(dir).with_context(|| format!("creating {}", dir.display()))?;
         }
-        let words = words(&folders);
-        let container = Arc::new(Container::start(&sandbox, &words, log)?);
-        inner.life = Some(Life {
+        let spec = build_spec(&dirs);
+        let container = Arc::new(Container::start(&sandbox, &spec, log)?);
+        state.instance = Some(Instance {
             name: name.clone(),
             container,
             sandbox,
-            words,
+            spec,
             log: log.clone(),
             deleting: false,
             restarts: 0,
-            ended_at: None,
+            exited_at: None,
         });
-        Ok((name, folders))
+        Ok((name, dirs))
     }
 
-    /// Name and address of the life that it has.
-    pub fn life(&self) -> Option<(String, Ipv4Addr)> {
-        self.lock().life.as_ref().map(|life| (life.name.clone(), life.sandbox.address()))
+    /// The name and address of the current instance, if there is one.
+    pub fn instance(&self) -> Option<(String, Ipv4Addr)> {
+        self.lock().instance.as_ref().map(|instance| (instance.name.clone(), instance.sandbox.address()))
     }
 
-    /// Its container.
     pub fn container(&self) -> Result<Arc<Container>> {
-        let inner = self.lock();
-        let life = inner.life.as_ref().with_context(|| format!("{} does not run", self.name))?;
-        Ok(Arc::clone(&life.container))
+        let state = self.lock();
+        let instance = state.instance.as_ref().with_context(|| format!("{} is not running", self.name))?;
+        Ok(Arc::clone(&instance.container))
     }
 
-    /// The kubelet starts its container no more.
+    /// Stops the kubelet from restarting the container.
     pub fn mark_deleting(&self) {
-        if let Some(life) = &mut self.lock().life {
-            life.deleting = true;
+        if let Some(instance) = &mut self.lock().instance {
+            instance.deleting = true;
         }
     }
 
-    /// The kubelet forgets how often it has started the container: who kills it on purpose measures no pause of the kubelet.
-    pub fn forgive(&self) {
-        if let Some(life) = &mut self.lock().life {
-            life.restarts = 0;
+    /// Resets the restart count, so that a scenario that kills the container does not measure the kubelet's backoff.
+    pub fn reset_backoff(&self) {
+        if let Some(instance) = &mut self.lock().instance {
+            instance.restarts = 0;
         }
     }
 
-    /// Ends whatever still runs, and gives the address back.
-    pub fn end(&self) {
-        let life = self.lock().life.take();
-        drop(life);
+    /// Kills the current instance's processes, and removes its network link.
+    pub fn destroy(&self) {
+        let instance = self.lock().instance.take();
+        drop(instance);
     }
 
-    /// What the kubelet does once in a while: starts a container that ended. Returns what it did.
-    pub fn keep(&self) -> Result<Option<String>> {
-        let mut inner = self.lock();
-        let Some(life) = inner.life.as_mut().filter(|life| !life.deleting) else { return Ok(None) };
-        let Some(status) = life.container.ended() else { return Ok(None) };
-        let ended_at = *life.ended_at.get_or_insert_with(Instant::now);
-        let pause = PAUSES[life.restarts.min(PAUSES.len() - 1)];
-        if ended_at.elapsed() < Duration::from_secs(pause) {
+    /// Restarts the container if it has exited and its backoff has passed. Returns a log message if it did so.
+    pub fn restart_if_exited(&self) -> Result<Option<String>> {
+        let mut state = self.lock();
+        let Some(instance) = state.instance.as_mut().filter(|instance| !instance.deleting) else { return Ok(None) };
+        let Some(status) = instance.container.exit_status() else { return Ok(None) };
+        let exited_at = *instance.exited_at.get_or_insert_with(Instant::now);
+        let backoff = RESTART_BACKOFF_SECONDS[instance.restarts.min(RESTART_BACKOFF_SECONDS.len() - 1)];
+        if exited_at.elapsed() < Duration::from_secs(backoff) {
             return Ok(None);
         }
-        life.restarts += 1;
-        life.ended_at = None;
-        life.container = Arc::new(Container::start(&life.sandbox, &life.words, &life.log)?);
-        Ok(Some(format!("container ended with {status}; started again")))
+        instance.restarts += 1;
+        instance.exited_at = None;
+        instance.container = Arc::new(Container::start(&instance.sandbox, &instance.spec, &instance.log)?);
+        Ok(Some(format!("restarted the container, which had exited with {status}")))
     }
 
-    /// Where its lives put what they write.
-    pub fn folder(&self) -> &Path {
-        &self.folder
+    /// The directory that contains the volumes of all instances.
+    pub fn dir(&self) -> &Path {
+        &self.dir
     }
 
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

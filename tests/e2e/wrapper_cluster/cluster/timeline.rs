@@ -1,91 +1,93 @@
-//! Who led when, as far as looking every few milliseconds can tell. Pure.
+//! Records which server was the leader at what time, and derives the leaderless periods. This module does no I/O, and
+//! is only as precise as the observer's polling.
 
 use std::time::Duration;
 
-/// Somebody was seen leading from the first to the last of a row of looks, without a look between that said no.
+/// An unbroken series of polls in which one server claimed leadership.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Reign {
-    /// Life of a pod.
-    pub life: String,
+pub struct Tenure {
+    /// The name of the pod instance.
+    pub instance: String,
     pub first: Duration,
     pub last: Duration,
 }
 
-/// All reigns, in the order of their beginnings.
+/// All tenures, in the order in which they began.
 #[derive(Clone, Debug, Default)]
 pub struct Timeline {
-    reigns: Vec<Reign>,
+    tenures: Vec<Tenure>,
 }
 
-/// What happened in a part of the time.
+/// What happened to leadership within a time window.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Story {
-    /// Times without anybody who leads.
+pub struct LeadershipSummary {
+    /// The length of each leaderless period.
     pub gaps: Vec<Duration>,
-    /// How often another server led than before.
+    /// How often leadership moved to a different pod instance.
     pub changes: usize,
-    /// Longest time in which two led at once.
-    pub doubled: Duration,
+    /// The longest period in which two servers both claimed leadership.
+    pub longest_overlap: Duration,
 }
 
-impl Story {
-    /// All time without a leader.
+impl LeadershipSummary {
+    /// The total time without a leader.
     pub fn leaderless(&self) -> Duration {
         self.gaps.iter().sum()
     }
 
-    /// The longest time without a leader.
     pub fn longest_gap(&self) -> Duration {
         self.gaps.iter().max().copied().unwrap_or_default()
     }
 }
 
 impl Timeline {
-    /// A look at `at` saw that this life leads; `goes_on` if the look before saw it too.
-    pub fn leads(&mut self, life: &str, at: Duration, goes_on: bool) {
-        let last = self.reigns.iter_mut().rev().find(|reign| reign.life == life);
-        match last {
-            Some(reign) if goes_on => reign.last = at,
-            _ => self.reigns.push(Reign { life: life.to_owned(), first: at, last: at }),
+    /// Records that this instance claimed leadership at time `at`. `was_leader` says whether it also did at its
+    /// previous poll.
+    pub fn record_leader(&mut self, instance: &str, at: Duration, was_leader: bool) {
+        let latest = self.tenures.iter_mut().rev().find(|tenure| tenure.instance == instance);
+        match latest {
+            Some(tenure) if was_leader => tenure.last = at,
+            _ => self.tenures.push(Tenure { instance: instance.to_owned(), first: at, last: at }),
         }
     }
 
-    /// All of it, for people.
-    pub fn reigns(&self) -> &[Reign] {
-        &self.reigns
+    pub fn tenures(&self) -> &[Tenure] {
+        &self.tenures
     }
 
-    /// Time of the first look after `from` that saw somebody lead.
-    pub fn leader_since(&self, from: Duration) -> Option<Duration> {
-        self.reigns.iter().filter(|reign| reign.last >= from).map(|reign| reign.first.max(from)).min()
+    /// The earliest time at or after `from` at which there was a leader.
+    pub fn first_leader_after(&self, from: Duration) -> Option<Duration> {
+        self.tenures.iter().filter(|tenure| tenure.last >= from).map(|tenure| tenure.first.max(from)).min()
     }
 
-    /// What happened between two times. Time before the first reign of all is no gap: there was no cluster yet.
-    pub fn story(&self, from: Duration, to: Duration) -> Story {
-        let inside = self.reigns.iter().filter(|reign| reign.last >= from && reign.first <= to);
-        let mut reigns: Vec<&Reign> = inside.collect();
-        reigns.sort_by_key(|reign| reign.first);
-        let mut story = Story::default();
-        let had_led = self.reigns.iter().any(|reign| reign.first <= from);
-        let mut led_until = if had_led { from } else { reigns.first().map_or(to, |reign| reign.first) };
-        let mut leader: Option<&Reign> = None;
-        for reign in reigns {
-            if reign.first > led_until {
-                story.gaps.push(reign.first.saturating_sub(led_until));
+    /// Summarizes the window from `from` to `to`. The time before the very first leader is not a gap, because the
+    /// cluster did not exist yet.
+    pub fn summarize(&self, from: Duration, to: Duration) -> LeadershipSummary {
+        let in_window = self.tenures.iter().filter(|tenure| tenure.last >= from && tenure.first <= to);
+        let mut tenures: Vec<&Tenure> = in_window.collect();
+        tenures.sort_by_key(|tenure| tenure.first);
+        let mut leadership = LeadershipSummary::default();
+        let had_leader = self.tenures.iter().any(|tenure| tenure.first <= from);
+        let mut covered_until = if had_leader { from } else { tenures.first().map_or(to, |tenure| tenure.first) };
+        let mut leader: Option<&Tenure> = None;
+        for tenure in tenures {
+            if tenure.first > covered_until {
+                leadership.gaps.push(tenure.first.saturating_sub(covered_until));
             }
-            if let Some(before) = leader.filter(|before| before.life != reign.life) {
-                story.changes += 1;
-                story.doubled = story.doubled.max(before.last.min(reign.last).saturating_sub(reign.first));
+            if let Some(previous) = leader.filter(|previous| previous.instance != tenure.instance) {
+                leadership.changes += 1;
+                leadership.longest_overlap =
+                    leadership.longest_overlap.max(previous.last.min(tenure.last).saturating_sub(tenure.first));
             }
-            led_until = led_until.max(reign.last);
-            leader = Some(reign);
+            covered_until = covered_until.max(tenure.last);
+            leader = Some(tenure);
         }
-        if to > led_until + Self::BLINK {
-            story.gaps.push(to.saturating_sub(led_until));
+        if to > covered_until + Self::POLL_TOLERANCE {
+            leadership.gaps.push(to.saturating_sub(covered_until));
         }
-        story
+        leadership
     }
 
-    /// The last look may be a little older than the end of the time asked for.
-    const BLINK: Duration = Duration::from_millis(100);
+    /// The latest poll may be this much older than the end of the window without counting as a gap.
+    const POLL_TOLERANCE: Duration = Duration::from_millis(100);
 }

@@ -1,4 +1,4 @@
-//! Waiting for what other processes do, never for longer than said.
+//! Waiting and sleeping that end early when the suite is interrupted.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -7,29 +7,30 @@ use anyhow::{Result, bail};
 
 use crate::interrupt;
 
-/// Looks each `pause` until `look` gives a value, and returns it with the time that it took; its errors end the waiting at once.
+/// Calls `poll` every `interval` until it returns a value. Returns that value and the time spent waiting. An error from
+/// `poll` ends the wait immediately.
 pub fn wait_until<T>(
     what: &str,
-    deadline: Duration,
-    pause: Duration,
-    mut look: impl FnMut() -> Result<Option<T>>,
+    timeout: Duration,
+    interval: Duration,
+    mut poll: impl FnMut() -> Result<Option<T>>,
 ) -> Result<(T, Duration)> {
-    let begun = Instant::now();
+    let started = Instant::now();
     loop {
-        if let Some(found) = look()? {
-            return Ok((found, begun.elapsed()));
+        if let Some(value) = poll()? {
+            return Ok((value, started.elapsed()));
         }
         interrupt::check()?;
-        if begun.elapsed() >= deadline {
-            bail!("waited {:.1} s in vain for {what}", deadline.as_secs_f64());
+        if started.elapsed() >= timeout {
+            bail!("timed out after {:.1} s waiting for {what}", timeout.as_secs_f64());
         }
-        thread::sleep(pause);
+        thread::sleep(interval);
     }
 }
 
-/// Sleeps, unless a signal ends the tier.
-pub fn pause(time: Duration) -> Result<()> {
-    let end = Instant::now() + time;
+/// Sleeps for `duration`. Fails early if a signal interrupts the suite.
+pub fn pause(duration: Duration) -> Result<()> {
+    let end = Instant::now() + duration;
     while Instant::now() < end {
         interrupt::check()?;
         thread::sleep(end.saturating_duration_since(Instant::now()).min(Duration::from_millis(100)));

@@ -1,4 +1,4 @@
-//! What is waited for.
+//! Queries the cluster's state, and waits for it to reach a given state.
 
 use std::fs;
 use std::time::Duration;
@@ -8,93 +8,97 @@ use dkron_ha::common::names::path::PROBE_READY;
 use serde_json::Value;
 
 use super::pod::Pod;
-use super::timeline::Story;
+use super::timeline::LeadershipSummary;
 use super::wait::wait_until;
-use super::{Cluster, HTTP, Ordinal, RPC, WRAPPER, pod_name};
+use super::{Cluster, HTTP_PORT, Ordinal, RPC_PORT, WRAPPER_PORT, pod_name};
 use crate::pod_client;
 use crate::pod_client::raft::{self, Server};
 
-/// Between two questions of dkron's command line, which costs 20-30 ms of a processor.
-const PAUSE: Duration = Duration::from_millis(200);
+/// Most polls run dkron's CLI, which costs 20 to 30 ms of CPU time.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// How long a single HTTP answer may take.
-const PATIENCE: Duration = Duration::from_secs(1);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Cluster {
-    /// Time of the trial.
+    /// The time since the cluster was created.
     pub fn now(&self) -> Duration {
         self.clock.now()
     }
 
-    /// Time since then.
-    pub fn since(&self, from: Duration) -> Duration {
-        self.now().saturating_sub(from)
+    pub fn since(&self, start: Duration) -> Duration {
+        self.now().saturating_sub(start)
     }
 
-    /// Adds a line to the story.
+    /// Adds a line to the cluster's event log, `story.log`.
     pub fn note(&self, text: &str) {
         self.log.line(text);
     }
 
-    /// The ordinal that led at the last look.
+    /// The server that was the leader at the latest poll.
     pub fn leader(&self) -> Option<Ordinal> {
-        let (life, _) = self.observer.leader()?;
-        life.split('.').next()?.rsplit('-').next()?.parse().ok()
+        let (instance, _) = self.observer.leader()?;
+        instance.split('.').next()?.rsplit('-').next()?.parse().ok()
     }
 
-    /// Waits for somebody who leads, seen leading after `from`; returns for how long nobody did since.
-    pub fn await_leader(&self, from: Duration, deadline: Duration) -> Result<Duration> {
-        let look = || Ok(self.observer.leader_since(from));
-        let (at, _) = wait_until("a leader", deadline, Duration::from_millis(10), look)?;
-        Ok(at.saturating_sub(from))
+    /// Waits until there is a leader at or after `start`. Returns how long after `start` that was.
+    pub fn wait_for_leader(&self, start: Duration, timeout: Duration) -> Result<Duration> {
+        let poll = || Ok(self.observer.first_leader_after(start));
+        let (at, _) = wait_until("a leader", timeout, Duration::from_millis(10), poll)?;
+        Ok(at.saturating_sub(start))
     }
 
-    /// raft's configuration, as the server that leads tells it.
-    pub fn raft(&self) -> Option<Vec<Server>> {
+    /// The Raft configuration according to the leader.
+    pub fn raft_config(&self) -> Option<Vec<Server>> {
         let (_, address) = self.observer.leader()?;
-        raft::list(&self.program, address).ok()
+        raft::list(&self.dkron_cli, address).ok()
     }
 
-    /// raft's configuration, as this server tells it.
-    pub fn raft_of(&self, ordinal: Ordinal) -> Result<Vec<Server>> {
-        let (_, address) = self.pod(ordinal)?.life().context("the pod does not run")?;
-        raft::list(&self.program, address)
+    /// The Raft configuration according to this server.
+    pub fn raft_config_of(&self, ordinal: Ordinal) -> Result<Vec<Server>> {
+        let (_, address) = self.pod(ordinal)?.instance().context("the pod is not running")?;
+        raft::list(&self.dkron_cli, address)
     }
 
-    /// Waits until the leader's raft configuration is exactly these pods, all voters, all at their present addresses, and
-    /// each of them hears a leader. Returns the time since `from`.
-    pub fn settled(&self, ordinals: &[Ordinal], from: Duration, deadline: Duration) -> Result<Duration> {
-        let mut seen = None;
-        let look = || {
-            let wanted = self.wanted(ordinals)?;
-            seen = self.raft();
-            let all = seen.as_ref() == Some(&wanted) && ordinals.iter().all(|ordinal| self.hears(*ordinal));
-            Ok(all.then(|| self.now()))
+    /// Waits until the leader's Raft configuration consists of exactly these pods, as voters at their current
+    /// addresses, and each of them knows a leader. Both the timeout and the returned time count from `start`.
+    pub fn wait_until_settled(&self, ordinals: &[Ordinal], start: Duration, timeout: Duration) -> Result<Duration> {
+        let mut last_config = None;
+        let poll = || {
+            let expected = self.expected_voters(ordinals)?;
+            last_config = self.raft_config();
+            let is_settled =
+                last_config.as_ref() == Some(&expected) && ordinals.iter().all(|ordinal| self.knows_leader(*ordinal));
+            Ok(is_settled.then(|| self.now()))
         };
-        let waited = wait_until("all voters", deadline.saturating_sub(self.since(from)), PAUSE, look);
-        let (at, _) = waited.with_context(|| format!("raft's configuration is {seen:?}"))?;
+        let result =
+            wait_until("all servers to be voters", timeout.saturating_sub(self.since(start)), POLL_INTERVAL, poll);
+        let (at, _) = result.with_context(|| format!("the last Raft configuration was {last_config:?}"))?;
         self.log.line(format_args!("settled with {ordinals:?}"));
-        Ok(at.saturating_sub(from))
+        Ok(at.saturating_sub(start))
     }
 
-    /// Waits until the leader's raft configuration has this pod as a voter at its present address, and it hears the leader.
-    /// Returns the time since `from`.
-    pub fn voter(&self, ordinal: Ordinal, from: Duration, deadline: Duration) -> Result<Duration> {
-        let look = || {
-            let [wanted] = self.wanted(&[ordinal])?.try_into().map_err(|_| anyhow::anyhow!("one server"))?;
-            let votes = self.raft().is_some_and(|servers| servers.contains(&wanted));
-            Ok((votes && self.hears(ordinal)).then(|| self.now()))
+    /// Waits until the leader's Raft configuration has this pod as a voter at its current address, and the pod knows a
+    /// leader. Both the timeout and the returned time count from `start`.
+    pub fn wait_until_voter(&self, ordinal: Ordinal, start: Duration, timeout: Duration) -> Result<Duration> {
+        let poll = || {
+            let [expected] = self
+                .expected_voters(&[ordinal])?
+                .try_into()
+                .map_err(|_| anyhow::anyhow!("expected exactly one server"))?;
+            let is_voter = self.raft_config().is_some_and(|servers| servers.contains(&expected));
+            Ok((is_voter && self.knows_leader(ordinal)).then(|| self.now()))
         };
-        let left = deadline.saturating_sub(self.since(from));
-        let (at, _) = wait_until(&format!("{ordinal} to vote again"), left, PAUSE, look)?;
-        self.log.line(format_args!("{ordinal} is a voter"));
-        Ok(at.saturating_sub(from))
+        let remaining = timeout.saturating_sub(self.since(start));
+        let (at, _) = wait_until(&format!("server {ordinal} to be a voter"), remaining, POLL_INTERVAL, poll)?;
+        self.log.line(format_args!("server {ordinal} is a voter"));
+        Ok(at.saturating_sub(start))
     }
 
-    fn wanted(&self, ordinals: &[Ordinal]) -> Result<Vec<Server>> {
+    fn expected_voters(&self, ordinals: &[Ordinal]) -> Result<Vec<Server>> {
         let server = |ordinal: &Ordinal| {
-            let (_, address) = self.pod(*ordinal)?.life().with_context(|| format!("pod {ordinal} does not run"))?;
-            Ok(Server { id: pod_name(*ordinal), address: format!("{address}:{RPC}"), voter: true })
+            let (_, address) =
+                self.pod(*ordinal)?.instance().with_context(|| format!("pod {ordinal} is not running"))?;
+            Ok(Server { id: pod_name(*ordinal), address: format!("{address}:{RPC_PORT}"), voter: true })
         };
         let mut servers: Vec<Server> = ordinals.iter().map(server).collect::<Result<_>>()?;
         servers.sort();
@@ -102,26 +106,27 @@ impl Cluster {
     }
 
     /// Waits until the pod's readiness probe succeeds.
-    pub fn ready(&self, ordinal: Ordinal, deadline: Duration) -> Result<Duration> {
-        let look = || {
-            let (_, address) = self.pod(ordinal)?.life().context("the pod does not run")?;
-            let answer = pod_client::get((address, WRAPPER), PROBE_READY, PATIENCE);
-            Ok(answer.is_ok_and(|answer| answer.status == 200).then_some(()))
+    pub fn wait_until_ready(&self, ordinal: Ordinal, timeout: Duration) -> Result<Duration> {
+        let poll = || {
+            let (_, address) = self.pod(ordinal)?.instance().context("the pod is not running")?;
+            let response = pod_client::get((address, WRAPPER_PORT), PROBE_READY, REQUEST_TIMEOUT);
+            Ok(response.is_ok_and(|response| response.status == 200).then_some(()))
         };
-        wait_until(&format!("{ordinal} to be ready"), deadline, PAUSE, look).map(|((), took)| took)
+        wait_until(&format!("server {ordinal} to be ready"), timeout, POLL_INTERVAL, poll).map(|((), elapsed)| elapsed)
     }
 
-    /// Whether dkron's own `/health` says that all is well.
+    /// Whether dkron's `/health` returns 200.
     pub fn is_healthy(&self, ordinal: Ordinal) -> bool {
-        let address = self.pod(ordinal).ok().and_then(Pod::life).map(|(_, address)| address);
-        address
-            .is_some_and(|at| pod_client::get((at, HTTP), "/health", PATIENCE).is_ok_and(|answer| answer.status == 200))
+        let address = self.pod(ordinal).ok().and_then(Pod::instance).map(|(_, address)| address);
+        address.is_some_and(|at| {
+            pod_client::get((at, HTTP_PORT), "/health", REQUEST_TIMEOUT).is_ok_and(|response| response.status == 200)
+        })
     }
 
-    /// Names and addresses of the members that are alive, as the leader sees them.
+    /// The names and addresses of the Serf members that the leader considers alive.
     pub fn alive_members(&self) -> Option<Vec<(String, String)>> {
         let (_, address) = self.observer.leader()?;
-        let members = pod_client::get((address, HTTP), "/v1/members", PATIENCE).ok()?.json().ok()?;
+        let members = pod_client::get((address, HTTP_PORT), "/v1/members", REQUEST_TIMEOUT).ok()?.json().ok()?;
         let alive = members.as_array()?.iter().filter(|member| member["Status"] == 1);
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let mut alive: Vec<_> = alive.map(|member| (text(&member["Name"]), text(&member["Addr"]))).collect();
@@ -129,31 +134,31 @@ impl Cluster {
         Some(alive)
     }
 
-    /// Names and addresses of the pods that run.
-    pub fn present_members(&self) -> Vec<(String, String)> {
-        let pods = self.pods.iter().filter_map(|pod| Some((pod.name().to_owned(), pod.life()?.1.to_string())));
-        pods.collect()
+    /// The names and addresses of the running server pods.
+    pub fn running_members(&self) -> Vec<(String, String)> {
+        let member = |pod: &Pod| pod.instance().map(|(_, address)| (pod.name().to_owned(), address.to_string()));
+        self.pods.iter().filter_map(member).collect()
     }
 
-    /// The longest time in which the pod's log did not name `what`, from its first line until now.
-    pub fn longest_silence(&self, ordinal: Ordinal, what: &str) -> Result<Duration> {
-        let path = self.folder.join(format!("{}.log", pod_name(ordinal)));
+    /// The longest period, from the pod's first log line until now, in which no line contained `needle`.
+    pub fn longest_silence(&self, ordinal: Ordinal, needle: &str) -> Result<Duration> {
+        let path = self.dir.join(format!("{}.log", pod_name(ordinal)));
         let text = fs::read_to_string(&path).with_context(|| format!("reading {}", path.display()))?;
         let time = |line: &str| line.split_whitespace().next()?.parse().ok().map(Duration::from_secs_f64);
-        let first = text.lines().next().and_then(time).context("an empty log")?;
-        let said = text.lines().filter(|line| line.contains(what)).filter_map(time);
-        let times: Vec<Duration> = [first].into_iter().chain(said).chain([self.now()]).collect();
+        let first = text.lines().next().and_then(time).context("the log is empty")?;
+        let mentions = text.lines().filter(|line| line.contains(needle)).filter_map(time);
+        let times: Vec<Duration> = [first].into_iter().chain(mentions).chain([self.now()]).collect();
         Ok(times.windows(2).map(|pair| pair[1].saturating_sub(pair[0])).max().unwrap_or_default())
     }
 
-    /// Whether the pod's own dkron names a leader, read strictly.
-    pub fn hears(&self, ordinal: Ordinal) -> bool {
-        let address = self.pod(ordinal).ok().and_then(Pod::life).map(|(_, address)| address);
-        address.is_some_and(|address| pod_client::leader(address, PATIENCE).is_some())
+    /// Whether the pod's dkron reports a leader that is alive and has an RPC address.
+    pub fn knows_leader(&self, ordinal: Ordinal) -> bool {
+        let address = self.pod(ordinal).ok().and_then(Pod::instance).map(|(_, address)| address);
+        address.is_some_and(|address| pod_client::leader(address, REQUEST_TIMEOUT).is_some())
     }
 
-    /// Who led since.
-    pub fn story_since(&self, from: Duration) -> Story {
-        self.observer.story_since(from)
+    /// Summarizes leadership between `start` and now.
+    pub fn leadership_since(&self, start: Duration) -> LeadershipSummary {
+        self.observer.leadership_since(start)
     }
 }

@@ -1,4 +1,4 @@
-//! Agents: that they never find servers again which they have lost, and how they end.
+//! How dkron agents join and stop. An agent that has lost its servers never finds them again by itself.
 
 use std::thread;
 
@@ -6,95 +6,102 @@ use libtest_mimic::Failed;
 use nix::sys::signal::Signal;
 
 use super::Check;
-use super::node::{Ground, Node, seconds, until};
+use super::node::{Node, TestEnv, poll, seconds};
 use super::subject::Subject;
 
 pub const CHECKS: &[Check] = &[
-    ("as an agent, serves no HTTP and is listed without the server's tag", 3, 4, listed),
-    ("as an agent, never finds servers that have moved", 3, 4, moved),
-    ("as an agent, leaves on TERM and waits for its job", 4, 4, waits),
-    ("as an agent, ends on TERM without waiting for its leave", 3, 4, idle),
+    Check::new("as an agent, serves no HTTP and has no server tag", 3..=4, joins_without_http),
+    Check::new("as an agent, never finds servers that have moved", 3..=4, does_not_find_moved_servers),
+    Check::new("as an agent, leaves on SIGTERM and waits for its job", 4..=4, waits_for_its_job_on_sigterm),
+    Check::new(
+        "as an idle agent, exits on SIGTERM without waiting for its leave to finish",
+        3..=4,
+        exits_promptly_when_idle,
+    ),
 ];
 
-fn server(ground: &Ground, host: u8, words: &[&str]) -> Result<Node, Failed> {
-    let node = ground.server(1, host, &[host], &[&["--bootstrap-expect=1"], words].concat());
-    until(seconds(15), || node.leads().then_some(())).ok_or_else(|| format!("it does not lead:\n{}", node.log()))?;
+fn start_leader(env: &TestEnv, host: u8, args: &[&str]) -> Result<Node, Failed> {
+    let node = env.start_server(1, host, &[host], &[&["--bootstrap-expect=1"], args].concat());
+    poll(seconds(15), || node.is_leader().then_some(()))
+        .ok_or_else(|| format!("the server did not become the leader:\n{}", node.log()))?;
     Ok(node)
 }
 
-fn agent(ground: &Ground, server: &Node, words: &[&str]) -> Result<Node, Failed> {
+fn start_agent(env: &TestEnv, server: &Node, args: &[&str]) -> Result<Node, Failed> {
     let join = format!("--retry-join={}", server.address);
-    let agent = ground.start(9, 9, &[&[join.as_str(), "--tag=here=yes"], words].concat());
-    sees(server, &agent).ok_or_else(|| format!("it does not join:\n{}", agent.log()))?;
-    // It listens to signals once its start is over.
-    until(seconds(10), || agent.listens(6868).then_some(())).ok_or("no gRPC")?;
+    let agent = env.start(9, 9, &[&[join.as_str(), "--tag=here=yes"], args].concat());
+    wait_until_alive(server, &agent).ok_or_else(|| format!("the agent did not join:\n{}", agent.log()))?;
+    // dkron handles signals only after its startup has finished.
+    poll(seconds(10), || agent.is_listening(6868).then_some(())).ok_or("the agent's gRPC port is not open")?;
     thread::sleep(seconds(1));
     Ok(agent)
 }
 
-/// Waits until the server sees the agent alive.
-fn sees(server: &Node, agent: &Node) -> Option<()> {
-    until(seconds(10), || (server.member(&agent.name)["Status"] == 1).then_some(()))
+/// Waits until the server lists the agent as alive.
+fn wait_until_alive(server: &Node, agent: &Node) -> Option<()> {
+    poll(seconds(10), || (server.member(&agent.name)["Status"] == 1).then_some(()))
 }
 
-fn listed(subject: &Subject) -> Result<(), Failed> {
-    let ground = Ground::new(subject);
-    let server = server(&ground, 1, &[])?;
-    let agent = agent(&ground, &server, &[])?;
-    assert!(!agent.listens(8080));
-    let complete = || Some(server.member(&agent.name)).filter(|member| member["Tags"]["rpc_addr"] == agent.rpc());
-    let member = until(seconds(10), complete).ok_or("no address for jobs")?;
+fn joins_without_http(subject: &Subject) -> Result<(), Failed> {
+    let env = TestEnv::new(subject);
+    let server = start_leader(&env, 1, &[])?;
+    let agent = start_agent(&env, &server, &[])?;
+    assert!(!agent.is_listening(8080));
+    let member_with_rpc_address =
+        || Some(server.member(&agent.name)).filter(|member| member["Tags"]["rpc_addr"] == agent.rpc_address());
+    let member = poll(seconds(10), member_with_rpc_address).ok_or("the agent has no rpc_addr tag")?;
     assert_eq!(member["Addr"], agent.address);
     assert_ne!(member["Tags"]["server"], "true");
     Ok(())
 }
 
-fn moved(subject: &Subject) -> Result<(), Failed> {
-    let ground = Ground::new(subject);
-    let mut old = server(&ground, 1, &[])?;
-    let agent = agent(&ground, &old, &[])?;
-    old.kill();
-    // Another name, so that nobody has to wait until the one from before is free.
-    let join = ground.address(2);
-    let new = ground.start(2, 2, &["--server", "--bootstrap-expect=1", &format!("--retry-join={join}")]);
-    until(seconds(15), || new.leads().then_some(())).ok_or("it does not lead")?;
+fn does_not_find_moved_servers(subject: &Subject) -> Result<(), Failed> {
+    let env = TestEnv::new(subject);
+    let mut old_server = start_leader(&env, 1, &[])?;
+    let agent = start_agent(&env, &old_server, &[])?;
+    old_server.kill();
+    // Use another node name, to avoid waiting until Serf releases the old one.
+    let join = env.address(2);
+    let new_server = env.start(2, 2, &["--server", "--bootstrap-expect=1", &format!("--retry-join={join}")]);
+    poll(seconds(15), || new_server.is_leader().then_some(())).ok_or("the server did not become the leader")?;
     thread::sleep(seconds(12));
-    assert_ne!(new.member(&agent.name)["Status"], 1, "it found it by itself");
+    assert_ne!(new_server.member(&agent.name)["Status"], 1, "the agent found the new server by itself");
     Ok(())
 }
 
-fn waits(subject: &Subject) -> Result<(), Failed> {
-    let ground = Ground::new(subject);
-    let server = server(&ground, 1, &[])?;
-    let mut agent = agent(&ground, &server, &[])?;
+fn waits_for_its_job_on_sigterm(subject: &Subject) -> Result<(), Failed> {
+    let env = TestEnv::new(subject);
+    let server = start_leader(&env, 1, &[])?;
+    let mut agent = start_agent(&env, &server, &[])?;
     let job = r#"{"name":"long","schedule":"@every 1h","tags":{"here":"yes:1"},"executor":"shell",
         "executor_config":{"shell":"true","command":"sleep 8"}}"#;
-    assert_eq!(server.post("/v1/jobs", job).map(|answer| answer.status), Some(201));
-    // It answers when the job has ended.
+    assert_eq!(server.post("/v1/jobs", job).map(|response| response.status), Some(201));
+    // This request blocks until the job has ended, so it needs its own thread.
     thread::scope(|scope| {
         scope.spawn(|| server.post("/v1/jobs/long/run", ""));
-        let runs = || server.get("/v1/busy").filter(|busy| busy.json().as_array().is_some_and(|list| list.len() == 1));
-        until(seconds(5), || runs().map(drop)).ok_or("the job does not run")?;
+        let running_job =
+            || server.get("/v1/busy").filter(|busy| busy.json().as_array().is_some_and(|list| list.len() == 1));
+        poll(seconds(5), || running_job().map(drop)).ok_or("the job did not start")?;
         agent.signal(Signal::SIGTERM);
-        let left = || (server.member(&agent.name)["Status"] == 3).then_some(());
-        until(seconds(4), left).ok_or("it does not leave while its job runs")?;
-        assert!(agent.end(seconds(1)).is_none(), "it does not wait for its job");
-        assert_eq!(agent.end(seconds(15)), Some(0));
+        let has_left = || (server.member(&agent.name)["Status"] == 3).then_some(());
+        poll(seconds(4), has_left).ok_or("the agent did not leave while its job was running")?;
+        assert!(agent.wait_for_exit(seconds(1)).is_none(), "the agent did not wait for its job");
+        assert_eq!(agent.wait_for_exit(seconds(15)), Some(0));
         Ok::<(), Failed>(())
     })?;
-    let well = || {
+    let has_succeeded = || {
         let list = server.get("/v1/jobs/long/executions")?.json();
         list.as_array()?.iter().any(|execution| execution["success"] == true).then_some(())
     };
-    until(seconds(5), well).ok_or("it is not recorded as a success")?;
+    poll(seconds(5), has_succeeded).ok_or("the job was not recorded as a success")?;
     Ok(())
 }
 
-fn idle(subject: &Subject) -> Result<(), Failed> {
-    let ground = Ground::new(subject);
-    let server = server(&ground, 1, &[])?;
-    let mut agent = agent(&ground, &server, &[])?;
+fn exits_promptly_when_idle(subject: &Subject) -> Result<(), Failed> {
+    let env = TestEnv::new(subject);
+    let server = start_leader(&env, 1, &[])?;
+    let mut agent = start_agent(&env, &server, &[])?;
     agent.signal(Signal::SIGTERM);
-    assert_eq!(agent.end(seconds(3)), Some(0));
+    assert_eq!(agent.wait_for_exit(seconds(3)), Some(0));
     Ok(())
 }

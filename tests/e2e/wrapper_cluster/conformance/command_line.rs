@@ -1,111 +1,116 @@
-//! The command line without a node behind it.
+//! dkron's command line, without a running node.
 
 use std::time::Instant;
 
 use libtest_mimic::Failed;
 
 use super::Check;
-use super::calls::run;
-use super::node::{Ground, seconds};
+use super::node::{TestEnv, seconds};
+use super::rpc::run_cli;
 use super::subject::Subject;
 
 pub const CHECKS: &[Check] = &[
-    ("prints its version", 3, 4, version),
-    ("refuses what it does not know with exit code 1", 3, 4, unknown),
-    ("refuses values of the wrong type", 3, 4, wrong_type),
-    ("gives up on a silent address after ten seconds", 3, 4, silence),
-    ("refuses to advertise a loopback address unasked", 4, 4, loopback),
-    ("is no plugin for people", 4, 4, plugin),
-    ("reads its configuration whatever it is asked", 3, 3, always_configured),
+    Check::new("prints its version", 3..=4, prints_its_version),
+    Check::new("rejects unknown flags and commands with exit code 1", 3..=4, rejects_unknown_arguments),
+    Check::new("rejects values of the wrong type", 3..=4, rejects_invalid_values),
+    Check::new("gives up on an unreachable address after ten seconds", 3..=4, times_out_on_an_unreachable_address),
+    Check::new("refuses to advertise a loopback address by default", 4..=4, refuses_to_advertise_loopback),
+    Check::new("refuses to run a plugin subcommand directly", 4..=4, refuses_to_run_plugins_directly),
+    Check::new("parses its configuration for every command", 3..=3, parses_its_configuration_for_every_command),
 ];
 
-fn version(subject: &Subject) -> Result<(), Failed> {
-    let run = run(subject, &["version"], &[]);
-    assert_eq!(run.code, Some(0));
-    let lines: Vec<&str> = run.stdout.lines().collect();
-    let number = subject.label.split(' ').nth(1).unwrap_or_default();
-    assert_eq!(lines[..2], ["Name: Dkron", &format!("Version: {number}")]);
+fn prints_its_version(subject: &Subject) -> Result<(), Failed> {
+    let output = run_cli(subject, &["version"], &[]);
+    assert_eq!(output.code, Some(0));
+    let lines: Vec<&str> = output.stdout.lines().collect();
+    let version = subject.label.split(' ').nth(1).unwrap_or_default();
+    assert_eq!(lines[..2], ["Name: Dkron", &format!("Version: {version}")]);
     assert!(lines[2].starts_with("Codename: "), "{lines:?}");
     assert_eq!(lines[3..], ["Agent Protocol: 5 (Understands back to: 2)"]);
     Ok(())
 }
 
-fn unknown(subject: &Subject) -> Result<(), Failed> {
-    for (words, says) in [
+fn rejects_unknown_arguments(subject: &Subject) -> Result<(), Failed> {
+    for (args, expected) in [
         (&["agent", "--nope"][..], "unknown flag: --nope"),
         (&["raft", "list-peers", "--nope"], "unknown flag: --nope"),
         (&["nope"], "unknown command \"nope\" for \"dkron\""),
     ] {
-        let run = run(subject, words, &[]);
-        assert_eq!(run.code, Some(1), "{words:?}");
-        assert_eq!(run.stdout, format!("{says}\n"), "{words:?}");
-        assert!(run.stderr.starts_with(&format!("Error: {says}\n")), "{words:?}: {}", run.stderr);
+        let output = run_cli(subject, args, &[]);
+        assert_eq!(output.code, Some(1), "{args:?}");
+        assert_eq!(output.stdout, format!("{expected}\n"), "{args:?}");
+        assert!(output.stderr.starts_with(&format!("Error: {expected}\n")), "{args:?}: {}", output.stderr);
     }
-    // Without a subcommand that it knows, `raft` only explains itself.
-    for words in [&["raft"][..], &["raft", "nope", "--rpc-addr", "127.0.0.1:1"]] {
-        let run = run(subject, words, &[]);
-        assert_eq!(run.code, Some(0), "{words:?}");
-        assert!(run.stdout.starts_with("Command to perform some raft operations\n"), "{}", run.stdout);
+    // Without a known subcommand, `raft` prints its help and succeeds.
+    for args in [&["raft"][..], &["raft", "nope", "--rpc-addr", "127.0.0.1:1"]] {
+        let output = run_cli(subject, args, &[]);
+        assert_eq!(output.code, Some(0), "{args:?}");
+        assert!(output.stdout.starts_with("Command to perform some raft operations\n"), "{}", output.stdout);
     }
     Ok(())
 }
 
-fn wrong_type(subject: &Subject) -> Result<(), Failed> {
-    let argument = run(subject, &["agent", "--rpc-port", "x"], &[]);
-    let says = "invalid argument \"x\" for \"--rpc-port\" flag: strconv.ParseInt: parsing \"x\": invalid syntax\n";
-    assert_eq!((argument.code, argument.stdout.as_str()), (Some(1), says));
-    let missing = run(subject, &["agent", "--rpc-port"], &[]);
-    assert_eq!((missing.code, missing.stdout.as_str()), (Some(1), "flag needs an argument: --rpc-port\n"));
-    let quote = run(subject, &["agent", "--retry-join", "provider=k8s label_selector=\"app=dkron\""], &[]);
-    assert_eq!(quote.code, Some(1));
-    assert!(quote.stdout.contains("bare \" in non-quoted"), "{}", quote.stdout);
-    // What Kubernetes makes of a Service named dkron-rpc.
-    let service = run(subject, &["agent", "--bind-addr=127.0.0.1:1"], &[("DKRON_RPC_PORT", "tcp://10.0.0.1:80")]);
-    assert_eq!(service.code, Some(1));
-    let says = if subject.generation == 3 { &service.stderr } else { &service.stdout };
-    assert!(says.contains("rpc-port"), "{service:?}");
+fn rejects_invalid_values(subject: &Subject) -> Result<(), Failed> {
+    let invalid_value = run_cli(subject, &["agent", "--rpc-port", "x"], &[]);
+    let expected = "invalid argument \"x\" for \"--rpc-port\" flag: strconv.ParseInt: parsing \"x\": invalid syntax\n";
+    assert_eq!((invalid_value.code, invalid_value.stdout.as_str()), (Some(1), expected));
+    let missing_value = run_cli(subject, &["agent", "--rpc-port"], &[]);
+    assert_eq!((missing_value.code, missing_value.stdout.as_str()), (Some(1), "flag needs an argument: --rpc-port\n"));
+    let bare_quote = run_cli(subject, &["agent", "--retry-join", "provider=k8s label_selector=\"app=dkron\""], &[]);
+    assert_eq!(bare_quote.code, Some(1));
+    assert!(bare_quote.stdout.contains("bare \" in non-quoted"), "{}", bare_quote.stdout);
+    // Kubernetes sets this variable if the namespace has a Service named `dkron-rpc`.
+    let service_link =
+        run_cli(subject, &["agent", "--bind-addr=127.0.0.1:1"], &[("DKRON_RPC_PORT", "tcp://10.0.0.1:80")]);
+    assert_eq!(service_link.code, Some(1));
+    let message = if subject.major_version == 3 { &service_link.stderr } else { &service_link.stdout };
+    assert!(message.contains("rpc-port"), "{service_link:?}");
     Ok(())
 }
 
-fn always_configured(subject: &Subject) -> Result<(), Failed> {
+fn parses_its_configuration_for_every_command(subject: &Subject) -> Result<(), Failed> {
     let variables = [("DKRON_RPC_PORT", "tcp://10.0.0.1:80")];
-    for words in [&["version"][..], &["raft", "list-peers", "--rpc-addr", "127.0.0.1:1"], &["leave"]] {
-        let run = run(subject, words, &variables);
-        assert_eq!((run.code, run.stdout.as_str()), (Some(1), ""), "{words:?}");
-        assert!(run.stderr.contains("level=fatal msg=\"config: Error unmarshalling config\""), "{}", run.stderr);
+    for args in [&["version"][..], &["raft", "list-peers", "--rpc-addr", "127.0.0.1:1"], &["leave"]] {
+        let output = run_cli(subject, args, &variables);
+        assert_eq!((output.code, output.stdout.as_str()), (Some(1), ""), "{args:?}");
+        assert!(output.stderr.contains("level=fatal msg=\"config: Error unmarshalling config\""), "{}", output.stderr);
     }
     Ok(())
 }
 
-fn silence(subject: &Subject) -> Result<(), Failed> {
-    let ground = Ground::new(subject);
-    let address = format!("{}:6868", ground.address(9));
-    let begun = Instant::now();
-    let run = run(subject, &["raft", "list-peers", "--rpc-addr", &address], &[]);
-    assert_eq!((run.code, run.stdout.as_str()), (Some(1), "context deadline exceeded\n"));
-    assert!(run.stderr.contains("msg=\"grpc: error dialing.\" error=\"context deadline exceeded\""), "{}", run.stderr);
-    assert!((seconds(9)..seconds(13)).contains(&begun.elapsed()), "{:?}", begun.elapsed());
+fn times_out_on_an_unreachable_address(subject: &Subject) -> Result<(), Failed> {
+    let env = TestEnv::new(subject);
+    let address = format!("{}:6868", env.address(9));
+    let started = Instant::now();
+    let output = run_cli(subject, &["raft", "list-peers", "--rpc-addr", &address], &[]);
+    assert_eq!((output.code, output.stdout.as_str()), (Some(1), "context deadline exceeded\n"));
+    assert!(
+        output.stderr.contains("msg=\"grpc: error dialing.\" error=\"context deadline exceeded\""),
+        "{}",
+        output.stderr
+    );
+    assert!((seconds(9)..seconds(13)).contains(&started.elapsed()), "{:?}", started.elapsed());
     Ok(())
 }
 
-fn loopback(subject: &Subject) -> Result<(), Failed> {
-    let ground = Ground::new(subject);
-    let data = ground.path("data").display().to_string();
-    let bind = format!("{}:8946", ground.address(1));
-    let run = run(subject, &["agent", "--server", "--bind-addr", &bind, "--data-dir", &data], &[]);
-    let says = format!(
+fn refuses_to_advertise_loopback(subject: &Subject) -> Result<(), Failed> {
+    let env = TestEnv::new(subject);
+    let data = env.path("data").display().to_string();
+    let bind = format!("{}:8946", env.address(1));
+    let output = run_cli(subject, &["agent", "--server", "--bind-addr", &bind, "--data-dir", &data], &[]);
+    let expected = format!(
         "failed to parse advertise address (, {bind}, 8946, false): \
          defaulting advertise to localhost is unsafe, please set advertise manually\n"
     );
-    assert_eq!((run.code, run.stdout), (Some(1), says));
+    assert_eq!((output.code, output.stdout), (Some(1), expected));
     Ok(())
 }
 
-fn plugin(subject: &Subject) -> Result<(), Failed> {
+fn refuses_to_run_plugins_directly(subject: &Subject) -> Result<(), Failed> {
     for name in ["shell", "http"] {
-        let run = run(subject, &[name], &[]);
-        assert_eq!(run.code, Some(1));
-        assert!(run.stderr.starts_with("This binary is a plugin."), "{}", run.stderr);
+        let output = run_cli(subject, &[name], &[]);
+        assert_eq!(output.code, Some(1));
+        assert!(output.stderr.starts_with("This binary is a plugin."), "{}", output.stderr);
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Faults on request: only the stand-in has them.
+//! The faults that environment variables can inject into the fake dkron. These checks do not run against real dkron.
 
 use std::thread;
 
@@ -6,81 +6,81 @@ use libtest_mimic::Failed;
 use nix::sys::signal::Signal;
 
 use super::Check;
-use super::calls::timeout_now;
-use super::node::{Ground, Node, seconds, until};
+use super::node::{Node, TestEnv, poll, seconds};
+use super::rpc::timeout_now;
 use super::subject::Subject;
 
 pub const CHECKS: &[Check] = &[
-    ("dies when it hands over, on request", 3, 4, crash),
-    ("refuses to take over, on request", 3, 4, refusal),
-    ("rejects a plain-text TimeoutNow, on request", 4, 4, raft_tls),
-    ("does not end by TERM, on request", 3, 4, deaf),
-    ("never ends its leave, on request", 3, 4, endless),
+    Check::new("crashes during a leadership transfer (injected fault)", 3..=4, crashes_on_transfer),
+    Check::new("ignores TimeoutNow (injected fault)", 3..=4, ignores_timeout_now),
+    Check::new("rejects a plain-text TimeoutNow (injected fault)", 4..=4, rejects_plain_text_raft),
+    Check::new("ignores SIGTERM and SIGINT (injected fault)", 3..=4, ignores_signals),
+    Check::new("never finishes leaving (injected fault)", 3..=4, hangs_while_leaving),
 ];
 
-/// Three servers with `fault`, the first of which leads.
-fn cluster(ground: &Ground, fault: &str) -> Result<Vec<Node>, Failed> {
-    let config = ground.write("short.yml", "reconcileinterval: 1s\n");
-    let join = format!("--retry-join={}", ground.address(1));
+/// Starts three servers with the environment variable `fault` set. The first server is the leader.
+fn start_cluster(env: &TestEnv, fault: &str) -> Result<Vec<Node>, Failed> {
+    let config = env.write("reconcile.yml", "reconcileinterval: 1s\n");
+    let join = format!("--retry-join={}", env.address(1));
     let variables = [(fault, "1")];
     let start = |number: u8, expect: &str| {
-        ground.start_with(number, number, &["--server", &join, "--config", &config, expect], &variables)
+        env.start_with(number, number, &["--server", &join, "--config", &config, expect], &variables)
     };
     let first = start(1, "--bootstrap-expect=1");
-    until(seconds(10), || first.leads().then_some(())).ok_or("it does not lead")?;
+    poll(seconds(10), || first.is_leader().then_some(())).ok_or("the server did not become the leader")?;
     let nodes = vec![first, start(2, "--bootstrap-expect=0"), start(3, "--bootstrap-expect=0")];
-    let heard = || nodes.iter().all(|node| node.leader().is_some()).then_some(());
-    until(seconds(10), heard).ok_or("not all are voters")?;
+    let all_know_leader = || nodes.iter().all(|node| node.leader().is_some()).then_some(());
+    poll(seconds(10), all_know_leader).ok_or("not all servers know a leader")?;
     Ok(nodes)
 }
 
-fn crash(subject: &Subject) -> Result<(), Failed> {
-    let ground = Ground::new(subject);
-    let mut nodes = cluster(&ground, "DKRON_STANDIN_CRASH_ON_HANDOVER")?;
+fn crashes_on_transfer(subject: &Subject) -> Result<(), Failed> {
+    let env = TestEnv::new(subject);
+    let mut nodes = start_cluster(&env, "DKRON_STANDIN_CRASH_ON_HANDOVER")?;
     timeout_now(&nodes[1])?;
-    assert_eq!(nodes[0].end(seconds(5)), Some(1));
-    let says =
+    assert_eq!(nodes[0].wait_for_exit(seconds(5)), Some(1));
+    let expected =
         "level=fatal msg=\"agent: error applying SetExecutionType\" error=\"leadership lost while committing log\"";
-    assert!(nodes[0].log().contains(says), "{}", nodes[0].log());
-    until(seconds(3), || nodes[1].leads().then_some(())).ok_or("nobody leads")?;
+    assert!(nodes[0].log().contains(expected), "{}", nodes[0].log());
+    poll(seconds(3), || nodes[1].is_leader().then_some(())).ok_or("no leader")?;
     Ok(())
 }
 
-fn refusal(subject: &Subject) -> Result<(), Failed> {
-    let ground = Ground::new(subject);
-    let nodes = cluster(&ground, "DKRON_STANDIN_REFUSE_HANDOVER")?;
+fn ignores_timeout_now(subject: &Subject) -> Result<(), Failed> {
+    let env = TestEnv::new(subject);
+    let nodes = start_cluster(&env, "DKRON_STANDIN_REFUSE_HANDOVER")?;
     assert_eq!(timeout_now(&nodes[1])?.first(), Some(&0xa0));
     thread::sleep(seconds(1));
-    assert!(nodes[0].leads());
+    assert!(nodes[0].is_leader());
     Ok(())
 }
 
-fn raft_tls(subject: &Subject) -> Result<(), Failed> {
-    let ground = Ground::new(subject);
-    let nodes = cluster(&ground, "DKRON_STANDIN_RAFT_TLS")?;
+fn rejects_plain_text_raft(subject: &Subject) -> Result<(), Failed> {
+    let env = TestEnv::new(subject);
+    let nodes = start_cluster(&env, "DKRON_STANDIN_RAFT_TLS")?;
     assert!(timeout_now(&nodes[1]).unwrap_or_default().is_empty());
     thread::sleep(seconds(1));
-    assert!(nodes[0].leads());
+    assert!(nodes[0].is_leader());
     Ok(())
 }
 
-fn deaf(subject: &Subject) -> Result<(), Failed> {
-    let ground = Ground::new(subject);
-    let mut nodes = cluster(&ground, "DKRON_STANDIN_HANG_ON_TERM")?;
+fn ignores_signals(subject: &Subject) -> Result<(), Failed> {
+    let env = TestEnv::new(subject);
+    let mut nodes = start_cluster(&env, "DKRON_STANDIN_HANG_ON_TERM")?;
     nodes[1].signal(Signal::SIGTERM);
     nodes[1].signal(Signal::SIGINT);
-    assert_eq!(nodes[1].end(seconds(2)), None);
+    assert_eq!(nodes[1].wait_for_exit(seconds(2)), None);
     assert!(nodes[1].get("/health").is_some());
     Ok(())
 }
 
-fn endless(subject: &Subject) -> Result<(), Failed> {
-    let ground = Ground::new(subject);
-    let nodes = cluster(&ground, "DKRON_STANDIN_HANG_ON_LEAVE")?;
+fn hangs_while_leaving(subject: &Subject) -> Result<(), Failed> {
+    let env = TestEnv::new(subject);
+    let nodes = start_cluster(&env, "DKRON_STANDIN_HANG_ON_LEAVE")?;
     thread::scope(|scope| {
         let leaving = scope.spawn(|| nodes[1].post("/v1/leave", ""));
         thread::sleep(seconds(4));
-        assert!(!leaving.is_finished(), "it left");
+        assert!(!leaving.is_finished(), "the leave request returned");
         assert_eq!(nodes[0].member(&nodes[1].name)["statusText"], "alive");
         nodes[1].signal(Signal::SIGKILL);
     });

@@ -1,5 +1,6 @@
-//! Jobs, as far as restarts are measured by them: ticks, results, and results that are lost. Only for version 4: the
-//! executors of version 3 are programs beside it, which a build of dkron alone does not have.
+//! The job behaviour that the scenarios' measurements rely on: schedules, results and lost results.
+//!
+//! These checks need dkron 4. The executors of dkron 3 are separate programs, which a build of dkron alone lacks.
 
 use std::thread;
 
@@ -7,98 +8,125 @@ use libtest_mimic::Failed;
 use serde_json::{Value, json};
 
 use super::Check;
-use super::answers::alone;
-use super::cluster::{formed, leader_and_follower};
-use super::node::{Ground, Node, seconds, until};
+use super::cluster::{form_cluster, leader_and_follower};
+use super::http;
+use super::http_api::start_single_server;
+use super::node::{Node, TestEnv, poll, seconds};
 use super::subject::Subject;
 
 pub const CHECKS: &[Check] = &[
-    ("ticks each second", 4, 4, ticks),
-    ("records how a command ended", 4, 4, results),
-    ("runs where the tags say", 4, 4, targets),
-    ("wants parents first, and runs a child twice that its parent came with", 4, 4, family),
-    ("lists jobs page by page, and runs none whose moment is over", 4, 4, pages),
-    ("never records the end of a command that its leader left", 4, 4, lost),
+    Check::new("runs jobs on schedule", 4..=4, runs_jobs_on_schedule),
+    Check::new("records the output and status of a failed command", 4..=4, records_a_failed_command),
+    Check::new("selects the nodes for a job by its tags", 4..=4, selects_nodes_by_tag),
+    Check::new(
+        "requires parents first, and runs a child twice if its parent already listed it",
+        4..=4,
+        runs_a_child_twice_if_listed_twice,
+    ),
+    Check::new(
+        "paginates jobs, and does not run one that is scheduled in the past",
+        4..=4,
+        paginates_and_skips_past_schedules,
+    ),
+    Check::new(
+        "never records the result of a run on a leader that has left",
+        4..=4,
+        loses_the_result_when_the_leader_leaves,
+    ),
 ];
 
-fn job(name: &str, schedule: &str, command: &str, tags: &Value) -> String {
+fn job_json(name: &str, schedule: &str, command: &str, tags: &Value) -> String {
     json!({"name": name, "schedule": schedule, "executor": "shell", "tags": tags,
         "executor_config": {"command": command, "shell": "true"}})
     .to_string()
 }
 
-/// The executions of a job, the newest first.
+/// Lists a job's executions, newest first.
 pub fn executions(node: &Node, job: &str) -> Vec<Value> {
-    let answer = node.get(&format!("/v1/jobs/{job}/executions"));
-    answer.and_then(|answer| answer.json().as_array().cloned()).unwrap_or_default()
+    let response = node.get(&format!("/v1/jobs/{job}/executions"));
+    response.and_then(|response| response.json().as_array().cloned()).unwrap_or_default()
 }
 
-fn ticks(subject: &Subject) -> Result<(), Failed> {
-    let ground = Ground::new(subject);
-    let node = alone(&ground)?;
-    assert_eq!(node.post("/v1/jobs", &job("tick", "@every 1s", "date", &Value::Null)).map(|a| a.status), Some(201));
-    assert_eq!(node.post("/v1/jobs", &job("cron", "*/2 * * * * *", "date", &Value::Null)).map(|a| a.status), Some(201));
+fn runs_jobs_on_schedule(subject: &Subject) -> Result<(), Failed> {
+    let env = TestEnv::new(subject);
+    let node = start_single_server(&env)?;
+    assert_eq!(
+        node.post("/v1/jobs", &job_json("tick", "@every 1s", "date", &Value::Null)).map(|response| response.status),
+        Some(201)
+    );
+    assert_eq!(
+        node.post("/v1/jobs", &job_json("cron", "*/2 * * * * *", "date", &Value::Null)).map(|response| response.status),
+        Some(201)
+    );
     thread::sleep(seconds(6));
-    let every = executions(&node, "tick");
-    assert!((4..=7).contains(&every.len()), "{}", every.len());
-    for execution in &every[1..] {
+    let tick_executions = executions(&node, "tick");
+    assert!((4..=7).contains(&tick_executions.len()), "{}", tick_executions.len());
+    for execution in &tick_executions[1..] {
         let started = execution["started_at"].as_str().unwrap_or_default();
-        // Within the first half of a second.
+        // The run starts within the first half of its second.
         assert!(started.split('.').nth(1).is_none_or(|part| part < "5"), "{started}");
         assert_eq!((&execution["success"], &execution["node_name"]), (&true.into(), &"dkron-1".into()));
         assert_ne!(execution["finished_at"], "0001-01-01T00:00:00Z");
     }
     assert!((2..=4).contains(&executions(&node, "cron").len()));
-    let kept = node.get("/v1/jobs/tick").ok_or("no answer")?.json();
-    assert_eq!(kept["status"], "success");
-    assert!(kept["success_count"].as_u64().is_some_and(|count| count >= 4), "{kept}");
+    let stored = node.get("/v1/jobs/tick").ok_or("no response")?.json();
+    assert_eq!(stored["status"], "success");
+    assert!(stored["success_count"].as_u64().is_some_and(|count| count >= 4), "{stored}");
     Ok(())
 }
 
-fn results(subject: &Subject) -> Result<(), Failed> {
-    let ground = Ground::new(subject);
-    let node = alone(&ground)?;
-    node.post("/v1/jobs", &job("bad", "@manually", "echo said; exit 3", &Value::Null)).ok_or("no answer")?;
-    let run = node.post("/v1/jobs/bad/run", "").ok_or("no answer")?;
-    assert_eq!((run.status, run.header("Location")), (200, "/v1/jobs/bad/run"));
-    let execution = until(seconds(3), || executions(&node, "bad").pop()).ok_or("nothing was recorded")?;
+fn records_a_failed_command(subject: &Subject) -> Result<(), Failed> {
+    let env = TestEnv::new(subject);
+    let node = start_single_server(&env)?;
+    node.post("/v1/jobs", &job_json("bad", "@manually", "echo hello; exit 3", &Value::Null)).ok_or("no response")?;
+    let response = node.post("/v1/jobs/bad/run", "").ok_or("no response")?;
+    assert_eq!((response.status, response.header("Location")), (200, "/v1/jobs/bad/run"));
+    let execution = poll(seconds(3), || executions(&node, "bad").pop()).ok_or("nothing was recorded")?;
     assert_eq!((&execution["success"], &execution["attempt"]), (&false.into(), &1.into()));
     let output = execution["output"].as_str().unwrap_or_default();
-    assert!(output.contains("exit status 3") && output.contains("said"), "{output}");
-    let job = node.get("/v1/jobs/bad").ok_or("no answer")?.json();
+    assert!(output.contains("exit status 3") && output.contains("hello"), "{output}");
+    let job = node.get("/v1/jobs/bad").ok_or("no response")?.json();
     assert_eq!((&job["status"], &job["error_count"]), (&"failed".into(), &1.into()));
-    let (deleted, again) = (
-        super::http::ask(&node.address, "DELETE", "/v1/jobs/bad", ""),
-        super::http::ask(&node.address, "DELETE", "/v1/jobs/bad", ""),
+    let deleted = http::request(&node.address, "DELETE", "/v1/jobs/bad", "");
+    let deleted_again = http::request(&node.address, "DELETE", "/v1/jobs/bad", "");
+    assert_eq!(
+        (deleted.map(|response| response.status), deleted_again.map(|response| response.status)),
+        (Some(200), Some(404))
     );
-    assert_eq!((deleted.map(|a| a.status), again.map(|a| a.status)), (Some(200), Some(404)));
     Ok(())
 }
 
-fn family(subject: &Subject) -> Result<(), Failed> {
-    let ground = Ground::new(subject);
-    let node = alone(&ground)?;
-    let create = |name, more: &str| {
-        let job = job(name, "@manually", "true", &Value::Null).replacen('{', &format!("{{{more},"), 1);
-        node.post("/v1/jobs", &job).map(|answer| answer.status)
+fn runs_a_child_twice_if_listed_twice(subject: &Subject) -> Result<(), Failed> {
+    let env = TestEnv::new(subject);
+    let node = start_single_server(&env)?;
+    let create = |name, extra_fields: &str| {
+        let job = job_json(name, "@manually", "true", &Value::Null).replacen('{', &format!("{{{extra_fields},"), 1);
+        node.post("/v1/jobs", &job).map(|response| response.status)
     };
     assert_eq!(create("child", r#""parent_job":"parent""#), Some(404));
     assert_eq!(create("parent", r#""dependent_jobs":["child"],"dkron_ha_dependent_jobs":["x"]"#), Some(201));
     assert_eq!(create("child", r#""parent_job":"parent""#), Some(201));
-    assert_eq!(node.get("/v1/jobs/parent").ok_or("no answer")?.json()["dependent_jobs"], json!(["child", "child"]));
-    node.post("/v1/jobs/parent/run", "").ok_or("no answer")?;
-    Ok(until(seconds(10), || (executions(&node, "child").len() == 2).then_some(())).ok_or("it did not run twice")?)
+    assert_eq!(node.get("/v1/jobs/parent").ok_or("no response")?.json()["dependent_jobs"], json!(["child", "child"]));
+    node.post("/v1/jobs/parent/run", "").ok_or("no response")?;
+    Ok(poll(seconds(10), || (executions(&node, "child").len() == 2).then_some(()))
+        .ok_or("the child job did not run twice")?)
 }
 
-fn pages(subject: &Subject) -> Result<(), Failed> {
-    let ground = Ground::new(subject);
-    let node = alone(&ground)?;
+fn paginates_and_skips_past_schedules(subject: &Subject) -> Result<(), Failed> {
+    let env = TestEnv::new(subject);
+    let node = start_single_server(&env)?;
     for name in ["c", "a", "b"] {
-        node.post("/v1/jobs", &job(name, "@at 2020-01-01T00:00:00Z", "true", &Value::Null)).ok_or("no answer")?;
+        node.post("/v1/jobs", &job_json(name, "@at 2020-01-01T00:00:00Z", "true", &Value::Null))
+            .ok_or("no response")?;
     }
-    for (part, expected) in [("_start=0&_end=2", "ab"), ("_start=1&_end=9", "bc"), ("_start=3&_end=9", "")] {
-        let page = node.get(&format!("/v1/jobs?{part}")).ok_or("no answer")?.json();
-        let names: String = page.as_array().ok_or("no list")?.iter().filter_map(|job| job["name"].as_str()).collect();
+    for (query, expected) in [("_start=0&_end=2", "ab"), ("_start=1&_end=9", "bc"), ("_start=3&_end=9", "")] {
+        let page = node.get(&format!("/v1/jobs?{query}")).ok_or("no response")?.json();
+        let names: String = page
+            .as_array()
+            .ok_or("the response is not a list")?
+            .iter()
+            .filter_map(|job| job["name"].as_str())
+            .collect();
         assert_eq!(names, expected);
     }
     thread::sleep(seconds(2));
@@ -106,47 +134,47 @@ fn pages(subject: &Subject) -> Result<(), Failed> {
     Ok(())
 }
 
-fn targets(subject: &Subject) -> Result<(), Failed> {
-    let ground = Ground::new(subject);
-    let nodes = formed(&ground, 3, &["--tag=any=yes"])?;
+fn selects_nodes_by_tag(subject: &Subject) -> Result<(), Failed> {
+    let env = TestEnv::new(subject);
+    let nodes = form_cluster(&env, 3, &["--tag=any=yes"])?;
     let (leader, follower) = leader_and_follower(&nodes)?;
     for (name, tags, count) in [("all", json!({"any": "yes"}), 3), ("one", json!({"any": "yes:1"}), 1)] {
-        // Any server takes it.
-        follower.post("/v1/jobs", &job(name, "@manually", "true", &tags)).ok_or("no answer")?;
-        leader.post(&format!("/v1/jobs/{name}"), "").ok_or("no answer")?;
+        // A follower also accepts new jobs.
+        follower.post("/v1/jobs", &job_json(name, "@manually", "true", &tags)).ok_or("no response")?;
+        leader.post(&format!("/v1/jobs/{name}"), "").ok_or("no response")?;
         let done = || {
-            let all = executions(follower, name);
-            (all.len() == count && all.iter().all(|execution| execution["success"] == true)).then_some(())
+            let recorded = executions(follower, name);
+            (recorded.len() == count && recorded.iter().all(|execution| execution["success"] == true)).then_some(())
         };
-        until(seconds(4), done).ok_or_else(|| format!("{name}: {:?}", executions(follower, name)))?;
+        poll(seconds(4), done).ok_or_else(|| format!("{name}: {:?}", executions(follower, name)))?;
     }
     Ok(())
 }
 
-/// Three servers with a leader, each with its name in the tag `pod`.
-pub fn tagged_servers(ground: &Ground) -> Result<Vec<Node>, Failed> {
+/// Starts three servers, each with its name in the tag `pod`, and waits for a leader.
+pub fn tagged_servers(env: &TestEnv) -> Result<Vec<Node>, Failed> {
     let mut nodes = Vec::new();
     for host in 1..=3 {
         let tag = format!("--tag=pod=dkron-{host}");
-        nodes.push(ground.server(host, host, &[1], &["--bootstrap-expect=3", &tag]));
-        assert!(nodes.last().is_some_and(|node| node.serves(seconds(15))));
+        nodes.push(env.start_server(host, host, &[1], &["--bootstrap-expect=3", &tag]));
+        assert!(nodes.last().is_some_and(|node| node.wait_for_http(seconds(15))));
     }
-    until(seconds(20), || nodes.iter().all(|node| node.leader().is_some()).then_some(())).ok_or("no leader")?;
+    poll(seconds(20), || nodes.iter().all(|node| node.leader().is_some()).then_some(())).ok_or("no leader")?;
     Ok(nodes)
 }
 
-fn lost(subject: &Subject) -> Result<(), Failed> {
-    let ground = Ground::new(subject);
-    let nodes = tagged_servers(&ground)?;
+fn loses_the_result_when_the_leader_leaves(subject: &Subject) -> Result<(), Failed> {
+    let env = TestEnv::new(subject);
+    let nodes = tagged_servers(&env)?;
     let (leader, follower) = leader_and_follower(&nodes)?;
-    let here = json!({"pod": leader.name});
-    leader.post("/v1/jobs", &job("long", "@manually", "sleep 5", &here)).ok_or("no answer")?;
+    let leader_tag = json!({"pod": leader.name});
+    leader.post("/v1/jobs", &job_json("long", "@manually", "sleep 5", &leader_tag)).ok_or("no response")?;
     thread::scope(|scope| {
         scope.spawn(|| leader.post("/v1/jobs/long", ""));
-        until(seconds(4), || executions(follower, "long").pop()).ok_or("it does not run")?;
-        assert_eq!(leader.post("/v1/leave", "").map(|answer| answer.status), Some(200));
+        poll(seconds(4), || executions(follower, "long").pop()).ok_or("the job did not start")?;
+        assert_eq!(leader.post("/v1/leave", "").map(|response| response.status), Some(200));
         thread::sleep(seconds(7));
-        let execution = executions(follower, "long").pop().ok_or("it was forgotten")?;
+        let execution = executions(follower, "long").pop().ok_or("the execution is no longer listed")?;
         assert_eq!((&execution["finished_at"], &execution["success"]), (&"0001-01-01T00:00:00Z".into(), &false.into()));
         Ok(())
     })

@@ -1,4 +1,4 @@
-//! One dkron that runs, and the ground on which it does.
+//! Starts dkron processes for a conformance check, and queries them.
 
 use std::fs::{self, File};
 use std::net::{SocketAddr, TcpStream};
@@ -14,24 +14,25 @@ use nix::unistd::Pid;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::http::{self, Answer};
+use super::http::{self, Response};
 use super::subject::Subject;
 
-/// Addresses and a directory for one check.
-pub struct Ground<'a> {
+/// The loopback addresses and the temporary directory of one check.
+pub struct TestEnv<'a> {
     pub subject: &'a Subject,
     directory: TempDir,
     network: u32,
 }
 
-impl<'a> Ground<'a> {
+impl<'a> TestEnv<'a> {
     pub fn new(subject: &'a Subject) -> Self {
-        static NETWORKS: AtomicU32 = AtomicU32::new(1);
+        static NEXT_NETWORK: AtomicU32 = AtomicU32::new(1);
         let directory = TempDir::new_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory below target/tmp");
-        Self { subject, directory, network: NETWORKS.fetch_add(1, Ordering::SeqCst) }
+        Self { subject, directory, network: NEXT_NETWORK.fetch_add(1, Ordering::SeqCst) }
     }
 
-    /// The address of the `host`th dkron: loopback, and of this process and check alone.
+    /// The loopback address that ends in `host`. Its subnet is derived from the process ID and a counter, so that
+    /// checks can run in parallel.
     pub fn address(&self, host: u8) -> String {
         format!("127.{}.{}.{host}", 64 + std::process::id() % 128, self.network % 250 + 1)
     }
@@ -40,42 +41,44 @@ impl<'a> Ground<'a> {
         self.directory.path().join(name)
     }
 
+    /// Writes a file in the check's directory, and returns its path.
     pub fn write(&self, name: &str, text: &str) -> String {
         fs::write(self.path(name), text).expect("a file in the check's directory");
         self.path(name).display().to_string()
     }
 
-    /// `dkron-<name>` at address `host`, its data in a directory of its name.
-    pub fn start(&self, name: u8, host: u8, words: &[&str]) -> Node {
-        self.start_with(name, host, words, &[])
+    /// Starts the node `dkron-<number>` at the address `host`, with the data directory `data-<number>`.
+    pub fn start(&self, number: u8, host: u8, args: &[&str]) -> Node {
+        self.start_with(number, host, args, &[])
     }
 
-    pub fn start_with(&self, name: u8, host: u8, words: &[&str], variables: &[(&str, &str)]) -> Node {
+    pub fn start_with(&self, number: u8, host: u8, args: &[&str], variables: &[(&str, &str)]) -> Node {
         let address = self.address(host);
-        let log = self.path(&format!("log-{name}-{host}"));
+        let log = self.path(&format!("log-{number}-{host}"));
         let file = File::options().create(true).append(true).open(&log).expect("a log file");
         let mut command = self.subject.command();
-        command.args(["agent", "--node-name", &format!("dkron-{name}"), "--disable-usage-stats"]);
+        command.args(["agent", "--node-name", &format!("dkron-{number}"), "--disable-usage-stats"]);
         command.args(["--bind-addr", &format!("{address}:8946"), "--advertise-addr", &format!("{address}:8946")]);
         command.args(["--http-addr", &format!("{address}:8080")]);
-        command.arg("--data-dir").arg(self.path(&format!("data-{name}")));
-        command.args(words).envs(variables.iter().copied()).current_dir(self.directory.path());
+        command.arg("--data-dir").arg(self.path(&format!("data-{number}")));
+        command.args(args).envs(variables.iter().copied()).current_dir(self.directory.path());
         command.stdin(Stdio::null()).stdout(file.try_clone().expect("a second handle")).stderr(file);
         let child = command.process_group(0).spawn().expect("the program starts");
-        Node { child, name: format!("dkron-{name}"), address, log }
+        Node { child, name: format!("dkron-{number}"), address, log }
     }
 
-    /// A server in retry-join to `others`.
-    pub fn server(&self, name: u8, host: u8, others: &[u8], words: &[&str]) -> Node {
-        let join: Vec<String> = others.iter().map(|other| format!("--retry-join={}", self.address(*other))).collect();
-        let mut all = vec!["--server", "--retry-interval", "1s"];
-        all.extend(join.iter().map(String::as_str));
-        all.extend(words);
-        self.start(name, host, &all)
+    /// Starts a server with a `--retry-join` flag for each of `join_hosts`.
+    pub fn start_server(&self, number: u8, host: u8, join_hosts: &[u8], args: &[&str]) -> Node {
+        let join: Vec<String> =
+            join_hosts.iter().map(|join_host| format!("--retry-join={}", self.address(*join_host))).collect();
+        let mut all_args = vec!["--server", "--retry-interval", "1s"];
+        all_args.extend(join.iter().map(String::as_str));
+        all_args.extend(args);
+        self.start(number, host, &all_args)
     }
 }
 
-/// A running dkron; with it go its plugins and jobs.
+/// A running dkron. Dropping it kills its process group, including plugins and jobs.
 pub struct Node {
     child: Child,
     pub name: String,
@@ -96,54 +99,56 @@ impl Node {
         let _ = kill(self.pid(), signal);
     }
 
-    /// Exit code, or 128 and the signal. `None` when it does not end within `limit`.
-    pub fn end(&mut self, limit: Duration) -> Option<i32> {
-        let ended = until(limit, || self.child.try_wait().ok().flatten())?;
-        Some(ended.code().unwrap_or(128 + ended.signal().unwrap_or(0)))
+    /// Returns the exit code, or 128 plus the signal number. Returns `None` if dkron is still running after `timeout`.
+    pub fn wait_for_exit(&mut self, timeout: Duration) -> Option<i32> {
+        let status = poll(timeout, || self.child.try_wait().ok().flatten())?;
+        Some(status.code().unwrap_or(128 + status.signal().unwrap_or(0)))
     }
 
-    /// KILL, and nothing that could say good-bye.
+    /// Sends SIGKILL, so that dkron cannot leave the cluster gracefully.
     pub fn kill(&mut self) {
         self.signal(Signal::SIGKILL);
         let _ = self.child.wait();
     }
 
-    pub fn get(&self, path: &str) -> Option<Answer> {
-        http::ask(&self.address, "GET", path, "")
+    pub fn get(&self, path: &str) -> Option<Response> {
+        http::request(&self.address, "GET", path, "")
     }
 
-    pub fn post(&self, path: &str, body: &str) -> Option<Answer> {
-        http::ask(&self.address, "POST", path, body)
+    pub fn post(&self, path: &str, body: &str) -> Option<Response> {
+        http::request(&self.address, "POST", path, body)
     }
 
-    pub fn rpc(&self) -> String {
+    pub fn rpc_address(&self) -> String {
         format!("{}:6868", self.address)
     }
 
-    pub fn listens(&self, port: u16) -> bool {
+    pub fn is_listening(&self, port: u16) -> bool {
         let address: SocketAddr = format!("{}:{port}", self.address).parse().expect("an address");
         TcpStream::connect_timeout(&address, Duration::from_secs(1)).is_ok()
     }
 
-    /// Whether `/v1/isleader` answers within `limit` that it leads.
-    pub fn leads(&self) -> bool {
-        self.get("/v1/isleader").is_some_and(|answer| answer.status == 200)
+    /// Whether `/v1/isleader` returns 200.
+    pub fn is_leader(&self) -> bool {
+        self.get("/v1/isleader").is_some_and(|response| response.status == 200)
     }
 
-    pub fn serves(&self, limit: Duration) -> bool {
-        until(limit, || self.get("/health").map(drop)).is_some()
+    /// Returns whether the HTTP API responds within `timeout`, with any status.
+    pub fn wait_for_http(&self, timeout: Duration) -> bool {
+        poll(timeout, || self.get("/health").map(drop)).is_some()
     }
 
-    /// The name of the leader that it knows, strictly.
+    /// The leader's name according to this node. A member without an RPC address does not count, because dkron 4 can
+    /// report a starting member as the leader when there is none.
     pub fn leader(&self) -> Option<String> {
-        let answer = self.get("/v1/leader").filter(|answer| answer.status == 200)?.json();
-        let complete = answer["Tags"]["rpc_addr"].as_str().is_some_and(|address| !address.is_empty());
-        answer["Name"].as_str().filter(|_| complete).map(str::to_owned)
+        let response = self.get("/v1/leader").filter(|response| response.status == 200)?.json();
+        let has_rpc_address = response["Tags"]["rpc_addr"].as_str().is_some_and(|address| !address.is_empty());
+        response["Name"].as_str().filter(|_| has_rpc_address).map(str::to_owned)
     }
 
-    /// What it knows of `name`.
+    /// This node's `/v1/members` entry for `name`, or null.
     pub fn member(&self, name: &str) -> Value {
-        let members = self.get("/v1/members").map(|answer| answer.json()).unwrap_or_default();
+        let members = self.get("/v1/members").map(|response| response.json()).unwrap_or_default();
         members.as_array().into_iter().flatten().find(|member| member["Name"] == name).cloned().unwrap_or_default()
     }
 }
@@ -155,19 +160,18 @@ impl Drop for Node {
     }
 }
 
-/// Asks every 50 ms until there is an answer or `limit` is over.
-pub fn until<T>(limit: Duration, mut ask: impl FnMut() -> Option<T>) -> Option<T> {
-    let ends = Instant::now() + limit;
+/// Calls `attempt` every 50 ms until it returns a value or `timeout` has passed.
+pub fn poll<T>(timeout: Duration, mut attempt: impl FnMut() -> Option<T>) -> Option<T> {
+    let deadline = Instant::now() + timeout;
     loop {
-        let answer = ask();
-        if answer.is_some() || Instant::now() >= ends {
-            return answer;
+        let value = attempt();
+        if value.is_some() || Instant::now() >= deadline {
+            return value;
         }
         thread::sleep(Duration::from_millis(50));
     }
 }
 
-/// Seconds, for limits.
 pub const fn seconds(count: u64) -> Duration {
     Duration::from_secs(count)
 }

@@ -8,18 +8,26 @@ use nix::sys::signal::Signal;
 use serde_json::Value;
 
 use super::Check;
-use super::calls::timeout_now;
 use super::jobs::{executions, tagged_servers};
-use super::node::{Ground, Node, seconds, until};
+use super::node::{Node, TestEnv, poll, seconds};
+use super::rpc::timeout_now;
 use super::subject::Subject;
 use crate::workload::jobs::{Job, Schedule, Tag};
 use crate::workload::ledger::Ledger;
 
 pub const CHECKS: &[Check] = &[
-    ("records a result that passes through a former leader", 4, 4, forwarded),
-    ("loses a result once its dispatcher has left, which blocks a forbid job", 4, 4, lost),
-    ("waits on TERM for a run that /v1/busy no longer lists", 4, 4, unlisted),
-    ("stops scheduling and waits for its runs when it leaves as the leader", 4, 4, leader_leaves),
+    Check::new("records a result that passes through a former leader", 4..=4, records_a_forwarded_result),
+    Check::new(
+        "loses a result once its dispatcher has left, which blocks a forbid job",
+        4..=4,
+        loses_the_result_without_its_dispatcher,
+    ),
+    Check::new("waits on SIGTERM for a run that /v1/busy no longer lists", 4..=4, waits_for_an_unlisted_run),
+    Check::new(
+        "stops scheduling and waits for its runs when it leaves as the leader",
+        4..=4,
+        waits_for_runs_when_the_leader_leaves,
+    ),
 ];
 
 const JOB: &str = "slow";
@@ -33,22 +41,22 @@ struct Fixture {
 }
 
 impl Fixture {
-    fn new(ground: &Ground) -> Result<Self, Failed> {
-        let mut nodes = tagged_servers(ground)?;
-        nodes.sort_by_cached_key(Node::leads);
+    fn new(env: &TestEnv) -> Result<Self, Failed> {
+        let mut nodes = tagged_servers(env)?;
+        nodes.sort_by_cached_key(Node::is_leader);
         let [other, runner, dispatcher] = <[Node; 3]>::try_from(nodes).map_err(|_| "not three servers")?;
         let ledger = Ledger::start(Ipv4Addr::LOCALHOST)?;
         let schedule = Schedule::Every { period: 2, offset: 0 };
         let job = Job::new(JOB, schedule, 12, &Tag::new("pod", &runner.name)).over_http();
-        dispatcher.post("/v1/jobs", &job.definition(ledger.address).to_string()).ok_or("no answer")?;
-        until(seconds(10), || executions(&other, JOB).pop()).ok_or("the job did not start")?;
+        dispatcher.post("/v1/jobs", &job.definition(ledger.address).to_string()).ok_or("no response")?;
+        poll(seconds(10), || executions(&other, JOB).pop()).ok_or("the job did not start")?;
         Ok(Self { dispatcher, runner, other, ledger })
     }
 
     fn transfer_leadership(&self) -> Result<(), Failed> {
-        let transferred = until(seconds(10), || {
+        let transferred = poll(seconds(10), || {
             timeout_now(&self.other).ok()?;
-            until(seconds(1), || self.other.leads().then_some(()))
+            poll(seconds(1), || self.other.is_leader().then_some(()))
         });
         Ok(transferred.ok_or("leadership did not move")?)
     }
@@ -60,58 +68,59 @@ impl Fixture {
 }
 
 fn leave(node: &Node) {
-    assert_eq!(node.post("/v1/leave", "").map(|answer| answer.status), Some(200));
+    assert_eq!(node.post("/v1/leave", "").map(|response| response.status), Some(200));
 }
 
 fn busy(node: &Node) -> Option<Vec<Value>> {
     node.get("/v1/busy")?.json().as_array().cloned()
 }
 
-fn forwarded(subject: &Subject) -> Result<(), Failed> {
-    let ground = Ground::new(subject);
-    let fixture = Fixture::new(&ground)?;
+fn records_a_forwarded_result(subject: &Subject) -> Result<(), Failed> {
+    let env = TestEnv::new(subject);
+    let fixture = Fixture::new(&env)?;
     fixture.transfer_leadership()?;
     let run = busy(&fixture.dispatcher).and_then(|mut runs| runs.pop()).ok_or("the run is not listed")?;
     assert_eq!(run["node_name"], fixture.runner.name);
     let dispatched = std::time::Duration::from_nanos(run["group"].as_u64().ok_or("no group")?);
     let delay = fixture.ledger.runs()[0].started.checked_sub(dispatched);
     assert!(delay.is_some_and(|delay| delay < seconds(10)), "`group` is the Unix time of the dispatch: {run}");
-    Ok(until(seconds(20), || fixture.first_run_succeeded()).ok_or("the result was not recorded")?)
+    Ok(poll(seconds(20), || fixture.first_run_succeeded()).ok_or("the result was not recorded")?)
 }
 
-fn lost(subject: &Subject) -> Result<(), Failed> {
-    let ground = Ground::new(subject);
-    let fixture = Fixture::new(&ground)?;
+fn loses_the_result_without_its_dispatcher(subject: &Subject) -> Result<(), Failed> {
+    let env = TestEnv::new(subject);
+    let fixture = Fixture::new(&env)?;
     fixture.transfer_leadership()?;
     leave(&fixture.dispatcher);
-    until(seconds(20), || fixture.ledger.runs()[0].ended.then_some(())).ok_or("the run did not end")?;
+    poll(seconds(20), || fixture.ledger.runs()[0].ended.then_some(())).ok_or("the run did not end")?;
     thread::sleep(seconds(5));
     assert_eq!(fixture.first_run_succeeded(), None);
     assert_eq!(fixture.ledger.runs().len(), 1, "the job is blocked");
     Ok(())
 }
 
-fn unlisted(subject: &Subject) -> Result<(), Failed> {
-    let ground = Ground::new(subject);
-    let mut fixture = Fixture::new(&ground)?;
+fn waits_for_an_unlisted_run(subject: &Subject) -> Result<(), Failed> {
+    let env = TestEnv::new(subject);
+    let mut fixture = Fixture::new(&env)?;
     fixture.transfer_leadership()?;
     leave(&fixture.dispatcher);
     fixture.dispatcher.kill();
-    assert_eq!(until(seconds(5), || busy(&fixture.runner)), Some(Vec::new()));
+    assert_eq!(poll(seconds(5), || busy(&fixture.runner)), Some(Vec::new()));
     fixture.runner.signal(Signal::SIGTERM);
-    assert_eq!(fixture.runner.end(seconds(30)), Some(0));
+    assert_eq!(fixture.runner.wait_for_exit(seconds(30)), Some(0));
     assert!(fixture.ledger.runs()[0].ended, "dkron exited before its run had ended");
     Ok(())
 }
 
-fn leader_leaves(subject: &Subject) -> Result<(), Failed> {
-    let ground = Ground::new(subject);
-    let fixture = Fixture::new(&ground)?;
+fn waits_for_runs_when_the_leader_leaves(subject: &Subject) -> Result<(), Failed> {
+    let env = TestEnv::new(subject);
+    let fixture = Fixture::new(&env)?;
     thread::scope(|scope| {
         scope.spawn(|| fixture.dispatcher.post("/v1/leave", ""));
         thread::sleep(seconds(3));
-        assert!(fixture.dispatcher.leads(), "Raft stops only after the run has ended");
-        until(seconds(30), || fixture.first_run_succeeded()).ok_or("the result was not recorded")?;
-        Ok(until(seconds(5), || (!fixture.dispatcher.leads()).then_some(())).ok_or("it still leads")?)
+        assert!(fixture.dispatcher.is_leader(), "Raft stops only after the run has ended");
+        poll(seconds(30), || fixture.first_run_succeeded()).ok_or("the result was not recorded")?;
+        Ok(poll(seconds(5), || (!fixture.dispatcher.is_leader()).then_some(()))
+            .ok_or("the dispatcher is still the leader")?)
     })
 }

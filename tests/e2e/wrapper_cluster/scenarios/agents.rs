@@ -1,166 +1,175 @@
-//! Agents, when all their servers are gone and come back elsewhere, and when they stop themselves.
+//! Agents must rejoin after all servers have moved to new addresses, and must let their jobs finish when they stop.
 
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 
-use crate::cluster::{Cluster, Dice, Dkron, Kind, Plan, each, pause};
+use crate::cluster::{Cluster, ClusterSpec, Dkron, DkronKind, Rng, in_parallel, pause};
 use crate::figures::{Row, Times};
 
-use super::{form, seconds, times};
+use super::{form_cluster, repetitions, seconds};
 
-/// What the wrapper of an agent says when it restarts dkron.
-const RESTARTING: &str = "no job runs: restarting dkron";
+/// Part of the line that an agent's wrapper logs when it restarts dkron to rejoin the servers. The second entry is
+/// the wording of earlier releases, which `DKRON_HA_INIT` can select.
+const RESTART_MESSAGES: &[&str] = &["no job is running: restarting dkron", "no job runs: restarting dkron"];
 
-/// Longer is no return.
-const DEADLINE: Duration = seconds(180);
+const REJOIN_TIMEOUT: Duration = seconds(180);
 
-/// The agent on which the long job runs.
-const BUSY: u32 = 0;
+/// The agent that runs the long job.
+const BUSY_AGENT: u32 = 0;
 
-/// Seconds that the job takes: longer than until idle agents are restarted.
-const LENGTH: u64 = 100;
+/// The job must still be running when the wrappers restart the idle agents.
+const JOB_SECONDS: u64 = 100;
 
-/// What it says when that would cut a job.
-const HELD_UP: &str = "not restarting it while";
+/// Part of the line that an agent's wrapper logs when it postpones restarting dkron because jobs are running. The
+/// second entry is the wording of earlier releases.
+const RESTART_DEFERRED_MESSAGES: &[&str] =
+    &["will be restarted when its jobs have finished", "not restarting it while"];
 
-/// What became of the agents and of the job.
+/// What happened to the agents and the long job after the servers moved.
 #[derive(Default)]
-struct Shown {
-    again: Times,
+struct Outcome {
+    rejoin_times: Times,
     restarts: usize,
-    /// The agent of the job came back only when that had ended, since it could not be restarted before.
-    held_up: bool,
-    /// `None` where no job could be run.
-    job: Option<Job>,
+    /// The busy agent's restart had to wait for its job, so its rejoin time is not measured.
+    restart_deferred: bool,
+    /// `None` if this dkron cannot run jobs.
+    job: Option<JobOutcome>,
 }
 
-/// What became of the long job.
-struct Job {
-    /// Its process came to its end.
-    whole: bool,
-    /// It is recorded as a success, once.
+struct JobOutcome {
+    /// The job's command ran to its end.
+    completed: bool,
+    /// dkron recorded exactly one execution, and that was a success.
     recorded: bool,
 }
 
 pub fn after_all_servers_moved() -> Result<()> {
-    let dkron = Dkron::main()?;
-    let number = number();
-    let shown = moved(Plan::of(&dkron, 3), number)?;
-    row("agents after all servers moved", &dkron, number, &shown)
-        .claim(shown.job.as_ref().is_some_and(|job| job.recorded), "the job is not recorded as a success")
+    let dkron = Dkron::primary()?;
+    let count = agent_count();
+    let outcome = move_all_servers(ClusterSpec::new(&dkron, 3), count)?;
+    row("agents after all servers moved", &dkron, count, &outcome)
+        .claim(outcome.job.as_ref().is_some_and(|job| job.recorded), "the job is not recorded as a success")
         .finish()
 }
 
-pub fn after_all_servers_moved_of_version_three() -> Result<()> {
-    let dkron = Dkron::three()?;
-    let number = number();
-    let shown = moved(Plan::of(&dkron, 3), number)?;
-    row("agents after all servers moved", &dkron, number, &shown).finish()
+pub fn after_all_servers_moved_v3() -> Result<()> {
+    let dkron = Dkron::v3()?;
+    let count = agent_count();
+    let outcome = move_all_servers(ClusterSpec::new(&dkron, 3), count)?;
+    row("agents after all servers moved", &dkron, count, &outcome).finish()
 }
 
-/// Nobody who lacks the key can bring two members together: the agents have to be restarted.
+/// With encrypted gossip, the wrapper cannot introduce two members to each other, because it lacks the key. It has to
+/// restart the agents instead.
 pub fn with_encrypted_gossip() -> Result<()> {
-    let dkron = Dkron::main()?;
-    let number = number();
-    let shown = moved(Plan { encrypted: true, ..Plan::of(&dkron, 3) }, number)?;
-    row("agents after all servers moved, gossip encrypted", &dkron, number, &shown)
-        .claim(shown.restarts > 0, "no agent was restarted")
+    let dkron = Dkron::primary()?;
+    let count = agent_count();
+    let outcome = move_all_servers(ClusterSpec { encrypted: true, ..ClusterSpec::new(&dkron, 3) }, count)?;
+    row("agents after all servers moved, gossip encrypted", &dkron, count, &outcome)
+        .claim(outcome.restarts > 0, "no agent was restarted")
         .finish()
 }
 
-fn number() -> u32 {
-    u32::try_from(times(3, 20)).unwrap_or(u32::MAX)
+fn agent_count() -> u32 {
+    u32::try_from(repetitions(3, 20)).unwrap_or(u32::MAX)
 }
 
-fn row(scenario: &str, dkron: &Dkron, number: u32, shown: &Shown) -> Row {
-    let fate = match &shown.job {
+fn row(scenario: &str, dkron: &Dkron, count: u32, outcome: &Outcome) -> Row {
+    let job_result = match &outcome.job {
         None => "none",
-        Some(Job { whole: false, .. }) => "cut",
-        Some(Job { recorded: true, .. }) => "recorded as a success",
-        Some(Job { recorded: false, .. }) => "came to its end, its result lost",
+        Some(JobOutcome { completed: false, .. }) => "interrupted",
+        Some(JobOutcome { recorded: true, .. }) => "recorded as a success",
+        Some(JobOutcome { recorded: false, .. }) => "completed, but its result was lost",
     };
-    Row::new(scenario, dkron, 1, "alive again <= 90 s, no job cut")
-        .shows("agents", number)
-        .shows("alive again", &shown.again)
-        .shows("restarts", shown.restarts)
-        .shows("long job", fate)
-        .shows("its agent", if shown.held_up { "back when it had ended" } else { "back with the others" })
-        .at_most(shown.again.longest(), seconds(90), "the return of an agent")
-        .claim(shown.job.as_ref().is_none_or(|job| job.whole), "the job was cut")
+    Row::new(scenario, dkron, 1, "agents rejoin <= 90 s; no job interrupted")
+        .shows("agents", count)
+        .shows("rejoined after", &outcome.rejoin_times)
+        .shows("restarts", outcome.restarts)
+        .shows("long job", job_result)
+        .shows(
+            "busy agent",
+            if outcome.restart_deferred { "rejoined after its job" } else { "rejoined with the others" },
+        )
+        .at_most(outcome.rejoin_times.longest(), seconds(90), "rejoining an agent")
+        .claim(outcome.job.as_ref().is_none_or(|job| job.completed), "the job was interrupted")
 }
 
-fn moved(plan: Plan, number: u32) -> Result<Shown> {
-    // Version 3 has its executors in programs of their own, which may not lie beside it.
-    let runs_jobs = plan.dkron.kind() == Kind::StandIn || plan.dkron.follows_names();
-    Cluster::with(plan, "agents", |cluster| {
-        let all = form(cluster, 3)?;
-        let from = cluster.now();
-        cluster.start_agents(number)?;
-        cluster.await_agents(number, from, seconds(60))?;
-        // Their wrappers ask each second at first; and a dkron of many that were started at once may die 5 s later, at the end of its start.
+/// Starts three servers, `count` agents and a long job. Then kills all servers, restarts them at new addresses, and
+/// waits for the agents to rejoin.
+fn move_all_servers(spec: ClusterSpec, count: u32) -> Result<Outcome> {
+    // In dkron 3, executors are separate programs, which may not be installed.
+    let runs_jobs = spec.dkron.kind() == DkronKind::Fake || spec.dkron.is_v4_or_later();
+    Cluster::with(spec, "agents", |cluster| {
+        let servers = form_cluster(cluster, 3)?;
+        let start = cluster.now();
+        cluster.start_agents(count)?;
+        cluster.wait_for_agents(count, start, seconds(60))?;
+        // Let the agents settle. Their wrappers poll every second at first. Also, when many agents start at once, a
+        // dkron may crash 5 s later, at the end of its startup.
         pause(seconds(7))?;
-        let mut shown = Shown::default();
-        let (mark, _) = cluster.mark_of(BUSY);
+        let mut outcome = Outcome::default();
+        let done_file = cluster.job_done_file(BUSY_AGENT);
         if runs_jobs {
-            cluster.run_on_agent(BUSY, "long", &format!("sleep {LENGTH}; touch {mark}"))?;
+            cluster.run_on_agent(BUSY_AGENT, "long", &format!("sleep {JOB_SECONDS}; touch {}", done_file.display()))?;
             pause(seconds(4))?;
         }
-        // As when all nodes fail: nobody says good-bye, and everything comes back elsewhere.
-        each(&all, &[], |one| cluster.kill(one))?;
+        // Simulate the failure of all nodes: no server shuts down gracefully, and all return at new addresses.
+        in_parallel(&servers, &[], |server| cluster.kill(server))?;
         pause(seconds(2))?;
-        let from = cluster.now();
-        cluster.start_all(Duration::ZERO, &mut Dice::new(1))?;
-        let seen = cluster.await_agents(number, from, DEADLINE)?;
-        let restarted = cluster.agent_said(BUSY, RESTARTING)? > 0;
-        ensure!(!runs_jobs || !restarted || cluster.mark_of(BUSY).1, "an agent was restarted while its job ran");
-        shown.held_up = cluster.agent_said(BUSY, HELD_UP)? > 0;
-        for (agent, time) in seen {
-            if agent != BUSY || !shown.held_up {
-                shown.again.push(time);
+        let start = cluster.now();
+        cluster.start_all(Duration::ZERO, &mut Rng::new(1))?;
+        let rejoined_after = cluster.wait_for_agents(count, start, REJOIN_TIMEOUT)?;
+        let restarted = cluster.count_agent_log_lines(BUSY_AGENT, RESTART_MESSAGES)? > 0;
+        ensure!(!runs_jobs || !restarted || done_file.exists(), "an agent was restarted while its job ran");
+        outcome.restart_deferred = cluster.count_agent_log_lines(BUSY_AGENT, RESTART_DEFERRED_MESSAGES)? > 0;
+        for (agent, time) in rejoined_after {
+            if agent != BUSY_AGENT || !outcome.restart_deferred {
+                outcome.rejoin_times.push(time);
             }
-            shown.restarts += cluster.agent_said(agent, RESTARTING)?;
+            outcome.restarts += cluster.count_agent_log_lines(agent, RESTART_MESSAGES)?;
         }
         if runs_jobs {
-            pause(seconds(LENGTH + 5).saturating_sub(cluster.since(from)))?;
-            let (_, whole) = cluster.mark_of(BUSY);
-            shown.job = Some(Job { whole, recorded: cluster.is_recorded("long")? });
+            pause(seconds(JOB_SECONDS + 5).saturating_sub(cluster.since(start)))?;
+            let completed = done_file.exists();
+            outcome.job = Some(JobOutcome { completed, recorded: cluster.is_recorded_as_success("long")? });
         }
-        Ok(shown)
+        Ok(outcome)
     })
 }
 
-/// TERM comes while a job runs on an agent, and on another that is idle.
+/// Deletes one idle agent and one that is running a job. Both must exit with code 0, and the job must be recorded.
 pub fn stopping() -> Result<()> {
-    let dkron = Dkron::main()?;
-    let runs = times(1, 5);
-    let length = times(6, 30);
-    let (mut busy, mut idle) = (Times::default(), Times::default());
+    let dkron = Dkron::primary()?;
+    let runs = repetitions(1, 5);
+    let job_seconds = repetitions(6, 30);
+    let mut busy_stop_times = Times::default();
+    let mut idle_stop_times = Times::default();
     let mut recorded = 0;
-    Cluster::with(Plan::of(&dkron, 3), "agents-stop", |cluster| {
-        form(cluster, 3)?;
+    Cluster::with(ClusterSpec::new(&dkron, 3), "agents-stop", |cluster| {
+        form_cluster(cluster, 3)?;
         for run in 0..runs {
-            let from = cluster.now();
+            let start = cluster.now();
             cluster.start_agents(2)?;
-            cluster.await_agents(2, from, seconds(120))?;
+            cluster.wait_for_agents(2, start, seconds(120))?;
             let name = format!("long-{run}");
-            cluster.run_on_agent(BUSY, &name, &format!("sleep {length}"))?;
+            cluster.run_on_agent(BUSY_AGENT, &name, &format!("sleep {job_seconds}"))?;
             pause(seconds(3))?;
-            for (agent, took) in [(1, &mut idle), (BUSY, &mut busy)] {
+            for (agent, stop_times) in [(1, &mut idle_stop_times), (BUSY_AGENT, &mut busy_stop_times)] {
                 let stop = cluster.delete_agent(agent)?;
-                ensure!(stop.code == Some(0), "exit code {:?}", stop.code);
-                took.push(stop.took);
+                ensure!(stop.code == Some(0), "the agent exited with code {:?}", stop.code);
+                stop_times.push(stop.elapsed);
             }
             pause(seconds(1))?;
-            recorded += usize::from(cluster.is_recorded(&name)?);
+            recorded += usize::from(cluster.is_recorded_as_success(&name)?);
         }
         Ok(())
     })?;
     Row::new("an agent stops while a job runs on it", &dkron, runs, "recorded as finished")
         .shows("recorded as finished", format!("{recorded} of {runs}"))
-        .shows("job", format!("{length} s"))
-        .shows("stop", &busy)
-        .shows("stop of an idle agent", &idle)
+        .shows("job", format!("{job_seconds} s"))
+        .shows("stop", &busy_stop_times)
+        .shows("stop of an idle agent", &idle_stop_times)
         .claim(recorded == runs, "a job was not recorded as finished")
         .finish()
 }

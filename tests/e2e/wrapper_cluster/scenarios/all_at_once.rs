@@ -1,130 +1,145 @@
-//! Every server goes, and all come back with new addresses and their disks.
+//! All servers stop at once, and return with new addresses. The cluster must elect a leader without manual help.
 
 use std::time::Duration;
 
 use anyhow::Result;
 
-use crate::cluster::{Cluster, Dice, Dkron, Ordinal, Plan, each, pause};
+use crate::cluster::{Cluster, ClusterSpec, Dkron, Ordinal, Rng, in_parallel, pause};
 use crate::figures::{Row, Times};
 
-use super::{form, seconds, times};
+use super::{form_cluster, repetitions, seconds};
 
-/// How all go.
+/// How the servers stop.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Way {
-    /// The set is scaled to zero, and later up again.
+enum Outage {
+    /// The StatefulSet is scaled to zero and back up.
     Scaled,
-    /// All pods are deleted; each comes back as soon as its predecessor has gone.
+    /// All pods are deleted, and each is replaced as soon as it has stopped.
     Deleted,
-    /// All are killed, as when the power fails.
+    /// All pods are killed, as in a power failure.
     Killed,
-    /// The set is scaled to zero, and later up again; meanwhile one disk is lost.
+    /// The StatefulSet is scaled to zero, loses one disk, and is scaled back up.
     OneDiskLost,
 }
 
 pub fn scaled() -> Result<()> {
-    restart("all servers at once: scaled to 0 and back", &Dkron::main()?, Way::Scaled)
+    restart_all("all servers at once: scaled to 0 and back", &Dkron::primary()?, Outage::Scaled)
 }
 
 pub fn deleted() -> Result<()> {
-    restart("all servers at once: all pods deleted", &Dkron::main()?, Way::Deleted)
+    restart_all("all servers at once: all pods deleted", &Dkron::primary()?, Outage::Deleted)
 }
 
 pub fn killed() -> Result<()> {
-    restart("all servers at once: all killed", &Dkron::main()?, Way::Killed)
+    restart_all("all servers at once: all killed", &Dkron::primary()?, Outage::Killed)
 }
 
-pub fn scaled_of_version_three() -> Result<()> {
-    restart("all servers at once: scaled to 0 and back", &Dkron::three()?, Way::Scaled)
+pub fn scaled_v3() -> Result<()> {
+    restart_all("all servers at once: scaled to 0 and back", &Dkron::v3()?, Outage::Scaled)
 }
 
-pub fn deleted_of_version_three() -> Result<()> {
-    restart("all servers at once: all pods deleted", &Dkron::three()?, Way::Deleted)
+pub fn deleted_v3() -> Result<()> {
+    restart_all("all servers at once: all pods deleted", &Dkron::v3()?, Outage::Deleted)
 }
 
-pub fn scaled_and_a_disk_lost() -> Result<()> {
-    restart("all servers at once: scaled to 0 and back, one disk lost", &Dkron::main()?, Way::OneDiskLost)
+pub fn scaled_with_one_disk_lost() -> Result<()> {
+    restart_all("all servers at once: scaled to 0 and back, one disk lost", &Dkron::primary()?, Outage::OneDiskLost)
 }
 
-pub fn scaled_and_a_disk_lost_of_version_three() -> Result<()> {
-    restart("all servers at once: scaled to 0 and back, one disk lost", &Dkron::three()?, Way::OneDiskLost)
+pub fn scaled_with_one_disk_lost_v3() -> Result<()> {
+    restart_all("all servers at once: scaled to 0 and back, one disk lost", &Dkron::v3()?, Outage::OneDiskLost)
 }
 
-/// All go, and only the first is wanted again: the others took the majority with them. Later they come back.
-pub fn one_comes_back() -> Result<()> {
-    let dkron = Dkron::main()?;
-    let runs = times(1, 10);
-    let (mut leader, mut whole) = (Times::default(), Times::default());
+/// Scales from three servers to zero and then to one. That server is not a majority of the old voters, but must still
+/// become the leader. The other two must be able to rejoin later.
+pub fn one_returns() -> Result<()> {
+    let dkron = Dkron::primary()?;
+    let runs = repetitions(1, 10);
+    let mut election_times = Times::default();
+    let mut settle_times = Times::default();
     for _ in 0..runs {
-        Cluster::with(Plan::of(&dkron, 3), "one-comes-back", |cluster| {
-            let all = form(cluster, 3)?;
-            cluster.want(0);
-            each(&all, &[], |one| cluster.delete(one).map(drop))?;
+        Cluster::with(ClusterSpec::new(&dkron, 3), "one-returns", |cluster| {
+            let servers = form_cluster(cluster, 3)?;
+            cluster.set_replicas(0);
+            in_parallel(&servers, &[], |server| cluster.delete(server).map(drop))?;
             pause(seconds(2))?;
-            let from = cluster.now();
-            cluster.want(1);
+            let start = cluster.now();
+            cluster.set_replicas(1);
             cluster.start(0)?;
-            leader.push(cluster.await_leader(from, seconds(150))?);
-            cluster.settled(&[0], from, seconds(150))?;
-            let from = cluster.now();
-            cluster.want(3);
-            each(&[1, 2], &[], |one| cluster.start(one))?;
-            whole.push(cluster.settled(&all, from, seconds(120))?);
+            election_times.push(cluster.wait_for_leader(start, seconds(150))?);
+            cluster.wait_until_settled(&[0], start, seconds(150))?;
+            let start = cluster.now();
+            cluster.set_replicas(3);
+            in_parallel(&[1, 2], &[], |server| cluster.start(server))?;
+            settle_times.push(cluster.wait_until_settled(&servers, start, seconds(120))?);
             Ok(())
         })?;
     }
-    Row::new("scaled to 0, then to 1, then to 3", &dkron, runs, "the one leads <= 90 s, without a person")
-        .shows("the one leads after", &leader)
-        .shows("three voters after", &whole)
-        .at_most(leader.longest(), seconds(90), "the way to a leader")
-        .finish()
+    Row::new(
+        "scaled to 0, then to 1, then to 3",
+        &dkron,
+        runs,
+        "the single server is leader <= 90 s, with no manual step",
+    )
+    .shows("leader after", &election_times)
+    .shows("three voters after", &settle_times)
+    .at_most(election_times.longest(), seconds(90), "electing a leader")
+    .finish()
 }
 
-fn restart(scenario: &str, dkron: &Dkron, way: Way) -> Result<()> {
-    let runs = times(1, 10);
-    let (mut leader, mut whole, mut stop) = (Times::default(), Times::default(), Times::default());
-    Cluster::with(Plan::of(dkron, 3), "all-at-once", |cluster| {
-        let all = form(cluster, 3)?;
+fn restart_all(scenario: &str, dkron: &Dkron, outage: Outage) -> Result<()> {
+    let runs = repetitions(1, 10);
+    let mut election_times = Times::default();
+    let mut settle_times = Times::default();
+    let mut stop_times = Times::default();
+    Cluster::with(ClusterSpec::new(dkron, 3), "all-at-once", |cluster| {
+        let servers = form_cluster(cluster, 3)?;
         for run in 0..runs {
-            let (stopped, from) = away_and_back(cluster, way, &all, run as u64)?;
-            stop.push(stopped);
-            leader.push(cluster.await_leader(from, seconds(120))?);
-            whole.push(cluster.settled(&all, from, seconds(120))?);
+            let (stop_time, start) = stop_and_start_all(cluster, outage, &servers, run as u64)?;
+            stop_times.push(stop_time);
+            election_times.push(cluster.wait_for_leader(start, seconds(120))?);
+            settle_times.push(cluster.wait_until_settled(&servers, start, seconds(120))?);
         }
         Ok(())
     })?;
-    let kept = if way == Way::OneDiskLost { "two disks of three kept" } else { "disks kept" };
-    Row::new(scenario, dkron, runs, &format!("new addresses, {kept}: leader <= 10 s"))
-        .shows("leader after", &leader)
-        .shows("all voters after", &whole)
-        .shows("longest stop", &stop)
-        .at_most(leader.longest(), seconds(10), "the way to a leader")
-        // Nothing is to be waited for: no server stays.
-        .at_most(stop.longest(), seconds(30), "the stop")
+    let disks = if outage == Outage::OneDiskLost { "two disks of three kept" } else { "disks kept" };
+    Row::new(scenario, dkron, runs, &format!("new addresses, {disks}: leader <= 10 s"))
+        .shows("leader after", &election_times)
+        .shows("all voters after", &settle_times)
+        .shows("longest stop", &stop_times)
+        .at_most(election_times.longest(), seconds(10), "electing a leader")
+        // No server remains, so there is no quorum to preserve and no reason to delay a shutdown.
+        .at_most(stop_times.longest(), seconds(30), "the slowest stop")
         .finish()
 }
 
-/// The longest stop, and when the last server was started.
-fn away_and_back(cluster: &Cluster, way: Way, all: &[Ordinal], run: u64) -> Result<(Duration, Duration)> {
-    let begun = cluster.now();
-    match way {
-        Way::Deleted => {
-            let stops = each(all, &[], |one| cluster.restart(one))?;
-            return Ok((stops.iter().map(|stop| stop.took).max().unwrap_or_default(), cluster.now()));
+/// Stops and starts all servers. Returns the duration of the slowest stop, and the time at which the new pods were
+/// started.
+fn stop_and_start_all(
+    cluster: &Cluster,
+    outage: Outage,
+    servers: &[Ordinal],
+    run: u64,
+) -> Result<(Duration, Duration)> {
+    let started = cluster.now();
+    match outage {
+        Outage::Deleted => {
+            let stops = in_parallel(servers, &[], |server| cluster.restart(server))?;
+            return Ok((stops.iter().map(|result| result.elapsed).max().unwrap_or_default(), cluster.now()));
         }
-        Way::Scaled | Way::OneDiskLost => {
-            cluster.want(0);
-            each(all, &[], |one| cluster.delete(one).map(drop))?;
+        Outage::Scaled | Outage::OneDiskLost => {
+            cluster.set_replicas(0);
+            in_parallel(servers, &[], |server| cluster.delete(server).map(drop))?;
         }
-        Way::Killed => drop(each(all, &[], |one| cluster.kill(one))?),
+        Outage::Killed => drop(in_parallel(servers, &[], |server| cluster.kill(server))?),
     }
-    let stopped = cluster.since(begun);
-    if way == Way::OneDiskLost {
-        cluster.lose_disk(all[0])?;
+    let stop_time = cluster.since(started);
+    if outage == Outage::OneDiskLost {
+        cluster.lose_disk(servers[0])?;
     }
     pause(seconds(2))?;
-    let from = cluster.now();
-    cluster.want(3);
-    cluster.start_all(Duration::ZERO, &mut Dice::new(run))?;
-    Ok((stopped, from))
+    let start = cluster.now();
+    cluster.set_replicas(3);
+    cluster.start_all(Duration::ZERO, &mut Rng::new(run))?;
+    Ok((stop_time, start))
 }

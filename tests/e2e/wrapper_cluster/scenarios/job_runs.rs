@@ -1,52 +1,53 @@
-//! What happens to job runs when servers stop. The jobs and the counting are in [`crate::workload`].
+//! What happens to job runs when servers stop, and how a frozen dkron recovers. The jobs and the counting are in
+//! [`crate::workload`].
 
 use anyhow::{Context, Result};
 
-use crate::cluster::{Cluster, Dkron, Ordinal, Plan, each, pause, pod_name};
+use crate::cluster::{Cluster, ClusterSpec, Dkron, Ordinal, in_parallel, pause, pod_name};
 use crate::figures::{Row, Times};
 use crate::workload::jobs::{self, Job, Tag};
 
-use super::{form, seconds, times};
+use super::{form_cluster, repetitions, seconds};
 
 /// Starts the servers and one agent.
 pub fn form_with_agent(cluster: &Cluster, servers: u32) -> Result<Vec<Ordinal>> {
-    let all = form(cluster, servers)?;
+    let servers = form_cluster(cluster, servers)?;
     cluster.start_agents(1)?;
-    cluster.await_agents(1, cluster.now(), seconds(60))?;
-    Ok(all)
+    cluster.wait_for_agents(1, cluster.now(), seconds(60))?;
+    Ok(servers)
 }
 
 fn replace(cluster: &Cluster, server: Ordinal) -> Result<()> {
     cluster.restart(server)?;
-    cluster.ready(server, seconds(120)).map(drop)
+    cluster.wait_until_ready(server, seconds(120)).map(drop)
 }
 
 /// Replaces the servers from the highest ordinal down, as the StatefulSet controller does.
 pub fn rolling_restart() -> Result<()> {
-    let dkron = Dkron::main()?;
-    let rolls = times(1, 10);
-    let mut took = Times::default();
-    let report = Cluster::with(Plan::of(&dkron, 3), "runs-roll", |cluster| {
-        let all = form_with_agent(cluster, 3)?;
+    let dkron = Dkron::primary()?;
+    let rolls = repetitions(1, 10);
+    let mut roll_times = Times::default();
+    let report = Cluster::with(ClusterSpec::new(&dkron, 3), "runs-roll", |cluster| {
+        let servers = form_with_agent(cluster, 3)?;
         let mut workload = cluster.workload(jobs::short(&Tag::agent()))?;
         for _ in 0..rolls {
             let started = cluster.now();
-            all.iter().rev().try_for_each(|server| replace(cluster, *server))?;
-            took.push(cluster.since(started));
+            servers.iter().rev().try_for_each(|server| replace(cluster, *server))?;
+            roll_times.push(cluster.since(started));
         }
         workload.report()
     })?;
     Row::new("rolling restart under the job workload", &dkron, rolls, "no run damaged; gap <= 2 s; <= 90 s each")
-        .shows("roll", &took)
-        .at_most(took.longest(), seconds(90), "the longest roll")
+        .shows("roll", &roll_times)
+        .at_most(roll_times.longest(), seconds(90), "the longest roll")
         .jobs_undisturbed(&report)
         .finish()
 }
 
 /// All runs are on the agent, so the leader looks idle although their results pass through it.
 pub fn leader_with_remote_runs() -> Result<()> {
-    let dkron = Dkron::main()?;
-    let report = Cluster::with(Plan::of(&dkron, 3), "runs-remote", |cluster| {
+    let dkron = Dkron::primary()?;
+    let report = Cluster::with(ClusterSpec::new(&dkron, 3), "runs-remote", |cluster| {
         form_with_agent(cluster, 3)?;
         let mut workload = cluster.workload(jobs::staggered(&Tag::agent()))?;
         replace(cluster, cluster.leader().context("no leader")?)?;
@@ -59,10 +60,10 @@ pub fn leader_with_remote_runs() -> Result<()> {
 
 /// The runs outlast the leader that dispatched them, so `/v1/busy` no longer lists them when their own server stops.
 pub fn dispatcher_restarts_first() -> Result<()> {
-    let dkron = Dkron::main()?;
-    let plan = Plan { grace: seconds(40), ..Plan::of(&dkron, 3) };
-    let report = Cluster::with(plan, "runs-dispatcher", |cluster| {
-        form(cluster, 3)?;
+    let dkron = Dkron::primary()?;
+    let spec = ClusterSpec { grace: seconds(40), ..ClusterSpec::new(&dkron, 3) };
+    let report = Cluster::with(spec, "runs-dispatcher", |cluster| {
+        form_cluster(cluster, 3)?;
         let leader = cluster.leader().context("no leader")?;
         let follower = (leader + 1) % 3;
         let target = Tag::new("pod", &pod_name(follower));
@@ -87,11 +88,11 @@ pub fn all_servers_together() -> Result<()> {
 }
 
 fn restart_together(scenario: &str, servers: u32) -> Result<()> {
-    let dkron = Dkron::main()?;
-    let report = Cluster::with(Plan::of(&dkron, servers), "runs-together", |cluster| {
-        let all = form_with_agent(cluster, servers)?;
+    let dkron = Dkron::primary()?;
+    let report = Cluster::with(ClusterSpec::new(&dkron, servers), "runs-together", |cluster| {
+        let servers = form_with_agent(cluster, servers)?;
         let mut workload = cluster.workload(jobs::short(&Tag::agent()))?;
-        each(&all, &[], |server| replace(cluster, server))?;
+        in_parallel(&servers, &[], |server| replace(cluster, server))?;
         workload.report()
     })?;
     Row::new(scenario, &dkron, 1, "no run damaged").no_run_damaged(&report).finish()
@@ -100,14 +101,14 @@ fn restart_together(scenario: &str, servers: u32) -> Result<()> {
 /// Dkron Pro has TLS on its Raft port, and so rejects the wrapper's plain-text `TimeoutNow`.
 pub fn transfer_rejected() -> Result<()> {
     let dkron = Dkron::with_raft_tls()?;
-    Cluster::with(Plan::of(&dkron, 3), "runs-no-transfer", |cluster| {
-        let all = form_with_agent(cluster, 3)?;
+    Cluster::with(ClusterSpec::new(&dkron, 3), "runs-no-transfer", |cluster| {
+        let servers = form_with_agent(cluster, 3)?;
         let mut workload = cluster.workload(jobs::short(&Tag::agent()))?;
         let stop = cluster.restart(cluster.leader().context("no leader")?)?;
-        cluster.settled(&all, cluster.now(), seconds(120))?;
+        cluster.wait_until_settled(&servers, cluster.now(), seconds(120))?;
         Row::new("the leader restarts and cannot transfer leadership", &dkron, 1, "no run damaged; stop <= 20 s")
-            .shows("stop", Times(vec![stop.took]))
-            .at_most(stop.took, seconds(20), "the stop")
+            .shows("stop", Times(vec![stop.elapsed]))
+            .at_most(stop.elapsed, seconds(20), "the stop")
             .no_run_damaged(&workload.report()?)
             .finish()
     })
@@ -121,19 +122,21 @@ pub fn frozen_follower() -> Result<()> {
     freeze("a follower's dkron is frozen", |leader| (leader + 1) % 3)
 }
 
+/// Freezes dkron on the server that `choose` picks, given the leader. The wrapper must bring that server back as a
+/// voter.
 fn freeze(scenario: &str, choose: fn(Ordinal) -> Ordinal) -> Result<()> {
-    let dkron = Dkron::main()?;
-    let took = Cluster::with(Plan::of(&dkron, 3), "frozen", |cluster| {
-        form(cluster, 3)?;
+    let dkron = Dkron::primary()?;
+    let recovery_time = Cluster::with(ClusterSpec::new(&dkron, 3), "frozen", |cluster| {
+        form_cluster(cluster, 3)?;
         let server = choose(cluster.leader().context("no leader")?);
-        cluster.ready(server, seconds(30))?;
-        let frozen = cluster.now();
+        cluster.wait_until_ready(server, seconds(30))?;
+        let frozen_at = cluster.now();
         cluster.freeze_dkron(server)?;
         pause(seconds(5))?;
-        cluster.voter(server, frozen, seconds(150))
+        cluster.wait_until_voter(server, frozen_at, seconds(150))
     })?;
     Row::new(scenario, &dkron, 1, "a voter again <= 60 s")
-        .shows("voter again after", Times(vec![took]))
-        .at_most(took, seconds(60), "the recovery")
+        .shows("voter again after", Times(vec![recovery_time]))
+        .at_most(recovery_time, seconds(60), "the recovery")
         .finish()
 }

@@ -1,71 +1,74 @@
-//! A server is killed without a word.
+//! A server is killed with SIGKILL. Runs alternate between a follower and the leader.
 
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 
-use crate::cluster::{Cluster, Dkron, Plan, pause};
+use crate::cluster::{Cluster, ClusterSpec, Dkron, pause};
 use crate::figures::{Row, Times};
 
-use super::{form, leader_last, seconds, times};
+use super::{form_cluster, leader_last, repetitions, seconds};
 
 pub fn with_the_same_address() -> Result<()> {
-    let dkron = Dkron::main()?;
-    let runs = times(4, 12);
-    let (mut again, mut leaderless) = (Times::default(), Times::default());
-    Cluster::with(Plan::of(&dkron, 3), "kill-same", |cluster| {
-        let all = form(cluster, 3)?;
+    let dkron = Dkron::primary()?;
+    let runs = repetitions(4, 12);
+    let mut recovery_times = Times::default();
+    let mut leaderless = Times::default();
+    Cluster::with(ClusterSpec::new(&dkron, 3), "kill-same", |cluster| {
+        let servers = form_cluster(cluster, 3)?;
         for run in 0..runs {
-            let order = leader_last(cluster, &all);
-            let one = if run % 2 == 0 { order[0] } else { order[2] };
-            let from = cluster.now();
-            // Once the whole container, once dkron alone.
+            let order = leader_last(cluster, &servers);
+            let server = if run % 2 == 0 { order[0] } else { order[2] };
+            let start = cluster.now();
+            // Two runs kill the whole container, and the next two kill only dkron.
             if run % 4 < 2 {
-                cluster.kill_container(one)?;
+                cluster.kill_container(server)?;
             } else {
-                cluster.kill_dkron(one)?;
+                cluster.kill_dkron(server)?;
             }
-            // Until it is seen dead nothing has changed, to those who ask.
+            // The cluster still looks settled until the other servers notice the failure.
             pause(Duration::from_millis(300))?;
-            again.push(cluster.settled(&all, from, seconds(120))?);
-            leaderless.push(cluster.story_since(from).longest_gap());
+            recovery_times.push(cluster.wait_until_settled(&servers, start, seconds(120))?);
+            leaderless.push(cluster.leadership_since(start).longest_gap());
             pause(seconds(2))?;
         }
         Ok(())
     })?;
-    Row::new("KILL, same address", &dkron, runs, "<= 3 s")
-        .shows("all voters, and all hear the leader, after", &again)
+    Row::new("SIGKILL, same address", &dkron, runs, "recovered <= 3 s")
+        .shows("all are voters and know the leader after", &recovery_times)
         .shows("leaderless", &leaderless)
-        .at_most(again.longest(), seconds(3), "the return")
+        .at_most(recovery_times.longest(), seconds(3), "the slowest recovery")
         .finish()
 }
 
 pub fn with_a_new_address() -> Result<()> {
-    let dkron = Dkron::main()?;
-    let runs = times(1, 6);
-    let (mut again, mut leaderless) = (Times::default(), Times::default());
+    let dkron = Dkron::primary()?;
+    let runs = repetitions(1, 6);
+    let mut recovery_times = Times::default();
+    let mut leaderless = Times::default();
     let mut zombies = 0;
-    Cluster::with(Plan::of(&dkron, 3), "kill-new", |cluster| {
-        let all = form(cluster, 3)?;
+    Cluster::with(ClusterSpec::new(&dkron, 3), "kill-new", |cluster| {
+        let servers = form_cluster(cluster, 3)?;
         for run in 0..runs {
-            let order = leader_last(cluster, &all);
-            let one = if run % 2 == 0 { order[0] } else { order[2] };
-            let from = cluster.now();
-            cluster.force_delete(one)?;
-            again.push(cluster.settled(&all, from, seconds(240))?);
-            leaderless.push(cluster.story_since(from).longest_gap());
-            // A zombie keeps what it had until serf's view of it ends.
+            let order = leader_last(cluster, &servers);
+            let server = if run % 2 == 0 { order[0] } else { order[2] };
+            let start = cluster.now();
+            cluster.force_delete(server)?;
+            recovery_times.push(cluster.wait_until_settled(&servers, start, seconds(240))?);
+            leaderless.push(cluster.leadership_since(start).longest_gap());
+            // A zombie is a dkron that keeps running after a name conflict has shut down its Serf. Give Serf time to
+            // notice one before comparing the members with the pods.
             pause(seconds(5))?;
-            let alive = cluster.alive_members().context("members")?;
-            zombies += usize::from(alive != cluster.present_members());
+            let alive = cluster.alive_members().context("listing the Serf members")?;
+            zombies += usize::from(alive != cluster.running_members());
         }
         Ok(())
     })?;
-    Row::new("KILL, new address at once", &dkron, runs, "<= 75 s, never a zombie left")
-        .shows("voter again", &again)
+    Row::new("SIGKILL, replaced immediately at a new address", &dkron, runs, "recovered <= 75 s; no zombie left")
+        .shows("voter again", &recovery_times)
         .shows("leaderless", &leaderless)
         .shows("zombies", zombies)
-        .at_most(again.longest(), seconds(75), "the return")
-        .claim(zombies == 0, "a zombie is left")
+        .at_most(recovery_times.longest(), seconds(75), "the slowest recovery")
+        .claim(zombies == 0, "the live Serf members differ from the running pods")
         .finish()
 }

@@ -1,37 +1,38 @@
-//! The leader stops while a long job runs on it.
+//! The leader stops while a long job is running on it. The job must finish and be recorded.
 
 use anyhow::{Context, Result};
 
-use crate::cluster::{Cluster, Dkron, Plan, pause};
+use crate::cluster::{Cluster, ClusterSpec, Dkron, pause};
 use crate::figures::{Row, Times};
 
-use super::{form, seconds, times};
+use super::{form_cluster, repetitions, seconds};
 
 pub fn on_the_leader() -> Result<()> {
-    let dkron = Dkron::main()?;
-    let runs = times(1, 5);
-    let length = times(6, 30);
-    let (mut stop, mut leaderless) = (Times::default(), Times::default());
+    let dkron = Dkron::primary()?;
+    let runs = repetitions(1, 5);
+    let job_seconds = repetitions(6, 30);
+    let mut stop_times = Times::default();
+    let mut leaderless = Times::default();
     let mut finished = 0;
-    Cluster::with(Plan::of(&dkron, 3), "long-job", |cluster| {
-        let all = form(cluster, 3)?;
+    Cluster::with(ClusterSpec::new(&dkron, 3), "long-job", |cluster| {
+        let servers = form_cluster(cluster, 3)?;
         for run in 0..runs {
-            let leader = cluster.leader().context("nobody leads")?;
+            let leader = cluster.leader().context("no leader")?;
             let name = format!("long-{run}");
-            cluster.run_on(leader, &name, &format!("sleep {length}"))?;
+            cluster.run_on_server(leader, &name, &format!("sleep {job_seconds}"))?;
             pause(seconds(3))?;
-            let from = cluster.now();
-            stop.push(cluster.restart(leader)?.took);
-            cluster.settled(&all, from, seconds(120))?;
-            leaderless.push(cluster.story_since(from).leaderless());
-            finished += usize::from(cluster.is_recorded(&name)?);
+            let start = cluster.now();
+            stop_times.push(cluster.restart(leader)?.elapsed);
+            cluster.wait_until_settled(&servers, start, seconds(120))?;
+            leaderless.push(cluster.leadership_since(start).leaderless());
+            finished += usize::from(cluster.is_recorded_as_success(&name)?);
         }
         Ok(())
     })?;
     Row::new("long job on the leader while it stops", &dkron, runs, "recorded as finished")
         .shows("recorded as finished", format!("{finished} of {runs}"))
-        .shows("job", format!("{length} s"))
-        .shows("stop", &stop)
+        .shows("job", format!("{job_seconds} s"))
+        .shows("stop", &stop_times)
         .shows("leaderless", &leaderless)
         .claim(finished == runs, "a job was not recorded as finished")
         .finish()

@@ -1,48 +1,54 @@
-//! One of three servers never comes.
+//! One of three servers never starts. The other two must not bootstrap a new cluster, and must keep logging which peer
+//! is missing. If the cluster already exists, the two must be able to restart it.
 
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 
-use crate::cluster::{Cluster, Dkron, Plan, each, pause, pod_name};
+use crate::cluster::{Cluster, ClusterSpec, Dkron, in_parallel, pause, pod_name};
 use crate::figures::{Row, Times};
 
-use super::{form, seconds, times};
+use super::{form_cluster, repetitions, seconds};
 
-/// How often those who wait say so.
-const SAYING: Duration = seconds(10);
+/// How often a waiting wrapper logs the peers that it is waiting for.
+const WAIT_LOG_INTERVAL: Duration = seconds(10);
 
-pub fn never_comes() -> Result<()> {
-    let dkron = Dkron::main()?;
-    let watched = seconds(times(25, 120) as u64);
-    let quiet = Cluster::with(Plan::of(&dkron, 3), "missing-peer", |cluster| {
-        each(&[0, 1], &[], |one| cluster.start(one))?;
-        pause(watched)?;
-        anyhow::ensure!(cluster.story_since(Duration::ZERO).gaps.is_empty(), "somebody led");
-        for one in [0, 1] {
-            let raft = cluster.raft_of(one).unwrap_or_default();
-            anyhow::ensure!(raft.is_empty(), "{one} has bootstrapped: {raft:?}");
+pub fn never_starts() -> Result<()> {
+    let dkron = Dkron::primary()?;
+    let observation_time = seconds(repetitions(25, 120) as u64);
+    let longest_silence = Cluster::with(ClusterSpec::new(&dkron, 3), "missing-peer", |cluster| {
+        in_parallel(&[0, 1], &[], |server| cluster.start(server))?;
+        pause(observation_time)?;
+        anyhow::ensure!(
+            cluster.leadership_since(Duration::ZERO).gaps.is_empty(),
+            "a leader was elected without the third server"
+        );
+        for server in [0, 1] {
+            let raft_config = cluster.raft_config_of(server).unwrap_or_default();
+            anyhow::ensure!(raft_config.is_empty(), "server {server} has bootstrapped: {raft_config:?}");
         }
-        let quiet = [0, 1].map(|one| cluster.longest_silence(one, &pod_name(2)));
-        let [one, other] = quiet;
-        Ok(one?.max(other?))
+        let [first, second] = [0, 1].map(|server| cluster.longest_silence(server, &pod_name(2)));
+        Ok(first?.max(second?))
     })?;
-    let mut restarted = Times::default();
-    Cluster::with(Plan::of(&dkron, 3), "missing-later", |cluster| {
-        let all = form(cluster, 3)?;
-        each(&all, &[], |one| cluster.delete(one))?;
+    let mut election_times = Times::default();
+    Cluster::with(ClusterSpec::new(&dkron, 3), "missing-later", |cluster| {
+        let servers = form_cluster(cluster, 3)?;
+        in_parallel(&servers, &[], |server| cluster.delete(server))?;
         pause(seconds(2))?;
-        let from = cluster.now();
-        each(&[0, 1], &[], |one| cluster.start(one))?;
-        restarted.push(cluster.await_leader(from, seconds(120))?);
-        cluster.leader().map(drop).context("nobody leads")
+        let start = cluster.now();
+        in_parallel(&[0, 1], &[], |server| cluster.start(server))?;
+        election_times.push(cluster.wait_for_leader(start, seconds(120))?);
+        cluster.leader().map(drop).context("no leader")
     })?;
-    let must = "no bootstrap, clear message every 10 s; an existing quorum restarts without it";
-    Row::new("INITIAL_CLUSTER_SIZE=3, one peer never comes", &dkron, 1, must)
-        .shows("no bootstrap in", format!("{} s", watched.as_secs()))
-        .shows("longest silence about it", format!("{:.1} s", quiet.as_secs_f64()))
-        .shows("two of three restarted: leader after", &restarted)
-        .claim(quiet <= SAYING + seconds(2), "those who wait do not say so every 10 s")
-        .at_most(restarted.longest(), seconds(10), "the restart of a quorum")
+    let expected = "no bootstrap, clear message every 10 s; an existing quorum restarts without it";
+    Row::new("INITIAL_CLUSTER_SIZE=3, one peer never starts", &dkron, 1, expected)
+        .shows("no bootstrap in", format!("{} s", observation_time.as_secs()))
+        .shows("longest time without a message", format!("{:.1} s", longest_silence.as_secs_f64()))
+        .shows("two of three restarted: leader after", &election_times)
+        .claim(
+            longest_silence <= WAIT_LOG_INTERVAL + seconds(2),
+            "a waiting server did not log the missing peer every 10 s",
+        )
+        .at_most(election_times.longest(), seconds(10), "restarting two of three servers")
         .finish()
 }

@@ -1,4 +1,4 @@
-//! What is shown with clusters of wrappers: one scenario for each row of figures.
+//! The scenarios. Each one runs a cluster of wrappers, and adds one row to the results table.
 
 mod agents;
 mod all_at_once;
@@ -9,10 +9,10 @@ mod long_job;
 mod missing_peer;
 mod plain;
 mod plugins;
+mod quorum;
 mod restart;
 mod roll;
 mod scale;
-mod shortage;
 mod two_servers;
 mod versions;
 
@@ -22,59 +22,59 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use libtest_mimic::{Failed, Trial};
 
-use crate::cluster::{Cluster, Dice, Ordinal, folders};
+use crate::cluster::{Cluster, Ordinal, Rng, log_dirs};
 
-/// A scenario: measures, and says whether what it must show was shown.
+/// A scenario fails if the cluster misbehaves or a measurement exceeds its limit.
 type Scenario = fn() -> Result<()>;
 
-/// Name and body of each.
-const ALL: [(&str, Scenario); 42] = [
-    ("first_start_of_3", first_start::of_three),
-    ("first_start_of_5", first_start::of_five),
-    ("first_start_of_2", first_start::of_two),
-    ("first_start_of_1", first_start::of_one),
-    ("first_start_within_3s", first_start::one_by_one),
-    ("follower_restart_disk_kept", restart::follower_with_its_disk),
-    ("follower_restart_disk_lost", restart::follower_without_its_disk),
-    ("follower_restart_volume_lost", restart::follower_whose_volume_is_lost),
-    ("follower_restart_no_label_updater", restart::follower_without_label_updater),
+/// All scenarios except those in [`JOB_RUN_SCENARIOS`].
+const SCENARIOS: [(&str, Scenario); 42] = [
+    ("first_start_of_3", first_start::three_servers),
+    ("first_start_of_5", first_start::five_servers),
+    ("first_start_of_2", first_start::two_servers),
+    ("first_start_of_1", first_start::one_server),
+    ("first_start_within_3s", first_start::staggered),
+    ("follower_restart_disk_kept", restart::follower_with_disk_kept),
+    ("follower_restart_disk_lost", restart::follower_without_volume),
+    ("follower_restart_volume_lost", restart::follower_with_volume_lost),
+    ("follower_restart_no_sidecar", restart::follower_without_sidecar),
     ("leader_restart", restart::leader),
-    ("two_servers", two_servers::each_restarts),
+    ("two_servers", two_servers::restart_follower_and_leader),
     ("scale_3_to_1", scale::three_to_one),
     ("scale_5_to_2", scale::five_to_two),
     ("scale_3_to_5_to_3", scale::up_and_down),
     ("scale_by_killing", scale::down_by_killing),
-    ("roll", roll::under_a_job_each_second),
-    ("roll_where_addresses_refuse", roll::where_addresses_refuse),
-    ("roll_while_one_is_down", shortage::roll_while_one_is_down),
-    ("two_stopped_half_a_second_apart", shortage::two_stopped_half_a_second_apart),
+    ("roll", roll::with_a_job_every_second),
+    ("roll_with_old_addresses_refused", roll::with_old_addresses_refused),
+    ("roll_while_one_is_down", quorum::roll_while_one_is_down),
+    ("two_stopped_half_a_second_apart", quorum::two_stopped_half_a_second_apart),
     ("long_job_on_the_leader", long_job::on_the_leader),
     ("agents_after_all_servers_moved", agents::after_all_servers_moved),
-    ("agents_after_all_servers_moved_v3", agents::after_all_servers_moved_of_version_three),
+    ("agents_after_all_servers_moved_v3", agents::after_all_servers_moved_v3),
     ("agents_with_encrypted_gossip", agents::with_encrypted_gossip),
     ("agents_stop", agents::stopping),
     ("all_at_once_scaled", all_at_once::scaled),
     ("all_at_once_deleted", all_at_once::deleted),
     ("all_at_once_killed", all_at_once::killed),
-    ("all_at_once_disk_lost", all_at_once::scaled_and_a_disk_lost),
-    ("all_at_once_disk_lost_v3", all_at_once::scaled_and_a_disk_lost_of_version_three),
-    ("all_at_once_scaled_v3", all_at_once::scaled_of_version_three),
-    ("all_at_once_deleted_v3", all_at_once::deleted_of_version_three),
-    ("all_at_once_one_comes_back", all_at_once::one_comes_back),
+    ("all_at_once_disk_lost", all_at_once::scaled_with_one_disk_lost),
+    ("all_at_once_disk_lost_v3", all_at_once::scaled_with_one_disk_lost_v3),
+    ("all_at_once_scaled_v3", all_at_once::scaled_v3),
+    ("all_at_once_deleted_v3", all_at_once::deleted_v3),
+    ("all_at_once_one_returns", all_at_once::one_returns),
     ("kill_same_address", kill::with_the_same_address),
     ("kill_new_address", kill::with_a_new_address),
     ("frozen_leader", job_runs::frozen_leader),
     ("frozen_follower", job_runs::frozen_follower),
     ("roll_idle", roll::idle),
     ("plugins_exit", plugins::exit_everywhere),
-    ("versions", versions::one_after_another),
+    ("dkron_upgrade", versions::rolling_upgrade),
     ("plain_stalled_set", plain::stalled_set_gets_the_wrapper),
     ("mixed_start", plain::mixed_start),
-    ("peer_that_never_comes", missing_peer::never_comes),
+    ("peer_never_starts", missing_peer::never_starts),
 ];
 
-/// Scenarios under the job workload.
-const JOB_RUNS: [(&str, Scenario); 6] = [
+/// Scenarios that count lost and duplicated job runs. `.ci/run` selects them by the prefix `job_runs_`.
+const JOB_RUN_SCENARIOS: [(&str, Scenario); 6] = [
     ("job_runs_leader_with_remote_runs", job_runs::leader_with_remote_runs),
     ("job_runs_rolling_restart", job_runs::rolling_restart),
     ("job_runs_dispatcher_restarts_first", job_runs::dispatcher_restarts_first),
@@ -83,62 +83,62 @@ const JOB_RUNS: [(&str, Scenario); 6] = [
     ("job_runs_transfer_rejected", job_runs::transfer_rejected),
 ];
 
-/// What a plain `cargo test` has time for; `tests/e2e/wrapper_cluster/run` runs them all.
-const SHORT: [&str; 3] = ["first_start_of_3", "leader_restart", "all_at_once_deleted"];
+/// The scenarios that `cargo test` runs. `tests/e2e/wrapper_cluster/run` runs all of them.
+const QUICK_SCENARIOS: [&str; 3] = ["first_start_of_3", "leader_restart", "all_at_once_deleted"];
 
-/// How often something is done, or that everything is done at all: `few` or `full`.
-const REPEAT: &str = "DKRON_HA_REPEAT";
+/// Enables the full suite, and sets how often scenarios repeat: `few`, `full` or a number.
+const REPEAT_VARIABLE: &str = "DKRON_HA_REPEAT";
 
-/// Whether this is the whole tier, rather than its part of `cargo test`.
-pub fn is_whole() -> bool {
-    std::env::var_os(REPEAT).is_some()
+/// Whether to run every scenario and the conformance checks, instead of only [`QUICK_SCENARIOS`].
+pub fn is_full_suite() -> bool {
+    std::env::var_os(REPEAT_VARIABLE).is_some()
 }
 
-/// All scenarios except those under the job workload.
 pub fn trials() -> Vec<Trial> {
-    runnable(&ALL)
+    runnable(&SCENARIOS)
 }
 
-/// The scenarios under the job workload, whose shell jobs call `wget`.
+/// The job run scenarios. They are skipped without `wget`, which their shell jobs call.
 pub fn job_run_trials() -> Vec<Trial> {
     let has_wget = Command::new("wget").arg("--help").output().is_ok();
-    if has_wget { runnable(&JOB_RUNS) } else { skipped(&JOB_RUNS, "no wget") }
+    if has_wget { runnable(&JOB_RUN_SCENARIOS) } else { skipped(&JOB_RUN_SCENARIOS, "wget is not installed") }
 }
 
 fn runnable(scenarios: &[(&'static str, Scenario)]) -> Vec<Trial> {
-    let whole = is_whole();
+    let full_suite = is_full_suite();
     let trial = |(name, scenario): (&'static str, Scenario)| {
         Trial::test(format!("scenario {name}"), move || {
-            let begun = Instant::now();
+            let started = Instant::now();
             let outcome = scenario();
-            println!("    {name}: {:.0} s", begun.elapsed().as_secs_f64());
+            println!("    {name}: {:.0} s", started.elapsed().as_secs_f64());
             match outcome {
-                Ok(()) => folders::remove().map_err(|error| Failed::from(format!("{error:#}"))),
-                Err(error) => Err(Failed::from(format!("{error:#}\nlogs: {}", folders::keep()))),
+                Ok(()) => log_dirs::remove().map_err(|error| Failed::from(format!("{error:#}"))),
+                Err(error) => Err(Failed::from(format!("{error:#}\nlogs: {}", log_dirs::keep()))),
             }
         })
-        .with_ignored_flag(!whole && !SHORT.contains(&name))
+        .with_ignored_flag(!full_suite && !QUICK_SCENARIOS.contains(&name))
     };
     scenarios.iter().copied().map(trial).collect()
 }
 
-/// All of them, none of which can be run.
-pub fn skipped_for(why: &str) -> Vec<Trial> {
-    skipped(&[&ALL[..], &JOB_RUNS].concat(), why)
+/// Lists every scenario as skipped, for a machine that cannot run them.
+pub fn all_skipped(reason: &str) -> Vec<Trial> {
+    skipped(&[&SCENARIOS[..], &JOB_RUN_SCENARIOS].concat(), reason)
 }
 
-fn skipped(scenarios: &[(&str, Scenario)], why: &str) -> Vec<Trial> {
+fn skipped(scenarios: &[(&str, Scenario)], reason: &str) -> Vec<Trial> {
     let trial = |(name, _): &(&str, Scenario)| {
-        let because = why.to_owned();
-        Trial::test(format!("scenario {name} (skipped: {why})"), move || Err(Failed::from(because)))
+        let message = reason.to_owned();
+        Trial::test(format!("scenario {name} (skipped: {reason})"), move || Err(Failed::from(message)))
             .with_ignored_flag(true)
     };
     scenarios.iter().map(trial).collect()
 }
 
-/// How often something is done: a few times in CI, as often as is sensible with `DKRON_HA_REPEAT=full`, or so many times.
-fn times(few: usize, full: usize) -> usize {
-    match std::env::var(REPEAT).as_deref() {
+/// Chooses a repetition count, or a similar size: `few` by default and in CI, and `full` with `DKRON_HA_REPEAT=full`. A
+/// number in that variable is clamped to this range.
+fn repetitions(few: usize, full: usize) -> usize {
+    match std::env::var(REPEAT_VARIABLE).as_deref() {
         Ok("full") => full,
         Ok(number) => number.parse().map_or(few, |number: usize| number.clamp(few, full)),
         Err(_) => few,
@@ -149,15 +149,15 @@ const fn seconds(number: u64) -> Duration {
     Duration::from_secs(number)
 }
 
-/// Starts all pods and waits until the cluster is whole.
-fn form(cluster: &Cluster, replicas: u32) -> Result<Vec<Ordinal>> {
+/// Starts all pods, and waits until every server is a voter.
+fn form_cluster(cluster: &Cluster, replicas: u32) -> Result<Vec<Ordinal>> {
     let ordinals: Vec<Ordinal> = (0..replicas).collect();
-    cluster.start_all(Duration::ZERO, &mut Dice::new(1))?;
-    cluster.settled(&ordinals, Duration::ZERO, seconds(90))?;
+    cluster.start_all(Duration::ZERO, &mut Rng::new(1))?;
+    cluster.wait_until_settled(&ordinals, Duration::ZERO, seconds(90))?;
     Ok(ordinals)
 }
 
-/// The servers that do not lead, then the one that does.
+/// Orders the servers with the followers first and the leader last.
 fn leader_last(cluster: &Cluster, ordinals: &[Ordinal]) -> Vec<Ordinal> {
     let leader = cluster.leader();
     let mut order: Vec<Ordinal> = ordinals.iter().copied().filter(|ordinal| Some(*ordinal) != leader).collect();

@@ -1,4 +1,4 @@
-//! A set of plain dkron servers whose bootstrap stalled gets the wrapper, pod by pod.
+//! Clusters that contain plain dkron servers, without the wrapper, as they do during a migration.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -6,104 +6,107 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 
-use crate::cluster::{Cluster, Dkron, Kind, Manner, Plan, each, pause};
+use crate::cluster::{Cluster, ClusterSpec, Dkron, DkronKind, LaunchMode, in_parallel, pause};
 use crate::figures::{Row, Times};
 
-use super::{seconds, times};
+use super::{repetitions, seconds};
 
-/// Plain sets stall in up to 7 of 10 starts, seldom on a fast machine.
-const MOST_STARTS: usize = 30;
+/// Plain dkron stalls in up to 7 of 10 starts, but rarely on a fast machine.
+const MAX_START_ATTEMPTS: usize = 30;
 
-/// Threads that do nothing else than keep the processors from the servers.
-const BUSY: usize = 8;
+/// The number of spinning threads that compete with the servers for CPU time.
+const CPU_LOAD_THREADS: usize = 8;
 
-/// A plain set that has a leader has it by then.
-const STALLED_AFTER: Duration = seconds(12);
+/// If plain dkron elects a leader at all, it does so within this time.
+const STALL_TIMEOUT: Duration = seconds(12);
 
+/// A plain StatefulSet whose bootstrap has stalled is migrated pod by pod. It must then elect a leader.
 pub fn stalled_set_gets_the_wrapper() -> Result<()> {
-    let dkron = Dkron::main()?;
-    let runs = times(1, 5);
-    let mut leader = Times::default();
+    let dkron = Dkron::primary()?;
+    let runs = repetitions(1, 5);
+    let mut election_times = Times::default();
     let mut starts = 0;
     for _ in 0..runs {
-        let plan = Plan { manner: Manner::Plain, grace: seconds(30), ..Plan::of(&dkron, 3) };
-        Cluster::with(plan, "plain", |cluster| {
-            starts += stall(cluster, dkron.kind())?;
-            // As a rolling update does: the highest ordinal first, each awaited until it is ready.
-            for one in [2, 1, 0] {
-                cluster.delete(one)?;
+        let spec = ClusterSpec { launch_mode: LaunchMode::Plain, grace: seconds(30), ..ClusterSpec::new(&dkron, 3) };
+        Cluster::with(spec, "plain", |cluster| {
+            starts += start_until_stalled(cluster, dkron.kind())?;
+            // Like a rolling update, replace the highest ordinal first, and wait for each pod to be ready before the
+            // next.
+            for server in [2, 1, 0] {
+                cluster.delete(server)?;
                 pause(seconds(2))?;
-                cluster.start_as(one, Manner::WrappedAfterPlain)?;
-                if one > 0 {
-                    cluster.ready(one, seconds(90))?;
+                cluster.start_as(server, LaunchMode::WrappedPlainCommand)?;
+                if server > 0 {
+                    cluster.wait_until_ready(server, seconds(90))?;
                 }
             }
-            let from = cluster.now();
-            leader.push(cluster.await_leader(from, seconds(180))?);
-            cluster.settled(&[0, 1, 2], from, seconds(180)).map(drop)
+            let start = cluster.now();
+            election_times.push(cluster.wait_for_leader(start, seconds(180))?);
+            cluster.wait_until_settled(&[0, 1, 2], start, seconds(180)).map(drop)
         })?;
     }
-    Row::new("a plain set that has stalled gets the wrapper pod by pod", &dkron, runs, "leader <= 60 s after the last")
-        .shows("leader after", &leader)
-        .shows("plain starts until", format!("{runs} stalled: {starts}"))
-        .at_most(leader.longest(), seconds(60), "the way to a leader")
+    Row::new("a stalled plain StatefulSet is migrated pod by pod", &dkron, runs, "leader <= 60 s after the last pod")
+        .shows("leader after", &election_times)
+        .shows("plain starts that stalled:", format!("{runs} of {starts}"))
+        .at_most(election_times.longest(), seconds(60), "electing a leader")
         .finish()
 }
 
+/// A new cluster must bootstrap even if one of its three servers has no wrapper.
 pub fn mixed_start() -> Result<()> {
-    let dkron = Dkron::main()?;
-    let runs = times(1, 5);
-    let mut whole = Times::default();
+    let dkron = Dkron::primary()?;
+    let runs = repetitions(1, 5);
+    let mut settle_times = Times::default();
     for run in 0..runs {
-        let plain = u32::try_from(run)? % 3;
-        Cluster::with(Plan { grace: seconds(30), ..Plan::of(&dkron, 3) }, "mixed", |cluster| {
-            each(&[0, 1, 2], &[], |one| {
-                cluster.start_as(one, if one == plain { Manner::Plain } else { Manner::Wrapped })
+        let plain_server = u32::try_from(run)? % 3;
+        Cluster::with(ClusterSpec { grace: seconds(30), ..ClusterSpec::new(&dkron, 3) }, "mixed", |cluster| {
+            in_parallel(&[0, 1, 2], &[], |server| {
+                cluster.start_as(server, if server == plain_server { LaunchMode::Plain } else { LaunchMode::Wrapped })
             })?;
-            whole.push(cluster.settled(&[0, 1, 2], Duration::ZERO, seconds(180))?);
+            settle_times.push(cluster.wait_until_settled(&[0, 1, 2], Duration::ZERO, seconds(180))?);
             Ok(())
         })?;
     }
     Row::new("first start, one of three without the wrapper", &dkron, runs, "leader and all voters <= 60 s")
-        .shows("after", &whole)
-        .at_most(whole.longest(), seconds(60), "the start")
+        .shows("after", &settle_times)
+        .at_most(settle_times.longest(), seconds(60), "the start")
         .finish()
 }
 
-/// Starts the plain set anew until it stalls; returns how many starts that took. The processors are kept busy meanwhile, as by other
-/// pods: what one server does between two looks of another one then takes long enough.
-fn stall(cluster: &Cluster, kind: Kind) -> Result<usize> {
-    // The stand-in stalls by itself.
-    let busy = if kind == Kind::StandIn { 0 } else { BUSY };
-    let over = AtomicBool::new(false);
+/// Starts the plain servers from scratch until their bootstrap stalls, and returns the number of attempts. Meanwhile it
+/// loads the CPUs, as other pods would, which makes the bootstrap race between the servers more likely.
+fn start_until_stalled(cluster: &Cluster, kind: DkronKind) -> Result<usize> {
+    // The fake dkron stalls even without CPU load.
+    let load_threads = if kind == DkronKind::Fake { 0 } else { CPU_LOAD_THREADS };
+    let done = AtomicBool::new(false);
     thread::scope(|scope| {
-        for _ in 0..busy {
+        for _ in 0..load_threads {
             scope.spawn(|| {
-                while !over.load(Ordering::Relaxed) {
+                while !done.load(Ordering::Relaxed) {
                     std::hint::spin_loop();
                 }
             });
         }
-        let starts = (1..=MOST_STARTS).find_map(|start| match has_stalled(cluster) {
+        let starts = (1..=MAX_START_ATTEMPTS).find_map(|attempt| match has_stalled(cluster) {
             Ok(false) => None,
-            Ok(true) => Some(Ok(start)),
+            Ok(true) => Some(Ok(attempt)),
             Err(error) => Some(Err(error)),
         });
-        over.store(true, Ordering::Relaxed);
-        starts.unwrap_or_else(|| bail!("none of {MOST_STARTS} starts of the plain set stalled"))
+        done.store(true, Ordering::Relaxed);
+        starts.unwrap_or_else(|| bail!("none of {MAX_START_ATTEMPTS} starts of plain dkron stalled"))
     })
 }
 
 fn has_stalled(cluster: &Cluster) -> Result<bool> {
-    each(&[0, 1, 2], &[], |one| cluster.start(one))?;
-    let from = cluster.now();
-    if cluster.await_leader(from, STALLED_AFTER).is_err() {
-        cluster.note("the plain set has stalled");
+    in_parallel(&[0, 1, 2], &[], |server| cluster.start(server))?;
+    let start = cluster.now();
+    if cluster.wait_for_leader(start, STALL_TIMEOUT).is_err() {
+        cluster.note("the bootstrap of plain dkron has stalled");
         return Ok(true);
     }
-    for one in [0, 1, 2] {
-        cluster.kill(one)?;
-        cluster.lose_disk(one)?;
+    for server in [0, 1, 2] {
+        cluster.kill(server)?;
+        cluster.lose_disk(server)?;
     }
     Ok(false)
 }

@@ -1,102 +1,107 @@
-//! A single server of three is deleted and comes back with a new address.
+//! One of three servers is deleted, and returns with a new address. It must quickly become a voter again.
 
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 
-use crate::cluster::{Cluster, Dkron, Plan, pause};
+use crate::cluster::{Cluster, ClusterSpec, Dkron, pause};
 use crate::figures::{Row, Times};
 
-use super::{form, leader_last, seconds, times};
+use super::{form_cluster, leader_last, repetitions, seconds};
 
-/// Whatever takes longer has failed.
-const LONGEST: Duration = seconds(120);
+const RECOVERY_TIMEOUT: Duration = seconds(120);
 
-/// What is special about a restart.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Special {
-    Nothing,
+enum Variant {
+    DiskKept,
+    /// The StatefulSet has no persistent volumes.
     NoVolume,
+    /// The persistent volume is erased while the pod is down.
     VolumeLost,
-    NoLabelUpdater,
+    /// `desired.json` is no longer updated.
+    NoSidecar,
 }
 
-pub fn follower_with_its_disk() -> Result<()> {
-    follower("follower restart, disk kept", Special::Nothing)
+pub fn follower_with_disk_kept() -> Result<()> {
+    restart_follower("follower restart, disk kept", Variant::DiskKept)
 }
 
-pub fn follower_without_its_disk() -> Result<()> {
-    follower("follower restart, no volume", Special::NoVolume)
+pub fn follower_without_volume() -> Result<()> {
+    restart_follower("follower restart, no volume", Variant::NoVolume)
 }
 
-pub fn follower_whose_volume_is_lost() -> Result<()> {
-    follower("follower restart, volume lost", Special::VolumeLost)
+pub fn follower_with_volume_lost() -> Result<()> {
+    restart_follower("follower restart, volume lost", Variant::VolumeLost)
 }
 
-pub fn follower_without_label_updater() -> Result<()> {
-    follower("follower restart, no label updater", Special::NoLabelUpdater)
+pub fn follower_without_sidecar() -> Result<()> {
+    restart_follower("follower restart, no sidecar", Variant::NoSidecar)
 }
 
-fn follower(scenario: &str, special: Special) -> Result<()> {
-    let dkron = Dkron::main()?;
-    let plan = Plan { persistent: special != Special::NoVolume, ..Plan::of(&dkron, 3) };
-    let runs = times(1, 10);
-    let (mut again, mut stop, mut leaderless) = (Times::default(), Times::default(), Times::default());
-    let mut codes = Vec::new();
-    Cluster::with(plan, "follower-restart", |cluster| {
-        let all = form(cluster, 3)?;
-        if special == Special::NoLabelUpdater {
-            cluster.silence_desired();
+fn restart_follower(scenario: &str, variant: Variant) -> Result<()> {
+    let dkron = Dkron::primary()?;
+    let spec = ClusterSpec { persistent: variant != Variant::NoVolume, ..ClusterSpec::new(&dkron, 3) };
+    let runs = repetitions(1, 10);
+    let mut recovery_times = Times::default();
+    let mut stop_times = Times::default();
+    let mut leaderless = Times::default();
+    let mut exit_codes = Vec::new();
+    Cluster::with(spec, "follower-restart", |cluster| {
+        let servers = form_cluster(cluster, 3)?;
+        if variant == Variant::NoSidecar {
+            cluster.stop_sidecars();
         }
         for run in 0..runs {
-            let from = cluster.now();
-            let one = leader_last(cluster, &all)[run % 2];
-            let stopped = cluster.delete(one)?;
-            stop.push(stopped.took);
-            codes.push(stopped.code);
-            if special == Special::VolumeLost {
-                cluster.lose_disk(one)?;
+            let start = cluster.now();
+            let server = leader_last(cluster, &servers)[run % 2];
+            let stopped = cluster.delete(server)?;
+            stop_times.push(stopped.elapsed);
+            exit_codes.push(stopped.code);
+            if variant == Variant::VolumeLost {
+                cluster.lose_disk(server)?;
             }
-            cluster.come_back(one)?;
-            again.push(cluster.voter(one, from, LONGEST)?);
-            leaderless.push(cluster.story_since(from).leaderless());
-            cluster.settled(&all, from, LONGEST)?;
+            cluster.recreate(server)?;
+            recovery_times.push(cluster.wait_until_voter(server, start, RECOVERY_TIMEOUT)?);
+            leaderless.push(cluster.leadership_since(start).leaderless());
+            cluster.wait_until_settled(&servers, start, RECOVERY_TIMEOUT)?;
         }
         Ok(())
     })?;
-    Row::new(scenario, &dkron, runs, "voter again <= 6 s after TERM")
-        .shows("voter again", &again)
-        .shows("stop", &stop)
+    Row::new(scenario, &dkron, runs, "voter again <= 6 s after SIGTERM")
+        .shows("voter again", &recovery_times)
+        .shows("stop", &stop_times)
         .shows("leaderless", &leaderless)
-        .at_most(again.longest(), seconds(6), "the return")
-        .claim(codes.iter().all(|code| *code == Some(0)), &format!("exit codes {codes:?}"))
+        .at_most(recovery_times.longest(), seconds(6), "the slowest recovery")
+        .claim(exit_codes.iter().all(|code| *code == Some(0)), &format!("not all exit codes are 0: {exit_codes:?}"))
         .finish()
 }
 
 pub fn leader() -> Result<()> {
-    let dkron = Dkron::main()?;
-    let runs = times(2, 20);
-    let (mut leaderless, mut again, mut stop) = (Times::default(), Times::default(), Times::default());
-    Cluster::with(Plan::of(&dkron, 3), "leader-restart", |cluster| {
-        let all = form(cluster, 3)?;
+    let dkron = Dkron::primary()?;
+    let runs = repetitions(2, 20);
+    let mut leaderless = Times::default();
+    let mut recovery_times = Times::default();
+    let mut stop_times = Times::default();
+    Cluster::with(ClusterSpec::new(&dkron, 3), "leader-restart", |cluster| {
+        let servers = form_cluster(cluster, 3)?;
         for _ in 0..runs {
-            let from = cluster.now();
-            let leader = cluster.leader().context("nobody leads")?;
-            stop.push(cluster.restart(leader)?.took);
-            again.push(cluster.voter(leader, from, LONGEST)?);
-            leaderless.push(cluster.story_since(from).leaderless());
-            cluster.settled(&all, from, LONGEST)?;
+            let start = cluster.now();
+            let leader = cluster.leader().context("no leader")?;
+            stop_times.push(cluster.restart(leader)?.elapsed);
+            recovery_times.push(cluster.wait_until_voter(leader, start, RECOVERY_TIMEOUT)?);
+            leaderless.push(cluster.leadership_since(start).leaderless());
+            cluster.wait_until_settled(&servers, start, RECOVERY_TIMEOUT)?;
             pause(seconds(1))?;
         }
         Ok(())
     })?;
-    let short = leaderless.within(Duration::from_millis(100));
+    let fast_runs = leaderless.within(Duration::from_millis(100));
     Row::new("leader restart", &dkron, runs, "leaderless <= 0.1 s in 9 of 10; <= 3 s always")
         .shows("leaderless", &leaderless)
-        .shows("within 0.1 s:", format!("{short} of {runs}"))
-        .shows("stop", &stop)
-        .shows("voter again", &again)
-        .claim(short * 10 >= runs * 9 || runs < 10, "leaderless for more than 0.1 s in more than 1 of 10")
-        .at_most(leaderless.longest(), seconds(3), "the time without a leader")
+        .shows("within 0.1 s:", format!("{fast_runs} of {runs}"))
+        .shows("stop", &stop_times)
+        .shows("voter again", &recovery_times)
+        .claim(fast_runs * 10 >= runs * 9 || runs < 10, "leaderless for more than 0.1 s in more than 1 of 10")
+        .at_most(leaderless.longest(), seconds(3), "the longest leaderless period")
         .finish()
 }

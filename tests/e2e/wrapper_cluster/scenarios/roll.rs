@@ -1,99 +1,107 @@
-//! Every server is replaced, one after the other, the leader last, while a job runs each second.
+//! Rolling restarts that replace one server at a time, with the leader last.
 
 use std::time::Duration;
 
 use anyhow::Result;
 
-use crate::cluster::{Cluster, Dkron, Gone, Ordinal, Plan, pause};
+use crate::cluster::{Cluster, ClusterSpec, DeadAddress, Dkron, Ordinal, pause};
 use crate::figures::{Row, Times};
 use crate::pod_client::jobs::{Executions, Ticks};
 
-use super::{form, leader_last, seconds, times};
+use super::{form_cluster, leader_last, repetitions, seconds};
 
 const JOB: &str = "tick";
 
-pub fn under_a_job_each_second() -> Result<()> {
-    rolls("rolling restart under a job each second", Gone::Silent, times(1, 20))
+pub fn with_a_job_every_second() -> Result<()> {
+    roll_with_job("rolling restart with a job every second", DeadAddress::Blackhole, repetitions(1, 20))
 }
 
-pub fn where_addresses_refuse() -> Result<()> {
-    rolls("the same where old addresses refuse", Gone::Refused, times(1, 3))
+pub fn with_old_addresses_refused() -> Result<()> {
+    roll_with_job(
+        "rolling restart with a job every second, old addresses refuse connections",
+        DeadAddress::Refused,
+        repetitions(1, 3),
+    )
 }
 
-/// Without jobs there is nothing to wait for. `DKRON_HA_INIT` compares the time with another build of the wrapper.
+/// Without jobs, a shutdown has nothing to wait for. Set `DKRON_HA_INIT` to compare the time with another build of the
+/// wrapper.
 pub fn idle() -> Result<()> {
-    let dkron = Dkron::main()?;
-    let runs = times(1, 10);
-    let mut took = Times::default();
-    Cluster::with(Plan::of(&dkron, 3), "roll-idle", |cluster| {
-        let all = form(cluster, 3)?;
+    let dkron = Dkron::primary()?;
+    let runs = repetitions(1, 10);
+    let mut roll_times = Times::default();
+    Cluster::with(ClusterSpec::new(&dkron, 3), "roll-idle", |cluster| {
+        let servers = form_cluster(cluster, 3)?;
         for _ in 0..runs {
-            let from = cluster.now();
-            roll(cluster, &all, || Ok(()))?;
-            took.push(cluster.since(from));
+            let start = cluster.now();
+            roll(cluster, &servers, || Ok(()))?;
+            roll_times.push(cluster.since(start));
         }
         Ok(())
     })?;
     Row::new("rolling restart of idle servers", &dkron, runs, "<= 20 s each")
-        .shows("roll", &took)
-        .at_most(took.longest(), seconds(20), "the longest roll")
+        .shows("roll", &roll_times)
+        .at_most(roll_times.longest(), seconds(20), "the longest roll")
         .finish()
 }
 
-fn roll(cluster: &Cluster, all: &[Ordinal], mut after_each: impl FnMut() -> Result<()>) -> Result<()> {
-    for server in leader_last(cluster, all) {
-        let deleted = cluster.now();
+fn roll(cluster: &Cluster, servers: &[Ordinal], mut after_each: impl FnMut() -> Result<()>) -> Result<()> {
+    for server in leader_last(cluster, servers) {
+        let deleted_at = cluster.now();
         cluster.restart(server)?;
-        cluster.voter(server, deleted, seconds(120))?;
+        cluster.wait_until_voter(server, deleted_at, seconds(120))?;
         after_each()?;
     }
     Ok(())
 }
 
-fn rolls(scenario: &str, gone: Gone, runs: usize) -> Result<()> {
-    let dkron = Dkron::main()?;
-    let (mut took, mut leaderless, mut changes) = (Times::default(), Times::default(), Vec::new());
-    let mut doubled_leader = Duration::ZERO;
+/// Rolls the cluster while a job runs every second, and counts leader changes and missed or duplicated runs ("ticks").
+fn roll_with_job(scenario: &str, dead_address: DeadAddress, runs: usize) -> Result<()> {
+    let dkron = Dkron::primary()?;
+    let mut roll_times = Times::default();
+    let mut leaderless = Times::default();
+    let mut changes = Vec::new();
+    let mut longest_overlap = Duration::ZERO;
     let mut executions = Executions::new();
-    Cluster::with(Plan { gone, ..Plan::of(&dkron, 3) }, "roll", |cluster| {
-        let all = form(cluster, 3)?;
-        cluster.job_each_second(JOB)?;
+    Cluster::with(ClusterSpec { dead_address, ..ClusterSpec::new(&dkron, 3) }, "roll", |cluster| {
+        let servers = form_cluster(cluster, 3)?;
+        cluster.create_job_every_second(JOB)?;
         pause(seconds(3))?;
         for _ in 0..runs {
-            let from = cluster.now();
-            roll(cluster, &all, || cluster.executions(JOB, &mut executions))?;
-            took.push(cluster.since(from));
-            let story = cluster.story_since(from);
-            cluster.note(&format!("rolled: {story:?}"));
-            leaderless.push(story.leaderless());
-            changes.push(story.changes);
-            doubled_leader = doubled_leader.max(story.doubled);
+            let start = cluster.now();
+            roll(cluster, &servers, || cluster.executions(JOB, &mut executions))?;
+            roll_times.push(cluster.since(start));
+            let leadership = cluster.leadership_since(start);
+            cluster.note(&format!("rolled: {leadership:?}"));
+            leaderless.push(leadership.leaderless());
+            changes.push(leadership.changes);
+            longest_overlap = longest_overlap.max(leadership.longest_overlap);
         }
         pause(seconds(2))?;
         cluster.executions(JOB, &mut executions)
     })?;
     let ticks = Ticks::of(&executions)?;
-    // dkron 4.1 tries again where 4.0 loses an execution on a server that is not ready yet.
-    let may_miss = if dkron.retries() { 1 } else { 3 };
-    let must = "1 leader change each; <= 20 s each; at most 3 in 100 ticks missed (v4.1: 1); none run twice";
-    Row::new(scenario, &dkron, runs, must)
-        .shows("roll", &took)
-        .shows("leader changes", most_and_least(&changes))
+    // If a server is not ready yet, dkron 4.0 loses the run, whereas 4.1 retries it.
+    let max_missed_percent = if dkron.is_v4_1_or_later() { 1 } else { 3 };
+    let expected = "1 leader change each; <= 20 s each; at most 3 in 100 ticks missed (v4.1: 1); none run twice";
+    Row::new(scenario, &dkron, runs, expected)
+        .shows("roll", &roll_times)
+        .shows("leader changes", format_range(&changes))
         .shows("leaderless", &leaderless)
         .shows("ticks missed", format!("{} of {}", ticks.missed, ticks.expected))
         .shows("run twice", ticks.doubled)
-        .at_most(took.longest(), seconds(20), "the longest roll")
+        .at_most(roll_times.longest(), seconds(20), "the longest roll")
         .claim(changes.iter().all(|changes| *changes == 1), &format!("leader changes in each roll: {changes:?}"))
-        .claim(doubled_leader <= seconds(1), "two led at once")
-        .claim(ticks.missed_at_most(may_miss), "too many ticks were missed")
+        .claim(longest_overlap <= seconds(1), "two servers claimed leadership at once for more than 1 s")
+        .claim(ticks.missed_at_most(max_missed_percent), "too many ticks were missed")
         .claim(ticks.doubled == 0, "a tick was run twice")
         .finish()
 }
 
-fn most_and_least(numbers: &[usize]) -> String {
+fn format_range(numbers: &[usize]) -> String {
     match (numbers.iter().min(), numbers.iter().max()) {
-        (Some(least), Some(most)) if least == most => least.to_string(),
-        (Some(least), Some(most)) => format!("{least} to {most}"),
+        (Some(min), Some(max)) if min == max => min.to_string(),
+        (Some(min), Some(max)) => format!("{min} to {max}"),
         _ => "-".to_owned(),
     }
 }

@@ -1,36 +1,39 @@
-//! Two servers, of which one goes: the other alone is no majority of the two.
+//! One of two servers restarts. The other is not a majority by itself, but the cluster must quickly have a leader
+//! again.
 
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 
-use crate::cluster::{Cluster, Dkron, Plan};
+use crate::cluster::{Cluster, ClusterSpec, Dkron};
 use crate::figures::{Row, Times};
 
-use super::{form, seconds, times};
+use super::{form_cluster, repetitions, seconds};
 
-pub fn each_restarts() -> Result<()> {
-    let dkron = Dkron::main()?;
-    let runs = times(1, 10);
-    let (mut follower, mut leader, mut again) = (Times::default(), Times::default(), Times::default());
-    Cluster::with(Plan::of(&dkron, 2), "two-servers", |cluster| {
-        let all = form(cluster, 2)?;
+pub fn restart_follower_and_leader() -> Result<()> {
+    let dkron = Dkron::primary()?;
+    let runs = repetitions(1, 10);
+    let mut follower_gaps = Times::default();
+    let mut leader_gaps = Times::default();
+    let mut recovery_times = Times::default();
+    Cluster::with(ClusterSpec::new(&dkron, 2), "two-servers", |cluster| {
+        let servers = form_cluster(cluster, 2)?;
         for run in 0..runs * 2 {
-            let leads = cluster.leader().context("nobody leads")?;
-            let one = if run % 2 == 0 { 1 - leads } else { leads };
-            let from = cluster.now();
-            cluster.restart(one)?;
-            again.push(cluster.settled(&all, from, seconds(120))?);
-            let longest = cluster.story_since(from).longest_gap();
-            if run % 2 == 0 { follower.push(longest) } else { leader.push(longest) }
+            let leader = cluster.leader().context("no leader")?;
+            let server = if run % 2 == 0 { 1 - leader } else { leader };
+            let start = cluster.now();
+            cluster.restart(server)?;
+            recovery_times.push(cluster.wait_until_settled(&servers, start, seconds(120))?);
+            let longest = cluster.leadership_since(start).longest_gap();
+            if run % 2 == 0 { follower_gaps.push(longest) } else { leader_gaps.push(longest) }
         }
         Ok(())
     })?;
-    let longest: Duration = follower.longest().max(leader.longest());
+    let longest: Duration = follower_gaps.longest().max(leader_gaps.longest());
     Row::new("two servers, follower and leader restart", &dkron, runs, "a leader again <= 3 s")
-        .shows("leaderless, follower restarts", &follower)
-        .shows("leader restarts", &leader)
-        .shows("both voters after", &again)
-        .at_most(longest, seconds(3), "the time without a leader")
+        .shows("leaderless, follower restarts", &follower_gaps)
+        .shows("leader restarts", &leader_gaps)
+        .shows("both voters after", &recovery_times)
+        .at_most(longest, seconds(3), "the longest leaderless period")
         .finish()
 }

@@ -1,4 +1,4 @@
-//! The tier's own instruments, checked: what would make its figures wrong.
+//! Tests of the suite's own measuring code, where a bug would falsify the results.
 
 use std::time::Duration;
 
@@ -12,75 +12,78 @@ use crate::workload::Report;
 use crate::workload::jobs::{Job, Schedule, Tag};
 use crate::workload::ledger::Run;
 
-/// One check.
-type Check = fn();
+type SelfTest = fn();
 
-const ALL: [(&str, Check); 7] = [
-    ("a gap is what lies between two reigns", a_gap_is_what_lies_between_two_reigns),
-    ("a gap that lasts until the end counts", a_gap_that_lasts_until_the_end_counts),
-    ("time before the first leader is no gap", time_before_the_first_leader_is_no_gap),
-    ("two that lead at once are seen", two_that_lead_at_once_are_seen),
-    ("the table of peers is read", the_table_of_peers_is_read),
+const SELF_TESTS: [(&str, SelfTest); 7] = [
+    ("measures the gap between two leaders", measures_the_gap_between_two_leaders),
+    ("counts a gap that lasts until the end", counts_a_gap_that_lasts_until_the_end),
+    ("ignores the time before the first leader", ignores_the_time_before_the_first_leader),
+    ("detects two simultaneous leaders", detects_two_simultaneous_leaders),
+    ("parses the Raft peer table", parses_the_raft_peer_table),
     ("the workload counts each kind of damage", the_workload_counts_each_kind_of_damage),
-    ("times are ordered", times_are_ordered),
+    ("sorts measured times", sorts_measured_times),
 ];
 
-/// All of them; they take no time.
 pub fn trials() -> Vec<Trial> {
-    let trial = |(name, check): (&'static str, Check)| {
-        Trial::test(format!("instrument: {name}"), move || {
-            check();
+    let trial = |(name, test): (&'static str, SelfTest)| {
+        Trial::test(format!("self-test: {name}"), move || {
+            test();
             Ok::<(), Failed>(())
         })
     };
-    ALL.into_iter().map(trial).collect()
+    SELF_TESTS.into_iter().map(trial).collect()
 }
 
-const fn ms(number: u64) -> Duration {
-    Duration::from_millis(number)
+const fn ms(millis: u64) -> Duration {
+    Duration::from_millis(millis)
 }
 
-/// A timeline of reigns: life, first look, last look.
-fn timeline(reigns: &[(&str, u64, u64)]) -> Timeline {
+/// Builds a timeline from tenures, each given as the pod instance and its first and last time as leader in
+/// milliseconds.
+fn timeline(tenures: &[(&str, u64, u64)]) -> Timeline {
     let mut timeline = Timeline::default();
-    for (life, first, last) in reigns {
-        timeline.leads(life, ms(*first), false);
-        timeline.leads(life, ms(*last), true);
+    for (instance, first, last) in tenures {
+        timeline.record_leader(instance, ms(*first), false);
+        timeline.record_leader(instance, ms(*last), true);
     }
     timeline
 }
 
-fn a_gap_is_what_lies_between_two_reigns() {
+fn measures_the_gap_between_two_leaders() {
     let timeline = timeline(&[("a.1", 1000, 5000), ("b.1", 6500, 9000)]);
-    let story = timeline.story(ms(2000), ms(9000));
-    assert_eq!((story.gaps.as_slice(), story.changes), ([ms(1500)].as_slice(), 1));
-    assert_eq!(timeline.story(ms(7000), ms(9000)).changes, 0, "before the time asked for");
-    assert_eq!(timeline.story(ms(5200), ms(9000)).gaps, [ms(1300)], "cut at the time asked for");
-    assert_eq!(timeline.leader_since(ms(5500)), Some(ms(6500)));
-    assert_eq!(timeline.leader_since(ms(3000)), Some(ms(3000)));
+    let leadership = timeline.summarize(ms(2000), ms(9000));
+    assert_eq!((leadership.gaps.as_slice(), leadership.changes), ([ms(1500)].as_slice(), 1));
+    assert_eq!(timeline.summarize(ms(7000), ms(9000)).changes, 0, "a change before the window must not count");
+    assert_eq!(timeline.summarize(ms(5200), ms(9000)).gaps, [ms(1300)], "a gap must be clipped to the window");
+    assert_eq!(timeline.first_leader_after(ms(5500)), Some(ms(6500)));
+    assert_eq!(timeline.first_leader_after(ms(3000)), Some(ms(3000)));
 }
 
-fn a_gap_that_lasts_until_the_end_counts() {
+fn counts_a_gap_that_lasts_until_the_end() {
     let timeline = timeline(&[("a.1", 1000, 5000)]);
-    assert_eq!(timeline.story(ms(2000), ms(9000)).gaps, [ms(4000)]);
-    assert_eq!(timeline.story(ms(2000), ms(5090)).leaderless(), ms(0), "the last look is a little old");
-    assert_eq!(timeline.story(ms(6000), ms(9000)).gaps, [ms(3000)]);
-    assert_eq!(timeline.leader_since(ms(6000)), None);
+    assert_eq!(timeline.summarize(ms(2000), ms(9000)).gaps, [ms(4000)]);
+    assert_eq!(
+        timeline.summarize(ms(2000), ms(5090)).leaderless(),
+        ms(0),
+        "a slightly stale last poll must not count as a gap"
+    );
+    assert_eq!(timeline.summarize(ms(6000), ms(9000)).gaps, [ms(3000)]);
+    assert_eq!(timeline.first_leader_after(ms(6000)), None);
 }
 
-fn time_before_the_first_leader_is_no_gap() {
-    assert_eq!(timeline(&[]).story(ms(0), ms(9000)).leaderless(), ms(0));
-    assert_eq!(timeline(&[("a.1", 4000, 9000)]).story(ms(0), ms(9000)).leaderless(), ms(0));
+fn ignores_the_time_before_the_first_leader() {
+    assert_eq!(timeline(&[]).summarize(ms(0), ms(9000)).leaderless(), ms(0));
+    assert_eq!(timeline(&[("a.1", 4000, 9000)]).summarize(ms(0), ms(9000)).leaderless(), ms(0));
 }
 
-fn two_that_lead_at_once_are_seen() {
-    let story = timeline(&[("a.1", 1000, 5000), ("b.1", 4400, 9000)]).story(ms(2000), ms(9000));
-    assert_eq!((story.gaps, story.changes, story.doubled), (Vec::new(), 1, ms(600)));
-    let story = timeline(&[("a.1", 1000, 9000), ("b.1", 4000, 4300)]).story(ms(2000), ms(9000));
-    assert_eq!((story.gaps, story.doubled), (Vec::new(), ms(300)));
+fn detects_two_simultaneous_leaders() {
+    let leadership = timeline(&[("a.1", 1000, 5000), ("b.1", 4400, 9000)]).summarize(ms(2000), ms(9000));
+    assert_eq!((leadership.gaps, leadership.changes, leadership.longest_overlap), (Vec::new(), 1, ms(600)));
+    let leadership = timeline(&[("a.1", 1000, 9000), ("b.1", 4000, 4300)]).summarize(ms(2000), ms(9000));
+    assert_eq!((leadership.gaps, leadership.longest_overlap), (Vec::new(), ms(300)));
 }
 
-fn the_table_of_peers_is_read() {
+fn parses_the_raft_peer_table() {
     let text = "time=\"…\" level=info msg=\"No valid config found\"\n\
                 Node       ID       Address         State     Voter\n\
                 dkron-1    dkron-1  10.77.0.2:6868  leader    true\n\
@@ -92,10 +95,10 @@ fn the_table_of_peers_is_read() {
     assert!(raft::parse("Node  ID  Address  State  Voter\nError\n").is_err());
 }
 
-fn times_are_ordered() {
+fn sorts_measured_times() {
     let mut times = Times::default();
-    for number in [300, 100, 200] {
-        times.push(ms(number));
+    for millis in [300, 100, 200] {
+        times.push(ms(millis));
     }
     assert_eq!((times.median(), times.longest(), times.within(ms(200))), (ms(200), ms(300), 2));
     assert_eq!(times.to_string(), "0.10 / 0.20 / 0.30 s");

@@ -1,0 +1,185 @@
+//! Describes a test cluster, and builds the command and environment that the webhook would give its containers.
+
+use std::ffi::OsString;
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use dkron_ha::common::names::env;
+
+use super::container::ContainerSpec;
+use super::dkron::Dkron;
+use super::network::DeadAddress;
+
+/// The name of the StatefulSet, its Service and its dkron cluster.
+pub const NAME: &str = "dkron";
+
+pub const NAMESPACE: &str = "test";
+
+const DOMAIN: &str = "cluster.local";
+
+/// Overrides the path of `desired.json`.
+const DESIRED_FILE_VARIABLE: &str = "DKRON_HA_DESIRED";
+
+/// Overrides the directory that only the dkron container writes to.
+const RUN_DIR_VARIABLE: &str = "DKRON_HA_RUN";
+
+/// How dkron is started in a pod.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LaunchMode {
+    /// The wrapper starts dkron, and decides on its join and bootstrap flags.
+    Wrapped,
+    /// dkron is PID 1, with the join and bootstrap flags that users typically write.
+    Plain,
+    /// The wrapper is given the command of [`LaunchMode::Plain`], as after migrating an existing StatefulSet.
+    WrappedPlainCommand,
+}
+
+#[derive(Clone)]
+pub struct ClusterSpec {
+    pub dkron: Dkron,
+    /// The value of `INITIAL_CLUSTER_SIZE`.
+    pub initial_size: u32,
+    /// The initial `spec.replicas`.
+    pub replicas: u32,
+    /// Whether a pod's data volume survives when the pod is replaced.
+    pub persistent: bool,
+    /// The termination grace period.
+    pub grace: Duration,
+    pub dead_address: DeadAddress,
+    /// The default launch mode of the servers.
+    pub launch_mode: LaunchMode,
+    /// Whether gossip is encrypted.
+    pub encrypted: bool,
+}
+
+/// A test-only key in the format of `dkron keygen`.
+const GOSSIP_KEY: &str = "MDEyMzQ1Njc4OWFiY2RlZg==";
+
+impl ClusterSpec {
+    /// A cluster of injected servers with default settings.
+    pub fn new(dkron: &Dkron, initial_size: u32) -> Self {
+        Self {
+            dkron: dkron.clone(),
+            initial_size,
+            replicas: initial_size,
+            persistent: true,
+            grace: Duration::from_secs(300),
+            dead_address: DeadAddress::Blackhole,
+            launch_mode: LaunchMode::Wrapped,
+            encrypted: false,
+        }
+    }
+
+    fn encrypt_flag(&self) -> Option<OsString> {
+        self.encrypted.then(|| format!("--encrypt={GOSSIP_KEY}").into())
+    }
+}
+
+pub fn pod_name(ordinal: u32) -> String {
+    format!("{NAME}-{ordinal}")
+}
+
+pub fn agent_name(number: u32) -> String {
+    format!("worker-{number}")
+}
+
+/// The fully qualified DNS name of a pod, without the trailing dot.
+pub fn host_name(pod: &str) -> String {
+    format!("{}.{DOMAIN}", service_name(pod))
+}
+
+fn service_name(pod: &str) -> String {
+    format!("{pod}.{NAME}.{NAMESPACE}.svc")
+}
+
+/// The directories that one instance of a pod uses.
+pub struct ContainerPaths<'a> {
+    /// Contains `dkron`.
+    pub bin_dir: &'a Path,
+    /// The data volume.
+    pub data: PathBuf,
+    /// The volume that is shared with the sidecar.
+    pub shared: PathBuf,
+    /// The volume that only the dkron container writes.
+    pub run: PathBuf,
+}
+
+/// Builds the dkron container of a server pod.
+pub fn server_container(
+    spec: &ClusterSpec,
+    launch_mode: LaunchMode,
+    pod: &str,
+    address: Ipv4Addr,
+    paths: &ContainerPaths<'_>,
+) -> ContainerSpec {
+    let peers: Vec<String> = (0..spec.initial_size).map(pod_name).collect();
+    let mut argv: Vec<OsString> = Vec::new();
+    if launch_mode != LaunchMode::Plain {
+        argv.extend([wrapper_path().into(), "run".into(), "--".into()]);
+    }
+    argv.extend(["dkron", "agent", "--server", "--disable-usage-stats"].map(OsString::from));
+    argv.push(format!("--data-dir={}", paths.data.display()).into());
+    // Jobs use these tags to target any one server, or this particular server.
+    argv.extend([format!("--tag=any={NAME}").into(), format!("--tag=pod={pod}").into()]);
+    argv.extend(spec.encrypt_flag());
+    if launch_mode != LaunchMode::Wrapped {
+        argv.push(format!("--bootstrap-expect={}", spec.initial_size).into());
+        // All pods of a StatefulSet share one template, so each pod also has its own name in the join list.
+        argv.extend(peers.iter().map(|peer| format!("--retry-join={}", host_name(peer)).into()));
+        argv.push("--retry-interval=1s".into());
+    }
+    let mut environment = base_environment(pod, paths);
+    if launch_mode != LaunchMode::Plain {
+        let peers: Vec<String> = peers.iter().map(|peer| service_name(peer)).collect();
+        let storage = if spec.persistent { "persistent" } else { "ephemeral" };
+        let injected: [(&str, OsString); 13] = [
+            (env::INITIAL_CLUSTER_SIZE, spec.initial_size.to_string().into()),
+            (env::POD_NAME, pod.into()),
+            (env::POD_IP, address.to_string().into()),
+            (env::STATEFULSET_NAME, NAME.into()),
+            (env::STATEFULSET_NAMESPACE, NAMESPACE.into()),
+            (env::PEERS, peers.join(",").into()),
+            (env::CLUSTER, NAME.into()),
+            (env::ROLE, "server".into()),
+            (env::STORAGE, storage.into()),
+            (env::GRACE, spec.grace.as_secs().to_string().into()),
+            (env::CLUSTER_DOMAIN, DOMAIN.into()),
+            (DESIRED_FILE_VARIABLE, paths.shared.join("desired.json").into()),
+            (RUN_DIR_VARIABLE, paths.run.clone().into()),
+        ];
+        environment.extend(injected.map(|(name, value)| (name.to_owned(), value)));
+    }
+    ContainerSpec { argv, environment }
+}
+
+/// Builds the dkron container of an agent pod, which joins the servers by their DNS names.
+pub fn agent_container(spec: &ClusterSpec, pod: &str, address: Ipv4Addr, paths: &ContainerPaths<'_>) -> ContainerSpec {
+    let mut argv: Vec<OsString> = vec![wrapper_path().into()];
+    argv.extend(["run", "--", "dkron", "agent"].map(OsString::from));
+    argv.push(format!("--data-dir={}", paths.data.display()).into());
+    argv.extend([format!("--tag=pod={pod}").into(), "--tag=worker=cron".into()]);
+    argv.extend(spec.encrypt_flag());
+    argv.extend((0..spec.initial_size).map(|peer| format!("--retry-join={}", host_name(&pod_name(peer))).into()));
+    let injected: [(&str, OsString); 6] = [
+        (env::POD_NAME, pod.into()),
+        (env::POD_IP, address.to_string().into()),
+        (env::STATEFULSET_NAMESPACE, NAMESPACE.into()),
+        (env::ROLE, "agent".into()),
+        (env::GRACE, spec.grace.as_secs().to_string().into()),
+        (env::CLUSTER_DOMAIN, DOMAIN.into()),
+    ];
+    let mut environment = base_environment(pod, paths);
+    environment.extend(injected.map(|(name, value)| (name.to_owned(), value)));
+    ContainerSpec { argv, environment }
+}
+
+fn base_environment(pod: &str, paths: &ContainerPaths<'_>) -> Vec<(String, OsString)> {
+    let path = format!("{}:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", paths.bin_dir.display());
+    vec![("PATH".into(), path.into()), ("HOSTNAME".into(), pod.into()), ("HOME".into(), "/".into())]
+}
+
+/// The wrapper under test: the one that `DKRON_HA_INIT` names, or else the one from this build.
+pub fn wrapper_path() -> PathBuf {
+    std::env::var_os("DKRON_HA_INIT").map_or_else(|| env!("CARGO_BIN_EXE_dkron-ha-init").into(), PathBuf::from)
+}

@@ -1,0 +1,75 @@
+//! A server is deleted while another is down. It must delay its shutdown until the cluster has a quorum without it.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+
+use crate::cluster::{Cluster, ClusterSpec, Dkron, Ordinal, in_parallel, pause};
+use crate::figures::{Row, Times};
+
+use super::{form_cluster, leader_last, repetitions, seconds};
+
+const RECOVERY_TIMEOUT: Duration = seconds(300);
+
+pub fn roll_while_one_is_down() -> Result<()> {
+    let dkron = Dkron::primary()?;
+    let runs = repetitions(1, 4);
+    let mut leaderless = Times::default();
+    let mut stop_times = Times::default();
+    let mut settle_times = Times::default();
+    Cluster::with(ClusterSpec::new(&dkron, 3), "one-down", |cluster| {
+        let servers = form_cluster(cluster, 3)?;
+        for run in 0..runs {
+            let order = leader_last(cluster, &servers);
+            let down = order[0];
+            // Runs alternate between restarting the other follower and the leader.
+            let rolled = order[1 + run % 2];
+            cluster.kill(down)?;
+            pause(seconds(3))?;
+            let start = cluster.now();
+            // The killed server returns 10 s after the other server's restart begins.
+            let pair: [Ordinal; 2] = [rolled, down];
+            let stops = in_parallel(&pair, &[Duration::ZERO, seconds(10)], |server| {
+                if server == down { cluster.start(down).map(|()| None) } else { cluster.restart(server).map(Some) }
+            })?;
+            stop_times.push(stops.into_iter().flatten().next().context("the restart returned no result")?.elapsed);
+            settle_times.push(cluster.wait_until_settled(&servers, start, RECOVERY_TIMEOUT)?);
+            leaderless.push(cluster.leadership_since(start).longest_gap());
+        }
+        Ok(())
+    })?;
+    Row::new("roll while one server is down", &dkron, runs, "leaderless <= 3 s during the grace period")
+        .shows("leaderless", &leaderless)
+        .shows("shutdown delayed for", &stop_times)
+        .shows("all voters after", &settle_times)
+        .at_most(leaderless.longest(), seconds(3), "the longest leaderless period")
+        .finish()
+}
+
+pub fn two_stopped_half_a_second_apart() -> Result<()> {
+    let dkron = Dkron::primary()?;
+    let runs = repetitions(1, 6);
+    let mut leaderless = Times::default();
+    let mut settle_times = Times::default();
+    Cluster::with(ClusterSpec::new(&dkron, 3), "two-stopped", |cluster| {
+        let servers = form_cluster(cluster, 3)?;
+        for run in 0..runs {
+            let order = leader_last(cluster, &servers);
+            let pair = match run % 3 {
+                0 => [order[0], order[2]],
+                1 => [order[2], order[1]],
+                _ => [order[0], order[1]],
+            };
+            let start = cluster.now();
+            in_parallel(&pair, &[Duration::ZERO, Duration::from_millis(500)], |server| cluster.restart(server))?;
+            settle_times.push(cluster.wait_until_settled(&servers, start, RECOVERY_TIMEOUT)?);
+            leaderless.push(cluster.leadership_since(start).longest_gap());
+        }
+        Ok(())
+    })?;
+    Row::new("two of three stopped 0.5 s apart", &dkron, runs, "leaderless <= 3 s during the grace period")
+        .shows("leaderless", &leaderless)
+        .shows("all voters after", &settle_times)
+        .at_most(leaderless.longest(), seconds(3), "the longest leaderless period")
+        .finish()
+}

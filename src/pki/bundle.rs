@@ -1,8 +1,10 @@
-//! Certificates that a client trusts: a `caBundle`, judged as the API server does.
+//! A CA bundle, and the verification of a serving certificate against it as the API server would do it.
 //!
-//! The API server (Go) is more lenient than a verifier that only knows good bundles, and stricter than one that never looks at
-//! an authority's dates: it passes over what it cannot read, wants authorities that hold now, and takes a certificate that is in
-//! the bundle itself for what it is.
+//! The API server uses Go's verifier. To predict its result, this module adds three rules to those of rustls:
+//!
+//! - Entries of the bundle that cannot be parsed are skipped.
+//! - A CA only counts while its own certificate is valid.
+//! - A serving certificate that is itself in the bundle is trusted directly.
 
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -14,92 +16,86 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 
-use super::encoding::to_pem;
+use super::encoding::encode_pem;
 use super::restore::Credential;
-use super::{Pair, Standing, provider};
+use super::{Pair, provider};
 
-/// Certificates in an order, none twice.
+/// An ordered list of trusted certificates, without duplicates.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Bundle(Vec<CertificateDer<'static>>);
 
-/// Why a client that trusts the bundle would turn a server away.
+/// Why a client that trusts a bundle would reject a serving certificate.
 #[derive(Debug, thiserror::Error)]
-pub enum Distrust {
-    /// Nothing at all is trusted.
-    #[error("it holds no certificate")]
-    Empty,
-    /// Nothing in it can vouch for anybody at the moment.
-    #[error("none of its certificates is one of an authority that holds now")]
-    NoAuthority,
-    /// The certificate itself is trusted, and does not hold.
-    #[error("the certificate does not hold now")]
-    NotNow,
-    /// Not a name that a certificate could be for.
+pub enum VerifyError {
+    #[error("the CA bundle contains no certificate")]
+    EmptyBundle,
+    #[error("the CA bundle contains no CA certificate that is currently valid")]
+    NoValidCa,
+    /// The serving certificate is itself in the bundle, but is outside its validity period.
+    #[error("the certificate has expired or is not valid yet")]
+    NotValidNow,
     #[error("{0:?} is neither a DNS name nor an IP address")]
-    Name(String),
-    /// What a client would say.
-    #[error("the authority does not verify the certificate: {0}")]
-    Refused(#[from] rustls::Error),
+    InvalidHost(String),
+    #[error("certificate verification failed: {0}")]
+    Rejected(#[from] rustls::Error),
 }
 
 impl Bundle {
-    /// Reads PEM text. What is no certificate is passed over.
+    /// Parses PEM text, and skips everything that is not a certificate block.
     pub fn read(pem: &[u8]) -> Self {
         CertificateDer::pem_slice_iter(pem).filter_map(Result::ok).collect()
     }
 
-    /// As `caBundle` holds it: PEM, the same text each time for the same certificates.
+    /// Encodes the bundle for `caBundle`. Equal bundles always give the same text.
     pub fn pem(&self) -> String {
-        self.0.iter().map(to_pem).collect()
+        self.0.iter().map(encode_pem).collect()
     }
 
-    /// The certificates.
     pub fn certificates(&self) -> &[CertificateDer<'static>] {
         &self.0
     }
 
-    /// Whether there is none.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Whether this one is among them.
     pub fn contains(&self, certificate: &CertificateDer<'_>) -> bool {
-        self.0.iter().any(|one| one == certificate)
+        self.0.iter().any(|trusted| trusted == certificate)
     }
 
-    /// Judges what a client would do that trusts these, is shown `pair` and asked for `host` at `now`.
+    /// Checks that a client that trusts this bundle would accept `cert` for `host` at `now`.
     ///
     /// # Errors
-    /// [`Distrust`] with the reason why it would leave.
-    pub fn vouch(&self, pair: &Pair, host: &str, now: SystemTime) -> Result<(), Distrust> {
-        let [leaf, intermediates @ ..] = pair.chain() else { return Err(Distrust::Empty) };
+    /// Returns the reason why the client would reject the certificate.
+    pub fn vouch(&self, cert: &Pair, host: &str, now: SystemTime) -> Result<(), VerifyError> {
+        let [leaf, intermediates @ ..] = cert.chain() else { return Err(VerifyError::EmptyBundle) };
         if self.0.is_empty() {
-            return Err(Distrust::Empty);
+            return Err(VerifyError::EmptyBundle);
         }
-        let name = ServerName::try_from(host).map_err(|_| Distrust::Name(host.to_owned()))?;
+        let name = ServerName::try_from(host).map_err(|_| VerifyError::InvalidHost(host.to_owned()))?;
         if self.contains(leaf) {
-            if pair.validity().at(now) != Standing::Valid {
-                return Err(Distrust::NotNow);
+            if !cert.validity().is_valid_at(now) {
+                return Err(VerifyError::NotValidNow);
             }
             return Ok(verify_server_name(&ParsedCertificate::try_from(leaf)?, &name)?);
         }
         let mut roots = RootCertStore::empty();
         for certificate in &self.0 {
-            let holds = |read: Credential| read.validity.at(now) == Standing::Valid;
-            if Credential::read(certificate).is_ok_and(holds) {
-                // What is no anchor to this library vouches for nobody; the rest may.
+            if Credential::read(certificate).is_ok_and(|ca| ca.validity.is_valid_at(now)) {
+                // Skip a CA that rustls cannot use as a trust anchor. Another one may still verify the certificate.
                 _ = roots.add(certificate.clone());
             }
         }
-        let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider()).build();
+        let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider())
+            .build()
+            .map_err(|_| VerifyError::NoValidCa)?;
         let now = UnixTime::since_unix_epoch(now.duration_since(UNIX_EPOCH).unwrap_or_default());
-        let verifier = verifier.map_err(|_| Distrust::NoAuthority)?;
         verifier.verify_server_cert(leaf, intermediates, &name, &[], now)?;
         Ok(())
     }
 }
 
+/// Keeps the first occurrence of each certificate.
 impl FromIterator<CertificateDer<'static>> for Bundle {
     fn from_iter<I: IntoIterator<Item = CertificateDer<'static>>>(certificates: I) -> Self {
         let mut bundle = Self::default();
@@ -122,65 +118,68 @@ mod tests {
     use crate::pki::Authority;
     use crate::pki::issue::LEAF_LIFE;
 
-    const LIFE: Duration = Duration::from_secs(24 * 60 * 60);
+    const CA_LIFETIME: Duration = Duration::from_secs(24 * 60 * 60);
 
-    fn issued(now: SystemTime) -> (Authority, Pair) {
-        let authority = Authority::create("an authority", now, LIFE).unwrap();
-        let leaf = authority.sign(&["a.example".to_owned()], now, LEAF_LIFE).unwrap();
-        (authority, Pair::try_from(&leaf).unwrap())
+    fn issue(now: SystemTime) -> (Authority, Pair) {
+        let ca = Authority::create("test CA", now, CA_LIFETIME).unwrap();
+        let leaf = ca.sign(&["a.example".to_owned()], now, LEAF_LIFE).unwrap();
+        (ca, Pair::try_from(&leaf).unwrap())
     }
 
     #[test]
-    fn one_good_certificate_among_rubbish_is_enough() {
+    fn skips_entries_that_cannot_be_parsed() {
         let now = SystemTime::now();
-        let (authority, pair) = issued(now);
-        let garbage = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n-----BEGIN CERTIFICATE-----\n!\n-----END CERTIFICATE-----\n";
-        let bundle = Bundle::read(format!("# ours\n{garbage}{}", authority.pem()).as_bytes());
-        bundle.vouch(&pair, "a.example", now).unwrap();
-        assert!(bundle.vouch(&pair, "b.example", now).is_err());
-        let only = Bundle::read(garbage.as_bytes());
-        assert!(matches!(only.vouch(&pair, "a.example", now), Err(Distrust::NoAuthority)));
-        assert!(matches!(Bundle::read(b"x").vouch(&pair, "a.example", now), Err(Distrust::Empty)));
+        let (ca, cert) = issue(now);
+        let garbage = concat!(
+            "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n",
+            "-----BEGIN CERTIFICATE-----\n!\n-----END CERTIFICATE-----\n",
+        );
+        let bundle = Bundle::read(format!("# a comment\n{garbage}{}", ca.pem()).as_bytes());
+        bundle.vouch(&cert, "a.example", now).unwrap();
+        assert!(bundle.vouch(&cert, "b.example", now).is_err());
+        let only_garbage = Bundle::read(garbage.as_bytes());
+        assert!(matches!(only_garbage.vouch(&cert, "a.example", now), Err(VerifyError::NoValidCa)));
+        assert!(matches!(Bundle::read(b"x").vouch(&cert, "a.example", now), Err(VerifyError::EmptyBundle)));
     }
 
     #[test]
-    fn an_authority_that_does_not_hold_vouches_for_nobody() {
+    fn an_expired_ca_verifies_nothing() {
         let now = SystemTime::now();
-        let (authority, _) = issued(now - 2 * LIFE);
-        // Signed later than its authority could have: what counts is the authority.
-        let pair = Pair::try_from(&authority.sign(&["a.example".into()], now, LIFE).unwrap());
-        let pair = pair.unwrap();
-        let bundle = Bundle::read(authority.pem().as_bytes());
-        assert!(matches!(bundle.vouch(&pair, "a.example", now), Err(Distrust::NoAuthority)));
-        bundle.vouch(&pair, "a.example", now - 3 * LIFE / 2).unwrap_err();
-        let (other, _) = issued(now);
-        let both = Bundle::read(format!("{}{}", other.pem(), authority.pem()).as_bytes());
-        assert!(both.vouch(&pair, "a.example", now).is_err());
+        let (ca, _) = issue(now - 2 * CA_LIFETIME);
+        // The leaf is signed after the CA has expired. The error must blame the CA, not the leaf.
+        let cert = Pair::try_from(&ca.sign(&["a.example".into()], now, CA_LIFETIME).unwrap()).unwrap();
+        let bundle = Bundle::read(ca.pem().as_bytes());
+        assert!(matches!(bundle.vouch(&cert, "a.example", now), Err(VerifyError::NoValidCa)));
+        bundle.vouch(&cert, "a.example", now - 3 * CA_LIFETIME / 2).unwrap_err();
+        let (other, _) = issue(now);
+        let both = Bundle::read(format!("{}{}", other.pem(), ca.pem()).as_bytes());
+        assert!(both.vouch(&cert, "a.example", now).is_err());
     }
 
     #[test]
-    fn a_certificate_in_the_bundle_itself_is_trusted_as_it_is() {
+    fn trusts_a_serving_certificate_that_is_in_the_bundle() {
         for is_ca in [IsCa::Ca(BasicConstraints::Unconstrained), IsCa::ExplicitNoCa] {
             let mut params = CertificateParams::new(["a.example".to_owned()]).unwrap();
             params.is_ca = is_ca;
             let key = KeyPair::generate().unwrap();
             let pem = params.self_signed(&key).unwrap().pem();
-            let pair = Pair::from_pem(pem.as_bytes(), key.serialize_pem().as_bytes()).unwrap();
+            let cert = Pair::from_pem(pem.as_bytes(), key.serialize_pem().as_bytes()).unwrap();
             let bundle = Bundle::read(pem.as_bytes());
-            bundle.vouch(&pair, "a.example", SystemTime::now()).unwrap();
-            assert!(bundle.vouch(&pair, "b.example", SystemTime::now()).is_err());
-            let never = SystemTime::UNIX_EPOCH;
-            assert!(matches!(bundle.vouch(&pair, "a.example", never), Err(Distrust::NotNow)));
+            bundle.vouch(&cert, "a.example", SystemTime::now()).unwrap();
+            assert!(bundle.vouch(&cert, "b.example", SystemTime::now()).is_err());
+            let too_early = SystemTime::UNIX_EPOCH;
+            assert!(matches!(bundle.vouch(&cert, "a.example", too_early), Err(VerifyError::NotValidNow)));
         }
     }
 
     #[test]
-    fn text_and_certificates_are_the_same_both_ways() {
+    fn round_trips_through_pem_without_duplicates() {
         let now = SystemTime::now();
-        let (one, other) = (issued(now).0, issued(now).0);
-        let text = format!("{}{}{}", one.pem(), other.pem(), one.pem());
+        let (first, _) = issue(now);
+        let (other, _) = issue(now);
+        let text = format!("{}{}{}", first.pem(), other.pem(), first.pem());
         let bundle = Bundle::read(text.as_bytes());
-        assert_eq!(bundle.certificates(), [one.certificate().clone(), other.certificate().clone()]);
+        assert_eq!(bundle.certificates(), [first.certificate().clone(), other.certificate().clone()]);
         assert_eq!(Bundle::read(bundle.pem().as_bytes()), bundle);
         assert!(bundle.pem().starts_with("-----BEGIN CERTIFICATE-----\n") && bundle.pem().ends_with("-----\n"));
     }

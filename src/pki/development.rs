@@ -1,5 +1,6 @@
-//! Certificates for a person's own machine: an authority and one leaf in a directory. The authority's key is thrown
-//! away, so nobody can sign anything else with it.
+//! Writes a CA certificate and one server certificate into a directory, for local development.
+//!
+//! The CA's private key is discarded, so nothing else can ever be signed with it.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write as _};
@@ -11,74 +12,66 @@ use super::Validity;
 use super::files::{AUTHORITY_FILE, CHAIN_FILE, KEY_FILE};
 use super::issue::{Authority, IssueError};
 
-/// Hosts of a certificate for which none was named.
-pub const HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
-/// How long the files hold: long enough for a piece of work, too short to be mistaken for production.
-pub const LIFE: Duration = Duration::from_secs(90 * 24 * 60 * 60);
+pub const DEFAULT_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
+/// Long enough for a development task, and too short for the certificates to be mistaken for production ones.
+pub const LIFETIME: Duration = Duration::from_secs(90 * 24 * 60 * 60);
 
-/// Why the files were not written.
+/// Why the certificate files could not be written.
 #[derive(Debug, thiserror::Error)]
 pub enum DevelopmentError {
-    /// No certificate could be made.
     #[error(transparent)]
     Issue(#[from] IssueError),
-    /// A file or the directory could not be written.
+    /// `path` is a file or the directory.
     #[error("cannot write {}: {error}", path.display())]
-    Write {
-        /// The file or directory.
-        path: PathBuf,
-        /// What the system said.
-        error: io::Error,
-    },
+    Write { path: PathBuf, error: io::Error },
 }
 
-/// What was written.
 #[derive(Debug)]
-pub struct Written {
-    /// Certificate of the authority: what clients have to trust.
+pub struct WrittenFiles {
+    /// The CA certificate, which clients must trust.
     pub authority: PathBuf,
-    /// Certificate of the server.
+    /// The server's certificate.
     pub chain: PathBuf,
-    /// Private key of the server, mode 0600.
+    /// The server's private key, with mode 0600.
     pub key: PathBuf,
-    /// From when to when they hold.
+    /// The validity period of both certificates.
     pub validity: Validity,
 }
 
-/// Writes `ca.crt`, `tls.crt` and `tls.key` for `hosts` ([`HOSTS`] if empty) into `dir`, which is made if missing.
-/// Earlier files of these names are replaced.
+/// Writes `ca.crt`, `tls.crt` and `tls.key` into `dir`, for `hosts` or else [`DEFAULT_HOSTS`]. Creates the directory if
+/// needed, and replaces existing files.
 ///
 /// # Errors
-/// [`DevelopmentError`] with the host or the file at fault.
-pub fn write(dir: &Path, hosts: &[String], now: SystemTime) -> Result<Written, DevelopmentError> {
-    let usual = HOSTS.map(str::to_owned);
-    let hosts = if hosts.is_empty() { &usual } else { hosts };
-    let authority = Authority::create("dkron-ha development authority", now, LIFE)?;
-    let leaf = authority.sign(hosts, now, LIFE)?;
+/// Fails if a host is invalid or a file cannot be written. The error names the host or the file.
+pub fn write(dir: &Path, hosts: &[String], now: SystemTime) -> Result<WrittenFiles, DevelopmentError> {
+    let default_hosts = DEFAULT_HOSTS.map(str::to_owned);
+    let hosts = if hosts.is_empty() { &default_hosts } else { hosts };
+    let ca = Authority::create("dkron-ha development authority", now, LIFETIME)?;
+    let leaf = ca.sign(hosts, now, LIFETIME)?;
 
     fs::create_dir_all(dir).map_err(|error| DevelopmentError::Write { path: dir.to_owned(), error })?;
-    Ok(Written {
-        authority: put(dir, AUTHORITY_FILE, authority.pem(), 0o644)?,
-        chain: put(dir, CHAIN_FILE, &leaf.certificate_pem, 0o644)?,
-        key: put(dir, KEY_FILE, &leaf.key_pem, 0o600)?,
-        validity: authority.validity(),
+    Ok(WrittenFiles {
+        authority: write_atomically(dir, AUTHORITY_FILE, ca.pem(), 0o644)?,
+        chain: write_atomically(dir, CHAIN_FILE, &leaf.certificate_pem, 0o644)?,
+        key: write_atomically(dir, KEY_FILE, &leaf.key_pem, 0o600)?,
+        validity: ca.validity(),
     })
 }
 
-/// Writes beside the file and moves it into place, so that a server that reads the directory never sees half a file,
-/// and an earlier file's mode does not matter.
-fn put(dir: &Path, name: &str, content: &str, mode: u32) -> Result<PathBuf, DevelopmentError> {
+/// Writes a temporary file and renames it into place. A server that reads the directory then never sees a partial file,
+/// and the new file does not inherit the mode of an old one.
+fn write_atomically(dir: &Path, name: &str, content: &str, mode: u32) -> Result<PathBuf, DevelopmentError> {
     let path = dir.join(name);
-    let beside = dir.join(format!(".{name}.{}", std::process::id()));
+    let temporary = dir.join(format!(".{name}.{}", std::process::id()));
     let write = || -> io::Result<()> {
-        match fs::remove_file(&beside) {
+        match fs::remove_file(&temporary) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}
         }
-        let mut file: File = OpenOptions::new().write(true).create_new(true).mode(mode).open(&beside)?;
+        let mut file: File = OpenOptions::new().write(true).create_new(true).mode(mode).open(&temporary)?;
         file.write_all(content.as_bytes())?;
         file.sync_all()?;
-        fs::rename(&beside, &path)
+        fs::rename(&temporary, &path)
     };
     match write() {
         Ok(()) => Ok(path),
@@ -94,21 +87,21 @@ mod tests {
     use crate::pki::{Bundle, CertDir};
 
     #[test]
-    fn the_written_files_are_a_cert_dir_that_its_authority_vouches_for() {
+    fn writes_a_cert_dir_whose_ca_verifies_the_certificate() {
         let parent = tempfile::tempdir().unwrap();
-        let dir = parent.path().join("made/here");
+        let dir = parent.path().join("new/directory");
         let now = SystemTime::now();
         let written = write(&dir, &["web.example".into(), "192.0.2.7".into()], now).unwrap();
-        let (files, pair) = CertDir::open(&dir).unwrap();
-        assert_eq!(files.doubt(&pair, now), None);
-        assert_eq!(pair.names(), ["web.example", "192.0.2.7"]);
+        let (files, cert) = CertDir::open(&dir).unwrap();
+        assert_eq!(files.doubt(&cert, now), None);
+        assert_eq!(cert.names(), ["web.example", "192.0.2.7"]);
         let bundle = fs::read(&written.authority).unwrap();
-        Bundle::read(&bundle).vouch(&pair, "192.0.2.7", now + LIFE / 2).unwrap();
+        Bundle::read(&bundle).vouch(&cert, "192.0.2.7", now + LIFETIME / 2).unwrap();
         assert_eq!(fs::metadata(&written.key).unwrap().permissions().mode() & 0o777, 0o600);
     }
 
     #[test]
-    fn writing_again_replaces_all_three_and_leaves_nothing_else() {
+    fn writing_again_replaces_the_files_and_leaves_no_temporary_ones() {
         let dir = tempfile::tempdir().unwrap();
         let now = SystemTime::now();
         let key = write(dir.path(), &[], now).unwrap().key;
@@ -117,13 +110,13 @@ mod tests {
         write(dir.path(), &[], now).unwrap();
         assert_ne!(fs::read(&key).unwrap(), before);
         assert_eq!(fs::metadata(&key).unwrap().permissions().mode() & 0o777, 0o600);
-        let mut names: Vec<_> = fs::read_dir(dir.path()).unwrap().map(|e| e.unwrap().file_name()).collect();
+        let mut names: Vec<_> = fs::read_dir(dir.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
         names.sort();
         assert_eq!(names, [AUTHORITY_FILE, CHAIN_FILE, KEY_FILE]);
     }
 
     #[test]
-    fn no_file_holds_the_key_of_the_authority() {
+    fn does_not_write_the_ca_key() {
         let dir = tempfile::tempdir().unwrap();
         write(dir.path(), &[], SystemTime::now()).unwrap();
         for file in [AUTHORITY_FILE, CHAIN_FILE] {
@@ -134,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_that_cannot_be_written_is_named() {
+    fn the_error_names_an_unwritable_directory() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("file");
         fs::write(&file, "").unwrap();

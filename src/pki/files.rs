@@ -1,7 +1,8 @@
-//! `--cert-dir`: the files of a `kubernetes.io/tls` Secret, as cert-manager or a person makes one.
+//! Loads and reloads the certificate in `--cert-dir`, which has the files of a `kubernetes.io/tls` Secret, whether from
+//! cert-manager or from the user.
 //!
-//! A mounted Secret changes by an exchange of one symbolic link, which file notifications on the files do not report;
-//! so the content is read again and compared.
+//! The kubelet updates a mounted Secret by swapping one symbolic link, and file notifications on the files themselves
+//! do not report that. Changes are therefore detected by reading the files again and comparing their contents.
 
 use std::fs::File;
 use std::io::{self, Read as _};
@@ -9,68 +10,51 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use super::bundle::Bundle;
-use super::pair::{Pair, PairError};
+use super::serving_cert::{Pair, ServingCertError};
 use super::validity::Standing;
 
-/// Chain of the server, its own certificate first.
+/// The certificate chain, with the server's certificate first.
 pub const CHAIN_FILE: &str = "tls.crt";
-/// Private key of the first certificate.
+/// The private key of the server's certificate.
 pub const KEY_FILE: &str = "tls.key";
-/// Certificate of the authority; optional, and only compared.
+/// The CA certificate. It is optional, and the webhook only uses it to warn if it does not verify the chain.
 pub const AUTHORITY_FILE: &str = "ca.crt";
 
-/// No Secret is larger (a limit of Kubernetes), so nothing larger is meant.
-const LARGEST: u64 = 1024 * 1024;
-/// How often files that keep changing while they are read are read again.
-const ATTEMPTS: usize = 4;
+/// Kubernetes limits a Secret to 1 MiB, so a larger file is a mistake.
+const MAX_FILE_BYTES: u64 = 1024 * 1024;
+/// The number of times the files are read before giving up on getting the same contents twice in a row.
+const MAX_READS: usize = 4;
 
-/// Why a directory gives no pair.
+/// Why a certificate could not be loaded from a directory.
 #[derive(Debug, thiserror::Error)]
-pub enum FilesError {
-    /// A file could not be read.
+pub enum CertDirError {
     #[error("cannot read {}: {error}; {}", path.display(), hint(error))]
-    Unreadable {
-        /// The file.
-        path: PathBuf,
-        /// What the system said.
-        error: io::Error,
-    },
-    /// A file is larger than any Secret.
-    #[error("{} is larger than 1 MiB; it should hold PEM text only", path.display())]
-    TooLarge {
-        /// The file.
-        path: PathBuf,
-    },
-    /// The files changed each time they were read.
-    #[error("the files in {} keep changing while they are read; replace them at one stroke, as a mounted Secret does", path.display())]
-    Unsettled {
-        /// The directory.
-        path: PathBuf,
-    },
-    /// The files make no pair.
+    Unreadable { path: PathBuf, error: io::Error },
+    #[error("{} is larger than 1 MiB; it should only contain PEM text", path.display())]
+    TooLarge { path: PathBuf },
+    #[error(
+        "the files in {} keep changing while they are read; replace them atomically, as for a mounted Secret",
+        path.display()
+    )]
+    KeepsChanging { path: PathBuf },
+    /// The chain or the key is invalid. `path` is the file at fault.
     #[error("{}: {error}", path.display())]
-    Pair {
-        /// The file at fault.
-        path: PathBuf,
-        /// What is wrong with it.
-        error: PairError,
-    },
-    /// A new pair that does not hold now would take the place of one that does.
-    #[error("the new certificate in {} {why}, and the present one is valid", path.display())]
+    Invalid { path: PathBuf, error: ServingCertError },
+    /// A certificate outside its validity period would have replaced a valid one.
+    #[error("the new certificate in {} {status}, while the current one is still valid", path.display())]
     NotValidNow {
-        /// The directory.
         path: PathBuf,
-        /// `has expired` or `is not valid yet`.
-        why: &'static str,
+        /// Either `has expired` or `is not valid yet`.
+        status: &'static str,
     },
 }
 
 fn hint(error: &io::Error) -> &'static str {
     match error.kind() {
         io::ErrorKind::NotFound => {
-            "the directory must hold tls.crt and tls.key, as a Secret of type kubernetes.io/tls does"
+            "the directory must contain tls.crt and tls.key, like a Secret of type kubernetes.io/tls"
         }
-        io::ErrorKind::PermissionDenied => "the user that dkron-ha runs as must be able to read it",
+        io::ErrorKind::PermissionDenied => "make the file readable for the user that dkron-ha runs as",
         _ => "check the volume",
     }
 }
@@ -78,110 +62,119 @@ fn hint(error: &io::Error) -> &'static str {
 /// A directory with certificate files.
 pub struct CertDir {
     path: PathBuf,
-    /// What was last taken from it.
-    taken: Contents,
-    complaint: Option<String>,
+    /// The file contents from which the current certificate was loaded.
+    loaded: Contents,
+    /// The error of the previous reload, remembered so that it is reported only once.
+    last_error: Option<String>,
 }
 
-/// What the files held at one moment; equal when nothing changed.
+/// A snapshot of the files.
 #[derive(PartialEq, Eq)]
 struct Contents {
     chain: Vec<u8>,
     key: Vec<u8>,
-    authority: Vec<u8>,
+    /// Empty if there is no `ca.crt`.
+    ca: Vec<u8>,
 }
 
 impl CertDir {
-    /// Reads the first pair, valid or not: an expired certificate is shown by readiness, not by a program that does not start.
+    /// Loads the initial certificate, even if it has expired. The readiness check reports an expired certificate, so
+    /// the process does not have to fail at startup.
     ///
     /// # Errors
-    /// [`FilesError`] where a file is missing, cannot be used, or keeps changing.
-    pub fn open(path: impl Into<PathBuf>) -> Result<(Self, Pair), FilesError> {
+    /// Fails if a file is missing or invalid, or if the files keep changing.
+    pub fn open(path: impl Into<PathBuf>) -> Result<(Self, Pair), CertDirError> {
         let path = path.into();
-        let taken = Contents::read(&path)?;
-        let pair = taken.pair(&path)?;
-        Ok((Self { path, taken, complaint: None }, pair))
+        let loaded = Contents::read(&path)?;
+        let cert = loaded.parse(&path)?;
+        Ok((Self { path, loaded, last_error: None }, cert))
     }
 
-    /// A pair that is to take the place of `present`, if the files have changed.
+    /// Returns the certificate that should replace `current`, or `None` if there is none.
     ///
     /// # Errors
-    /// [`FilesError`] why a new pair was not taken; said once for each reason, not at every call.
-    pub fn next(&mut self, present: &Pair, now: SystemTime) -> Result<Option<Pair>, FilesError> {
-        let next = self.changed(present, now);
-        let complaint = next.as_ref().err().map(ToString::to_string);
-        let is_known = complaint.is_some() && complaint == self.complaint;
-        self.complaint = complaint;
-        if is_known { Ok(None) } else { next }
+    /// Fails if the files cannot be used. While the same error repeats, only the first call returns it.
+    pub fn next(&mut self, current: &Pair, now: SystemTime) -> Result<Option<Pair>, CertDirError> {
+        let result = self.load_if_changed(current, now);
+        let error = result.as_ref().err().map(ToString::to_string);
+        let is_repeated_error = error.is_some() && error == self.last_error;
+        self.last_error = error;
+        if is_repeated_error { Ok(None) } else { result }
     }
 
-    fn changed(&mut self, present: &Pair, now: SystemTime) -> Result<Option<Pair>, FilesError> {
+    fn load_if_changed(&mut self, current: &Pair, now: SystemTime) -> Result<Option<Pair>, CertDirError> {
         let contents = Contents::read(&self.path)?;
-        if contents == self.taken {
+        if contents == self.loaded {
             return Ok(None);
         }
-        let pair = contents.pair(&self.path)?;
-        let why = match pair.validity().at(now) {
-            Standing::Expired(_) => "has expired",
-            Standing::NotYet(_) => "is not valid yet",
-            Standing::Valid => "",
+        let cert = contents.parse(&self.path)?;
+        let invalid_status = match cert.validity().at(now) {
+            Standing::Expired(_) => Some("has expired"),
+            Standing::NotYet(_) => Some("is not valid yet"),
+            Standing::Valid => None,
         };
-        if !why.is_empty() && present.validity().at(now) == Standing::Valid {
-            return Err(FilesError::NotValidNow { path: self.path.clone(), why });
+        if let Some(status) = invalid_status
+            && current.validity().is_valid_at(now)
+        {
+            return Err(CertDirError::NotValidNow { path: self.path.clone(), status });
         }
-        self.taken = contents;
-        Ok(Some(pair))
+        self.loaded = contents;
+        Ok(Some(cert))
     }
 
-    /// Why clients that were given `ca.crt` may turn the pair away that was taken last, where that can be known.
-    pub fn doubt(&self, pair: &Pair, now: SystemTime) -> Option<String> {
-        // cert-manager writes an empty file where the issuer has no authority to show. A wildcard cannot be asked for; any host can.
-        if self.taken.authority.trim_ascii().is_empty() || pair.validity().at(now) != Standing::Valid {
+    /// Returns a warning if the directory's `ca.crt` does not verify `cert`, the certificate that was loaded last.
+    pub fn doubt(&self, cert: &Pair, now: SystemTime) -> Option<String> {
+        // cert-manager writes an empty `ca.crt` if the issuer has no CA certificate to provide. A certificate outside
+        // its validity period is reported by the readiness check.
+        if self.loaded.ca.trim_ascii().is_empty() || !cert.validity().is_valid_at(now) {
             return None;
         }
-        let host = pair.names().first()?.replacen('*', "host", 1);
-        let distrust = Bundle::read(&self.taken.authority).vouch(pair, &host, now).err()?;
+        // Verification needs a concrete host name, so replace a wildcard with an arbitrary label.
+        let host = cert.names().first()?.replacen('*', "host", 1);
+        let error = Bundle::read(&self.loaded.ca).vouch(cert, &host, now).err()?;
         let file = self.path.join(AUTHORITY_FILE);
-        Some(format!("{}: {distrust}; clients that were given this file will refuse us", file.display()))
+        Some(format!("{}: {error}; clients that trust this file will reject the webhook", file.display()))
     }
 }
 
 impl Contents {
-    /// All files as of one moment: until two readings in a row agree.
-    fn read(directory: &Path) -> Result<Self, FilesError> {
-        let mut before = Self::read_once(directory)?;
-        for _ in 1..ATTEMPTS {
-            let now = Self::read_once(directory)?;
-            if now == before {
-                return Ok(now);
+    /// Reads the files until two reads in a row agree, so that an update cannot mix old and new files.
+    fn read(directory: &Path) -> Result<Self, CertDirError> {
+        let mut previous = Self::read_once(directory)?;
+        for _ in 1..MAX_READS {
+            let latest = Self::read_once(directory)?;
+            if latest == previous {
+                return Ok(latest);
             }
-            before = now;
+            previous = latest;
         }
-        Err(FilesError::Unsettled { path: directory.to_owned() })
+        Err(CertDirError::KeepsChanging { path: directory.to_owned() })
     }
 
-    fn read_once(directory: &Path) -> Result<Self, FilesError> {
-        let authority = match read(directory.join(AUTHORITY_FILE)) {
-            Err(FilesError::Unreadable { error, .. }) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-            authority => authority?,
+    fn read_once(directory: &Path) -> Result<Self, CertDirError> {
+        let ca = match read_file(directory.join(AUTHORITY_FILE)) {
+            Err(CertDirError::Unreadable { error, .. }) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+            result => result?,
         };
-        Ok(Self { chain: read(directory.join(CHAIN_FILE))?, key: read(directory.join(KEY_FILE))?, authority })
+        let chain = read_file(directory.join(CHAIN_FILE))?;
+        let key = read_file(directory.join(KEY_FILE))?;
+        Ok(Self { chain, key, ca })
     }
 
-    fn pair(&self, directory: &Path) -> Result<Pair, FilesError> {
+    fn parse(&self, directory: &Path) -> Result<Pair, CertDirError> {
         Pair::from_pem(&self.chain, &self.key).map_err(|error| {
-            let file = if error.is_about_the_key() { KEY_FILE } else { CHAIN_FILE };
-            FilesError::Pair { path: directory.join(file), error }
+            let file = if error.is_key_error() { KEY_FILE } else { CHAIN_FILE };
+            CertDirError::Invalid { path: directory.join(file), error }
         })
     }
 }
 
-fn read(path: PathBuf) -> Result<Vec<u8>, FilesError> {
+fn read_file(path: PathBuf) -> Result<Vec<u8>, CertDirError> {
     let mut bytes = Vec::new();
-    match File::open(&path).and_then(|file| file.take(LARGEST + 1).read_to_end(&mut bytes)) {
-        Ok(length) if length as u64 > LARGEST => Err(FilesError::TooLarge { path }),
+    match File::open(&path).and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)) {
+        Ok(length) if length as u64 > MAX_FILE_BYTES => Err(CertDirError::TooLarge { path }),
         Ok(_) => Ok(bytes),
-        Err(error) => Err(FilesError::Unreadable { path, error }),
+        Err(error) => Err(CertDirError::Unreadable { path, error }),
     }
 }
 
@@ -194,108 +187,109 @@ mod tests {
     use crate::pki::{Authority, Leaf};
 
     fn issue(host: &str, now: SystemTime) -> (Authority, Leaf) {
-        let authority = Authority::create("an authority", now, AUTHORITY_LIFE).unwrap();
-        let leaf = authority.sign(&[host.to_owned()], now, LEAF_LIFE).unwrap();
-        (authority, leaf)
+        let ca = Authority::create("test CA", now, AUTHORITY_LIFE).unwrap();
+        let leaf = ca.sign(&[host.to_owned()], now, LEAF_LIFE).unwrap();
+        (ca, leaf)
     }
 
-    fn fill(dir: &Path, leaf: &Leaf) {
+    fn write_leaf(dir: &Path, leaf: &Leaf) {
         fs::write(dir.join(CHAIN_FILE), &leaf.certificate_pem).unwrap();
         fs::write(dir.join(KEY_FILE), &leaf.key_pem).unwrap();
     }
 
-    /// A directory with a certificate for `one.example` that was issued then.
-    fn filled(then: SystemTime) -> (tempfile::TempDir, Authority) {
-        let (dir, (authority, leaf)) = (tempfile::tempdir().unwrap(), issue("one.example", then));
-        fill(dir.path(), &leaf);
-        (dir, authority)
+    /// Creates a directory with a certificate for `one.example`, and returns it with the CA.
+    fn cert_dir(issued_at: SystemTime) -> (tempfile::TempDir, Authority) {
+        let dir = tempfile::tempdir().unwrap();
+        let (ca, leaf) = issue("one.example", issued_at);
+        write_leaf(dir.path(), &leaf);
+        (dir, ca)
     }
 
-    fn fault(dir: &tempfile::TempDir) -> String {
+    fn open_error(dir: &tempfile::TempDir) -> String {
         CertDir::open(dir.path()).err().unwrap().to_string()
     }
 
     #[test]
-    fn a_directory_needs_two_files_and_says_so() {
-        let (dir, _) = filled(SystemTime::now());
+    fn requires_the_chain_and_the_key() {
+        let (dir, _) = cert_dir(SystemTime::now());
         assert_eq!(CertDir::open(dir.path()).unwrap().1.names(), ["one.example"]);
         fs::remove_file(dir.path().join(KEY_FILE)).unwrap();
-        let error = fault(&dir);
+        let error = open_error(&dir);
         assert!(error.contains("tls.key") && error.contains("kubernetes.io/tls"), "{error}");
     }
 
     #[test]
     fn errors_name_the_file_at_fault() {
-        let (dir, _) = filled(SystemTime::now());
+        let (dir, _) = cert_dir(SystemTime::now());
         fs::write(dir.path().join(KEY_FILE), "no key").unwrap();
-        assert!(fault(&dir).contains("tls.key: there is no unencrypted"), "{}", fault(&dir));
+        assert!(open_error(&dir).contains("tls.key: found no unencrypted"), "{}", open_error(&dir));
         fs::write(dir.path().join(CHAIN_FILE), "no chain").unwrap();
-        assert!(fault(&dir).contains("tls.crt: there is no CERTIFICATE"), "{}", fault(&dir));
+        assert!(open_error(&dir).contains("tls.crt: found no CERTIFICATE"), "{}", open_error(&dir));
         fs::write(dir.path().join(CHAIN_FILE), vec![b'x'; 2 * 1024 * 1024]).unwrap();
-        assert!(fault(&dir).contains("larger than 1 MiB"), "{}", fault(&dir));
+        assert!(open_error(&dir).contains("larger than 1 MiB"), "{}", open_error(&dir));
     }
 
     #[test]
-    fn an_authority_that_does_not_fit_is_doubted_and_served_all_the_same() {
+    fn a_mismatched_ca_only_causes_a_warning() {
         let now = SystemTime::now();
-        let (dir, authority) = filled(now);
-        let doubt = |text: &str, then| {
-            fs::write(dir.path().join(AUTHORITY_FILE), text).unwrap();
-            let (files, pair) = CertDir::open(dir.path()).unwrap();
-            files.doubt(&pair, then)
+        let (dir, ca) = cert_dir(now);
+        let warning = |ca_pem: &str, time| {
+            fs::write(dir.path().join(AUTHORITY_FILE), ca_pem).unwrap();
+            let (files, cert) = CertDir::open(dir.path()).unwrap();
+            files.doubt(&cert, time)
         };
-        assert_eq!(doubt(authority.pem(), now), None);
-        assert_eq!(doubt("\n", now), None);
-        let stranger = issue("one.example", now).0;
-        assert!(doubt(stranger.pem(), now).unwrap().contains("ca.crt"));
-        assert_eq!(doubt(stranger.pem(), now + 2 * LEAF_LIFE), None, "its dates are readiness' business");
+        assert_eq!(warning(ca.pem(), now), None);
+        assert_eq!(warning("\n", now), None);
+        let other_ca = issue("one.example", now).0;
+        assert!(warning(other_ca.pem(), now).unwrap().contains("ca.crt"));
+        assert_eq!(warning(other_ca.pem(), now + 2 * LEAF_LIFE), None, "expiry is reported by the readiness check");
     }
 
     #[test]
-    fn a_directory_gives_a_pair_once_for_each_content() {
+    fn reloads_once_per_change() {
         let now = SystemTime::now();
-        let (dir, _) = filled(now);
+        let (dir, _) = cert_dir(now);
         let (mut files, first) = CertDir::open(dir.path()).unwrap();
         assert!(files.next(&first, now).unwrap().is_none());
-        fill(dir.path(), &issue("two.example", now).1);
+        write_leaf(dir.path(), &issue("two.example", now).1);
         let second = files.next(&first, now).unwrap().unwrap();
         assert_eq!(second.names(), ["two.example"]);
         assert!(files.next(&second, now).unwrap().is_none());
     }
 
     #[test]
-    fn half_of_a_pair_is_refused_once_and_the_whole_is_taken() {
+    fn reports_a_partial_update_once_and_loads_the_complete_one() {
         let now = SystemTime::now();
-        let (dir, _) = filled(now);
+        let (dir, _) = cert_dir(now);
         let (mut files, first) = CertDir::open(dir.path()).unwrap();
         let second = issue("two.example", now).1;
         fs::write(dir.path().join(CHAIN_FILE), &second.certificate_pem).unwrap();
         let error = files.next(&first, now).unwrap_err();
-        assert!(error.to_string().contains("does not belong"), "{error}");
-        assert!(files.next(&first, now).unwrap().is_none(), "said once");
+        assert!(error.to_string().contains("does not match"), "{error}");
+        assert!(files.next(&first, now).unwrap().is_none(), "the error is reported only once");
         fs::write(dir.path().join(KEY_FILE), &second.key_pem).unwrap();
         assert_eq!(files.next(&first, now).unwrap().unwrap().names(), ["two.example"]);
     }
 
     #[test]
-    fn a_valid_certificate_does_not_give_way_to_one_that_is_not() {
+    fn keeps_a_valid_certificate_until_the_new_one_is_valid() {
         let now = SystemTime::now();
-        let (dir, _) = filled(now);
+        let (dir, _) = cert_dir(now);
         let (mut files, first) = CertDir::open(dir.path()).unwrap();
         let later = now + 2 * BACKDATE;
-        fill(dir.path(), &issue("two.example", later).1);
+        write_leaf(dir.path(), &issue("two.example", later).1);
         assert!(files.next(&first, now).unwrap_err().to_string().contains("not valid yet"));
         assert!(files.next(&first, now).unwrap().is_none());
-        assert_eq!(files.next(&first, later).unwrap().unwrap().names(), ["two.example"], "taken in its time");
+        assert_eq!(files.next(&first, later).unwrap().unwrap().names(), ["two.example"], "loaded once it is valid");
     }
 
     #[test]
-    fn a_directory_that_starts_expired_is_served_and_mended_by_anything_new() {
+    fn loads_an_expired_certificate_and_replaces_it_with_any_new_one() {
         let now = SystemTime::now();
-        let (dir, _) = filled(now - 3 * LEAF_LIFE);
+        let (dir, _) = cert_dir(now - 3 * LEAF_LIFE);
         let (mut files, first) = CertDir::open(dir.path()).unwrap();
         assert!(matches!(first.validity().at(now), Standing::Expired(_)));
-        fill(dir.path(), &issue("two.example", now - 2 * LEAF_LIFE).1);
+        write_leaf(dir.path(), &issue("two.example", now - 2 * LEAF_LIFE).1);
         assert!(files.next(&first, now).unwrap().is_some());
     }
 }

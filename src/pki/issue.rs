@@ -1,6 +1,7 @@
-//! An authority and the leaves it signs: ECDSA P-256, explicit dates and usages.
+//! Creates CAs and signs leaf certificates. All keys are ECDSA P-256.
 //!
-//! Every date and usage is written out because the library's defaults reach from 1975 to 4096 and allow everything.
+//! Validity periods and key usages are always set explicitly, because rcgen's defaults are valid from 1975 to 4096 and
+//! allow every usage.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -13,99 +14,97 @@ use rcgen::{
 use rustls::pki_types::{CertificateDer, ServerName};
 use time::OffsetDateTime;
 
-use super::pair::{Pair, PairError};
+use super::serving_cert::{Pair, ServingCertError};
 use super::validity::{Validity, unix_seconds};
 
-/// How far certificates reach back: further than two clocks are apart of which one is an hour ahead and one an hour behind.
+/// How far `notBefore` is set in the past. A certificate is then accepted even if the issuer's clock is an hour ahead
+/// and the client's is an hour behind.
 pub const BACKDATE: Duration = Duration::from_secs(3 * 60 * 60);
-/// Usual life of an authority.
-pub const AUTHORITY_LIFE: Duration = Duration::from_secs(3_650 * DAY);
-/// Usual life of a leaf.
-pub const LEAF_LIFE: Duration = Duration::from_secs(7 * DAY);
+/// The lifetime of a CA that is never rotated, such as the ephemeral CA.
+pub const AUTHORITY_LIFE: Duration = Duration::from_secs(3_650 * SECONDS_PER_DAY);
+/// The lifetime of the leaf certificates that the built-in CA signs.
+pub const LEAF_LIFE: Duration = Duration::from_secs(7 * SECONDS_PER_DAY);
 
-const DAY: u64 = 24 * 60 * 60;
+const SECONDS_PER_DAY: u64 = 24 * 60 * 60;
 
-/// Why no certificate could be made.
+/// Why a certificate could not be issued.
 #[derive(Debug, thiserror::Error)]
 pub enum IssueError {
-    /// No host was given; clients look at nothing else.
-    #[error("a server certificate needs at least one host name or address")]
+    /// Clients only match the host against the subject alternative names, so there must be at least one.
+    #[error("a server certificate needs at least one DNS name or IP address")]
     NoHost,
-    /// Neither a DNS name nor an address.
     #[error("{0:?} is neither a DNS name nor an IP address")]
-    NotAHost(String),
-    /// The clock or the life reaches beyond what a certificate can say.
-    #[error("the dates of the certificate cannot be expressed; is the clock right?")]
-    Dates,
-    /// Making a key or a signature failed.
-    #[error("failed to make a certificate: {0}")]
+    InvalidHost(String),
+    #[error("the certificate's validity period is out of range; check the system clock")]
+    DateOutOfRange,
+    /// Generating a key or a signature failed.
+    #[error("failed to generate a certificate: {0}")]
     Generate(#[from] rcgen::Error),
-    /// What was made does not hold together.
+    /// The new certificate and its key failed validation.
     #[error(transparent)]
-    Pair(#[from] PairError),
+    ServingCert(#[from] ServingCertError),
 }
 
-/// An authority: what signs leaves.
+/// A CA certificate with its private key.
 pub struct Authority {
     pub(super) issuer: Issuer<'static, KeyPair>,
     pub(super) certificate: CertificateDer<'static>,
-    pub(super) pem: String,
+    pub(super) certificate_pem: String,
     pub(super) validity: Validity,
 }
 
-/// A leaf that an [`Authority`] signed, as PEM.
+/// A newly signed server certificate and its private key.
 pub struct Leaf {
-    /// The certificate.
     pub certificate_pem: String,
-    /// Its private key, PKCS #8.
+    /// The private key in PKCS #8.
     pub key_pem: String,
 }
 
 impl Authority {
-    /// Makes a key and its self-signed certificate, valid from [`BACKDATE`] before `now` for `life` after it.
+    /// Generates a key and a self-signed CA certificate, valid from [`BACKDATE`] before `now` to `lifetime` after it.
     ///
     /// # Errors
-    /// [`IssueError`] without randomness or with a clock beyond what certificates can say.
-    pub fn create(common_name: &str, now: SystemTime, life: Duration) -> Result<Self, IssueError> {
-        let validity = life_from(now, life);
-        let mut params = params(common_name, validity)?;
+    /// Fails if the system provides no randomness, or if the validity period is out of range.
+    pub fn create(common_name: &str, now: SystemTime, lifetime: Duration) -> Result<Self, IssueError> {
+        let validity = backdated_validity(now, lifetime);
+        let mut params = base_params(common_name, validity)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let key = KeyPair::generate()?;
         let certificate = params.self_signed(&key)?;
-        let pem = certificate.pem();
-        Ok(Self { issuer: Issuer::new(params, key), certificate: certificate.into(), pem, validity })
+        let certificate_pem = certificate.pem();
+        Ok(Self { issuer: Issuer::new(params, key), certificate: certificate.into(), certificate_pem, validity })
     }
 
-    /// The certificate that clients are to trust: what `caBundle` holds.
+    /// Returns the CA certificate as PEM, the form that goes into a `caBundle`.
     pub fn pem(&self) -> &str {
-        &self.pem
+        &self.certificate_pem
     }
 
-    /// The same, as it is compared.
+    /// Returns the CA certificate as DER, the form in which certificates are compared.
     pub fn certificate(&self) -> &CertificateDer<'static> {
         &self.certificate
     }
 
-    /// Its private key, PKCS #8 as PEM: whoever has it can sign what the registration trusts.
+    /// Returns the private key as PKCS #8 PEM. Keep it secret: the API server trusts whatever this key signs.
     pub fn key_pem(&self) -> String {
         self.issuer.key().serialize_pem()
     }
 
-    /// From when to when the authority holds.
     pub fn validity(&self) -> Validity {
         self.validity
     }
 
-    /// Makes a key and a server certificate for `hosts` (DNS names or addresses), no longer valid than the authority.
+    /// Generates a key and signs a server certificate for `hosts`, which are DNS names or IP addresses. The certificate
+    /// expires after `lifetime`, or with the CA if that is sooner.
     ///
     /// # Errors
-    /// [`IssueError`] without hosts, with a host that is none, or without randomness.
-    pub fn sign(&self, hosts: &[String], now: SystemTime, life: Duration) -> Result<Leaf, IssueError> {
-        let mut validity = life_from(now, life);
+    /// Fails if `hosts` is empty or contains an invalid host, or if the system provides no randomness.
+    pub fn sign(&self, hosts: &[String], now: SystemTime, lifetime: Duration) -> Result<Leaf, IssueError> {
+        let mut validity = backdated_validity(now, lifetime);
         validity.not_after = validity.not_after.min(self.validity.not_after);
-        let mut params = params("dkron-ha", validity)?;
-        params.subject_alt_names = hosts.iter().map(|host| subject(host)).collect::<Result<_, _>>()?;
+        let mut params = base_params("dkron-ha", validity)?;
+        params.subject_alt_names = hosts.iter().map(|host| subject_alt_name(host)).collect::<Result<_, _>>()?;
         if params.subject_alt_names.is_empty() {
             return Err(IssueError::NoHost);
         }
@@ -117,56 +116,62 @@ impl Authority {
         Ok(Leaf { certificate_pem: certificate.pem(), key_pem: key.serialize_pem() })
     }
 
-    /// The same, ready to be served.
+    /// Signs a server certificate as `sign_leaf` does, and loads it for the TLS server.
     ///
     /// # Errors
-    /// [`IssueError`] likewise.
-    pub fn issue(&self, hosts: &[String], now: SystemTime, life: Duration) -> Result<Pair, IssueError> {
-        Ok(Pair::try_from(&self.sign(hosts, now, life)?)?)
+    /// Fails if the certificate cannot be signed or loaded.
+    pub fn issue_serving_cert(
+        &self,
+        hosts: &[String],
+        now: SystemTime,
+        lifetime: Duration,
+    ) -> Result<Pair, IssueError> {
+        let leaf = self.sign(hosts, now, lifetime)?;
+        Ok(Pair::try_from(&leaf)?)
     }
 }
 
-fn life_from(now: SystemTime, life: Duration) -> Validity {
+fn backdated_validity(now: SystemTime, lifetime: Duration) -> Validity {
     let now = unix_seconds(now);
     Validity {
         not_before: now.saturating_sub_unsigned(BACKDATE.as_secs()),
-        not_after: now.saturating_add_unsigned(life.as_secs()),
+        not_after: now.saturating_add_unsigned(lifetime.as_secs()),
     }
 }
 
-/// What an authority and a leaf have in common.
-fn params(common_name: &str, validity: Validity) -> Result<CertificateParams, IssueError> {
-    let date = |second| OffsetDateTime::from_unix_timestamp(second).map_err(|_| IssueError::Dates);
+/// Returns the parameters that CA and leaf certificates have in common.
+fn base_params(common_name: &str, validity: Validity) -> Result<CertificateParams, IssueError> {
+    let to_date = |seconds| OffsetDateTime::from_unix_timestamp(seconds).map_err(|_| IssueError::DateOutOfRange);
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, common_name);
-    params.not_before = date(validity.not_before)?;
-    params.not_after = date(validity.not_after)?;
+    params.not_before = to_date(validity.not_before)?;
+    params.not_after = to_date(validity.not_after)?;
     params.use_authority_key_identifier_extension = true;
     Ok(params)
 }
 
-fn subject(host: &str) -> Result<SanType, IssueError> {
-    let refused = || IssueError::NotAHost(host.to_owned());
+fn subject_alt_name(host: &str) -> Result<SanType, IssueError> {
+    let invalid_host = || IssueError::InvalidHost(host.to_owned());
     if let Ok(address) = host.parse::<IpAddr>() {
         return Ok(SanType::IpAddress(address));
     }
-    // A wildcard is a name for certificates only, so its first label is taken off before the check.
-    let plain = host.strip_prefix("*.").unwrap_or(host);
-    match ServerName::try_from(plain) {
-        Ok(ServerName::DnsName(_)) => Ok(SanType::DnsName(host.try_into().map_err(|_| refused())?)),
-        _ => Err(refused()),
+    // A wildcard is valid in a certificate but not as a server name, so validate the name without it.
+    let without_wildcard = host.strip_prefix("*.").unwrap_or(host);
+    match ServerName::try_from(without_wildcard) {
+        Ok(ServerName::DnsName(_)) => Ok(SanType::DnsName(host.try_into().map_err(|_| invalid_host())?)),
+        _ => Err(invalid_host()),
     }
 }
 
-/// Without the key.
+/// Omits the private key.
 impl fmt::Debug for Authority {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Authority").field("validity", &self.validity).finish_non_exhaustive()
+        f.debug_struct("CertificateAuthority").field("validity", &self.validity).finish_non_exhaustive()
     }
 }
 
-/// Without the key.
+/// Omits the private key.
 impl fmt::Debug for Leaf {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Leaf").field("certificate_pem", &self.certificate_pem).finish_non_exhaustive()
@@ -178,7 +183,7 @@ mod tests {
     use std::time::UNIX_EPOCH;
 
     use rustls::pki_types::pem::PemObject;
-    use x509_parser::prelude::{FromDer, GeneralName, ParsedExtension, X509Certificate};
+    use x509_parser::prelude::{FromDer, GeneralName, ParsedExtension, X509Certificate, X509Extension};
 
     use super::*;
 
@@ -197,13 +202,13 @@ mod tests {
     }
 
     #[test]
-    fn a_leaf_says_what_it_is_for_and_for_how_long() {
-        let authority = Authority::create("an authority", now(), AUTHORITY_LIFE).unwrap();
-        let leaf = authority.sign(&hosts(&["a.b.svc", "127.0.0.1", "::1"]), now(), LEAF_LIFE).unwrap();
+    fn sets_validity_key_usages_and_names_explicitly() {
+        let ca = Authority::create("test CA", now(), AUTHORITY_LIFE).unwrap();
+        let leaf = ca.sign(&hosts(&["a.b.svc", "127.0.0.1", "::1"]), now(), LEAF_LIFE).unwrap();
         let leaf_der = der(&leaf.certificate_pem);
-        let authority_der = der(authority.pem());
+        let ca_der = der(ca.pem());
         let (_, leaf) = X509Certificate::from_der(&leaf_der).unwrap();
-        let (_, ca) = X509Certificate::from_der(&authority_der).unwrap();
+        let (_, ca) = X509Certificate::from_der(&ca_der).unwrap();
 
         let now = i64::try_from(NOW).unwrap();
         assert_eq!(leaf.validity().not_before.timestamp(), now - 3 * 3_600);
@@ -220,49 +225,52 @@ mod tests {
         assert!(matches!(names[0], GeneralName::DNSName("a.b.svc")));
         assert!(matches!(names[1], GeneralName::IPAddress([127, 0, 0, 1])));
         assert!(matches!(names[2], GeneralName::IPAddress(bytes) if bytes.len() == 16));
-        let points_to_issuer = |e: &x509_parser::prelude::X509Extension| matches!(e.parsed_extension(), ParsedExtension::AuthorityKeyIdentifier(a) if a.key_identifier.is_some());
-        assert!(leaf.extensions().iter().any(points_to_issuer));
+        let identifies_issuer = |extension: &X509Extension| match extension.parsed_extension() {
+            ParsedExtension::AuthorityKeyIdentifier(issuer) => issuer.key_identifier.is_some(),
+            _ => false,
+        };
+        assert!(leaf.extensions().iter().any(identifies_issuer));
     }
 
     #[test]
-    fn serial_numbers_are_long_and_never_the_same() {
-        let authority = Authority::create("an authority", now(), AUTHORITY_LIFE).unwrap();
+    fn serial_numbers_are_long_and_unique() {
+        let ca = Authority::create("test CA", now(), AUTHORITY_LIFE).unwrap();
         let mut seen = std::collections::BTreeSet::new();
         for _ in 0..20 {
-            let leaf = authority.sign(&hosts(&["a"]), now(), LEAF_LIFE).unwrap();
+            let leaf = ca.sign(&hosts(&["a"]), now(), LEAF_LIFE).unwrap();
             let leaf = der(&leaf.certificate_pem);
             let (_, leaf) = X509Certificate::from_der(&leaf).unwrap();
-            // RFC 5280, 4.1.2.2.
+            // RFC 5280, section 4.1.2.2, allows at most 20 bytes.
             assert!((16..=20).contains(&leaf.raw_serial().len()));
             assert!(seen.insert(leaf.raw_serial().to_vec()));
         }
     }
 
     #[test]
-    fn a_leaf_does_not_outlive_its_authority() {
-        let authority = Authority::create("an authority", now(), Duration::from_secs(3_600)).unwrap();
-        let leaf = authority.sign(&hosts(&["a"]), now(), LEAF_LIFE).unwrap();
+    fn a_leaf_does_not_outlive_its_ca() {
+        let ca = Authority::create("test CA", now(), Duration::from_secs(3_600)).unwrap();
+        let leaf = ca.sign(&hosts(&["a"]), now(), LEAF_LIFE).unwrap();
         let leaf = der(&leaf.certificate_pem);
         let (_, leaf) = X509Certificate::from_der(&leaf).unwrap();
-        assert_eq!(leaf.validity().not_after.timestamp(), authority.validity().not_after);
+        assert_eq!(leaf.validity().not_after.timestamp(), ca.validity().not_after);
     }
 
     #[test]
-    fn what_is_no_host_is_refused_by_name() {
-        let authority = Authority::create("an authority", now(), AUTHORITY_LIFE).unwrap();
-        for bad in ["", "with space", "http://a.b", "-", "a..b", "ü.example"] {
-            let error = authority.sign(&hosts(&["good.example", bad]), now(), LEAF_LIFE).unwrap_err();
-            assert!(matches!(&error, IssueError::NotAHost(host) if host == bad), "{bad:?}: {error}");
+    fn rejects_an_invalid_host_and_names_it() {
+        let ca = Authority::create("test CA", now(), AUTHORITY_LIFE).unwrap();
+        for invalid in ["", "with space", "http://a.b", "-", "a..b", "ü.example"] {
+            let error = ca.sign(&hosts(&["good.example", invalid]), now(), LEAF_LIFE).unwrap_err();
+            assert!(matches!(&error, IssueError::InvalidHost(host) if host == invalid), "{invalid:?}: {error}");
         }
-        assert!(matches!(authority.sign(&[], now(), LEAF_LIFE), Err(IssueError::NoHost)));
-        assert!(authority.sign(&hosts(&["*.example.org"]), now(), LEAF_LIFE).is_ok());
+        assert!(matches!(ca.sign(&[], now(), LEAF_LIFE), Err(IssueError::NoHost)));
+        assert!(ca.sign(&hosts(&["*.example.org"]), now(), LEAF_LIFE).is_ok());
     }
 
     #[test]
-    fn keys_stay_out_of_debug_output() {
-        let authority = Authority::create("an authority", now(), AUTHORITY_LIFE).unwrap();
-        let leaf = authority.sign(&hosts(&["a"]), now(), LEAF_LIFE).unwrap();
+    fn debug_output_omits_private_keys() {
+        let ca = Authority::create("test CA", now(), AUTHORITY_LIFE).unwrap();
+        let leaf = ca.sign(&hosts(&["a"]), now(), LEAF_LIFE).unwrap();
         assert!(leaf.key_pem.contains("PRIVATE KEY"));
-        assert!(!format!("{leaf:?}{authority:?}").contains("PRIVATE KEY"));
+        assert!(!format!("{leaf:?}{ca:?}").contains("PRIVATE KEY"));
     }
 }

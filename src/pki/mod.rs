@@ -1,18 +1,19 @@
-//! Certificates: made, read, judged, and served.
+//! The webhook's TLS certificates: issuing, loading, verifying and serving them.
 //!
-//! | file | what it is |
+//! | module | contents |
 //! | --- | --- |
-//! | [`issue`] | an authority and the leaves it signs |
-//! | [`restore`] | an authority read back from where it was kept |
-//! | [`pair`] | a chain and its key, checked; what the server presents |
-//! | [`validity`] | from when to when, and what that means now |
-//! | [`files`] | `--cert-dir`: `tls.crt`, `tls.key`, `ca.crt`, read again when they change |
-//! | [`source`] | where the certificate comes from |
-//! | [`served`] | the pair that new connections get |
-//! | [`bundle`] | certificates that a client trusts, judged as the API server does |
-//! | [`development`] | certificates for a person's own machine |
+//! | [`issue`] | creates a CA, and signs leaf certificates with it |
+//! | `load` | loads a CA from PEM |
+//! | [`serving_cert`] | a validated certificate chain with its private key |
+//! | [`validity`] | a certificate's validity period, and when to renew it |
+//! | [`files`] | loads and reloads `tls.crt`, `tls.key` and `ca.crt` from `--cert-dir` |
+//! | [`source`] | where the webhook gets its certificate |
+//! | [`resolver`] | hands the current certificate to new TLS connections |
+//! | [`bundle`] | verifies a certificate against a `caBundle`, as the API server does |
+//! | [`development`] | writes certificates for local development |
+//! | [`ca`] | the built-in CA, which is stored in a Secret and rotated automatically |
 //!
-//! The clock is always a value that the caller passes in. The authority that is kept in a Secret is [`ca`]'s.
+//! Functions that depend on the time take it as an argument. Only the reconcile loop in [`ca`] reads the clock.
 
 pub mod bundle;
 pub mod ca;
@@ -20,9 +21,9 @@ pub mod development;
 mod encoding;
 pub mod files;
 pub mod issue;
-pub mod pair;
+pub mod resolver;
 pub mod restore;
-pub mod served;
+pub mod serving_cert;
 pub mod source;
 pub mod validity;
 
@@ -33,26 +34,25 @@ use rustls::crypto::CryptoProvider;
 pub use bundle::Bundle;
 pub use files::CertDir;
 pub use issue::{Authority, IssueError, Leaf};
-pub use pair::{Pair, PairError};
-pub use served::Served;
+pub use resolver::Served;
+pub use serving_cert::{Pair, ServingCertError};
 pub use source::Source;
 pub use validity::{Jitter, Standing, Validity, unix_seconds};
 
-/// The one provider of cryptography, always passed on explicitly: nothing here depends on a process-wide choice.
+/// Returns the crypto provider. Callers pass it to rustls explicitly, so they do not depend on the process default.
 pub fn provider() -> Arc<CryptoProvider> {
     static PROVIDER: LazyLock<Arc<CryptoProvider>> =
         LazyLock::new(|| Arc::new(rustls::crypto::ring::default_provider()));
     Arc::clone(&PROVIDER)
 }
 
-/// Makes that provider the process's own, for the one library that asks there (kube's client). Once is enough; later calls
-/// change nothing.
+/// Installs `ring` as the process's default crypto provider, which the kube client uses. Later calls have no effect.
 pub fn install_provider() {
     _ = rustls::crypto::ring::default_provider().install_default();
 }
 
-/// Names under which the API server and people inside the cluster reach a Service. The first is the one that the API
-/// server verifies for a webhook registered by `clientConfig.service`.
+/// Returns the DNS names of a Service inside the cluster. The first is the name that the API server verifies when it
+/// calls a webhook through `clientConfig.service`.
 pub fn service_names(service: &str, namespace: &str) -> Vec<String> {
     vec![
         format!("{service}.{namespace}.svc"),

@@ -1,86 +1,83 @@
-//! An authority read back from where it was kept: checked before anything is signed with it.
+//! Loads a stored CA from PEM, and validates it before it signs anything.
 
 use rcgen::{Issuer, KeyPair};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
-use super::encoding::to_pem;
+use super::encoding::encode_pem;
 use super::issue::Authority;
 use super::validity::Validity;
 
-/// Why a certificate and a key make no authority.
+/// Why a certificate and a key cannot be used as a CA.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum AuthorityError {
-    /// No certificate that parses.
-    #[error("the certificate cannot be read: {0}")]
-    Certificate(String),
-    /// A certificate that signs nothing which anybody accepts.
-    #[error("the certificate is not one of an authority")]
-    NotAnAuthority,
-    /// No key that can be used.
-    #[error("the key cannot be read: {0}")]
-    Key(String),
-    /// The halves come from different issues.
-    #[error("the key does not belong to the certificate")]
-    Mismatch,
+pub enum LoadCaError {
+    #[error("cannot parse the CA certificate: {0}")]
+    InvalidCertificate(String),
+    /// The basic constraints or the key usage do not allow signing certificates.
+    #[error("the certificate is not a CA certificate")]
+    NotACa,
+    #[error("cannot parse the CA's private key: {0}")]
+    InvalidKey(String),
+    #[error("the private key does not match the CA certificate")]
+    KeyMismatch,
 }
 
-/// What is to be known of an authority's certificate without its key.
+/// The facts about a CA that its certificate provides, without the private key.
 pub struct Credential {
-    /// From when to when it holds.
     pub validity: Validity,
-    /// Common name, empty if it has none.
-    pub name: String,
+    /// Empty if the subject has no common name.
+    pub common_name: String,
 }
 
 impl Credential {
-    /// Looks into `certificate`.
+    /// Parses a CA certificate.
     ///
     /// # Errors
-    /// [`AuthorityError`] where it is none of an authority.
-    pub fn read(certificate: &CertificateDer<'_>) -> Result<Self, AuthorityError> {
-        let certificate = parse(certificate)?;
-        let constraints = certificate.basic_constraints().map_err(unreadable)?;
-        let usage = certificate.key_usage().map_err(unreadable)?;
+    /// Fails if the certificate is malformed, or is not allowed to sign other certificates.
+    pub fn read(certificate: &CertificateDer<'_>) -> Result<Self, LoadCaError> {
+        let certificate = parse_x509(certificate)?;
+        let constraints = certificate.basic_constraints().map_err(invalid_certificate)?;
+        let usage = certificate.key_usage().map_err(invalid_certificate)?;
+        let is_ca = constraints.is_some_and(|constraints| constraints.value.ca);
         let may_sign = usage.is_none_or(|usage| usage.value.key_cert_sign());
-        if !constraints.is_some_and(|constraints| constraints.value.ca) || !may_sign {
-            return Err(AuthorityError::NotAnAuthority);
+        if !is_ca || !may_sign {
+            return Err(LoadCaError::NotACa);
         }
         let dates = certificate.validity();
-        let name = certificate.subject().iter_common_name().next().and_then(|name| name.as_str().ok());
+        let common_name = certificate.subject().iter_common_name().next().and_then(|name| name.as_str().ok());
         Ok(Self {
             validity: Validity { not_before: dates.not_before.timestamp(), not_after: dates.not_after.timestamp() },
-            name: name.unwrap_or_default().to_owned(),
+            common_name: common_name.unwrap_or_default().to_owned(),
         })
     }
 }
 
 impl Authority {
-    /// Reads the first certificate of `certificate` and the key (PKCS #8), both PEM. Dates are not judged here.
+    /// Loads a CA from the first certificate in `certificate` and a PKCS #8 key. Does not check the validity period.
     ///
     /// # Errors
-    /// [`AuthorityError`] with the first thing that is wrong.
-    pub fn read(certificate: &[u8], key: &[u8]) -> Result<Self, AuthorityError> {
-        let der = CertificateDer::from_pem_slice(certificate).map_err(unreadable)?;
+    /// Returns the first problem found with the certificate or the key.
+    pub fn from_pem(certificate: &[u8], key: &[u8]) -> Result<Self, LoadCaError> {
+        let der = CertificateDer::from_pem_slice(certificate).map_err(invalid_certificate)?;
         let validity = Credential::read(&der)?.validity;
-        let key = std::str::from_utf8(key).map_err(|error| AuthorityError::Key(error.to_string()))?;
-        let key = KeyPair::from_pem(key).map_err(|error| AuthorityError::Key(error.to_string()))?;
-        if key.public_key_raw() != parse(&der)?.public_key().subject_public_key.data.as_ref() {
-            return Err(AuthorityError::Mismatch);
+        let key = std::str::from_utf8(key).map_err(|error| LoadCaError::InvalidKey(error.to_string()))?;
+        let key = KeyPair::from_pem(key).map_err(|error| LoadCaError::InvalidKey(error.to_string()))?;
+        if key.public_key_raw() != parse_x509(&der)?.public_key().subject_public_key.data.as_ref() {
+            return Err(LoadCaError::KeyMismatch);
         }
-        let issuer = Issuer::from_ca_cert_der(&der, key).map_err(unreadable)?;
-        let pem = to_pem(&der);
-        Ok(Self { issuer, certificate: der, pem, validity })
+        let issuer = Issuer::from_ca_cert_der(&der, key).map_err(invalid_certificate)?;
+        let certificate_pem = encode_pem(&der);
+        Ok(Self { issuer, certificate: der, certificate_pem, validity })
     }
 }
 
-fn parse<'a>(der: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>, AuthorityError> {
-    X509Certificate::from_der(der).map(|(_, certificate)| certificate).map_err(unreadable)
+fn parse_x509<'a>(der: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>, LoadCaError> {
+    X509Certificate::from_der(der).map(|(_, certificate)| certificate).map_err(invalid_certificate)
 }
 
-fn unreadable(error: impl std::fmt::Display) -> AuthorityError {
-    AuthorityError::Certificate(error.to_string())
+fn invalid_certificate(error: impl std::fmt::Display) -> LoadCaError {
+    LoadCaError::InvalidCertificate(error.to_string())
 }
 
 #[cfg(test)]
@@ -93,48 +90,49 @@ mod tests {
     use crate::pki::Bundle;
     use crate::pki::issue::{AUTHORITY_LIFE, LEAF_LIFE};
 
-    fn authority() -> Authority {
-        Authority::create("an authority", SystemTime::now(), AUTHORITY_LIFE).unwrap()
+    fn new_ca() -> Authority {
+        Authority::create("test CA", SystemTime::now(), AUTHORITY_LIFE).unwrap()
     }
 
-    fn refusal(certificate: &str, key: &str) -> AuthorityError {
-        Authority::read(certificate.as_bytes(), key.as_bytes()).unwrap_err()
+    fn load_error(certificate: &str, key: &str) -> LoadCaError {
+        Authority::from_pem(certificate.as_bytes(), key.as_bytes()).unwrap_err()
     }
 
     #[test]
-    fn what_was_written_signs_again_and_is_trusted() {
-        let made = authority();
-        let read = Authority::read(made.pem().as_bytes(), made.key_pem().as_bytes()).unwrap();
-        assert_eq!((read.pem(), read.validity()), (made.pem(), made.validity()));
+    fn a_loaded_ca_signs_trusted_certificates() {
+        let original = new_ca();
+        let loaded = Authority::from_pem(original.pem().as_bytes(), original.key_pem().as_bytes()).unwrap();
+        assert_eq!((loaded.pem(), loaded.validity()), (original.pem(), original.validity()));
         let now = SystemTime::now();
-        let pair = read.issue(&["a.example".into()], now, LEAF_LIFE).unwrap();
-        Bundle::read(made.pem().as_bytes()).vouch(&pair, "a.example", now).unwrap();
+        let cert = loaded.issue_serving_cert(&["a.example".into()], now, LEAF_LIFE).unwrap();
+        Bundle::read(original.pem().as_bytes()).vouch(&cert, "a.example", now).unwrap();
     }
 
     #[test]
-    fn a_name_of_many_parts_survives() {
+    fn loads_a_ca_whose_subject_has_several_attributes() {
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.distinguished_name.push(rcgen::DnType::OrganizationName, "Beispiel GmbH & Söhne");
         params.distinguished_name.push(rcgen::DnType::CommonName, "root");
         let key = KeyPair::generate().unwrap();
         let pem = params.self_signed(&key).unwrap().pem();
-        let read = Authority::read(pem.as_bytes(), key.serialize_pem().as_bytes()).unwrap();
+        let loaded = Authority::from_pem(pem.as_bytes(), key.serialize_pem().as_bytes()).unwrap();
         let now = SystemTime::now();
-        let pair = read.issue(&["a.example".into()], now, LEAF_LIFE).unwrap();
-        Bundle::read(pem.as_bytes()).vouch(&pair, "a.example", now).unwrap();
-        assert_eq!(Credential::read(read.certificate()).unwrap().name, "root");
+        let cert = loaded.issue_serving_cert(&["a.example".into()], now, LEAF_LIFE).unwrap();
+        Bundle::read(pem.as_bytes()).vouch(&cert, "a.example", now).unwrap();
+        assert_eq!(Credential::read(loaded.certificate()).unwrap().common_name, "root");
     }
 
     #[test]
-    fn each_fault_has_its_name() {
-        let (one, other) = (authority(), authority());
-        assert_eq!(refusal(one.pem(), &other.key_pem()), AuthorityError::Mismatch);
-        assert!(matches!(refusal("", &one.key_pem()), AuthorityError::Certificate(_)));
-        assert!(matches!(refusal(one.pem(), ""), AuthorityError::Key(_)));
+    fn reports_each_kind_of_invalid_input() {
+        let ca = new_ca();
+        let other = new_ca();
+        assert_eq!(load_error(ca.pem(), &other.key_pem()), LoadCaError::KeyMismatch);
+        assert!(matches!(load_error("", &ca.key_pem()), LoadCaError::InvalidCertificate(_)));
+        assert!(matches!(load_error(ca.pem(), ""), LoadCaError::InvalidKey(_)));
         let garbage = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
-        assert!(matches!(refusal(garbage, &one.key_pem()), AuthorityError::Certificate(_)));
-        let leaf = one.sign(&["a.example".into()], SystemTime::now(), LEAF_LIFE).unwrap();
-        assert_eq!(refusal(&leaf.certificate_pem, &leaf.key_pem), AuthorityError::NotAnAuthority);
+        assert!(matches!(load_error(garbage, &ca.key_pem()), LoadCaError::InvalidCertificate(_)));
+        let leaf = ca.sign(&["a.example".into()], SystemTime::now(), LEAF_LIFE).unwrap();
+        assert_eq!(load_error(&leaf.certificate_pem, &leaf.key_pem), LoadCaError::NotACa);
     }
 }

@@ -1,44 +1,44 @@
-//! Where the certificate comes from.
+//! Where the webhook gets its serving certificate: from files, from the built-in CA, or from an ephemeral CA.
 
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use super::files::{CertDir, FilesError};
+use super::files::{CertDir, CertDirError};
 use super::issue::{AUTHORITY_LIFE, Authority, IssueError};
-use super::pair::Pair;
+use super::serving_cert::Pair;
 
-/// What is served first, and the files that later ones come from. Without files, whoever keeps an authority puts the next ones into
-/// [`Served`](super::Served) by itself.
+/// The certificate to start with, and the directory to reload it from, if any.
 pub struct Source {
-    /// The first pair.
     pub pair: Arc<Pair>,
-    /// Where to look for others.
+    /// The directory to poll for new certificates. The built-in CA needs none: its reconciler puts renewed certificates
+    /// into the `CertResolver` directly.
     pub files: Option<CertDir>,
 }
 
 impl Source {
-    /// From a directory with `tls.crt` and `tls.key`.
+    /// Loads the certificate from a directory that contains `tls.crt` and `tls.key`.
     ///
     /// # Errors
-    /// [`FilesError`] where it gives no pair.
-    pub fn directory(path: impl Into<PathBuf>) -> Result<Self, FilesError> {
-        let (files, pair) = CertDir::open(path)?;
-        Ok(Self { pair: Arc::new(pair), files: Some(files) })
+    /// Fails if the directory has no usable certificate and key.
+    pub fn directory(path: impl Into<PathBuf>) -> Result<Self, CertDirError> {
+        let (files, cert) = CertDir::open(path)?;
+        Ok(Self { pair: Arc::new(cert), files: Some(files) })
     }
 
-    /// From somebody who goes on keeping it.
-    pub fn kept(pair: Arc<Pair>) -> Self {
-        Self { pair, files: None }
+    /// Starts with `cert`, and leaves its renewal to the caller.
+    pub fn kept(cert: Arc<Pair>) -> Self {
+        Self { pair: cert, files: None }
     }
 
-    /// From an authority that nobody keeps; its certificate, which clients have to trust, comes along as PEM.
+    /// Issues a certificate from a new CA that is not stored anywhere. Also returns the CA certificate as PEM, which
+    /// clients must be configured to trust.
     ///
     /// # Errors
-    /// [`IssueError`] without randomness, or with a host that is none.
+    /// Fails if a host is invalid, or if the system provides no randomness.
     pub fn ephemeral(hosts: &[String], now: SystemTime) -> Result<(Self, String), IssueError> {
-        let authority = Authority::create("dkron-ha ephemeral authority", now, AUTHORITY_LIFE)?;
-        let pair = authority.issue(hosts, now, AUTHORITY_LIFE)?;
-        Ok((Self::kept(Arc::new(pair)), authority.pem().to_owned()))
+        let ca = Authority::create("dkron-ha ephemeral authority", now, AUTHORITY_LIFE)?;
+        let cert = ca.issue_serving_cert(hosts, now, AUTHORITY_LIFE)?;
+        Ok((Self::kept(Arc::new(cert)), ca.pem().to_owned()))
     }
 }

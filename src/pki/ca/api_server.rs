@@ -1,4 +1,5 @@
-//! The six requests, each with a deadline and, where it writes, with a condition.
+//! Reads and writes the CA Secret and the webhook configuration. Every request has a timeout, and every write is
+//! conditional, so that replicas cannot overwrite each other's changes.
 
 use std::time::Duration;
 
@@ -13,89 +14,96 @@ use super::objects;
 use super::registration::RegistrationState;
 use crate::common::names::object::{AUTHORITY_SECRET, BUNDLE_MANAGER, INSTALLATION};
 
-/// For one request; an API server answers in a few milliseconds.
-const DEADLINE: Duration = Duration::from_secs(10);
+/// A healthy API server responds within a few milliseconds.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Why something was not done.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Refusal {
-    /// The condition does not hold: somebody else was first.
-    #[error("somebody else was first: {0}")]
+pub(super) enum ApiError {
+    /// The object was created, changed or deleted since it was read (HTTP 404 or 409).
+    #[error("another writer changed the object first: {0}")]
     Conflict(String),
-    /// The object would not be valid.
-    #[error("it would not be valid: {0}")]
+    /// The object failed validation (HTTP 422).
+    #[error("the API server rejected the object as invalid: {0}")]
     Invalid(String),
-    /// Anything else that the API server says, or no answer.
+    /// Any other error response, or no response. The text completes the sentence "the API server …".
     #[error("the API server {0}")]
     Failed(String),
 }
 
-impl Refusal {
-    pub(super) fn outcome(&self) -> &'static str {
+impl ApiError {
+    /// Returns the value of the metric label `outcome`.
+    pub(super) fn outcome_label(&self) -> &'static str {
         if let Self::Conflict(_) = self { "conflict" } else { "failed" }
     }
 }
 
-/// Both objects, by name.
+/// A client for the CA Secret and the webhook configuration, which both have fixed names.
 pub(super) struct ApiServer {
-    registrations: Api<MutatingWebhookConfiguration>,
+    webhook_configs: Api<MutatingWebhookConfiguration>,
     secrets: Api<Secret>,
 }
 
 impl ApiServer {
     pub(super) fn new(client: Client, namespace: &str) -> Self {
-        Self { registrations: Api::all(client.clone()), secrets: Api::namespaced(client, namespace) }
+        Self { webhook_configs: Api::all(client.clone()), secrets: Api::namespaced(client, namespace) }
     }
 
-    pub(super) async fn registration(&self) -> Result<RegistrationState, Refusal> {
-        let found = within(self.registrations.get_opt(INSTALLATION)).await?;
-        Ok(found.map_or(RegistrationState::Absent, |registration| RegistrationState::Seen(objects::live(registration))))
+    pub(super) async fn get_webhook_config(&self) -> Result<RegistrationState, ApiError> {
+        let config = with_timeout(self.webhook_configs.get_opt(INSTALLATION)).await?;
+        Ok(config.map(objects::to_webhook_config).map_or(RegistrationState::Absent, RegistrationState::Seen))
     }
 
-    pub(super) async fn secret(&self) -> Result<Option<Secret>, Refusal> {
-        within(self.secrets.get_opt(AUTHORITY_SECRET)).await
+    pub(super) async fn get_secret(&self) -> Result<Option<Secret>, ApiError> {
+        with_timeout(self.secrets.get_opt(AUTHORITY_SECRET)).await
     }
 
-    pub(super) async fn create(&self, data: Data) -> Result<(), Refusal> {
-        within(self.secrets.create(&PostParams::default(), &objects::secret(data))).await.map(drop)
+    pub(super) async fn create_secret(&self, data: Data) -> Result<(), ApiError> {
+        with_timeout(self.secrets.create(&PostParams::default(), &objects::new_secret(data))).await.map(drop)
     }
 
-    /// Over the Secret as it was read: its version is the condition.
-    pub(super) async fn replace(&self, read: Secret, data: Data) -> Result<(), Refusal> {
-        let secret = objects::replaced(read, data);
-        within(self.secrets.replace(AUTHORITY_SECRET, &PostParams::default(), &secret)).await.map(drop)
+    /// Replaces the Secret's data, unless the Secret has changed since `current` was read.
+    pub(super) async fn replace_secret(&self, current: Secret, data: Data) -> Result<(), ApiError> {
+        let secret = objects::with_data(current, data);
+        with_timeout(self.secrets.replace(AUTHORITY_SECRET, &PostParams::default(), &secret)).await.map(drop)
     }
 
-    pub(super) async fn discard(&self, uid: String, version: String) -> Result<(), Refusal> {
-        let preconditions = Some(Preconditions { uid: Some(uid), resource_version: Some(version) });
+    /// Deletes the Secret, if it still has this UID and `resourceVersion`.
+    pub(super) async fn delete_secret(&self, uid: String, resource_version: String) -> Result<(), ApiError> {
+        let preconditions = Some(Preconditions { uid: Some(uid), resource_version: Some(resource_version) });
         let params = DeleteParams { preconditions, ..DeleteParams::default() };
-        within(self.secrets.delete(AUTHORITY_SECRET, &params)).await.map(drop)
+        with_timeout(self.secrets.delete(AUTHORITY_SECRET, &params)).await.map(drop)
     }
 
-    pub(super) async fn publish(&self, version: &str, webhooks: &[String], bundle: &str) -> Result<(), Refusal> {
-        let patch = Patch::Apply(objects::bundles(version, webhooks, bundle));
+    /// Sets the `caBundle` of the named webhooks, if the webhook configuration still has this `resourceVersion`.
+    pub(super) async fn apply_ca_bundle(
+        &self,
+        resource_version: &str,
+        webhooks: &[String],
+        bundle: &str,
+    ) -> Result<(), ApiError> {
+        let patch = Patch::Apply(objects::ca_bundle_patch(resource_version, webhooks, bundle));
         let params = PatchParams::apply(BUNDLE_MANAGER).force();
-        within(self.registrations.patch(INSTALLATION, &params, &patch)).await.map(drop)
+        with_timeout(self.webhook_configs.patch(INSTALLATION, &params, &patch)).await.map(drop)
     }
 }
 
-async fn within<T>(request: impl Future<Output = kube::Result<T>>) -> Result<T, Refusal> {
-    let Ok(answer) = timeout(DEADLINE, request).await else {
-        return Err(Refusal::Failed(format!("has not answered within {} s", DEADLINE.as_secs())));
+async fn with_timeout<T>(request: impl Future<Output = kube::Result<T>>) -> Result<T, ApiError> {
+    let Ok(response) = timeout(REQUEST_TIMEOUT, request).await else {
+        return Err(ApiError::Failed(format!("did not respond within {} s", REQUEST_TIMEOUT.as_secs())));
     };
-    answer.map_err(|error| match error {
+    response.map_err(|error| match error {
         kube::Error::Api(status) => match status.code {
-            // What was to be changed is gone: as good as changed by somebody else.
-            404 | 409 => Refusal::Conflict(status.message),
-            422 => Refusal::Invalid(status.message),
-            _ => Refusal::Failed(format!("refuses it: {}", status.message)),
+            // 404 means that the object was deleted since it was read, which is a concurrent change too.
+            404 | 409 => ApiError::Conflict(status.message),
+            422 => ApiError::Invalid(status.message),
+            _ => ApiError::Failed(format!("rejected the request: {}", status.message)),
         },
-        error => Refusal::Failed(format!("cannot be reached: {}", whole(&error))),
+        error => ApiError::Failed(format!("cannot be reached: {}", format_with_causes(&error))),
     })
 }
 
-/// With what led to it: kube alone says no more than "client error (Connect)".
-fn whole(error: &dyn std::error::Error) -> String {
+/// Formats an error with all its causes. kube's own message is no more specific than "client error (Connect)".
+fn format_with_causes(error: &dyn std::error::Error) -> String {
     let causes = std::iter::successors(error.source(), |cause| cause.source());
     causes.fold(error.to_string(), |text, cause| format!("{text}: {cause}"))
 }

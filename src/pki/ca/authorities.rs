@@ -1,93 +1,94 @@
-//! What the Secret holds: the authority that signs, its successor while that is still to be trusted everywhere, and the certificates
-//! of those before it.
+//! The format of the Secret `dkron-ha-ca`. Every release must be able to read it, so the keys must not change.
+//!
+//! | key | contents, as PEM |
+//! | --- | --- |
+//! | `ca.crt`, `ca.key` | the current CA, which signs the serving certificates |
+//! | `next.crt`, `next.key` | during a rotation, the next CA, which is published but does not sign yet |
+//! | `previous.crt` | the certificates of previous CAs, newest first, which are still trusted |
+//!
+//! Private keys are in PKCS #8. Any other keys of the Secret are preserved.
 
 use std::collections::BTreeMap;
+use std::iter;
 use std::sync::Arc;
 
 use rustls::pki_types::CertificateDer;
 
 use crate::pki::Bundle;
 use crate::pki::issue::Authority;
-use crate::pki::restore::{AuthorityError, Credential};
+use crate::pki::restore::{Credential, LoadCaError};
 
-/// Certificate of the present authority, PEM.
 pub const CERTIFICATE: &str = "ca.crt";
-/// Its private key, PKCS #8, PEM.
 pub const KEY: &str = "ca.key";
-/// Certificate of its successor, PEM, if it has one: trusted already, and signs nothing yet.
 pub const NEXT_CERTIFICATE: &str = "next.crt";
-/// The successor's private key.
 pub const NEXT_KEY: &str = "next.key";
-/// Certificates of authorities before it, PEM, the latest first.
 pub const PREVIOUS: &str = "previous.crt";
 
-/// Authorities that are trusted beside the present one and its successor: the latest. A replica that does not see the Secret goes on
-/// serving by one of them, so this is also how many new authorities there may be meanwhile without harm to it.
+/// The number of previous CAs that stay trusted. A replica that cannot read the Secret keeps using the last CA that it
+/// knows, so this is also the number of rotations that a replica can miss without harm.
 pub const MOST_PREVIOUS: usize = 8;
 
-/// Data of a Secret. Keys that are not ours are left alone.
+/// The decoded `data` of a Secret.
 pub type Data = BTreeMap<String, Vec<u8>>;
 
-/// The present authority, its successor and its predecessors.
+/// The CAs that are stored in the Secret.
 #[derive(Clone, Debug)]
 pub struct Authorities {
-    authority: Arc<Authority>,
+    current: Arc<Authority>,
     next: Option<Arc<Authority>>,
     previous: Vec<CertificateDer<'static>>,
 }
 
-/// Why a Secret cannot be used.
+/// Why the Secret contains no usable current CA.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum AuthoritiesError {
-    /// Half of it is missing.
-    #[error("there is no {0}")]
+pub enum CaSetError {
+    #[error("{0} is missing or empty")]
     Missing(&'static str),
-    /// It makes no authority.
     #[error(transparent)]
-    Authority(#[from] AuthorityError),
+    Invalid(#[from] LoadCaError),
 }
 
 impl Authorities {
-    /// An authority and as many of those that came before it as are kept.
-    pub fn new(authority: Arc<Authority>, previous: impl IntoIterator<Item = CertificateDer<'static>>) -> Self {
-        let previous: Bundle = previous.into_iter().filter(|one| one != authority.certificate()).collect();
-        let previous = previous.certificates().iter().take(MOST_PREVIOUS).cloned().collect();
-        Self { authority, next: None, previous }
+    /// Creates a set without a next CA. Drops duplicates and the current CA from `previous`, and keeps the first
+    /// `MAX_PREVIOUS_CAS` of the rest.
+    pub fn new(current: Arc<Authority>, previous: impl IntoIterator<Item = CertificateDer<'static>>) -> Self {
+        let distinct: Bundle = previous.into_iter().filter(|ca| ca != current.certificate()).collect();
+        let previous = distinct.certificates().iter().take(MOST_PREVIOUS).cloned().collect();
+        Self { current, next: None, previous }
     }
 
-    /// The same with this successor, or without one.
     #[must_use]
     pub fn with_next(self, next: Option<Arc<Authority>>) -> Self {
         Self { next, ..self }
     }
 
-    /// The successor in its place, if there is one: what comes after this.
+    /// Returns the set in which the next CA is current and the current CA is the newest previous one, or `None` if
+    /// there is no next CA.
     pub fn promoted(&self) -> Option<Self> {
-        let before = [self.authority.certificate()].into_iter().chain(&self.previous).cloned();
-        self.next.clone().map(|next| Self::new(next, before))
+        self.next.clone().map(|next| Self::new(next, self.current_and_previous().cloned()))
     }
 
-    /// Reads the data of a Secret. A successor that cannot be read is none, and of the predecessors only what is an authority's
-    /// certificate is taken: neither can break anything.
+    /// Loads the CAs from the Secret's data. Ignores an invalid next CA, and entries of `previous.crt` that are not CA
+    /// certificates, because the current CA works without them.
     ///
     /// # Errors
-    /// [`AuthoritiesError`] where there is no authority to sign with.
-    pub fn read(data: &Data) -> Result<Self, AuthoritiesError> {
-        let part = |name| data.get(name).filter(|text| !text.is_empty()).ok_or(AuthoritiesError::Missing(name));
-        let authority = Authority::read(part(CERTIFICATE)?, part(KEY)?)?;
+    /// Fails if the current CA is missing or invalid.
+    pub fn read(data: &Data) -> Result<Self, CaSetError> {
+        let required = |key| data.get(key).filter(|pem| !pem.is_empty()).ok_or(CaSetError::Missing(key));
+        let current = Authority::from_pem(required(CERTIFICATE)?, required(KEY)?)?;
         let previous = Bundle::read(data.get(PREVIOUS).map_or(&[], Vec::as_slice));
-        let authorities = previous.certificates().iter().filter(|one| Credential::read(one).is_ok());
-        let authorities = Self::new(Arc::new(authority), authorities.cloned());
-        let next = (data.get(NEXT_CERTIFICATE), data.get(NEXT_KEY));
-        let next =
-            if let (Some(certificate), Some(key)) = next { Authority::read(certificate, key).ok() } else { None };
-        Ok(authorities.with_next(next.map(Arc::new)))
+        let previous_cas = previous.certificates().iter().filter(|certificate| Credential::read(certificate).is_ok());
+        let next = match (data.get(NEXT_CERTIFICATE), data.get(NEXT_KEY)) {
+            (Some(certificate), Some(key)) => Authority::from_pem(certificate, key).ok(),
+            _ => None,
+        };
+        Ok(Self::new(Arc::new(current), previous_cas.cloned()).with_next(next.map(Arc::new)))
     }
 
-    /// Writes it over what was in the Secret.
+    /// Stores the CAs in the Secret's data, and leaves unrelated keys alone.
     pub fn write(&self, data: &mut Data) {
-        data.insert(CERTIFICATE.into(), self.authority.pem().into());
-        data.insert(KEY.into(), self.authority.key_pem().into());
+        data.insert(CERTIFICATE.into(), self.current.pem().into());
+        data.insert(KEY.into(), self.current.key_pem().into());
         data.insert(PREVIOUS.into(), self.previous.iter().cloned().collect::<Bundle>().pem().into());
         for key in [NEXT_CERTIFICATE, NEXT_KEY] {
             data.remove(key);
@@ -98,34 +99,41 @@ impl Authorities {
         }
     }
 
-    /// The authority that signs.
+    /// Returns the CA that signs the serving certificates.
     pub fn authority(&self) -> &Arc<Authority> {
-        &self.authority
+        &self.current
     }
 
-    /// The one that will sign after it.
+    /// Returns the CA that will replace the current one, if a rotation is in progress.
     pub fn next(&self) -> Option<&Arc<Authority>> {
         self.next.as_ref()
     }
 
-    /// Whether the authority is its own successor: it signs already, for want of another one, and is still to be trusted everywhere.
-    pub fn is_new(&self) -> bool {
-        self.next.as_ref().is_some_and(|next| next.certificate() == self.authority.certificate())
+    /// Whether the current CA is also stored as the next CA. This marks a CA that became current at once, because there
+    /// was no other to sign with, and that may not have reached every API server yet.
+    pub fn is_current_propagating(&self) -> bool {
+        self.next.as_ref().is_some_and(|next| next.certificate() == self.current.certificate())
     }
 
-    /// The predecessors, the latest first.
+    /// Returns the certificates of the previous CAs, newest first.
     pub fn previous(&self) -> &[CertificateDer<'static>] {
         &self.previous
     }
 
-    /// Who is to be trusted: all of them, in an order that stays when the successor takes its place. It follows from the Secret alone,
-    /// so that two replicas which have read the same one never disagree about it.
+    /// Returns the certificates of the current CA and the previous CAs, newest first.
+    pub fn current_and_previous(&self) -> impl Iterator<Item = &CertificateDer<'static>> {
+        iter::once(self.current.certificate()).chain(&self.previous)
+    }
+
+    /// Returns the desired `caBundle`: the current, next and previous CAs.
+    ///
+    /// The bundle depends only on the Secret, so replicas that have read the same Secret agree on it. It is sorted, so
+    /// promoting the next CA does not reorder it.
     pub fn bundle(&self) -> Bundle {
         let next = self.next.as_ref().map(|next| next.certificate());
-        let mut all: Vec<_> =
-            [self.authority.certificate()].into_iter().chain(next).chain(&self.previous).cloned().collect();
-        all.sort_by(|one, other| one.as_ref().cmp(other.as_ref()));
-        all.into_iter().collect()
+        let mut certificates: Vec<_> = self.current_and_previous().chain(next).cloned().collect();
+        certificates.sort_by(|left, right| left.as_ref().cmp(right.as_ref()));
+        certificates.into_iter().collect()
     }
 }
 
@@ -136,78 +144,79 @@ mod tests {
     use super::*;
     use crate::pki::issue::{AUTHORITY_LIFE, LEAF_LIFE};
 
-    fn authority() -> Arc<Authority> {
-        Arc::new(Authority::create("an authority", SystemTime::now(), AUTHORITY_LIFE).unwrap())
+    fn new_ca() -> Arc<Authority> {
+        Arc::new(Authority::create("test CA", SystemTime::now(), AUTHORITY_LIFE).unwrap())
     }
 
-    fn written(authorities: &Authorities) -> Data {
+    fn to_data(cas: &Authorities) -> Data {
         let mut data = Data::new();
-        authorities.write(&mut data);
+        cas.write(&mut data);
         data
     }
 
     #[test]
-    fn what_was_written_is_read() {
-        let all: Vec<_> = (0..3).map(|_| authority()).collect();
-        let previous = all[1..].iter().map(|one| one.certificate().clone());
-        let authorities = Authorities::new(Arc::clone(&all[0]), previous);
-        let read = Authorities::read(&written(&authorities)).unwrap();
-        assert_eq!(read.bundle(), authorities.bundle());
-        assert_eq!(read.authority().key_pem(), all[0].key_pem());
-        assert_eq!(read.bundle().certificates().len(), 3);
+    fn round_trips_through_the_secret_data() {
+        let all: Vec<_> = (0..3).map(|_| new_ca()).collect();
+        let previous = all[1..].iter().map(|ca| ca.certificate().clone());
+        let cas = Authorities::new(Arc::clone(&all[0]), previous);
+        let loaded = Authorities::read(&to_data(&cas)).unwrap();
+        assert_eq!(loaded.bundle(), cas.bundle());
+        assert_eq!(loaded.authority().key_pem(), all[0].key_pem());
+        assert_eq!(loaded.bundle().certificates().len(), 3);
     }
 
     #[test]
-    fn a_successor_is_trusted_at_once_and_nothing_changes_for_clients_when_it_signs() {
-        let [present, next, before] = [(); 3].map(|()| authority());
-        let authorities =
-            Authorities::new(Arc::clone(&present), [before.certificate().clone()]).with_next(Some(Arc::clone(&next)));
-        let read = Authorities::read(&written(&authorities)).unwrap();
-        assert_eq!(read.authority().certificate(), present.certificate());
-        assert_eq!(read.next().unwrap().key_pem(), next.key_pem());
-        let promoted = read.promoted().unwrap();
-        assert_eq!(promoted.bundle().pem(), read.bundle().pem());
+    fn promoting_the_next_ca_does_not_change_the_bundle() {
+        let [current, next, previous] = [(); 3].map(|()| new_ca());
+        let cas =
+            Authorities::new(Arc::clone(&current), [previous.certificate().clone()]).with_next(Some(Arc::clone(&next)));
+        let loaded = Authorities::read(&to_data(&cas)).unwrap();
+        assert_eq!(loaded.authority().certificate(), current.certificate());
+        assert_eq!(loaded.next().unwrap().key_pem(), next.key_pem());
+        let promoted = loaded.promoted().unwrap();
+        assert_eq!(promoted.bundle().pem(), loaded.bundle().pem());
         assert_eq!(promoted.authority().certificate(), next.certificate());
-        assert_eq!(promoted.previous(), [present.certificate().clone(), before.certificate().clone()]);
-        let mut data = written(&authorities);
+        assert_eq!(promoted.previous(), [current.certificate().clone(), previous.certificate().clone()]);
+        let mut data = to_data(&cas);
         promoted.write(&mut data);
         assert!(!data.contains_key(NEXT_CERTIFICATE) && !data.contains_key(NEXT_KEY));
         assert!(Authorities::read(&data).unwrap().promoted().is_none());
-        let alone = Authorities::new(Arc::clone(&present), []).with_next(Some(present));
-        assert!(alone.is_new() && !authorities.is_new());
-        assert_eq!(alone.bundle().certificates().len(), 1);
-        assert!(!alone.promoted().unwrap().is_new());
+        let propagating = Authorities::new(Arc::clone(&current), []).with_next(Some(current));
+        assert!(propagating.is_current_propagating() && !cas.is_current_propagating());
+        assert_eq!(propagating.bundle().certificates().len(), 1);
+        assert!(!propagating.promoted().unwrap().is_current_propagating());
     }
 
     #[test]
-    fn predecessors_are_few_and_never_the_present_one() {
-        let all: Vec<_> = (0..MOST_PREVIOUS + 3).map(|_| authority()).collect();
-        let certificates = || all.iter().map(|one| one.certificate().clone());
-        let authorities = Authorities::new(Arc::clone(&all[0]), certificates().chain(certificates()));
-        assert_eq!(authorities.previous(), certificates().skip(1).take(MOST_PREVIOUS).collect::<Vec<_>>());
-        assert_eq!(authorities.bundle().certificates().len(), 1 + MOST_PREVIOUS);
+    fn limits_the_previous_cas_and_excludes_the_current_one() {
+        let all: Vec<_> = (0..MOST_PREVIOUS + 3).map(|_| new_ca()).collect();
+        let certificates = || all.iter().map(|ca| ca.certificate().clone());
+        let cas = Authorities::new(Arc::clone(&all[0]), certificates().chain(certificates()));
+        assert_eq!(cas.previous(), certificates().skip(1).take(MOST_PREVIOUS).collect::<Vec<_>>());
+        assert_eq!(cas.bundle().certificates().len(), 1 + MOST_PREVIOUS);
     }
 
     #[test]
-    fn rubbish_among_the_predecessors_is_passed_over() {
-        let (present, before) = (authority(), authority());
-        let leaf = before.sign(&["a.example".into()], SystemTime::now(), LEAF_LIFE).unwrap();
-        let mut data = written(&Authorities::new(present, []));
-        data.insert(PREVIOUS.into(), format!("rubbish\n{}{}", leaf.certificate_pem, before.pem()).into());
-        data.insert(NEXT_CERTIFICATE.into(), before.pem().into());
-        data.insert(NEXT_KEY.into(), b"rubbish".to_vec());
-        let read = Authorities::read(&data).unwrap();
-        assert_eq!(read.previous(), [before.certificate().clone()]);
-        assert!(read.next().is_none());
+    fn ignores_invalid_previous_and_next_cas() {
+        let current = new_ca();
+        let previous = new_ca();
+        let leaf = previous.sign(&["a.example".into()], SystemTime::now(), LEAF_LIFE).unwrap();
+        let mut data = to_data(&Authorities::new(current, []));
+        data.insert(PREVIOUS.into(), format!("garbage\n{}{}", leaf.certificate_pem, previous.pem()).into());
+        data.insert(NEXT_CERTIFICATE.into(), previous.pem().into());
+        data.insert(NEXT_KEY.into(), b"garbage".to_vec());
+        let loaded = Authorities::read(&data).unwrap();
+        assert_eq!(loaded.previous(), [previous.certificate().clone()]);
+        assert!(loaded.next().is_none());
     }
 
     #[test]
-    fn what_is_missing_is_named_and_what_is_not_ours_stays() {
+    fn names_a_missing_key_and_preserves_unrelated_keys() {
         let mut data = Data::from([("note".to_owned(), b"x".to_vec())]);
-        assert_eq!(Authorities::read(&data).unwrap_err(), AuthoritiesError::Missing(CERTIFICATE));
-        Authorities::new(authority(), []).write(&mut data);
+        assert_eq!(Authorities::read(&data).unwrap_err(), CaSetError::Missing(CERTIFICATE));
+        Authorities::new(new_ca(), []).write(&mut data);
         assert_eq!(data["note"], b"x");
         data.insert(KEY.into(), Vec::new());
-        assert_eq!(Authorities::read(&data).unwrap_err(), AuthoritiesError::Missing(KEY));
+        assert_eq!(Authorities::read(&data).unwrap_err(), CaSetError::Missing(KEY));
     }
 }

@@ -1,49 +1,48 @@
-//! A leaf of the kept authority, and what it was made of.
+//! A serving certificate from the built-in CA, with the inputs that decide when it must be reissued.
 
 use std::sync::Arc;
 use std::time::SystemTime;
 
 use rustls::pki_types::CertificateDer;
 
-use crate::pki::bundle::{Bundle, Distrust};
+use crate::pki::bundle::{Bundle, VerifyError};
 use crate::pki::issue::{Authority, IssueError, LEAF_LIFE};
-use crate::pki::pair::Pair;
-use crate::pki::validity::{Jitter, Standing};
+use crate::pki::serving_cert::Pair;
+use crate::pki::validity::Jitter;
 
-/// A leaf with its authority and its hosts.
 #[derive(Clone, Debug)]
-pub struct Signed {
-    /// What is served.
-    pub pair: Arc<Pair>,
-    /// Certificate of the authority.
-    pub by: CertificateDer<'static>,
+pub struct IssuedLeaf {
+    pub cert: Arc<Pair>,
+    /// The certificate of the CA that signed `cert`.
+    pub issuer: CertificateDer<'static>,
     hosts: Vec<String>,
 }
 
-impl Signed {
-    /// A leaf for `hosts`.
+impl IssuedLeaf {
+    /// Issues a serving certificate for `hosts`.
     ///
     /// # Errors
-    /// [`IssueError`] without hosts or without randomness.
-    pub fn new(authority: &Authority, hosts: Vec<String>, now: SystemTime) -> Result<Self, IssueError> {
-        let pair = Arc::new(authority.issue(&hosts, now, LEAF_LIFE)?);
-        Ok(Self { pair, by: authority.certificate().clone(), hosts })
+    /// Fails if `hosts` is empty, or if the system provides no randomness.
+    pub fn new(ca: &Authority, hosts: Vec<String>, now: SystemTime) -> Result<Self, IssueError> {
+        let cert = Arc::new(ca.issue_serving_cert(&hosts, now, LEAF_LIFE)?);
+        Ok(Self { cert, issuer: ca.certificate().clone(), hosts })
     }
 
-    /// Whether it can go on for now, signed by `authority` for exactly `hosts`.
-    pub fn is_fresh(&self, authority: &Authority, hosts: &[String], now: SystemTime, jitter: Jitter) -> bool {
-        let validity = self.pair.validity();
-        // One that ends with its authority cannot be bettered.
-        let is_last = validity.not_after == authority.validity().not_after && validity.at(now) == Standing::Valid;
-        self.by == *authority.certificate() && self.hosts == hosts && (is_last || !validity.is_due(now, jitter))
+    /// Whether the certificate was signed by `ca` for exactly `hosts`, and does not need renewal yet.
+    pub fn is_up_to_date(&self, ca: &Authority, hosts: &[String], now: SystemTime, jitter: Jitter) -> bool {
+        let validity = self.cert.validity();
+        // A leaf cannot outlive its CA, so renewing one that expires with the CA would gain nothing.
+        let expires_with_ca = validity.not_after == ca.validity().not_after && validity.is_valid_at(now);
+        let needs_renewal = !expires_with_ca && validity.is_due(now, jitter);
+        self.issuer == *ca.certificate() && self.hosts == hosts && !needs_renewal
     }
 
-    /// Whether those who trust its authority, and nobody else, accept it.
+    /// Checks that a client that trusts only the issuer accepts the certificate for every host.
     ///
     /// # Errors
-    /// [`Distrust`] with the reason why not: then there is something wrong with the authority.
-    pub fn is_sound(&self, now: SystemTime) -> Result<(), Distrust> {
-        let trusting: Bundle = [self.by.clone()].into_iter().collect();
-        self.hosts.iter().try_for_each(|host| trusting.vouch(&self.pair, host, now))
+    /// Returns the verification error. It means that the CA is unsuitable for signing the webhook's certificates.
+    pub fn verify_against_issuer(&self, now: SystemTime) -> Result<(), VerifyError> {
+        let bundle: Bundle = [self.issuer.clone()].into_iter().collect();
+        self.hosts.iter().try_for_each(|host| bundle.vouch(&self.cert, host, now))
     }
 }

@@ -1,46 +1,55 @@
-//! The authority that `--certificates=self` keeps in a Secret, and the live registration that is made to trust it.
+//! The built-in CA of `--certificates=self`.
 //!
-//! One look at both, one decision, one write, and again. Whatever the API server answers, or does not, ends nothing; what is served
-//! goes on being served.
+//! The CA is stored in the Secret `dkron-ha-ca`. Its certificate is published in the `caBundle` of the webhook
+//! configuration (the `MutatingWebhookConfiguration`), so that the API server trusts it. Each webhook replica signs its
+//! own serving certificate with the CA, and keeps it in memory.
 //!
-//! | file | what it is |
+//! Every replica runs the same loop: read both objects, decide on one step, carry it out, and start again. No API error
+//! ends the loop, and the replica keeps serving its current certificate meanwhile. [`rotation`] describes the protocol.
+//!
+//! | module | contents |
 //! | --- | --- |
-//! | [`rotation`] | the decision: Secret, registration and time in, the next thing to do out |
-//! | [`step`] | what it looks at, and what it wants done |
-//! | [`authorities`] | what the Secret holds: the present authority, its successor, those before it |
-//! | [`registration`] | the live registration as it was last seen, and whether it lets the API server trust a certificate |
-//! | [`leaf`] | a certificate of the kept authority, and what it was made of |
-//! | [`trusted_since`], [`repair_backoff`] | how long something has been trusted; pauses where somebody else keeps changing things |
-//! | [`moment`] | what time it is, by a clock that may be set and by one that only runs |
-//! | [`board`] | what was last seen, for readiness and metrics |
-//! | `reconcile` | look, decide, act; again when the registration changes, and from time to time |
-//! | `api_server`, `objects` | the six requests, each with a deadline; what of the objects counts |
+//! | [`rotation`] | decides the next step from the Secret, the webhook configuration and the time |
+//! | [`step`] | the input and the output of that decision |
+//! | `ca_set` | the Secret's format: the current CA, the next CA and the previous CAs |
+//! | `webhook_config` | the webhook configuration, and whether it makes the API server trust a certificate |
+//! | [`leaf`] | a serving certificate, with the CA and the hosts that it was issued for |
+//! | [`trust_timer`] | measures how long a CA has been in the `caBundle` |
+//! | [`repair_backoff`] | slows down repairs of an object that another writer keeps changing |
+//! | [`moment`] | a reading of the wall clock and the monotonic clock |
+//! | [`status`] | the latest observations, shared with the readiness check and the metrics |
+//! | `reconcile` | the loop, which runs when the webhook configuration changes and at intervals |
+//! | `api_server` | the requests to the API server |
+//! | `objects` | conversions between Kubernetes objects and the types of this module |
 
 pub mod authorities;
-pub mod board;
 pub mod leaf;
 pub mod moment;
 pub mod registration;
 pub mod repair_backoff;
 pub mod rotation;
+pub mod status;
 pub mod step;
-pub mod trusted_since;
+pub mod trust_timer;
 
 mod api_server;
 mod objects;
 mod reconcile;
 
-pub use board::Board;
 pub use moment::Moment;
 pub use reconcile::{Reconciler, SelfSigned};
 pub use registration::RegistrationState;
 pub use rotation::Rotation;
+pub use status::Board;
 
-/// Who counts.
+/// Records metrics for the [`Reconciler`].
 pub trait Observer: Send + Sync {
-    /// The API server was asked to `read_registration`, `write_registration`, `read_secret` or `write_secret`. It has `done` that or `failed`;
-    /// or there was a `conflict`: somebody else was first, and the world is looked at again.
+    /// Records a request to the API server. Both arguments are metric label values.
+    ///
+    /// `request` is `read_registration` or `write_registration` for the webhook configuration, and `read_secret` or
+    /// `write_secret` for the Secret. `outcome` is `done`, `failed`, or `conflict` if another writer changed the object
+    /// first.
     fn asked(&self, request: &'static str, outcome: &'static str);
-    /// A new certificate is served.
+    /// Records that the serving certificate was replaced.
     fn swapped(&self);
 }

@@ -1,18 +1,16 @@
-//! A moment by two clocks: one says what time it is, the other only runs.
+//! A point in time, read from both the wall clock and the monotonic clock.
 
 use std::time::{Instant, SystemTime};
 
-/// Read from both clocks at once.
 #[derive(Clone, Copy, Debug)]
 pub struct Moment {
-    /// What time it is: certificates are judged by it. It may be wrong, and somebody may set it.
+    /// Used to check validity periods. The wall clock may be wrong, and may jump when it is set.
     pub wall: SystemTime,
-    /// How long things take is measured by it: nobody sets it.
+    /// Used to measure elapsed time, because the monotonic clock never jumps.
     pub steady: Instant,
 }
 
 impl Moment {
-    /// This one.
     pub fn now() -> Self {
         Self { wall: SystemTime::now(), steady: Instant::now() }
     }

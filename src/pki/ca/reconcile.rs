@@ -1,224 +1,224 @@
-//! Look, decide, act.
+//! The reconcile loop: reads the webhook configuration and the CA Secret, asks [`Rotation`] for the next step, and
+//! carries it out.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use k8s_openapi::api::admissionregistration::v1::MutatingWebhookConfiguration;
+use k8s_openapi::api::core::v1 as corev1;
 use kube::api::PartialObjectMeta;
 use kube::runtime::watcher::Config;
 use kube::{Api, Client};
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
-use super::api_server::{ApiServer, Refusal};
+use super::api_server::{ApiError, ApiServer};
 use super::step::{Observed, Secret, Step};
 use super::{Board, Moment, Observer, RegistrationState, Rotation, objects};
 use crate::common::k8s::watch;
 use crate::common::names::object::INSTALLATION;
 use crate::pki::{IssueError, Jitter, Served};
 
-/// Between two looks where nothing is kept: the watch tells of changes, this makes up for what it missed.
-const LOOK: Duration = Duration::from_secs(60);
-/// After the first failure; then twice as long each time.
-const FIRST_PAUSE: Duration = Duration::from_millis(500);
-const LONGEST_PAUSE: Duration = Duration::from_secs(30);
-/// After a conflict, at most: replicas that met once should not meet again.
-const STEP_ASIDE: Duration = Duration::from_millis(200);
+/// The interval between reconciles without the built-in CA. The watch reports changes, and this catches missed ones.
+const RESYNC_INTERVAL: Duration = Duration::from_secs(60);
+/// The delay after the first failure. It doubles with each further failure.
+const INITIAL_RETRY_DELAY: Duration = Duration::from_millis(500);
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
+/// The range of the jittered delay after a write conflict, which keeps the same replicas from colliding again.
+const CONFLICT_DELAY: Duration = Duration::from_millis(200);
 
-/// Keeps the authority, the registration's bundle and the certificate that is served.
+/// What the reconciler needs to maintain the built-in CA, the `caBundle` and the serving certificate.
 pub struct SelfSigned {
-    /// Who decides.
     pub rotation: Rotation,
-    /// Where the result is served.
+    /// Receives each new serving certificate.
     pub served: Arc<Served>,
 }
 
-/// Reads the registration for readiness and, where something is kept, does what has to be done.
+/// Tracks the webhook configuration for the readiness check, and maintains the built-in CA if it is in use.
 pub struct Reconciler {
     api: ApiServer,
     client: Client,
-    board: Arc<Board>,
-    self_signed: Option<SelfSigned>,
+    status: Arc<Board>,
+    built_in_ca: Option<SelfSigned>,
     observer: Arc<dyn Observer>,
     jitter: Jitter,
-    /// Failures in a row.
-    failures: u32,
+    consecutive_failures: u32,
 }
 
-/// When to look again.
-enum Again {
-    /// At once: the observed has changed.
-    Now,
-    /// After a pause that sets replicas apart.
-    Aside,
-    /// After this long, or when the registration changes.
-    In(Duration),
+/// When to reconcile again.
+enum Requeue {
+    /// At once, because the last step changed the state.
+    Immediately,
+    /// After a short delay that differs between replicas.
+    AfterConflict,
+    /// After this duration, or as soon as the webhook configuration changes.
+    After(Duration),
 }
 
-/// Why a look, or what followed from it, failed.
 #[derive(Debug, thiserror::Error)]
-enum Trouble {
+enum ReconcileError {
     #[error(transparent)]
-    Refusal(#[from] Refusal),
+    Api(#[from] ApiError),
     #[error(transparent)]
     Issue(#[from] IssueError),
 }
 
 impl Reconciler {
-    /// For the installation in `namespace`. What is seen is put up at `board`; without `self_signed` nothing is ever written.
+    /// Creates a reconciler for the installation in `namespace`, which records its observations in `status`. Without
+    /// `built_in_ca`, it never writes to the API server.
     pub fn new(
         client: Client,
         namespace: &str,
-        board: Arc<Board>,
-        self_signed: Option<SelfSigned>,
+        status: Arc<Board>,
+        built_in_ca: Option<SelfSigned>,
         observer: Arc<dyn Observer>,
         jitter: Jitter,
     ) -> Self {
         let api = ApiServer::new(client.clone(), namespace);
-        Self { api, client, board, self_signed, observer, jitter, failures: 0 }
+        Self { api, client, status, built_in_ca, observer, jitter, consecutive_failures: 0 }
     }
 
-    /// Goes on for ever.
+    /// Watches the webhook configuration and reconciles. Never returns.
     pub async fn run(mut self) {
-        let changed = Notify::new();
-        let registrations = Api::<PartialObjectMeta<MutatingWebhookConfiguration>>::all(self.client.clone());
-        let own = Config::default().fields(&format!("metadata.name={INSTALLATION}"));
-        let watching = watch::follow(registrations, own, |_| changed.notify_one());
+        let config_changed = Notify::new();
+        let webhook_configs = Api::<PartialObjectMeta<MutatingWebhookConfiguration>>::all(self.client.clone());
+        let selector = Config::default().fields(&format!("metadata.name={INSTALLATION}"));
+        let watching = watch::follow(webhook_configs, selector, |_| config_changed.notify_one());
+        let reconciling = async {
+            loop {
+                let requeue = match self.reconcile().await {
+                    Ok(requeue) => requeue,
+                    Err(error) => Requeue::After(self.record_failure(&error)),
+                };
+                self.wait(requeue, &config_changed).await;
+            }
+        };
         tokio::select! {
             () = watching => {}
-            () = async {
-                loop {
-                    match self.reconcile().await {
-                        Ok(again) => self.pause(again, &changed).await,
-                        Err(trouble) => {
-                            let pause = self.failed(&trouble);
-                            self.pause(Again::In(pause), &changed).await;
-                        }
-                    }
-                }
-            } => {}
+            () = reconciling => {}
         }
     }
 
-    async fn pause(&self, again: Again, changed: &Notify) {
-        match again {
-            Again::Now => {}
-            Again::Aside => sleep(STEP_ASIDE / 10 + self.jitter.of_duration(STEP_ASIDE)).await,
-            Again::In(pause) => tokio::select! {
-                () = sleep(pause) => {}
-                () = changed.notified() => {}
+    async fn wait(&self, requeue: Requeue, config_changed: &Notify) {
+        match requeue {
+            Requeue::Immediately => {}
+            Requeue::AfterConflict => sleep(CONFLICT_DELAY / 10 + self.jitter.scale(CONFLICT_DELAY)).await,
+            Requeue::After(delay) => tokio::select! {
+                () = sleep(delay) => {}
+                () = config_changed.notified() => {}
             },
         }
     }
 
-    /// One look at the observed, and the one thing that follows from it.
-    async fn reconcile(&mut self) -> Result<Again, Trouble> {
-        // Before the Secret: see `Observed`.
-        let registration = self.api.registration().await;
-        self.note("read_registration", &registration);
-        let (seen, unread) = match registration {
-            Ok(registration) => (registration, None),
-            Err(refusal) => (RegistrationState::Unread(refusal.to_string()), Some(refusal)),
+    /// Observes the state once, and carries out one step.
+    async fn reconcile(&mut self) -> Result<Requeue, ReconcileError> {
+        // The webhook configuration must be read before the Secret. `ObservedState` explains why.
+        let config_result = self.api.get_webhook_config().await;
+        self.observer.asked("read_registration", outcome_label(&config_result));
+        let (config, config_error) = match config_result {
+            Ok(config) => (config, None),
+            Err(error) => (RegistrationState::Unread(error.to_string()), Some(error)),
         };
-        self.board.saw(seen);
-        let Some(self_signed) = &mut self.self_signed else {
-            if let Some(refusal) = unread {
-                return Err(refusal.into());
+        self.status.saw(config);
+        let Some(built_in_ca) = &mut self.built_in_ca else {
+            if let Some(error) = config_error {
+                return Err(error.into());
             }
-            self.recovered();
-            return Ok(Again::In(LOOK));
+            self.record_success();
+            return Ok(Requeue::After(RESYNC_INTERVAL));
         };
-        let read = self.api.secret().await;
-        self.observer.asked("read_secret", outcome(&read));
-        let secret = match &read {
-            Ok(Some(secret)) => Secret::Present(objects::stored(secret)),
+        let secret_result = self.api.get_secret().await;
+        self.observer.asked("read_secret", outcome_label(&secret_result));
+        let secret = match &secret_result {
+            Ok(Some(secret)) => Secret::Present(objects::to_stored_secret(secret)),
             Ok(None) => Secret::Absent,
             Err(_) => Secret::Unread,
         };
-        // What was seen last counts on while the API server is away: leaves are renewed all the same.
-        let observed = Observed { registration: RegistrationState::clone(&self.board.registration()), secret };
-        let step = self_signed.rotation.next(&observed, Moment::now())?;
-        self.board.keeps(self_signed.rotation.authority());
+        // Use the last known webhook configuration, so that certificates are renewed even while the API server is down.
+        let observed = Observed { registration: RegistrationState::clone(&self.status.registration()), secret };
+        let step = built_in_ca.rotation.next(&observed, Moment::now())?;
+        self.status.set_ca_validity(built_in_ca.rotation.authority());
         match step {
-            Step::Serve(pair) => {
-                let (names, not_after) = (pair.names().join(" "), pair.validity().not_after);
-                tracing::info!(names, not_after, "a new certificate is served");
-                self_signed.served.replace(pair);
+            Step::Serve(cert) => {
+                let names = cert.names().join(" ");
+                let not_after = cert.validity().not_after;
+                tracing::info!(names, not_after, "serving a new certificate");
+                built_in_ca.served.replace(cert);
                 self.observer.swapped();
-                Ok(Again::Now)
+                Ok(Requeue::Immediately)
             }
-            Step::Wait(pause) => {
-                if let Some(refusal) = unread.or(read.err()) {
-                    return Err(refusal.into());
+            Step::Wait(delay) => {
+                if let Some(error) = config_error.or(secret_result.err()) {
+                    return Err(error.into());
                 }
-                self.recovered();
-                Ok(Again::In(pause))
+                self.record_success();
+                Ok(Requeue::After(delay))
             }
-            step => self.act(step, read.ok().flatten()).await,
+            step => self.write(step, secret_result.ok().flatten()).await,
         }
     }
 
-    /// Asks the API server for one change.
-    async fn act(&mut self, step: Step, read: Option<k8s_openapi::api::core::v1::Secret>) -> Result<Again, Trouble> {
-        let (request, done, what) = match step {
+    /// Carries out a step that writes to the API server. `secret` is the Secret on which the step was based.
+    async fn write(&mut self, step: Step, secret: Option<corev1::Secret>) -> Result<Requeue, ReconcileError> {
+        let (request, result, success_message) = match step {
             Step::Create { data } => {
-                ("write_secret", self.api.create(data).await, "an authority was made and kept in a Secret".to_owned())
+                let result = self.api.create_secret(data).await;
+                ("write_secret", result, "created the CA Secret with a new CA".to_owned())
             }
-            Step::Replace { version, data, why } => {
-                let done = self.api.replace(read.unwrap_or_default(), data).await;
-                if let (Err(Refusal::Invalid(_)), Some(self_signed)) = (&done, &mut self.self_signed) {
-                    self_signed.rotation.refused(&version);
+            Step::Replace { version, data, why: reason } => {
+                let result = self.api.replace_secret(secret.unwrap_or_default(), data).await;
+                if let (Err(ApiError::Invalid(_)), Some(built_in_ca)) = (&result, &mut self.built_in_ca) {
+                    built_in_ca.rotation.refused(&version);
                 }
-                ("write_secret", done, format!("the Secret of the authority was replaced: {why}"))
+                ("write_secret", result, format!("updated the CA Secret: {reason}"))
             }
-            Step::Discard { uid, version, why } => {
-                let what = format!("the Secret of the authority was deleted, since it could not be replaced: {why}");
-                ("write_secret", self.api.discard(uid, version).await, what)
+            Step::Discard { uid, version, why: reason } => {
+                let result = self.api.delete_secret(uid, version).await;
+                let message = format!("deleted the CA Secret to recreate it, because it cannot be updated: {reason}");
+                ("write_secret", result, message)
             }
             Step::Publish { version, webhooks, bundle } => {
-                let done = self.api.publish(&version, &webhooks, &bundle).await;
-                ("write_registration", done, "the caBundle of the registration was written".to_owned())
+                let result = self.api.apply_ca_bundle(&version, &webhooks, &bundle).await;
+                ("write_registration", result, "updated the caBundle of the MutatingWebhookConfiguration".to_owned())
             }
-            Step::Serve(_) | Step::Wait(_) => return Ok(Again::Now),
+            Step::Serve(_) | Step::Wait(_) => return Ok(Requeue::Immediately),
         };
-        self.note(request, &done);
-        match done {
+        self.observer.asked(request, outcome_label(&result));
+        match result {
             Ok(()) => {
-                tracing::info!("{what}");
-                Ok(Again::Now)
+                tracing::info!("{success_message}");
+                Ok(Requeue::Immediately)
             }
-            Err(Refusal::Conflict(why)) => {
-                tracing::debug!(why, "somebody else was first");
-                Ok(Again::Aside)
+            Err(ApiError::Conflict(reason)) => {
+                tracing::debug!(why = reason, "another writer changed the object first; reading it again");
+                Ok(Requeue::AfterConflict)
             }
-            Err(refusal) => Err(refusal.into()),
+            Err(error) => Err(error.into()),
         }
     }
 
-    fn note<T>(&self, request: &'static str, done: &Result<T, Refusal>) {
-        self.observer.asked(request, outcome(done));
-    }
-
-    /// How long to pause. An outage is told once, not at every attempt.
-    fn failed(&mut self, trouble: &Trouble) -> Duration {
-        let times = self.failures.min(6);
-        self.failures += 1;
-        if times == 0 {
-            tracing::warn!(error = %trouble, "the certificate cannot be kept up, trying again; what is served stays");
+    /// Logs a failed reconcile, and returns the delay before the retry. Only the first failure of an outage is logged
+    /// as a warning.
+    fn record_failure(&mut self, error: &ReconcileError) -> Duration {
+        let doublings = self.consecutive_failures.min(6);
+        self.consecutive_failures += 1;
+        if doublings == 0 {
+            tracing::warn!(%error, "failed to reconcile the webhook certificate; serving the current one and retrying");
         } else {
-            tracing::debug!(error = %trouble, "the certificate cannot be kept up, trying again");
+            tracing::debug!(%error, "failed to reconcile the webhook certificate; retrying");
         }
-        let pause = (FIRST_PAUSE * (1 << times)).min(LONGEST_PAUSE);
-        pause.saturating_sub(self.jitter.of_duration(pause / 3))
+        let delay = (INITIAL_RETRY_DELAY * (1 << doublings)).min(MAX_RETRY_DELAY);
+        delay.saturating_sub(self.jitter.scale(delay / 3))
     }
 
-    fn recovered(&mut self) {
-        if std::mem::take(&mut self.failures) > 0 {
-            tracing::info!("the certificate is kept up again");
+    fn record_success(&mut self) {
+        if std::mem::take(&mut self.consecutive_failures) > 0 {
+            tracing::info!("reconciled the webhook certificate after earlier failures");
         }
     }
 }
 
-fn outcome<T>(done: &Result<T, Refusal>) -> &'static str {
-    done.as_ref().map_or_else(Refusal::outcome, |_| "done")
+/// Returns the value of the metric label `outcome` for a request.
+fn outcome_label<T>(result: &Result<T, ApiError>) -> &'static str {
+    result.as_ref().map_or_else(ApiError::outcome_label, |_| "done")
 }

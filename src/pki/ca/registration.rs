@@ -1,120 +1,109 @@
-//! The live registration as it was last seen, and whether it lets the API server trust a certificate.
+//! The parts of the webhook configuration that decide whether the API server trusts a serving certificate.
 
 use std::collections::BTreeSet;
 use std::time::SystemTime;
 
 use rustls::pki_types::ServerName;
 
-use crate::pki::bundle::{Bundle, Distrust};
+use crate::pki::bundle::{Bundle, VerifyError};
 use crate::pki::{Pair, service_names};
 
-/// What was last seen of the registration.
+/// What a replica knows about the `MutatingWebhookConfiguration`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RegistrationState {
-    /// It has not been read yet; why.
+    /// The configuration has not been read yet, for the given reason.
     Unread(String),
-    /// There is none.
+    /// The configuration does not exist.
     Absent,
-    /// This one.
     Seen(Registration),
 }
 
-/// A registration that is there.
+/// An existing `MutatingWebhookConfiguration`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Registration {
-    /// Its `resourceVersion`: changes with it.
     pub version: String,
-    /// Its webhooks.
     pub webhooks: Vec<Webhook>,
 }
 
-/// One webhook of a registration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Webhook {
-    /// Its name.
     pub name: String,
-    /// Host that the API server wants to see proven: `<service>.<namespace>.svc`, or the host of a URL.
+    /// The host that the API server expects in the certificate: `<service>.<namespace>.svc`, or the host of a URL.
     pub host: String,
-    /// `caBundle`: PEM, if all is well.
+    /// The `caBundle`. It should be PEM, but may contain anything.
     pub bundle: Vec<u8>,
 }
 
-/// Why the API server would not trust the certificate.
+/// Why the API server is not known to trust a serving certificate.
 #[derive(Debug, thiserror::Error)]
 pub enum Untrusted {
-    /// Nobody knows.
-    #[error("the registration has not been read yet: {0}")]
+    #[error("the MutatingWebhookConfiguration has not been read yet: {0}")]
     Unread(String),
-    /// Nobody asks.
-    #[error("there is no registration")]
+    #[error("the MutatingWebhookConfiguration does not exist; apply the dkron-ha manifests")]
     Absent,
-    /// Nobody asks.
-    #[error("the registration has no webhooks")]
+    #[error("the MutatingWebhookConfiguration has no webhooks; apply the dkron-ha manifests")]
     NoEntries,
-    /// One asks, and would turn away.
-    #[error("the caBundle of {entry} does not verify the certificate as {host}: {why}")]
-    Webhook {
-        /// Name of the webhook.
-        entry: String,
-        /// Host that was asked for.
-        host: String,
-        /// What is wrong.
-        why: Distrust,
-    },
+    /// The API server would reject the certificate when it calls this webhook.
+    #[error("the caBundle of webhook {webhook} does not verify the certificate for {host}: {reason}")]
+    Webhook { webhook: String, host: String, reason: VerifyError },
 }
 
 impl RegistrationState {
-    /// The registration, if there is one.
+    /// Returns the configuration, if it has been read and exists.
     pub fn live(&self) -> Option<&Registration> {
         match self {
-            Self::Seen(live) => Some(live),
+            Self::Seen(config) => Some(config),
             Self::Unread(_) | Self::Absent => None,
         }
     }
 
-    /// Whether the API server would trust `pair` at `now`, whichever webhook it calls.
+    /// Checks that the configuration exists, and that the API server would accept `cert` at `now` for every webhook.
     ///
     /// # Errors
-    /// [`Untrusted`] with the first reason why not.
-    pub fn vouch(&self, pair: &Pair, now: SystemTime) -> Result<(), Untrusted> {
+    /// Returns the first problem found.
+    pub fn vouch(&self, cert: &Pair, now: SystemTime) -> Result<(), Untrusted> {
         match self {
-            Self::Unread(why) => Err(Untrusted::Unread(why.clone())),
+            Self::Unread(reason) => Err(Untrusted::Unread(reason.clone())),
             Self::Absent => Err(Untrusted::Absent),
-            Self::Seen(live) => live.vouch(pair, now),
+            Self::Seen(config) => config.vouch(cert, now),
         }
     }
 }
 
 impl Registration {
-    /// The same for a registration that is there.
+    /// Checks that the API server would accept `cert` at `now` for every webhook.
     ///
     /// # Errors
-    /// [`Untrusted`] with the first webhook that would not trust it.
-    pub fn vouch(&self, pair: &Pair, now: SystemTime) -> Result<(), Untrusted> {
-        // All of them have the same bundle and host, as a rule: judged once.
-        let mut judged = BTreeSet::new();
-        for Webhook { name, host, bundle } in &self.webhooks {
-            if judged.insert((host, bundle)) {
-                let verdict = Bundle::read(bundle).vouch(pair, host, now);
-                verdict.map_err(|why| Untrusted::Webhook { entry: name.clone(), host: host.clone(), why })?;
+    /// Fails if there are no webhooks, or names the first webhook whose `caBundle` does not verify the certificate.
+    pub fn vouch(&self, cert: &Pair, now: SystemTime) -> Result<(), Untrusted> {
+        // The webhooks usually share one host and bundle, so verify each combination only once.
+        let mut verified = BTreeSet::new();
+        for webhook in &self.webhooks {
+            if verified.insert((&webhook.host, &webhook.bundle)) {
+                Bundle::read(&webhook.bundle).vouch(cert, &webhook.host, now).map_err(|reason| Untrusted::Webhook {
+                    webhook: webhook.name.clone(),
+                    host: webhook.host.clone(),
+                    reason,
+                })?;
             }
         }
-        if judged.is_empty() { Err(Untrusted::NoEntries) } else { Ok(()) }
+        if verified.is_empty() { Err(Untrusted::NoEntries) } else { Ok(()) }
     }
 
-    /// Whether every webhook has exactly this bundle.
-    pub fn carries(&self, bundle: &str) -> bool {
-        self.webhooks.iter().all(|entry| entry.bundle == bundle.as_bytes())
+    /// Whether the `caBundle` of every webhook is exactly `pem`.
+    pub fn carries(&self, pem: &str) -> bool {
+        self.webhooks.iter().all(|webhook| webhook.bundle == pem.as_bytes())
     }
 }
 
-/// Names that a certificate has to hold: those of the Service, and hosts that the registration asks for beside.
-pub fn hosts(service: &str, namespace: &str, registration: &RegistrationState) -> Vec<String> {
+/// Returns the hosts that a serving certificate must cover: the Service's names, followed by any other hosts in the
+/// webhook configuration.
+pub fn required_hosts(service: &str, namespace: &str, config: &RegistrationState) -> Vec<String> {
     let mut hosts = service_names(service, namespace);
-    for entry in registration.live().map(|live| live.webhooks.as_slice()).unwrap_or_default() {
-        // What is no host can be proven by no certificate.
-        if ServerName::try_from(entry.host.as_str()).is_ok() && !hosts.contains(&entry.host) {
-            hosts.push(entry.host.clone());
+    for webhook in config.live().map(|config| config.webhooks.as_slice()).unwrap_or_default() {
+        // Skip an invalid host, because no certificate can be issued for it.
+        if ServerName::try_from(webhook.host.as_str()).is_ok() && !hosts.contains(&webhook.host) {
+            hosts.push(webhook.host.clone());
         }
     }
     hosts
@@ -126,49 +115,52 @@ mod tests {
     use crate::pki::Authority;
     use crate::pki::issue::{AUTHORITY_LIFE, LEAF_LIFE};
 
-    fn entry(name: &str, host: &str, bundle: &str) -> Webhook {
+    fn webhook(name: &str, host: &str, bundle: &str) -> Webhook {
         Webhook { name: name.into(), host: host.into(), bundle: bundle.into() }
     }
 
-    fn live(webhooks: Vec<Webhook>) -> Registration {
+    fn config_with(webhooks: Vec<Webhook>) -> Registration {
         Registration { version: "1".into(), webhooks }
     }
 
     #[test]
-    fn each_webhook_has_to_trust() {
+    fn every_webhook_must_trust_the_certificate() {
         let now = SystemTime::now();
-        let authority = Authority::create("an authority", now, AUTHORITY_LIFE).unwrap();
-        let pair =
-            Pair::try_from(&authority.sign(&["s.n.svc".into(), "127.0.0.1".into()], now, LEAF_LIFE).unwrap()).unwrap();
-        let good = entry("a", "s.n.svc", authority.pem());
-        live(vec![good.clone(), entry("b", "127.0.0.1", authority.pem())]).vouch(&pair, now).unwrap();
-        let faults = [
+        let ca = Authority::create("test CA", now, AUTHORITY_LIFE).unwrap();
+        let cert = Pair::try_from(&ca.sign(&["s.n.svc".into(), "127.0.0.1".into()], now, LEAF_LIFE).unwrap()).unwrap();
+        let good = webhook("a", "s.n.svc", ca.pem());
+        config_with(vec![good.clone(), webhook("b", "127.0.0.1", ca.pem())]).vouch(&cert, now).unwrap();
+        let cases = [
             (
-                vec![good.clone(), entry("b", "s.n.svc", "")],
-                "the caBundle of b does not verify the certificate as s.n.svc: it holds no certificate",
+                vec![good.clone(), webhook("b", "s.n.svc", "")],
+                "the caBundle of webhook b does not verify the certificate for s.n.svc: \
+                 the CA bundle contains no certificate",
             ),
             (
-                vec![good, entry("b", "192.0.2.1", authority.pem())],
-                "the caBundle of b does not verify the certificate as 192.0.2.1",
+                vec![good, webhook("b", "192.0.2.1", ca.pem())],
+                "the caBundle of webhook b does not verify the certificate for 192.0.2.1",
             ),
-            (vec![], "the registration has no webhooks"),
+            (vec![], "the MutatingWebhookConfiguration has no webhooks"),
         ];
-        for (webhooks, expected) in faults {
-            let said = RegistrationState::Seen(live(webhooks)).vouch(&pair, now).unwrap_err().to_string();
-            assert!(said.starts_with(expected), "{said}");
+        for (webhooks, expected) in cases {
+            let message = RegistrationState::Seen(config_with(webhooks)).vouch(&cert, now).unwrap_err().to_string();
+            assert!(message.starts_with(expected), "{message}");
         }
-        assert_eq!(RegistrationState::Absent.vouch(&pair, now).unwrap_err().to_string(), "there is no registration");
-        let said = RegistrationState::Unread("refused".into()).vouch(&pair, now).unwrap_err().to_string();
-        assert_eq!(said, "the registration has not been read yet: refused");
+        assert_eq!(
+            RegistrationState::Absent.vouch(&cert, now).unwrap_err().to_string(),
+            "the MutatingWebhookConfiguration does not exist; apply the dkron-ha manifests"
+        );
+        let message = RegistrationState::Unread("refused".into()).vouch(&cert, now).unwrap_err().to_string();
+        assert_eq!(message, "the MutatingWebhookConfiguration has not been read yet: refused");
     }
 
     #[test]
-    fn hosts_of_the_registration_come_behind_the_names_of_the_service() {
-        let registration = RegistrationState::Seen(live(vec![
-            entry("a", "s.n.svc", ""),
-            entry("b", "127.0.0.1", ""),
-            entry("c", "", ""),
+    fn lists_the_service_names_before_other_webhook_hosts() {
+        let config = RegistrationState::Seen(config_with(vec![
+            webhook("a", "s.n.svc", ""),
+            webhook("b", "127.0.0.1", ""),
+            webhook("c", "", ""),
         ]));
-        assert_eq!(hosts("s", "n", &registration), ["s.n.svc", "s.n.svc.cluster.local", "s.n", "s", "127.0.0.1"]);
+        assert_eq!(required_hosts("s", "n", &config), ["s.n.svc", "s.n.svc.cluster.local", "s.n", "s", "127.0.0.1"]);
     }
 }

@@ -1,374 +1,437 @@
-//! The decision of `--certificates=self`: given the Secret, the registration and the time, what is to be done next.
+//! The rotation protocol of the built-in CA: decides the next step from the Secret, the webhook configuration and the
+//! time. This module does no I/O, apart from using the system's randomness to generate keys.
 //!
-//! Every replica decides for itself; none leads. What keeps them from harming each other:
+//! # A normal rotation
 //!
-//! - The Secret is written under conditions (made only where there is none, replaced only as it was read). Whoever comes second reads.
-//! - Who has not seen the registration yet leaves the Secret alone: it would drop what others serve by.
-//! - The bundle follows from the Secret alone, and is published only over the registration that was read before that Secret.
-//! - A new authority is trusted before it signs: it waits in the Secret as the successor until the live registration has vouched for
-//!   it for [`SETTLE`](super::trusted_since::SETTLE). So a replica that starts meanwhile signs with the one that everybody knows.
-//! - A leaf is served only once the live registration vouches for it, and one of another authority only after the same time, unless
-//!   the present one is not trusted any more.
-//! - An authority whose certificates are in use stays in the bundle, and is put back where somebody has taken it out of the Secret.
-//!   Who makes the Secret anew ranks what the registration trusts and it has never seen before what it knows: others serve by that.
-//! - How long something has been trusted is measured by the clock that nobody sets.
+//! 1. The current CA is due after two thirds of its lifetime, or when it has less than a leaf's lifetime left. A
+//!    replica adds a new CA to the Secret as the next CA. The current CA keeps signing.
+//! 2. A replica publishes the Secret's CAs, now including the next one, in the `caBundle`.
+//! 3. Once the next CA has been in the `caBundle` for [`PROPAGATION_DELAY`], a replica promotes it to current. Until
+//!    then, a replica that starts up signs with the CA that every API server already trusts.
+//! 4. Each replica signs a candidate certificate with the new CA. It serves the candidate once the `caBundle` has
+//!    verified it for the same delay, or at once if its old certificate is no longer trusted. A candidate from the same
+//!    CA as the old certificate needs no delay.
+//! 5. The old CA stays in the Secret and the `caBundle` as a previous CA, for replicas that have not switched yet.
 //!
-//! Pure but for keys, which are made of the system's randomness.
+//! # Recovery
+//!
+//! - If the Secret is deleted or damaged, a replica that has a valid CA in memory writes that CA back and starts a
+//!   normal rotation. A replica that has none makes a new CA current at once. Either way, the built-in CAs in the
+//!   `caBundle` become previous CAs, because other replicas may still serve certificates from them.
+//! - If the CA of a trusted serving certificate is removed from the Secret, the replica that serves the certificate
+//!   adds the CA back. It does not publish a bundle without that CA.
+//! - If the Secret needs an update but is immutable, or the API server rejects the update as invalid, the Secret is
+//!   deleted and created again.
+//!
+//! # Why the replicas need no leader
+//!
+//! - Every write to the Secret is conditional: it is created only if absent, and replaced only if unchanged. A replica
+//!   that loses the race reads the winner's version.
+//! - A replica does not write the Secret before it has read the webhook configuration. It could otherwise drop a CA
+//!   that other replicas still use.
+//! - The bundle depends only on the Secret, and is published only if the webhook configuration is unchanged since
+//!   before that Secret was read. An old bundle therefore never replaces a newer one.
+//! - A replica switches to a certificate only after the `caBundle` verifies it.
+//! - Delays are measured with the monotonic clock, so setting the wall clock cannot shorten them.
+//!
+//! [`PROPAGATION_DELAY`]: super::trust_timer::PROPAGATION_DELAY
 
 use std::cmp::Reverse;
+use std::iter;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use rustls::pki_types::CertificateDer;
 
 use super::authorities::{Authorities, Data};
-use super::leaf::Signed;
+use super::leaf::IssuedLeaf;
 use super::moment::Moment;
-use super::registration::{Registration, RegistrationState, hosts};
+use super::registration::{Registration, RegistrationState, required_hosts};
 use super::repair_backoff::RepairBackoff;
 use super::step::{Observed, Secret, Step, Stored, Why};
-use super::trusted_since::TrustedSince;
+use super::trust_timer::TrustTimer;
 use crate::pki::issue::{Authority, IssueError, LEAF_LIFE};
 use crate::pki::restore::Credential;
-use crate::pki::validity::{Jitter, Standing, Validity};
+use crate::pki::validity::{Jitter, Validity};
 use crate::pki::{Bundle, Pair, unix_seconds};
 
-/// Common name of the authorities that are made here.
+/// The common name of every built-in CA. Replicas recognise these CAs in the `caBundle` by it, so it must not change.
 pub const AUTHORITY_NAME: &str = "dkron-ha authority";
-/// Life of such an authority.
 pub const KEPT_LIFE: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
-/// Between two looks while all is well.
-const LOOK: Duration = Duration::from_secs(60);
-/// Between two looks while the API server would not trust us.
-const LOOK_SOON: Duration = Duration::from_secs(5);
-/// The shortest wait.
-const BREATH: Duration = Duration::from_millis(100);
+/// The interval between reconciles while the API server trusts the serving certificate.
+const POLL_INTERVAL: Duration = Duration::from_secs(60);
+/// The interval between reconciles while the API server does not trust the serving certificate.
+const UNTRUSTED_POLL_INTERVAL: Duration = Duration::from_secs(5);
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// What one replica knows from one look to the next.
+/// The state that one replica keeps between reconciles.
 pub struct Rotation {
     service: String,
     namespace: String,
     jitter: Jitter,
-    /// Made at the start, and kept if there is no other yet.
-    spare: Arc<Authority>,
-    /// As last read and found usable.
-    authorities: Option<Authorities>,
-    served: Signed,
-    /// A newer leaf that is not served yet.
-    candidate: Option<Signed>,
-    /// The candidate's authority, while the live registration trusts it.
-    candidate_trusted: TrustedSince,
-    /// The successor, likewise.
-    successor_trusted: TrustedSince,
-    /// The live registration has trusted what is served at some time.
-    was_trusted: bool,
-    /// What the registration trusted of ours when it was first seen: what other replicas may serve by.
-    met: Option<Bundle>,
-    /// Version of the Secret that was last seen; empty if there was none.
-    secret: Option<String>,
-    rewritten: RepairBackoff,
-    /// The bundle that the live registration was last seen to carry.
-    carried: Option<String>,
-    overwritten: RepairBackoff,
-    /// Version of a Secret that the API server would not let us replace.
-    stuck: Option<String>,
+    /// The CA that this replica generated at startup. It is stored in the Secret only if no other CA is known.
+    startup_ca: Arc<Authority>,
+    /// The CAs from the last usable version of the Secret.
+    cas: Option<Authorities>,
+    serving: IssuedLeaf,
+    /// A newer certificate that is waiting to replace `serving`.
+    candidate: Option<IssuedLeaf>,
+    /// How long the `caBundle` has verified the candidate.
+    candidate_trust: TrustTimer,
+    /// How long the `caBundle` has contained the next CA.
+    next_ca_trust: TrustTimer,
+    /// Whether the `caBundle` has ever verified a certificate that this replica served.
+    was_ever_trusted: bool,
+    /// The valid built-in CAs in the `caBundle` when this replica first saw it. Other replicas may be using them.
+    initially_trusted: Option<Bundle>,
+    /// The Secret's `resourceVersion` at the last successful read, or an empty string if the Secret did not exist.
+    last_secret_version: Option<String>,
+    /// Delays writes to the Secret while it keeps changing.
+    secret_backoff: RepairBackoff,
+    /// The desired bundle, if the webhook configuration contained it when the two were last compared.
+    published_bundle: Option<String>,
+    /// Delays publishing while another writer keeps overwriting the `caBundle`.
+    bundle_backoff: RepairBackoff,
+    /// The `resourceVersion` of a Secret whose update the API server rejected as invalid.
+    rejected_secret_version: Option<String>,
 }
 
 impl Rotation {
-    /// A replica that starts, for the Service `service` in `namespace`. From the first moment there is a leaf to serve, which nobody
-    /// trusts yet.
+    /// Creates the state of a replica that starts behind the Service `service` in `namespace`. The replica has a
+    /// certificate to serve right away, although the API server does not trust it yet.
     ///
     /// # Errors
-    /// [`IssueError`] without randomness.
+    /// Fails if the system provides no randomness.
     pub fn new(service: &str, namespace: &str, now: SystemTime, jitter: Jitter) -> Result<Self, IssueError> {
-        let spare = Arc::new(Authority::create(AUTHORITY_NAME, now, KEPT_LIFE)?);
-        let names = hosts(service, namespace, &RegistrationState::Absent);
-        let served = Signed::new(&spare, names, now)?;
+        let startup_ca = Arc::new(Authority::create(AUTHORITY_NAME, now, KEPT_LIFE)?);
+        let hosts = required_hosts(service, namespace, &RegistrationState::Absent);
+        let serving = IssuedLeaf::new(&startup_ca, hosts, now)?;
         Ok(Self {
             service: service.into(),
             namespace: namespace.into(),
             jitter,
-            spare,
-            authorities: None,
-            served,
+            startup_ca,
+            cas: None,
+            serving,
             candidate: None,
-            candidate_trusted: TrustedSince::default(),
-            successor_trusted: TrustedSince::default(),
-            was_trusted: false,
-            met: None,
-            secret: None,
-            rewritten: RepairBackoff::default(),
-            carried: None,
-            overwritten: RepairBackoff::default(),
-            stuck: None,
+            candidate_trust: TrustTimer::default(),
+            next_ca_trust: TrustTimer::default(),
+            was_ever_trusted: false,
+            initially_trusted: None,
+            last_secret_version: None,
+            secret_backoff: RepairBackoff::default(),
+            published_bundle: None,
+            bundle_backoff: RepairBackoff::default(),
+            rejected_secret_version: None,
         })
     }
 
-    /// What is to be served.
+    /// Returns the certificate that this replica should serve.
     pub fn served(&self) -> &Arc<Pair> {
-        &self.served.pair
+        &self.serving.cert
     }
 
-    /// From when to when the kept authority holds, once it is known.
+    /// Returns the validity period of the current CA, once it has been loaded from the Secret.
     pub fn authority(&self) -> Option<Validity> {
-        self.authorities.as_ref().map(|authorities| authorities.authority().validity())
+        self.cas.as_ref().map(|cas| cas.authority().validity())
     }
 
-    /// The API server would not replace the Secret of this version, whatever its data.
-    pub fn refused(&mut self, version: &str) {
-        self.stuck = Some(version.into());
+    /// Records that the API server rejected an update of this version of the Secret as invalid. The next attempt
+    /// deletes the Secret instead.
+    pub fn refused(&mut self, resource_version: &str) {
+        self.rejected_secret_version = Some(resource_version.into());
     }
 
-    /// What to do next. [`Step::Serve`] counts as done.
+    /// Decides the next step. In order of priority: serve a new certificate, publish the bundle, write the Secret, or
+    /// wait. The caller must carry out a [`Step::Serve`], because the rotation already treats it as done.
     ///
     /// # Errors
-    /// [`IssueError`] where nothing can be signed; what is served stays.
+    /// Fails if a CA or a certificate cannot be issued. The serving certificate is then unchanged.
     pub fn next(&mut self, observed: &Observed, now: Moment) -> Result<Step, IssueError> {
-        self.notice(observed, now.steady);
-        self.meet(&observed.registration, now.wall);
-        let why = match &observed.secret {
-            Secret::Present(stored) => self.learn(stored, &observed.registration, now)?,
+        let config = &observed.registration;
+        self.track_secret_changes(&observed.secret, now.steady);
+        self.track_trust(config, now.wall);
+        let update_reason = match &observed.secret {
+            Secret::Present(stored) => self.load_secret(stored, config, now)?,
             Secret::Unread | Secret::Absent => None,
         };
-        self.prepare(&observed.registration, now.wall)?;
-        if let Some(pair) = self.take_over(&observed.registration, now) {
-            return Ok(Step::Serve(pair));
+        self.refresh_candidate(config, now.wall)?;
+        if let Some(cert) = self.switch_to_candidate(config, now) {
+            return Ok(Step::Serve(cert));
         }
-        // An authority that is only to be replaced goes on being published, so that a Secret which cannot be written harms nobody.
-        let is_usable = matches!(why, None | Some(Why::Due | Why::Ripe));
-        if let (Secret::Present(_), Some(live), true) = (&observed.secret, observed.registration.live(), is_usable)
-            && !self.forgets(live, now.wall)
-            && let Some(step) = self.publish(live, now.steady)
+        // Keep publishing a CA that is merely due for rotation, so that a Secret that cannot be written does no harm.
+        let is_secret_usable = matches!(observed.secret, Secret::Present(_))
+            && matches!(update_reason, None | Some(Why::Due | Why::PromoteNext));
+        if is_secret_usable
+            && let Some(config) = config.live()
+            && !self.is_serving_ca_missing(config, now.wall)
+            && let Some(step) = self.plan_publish(config, now.steady)
         {
             return Ok(step);
         }
-        let rewrite = self.rewrite(observed, why, now.wall)?;
-        Ok(rewrite.filter(|_| self.rewritten.pause(now.steady).is_zero()).unwrap_or_else(|| self.wait(observed, now)))
+        if let Some(step) = self.plan_secret_write(observed, update_reason, now.wall)?
+            && self.secret_backoff.remaining_delay(now.steady).is_zero()
+        {
+            return Ok(step);
+        }
+        Ok(Step::Wait(self.next_poll_delay(config, now)))
     }
 
-    /// Counts what others change.
-    fn notice(&mut self, observed: &Observed, now: Instant) {
-        let version = match &observed.secret {
+    /// Counts every change of the Secret towards its backoff, including its creation and deletion.
+    fn track_secret_changes(&mut self, secret: &Secret, now: Instant) {
+        let version = match secret {
             Secret::Unread => return,
             Secret::Absent => String::new(),
             Secret::Present(stored) => stored.version.clone(),
         };
-        if self.secret.replace(version.clone()).is_some_and(|before| before != version) {
-            self.rewritten.note(now);
+        let previous_version = self.last_secret_version.replace(version.clone());
+        if previous_version.is_some_and(|previous| previous != version) {
+            self.secret_backoff.record_change(now);
         }
     }
 
-    /// Notes what the registration trusts.
-    fn meet(&mut self, registration: &RegistrationState, now: SystemTime) {
-        let Some(live) = registration.live() else { return };
-        self.was_trusted |= live.vouch(&self.served.pair, now).is_ok();
-        let holds = |one: &&CertificateDer<'_>| {
-            Credential::read(one).is_ok_and(|read| read.validity.at(now) == Standing::Valid)
-        };
-        self.met.get_or_insert_with(|| ours(live).certificates().iter().filter(holds).cloned().collect());
+    /// Updates `was_ever_trusted` and `initially_trusted` from the webhook configuration.
+    fn track_trust(&mut self, config: &RegistrationState, now: SystemTime) {
+        let Some(config) = config.live() else { return };
+        self.was_ever_trusted |= config.vouch(&self.serving.cert, now).is_ok();
+        let is_valid = |ca: &&CertificateDer<'_>| Credential::read(ca).is_ok_and(|ca| ca.validity.is_valid_at(now));
+        self.initially_trusted
+            .get_or_insert_with(|| built_in_cas(config).certificates().iter().filter(is_valid).cloned().collect());
     }
 
-    /// Takes the Secret in, unless there is something wrong with it.
-    fn learn(
+    /// Adopts the Secret's CAs if they are usable. Returns the reason why the Secret needs an update, if it does.
+    fn load_secret(
         &mut self,
         stored: &Stored,
-        registration: &RegistrationState,
-        moment: Moment,
+        config: &RegistrationState,
+        now: Moment,
     ) -> Result<Option<Why>, IssueError> {
-        let now = moment.wall;
-        let authorities = match Authorities::read(&stored.data) {
-            Ok(authorities) => authorities,
-            Err(error) => return Ok(Some(Why::Unusable(error))),
+        let cas = match Authorities::read(&stored.data) {
+            Ok(cas) => cas,
+            Err(error) => return Ok(Some(Why::Unloadable(error))),
         };
-        let holds = |authority: &Arc<Authority>| authority.validity().at(now) == Standing::Valid;
-        if !holds(authorities.authority()) {
-            let Some(promoted) = authorities.promoted().filter(|next| holds(next.authority())) else {
-                return Ok(Some(Why::NotNow));
+        let is_valid = |ca: &Arc<Authority>| ca.validity().is_valid_at(now.wall);
+        let current = cas.authority();
+        if !is_valid(current) {
+            // The current CA cannot sign any more, so promote a valid next CA without waiting for it to propagate.
+            let Some(promoted) = cas.promoted().filter(|promoted| is_valid(promoted.authority())) else {
+                return Ok(Some(Why::NotValidNow));
             };
-            self.authorities = Some(promoted);
-            return Ok(Some(Why::Ripe));
+            self.cas = Some(promoted);
+            return Ok(Some(Why::PromoteNext));
         }
-        let authority = authorities.authority();
-        let known = self.authorities.as_ref().map(|known| known.authority().certificate());
-        if known != Some(authority.certificate()) && self.served.by != *authority.certificate() {
-            let probe = Signed::new(authority, self.hosts(registration), now)?;
-            if let Err(distrust) = probe.is_sound(now) {
-                return Ok(Some(Why::Unsound(Arc::new(distrust))));
+        let known_ca = self.cas.as_ref().map(|known| known.authority().certificate());
+        if known_ca != Some(current.certificate()) && self.serving.issuer != *current.certificate() {
+            // Users may put their own CA into the Secret. Test an unfamiliar CA with a certificate before adopting it.
+            let leaf = IssuedLeaf::new(current, self.hosts(config), now.wall)?;
+            if let Err(error) = leaf.verify_against_issuer(now.wall) {
+                return Ok(Some(Why::SignsInvalidCertificates(Arc::new(error))));
             }
-            self.candidate = Some(probe);
+            self.candidate = Some(leaf);
         }
-        let validity = authority.validity();
-        let is_due = unix_seconds(now + LEAF_LIFE) > validity.not_after || validity.is_due(now, self.jitter);
-        let next = authorities.next().filter(|next| holds(next)).map(|next| next.certificate().clone());
-        self.authorities = Some(authorities);
-        let trusts =
-            |live: &Registration, next| live.webhooks.iter().all(|entry| Bundle::read(&entry.bundle).contains(next));
-        Ok(match (next, registration.live()) {
-            (None, _) => is_due.then_some(Why::Due),
-            (Some(next), Some(live)) if trusts(live, &next) => {
-                self.successor_trusted.holds(&next, moment.steady).then_some(Why::Ripe)
-            }
-            (Some(_), _) => {
-                self.successor_trusted.breaks();
-                None
-            }
-        })
+        let validity = current.validity();
+        let expires_before_new_leaf = unix_seconds(now.wall + LEAF_LIFE) > validity.not_after;
+        let is_due = expires_before_new_leaf || validity.is_due(now.wall, self.jitter);
+        let next_ca = cas.next().filter(|next| is_valid(next)).map(|next| next.certificate().clone());
+        self.cas = Some(cas);
+
+        let Some(next_ca) = next_ca else { return Ok(is_due.then_some(Why::Due)) };
+        if config.live().is_some_and(|config| is_in_every_bundle(config, &next_ca)) {
+            let has_propagated = self.next_ca_trust.record_trusted(&next_ca, now.steady);
+            Ok(has_propagated.then_some(Why::PromoteNext))
+        } else {
+            self.next_ca_trust.reset();
+            Ok(None)
+        }
     }
 
-    /// Signs a leaf in time, and whenever the present one is of another authority or lacks a host.
-    fn prepare(&mut self, registration: &RegistrationState, now: SystemTime) -> Result<(), IssueError> {
-        let Some(authorities) = &self.authorities else { return Ok(()) };
-        let authority = authorities.authority();
-        let hosts = self.hosts(registration);
-        let is_fresh = |leaf: &Signed| leaf.is_fresh(authority, &hosts, now, self.jitter);
-        if is_fresh(&self.served) {
+    /// Issues a candidate if the serving certificate is due for renewal, is from another CA, or has the wrong hosts.
+    fn refresh_candidate(&mut self, config: &RegistrationState, now: SystemTime) -> Result<(), IssueError> {
+        let Some(cas) = &self.cas else { return Ok(()) };
+        let ca = cas.authority();
+        let hosts = self.hosts(config);
+        let is_up_to_date = |leaf: &IssuedLeaf| leaf.is_up_to_date(ca, &hosts, now, self.jitter);
+        if is_up_to_date(&self.serving) {
             self.candidate = None;
-        } else if !self.candidate.as_ref().is_some_and(is_fresh) && authority.validity().at(now) == Standing::Valid {
-            self.candidate = Some(Signed::new(authority, hosts, now)?);
+        } else if !self.candidate.as_ref().is_some_and(is_up_to_date) && ca.validity().is_valid_at(now) {
+            self.candidate = Some(IssuedLeaf::new(ca, hosts, now)?);
         }
         Ok(())
     }
 
-    fn hosts(&self, registration: &RegistrationState) -> Vec<String> {
-        hosts(&self.service, &self.namespace, registration)
+    fn hosts(&self, config: &RegistrationState) -> Vec<String> {
+        required_hosts(&self.service, &self.namespace, config)
     }
 
-    /// The candidate, if it may be served now.
-    fn take_over(&mut self, registration: &RegistrationState, now: Moment) -> Option<Arc<Pair>> {
-        let (Some(candidate), Some(live)) = (&self.candidate, registration.live()) else {
-            self.candidate_trusted.breaks();
+    /// Makes the candidate the serving certificate and returns it, if the switch is safe now.
+    fn switch_to_candidate(&mut self, config: &RegistrationState, now: Moment) -> Option<Arc<Pair>> {
+        let (Some(candidate), Some(config)) = (&self.candidate, config.live()) else {
+            self.candidate_trust.reset();
             return None;
         };
-        if live.vouch(&candidate.pair, now.wall).is_err() {
-            self.candidate_trusted.breaks();
+        if config.vouch(&candidate.cert, now.wall).is_err() {
+            self.candidate_trust.reset();
             return None;
         }
-        let is_settled = self.candidate_trusted.holds(&candidate.by, now.steady) || candidate.by == self.served.by;
-        // Others may be called meanwhile: a replica that was never trusted has no reason to hurry with an authority that is new to all.
-        let is_strange = self.met.as_ref().is_some_and(|met| !met.is_empty() && !met.contains(&candidate.by));
-        let is_news = is_strange || self.authorities.as_ref().is_some_and(Authorities::is_new);
-        let may_wait = live.vouch(&self.served.pair, now.wall).is_ok() || !self.was_trusted && is_news;
-        if may_wait && !is_settled {
+        let has_propagated = self.candidate_trust.record_trusted(&candidate.issuer, now.steady)
+            || candidate.issuer == self.serving.issuer;
+
+        // A replica can afford to wait for propagation while its serving certificate is still trusted. So can one that
+        // was never trusted, if the CA is new: that replica is not ready yet, and the others handle the requests.
+        let was_added_since_startup = self
+            .initially_trusted
+            .as_ref()
+            .is_some_and(|initial| !initial.is_empty() && !initial.contains(&candidate.issuer));
+        let is_new_ca = was_added_since_startup || self.cas.as_ref().is_some_and(Authorities::is_current_propagating);
+        let is_serving_trusted = config.vouch(&self.serving.cert, now.wall).is_ok();
+        let can_wait = is_serving_trusted || (!self.was_ever_trusted && is_new_ca);
+        if can_wait && !has_propagated {
             return None;
         }
-        self.served = self.candidate.take()?;
-        Some(Arc::clone(&self.served.pair))
+        self.serving = self.candidate.take()?;
+        Some(Arc::clone(&self.serving.cert))
     }
 
-    /// Whether the bundle of the Secret lacks what clients now trust us by.
-    fn forgets(&self, live: &Registration, now: SystemTime) -> bool {
-        let lacks = |authorities: &Authorities| !authorities.bundle().contains(&self.served.by);
-        self.authorities.as_ref().is_some_and(lacks) && live.vouch(&self.served.pair, now).is_ok()
+    /// Whether the API server trusts the serving certificate, but the Secret lacks the CA that signed it. Publishing
+    /// the Secret's bundle would then make this replica untrusted.
+    fn is_serving_ca_missing(&self, config: &Registration, now: SystemTime) -> bool {
+        let is_missing = self.cas.as_ref().is_some_and(|cas| !cas.bundle().contains(&self.serving.issuer));
+        is_missing && config.vouch(&self.serving.cert, now).is_ok()
     }
 
-    /// The bundle into the registration, unless it is there, or somebody else keeps overwriting it.
-    fn publish(&mut self, live: &Registration, now: Instant) -> Option<Step> {
-        let bundle = self.authorities.as_ref()?.bundle().pem();
-        if live.carries(&bundle) {
-            self.carried = Some(bundle);
+    /// Returns the step that publishes the bundle, unless it is already published or the backoff delays the write.
+    fn plan_publish(&mut self, config: &Registration, now: Instant) -> Option<Step> {
+        let bundle = self.cas.as_ref()?.bundle().pem();
+        if config.carries(&bundle) {
+            self.published_bundle = Some(bundle);
             return None;
         }
-        if self.carried.take().is_some_and(|carried| carried == bundle) {
-            self.overwritten.note(now);
+        let was_overwritten = self.published_bundle.take().is_some_and(|published| published == bundle);
+        if was_overwritten {
+            self.bundle_backoff.record_change(now);
         }
-        let webhooks = live.webhooks.iter().map(|entry| entry.name.clone()).collect();
-        let publish = Step::Publish { version: live.version.clone(), webhooks, bundle };
-        self.overwritten.pause(now).is_zero().then_some(publish)
+        let webhooks = config.webhooks.iter().map(|webhook| webhook.name.clone()).collect();
+        let step = Step::Publish { version: config.version.clone(), webhooks, bundle };
+        self.bundle_backoff.remaining_delay(now).is_zero().then_some(step)
     }
 
-    /// The Secret anew, where it has to be.
-    fn rewrite(&self, observed: &Observed, why: Option<Why>, now: SystemTime) -> Result<Option<Step>, IssueError> {
-        // Who has not seen yet what is trusted cannot keep it so.
-        if matches!(observed.registration, RegistrationState::Unread(_)) {
+    /// Returns the step that creates, replaces or deletes the Secret, if one is needed.
+    fn plan_secret_write(
+        &self,
+        observed: &Observed,
+        update_reason: Option<Why>,
+        now: SystemTime,
+    ) -> Result<Option<Step>, IssueError> {
+        let config = &observed.registration;
+        // Without the `caBundle`, this replica cannot know which CAs must stay trusted.
+        if matches!(config, RegistrationState::Unread(_)) {
             return Ok(None);
         }
         let stored = match &observed.secret {
             Secret::Unread => return Ok(None),
             Secret::Absent => {
-                let data = written(&self.successor(&observed.registration, now)?, Data::new());
+                let data = merge_into(&self.cas_with_new_ca(config, now)?, Data::new());
                 return Ok(Some(Step::Create { data }));
             }
             Secret::Present(stored) => stored,
         };
-        let (authorities, why) = match (why, observed.registration.live(), &self.authorities) {
-            (Some(Why::Ripe), _, Some(authorities)) => {
-                (authorities.promoted().unwrap_or_else(|| authorities.clone()), Why::Ripe)
+        let (desired, reason) = match (update_reason, config.live(), &self.cas) {
+            (Some(Why::PromoteNext), _, Some(cas)) => {
+                // If the current CA was no longer valid, `load_secret` has already promoted the next CA in memory.
+                (cas.promoted().unwrap_or_else(|| cas.clone()), Why::PromoteNext)
             }
-            (Some(why), ..) => (self.successor(&observed.registration, now)?, why),
-            (None, Some(live), Some(authorities)) if self.forgets(live, now) => {
-                let previous = [&self.served.by].into_iter().chain(authorities.previous()).cloned();
-                let mended = Authorities::new(Arc::clone(authorities.authority()), previous);
-                (mended.with_next(authorities.next().cloned()), Why::Forgotten)
+            (Some(reason), ..) => (self.cas_with_new_ca(config, now)?, reason),
+            (None, Some(config), Some(cas)) if self.is_serving_ca_missing(config, now) => {
+                let previous = iter::once(&self.serving.issuer).chain(cas.previous()).cloned();
+                let repaired = Authorities::new(Arc::clone(cas.authority()), previous).with_next(cas.next().cloned());
+                (repaired, Why::ServingCaMissing)
             }
             _ => return Ok(None),
         };
         let version = stored.version.clone();
-        if stored.immutable || self.stuck.as_ref() == Some(&version) {
-            return Ok(Some(Step::Discard { uid: stored.uid.clone(), version, why }));
+        if stored.immutable || self.rejected_secret_version.as_ref() == Some(&version) {
+            return Ok(Some(Step::Discard { uid: stored.uid.clone(), version, why: reason }));
         }
-        Ok(Some(Step::Replace { version, data: written(&authorities, stored.data.clone()), why }))
+        Ok(Some(Step::Replace { version, data: merge_into(&desired, stored.data.clone()), why: reason }))
     }
 
-    /// A new authority: as the successor of the one that was known, where that still holds, else in its place. Before it all by which
-    /// anybody may still be trusted: what we serve by, what we knew, and what the live registration trusts of ours, since other
-    /// replicas may serve by that.
-    fn successor(&self, registration: &RegistrationState, now: SystemTime) -> Result<Authorities, IssueError> {
-        let is_first = self.authorities.is_none() && self.met.as_ref().is_none_or(Bundle::is_empty);
-        let new = if is_first {
-            Arc::clone(&self.spare)
+    /// Builds the Secret's contents with a new CA. It becomes the next CA if this replica knows a valid current CA, and
+    /// the current CA otherwise.
+    fn cas_with_new_ca(&self, config: &RegistrationState, now: SystemTime) -> Result<Authorities, IssueError> {
+        let is_first_ca = self.cas.is_none() && self.initially_trusted.as_ref().is_none_or(Bundle::is_empty);
+        let new_ca = if is_first_ca {
+            Arc::clone(&self.startup_ca)
         } else {
             Arc::new(Authority::create(AUTHORITY_NAME, now, KEPT_LIFE)?)
         };
-        let in_use = registration.vouch(&self.served.pair, now).is_ok().then(|| self.served.by.clone());
-        let known = self.authorities.as_ref();
-        let before: Vec<_> = known
-            .map(|known| [known.authority().certificate()].into_iter().chain(known.previous()).cloned().collect())
-            .unwrap_or_default();
-        let live = registration.live().map(ours).unwrap_or_default();
-        // What we do not know came after what we do: others serve by it, and we have missed it.
-        let missed = newest_first(live.certificates().iter().filter(|one| !before.contains(one)).cloned().collect());
-        // Whatever their dates: it may be our clock that is wrong, and one that is over harms nobody.
-        let previous = in_use.into_iter().chain(missed).chain(before);
-        let known = known.map(Authorities::authority).filter(|known| known.validity().at(now) == Standing::Valid);
-        Ok(match known {
-            Some(known) => Authorities::new(Arc::clone(known), previous).with_next(Some(new)),
-            None if is_first => Authorities::new(new, previous),
-            // Others may be called meanwhile by what nobody has the key of any more.
-            None => Authorities::new(Arc::clone(&new), previous).with_next(Some(new)),
+        let previous = self.cas_to_keep_trusted(config, now);
+        let valid_current = self.cas.as_ref().map(Authorities::authority).filter(|ca| ca.validity().is_valid_at(now));
+        Ok(match valid_current {
+            Some(current) => Authorities::new(Arc::clone(current), previous).with_next(Some(new_ca)),
+            None if is_first_ca => Authorities::new(new_ca, previous),
+            // Other replicas may still serve certificates from a CA whose key is lost. Storing the new CA as the next
+            // CA too tells replicas that start meanwhile to wait until it has propagated.
+            None => Authorities::new(Arc::clone(&new_ca), previous).with_next(Some(new_ca)),
         })
     }
 
-    /// Until something is due.
-    fn wait(&self, observed: &Observed, now: Moment) -> Step {
-        let Moment { wall, steady } = now;
-        let is_well = observed.registration.vouch(&self.served.pair, wall).is_ok();
-        let look = if is_well { LOOK.saturating_sub(self.jitter.of_duration(LOOK / 3)) } else { LOOK_SOON };
-        let due = self.served.pair.validity().due(self.jitter).saturating_sub(unix_seconds(wall));
-        let due = u64::try_from(due).ok().filter(|seconds| *seconds > 0).map(Duration::from_secs);
-        let settled =
-            [&self.candidate_trusted, &self.successor_trusted].into_iter().filter_map(|trusted| trusted.left(steady));
-        let settled = settled.filter(|left| !left.is_zero());
-        let pauses =
-            [self.rewritten.pause(steady), self.overwritten.pause(steady)].into_iter().filter(|one| !one.is_zero());
-        let first = [Some(look), due].into_iter().flatten().chain(settled).chain(pauses).min();
-        Step::Wait(first.unwrap_or(look).max(BREATH))
+    /// Returns every CA that some replica may still depend on. The Secret has room for only a few, so the most
+    /// important come first:
+    ///
+    /// 1. the CA of this replica's serving certificate, if the API server trusts that certificate;
+    /// 2. the built-in CAs in the `caBundle` that this replica does not know. It has missed them, so they are newer
+    ///    than those it knows, and other replicas are using them;
+    /// 3. the current and previous CAs that this replica knows.
+    ///
+    /// Expired CAs are included: the local clock may be wrong, and an expired CA in the bundle does no harm.
+    fn cas_to_keep_trusted(&self, config: &RegistrationState, now: SystemTime) -> Vec<CertificateDer<'static>> {
+        let serving_ca = config.vouch(&self.serving.cert, now).is_ok().then(|| self.serving.issuer.clone());
+        let known: Vec<_> = self.cas.iter().flat_map(Authorities::current_and_previous).cloned().collect();
+        let published = config.live().map(built_in_cas).unwrap_or_default();
+        let missed = published.certificates().iter().filter(|ca| !known.contains(ca)).cloned().collect();
+        serving_ca.into_iter().chain(sort_newest_first(missed)).chain(known).collect()
+    }
+
+    /// Returns the time until the next regular poll, or until a renewal, a propagation delay or a backoff needs
+    /// attention, whichever comes first.
+    fn next_poll_delay(&self, config: &RegistrationState, now: Moment) -> Duration {
+        let poll_interval = if config.vouch(&self.serving.cert, now.wall).is_ok() {
+            POLL_INTERVAL.saturating_sub(self.jitter.scale(POLL_INTERVAL / 3))
+        } else {
+            UNTRUSTED_POLL_INTERVAL
+        };
+        let seconds_to_renewal = self.serving.cert.validity().due(self.jitter).saturating_sub(unix_seconds(now.wall));
+        let timers = [
+            u64::try_from(seconds_to_renewal).ok().map(Duration::from_secs),
+            self.candidate_trust.remaining(now.steady),
+            self.next_ca_trust.remaining(now.steady),
+            Some(self.secret_backoff.remaining_delay(now.steady)),
+            Some(self.bundle_backoff.remaining_delay(now.steady)),
+        ];
+        let running_timers = timers.into_iter().flatten().filter(|remaining| !remaining.is_zero());
+        running_timers.fold(poll_interval, Duration::min).max(MIN_POLL_INTERVAL)
     }
 }
 
-/// What the registration trusts of authorities that were made here.
-fn ours(live: &Registration) -> Bundle {
-    let all = live.webhooks.iter().flat_map(|entry| Bundle::read(&entry.bundle).certificates().to_vec());
-    all.filter(|one| Credential::read(one).is_ok_and(|read| read.name == AUTHORITY_NAME)).collect()
+/// Returns the built-in CAs that are in the `caBundle` of any webhook.
+fn built_in_cas(config: &Registration) -> Bundle {
+    let certificates = config.webhooks.iter().flat_map(|webhook| Bundle::read(&webhook.bundle).certificates().to_vec());
+    certificates.filter(|ca| Credential::read(ca).is_ok_and(|ca| ca.common_name == AUTHORITY_NAME)).collect()
 }
 
-/// The latest made first, as well as the clocks of those who made them agree.
-fn newest_first(mut authorities: Vec<CertificateDer<'static>>) -> Vec<CertificateDer<'static>> {
-    authorities.sort_by_key(|one| Reverse(Credential::read(one).map_or(i64::MIN, |read| read.validity.not_before)));
-    authorities
+fn is_in_every_bundle(config: &Registration, ca: &CertificateDer<'_>) -> bool {
+    config.webhooks.iter().all(|webhook| Bundle::read(&webhook.bundle).contains(ca))
 }
 
-fn written(authorities: &Authorities, mut data: Data) -> Data {
-    authorities.write(&mut data);
+/// Sorts CAs by descending `notBefore`. The order is only as accurate as the clocks of the replicas that created them.
+fn sort_newest_first(mut cas: Vec<CertificateDer<'static>>) -> Vec<CertificateDer<'static>> {
+    cas.sort_by_key(|ca| Reverse(Credential::read(ca).map_or(i64::MIN, |ca| ca.validity.not_before)));
+    cas
+}
+
+/// Returns the Secret's `data` with `cas` stored in it.
+fn merge_into(cas: &Authorities, mut data: Data) -> Data {
+    cas.write(&mut data);
     data
 }

@@ -1,110 +1,88 @@
-//! What the rotation of the authority looks at, and what it wants done. What holds a key cannot be printed.
+//! The input and the output of the CA rotation: the observed state, and the step to take next.
+//!
+//! Types that contain private keys do not implement `Debug`, so they cannot end up in a log.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::authorities::{AuthoritiesError, Data};
+use super::authorities::{CaSetError, Data};
 use super::registration::RegistrationState;
 use crate::pki::Pair;
-use crate::pki::bundle::Distrust;
+use crate::pki::bundle::VerifyError;
 
-/// The observed at one look.
+/// The state that one reconcile observed.
 ///
-/// `registration` was read **before** `secret`. A bundle is published under the condition that the registration is still the one of
-/// `registration`; so whoever has published the bundle of a newer Secret meanwhile makes that condition fail, and an old Secret can never
-/// take the place of a newer one in the registration.
+/// The webhook configuration must be read **before** the Secret. A bundle is only published if the configuration has
+/// not changed since that read. If another replica has meanwhile published the bundle of a newer Secret, the write
+/// fails with a conflict, so the bundle of an older Secret can never replace that of a newer one.
 #[derive(Clone)]
 pub struct Observed {
-    /// The registration, as it was last read.
+    /// The webhook configuration from the last successful read.
     pub registration: RegistrationState,
-    /// The Secret.
     pub secret: Secret,
 }
 
-/// The Secret at one look.
+/// The result of reading the CA Secret.
 #[derive(Clone)]
 pub enum Secret {
-    /// It could not be read this time.
+    /// The read failed in this reconcile.
     Unread,
-    /// There is none.
+    /// The Secret does not exist.
     Absent,
-    /// This one.
     Present(Stored),
 }
 
-/// A Secret that is there.
+/// The fields of an existing CA Secret that the rotation needs.
 #[derive(Clone, Default)]
 pub struct Stored {
-    /// Its `resourceVersion`.
     pub version: String,
-    /// Which object of that name.
     pub uid: String,
-    /// What it holds.
     pub data: Data,
-    /// Nobody can change it any more.
     pub immutable: bool,
 }
 
-/// One thing to do. After each of them, done or not, the observed is to be looked at again.
+/// One action for the reconciler. After each step, whether it succeeded or not, the state must be observed again.
 #[derive(Clone)]
 pub enum Step {
-    /// Make the Secret, unless somebody else was first.
-    Create {
-        /// What it is to hold.
-        data: Data,
-    },
-    /// Replace the Secret's data, if it is still this version.
-    Replace {
-        /// Condition.
-        version: String,
-        /// All that it is to hold.
-        data: Data,
-        /// What is wrong with the present one.
-        why: Why,
-    },
-    /// Delete the Secret, if it is still this one: it can be neither used nor replaced.
-    Discard {
-        /// Condition.
-        uid: String,
-        /// Condition.
-        version: String,
-        /// What is wrong with it.
-        why: Why,
-    },
-    /// Write the bundle into every webhook of the registration, if it is still this version.
+    /// Create the Secret, unless another replica has created it first.
+    Create { data: Data },
+    /// Replace all of the Secret's data, if the Secret still has this `resourceVersion`.
+    Replace { version: String, data: Data, why: Why },
+    /// Delete the Secret, if it still has this UID and `resourceVersion`. The Secret needs an update but does not allow
+    /// one, so a later step creates it again.
+    Discard { uid: String, version: String, why: Why },
+    /// Set the `caBundle` of every webhook, if the webhook configuration still has this `resourceVersion`.
     Publish {
-        /// Condition.
         version: String,
-        /// Names of the webhooks.
+        /// The names of the webhooks.
         webhooks: Vec<String>,
-        /// `caBundle`, PEM.
+        /// The `caBundle` as PEM.
         bundle: String,
     },
-    /// Serve this pair to new connections.
+    /// Serve this certificate to new connections.
     Serve(Arc<Pair>),
-    /// Nothing; look again after this long, or when the registration changes.
+    /// Reconcile again after this duration, or as soon as the webhook configuration changes.
     Wait(Duration),
 }
 
-/// Why the Secret's authority gives way to a new one.
+/// Why the CA Secret must be updated. The message is logged with the update.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Why {
-    /// It cannot be read.
+    /// The current CA cannot be loaded.
     #[error(transparent)]
-    Unusable(AuthoritiesError),
-    /// What it signs is not accepted by those who trust it.
-    #[error("what the authority signs is not accepted: {0}")]
-    Unsound(Arc<Distrust>),
-    /// It does not hold at the moment.
-    #[error("the authority does not hold now")]
-    NotNow,
-    /// Most of its life is over. It goes on signing until its successor is trusted everywhere.
-    #[error("most of the authority's life is over, it gets a successor")]
+    Unloadable(CaSetError),
+    /// Even a client that trusts the current CA would reject the certificates that it signs.
+    #[error("certificates signed by the CA fail verification: {0}")]
+    SignsInvalidCertificates(Arc<VerifyError>),
+    #[error("the CA has expired or is not valid yet")]
+    NotValidNow,
+    /// The current CA needs a next CA, and keeps signing until every API server trusts that one.
+    #[error("the CA is due for renewal, so its replacement is being added")]
     Due,
-    /// Its successor has been trusted for long enough, and takes its place.
-    #[error("the successor of the authority is trusted and takes its place")]
-    Ripe,
-    /// An authority is missing that certificates in use lead to. It is put back; the present one stays.
-    #[error("an authority is missing that a certificate in use leads to")]
-    Forgotten,
+    /// The next CA has been trusted for long enough, or the current CA is no longer valid.
+    #[error("the next CA becomes the current CA")]
+    PromoteNext,
+    /// The CA of this replica's serving certificate must be added back as a previous CA. The current CA stays.
+    #[error("a CA whose certificates are still in use was missing from the Secret")]
+    ServingCaMissing,
 }

@@ -1,13 +1,36 @@
-//! What the Secret holds of one cluster, and what is to be done next. Pure.
+//! The format of the Secret `dkron-ha-jobs`, and the rules for when to back up and when to restore. Does no I/O.
 //!
-//! The record names the cluster id that the copy was made of, or given to. A cluster of that id has had these jobs: if it has none
-//! now, a person deleted them. One of another id was bootstrapped since.
+//! # Format
 //!
-//! | the record names | the cluster has jobs | it has none |
+//! All clusters of a namespace share the Secret. Every release must be able to read it, so the keys and the JSON fields
+//! must not change.
+//!
+//! | key | contents |
+//! | --- | --- |
+//! | `<cluster>_record.json` | the record: a cluster ID, whether a restore is in progress, and a summary of each list |
+//! | `<cluster>_latest.json.gz` | the jobs at the last backup; the only list that is restored automatically |
+//! | `<cluster>_previous.json.gz` | the list before `latest` |
+//! | `<cluster>_kept.json.gz` | jobs that would otherwise be lost, retained for 7 days for a manual restore |
+//!
+//! # Rules
+//!
+//! A cluster without jobs has either lost its disks, or a user has deleted the jobs. The cluster ID tells the two
+//! apart. The record names the ID of the cluster that the jobs were backed up from or restored to. If that cluster has
+//! no jobs now, they were deleted on purpose. A cluster with another ID is a new one.
+//!
+//! | the record names | the cluster has jobs | the cluster has no jobs |
 //! | --- | --- | --- |
-//! | this id | copy what has changed | the same; the last jobs are kept beside it |
-//! | another id | copy; the old jobs are kept beside it | restore |
-//! | this id, `restoring` | restore the rest, if any of them is of the copy | restore |
+//! | this ID | back up changes; old `latest` to `previous` | back up the empty list; old `latest` to `kept` |
+//! | another ID | back up; old `latest` to `kept`, if it differs | restore `latest` |
+//! | this ID, `restoring` | resume if any job is in `latest`; else as for another ID | restore `latest` |
+//!
+//! - A cluster that was adopted from plain dkron has not lost its disks, so no restore is started for it. If it has no
+//!   jobs, the empty list is backed up, and the old `latest` moves to `kept`.
+//! - `restoring` is written before the first job is created. A new leader can then resume the restore, and does not
+//!   back up a half-restored cluster.
+//! - A list never replaces a `kept` list that has more jobs. It goes to `previous` instead.
+//! - If the Secret would exceed its size limit, `kept` is dropped if the cluster has all its jobs again, and then
+//!   `previous`. If that is not enough, nothing is written, and the last complete backup stays.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,80 +41,89 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::Problem;
-use super::list::{self, List};
+use super::list::{self, JobList};
 use super::order::ordered;
 use crate::common::diagnostics;
 
-/// Of the record and the lists. Fields are added without raising it.
+/// The format version of the record and the lists. Adding a field does not change it.
 const FORMAT: u32 = 1;
 
-/// What Kubernetes lets a Secret hold.
-const ROOM: usize = 1 << 20;
+/// The size limit of a Secret in Kubernetes.
+const MAX_SECRET_BYTES: usize = 1 << 20;
 
-/// For how long jobs are kept that the cluster has no more.
-const KEPT_FOR: Duration = Duration::from_secs(7 * 24 * 3600);
+/// How long the `kept` list is retained.
+const KEPT_RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
 
-/// The Secret's `data`: of all clusters of a namespace.
+/// The Secret's `data`, with the backups of all clusters in the namespace.
 pub type Data = BTreeMap<String, ByteString>;
 
-/// One of the lists of a cluster.
+/// One of the three job lists in a cluster's backup. The comments on the variants appear in `--help`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "camelCase")]
 pub enum Version {
-    /// The jobs as they were last seen
+    /// The most recent backup
     Latest,
-    /// The version before it
+    /// The backup before the most recent one
     Previous,
-    /// The last jobs before all were deleted, or that a new cluster did not get; for 7 days
+    /// The last jobs before all were deleted, or jobs that were not restored to a new cluster; kept for 7 days
     Kept,
 }
 
-/// What is known of a list without unpacking it.
+/// The facts about a job list that the record provides without decompressing the list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Summary {
-    /// When it was made.
+    #[serde(rename = "at")]
     pub at: Timestamp,
-    /// How many it has.
+    #[serde(rename = "jobs")]
     pub jobs: usize,
 }
 
+/// The contents of `<cluster>_record.json`.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Record {
     format: u32,
-    /// `namespace/name`.
+    /// The cluster's `namespace/name`. It keeps a cloned namespace from restoring the jobs and running them twice.
     cluster: String,
+    /// The ID of the cluster that `latest` was backed up from or restored to.
     cluster_id: String,
+    /// Whether a restore to the cluster `cluster_id` has started but not finished.
     restoring: bool,
     versions: BTreeMap<Version, Summary>,
+    /// When the retention period last started.
     kept_since: Option<Timestamp>,
 }
 
-/// A cluster as its leader sees it.
-#[derive(Debug)]
-pub struct Live {
-    /// Its cluster id.
-    pub id: String,
-    /// It began on empty disks, and was not adopted from plain servers.
-    pub bootstrapped: bool,
-    /// Its jobs.
-    pub list: List,
+/// A compressed job list, with its entry in the record.
+struct StoredList {
+    summary: Summary,
+    compressed: Vec<u8>,
 }
 
-/// What is to be done.
+/// The running cluster, as its leader sees it.
+#[derive(Debug)]
+pub struct Live {
+    /// The cluster ID, which changes whenever the cluster is bootstrapped again.
+    pub id: String,
+    /// Whether the cluster started on empty disks, rather than being adopted from plain dkron.
+    pub bootstrapped: bool,
+    pub list: JobList,
+}
+
+/// What the caller must do after a reconcile.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Next {
-    /// Nothing: the Secret is as it should be.
+    /// The Secret needs no change.
     Nothing,
-    /// Nothing yet: it was written a moment ago.
+    /// The jobs have changed, but the last backup is too recent. Reconcile again later.
     Wait,
-    /// Write the Secret. These jobs, if any, are not put back, since the cluster has others.
+    /// Write the Secret. The summary, if present, describes backed-up jobs that were not restored to this cluster.
     Write(Option<Summary>),
-    /// Write the Secret, put the jobs of this JSON back, and say that they are [`Copies::restored`].
+    /// Write the Secret, create the jobs in this JSON list, and then call `ClusterBackup::finish_restore`.
     Restore(Vec<u8>, Summary),
 }
 
-/// The keys of one cluster in the Secret.
+/// One cluster's backup within the Secret's data. Its methods only change the data in memory.
 #[derive(Debug)]
 pub struct Copies<'a> {
     data: &'a mut Data,
@@ -99,9 +131,14 @@ pub struct Copies<'a> {
     record: Record,
 }
 
-/// The key of a list. No name of a cluster has an underscore.
+/// Returns the Secret key of a job list. Cluster names contain no underscore, so keys of two clusters cannot collide.
 pub fn key(cluster: &str, version: Version) -> String {
-    format!("{cluster}_{version:?}.json.gz").to_lowercase()
+    let version = match version {
+        Version::Latest => "latest",
+        Version::Previous => "previous",
+        Version::Kept => "kept",
+    };
+    format!("{cluster}_{version}.json.gz").to_lowercase()
 }
 
 fn record_key(cluster: &str) -> String {
@@ -109,135 +146,177 @@ fn record_key(cluster: &str) -> String {
 }
 
 impl<'a> Copies<'a> {
-    /// Reads what is there.
+    /// Loads the cluster's record, or starts an empty one if there is none.
     ///
     /// # Errors
-    /// It is of another cluster or of another format, and to be left as it is.
+    /// Fails if the record belongs to another cluster, is damaged or has another format. The caller must then leave the
+    /// Secret unchanged.
     pub fn open(data: &'a mut Data, namespace: &str, cluster: &'a str) -> Result<Self, Problem> {
-        let (own, key) = (format!("{namespace}/{cluster}"), record_key(cluster));
-        let Some(ByteString(text)) = data.get(&key) else {
-            return Ok(Self { data, cluster, record: Record { format: FORMAT, cluster: own, ..Record::default() } });
+        let qualified_name = format!("{namespace}/{cluster}");
+        let key = record_key(cluster);
+        let Some(ByteString(bytes)) = data.get(&key) else {
+            let record = Record { format: FORMAT, cluster: qualified_name, ..Record::default() };
+            return Ok(Self { data, cluster, record });
         };
-        let json: Value = serde_json::from_slice(text).unwrap_or_default();
+        let json: Value = serde_json::from_slice(bytes).unwrap_or_default();
         let record = Record::deserialize(&json).ok().filter(|record| record.format == FORMAT);
         match record {
-            Some(record) if record.cluster == own => Ok(Self { data, cluster, record }),
+            Some(record) if record.cluster == qualified_name => Ok(Self { data, cluster, record }),
             Some(record) => Err(Problem::new(diagnostics::COPY_OF_ANOTHER, record.cluster)),
-            None => Err(Problem::new(diagnostics::COPY_UNREADABLE, format!("{key} is not of format {FORMAT}"))),
+            None => {
+                Err(Problem::new(diagnostics::COPY_UNREADABLE, format!("{key} is damaged or not in format {FORMAT}")))
+            }
         }
     }
 
-    /// Decides, and changes the data to what is to be written. A change is copied no sooner than `pause` after the last.
+    /// Decides what to do, and updates the data to what must be written. Changed jobs are backed up no sooner than
+    /// `min_interval` after the last backup.
     ///
     /// # Errors
-    /// The jobs have no room, or those to be put back cannot be read. Nothing is to be written then.
-    pub fn reconcile(mut self, live: &Live, now: Timestamp, pause: Duration) -> Result<Next, Problem> {
-        // Clocks of two leaders may differ either way.
-        let is_older = |since: Timestamp, age| now.duration_since(since).unsigned_abs() >= age;
-        let expired = self.record.kept_since.take_if(|since| is_older(*since, KEPT_FOR)).is_some();
-        if expired {
-            self.take(Version::Kept);
-            self.take(Version::Previous);
-        }
+    /// Fails if the jobs do not fit into the Secret, or if the list to restore is unreadable. The caller must not write
+    /// the data then.
+    pub fn reconcile(mut self, live: &Live, now: Timestamp, min_interval: Duration) -> Result<Next, Problem> {
+        let kept_expired = self.expire_kept(now);
         let latest = self.record.versions.get(&Version::Latest).copied();
-        let (has_had_them, is_empty) =
-            (self.record.cluster_id == live.id && !self.record.restoring, live.list.names.is_empty());
-        let owed = latest.filter(|latest| !has_had_them && latest.jobs > 0);
-        if let Some(owed) = owed
-            && let Some(list) = self.to_restore(live)?
+        // Whether `latest` was backed up from this cluster, or its restore to this cluster has finished.
+        let is_own_backup = self.record.cluster_id == live.id && !self.record.restoring;
+        let unrestored = latest.filter(|latest| !is_own_backup && latest.jobs > 0);
+        if let Some(summary) = unrestored
+            && let Some(json) = self.jobs_to_restore(live)?
         {
-            (self.record.cluster_id, self.record.restoring) = (live.id.clone(), true);
-            return self.close().map(|()| Next::Restore(list, owed));
+            self.record.cluster_id.clone_from(&live.id);
+            self.record.restoring = true;
+            self.save_record()?;
+            return Ok(Next::Restore(json, summary));
         }
-        let is_same = latest.is_some() && self.list(Version::Latest) == live.list.packed;
-        // An empty list is a copy only of a cluster that has had jobs, if only while it was plain.
-        if has_had_them && is_same || !has_had_them && is_empty && owed.is_none() {
-            return if expired { self.close().map(|()| Next::Write(None)) } else { Ok(Next::Nothing) };
+
+        let has_no_jobs = live.list.names.is_empty();
+        let is_unchanged = latest.is_some() && self.compressed_list(Version::Latest) == live.list.packed;
+        // An empty list is only backed up for a cluster that once had jobs, even if that was before its adoption.
+        let never_had_jobs = !is_own_backup && has_no_jobs && unrestored.is_none();
+        if (is_own_backup && is_unchanged) || never_had_jobs {
+            if !kept_expired {
+                return Ok(Next::Nothing);
+            }
+            self.save_record()?;
+            return Ok(Next::Write(None));
         }
-        if has_had_them && latest.is_some_and(|latest| !is_older(latest.at, pause)) {
+        if is_own_backup && latest.is_some_and(|latest| !has_elapsed(latest.at, now, min_interval)) {
             return Ok(Next::Wait);
         }
-        if !is_same {
-            match self.take(Version::Latest).filter(|(before, _)| before.jobs > 0) {
-                Some(before) if is_empty || !has_had_them => self.keep(before, now),
-                Some(before) => self.put(Version::Previous, before),
+
+        if !is_unchanged {
+            match self.remove_list(Version::Latest).filter(|old| old.summary.jobs > 0) {
+                Some(old) if has_no_jobs || !is_own_backup => self.keep_list(old, now),
+                Some(old) => self.insert_list(Version::Previous, old),
                 None => {}
             }
-            self.put(Version::Latest, (Summary { at: now, jobs: live.list.names.len() }, live.list.packed.clone()));
+            let summary = Summary { at: now, jobs: live.list.names.len() };
+            self.insert_list(Version::Latest, StoredList { summary, compressed: live.list.packed.clone() });
         }
-        if self.is_full() && self.are_kept_back(live) {
-            self.take(Version::Kept);
+        if self.exceeds_size_limit() && self.has_all_kept_jobs(live) {
+            self.remove_list(Version::Kept);
         }
-        (self.record.cluster_id, self.record.restoring) = (live.id.clone(), false);
-        self.close().map(|()| Next::Write(owed.filter(|_| !is_same)))
+        self.record.cluster_id.clone_from(&live.id);
+        self.record.restoring = false;
+        self.save_record()?;
+        Ok(Next::Write(unrestored.filter(|_| !is_unchanged)))
     }
 
-    /// The restore is over, and never done again. Unless dkron took the `whole` list, that is kept: the next copy lacks the rest.
+    /// Records that the restore has finished, so that it is never repeated for this cluster. If dkron rejected some
+    /// jobs, the list moves to `kept`, because the next backup will not contain them.
     ///
     /// # Errors
-    /// There is no room.
-    pub fn restored(mut self, whole: bool, now: Timestamp) -> Result<(), Problem> {
+    /// Fails if the data does not fit into the Secret.
+    pub fn restored(mut self, all_created: bool, now: Timestamp) -> Result<(), Problem> {
         self.record.restoring = false;
-        if !whole && let Some(latest) = self.take(Version::Latest) {
-            self.keep(latest, now);
+        if !all_created && let Some(latest) = self.remove_list(Version::Latest) {
+            self.keep_list(latest, now);
         }
-        self.close()
+        self.save_record()
     }
 
-    /// The latest list, for a new cluster without jobs, or one in which somebody has begun to put them back.
-    fn to_restore(&self, live: &Live) -> Result<Option<Vec<u8>>, Problem> {
-        let names = &live.list.names;
-        if !(live.bootstrapped && names.is_empty() || self.record.cluster_id == live.id) {
+    /// Removes `kept` if its retention period is over, and returns whether it was. Also removes `previous`, where
+    /// [`Self::keep_list`] may have put a list instead.
+    fn expire_kept(&mut self, now: Timestamp) -> bool {
+        let is_expired = self.record.kept_since.take_if(|since| has_elapsed(*since, now, KEPT_RETENTION)).is_some();
+        if is_expired {
+            self.remove_list(Version::Kept);
+            self.remove_list(Version::Previous);
+        }
+        is_expired
+    }
+
+    /// Returns the JSON of `latest` if a restore should start or resume. The caller has already checked that `latest`
+    /// has not been fully restored to this cluster.
+    fn jobs_to_restore(&self, live: &Live) -> Result<Option<Vec<u8>>, Problem> {
+        let existing = &live.list.names;
+        let is_new_and_empty = live.bootstrapped && existing.is_empty();
+        let is_restoring = self.record.cluster_id == live.id;
+        if !is_new_and_empty && !is_restoring {
             return Ok(None);
         }
-        let list = list::unpack(self.list(Version::Latest), list::LONGEST)?;
-        let is_begun = ordered(&list)?.iter().any(|job| names.contains(&*job.name));
-        Ok((names.is_empty() || is_begun).then_some(list))
+        let json = list::unpack(self.compressed_list(Version::Latest), list::LONGEST)?;
+        let is_partly_restored = ordered(&json)?.iter().any(|job| existing.contains(&*job.name));
+        Ok((existing.is_empty() || is_partly_restored).then_some(json))
     }
 
-    fn list(&self, version: Version) -> &[u8] {
-        self.data.get(&key(self.cluster, version)).map_or(&[], |list| &list.0)
+    /// Returns the stored bytes of a list, which are empty if the list does not exist.
+    fn compressed_list(&self, version: Version) -> &[u8] {
+        self.data.get(&key(self.cluster, version)).map_or(&[], |bytes| &bytes.0)
     }
 
-    fn take(&mut self, version: Version) -> Option<(Summary, Vec<u8>)> {
-        let list = self.data.remove(&key(self.cluster, version));
-        self.record.versions.remove(&version).zip(list.map(|list| list.0))
+    /// Removes a list from both the data and the record. Returns the list only if both had it.
+    fn remove_list(&mut self, version: Version) -> Option<StoredList> {
+        let bytes = self.data.remove(&key(self.cluster, version));
+        let summary = self.record.versions.remove(&version);
+        Some(StoredList { summary: summary?, compressed: bytes?.0 })
     }
 
-    fn put(&mut self, version: Version, (summary, list): (Summary, Vec<u8>)) {
-        self.record.versions.insert(version, summary);
-        self.data.insert(key(self.cluster, version), ByteString(list));
+    fn insert_list(&mut self, version: Version, list: StoredList) {
+        self.record.versions.insert(version, list.summary);
+        self.data.insert(key(self.cluster, version), ByteString(list.compressed));
     }
 
-    /// Never in the place of more jobs: one that comes and goes would push out all that a new cluster did not get.
-    fn keep(&mut self, version: (Summary, Vec<u8>), now: Timestamp) {
-        let has_more = self.record.versions.get(&Version::Kept).is_some_and(|kept| kept.jobs > version.0.jobs);
-        self.take(Version::Previous);
-        self.put(if has_more { Version::Previous } else { Version::Kept }, version);
+    /// Stores `list` as `kept`, drops the old `previous`, and restarts the retention period.
+    ///
+    /// If `kept` has more jobs, `list` is stored as `previous` instead. Otherwise, creating and deleting a single job
+    /// would push out all the jobs that were not restored to a new cluster.
+    fn keep_list(&mut self, list: StoredList, now: Timestamp) {
+        let kept_is_larger = self.record.versions.get(&Version::Kept).is_some_and(|kept| kept.jobs > list.summary.jobs);
+        self.remove_list(Version::Previous);
+        self.insert_list(if kept_is_larger { Version::Previous } else { Version::Kept }, list);
         self.record.kept_since = Some(now);
     }
 
-    fn is_full(&self) -> bool {
-        self.data.values().map(|value| value.0.len()).sum::<usize>() > ROOM
+    fn exceeds_size_limit(&self) -> bool {
+        self.data.values().map(|value| value.0.len()).sum::<usize>() > MAX_SECRET_BYTES
     }
 
-    /// Whether the cluster has a job of each name that is kept.
-    fn are_kept_back(&self, live: &Live) -> bool {
-        let list = list::unpack(self.list(Version::Kept), list::LONGEST).unwrap_or_default();
-        ordered(&list).is_ok_and(|kept| kept.iter().all(|job| live.list.names.contains(&*job.name)))
+    /// Whether the cluster has a job for every name in the `kept` list.
+    fn has_all_kept_jobs(&self, live: &Live) -> bool {
+        let json = list::unpack(self.compressed_list(Version::Kept), list::LONGEST).unwrap_or_default();
+        ordered(&json).is_ok_and(|kept| kept.iter().all(|job| live.list.names.contains(&*job.name)))
     }
 
-    /// Puts the record beside the lists. Where there is no room for all, the version before gives way.
-    fn close(mut self) -> Result<(), Problem> {
+    /// Stores the record in the data. If the data then exceeds the size limit, drops `previous` and tries again.
+    fn save_record(mut self) -> Result<(), Problem> {
         let record = serde_json::to_vec(&self.record).map_err(|error| Problem::failed(error.to_string()))?;
         self.data.insert(record_key(self.cluster), ByteString(record));
-        if !self.is_full() {
+        if !self.exceeds_size_limit() {
             return Ok(());
         }
-        self.take(Version::Previous)
-            .ok_or_else(|| Problem::new(diagnostics::COPY_TOO_LARGE, "the Secret would have more than 1 MiB"))?;
-        self.close()
+        if self.remove_list(Version::Previous).is_none() {
+            return Err(Problem::new(diagnostics::COPY_TOO_LARGE, "the Secret would exceed its limit of 1 MiB"));
+        }
+        self.save_record()
     }
+}
+
+/// Whether `since` is at least `duration` away from `now`. The difference counts in both directions, because an earlier
+/// leader may have written `since` with a clock that was ahead.
+fn has_elapsed(since: Timestamp, now: Timestamp, duration: Duration) -> bool {
+    now.duration_since(since).unsigned_abs() >= duration
 }
 
 #[cfg(test)]

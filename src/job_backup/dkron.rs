@@ -1,4 +1,4 @@
-//! Jobs out of dkron and into it, by whichever way leads there.
+//! Reads and creates jobs through dkron's HTTP API.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,30 +12,30 @@ use serde_json::value::RawValue;
 use tokio::time::timeout;
 
 use super::Problem;
-use super::list::{List, Packer};
+use super::list::{JobList, Packer};
 use super::order::Job;
 use crate::common::diagnostics;
 
-const JOBS: &str = "/v1/jobs";
+const JOBS_PATH: &str = "/v1/jobs";
 
-/// Jobs in one answer, while they are of the usual size. dkron reads all that it has for each page.
-const PAGE: usize = 1000;
+/// The number of jobs to request per page. Pages are large because dkron loads all its jobs for every page.
+const INITIAL_PAGE_SIZE: usize = 1000;
 
-/// Bytes of one answer; of a longer one half as many jobs are asked for.
-const LONGEST_PAGE: usize = 2 << 20;
+/// The size limit of a response body. A larger page is requested again with half as many jobs.
+const MAX_RESPONSE_BYTES: usize = 2 << 20;
 
-/// Jobs that are sent at once, so that raft commits them together.
-const AT_ONCE: usize = 8;
+/// Jobs are created concurrently, so that Raft commits several together.
+const MAX_CONCURRENT_CREATES: usize = 8;
 
-/// dkron itself waits for raft as long.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// Matches the time that dkron itself waits for Raft.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Jobs that a message names.
-const NAMED: usize = 5;
+/// The number of rejected jobs that an error message lists by name.
+const MAX_NAMES_IN_MESSAGE: usize = 5;
 
-/// A way to dkron's HTTP API.
+/// Sends requests to dkron's HTTP API. The sidecar connects directly, and the CLI through the API server's pod proxy.
 pub trait Dkron: Sync {
-    /// Sends a request, and waits for the head of the answer.
+    /// Sends a request, and returns the response as soon as its headers have arrived.
     fn request(
         &self,
         method: Method,
@@ -44,98 +44,122 @@ pub trait Dkron: Sync {
     ) -> impl Future<Output = Result<Response<Body>, String>> + Send;
 }
 
-/// All jobs, page by page, in `room` bytes of JSON at most.
+struct BufferedResponse {
+    status: StatusCode,
+    /// `None` if the body exceeded [`MAX_RESPONSE_BYTES`].
+    body: Option<Bytes>,
+}
+
+/// Reads all jobs, page by page.
 ///
 /// # Errors
-/// dkron does not tell them, or they are too many.
-pub async fn read(dkron: &impl Dkron, room: usize) -> Result<List, Problem> {
-    let (mut packer, mut read, mut size) = (Packer::new(room), 0_usize, PAGE);
+/// Fails if a request fails, if the jobs exceed `max_json_bytes`, or if so many jobs change between two pages that the
+/// list may be incomplete.
+pub async fn read(dkron: &impl Dkron, max_json_bytes: usize) -> Result<JobList, Problem> {
+    let mut builder = Packer::new(max_json_bytes);
+    let mut previous_end = 0_usize;
+    let mut page_size = INITIAL_PAGE_SIZE;
     loop {
-        // Pages are counted from the first job, so one that is deleted meanwhile moves another over the edge: they overlap.
-        let start = read.saturating_sub(size.div_ceil(20));
-        let path = format!("{JOBS}?_start={start}&_end={}", start + size);
-        let page = match ask(dkron, Method::GET, &path, Vec::new()).await? {
-            (StatusCode::OK, Some(page)) => page,
-            (StatusCode::OK, None) if size > 2 => {
-                size = size.div_ceil(2);
-                continue;
+        // Pages are addressed by offset, so deleting a job moves a later one into a page that was already read. Pages
+        // overlap by 5% so that such a job is not missed.
+        let start = previous_end.saturating_sub(page_size.div_ceil(20));
+        let end = start + page_size;
+        let response = send(dkron, Method::GET, &format!("{JOBS_PATH}?_start={start}&_end={end}"), Vec::new()).await?;
+        if response.status != StatusCode::OK {
+            return Err(Problem::failed(format!("GET {JOBS_PATH} returned {}", response.status)));
+        }
+        let Some(page) = response.body else {
+            if page_size <= 2 {
+                // Two jobs exceed the response limit of 2 MiB, so at least one of them exceeds 1 MiB.
+                return Err(Problem::new(diagnostics::COPY_TOO_LARGE, "a single job is larger than 1 MiB"));
             }
-            (StatusCode::OK, None) => {
-                return Err(Problem::new(diagnostics::COPY_TOO_LARGE, "a job has more than 1 MiB"));
-            }
-            (status, _) => return Err(Problem::failed(format!("GET {JOBS} is answered {status}"))),
+            page_size = page_size.div_ceil(2);
+            continue;
         };
-        let jobs: Vec<&RawValue> =
-            serde_json::from_slice(&page).map_err(|_| Problem::failed(format!("GET {JOBS} gives no list")))?;
-        let new = jobs.iter().try_fold(0, |new, job| packer.add(job).map(|is_new| new + usize::from(is_new)))?;
-        let (has_gap, stands_still) = (start > 0 && new == jobs.len(), jobs.len() == size && new == 0);
-        if has_gap || stands_still {
-            return Err(Problem::failed("many jobs came or went while they were read"));
+        let jobs: Vec<&RawValue> = serde_json::from_slice(&page)
+            .map_err(|_| Problem::failed(format!("GET {JOBS_PATH} did not return a JSON array")))?;
+        let mut new_jobs = 0;
+        for job in &jobs {
+            new_jobs += usize::from(builder.add(job)?);
         }
-        if jobs.len() != size {
-            return packer.finish();
+        // If a later page repeats no job, the list has shifted by more than the overlap.
+        let may_have_gap = start > 0 && new_jobs == jobs.len();
+        let is_full_page = jobs.len() == page_size;
+        let made_no_progress = is_full_page && new_jobs == 0;
+        if may_have_gap || made_no_progress {
+            return Err(Problem::failed("too many jobs were created or deleted while the job list was being read"));
         }
-        read = start + size;
+        if !is_full_page {
+            return builder.finish();
+        }
+        previous_end = end;
     }
 }
 
-/// Creates the jobs that are not `there`, and gives the names of those that dkron will never take.
+/// Creates the `jobs` that are not in `existing`, batch by batch. Returns the sorted names of the jobs that dkron
+/// rejected permanently.
 ///
-/// One by one: `/v1/restore` takes no child without its parent, so that it cannot go on where it was interrupted, and one job that
-/// it dislikes stops all.
+/// Each job gets its own request, because dkron's `/v1/restore` is unsuitable. It only accepts a child together with
+/// its parent, so it cannot resume an interrupted restore, and a single invalid job makes it fail.
 ///
 /// # Errors
-/// dkron did not take one that it may take the next time.
-pub async fn restore(dkron: &impl Dkron, jobs: &[Job<'_>], there: &BTreeSet<String>) -> Result<Vec<String>, Problem> {
-    let (mut refused, mut sent, mut wave) = (Vec::new(), FuturesUnordered::new(), 0);
+/// Fails if a job could not be created but a retry may succeed.
+pub async fn restore(
+    dkron: &impl Dkron,
+    jobs: &[Job<'_>],
+    existing: &BTreeSet<String>,
+) -> Result<Vec<String>, Problem> {
+    let mut rejected = Vec::new();
+    let mut in_flight = FuturesUnordered::new();
+    let mut current_batch = 0;
     for job in jobs {
-        while (sent.len() >= AT_ONCE || job.wave > wave)
-            && let Some(answer) = sent.next().await
+        // Wait for a free slot, and for all requests in flight before starting the next batch.
+        while (in_flight.len() >= MAX_CONCURRENT_CREATES || job.batch > current_batch)
+            && let Some(result) = in_flight.next().await
         {
-            refused.extend(answer?);
+            rejected.extend(result?);
         }
-        wave = job.wave;
-        if !there.contains(&*job.name) {
-            sent.push(create(dkron, job));
+        current_batch = job.batch;
+        if !existing.contains(&*job.name) {
+            in_flight.push(create_job(dkron, job));
         }
     }
-    while let Some(answer) = sent.next().await {
-        refused.extend(answer?);
+    while let Some(result) = in_flight.next().await {
+        rejected.extend(result?);
     }
-    refused.sort();
-    Ok(refused)
+    rejected.sort();
+    Ok(rejected)
 }
 
-/// What people are told of jobs that dkron has refused.
+/// Returns the error that reports the jobs that dkron rejected, or `None` if there are none.
 pub fn refusal(names: &[String]) -> Option<Problem> {
-    let more = if names.len() > NAMED { format!(" and {} more", names.len() - NAMED) } else { String::new() };
-    let named = names[..names.len().min(NAMED)].join(", ");
-    (!names.is_empty()).then(|| Problem::new(diagnostics::JOBS_REFUSED, named + &more))
+    if names.is_empty() {
+        return None;
+    }
+    let (listed, omitted) = names.split_at(names.len().min(MAX_NAMES_IN_MESSAGE));
+    let suffix = if omitted.is_empty() { String::new() } else { format!(" and {} more", omitted.len()) };
+    Some(Problem::new(diagnostics::JOBS_REFUSED, listed.join(", ") + &suffix))
 }
 
-/// Its name, if it is refused: as invalid, or for want of its parent.
-async fn create(dkron: &impl Dkron, job: &Job<'_>) -> Result<Option<String>, Problem> {
-    match ask(dkron, Method::POST, JOBS, job.body()?).await?.0 {
+/// Creates one job. Returns its name if dkron rejects it as invalid, or because its parent is missing.
+async fn create_job(dkron: &impl Dkron, job: &Job<'_>) -> Result<Option<String>, Problem> {
+    match send(dkron, Method::POST, JOBS_PATH, job.request_body()?).await?.status {
         status if status.is_success() => Ok(None),
         StatusCode::BAD_REQUEST | StatusCode::NOT_FOUND => Ok(Some(job.name.to_string())),
-        status => Err(Problem::failed(format!("POST {JOBS} is answered {status}"))),
+        status => Err(Problem::failed(format!("POST {JOBS_PATH} returned {status}"))),
     }
 }
 
-/// The status, and the body unless it is too long.
-async fn ask(
-    dkron: &impl Dkron,
-    method: Method,
-    path: &str,
-    json: Vec<u8>,
-) -> Result<(StatusCode, Option<Bytes>), Problem> {
+/// Sends a request and reads the response body, both within [`REQUEST_TIMEOUT`].
+async fn send(dkron: &impl Dkron, method: Method, path: &str, json: Vec<u8>) -> Result<BufferedResponse, Problem> {
     let exchange = async {
         let (head, body) = dkron.request(method, path, json).await.map_err(Problem::failed)?.into_parts();
-        match to_bytes(body, LONGEST_PAGE).await.map_err(axum::Error::into_inner) {
-            Ok(body) => Ok((head.status, Some(body))),
-            Err(error) if error.is::<LengthLimitError>() => Ok((head.status, None)),
-            Err(error) => Err(Problem::failed(format!("dkron's answer breaks off: {error}"))),
+        match to_bytes(body, MAX_RESPONSE_BYTES).await.map_err(axum::Error::into_inner) {
+            Ok(body) => Ok(BufferedResponse { status: head.status, body: Some(body) }),
+            Err(error) if error.is::<LengthLimitError>() => Ok(BufferedResponse { status: head.status, body: None }),
+            Err(error) => Err(Problem::failed(format!("failed to read dkron's response: {error}"))),
         }
     };
-    timeout(PATIENCE, exchange).await.unwrap_or_else(|_| Err(Problem::failed("dkron does not answer")))
+    let timed_out = || Problem::failed(format!("dkron did not respond within {} s", REQUEST_TIMEOUT.as_secs()));
+    timeout(REQUEST_TIMEOUT, exchange).await.unwrap_or_else(|_| Err(timed_out()))
 }

@@ -1,27 +1,32 @@
-//! Which pods keep a copy of their cluster's jobs, and whose account may read it. Pure.
+//! Decides which pods back up their jobs, and whether their ServiceAccount may safely access the backup.
 
-use k8s_openapi::api::core::v1::{Pod, Volume};
+use k8s_openapi::api::core::v1::{Container, Pod, Volume};
 
 use crate::common::config::options::JobsCopy;
 use crate::common::names::{annotation, injected};
 
-/// Whether the webhook, or a person since, has said so on the pod.
+/// Whether the pod's annotation enables the job backup. The webhook sets the annotation, and a user may change it.
 pub fn wants_copy(pod: &Pod) -> bool {
-    let said = pod.metadata.annotations.as_ref().and_then(|all| all.get(annotation::JOBS_COPY));
-    said.is_some_and(|said| said == JobsCopy::Secret.text())
+    let annotations = pod.metadata.annotations.as_ref();
+    let value = annotations.and_then(|annotations| annotations.get(annotation::JOBS_COPY));
+    value.is_some_and(|value| value == JobsCopy::Secret.text())
 }
 
-/// A container beside the label updater that has a token of the pod's account: what the account may read, a job may.
+/// Returns the name of a container, other than the sidecar, that mounts a token of the pod's ServiceAccount. With that
+/// token, a job could read whatever the ServiceAccount may read, including the backup.
 pub fn shares_token_with(pod: &Pod) -> Option<&str> {
     let spec = pod.spec.as_ref()?;
-    let is_token = |name: &str| spec.volumes.iter().flatten().any(|volume| volume.name == name && has_token(volume));
-    let mut others = spec.containers.iter().filter(|container| container.name != injected::LABEL_UPDATER);
-    let sharing = others.find(|container| container.volume_mounts.iter().flatten().any(|mount| is_token(&mount.name)));
-    sharing.map(|container| &*container.name)
+    let is_token_volume =
+        |name: &str| spec.volumes.iter().flatten().any(|volume| volume.name == name && has_api_server_token(volume));
+    let mounts_token =
+        |container: &&Container| container.volume_mounts.iter().flatten().any(|mount| is_token_volume(&mount.name));
+    let mut other_containers = spec.containers.iter().filter(|container| container.name != injected::LABEL_UPDATER);
+    other_containers.find(mounts_token).map(|container| container.name.as_str())
 }
 
-/// A token that names its audience is for a cloud or a mesh, and not for the API server.
-fn has_token(volume: &Volume) -> bool {
+/// Whether the volume projects a ServiceAccount token for the API server. A token with an explicit audience is meant
+/// for another service, such as a cloud provider or a service mesh.
+fn has_api_server_token(volume: &Volume) -> bool {
     let sources = volume.projected.iter().flat_map(|projected| projected.sources.iter().flatten());
     let mut tokens = sources.filter_map(|source| source.service_account_token.as_ref());
     tokens.any(|token| token.audience.as_deref().is_none_or(str::is_empty))

@@ -1,4 +1,5 @@
-//! What people have set of each job, as a list that dkron's `/v1/restore` takes, compressed. Pure.
+//! The format of a job list: a gzip-compressed JSON array of job definitions, without dkron's runtime state. dkron's
+//! own `/v1/restore` accepts the decompressed JSON.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read as _, Write as _};
@@ -11,96 +12,103 @@ use serde_json::value::RawValue;
 use super::Problem;
 use crate::common::diagnostics;
 
-/// The longest list that a label updater copies, before compression: a restore has all of it in memory.
+/// The size limit of a list that the sidecar backs up, before compression. A restore keeps the whole list in memory.
 pub const LONGEST: usize = 16 << 20;
 
-/// What dkron writes into a job by itself. All else is kept, also what a later dkron adds.
-const DKRONS_OWN: [&str; 7] = ["id", "success_count", "error_count", "last_success", "last_error", "status", "next"];
+/// The job fields that dkron maintains itself. All other fields are backed up, including any that a later dkron adds.
+const RUNTIME_FIELDS: [&str; 7] =
+    ["id", "success_count", "error_count", "last_success", "last_error", "status", "next"];
 
-/// The jobs that run after this one, in their order.
-pub const DEPENDENTS: &str = "dependent_jobs";
+/// The job field that lists the jobs to run after this one, in order.
+pub const DEPENDENTS_FIELD: &str = "dependent_jobs";
 
-/// The same in a list of ours, under a name that dkron ignores: it adds each child to its parent's once more, and would run it twice.
-pub const DEPENDENTS_ASIDE: &str = "dkron_ha_dependent_jobs";
+/// The name under which a backup stores [`DEPENDENTS_FIELD`], so that dkron ignores it. dkron appends each child that
+/// it creates to its parent's dependents, so a child that was already listed there would run twice.
+pub const BACKUP_DEPENDENTS_FIELD: &str = "dkron_ha_dependent_jobs";
 
-/// A job, each field as dkron wrote it.
-pub type Fields<'a> = BTreeMap<String, &'a RawValue>;
+/// The fields of a job, with each value exactly as dkron encoded it.
+pub type JobFields<'a> = BTreeMap<String, &'a RawValue>;
 
-/// All jobs of a cluster. The same jobs give the same bytes.
+/// All jobs of a cluster.
 #[derive(Debug)]
-pub struct List {
-    /// JSON, in gzip.
+pub struct JobList {
+    /// The compressed JSON. The same jobs give the same bytes, so lists can be compared without decompressing them.
     pub packed: Vec<u8>,
-    /// Of all jobs.
     pub names: BTreeSet<String>,
 }
 
-/// A list that is being written.
+/// Builds a [`JobList`], and compresses each job as it is added.
 pub struct Packer {
-    packed: GzEncoder<Vec<u8>>,
+    encoder: GzEncoder<Vec<u8>>,
     names: BTreeSet<String>,
-    room: usize,
+    remaining_bytes: usize,
 }
 
 impl Packer {
-    /// For so many bytes of JSON.
-    pub fn new(room: usize) -> Self {
-        Self { packed: GzEncoder::new(Vec::new(), Compression::default()), names: BTreeSet::new(), room }
+    /// Starts a list of at most `max_json_bytes` before compression.
+    pub fn new(max_json_bytes: usize) -> Self {
+        let encoder = GzEncoder::new(Vec::new(), Compression::default());
+        Self { encoder, names: BTreeSet::new(), remaining_bytes: max_json_bytes }
     }
 
-    /// Adds a job, unless it is there already; says whether it was new.
+    /// Adds a job, unless the list already has one with the same name. Returns whether the job was added.
     ///
     /// # Errors
-    /// It is no job, or there is no room for it.
+    /// Fails if `job` is not an object with a name, or if the list exceeds its size limit.
     pub fn add(&mut self, job: &RawValue) -> Result<bool, Problem> {
-        let no_job = || Problem::failed("dkron lists something that is no job");
-        let mut job: Fields<'_> = serde_json::from_str(job.get()).map_err(|_| no_job())?;
-        let name = job.get("name").and_then(|name| serde_json::from_str(name.get()).ok()).ok_or_else(no_job)?;
+        let invalid_job = || Problem::failed("dkron's job list contains an item that is not a valid job");
+        let mut fields: JobFields<'_> = serde_json::from_str(job.get()).map_err(|_| invalid_job())?;
+        let name = fields.get("name").and_then(|name| serde_json::from_str(name.get()).ok()).ok_or_else(invalid_job)?;
         let mut line = if self.names.is_empty() { b"[\n" } else { b",\n" }.to_vec();
         if !self.names.insert(name) {
             return Ok(false);
         }
-        job.retain(|field, value| !DKRONS_OWN.contains(&&**field) && value.get() != "null");
-        if let Some(dependents) = job.remove(DEPENDENTS) {
-            job.insert(DEPENDENTS_ASIDE.into(), dependents);
+        fields.retain(|field, value| !RUNTIME_FIELDS.contains(&field.as_str()) && value.get() != "null");
+        if let Some(dependents) = fields.remove(DEPENDENTS_FIELD) {
+            fields.insert(BACKUP_DEPENDENTS_FIELD.into(), dependents);
         }
-        serde_json::to_writer(&mut line, &job).map_err(|_| no_job())?;
-        self.write(&line).map(|()| true)
+        serde_json::to_writer(&mut line, &fields).map_err(|_| invalid_job())?;
+        self.write(&line)?;
+        Ok(true)
     }
 
-    /// The list.
+    /// Closes the JSON array, and returns the list.
     ///
     /// # Errors
-    /// There is no room for its end.
-    pub fn finish(mut self) -> Result<List, Problem> {
+    /// Fails if the closing bracket exceeds the size limit.
+    pub fn finish(mut self) -> Result<JobList, Problem> {
         self.write(if self.names.is_empty() { b"[]\n" } else { b"\n]\n" })?;
-        Ok(List { packed: self.packed.finish().map_err(|error| unpacked(&error))?, names: self.names })
+        let compressed = self.encoder.finish().map_err(|error| compression_error(&error))?;
+        Ok(JobList { packed: compressed, names: self.names })
     }
 
-    fn write(&mut self, text: &[u8]) -> Result<(), Problem> {
-        let full = || Problem::new(diagnostics::COPY_TOO_LARGE, format!("more than {} MiB of JSON", LONGEST >> 20));
-        self.room = self.room.checked_sub(text.len()).ok_or_else(full)?;
-        self.packed.write_all(text).map_err(|error| unpacked(&error))
+    fn write(&mut self, json: &[u8]) -> Result<(), Problem> {
+        let too_large =
+            || Problem::new(diagnostics::COPY_TOO_LARGE, format!("the job list exceeds {} MiB of JSON", LONGEST >> 20));
+        self.remaining_bytes = self.remaining_bytes.checked_sub(json.len()).ok_or_else(too_large)?;
+        self.encoder.write_all(json).map_err(|error| compression_error(&error))
     }
 }
 
-fn unpacked(error: &io::Error) -> Problem {
-    Problem::failed(format!("not compressed: {error}"))
+fn compression_error(error: &io::Error) -> Problem {
+    Problem::failed(format!("failed to compress the job list: {error}"))
 }
 
-/// The JSON of a packed list, of `longest` bytes at most.
+/// Decompresses a job list, and returns its JSON.
 ///
 /// # Errors
-/// It is no gzip, is damaged, or is longer.
-pub fn unpack(packed: &[u8], longest: usize) -> Result<Vec<u8>, Problem> {
-    // gzip ends with the length of its text; growing towards that would take twice the memory.
-    let length = packed.last_chunk().map_or(0, |length| u32::from_le_bytes(*length) as usize);
-    let mut text = Vec::with_capacity(length.min(LONGEST));
-    match GzDecoder::new(packed).take((longest as u64).saturating_add(1)).read_to_end(&mut text) {
-        Ok(length) if length <= longest => Ok(text),
-        Ok(_) => Err(Problem::new(diagnostics::COPY_UNREADABLE, format!("more than {longest} bytes of JSON"))),
-        Err(error) => Err(Problem::new(diagnostics::COPY_UNREADABLE, error.to_string())),
-    }
+/// Fails if the data is not valid gzip, or if the JSON is longer than `max_json_bytes`.
+pub fn unpack(compressed: &[u8], max_json_bytes: usize) -> Result<Vec<u8>, Problem> {
+    // gzip data ends with its uncompressed size. Allocate that at once, because growing could take twice the memory.
+    let declared_length = compressed.last_chunk().map_or(0, |length| u32::from_le_bytes(*length) as usize);
+    let mut json = Vec::with_capacity(declared_length.min(LONGEST));
+    let mut decoder = GzDecoder::new(compressed).take((max_json_bytes as u64).saturating_add(1));
+    let detail = match decoder.read_to_end(&mut json) {
+        Ok(length) if length <= max_json_bytes => return Ok(json),
+        Ok(_) => format!("the job list exceeds {max_json_bytes} bytes of JSON"),
+        Err(error) => format!("failed to decompress the job list: {error}"),
+    };
+    Err(Problem::new(diagnostics::COPY_UNREADABLE, detail))
 }
 
 #[cfg(test)]
@@ -110,41 +118,44 @@ pub(super) mod tests {
 
     use super::*;
 
-    pub fn list(jobs: &[Value]) -> List {
-        let mut packer = Packer::new(LONGEST);
+    pub fn job_list(jobs: &[Value]) -> JobList {
+        let mut builder = Packer::new(LONGEST);
         for job in jobs {
-            packer.add(&to_raw_value(job).unwrap()).unwrap();
+            builder.add(&to_raw_value(job).unwrap()).unwrap();
         }
-        packer.finish().unwrap()
+        builder.finish().unwrap()
     }
 
-    fn read(list: &List) -> Value {
+    fn to_json(list: &JobList) -> Value {
         serde_json::from_slice(&unpack(&list.packed, LONGEST).unwrap()).unwrap()
     }
 
     #[test]
-    fn what_people_set_is_kept_and_what_dkron_counts_is_not() {
-        let set = json!({"name": "a", "disabled": true, "of_a_later_dkron": {"x": 1}});
-        let mut ran = set.clone();
-        json_patch::merge(&mut ran, &json!({"id": "a", "success_count": 3, "next": "soon", "status": "success"}));
-        assert_eq!(read(&list(&[ran])), json!([set]));
-        assert_eq!(read(&list(&[])), json!([]));
+    fn keeps_the_job_definition_and_drops_runtime_fields() {
+        let definition = json!({"name": "a", "disabled": true, "future_field": {"x": 1}});
+        let mut after_runs = definition.clone();
+        json_patch::merge(
+            &mut after_runs,
+            &json!({"id": "a", "success_count": 3, "next": "soon", "status": "success"}),
+        );
+        assert_eq!(to_json(&job_list(&[after_runs])), json!([definition]));
+        assert_eq!(to_json(&job_list(&[])), json!([]));
     }
 
     #[test]
-    fn dkron_does_not_find_the_dependents_that_it_would_double() {
-        let read = read(&list(&[json!({"name": "a", "dependent_jobs": ["b"]})]));
-        assert_eq!(read, json!([{"name": "a", "dkron_ha_dependent_jobs": ["b"]}]));
+    fn stores_dependent_jobs_under_a_name_that_dkron_ignores() {
+        let stored = to_json(&job_list(&[json!({"name": "a", "dependent_jobs": ["b"]})]));
+        assert_eq!(stored, json!([{"name": "a", "dkron_ha_dependent_jobs": ["b"]}]));
     }
 
     #[test]
-    fn limits_hold_both_ways_and_damage_is_seen() {
+    fn enforces_size_limits_and_detects_truncation() {
         let job = json!({"name": "a", "owner": "x".repeat(100)});
         assert_eq!(Packer::new(100).add(&to_raw_value(&job).unwrap()).unwrap_err().code, diagnostics::COPY_TOO_LARGE);
-        let packed = list(&[job]).packed;
-        assert_eq!(unpack(&packed, 100).unwrap_err().code, diagnostics::COPY_UNREADABLE);
-        for length in 0..packed.len() {
-            assert_eq!(unpack(&packed[..length], LONGEST).unwrap_err().code, diagnostics::COPY_UNREADABLE);
+        let compressed = job_list(&[job]).packed;
+        assert_eq!(unpack(&compressed, 100).unwrap_err().code, diagnostics::COPY_UNREADABLE);
+        for length in 0..compressed.len() {
+            assert_eq!(unpack(&compressed[..length], LONGEST).unwrap_err().code, diagnostics::COPY_UNREADABLE);
         }
     }
 }

@@ -1,12 +1,13 @@
-//! Jobs outlive their disks: a copy of them in a Secret, and the way back. The leader's label updater drives this, or a person.
+//! The job backup: saves a cluster's jobs in the Secret `dkron-ha-jobs`, and restores them after the cluster has lost
+//! all its disks. The leader's sidecar does this automatically, and `dkron-ha jobs` does it on request.
 //!
-//! | module | what it is |
+//! | module | contents |
 //! | --- | --- |
-//! | [`eligibility`] | which pods keep a copy, and whose account may read it; pure |
-//! | [`list`] | what people have set of each job, compressed; pure |
-//! | [`order`] | in which order jobs go back; pure |
-//! | [`copies`] | what the Secret holds of one cluster, and what is to be done next; pure |
-//! | [`dkron`] | jobs out of dkron, and into it |
+//! | `store` | the Secret's format, and the rules for when to back up and when to restore |
+//! | [`list`] | the format of one compressed job list |
+//! | [`order`] | the order in which jobs are restored |
+//! | [`eligibility`] | which pods back up their jobs, and whether their ServiceAccount may safely access the Secret |
+//! | [`dkron`] | reads and creates jobs through dkron's HTTP API; the only module here that does I/O |
 
 pub mod copies;
 pub mod dkron;
@@ -16,23 +17,21 @@ pub mod order;
 
 use crate::common::diagnostics::{self, Code};
 
-/// Why jobs are not copied, or not put back. The detail holds nothing of a job but its name: the rest may be a password.
+/// Why jobs could not be backed up or restored.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{code}: {}: {detail}; see {}", .code.title(), .code.anchor())]
 pub struct Problem {
-    /// Of which kind.
     pub code: Code,
-    /// What was found.
+    /// May contain job names, but no other job fields, because those can contain passwords.
     pub detail: String,
 }
 
 impl Problem {
-    /// One of this kind.
     pub fn new(code: Code, detail: impl Into<String>) -> Self {
         Self { code, detail: detail.into() }
     }
 
-    /// dkron or the API server did not do what was asked, and may the next time.
+    /// Creates the error for a request to dkron or the API server that failed, but may succeed when it is retried.
     pub fn failed(detail: impl Into<String>) -> Self {
         Self::new(diagnostics::JOBS_OUT_OF_REACH, detail)
     }

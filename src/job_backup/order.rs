@@ -1,4 +1,8 @@
-//! In which order jobs go back: dkron refuses a child before its parent, and runs children in the order in which they came. Pure.
+//! Parses a job list, and sorts the jobs into the order in which they must be restored.
+//!
+//! dkron rejects a child job whose parent does not exist yet, and it runs a job's children in the order in which they
+//! were created. The jobs are therefore grouped into batches. Each child is in a later batch than its parent, and than
+//! the siblings that run before it.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -7,85 +11,95 @@ use serde::Deserialize;
 use serde_json::value::{RawValue, to_raw_value};
 
 use super::Problem;
-use super::list::{DEPENDENTS, DEPENDENTS_ASIDE, Fields};
+use super::list::{BACKUP_DEPENDENTS_FIELD, DEPENDENTS_FIELD, JobFields};
 use crate::common::diagnostics;
 
-/// A job of a list.
+/// A job to restore.
 #[derive(Debug, Deserialize)]
 pub struct Job<'a> {
-    /// What dkron knows it by.
     #[serde(borrow)]
     pub name: Cow<'a, str>,
-    /// Jobs of one wave may be sent at once, when those of the waves before are there.
+    /// The jobs of one batch may be created concurrently, once all earlier batches are done.
     #[serde(skip)]
-    pub wave: usize,
+    pub batch: usize,
     #[serde(rename = "parent_job")]
     parent: Option<Box<str>>,
-    /// After [`ordered`] only those that dkron does not add by itself: people name a job here that has another parent.
+    /// The jobs that run after this one. Sorting removes this job's own children, because dkron adds them when they are
+    /// created. What remains are jobs that a user listed here although they have a different parent.
     #[serde(rename = "dependent_jobs", alias = "dkron_ha_dependent_jobs")]
     dependents: Option<Vec<String>>,
+    /// The job's complete JSON object in the list.
     #[serde(skip)]
-    text: &'a str,
+    json: &'a str,
 }
 
 impl Job<'_> {
-    /// What dkron is sent.
+    /// Returns the body of the request that creates the job in dkron.
     ///
     /// # Errors
-    /// It is no object.
-    pub fn body(&self) -> Result<Vec<u8>, Problem> {
-        let written = || {
+    /// Fails if the job is not a JSON object.
+    pub fn request_body(&self) -> Result<Vec<u8>, Problem> {
+        let encode = || {
             let dependents = to_raw_value(&self.dependents.as_ref().filter(|names| !names.is_empty()))?;
-            let mut fields: Fields<'_> = serde_json::from_str(self.text)?;
-            fields.remove(DEPENDENTS_ASIDE);
-            fields.insert(DEPENDENTS.into(), &dependents);
+            let mut fields: JobFields<'_> = serde_json::from_str(self.json)?;
+            fields.remove(BACKUP_DEPENDENTS_FIELD);
+            fields.insert(DEPENDENTS_FIELD.into(), &dependents);
             serde_json::to_vec(&fields)
         };
-        written().map_err(|_| Problem::new(diagnostics::COPY_UNREADABLE, format!("{} is no job", self.name)))
+        encode().map_err(|_| unreadable(format!("job {} is not a JSON object", self.name)))
     }
 }
 
-/// The jobs of a list of ours, or of what dkron answers to `GET /v1/jobs`, wave by wave.
+/// Parses the JSON of a backup, or dkron's response to `GET /v1/jobs`, and returns the jobs sorted by batch.
 ///
 /// # Errors
-/// It is no list of jobs.
-pub fn ordered(list: &[u8]) -> Result<Vec<Job<'_>>, Problem> {
-    let mut jobs = read(list)?;
-    let places: BTreeMap<&str, usize> = jobs.iter().enumerate().map(|(place, job)| (&*job.name, place)).collect();
-    let (mut children, mut next) = (BTreeMap::<usize, Vec<usize>>::new(), Vec::new());
-    for (place, job) in jobs.iter().enumerate() {
-        match job.parent.as_deref().and_then(|parent| places.get(parent)) {
-            Some(parent) => children.entry(*parent).or_default().push(place),
-            None => next.push(place),
+/// Fails if `json` is not an array of jobs.
+pub fn ordered(json: &[u8]) -> Result<Vec<Job<'_>>, Problem> {
+    let mut jobs = parse(json)?;
+    let index_by_name: BTreeMap<&str, usize> =
+        jobs.iter().enumerate().map(|(index, job)| (&*job.name, index)).collect();
+    let mut children_by_parent = BTreeMap::<usize, Vec<usize>>::new();
+    // Jobs whose batch is final, but whose children have not been visited. The walk starts at the jobs without a parent
+    // in the list.
+    let mut pending = Vec::new();
+    for (index, job) in jobs.iter().enumerate() {
+        match job.parent.as_deref().and_then(|parent| index_by_name.get(parent)) {
+            Some(parent) => children_by_parent.entry(*parent).or_default().push(index),
+            None => pending.push(index),
         }
     }
-    // Jobs that are each other's parents are never reached. They stay in the first wave, where dkron refuses them.
-    while let Some(parent) = next.pop() {
-        let Some(mut children) = children.remove(&parent) else { continue };
-        let mut named = jobs[parent].dependents.take().unwrap_or_default();
-        children.sort_by_cached_key(|child| named.iter().position(|name| *name == jobs[*child].name));
-        for (turn, child) in children.into_iter().enumerate() {
-            named.retain(|name| *name != jobs[child].name);
-            jobs[child].wave = jobs[parent].wave + 1 + turn;
-            next.push(child);
+    // The walk never reaches jobs whose parents form a cycle. They stay in the first batch, and dkron rejects them.
+    while let Some(parent) = pending.pop() {
+        let Some(mut children) = children_by_parent.remove(&parent) else { continue };
+        let mut dependents = jobs[parent].dependents.take().unwrap_or_default();
+        children.sort_by_cached_key(|child| dependents.iter().position(|name| *name == jobs[*child].name));
+        for (position, child) in children.into_iter().enumerate() {
+            dependents.retain(|name| *name != jobs[child].name);
+            jobs[child].batch = jobs[parent].batch + 1 + position;
+            pending.push(child);
         }
-        jobs[parent].dependents = Some(named);
+        jobs[parent].dependents = Some(dependents);
     }
-    jobs.sort_unstable_by_key(|job| job.wave);
+    jobs.sort_unstable_by_key(|job| job.batch);
     Ok(jobs)
 }
 
-/// serde's own sentences quote values, so only the place is told.
-fn read(list: &[u8]) -> Result<Vec<Job<'_>>, Problem> {
-    let unreadable = |detail: String| Problem::new(diagnostics::COPY_UNREADABLE, detail);
-    let texts: Vec<&RawValue> = serde_json::from_slice(list)
-        .map_err(|error| unreadable(format!("no list in JSON, at line {} column {}", error.line(), error.column())))?;
-    let mut jobs = Vec::with_capacity(texts.len());
-    for text in texts.into_iter().map(RawValue::get) {
-        let job = serde_json::from_str(text).map_err(|_| unreadable(format!("item {} is no job", jobs.len() + 1)))?;
-        jobs.push(Job { text, ..job });
+/// Parses an array of jobs. Errors only give a position, because serde's messages quote values, which may be passwords.
+fn parse(json: &[u8]) -> Result<Vec<Job<'_>>, Problem> {
+    let items: Vec<&RawValue> = serde_json::from_slice(json).map_err(|error| {
+        unreadable(format!("the job list is not a JSON array (line {}, column {})", error.line(), error.column()))
+    })?;
+    let mut jobs = Vec::with_capacity(items.len());
+    for (index, item) in items.into_iter().map(RawValue::get).enumerate() {
+        let job = serde_json::from_str(item)
+            .map_err(|_| unreadable(format!("item {} of the job list is not a valid job", index + 1)))?;
+        jobs.push(Job { json: item, ..job });
     }
     Ok(jobs)
+}
+
+fn unreadable(detail: String) -> Problem {
+    Problem::new(diagnostics::COPY_UNREADABLE, detail)
 }
 
 #[cfg(test)]
@@ -95,38 +109,35 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parents_come_first_and_children_as_they_ran() {
-        for dependents in [DEPENDENTS, DEPENDENTS_ASIDE] {
+    fn sorts_parents_first_and_children_in_their_run_order() {
+        for field in [DEPENDENTS_FIELD, BACKUP_DEPENDENTS_FIELD] {
             let list = json!([
                 {"name": "a", "parent_job": "b"},
-                {"name": "b", "parent_job": "z", dependents: ["a"]},
+                {"name": "b", "parent_job": "z", field: ["a"]},
                 {"name": "c", "parent_job": "z"},
-                {"name": "z", "parent_job": "", dependents: ["c", "a", "b"]},
+                {"name": "z", "parent_job": "", field: ["c", "a", "b"]},
             ])
             .to_string();
             let jobs = ordered(list.as_bytes()).unwrap();
-            let waves: Vec<_> = jobs.iter().map(|job| (&*job.name, job.wave)).collect();
-            assert_eq!(waves, [("z", 0), ("c", 1), ("b", 2), ("a", 3)]);
-            let sent: Value = serde_json::from_slice(&jobs[0].body().unwrap()).unwrap();
-            assert_eq!(sent, json!({"name": "z", "parent_job": "", "dependent_jobs": ["a"]}));
+            let batches: Vec<_> = jobs.iter().map(|job| (&*job.name, job.batch)).collect();
+            assert_eq!(batches, [("z", 0), ("c", 1), ("b", 2), ("a", 3)]);
+            let body: Value = serde_json::from_slice(&jobs[0].request_body().unwrap()).unwrap();
+            assert_eq!(body, json!({"name": "z", "parent_job": "", "dependent_jobs": ["a"]}));
         }
     }
 
     #[test]
-    fn circles_and_orphans_are_left_to_dkron() {
+    fn keeps_cycles_and_orphans_for_dkron_to_reject() {
         let list = br#"[{"name":"a","parent_job":"b"},{"name":"b","parent_job":"a"},{"name":"c","parent_job":"x"}]"#;
         assert_eq!(ordered(list).unwrap().len(), 3);
     }
 
     #[test]
-    fn what_is_no_list_is_refused_without_its_content() {
+    fn rejects_an_invalid_list_without_quoting_it() {
         for list in ["", "{}", r#""hunter2""#, r#"["hunter2"]"#, "[{}]", r#"[{"name":"a","dependent_jobs":"hunter2"}]"#]
         {
-            let problem = ordered(list.as_bytes()).unwrap_err();
-            assert!(
-                problem.code == diagnostics::COPY_UNREADABLE && !problem.detail.contains("hunter2"),
-                "{list}: {problem}"
-            );
+            let error = ordered(list.as_bytes()).unwrap_err();
+            assert!(error.code == diagnostics::COPY_UNREADABLE && !error.detail.contains("hunter2"), "{list}: {error}");
         }
     }
 }

@@ -1,4 +1,5 @@
-//! The API server without kubectl: many requests at once, each as exact as HTTP is.
+//! A client that sends raw HTTP requests to the API server. Unlike kubectl, it sends each request exactly as given, and
+//! can send many at once.
 
 use anyhow::{Context, Result};
 use futures_util::{StreamExt as _, stream};
@@ -11,72 +12,73 @@ use tokio::runtime::Runtime;
 
 use crate::kubectl::Kubectl;
 
-/// So many are under way at a time.
-const AT_ONCE: usize = 16;
+const MAX_CONCURRENT_REQUESTS: usize = 16;
 
-/// A request.
 #[derive(Clone, Debug)]
-pub struct Call {
+pub struct ApiRequest {
     pub method: &'static str,
-    /// Path and query.
+    /// The path, including the query string.
     pub path: String,
-    /// Of the body.
     pub content_type: &'static str,
-    /// Null sends none.
+    /// `Value::Null` sends an empty body.
     pub body: Value,
 }
 
-/// What came back.
 #[derive(Debug)]
-pub struct Answer {
+pub struct ApiResponse {
     pub status: u16,
-    /// The object, or a `Status`.
+    /// The returned object, a `Status` on failure, or null if the body is not JSON.
     pub body: Value,
 }
 
-impl Answer {
-    /// What a `Status` says.
+impl ApiResponse {
+    /// The message of a `Status` response, or an empty string if there is none.
     pub fn message(&self) -> &str {
         self.body["message"].as_str().unwrap_or_default()
     }
 }
 
-/// One user's connections.
+/// A blocking API client for one user.
 pub struct Api {
     runtime: Runtime,
     client: kube::Client,
 }
 
 impl Api {
-    /// The same user as `kubectl`'s.
+    /// Creates a client that uses the kubeconfig of `kubectl`.
     pub fn of(kubectl: &Kubectl) -> Result<Self> {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
-        let file = Kubeconfig::read_from(&kubectl.kubeconfig)?;
+        let kubeconfig = Kubeconfig::read_from(&kubectl.kubeconfig)?;
         let client = runtime.block_on(async {
-            let mut config = kube::Config::from_custom_kubeconfig(file, &KubeConfigOptions::default()).await?;
-            config.default_retry = false; // each request is one request
+            let mut config = kube::Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await?;
+            config.default_retry = false; // send each request exactly once
             anyhow::Ok(kube::Client::try_from(config)?)
         })?;
         Ok(Self { runtime, client })
     }
 
-    /// Sends all, many at a time; answers come in the order of the calls.
-    pub fn send(&self, calls: &[Call]) -> Result<Vec<Answer>> {
+    /// Sends the requests concurrently, and returns the responses in the order of the requests.
+    pub fn send(&self, requests: &[ApiRequest]) -> Result<Vec<ApiResponse>> {
         self.runtime.block_on(async {
-            let answers = stream::iter(calls).map(|call| self.one(call)).buffered(AT_ONCE);
-            let answers: Vec<Result<Answer>> = answers.collect().await;
-            answers.into_iter().collect()
+            let responses =
+                stream::iter(requests).map(|request| self.send_one(request)).buffered(MAX_CONCURRENT_REQUESTS);
+            let responses: Vec<Result<ApiResponse>> = responses.collect().await;
+            responses.into_iter().collect()
         })
     }
 
-    async fn one(&self, call: &Call) -> Result<Answer> {
-        let title = || format!("{} {}", call.method, call.path);
-        let body = if call.body.is_null() { Vec::new() } else { call.body.to_string().into_bytes() };
-        let request = Request::builder().method(call.method).uri(&call.path).header("content-type", call.content_type);
-        let request = request.body(Body::from(body)).with_context(title)?;
-        let response = self.client.send(request).await.with_context(title)?;
+    async fn send_one(&self, request: &ApiRequest) -> Result<ApiResponse> {
+        let describe = || format!("{} {}", request.method, request.path);
+        let body = if request.body.is_null() { Vec::new() } else { request.body.to_string().into_bytes() };
+        let http_request = Request::builder()
+            .method(request.method)
+            .uri(&request.path)
+            .header("content-type", request.content_type)
+            .body(Body::from(body))
+            .with_context(describe)?;
+        let response = self.client.send(http_request).await.with_context(describe)?;
         let status = response.status().as_u16();
-        let body = response.into_body().collect().await.with_context(title)?.to_bytes();
-        Ok(Answer { status, body: serde_json::from_slice(&body).unwrap_or(Value::Null) })
+        let body = response.into_body().collect().await.with_context(describe)?.to_bytes();
+        Ok(ApiResponse { status, body: serde_json::from_slice(&body).unwrap_or(Value::Null) })
     }
 }

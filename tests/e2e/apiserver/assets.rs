@@ -1,27 +1,27 @@
-//! The Kubernetes commands, as `tests/support/kubernetes/tools/build` makes them.
+//! Locates the Kubernetes programs that `tests/support/kubernetes/tools/build` builds.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-/// Paths of the commands.
+/// The paths of the programs.
 #[derive(Clone)]
 pub struct Assets {
     pub etcd: PathBuf,
     pub api_server: PathBuf,
     pub controller_manager: PathBuf,
     pub kubectl: PathBuf,
-    /// Where it could be built.
+    /// `None` if Helm could not be built.
     pub helm: Option<PathBuf>,
 }
 
 impl Assets {
-    /// An error names the first command that `directory` lacks.
+    /// Finds the programs in `directory`. Fails if any program other than Helm is missing.
     pub fn in_directory(directory: &Path) -> Result<Self> {
         let find = |name| {
             let path = directory.join(name);
-            ensure!(path.is_file(), "no {} (tests/support/kubernetes/tools/build makes it)", path.display());
+            ensure!(path.is_file(), "{} is missing; run tests/support/kubernetes/tools/build", path.display());
             Ok(path)
         };
         Ok(Self {
@@ -33,7 +33,7 @@ impl Assets {
         })
     }
 
-    /// What each command says of itself, one line each: which real versions a run used.
+    /// One line per program with the version that it reports, for the summary of the run.
     pub fn versions(&self) -> Result<Vec<String>> {
         let programs = [
             (&self.api_server, &["--version"][..]),
@@ -50,9 +50,9 @@ fn version(program: &Path, arguments: &[&str]) -> Result<String> {
     let output = Command::new(program)
         .args(arguments)
         .output()
-        .with_context(|| format!("asking {} for its version", program.display()))?;
-    ensure!(output.status.success(), "{} {arguments:?}: {}", program.display(), output.status);
-    let said = String::from_utf8_lossy(&output.stdout);
+        .with_context(|| format!("getting the version of {}", program.display()))?;
+    ensure!(output.status.success(), "{} {arguments:?} failed with {}", program.display(), output.status);
+    let stdout = String::from_utf8_lossy(&output.stdout);
     let name = program.file_name().unwrap_or_default().to_string_lossy();
-    Ok(format!("{name}: {}", said.lines().next().unwrap_or_default()))
+    Ok(format!("{name}: {}", stdout.lines().next().unwrap_or_default()))
 }

@@ -1,4 +1,4 @@
-//! What the API server notes of requests by the accounts of pods: who really asked, and how often.
+//! Configures the API server's audit log, and uses it to count the requests of a ServiceAccount.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -6,38 +6,38 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use serde_json::{Value, json};
 
-/// Reads and writes of one account, apart from watches, and those.
+/// The number of requests that one ServiceAccount has sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Requests {
+pub struct RequestCounts {
+    /// Reads and writes other than watches.
     pub others: u32,
     pub watches: u32,
 }
 
-/// The file that the API server writes.
 #[derive(Clone)]
-pub struct Audit {
-    log: PathBuf,
+pub struct AuditLog {
+    path: PathBuf,
 }
 
-impl Audit {
-    /// Writes the policy into `directory`; see [`Self::arguments`].
+impl AuditLog {
+    /// Writes the audit policy into `directory`. Start kube-apiserver with [`Self::arguments`] to enable it.
     pub fn in_directory(directory: &Path) -> Result<Self> {
         let policy = json!({
             "apiVersion": "audit.k8s.io/v1",
             "kind": "Policy",
             "omitStages": ["RequestReceived"],
             "rules": [
-                // The controllers.
+                // Log only ServiceAccounts, and not those of the built-in controllers.
                 {"level": "None", "userGroups": ["system:serviceaccounts:kube-system"]},
                 {"level": "Metadata", "userGroups": ["system:serviceaccounts"]},
                 {"level": "None"},
             ],
         });
-        fs::write(policy_file(directory), policy.to_string()).context("writing the policy of the audit")?;
-        Ok(Self { log: log_file(directory) })
+        fs::write(policy_file(directory), policy.to_string()).context("writing the audit policy")?;
+        Ok(Self { path: log_file(directory) })
     }
 
-    /// For kube-apiserver, given the same directory.
+    /// The kube-apiserver flags for the audit policy and the audit log in `directory`.
     pub fn arguments(directory: &Path) -> [String; 2] {
         [
             format!("--audit-policy-file={}", policy_file(directory).display()),
@@ -45,25 +45,27 @@ impl Audit {
         ]
     }
 
-    /// Requests so far of one account.
-    pub fn requests(&self, namespace: &str, account: &str) -> Result<Requests> {
+    /// Counts the requests that a ServiceAccount has sent so far.
+    pub fn count_requests(&self, namespace: &str, account: &str) -> Result<RequestCounts> {
         let user = format!("system:serviceaccount:{namespace}:{account}");
-        let text = fs::read_to_string(&self.log).context("reading the audit")?;
-        let mut requests = Requests::default();
+        let text = fs::read_to_string(&self.path).context("reading the audit log")?;
+        let mut counts = RequestCounts::default();
         for line in text.lines() {
-            // The last line may be half written.
+            // The last line may be incomplete, because the API server is still writing to the log.
             let Ok(entry) = serde_json::from_str::<Value>(line) else { continue };
             if entry["user"]["username"] != user.as_str() {
                 continue;
             }
-            // A watch is noted when it begins, everything else when it ends.
-            match (entry["verb"] == "watch", entry["stage"] == "ResponseStarted") {
-                (true, true) => requests.watches += 1,
-                (false, false) => requests.others += 1,
+            // Count a watch when it starts, and any other request when it completes.
+            let is_watch = entry["verb"] == "watch";
+            let is_start = entry["stage"] == "ResponseStarted";
+            match (is_watch, is_start) {
+                (true, true) => counts.watches += 1,
+                (false, false) => counts.others += 1,
                 _ => {}
             }
         }
-        Ok(requests)
+        Ok(counts)
     }
 }
 

@@ -1,4 +1,4 @@
-//! What scenarios work on: the shared control plane with dkron-ha installed, and namespaces of their own.
+//! The cluster that every scenario receives: a shared control plane with dkron-ha installed.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -21,26 +21,31 @@ use crate::program::dkron_ha;
 use crate::wait::wait_until;
 use crate::webhook::Webhook;
 
-/// For whatever a controller or a watch does: it takes less than a second on an idle machine.
+/// How long to wait for a controller to act, or for a watch to deliver a change. Either takes less than a second on an
+/// idle machine.
 pub const CONTROLLERS_ACT_WITHIN: Duration = Duration::from_secs(30);
 
-/// One control plane and one webhook for all scenarios of a run, and a bare control plane for those that install. Scenarios keep apart by namespaces, which nobody deletes.
-/// Each waits for what its controllers still have to do: whatever is sent later is counted by the next one.
+/// The control plane and the webhook that all scenarios of a run share.
+///
+/// Each scenario works in namespaces of its own, which are never deleted. A scenario must wait for the controllers to
+/// finish its work before it returns. Otherwise the next scenario would count the late admission requests as its own.
 pub struct Cluster {
-    webhook: Webhook, // before the control plane, which it watches
+    /// Declared before `control_plane` so that it is dropped first, because it watches the API server.
+    webhook: Webhook,
     control_plane: ControlPlane,
+    /// A second control plane without dkron-ha, started on first use by a scenario that tests installation.
     bare: OnceLock<ControlPlane>,
-    assets: PathBuf,
+    assets_dir: PathBuf,
     installation: Installation,
     _directory: TempDir,
-    namespaces: AtomicUsize,
+    next_namespace_number: AtomicUsize,
     notes: Mutex<Vec<String>>,
 }
 
 impl Cluster {
     /// Starts the control plane, installs dkron-ha, and waits until pods are injected.
-    pub fn start(assets: &Path) -> Result<Self> {
-        let control_plane = ControlPlane::start(assets)?;
+    pub fn start(assets_dir: &Path) -> Result<Self> {
+        let control_plane = ControlPlane::start(assets_dir)?;
         let kubectl = control_plane.kubectl();
         let directory = tempfile::Builder::new().prefix("dkron-ha-installation-").tempdir()?;
         let installation = Installation::apply(kubectl, directory.path()).context("installing dkron-ha")?;
@@ -50,10 +55,10 @@ impl Cluster {
             webhook,
             control_plane,
             bare: OnceLock::new(),
-            assets: assets.to_owned(),
+            assets_dir: assets_dir.to_owned(),
             installation,
             _directory: directory,
-            namespaces: AtomicUsize::default(),
+            next_namespace_number: AtomicUsize::default(),
             notes: Mutex::default(),
         };
         cluster.opted_in("first")?.wait_until_opted_in()?;
@@ -64,18 +69,19 @@ impl Cluster {
         &self.control_plane
     }
 
-    /// Another control plane, where nothing is installed: who installs there takes it away again.
+    /// A second control plane with nothing installed. A scenario must uninstall whatever it installs there.
     pub fn bare(&self) -> Result<&ControlPlane> {
         if let Some(bare) = self.bare.get() {
             return Ok(bare);
         }
-        let started = ControlPlane::start_beside(&self.assets, "bare").context("starting a bare control plane")?;
+        let started =
+            ControlPlane::start_additional(&self.assets_dir, "bare").context("starting a bare control plane")?;
         Ok(self.bare.get_or_init(|| started))
     }
 
-    /// Helm, as a person uses it on the bare control plane; see [`crate::main`] for where it is missing.
+    /// Helm, connected to the bare control plane. If Helm was not built, [`crate::main`] skips the chart scenarios.
     pub fn helm(&self) -> Result<Helm> {
-        let program = Assets::in_directory(&self.assets)?.helm.context("no helm was built")?;
+        let program = Assets::in_directory(&self.assets_dir)?.helm.context("helm is not in KUBE_ASSETS")?;
         Ok(Helm::new(program, self.bare()?.kubectl()))
     }
 
@@ -91,32 +97,33 @@ impl Cluster {
         self.control_plane.kubectl()
     }
 
-    /// Creates `<stem>-<number>` with these labels.
-    pub fn namespace(&self, stem: &str, labels: &[(&str, &str)]) -> Result<Namespace> {
-        let name = format!("{stem}-{}", self.namespaces.fetch_add(1, Ordering::Relaxed));
+    /// Creates a namespace named `<prefix>-<number>` with these labels.
+    pub fn namespace(&self, prefix: &str, labels: &[(&str, &str)]) -> Result<Namespace> {
+        let name = format!("{prefix}-{}", self.next_namespace_number.fetch_add(1, Ordering::Relaxed));
         self.create_namespace(&name, labels)?;
         Ok(Namespace { kubectl: self.kubectl().in_namespace(&name)?, name })
     }
 
-    /// Creates `<stem>-<number>`, labelled for injection, with the accounts of its pods.
-    pub fn opted_in(&self, stem: &str) -> Result<Namespace> {
-        let namespace = self.namespace(stem, &[(INJECTION, INJECTION_ENABLED)])?;
+    /// Creates a namespace named `<prefix>-<number>` that is labelled for injection, and each ServiceAccount that its
+    /// dkron pods need.
+    pub fn opted_in(&self, prefix: &str) -> Result<Namespace> {
+        let namespace = self.namespace(prefix, &[(INJECTION, INJECTION_ENABLED)])?;
         self.create_accounts(&namespace.name)?;
         Ok(namespace)
     }
 
-    /// Creates a namespace of exactly this name and waits until pods can be created there.
+    /// Creates a namespace with exactly this name, and waits until pods can be created there.
     pub fn create_namespace(&self, name: &str, labels: &[(&str, &str)]) -> Result<()> {
         let labels: BTreeMap<_, _> = labels.iter().copied().collect();
         let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name, "labels": labels}});
         self.kubectl().apply(&namespace.to_string(), &[])?.ok()?;
-        wait_until("the default service account of a namespace", CONTROLLERS_ACT_WITHIN, || {
+        wait_until("the default ServiceAccount of a new namespace", CONTROLLERS_ACT_WITHIN, || {
             self.kubectl().find("serviceaccount", name, "default")
         })?;
         Ok(())
     }
 
-    /// The same, unless the namespace is there.
+    /// Returns the namespace with this name, creating it without labels if it does not exist.
     pub fn ensure_namespace(&self, name: &str) -> Result<Namespace> {
         if self.kubectl().find("namespace", "", name)?.is_none() {
             self.create_namespace(name, &[])?;
@@ -124,58 +131,67 @@ impl Cluster {
         Ok(Namespace { kubectl: self.kubectl().in_namespace(name)?, name: name.to_owned() })
     }
 
-    /// The accounts and rights of dkron pods, as `dkron-ha manifests --for-namespace` prints them.
+    /// Applies the output of `dkron-ha manifests --for-namespace`: each ServiceAccount of dkron pods, with its RBAC
+    /// objects.
     pub fn create_accounts(&self, namespace: &str) -> Result<()> {
         let rendered = dkron_ha(&["manifests", "--for-namespace", namespace], "")?.ok()?.stdout;
-        // The controller, too, makes them, and perhaps one that kubectl has just not found: then kubectl looks once more.
-        wait_until("the accounts", CONTROLLERS_ACT_WITHIN, || {
+        // The dkron-ha controller creates the same objects. If it creates one between kubectl's GET and POST, kubectl
+        // fails with AlreadyExists, so apply again.
+        wait_until("the ServiceAccounts to be applied", CONTROLLERS_ACT_WITHIN, || {
             let applied = self.kubectl().apply(&rendered, &[])?;
             if applied.stderr.contains("(AlreadyExists)") { Ok(None) } else { applied.ok().map(Some) }
         })?;
         Ok(())
     }
 
-    /// Does something while the registration is as it was rendered: it names a Service that no replica stands behind.
+    /// Runs `scenario` while the webhook configuration points at a Service without endpoints, as it does when no
+    /// replica is ready. Restores the configuration afterwards, even if the scenario fails.
     pub fn while_no_replica_is_ready<T>(&self, scenario: impl FnOnce() -> Result<T>) -> Result<T> {
-        let outcome = self.without_a_replica(scenario);
-        self.installation.register(self.kubectl(), self.webhook.port()).context("registering the webhook again")?;
+        let outcome = self.disconnect_webhook_and_run(scenario);
+        self.installation
+            .register(self.kubectl(), self.webhook.port())
+            .context("restoring the webhook configuration")?;
         self.opted_in("answered-again")?.wait_until_opted_in()?;
         outcome
     }
 
-    /// Does something while there is no registration, so that nobody is asked.
+    /// Runs `scenario` with the webhook configuration deleted, so that the API server calls no webhook. Restores the
+    /// configuration afterwards, even if the scenario fails.
     pub fn while_unregistered<T>(&self, scenario: impl FnOnce() -> Result<T>) -> Result<T> {
-        let outcome = self.without_registration(scenario);
-        self.installation.register(self.kubectl(), self.webhook.port()).context("registering the webhook again")?;
+        let outcome = self.delete_webhook_config_and_run(scenario);
+        self.installation
+            .register(self.kubectl(), self.webhook.port())
+            .context("restoring the webhook configuration")?;
         self.opted_in("registered-again")?.wait_until_opted_in()?;
         outcome
     }
 
-    fn without_registration<T>(&self, scenario: impl FnOnce() -> Result<T>) -> Result<T> {
+    fn delete_webhook_config_and_run<T>(&self, scenario: impl FnOnce() -> Result<T>) -> Result<T> {
         let probe = self.opted_in("unregistered")?;
         probe.wait_until_opted_in()?;
         self.kubectl().run(&["delete", "mutatingwebhookconfiguration", "dkron-ha"], None)?.ok()?;
-        probe.wait_until_refused("ValidatingAdmissionPolicy 'dkron-ha-guard'")?;
+        probe.wait_until_rejected("ValidatingAdmissionPolicy 'dkron-ha-guard'")?;
         scenario()
     }
 
-    fn without_a_replica<T>(&self, scenario: impl FnOnce() -> Result<T>) -> Result<T> {
+    fn disconnect_webhook_and_run<T>(&self, scenario: impl FnOnce() -> Result<T>) -> Result<T> {
         let probe = self.opted_in("unanswered")?;
         probe.wait_until_opted_in()?;
-        self.kubectl().apply(&self.installation.rendered_registration()?.to_string(), &[])?.ok()?;
-        probe.wait_until_refused("no endpoints available for service")?;
+        self.kubectl().apply(&self.installation.rendered_webhook_config()?.to_string(), &[])?.ok()?;
+        probe.wait_until_rejected("no endpoints available for service")?;
         scenario()
     }
 
-    /// Has a line printed with the totals.
+    /// Adds a line to the summary that is printed after the last scenario.
     pub fn note(&self, line: String) {
         self.notes.lock().unwrap_or_else(PoisonError::into_inner).push(line);
     }
 
-    pub fn notes(&self) -> Vec<String> {
+    pub fn summary_notes(&self) -> Vec<String> {
         self.notes.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
+    /// Stops the webhook and the control planes. Returns how long the shared control plane took to stop.
     pub fn stop(self) -> Result<Duration> {
         let Self { webhook, control_plane, bare, .. } = self;
         drop(webhook);

@@ -1,4 +1,5 @@
-//! The command lines of etcd, kube-apiserver and kube-controller-manager: all on loopback, nothing kept.
+//! The ports, credentials and command lines of etcd, kube-apiserver and kube-controller-manager. They listen only on
+//! loopback, and keep their data in a temporary directory.
 
 use std::fs;
 use std::net::{Ipv4Addr, TcpListener};
@@ -7,16 +8,16 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use rcgen::KeyPair;
 
-use crate::audit::Audit;
+use crate::audit::AuditLog;
 use crate::authority::{Authority, Pair, PairFiles};
 use crate::kubectl::kubeconfig;
 
 const LOOPBACK: Ipv4Addr = Ipv4Addr::LOCALHOST;
 
-/// Cluster addresses of Services: numbers in objects only, nothing routes them.
-const SERVICE_RANGE: &str = "10.96.0.0/24";
+/// The range of cluster IPs for Services. These addresses only appear in objects; nothing routes them.
+const SERVICE_CIDR: &str = "10.96.0.0/24";
 
-/// Ports that were free a moment ago; who binds them finds out.
+/// Ports that were free when they were chosen. Another process may take one before it is used, so callers must retry.
 pub struct Ports {
     pub etcd: u16,
     pub api_server: u16,
@@ -24,51 +25,53 @@ pub struct Ports {
 
 impl Ports {
     pub fn choose() -> Result<Self> {
-        // Both are held at once, so that they differ.
-        let held = [TcpListener::bind((LOOPBACK, 0))?, TcpListener::bind((LOOPBACK, 0))?];
-        Ok(Self { etcd: held[0].local_addr()?.port(), api_server: held[1].local_addr()?.port() })
+        // Keep both listeners open at once, so that the ports differ.
+        let etcd = TcpListener::bind((LOOPBACK, 0))?;
+        let api_server = TcpListener::bind((LOOPBACK, 0))?;
+        Ok(Self { etcd: etcd.local_addr()?.port(), api_server: api_server.local_addr()?.port() })
     }
 }
 
-/// Everything on disk that a control plane needs before it starts.
+/// The certificates, keys and kubeconfigs that a control plane needs on disk before it starts.
 pub struct Files {
     directory: PathBuf,
-    authority: PathBuf,
+    ca_file: PathBuf,
     api_server: PairFiles,
     account_key: PathBuf,
     account_public_key: PathBuf,
-    /// A user of `system:masters`.
+    /// Authenticates as a member of `system:masters`.
     pub admin_kubeconfig: PathBuf,
     controller_manager_kubeconfig: PathBuf,
 }
 
 impl Files {
     pub fn write(directory: &Path, ports: &Ports) -> Result<Self> {
-        let authority = Authority::new("control plane of the API-server tier")?;
-        let authority_file = directory.join("ca.crt");
-        fs::write(&authority_file, authority.certificate()).context("writing the authority")?;
+        let test_ca = Authority::new("control plane of the apiserver suite")?;
+        let ca_file = directory.join("ca.crt");
+        fs::write(&ca_file, test_ca.certificate()).context("writing the CA certificate")?;
         let api_server =
-            authority.server("kube-apiserver", &["127.0.0.1", "localhost"])?.write(directory, "api-server")?;
+            test_ca.server("kube-apiserver", &["127.0.0.1", "localhost"])?.write(directory, "api-server")?;
 
-        let accounts = KeyPair::generate()?;
+        let signing_key = KeyPair::generate()?;
         let account_key = directory.join("accounts.key");
         let account_public_key = directory.join("accounts.pub");
-        fs::write(&account_key, accounts.serialize_pem()).context("writing the key of service accounts")?;
-        fs::write(&account_public_key, accounts.public_key_pem()).context("writing the key of service accounts")?;
+        fs::write(&account_key, signing_key.serialize_pem()).context("writing the ServiceAccount signing key")?;
+        fs::write(&account_public_key, signing_key.public_key_pem())
+            .context("writing the ServiceAccount public key")?;
 
         let server = format!("https://{LOOPBACK}:{}", ports.api_server);
-        let write = |user: &str, pair: Pair| {
+        let write_kubeconfig = |user: &str, client_cert: Pair| {
             let path = directory.join(format!("{user}.kubeconfig"));
-            fs::write(&path, kubeconfig(&server, &authority_file, user, &pair.write(directory, user)?))
+            fs::write(&path, kubeconfig(&server, &ca_file, user, &client_cert.write(directory, user)?))
                 .with_context(|| format!("writing the kubeconfig of {user}"))?;
             anyhow::Ok(path)
         };
-        let admin_kubeconfig = write("admin", authority.client("admin", &["system:masters"])?)?;
+        let admin_kubeconfig = write_kubeconfig("admin", test_ca.client("admin", &["system:masters"])?)?;
         let controller_manager_kubeconfig =
-            write("controller-manager", authority.client("system:kube-controller-manager", &[])?)?;
+            write_kubeconfig("controller-manager", test_ca.client("system:kube-controller-manager", &[])?)?;
         Ok(Self {
             directory: directory.to_owned(),
-            authority: authority_file,
+            ca_file,
             api_server,
             account_key,
             account_public_key,
@@ -78,34 +81,35 @@ impl Files {
     }
 }
 
-pub fn etcd(ports: &Ports, files: &Files) -> Vec<String> {
+pub fn etcd_arguments(ports: &Ports, files: &Files) -> Vec<String> {
     let client = format!("http://{LOOPBACK}:{}", ports.etcd);
-    let peer = format!("http://{LOOPBACK}:0"); // a cluster of one has no peers
+    let peer = format!("http://{LOOPBACK}:0"); // any port will do, because a single member has no peers
     vec![
         format!("--data-dir={}", files.directory.join("etcd").display()),
         format!("--listen-client-urls={client}"),
         format!("--advertise-client-urls={client}"),
         format!("--listen-peer-urls={peer}"),
-        "--unsafe-no-fsync".to_owned(), // what is thrown away need not reach the disk
+        "--unsafe-no-fsync".to_owned(), // the data is discarded after the run
         "--log-level=warn".to_owned(),
     ]
 }
 
-pub fn api_server(ports: &Ports, files: &Files) -> Vec<String> {
+pub fn api_server_arguments(ports: &Ports, files: &Files) -> Vec<String> {
     let mut arguments = vec![
         format!("--etcd-servers=http://{LOOPBACK}:{}", ports.etcd),
         format!("--bind-address={LOOPBACK}"),
         format!("--advertise-address={LOOPBACK}"),
         format!("--secure-port={}", ports.api_server),
-        // No Endpoints for `kubernetes`: they may not hold a loopback address.
+        // Do not maintain Endpoints for the `kubernetes` Service, because Endpoints cannot contain a loopback address.
         "--endpoint-reconciler-type=none".to_owned(),
-        format!("--service-cluster-ip-range={SERVICE_RANGE}"),
-        // Webhooks are called at their Service's endpoints: nothing routes its address here, and no endpoint is no answer.
+        format!("--service-cluster-ip-range={SERVICE_CIDR}"),
+        // Call a webhook at the endpoints of its Service, because nothing routes cluster IPs here. If the Service has
+        // no endpoints, the call fails.
         "--enable-aggregator-routing=true".to_owned(),
         "--authorization-mode=RBAC".to_owned(),
         "--allow-privileged=true".to_owned(),
         format!("--cert-dir={}", files.directory.display()),
-        format!("--client-ca-file={}", files.authority.display()),
+        format!("--client-ca-file={}", files.ca_file.display()),
         format!("--tls-cert-file={}", files.api_server.certificate.display()),
         format!("--tls-private-key-file={}", files.api_server.key.display()),
         "--service-account-issuer=https://kubernetes.default.svc.cluster.local".to_owned(),
@@ -113,21 +117,21 @@ pub fn api_server(ports: &Ports, files: &Files) -> Vec<String> {
         format!("--service-account-signing-key-file={}", files.account_key.display()),
         "--profiling=false".to_owned(),
     ];
-    arguments.extend(Audit::arguments(&files.directory));
+    arguments.extend(AuditLog::arguments(&files.directory));
     arguments
 }
 
-pub fn controller_manager(files: &Files) -> Vec<String> {
+pub fn controller_manager_arguments(files: &Files) -> Vec<String> {
     vec![
         format!("--kubeconfig={}", files.controller_manager_kubeconfig.display()),
-        "--secure-port=0".to_owned(), // serves nothing
+        "--secure-port=0".to_owned(), // disables the HTTPS server
         "--leader-elect=false".to_owned(),
-        // The default, 20 a second, spreads the start of the controllers over seconds.
+        // With the default of 20 requests per second, the controllers take several seconds to start.
         "--kube-api-qps=1000".to_owned(),
         "--kube-api-burst=1000".to_owned(),
-        // The controllers act as the service accounts that they act as in a real cluster.
+        // Give each controller its own ServiceAccount, as in a real cluster.
         "--use-service-account-credentials=true".to_owned(),
-        format!("--root-ca-file={}", files.authority.display()),
+        format!("--root-ca-file={}", files.ca_file.display()),
         format!("--service-account-private-key-file={}", files.account_key.display()),
         format!("--flex-volume-plugin-dir={}", files.directory.join("volume-plugins").display()),
         "--profiling=false".to_owned(),

@@ -1,4 +1,4 @@
-//! A real control plane for one run of the tier: etcd, kube-apiserver and kube-controller-manager on loopback.
+//! Starts and stops a real control plane: etcd, kube-apiserver and kube-controller-manager on loopback.
 //!
 //! Pods are stored and controllers act on them, but nothing schedules or runs a pod.
 
@@ -12,47 +12,49 @@ use anyhow::{Context, Result, anyhow};
 use tempfile::TempDir;
 
 use crate::assets::Assets;
-use crate::audit::Audit;
+use crate::audit::AuditLog;
 use crate::components::{self, Files, Ports};
 use crate::kubectl::Kubectl;
 use crate::process::{Ended, Process};
 use crate::stopwatch::Stopwatch;
 use crate::wait::{Overdue, wait_until};
 
-const READY_WITHIN: Duration = Duration::from_secs(120);
+const READY_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Each start chooses new ports.
-const STARTS: usize = 3;
+/// How many times to try starting if a port turns out to be in use. Each attempt chooses new ports.
+const MAX_START_ATTEMPTS: usize = 3;
 
-/// Logs stay there after a run, until the next one.
-pub const LOGS: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/apiserver-logs");
+/// The directory for the logs of all background processes. The logs are kept until the next run starts.
+pub const LOG_DIR: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/apiserver-logs");
 
-/// Runs while it lives; dropping it ends all processes and removes what they stored.
+/// A running control plane. Dropping it kills its processes and removes their data.
 pub struct ControlPlane {
-    processes: Vec<Process>, // before the directory, which they use
+    /// Declared before `directory`, so that the processes are killed before their data is removed.
+    processes: Vec<Process>,
     kubectl: Kubectl,
-    audit: Audit,
+    audit: AuditLog,
     versions: Vec<String>,
-    start_up: String,
+    startup_times: String,
     directory: TempDir,
 }
 
 impl ControlPlane {
-    /// Starts the commands of the directory `assets`. Afterwards pods can be created in the namespace `default`.
-    pub fn start(assets: &Path) -> Result<Self> {
-        empty_logs().with_context(|| format!("emptying {LOGS}"))?;
-        Self::start_with(&Assets::in_directory(assets)?, Path::new(LOGS))
+    /// Deletes the logs of the previous run and starts the programs in `assets_dir`. Returns once pods can be created
+    /// in the `default` namespace.
+    pub fn start(assets_dir: &Path) -> Result<Self> {
+        clear_log_dir().with_context(|| format!("emptying {LOG_DIR}"))?;
+        Self::start_with_retries(&Assets::in_directory(assets_dir)?, Path::new(LOG_DIR))
     }
 
-    /// The same beside one that runs; its logs are in a folder of this name.
-    pub fn start_beside(assets: &Path, name: &str) -> Result<Self> {
-        let logs = Path::new(LOGS).join(name);
+    /// Starts a control plane next to one that is already running. Its logs go to the subdirectory `name`.
+    pub fn start_additional(assets_dir: &Path, name: &str) -> Result<Self> {
+        let logs = Path::new(LOG_DIR).join(name);
         fs::create_dir_all(&logs).with_context(|| logs.display().to_string())?;
-        Self::start_with(&Assets::in_directory(assets)?, &logs)
+        Self::start_with_retries(&Assets::in_directory(assets_dir)?, &logs)
     }
 
-    fn start_with(assets: &Assets, logs: &Path) -> Result<Self> {
-        for _ in 1..STARTS {
+    fn start_with_retries(assets: &Assets, logs: &Path) -> Result<Self> {
+        for _ in 1..MAX_START_ATTEMPTS {
             match Self::start_once(assets, logs) {
                 Err(error) if error.downcast_ref().is_some_and(Ended::for_a_taken_port) => {}
                 result => return result,
@@ -66,87 +68,88 @@ impl ControlPlane {
         let directory = tempfile::Builder::new().prefix("dkron-ha-apiserver-").tempdir()?;
         let ports = Ports::choose()?;
         let files = Files::write(directory.path(), &ports)?;
-        let audit = Audit::in_directory(directory.path())?;
+        let audit = AuditLog::in_directory(directory.path())?;
         let home = directory.path().join("home");
-        fs::create_dir(&home).context("making a home for kubectl")?;
+        fs::create_dir(&home).context("creating a home directory for kubectl")?;
         let kubectl = Kubectl::new(assets.kubectl.clone(), files.admin_kubeconfig.clone(), home);
         stopwatch.lap("files");
 
-        let mut processes = vec![Process::start("etcd", &assets.etcd, &components::etcd(&ports, &files), &[], logs)?];
-        wait_for(&mut processes, "etcd to listen", || Ok(listens(ports.etcd)))?;
+        let arguments = components::etcd_arguments(&ports, &files);
+        let mut processes = vec![Process::start("etcd", &assets.etcd, &arguments, &[], logs)?];
+        wait_for(&mut processes, "etcd to listen", || Ok(is_listening(ports.etcd)))?;
         stopwatch.lap("etcd");
 
-        let arguments = components::api_server(&ports, &files);
+        let arguments = components::api_server_arguments(&ports, &files);
         processes.push(Process::start("kube-apiserver", &assets.api_server, &arguments, &[], logs)?);
-        wait_for(&mut processes, "kube-apiserver to listen", || Ok(listens(ports.api_server)))?;
+        wait_for(&mut processes, "kube-apiserver to listen", || Ok(is_listening(ports.api_server)))?;
         wait_for(&mut processes, "kube-apiserver to be ready", || {
             Ok(kubectl.run(&["get", "--raw=/readyz"], None)?.status.success())
         })?;
         stopwatch.lap("kube-apiserver");
 
-        let arguments = components::controller_manager(&files);
+        let arguments = components::controller_manager_arguments(&files);
         processes.push(Process::start("kube-controller-manager", &assets.controller_manager, &arguments, &[], logs)?);
-        wait_for(&mut processes, "the default service account", || {
+        wait_for(&mut processes, "the default ServiceAccount", || {
             Ok(kubectl.find("serviceaccount", "default", "default")?.is_some())
         })?;
         stopwatch.lap("kube-controller-manager");
 
         let versions = assets.versions()?;
-        Ok(Self { processes, kubectl, audit, versions, start_up: stopwatch.to_string(), directory })
+        Ok(Self { processes, kubectl, audit, versions, startup_times: stopwatch.to_string(), directory })
     }
 
-    /// An administrator's, in the namespace `default`.
+    /// A kubectl that acts as a cluster administrator in the `default` namespace.
     pub fn kubectl(&self) -> &Kubectl {
         &self.kubectl
     }
 
-    /// What the API server noted of requests.
-    pub fn audit(&self) -> &Audit {
+    pub fn audit(&self) -> &AuditLog {
         &self.audit
     }
 
-    /// Which real versions run, a line each.
+    /// The versions of the programs, one line each.
     pub fn versions(&self) -> &[String] {
         &self.versions
     }
 
     /// How long the start took, stage by stage.
-    pub fn start_up(&self) -> &str {
-        &self.start_up
+    pub fn startup_times(&self) -> &str {
+        &self.startup_times
     }
 
-    /// Ends everything and removes what it stored; gives the time that took.
+    /// Kills the processes and removes their data. Returns how long that took.
     pub fn stop(self) -> Result<Duration> {
-        let begun = Instant::now();
+        let started = Instant::now();
         let Self { processes, directory, .. } = self;
         drop(processes);
         directory.close().context("removing the data of the control plane")?;
-        Ok(begun.elapsed())
+        Ok(started.elapsed())
     }
 }
 
-fn empty_logs() -> io::Result<()> {
-    match fs::remove_dir_all(LOGS) {
+fn clear_log_dir() -> io::Result<()> {
+    match fs::remove_dir_all(LOG_DIR) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => fs::create_dir_all(LOGS),
+        _ => fs::create_dir_all(LOG_DIR),
     }
 }
 
-/// Waits as long as all processes live: a port may answer although the process that should hold it found it taken.
-fn wait_for(processes: &mut [Process], what: &str, mut come: impl FnMut() -> Result<bool>) -> Result<()> {
-    let waited = wait_until(what, READY_WITHIN, || {
+/// Waits for `condition`, and fails as soon as one of the processes has exited. An open port alone proves nothing,
+/// because it may belong to another program. After a timeout, the error includes the end of each process's log.
+fn wait_for(processes: &mut [Process], what: &str, mut condition: impl FnMut() -> Result<bool>) -> Result<()> {
+    let result = wait_until(what, READY_TIMEOUT, || {
         processes.iter_mut().try_for_each(Process::check)?;
-        Ok(come()?.then_some(()))
+        Ok(condition()?.then_some(()))
     });
-    waited.map_err(|error| {
+    result.map_err(|error| {
         if !error.is::<Overdue>() {
             return error;
         }
-        let stories: String = processes.iter().map(Process::story).collect();
-        anyhow!("{error}\n{stories}")
+        let log_tails: String = processes.iter().map(Process::story).collect();
+        anyhow!("{error}\n{log_tails}")
     })
 }
 
-fn listens(port: u16) -> bool {
+fn is_listening(port: u16) -> bool {
     TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_ok()
 }

@@ -1,4 +1,4 @@
-//! The golden corpus, `tests/fixtures/manifests`, as a real API server sees it.
+//! Reads the manifests of the golden tests (`tests/fixtures/manifests`), and sends them to the API server.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -11,26 +11,25 @@ use serde_json::Value;
 use crate::command::Output;
 use crate::kubectl::Kubectl;
 
-/// Where it lives.
 pub const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/manifests");
 
-/// Files that `kubectl apply` as such refuses by their very subject, and the command that sends them.
-const OTHERWISE: &[(&str, &[&str])] = &[
-    // `apply` needs a name.
+/// Files that a plain `kubectl apply` refuses because of the very thing that they test, and the command to use instead.
+const SPECIAL_COMMANDS: &[(&str, &[&str])] = &[
+    // `apply` needs a name, and this file has only `generateName`.
     ("reject-server-generate-name.yaml", &["create"]),
-    // Fields of a Kubernetes to come: only a lenient one drops them.
+    // This file has fields that Kubernetes does not know yet. Strict validation would reject them, not drop them.
     ("server-unknown-future-fields.yaml", &["apply", "--validate=warn"]),
 ];
 
-/// The one that nobody takes.
+/// The only file that the API server rejects, whichever command sends it.
 pub const REFUSED: &str = "reject-number-for-text.yaml";
 
-/// How a person sends a file.
+/// The kubectl subcommand and flags with which a user would send this file.
 pub fn command_for(file: &Path) -> &'static [&'static str] {
-    OTHERWISE.iter().find(|(name, _)| file.ends_with(name)).map_or(&["apply"], |(_, command)| command)
+    SPECIAL_COMMANDS.iter().find(|(name, _)| file.ends_with(name)).map_or(&["apply"], |(_, command)| command)
 }
 
-/// Every file that an API server takes, by name.
+/// Every file that the API server accepts as valid, sorted by name.
 pub fn files() -> Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(FOLDER).with_context(|| format!("reading {FOLDER}"))? {
@@ -41,13 +40,13 @@ pub fn files() -> Result<Vec<PathBuf>> {
         }
     }
     files.sort();
-    for (name, _) in OTHERWISE {
-        ensure!(files.iter().any(|file| file.ends_with(name)), "no {name} in {FOLDER}");
+    for (name, _) in SPECIAL_COMMANDS {
+        ensure!(files.iter().any(|file| file.ends_with(name)), "{name} is missing from {FOLDER}");
     }
     Ok(files)
 }
 
-/// The objects of a text, those of a List one by one, as dkron-ha reads them.
+/// Parses a manifest with dkron-ha's own parser. A List is replaced by its items.
 pub fn objects(text: &[u8]) -> Result<Vec<Value>> {
     let mut objects = Vec::new();
     for document in manifest::read(text)? {
@@ -64,18 +63,18 @@ fn flatten(mut object: Value, objects: &mut Vec<Value>) -> Result<()> {
     match object["items"].take() {
         Value::Array(items) => items.into_iter().try_for_each(|item| flatten(item, objects)),
         Value::Null => Ok(()),
-        other => bail!("a List of {other}"),
+        other => bail!("the items of a List must be an array, but are {other}"),
     }
 }
 
-/// Sends files with this command.
+/// Runs kubectl with `command`, passing each file as `--filename`.
 pub fn send(kubectl: &Kubectl, command: &[&str], files: &[impl AsRef<Path>]) -> Result<Output> {
-    let files: Vec<_> = files.iter().map(|file| format!("--filename={}", file.as_ref().display())).collect();
-    let arguments: Vec<_> = command.iter().copied().chain(files.iter().map(String::as_str)).collect();
+    let file_flags: Vec<_> = files.iter().map(|file| format!("--filename={}", file.as_ref().display())).collect();
+    let arguments: Vec<_> = command.iter().copied().chain(file_flags.iter().map(String::as_str)).collect();
     kubectl.run(&arguments, None)
 }
 
-/// Namespaces that the files name, as dkron-ha reads them.
+/// The namespaces that the objects in these files specify.
 pub fn namespaces(files: &[PathBuf]) -> Result<BTreeSet<String>> {
     let mut names = BTreeSet::new();
     for file in files {

@@ -1,13 +1,14 @@
-//! How many reviews the webhook has answered, by kind, operation, outcome and code: what it says at its admin port.
+//! Parses the webhook's metrics into counts of admission requests by kind, operation, outcome and code.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use anyhow::{Context, Result};
 
-const FAMILY: &str = "dkron_ha_admission_requests_total{";
+const SERIES_PREFIX: &str = "dkron_ha_admission_requests_total{";
 
-/// Numbers of reviews. A PATCH that meets a concurrent change is sent again, so one request of a person may count twice.
+/// Counts of admission requests. The API server repeats admission for a PATCH that conflicts with a concurrent change,
+/// so one request from a user may be counted twice.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Counts(BTreeMap<Labels, u64>);
 
@@ -15,15 +16,15 @@ pub struct Counts(BTreeMap<Labels, u64>);
 type Labels = BTreeMap<String, String>;
 
 impl Counts {
-    /// Reads the exposition.
-    pub fn read(metrics: &str) -> Result<Self> {
-        let series = metrics.lines().filter_map(|line| line.strip_prefix(FAMILY));
+    /// Parses the body of a `/metrics` response.
+    pub fn parse(metrics: &str) -> Result<Self> {
+        let series = metrics.lines().filter_map(|line| line.strip_prefix(SERIES_PREFIX));
         let counts: Result<_> =
-            series.map(|rest| one(rest).with_context(|| format!("reading {FAMILY}{rest}"))).collect();
+            series.map(|rest| parse_series(rest).with_context(|| format!("parsing {SERIES_PREFIX}{rest}"))).collect();
         Ok(Self(counts?))
     }
 
-    /// What was added after `before`.
+    /// The increase since the earlier snapshot `before`. Series that did not increase are omitted.
     pub fn since(&self, before: &Self) -> Self {
         let added = self.0.iter().map(|(labels, count)| {
             let earlier = before.0.get(labels).copied().unwrap_or_default();
@@ -32,31 +33,31 @@ impl Counts {
         Self(added.filter(|(_, count)| *count > 0).collect())
     }
 
-    /// Both together.
-    pub fn and(mut self, more: &Self) -> Self {
-        for (labels, count) in &more.0 {
+    pub fn plus(mut self, other: &Self) -> Self {
+        for (labels, count) in &other.0 {
             *self.0.entry(labels.clone()).or_default() += count;
         }
         self
     }
 
-    /// All reviews.
     pub fn total(&self) -> u64 {
         self.0.values().sum()
     }
 
-    /// Reviews whose labels have all these values.
-    pub fn with(&self, wanted: &[(&str, &str)]) -> u64 {
-        let has =
-            |labels: &Labels| wanted.iter().all(|(name, value)| labels.get(*name).is_some_and(|found| found == value));
-        self.0.iter().filter(|(labels, _)| has(labels)).map(|(_, count)| count).sum()
+    /// The number of requests whose labels have all of these values.
+    pub fn with(&self, selector: &[(&str, &str)]) -> u64 {
+        let is_match = |labels: &Labels| {
+            selector.iter().all(|(name, value)| labels.get(*name).is_some_and(|found| found == value))
+        };
+        self.0.iter().filter(|(labels, _)| is_match(labels)).map(|(_, count)| count).sum()
     }
 }
 
-fn one(rest: &str) -> Result<(Labels, u64)> {
-    let (labels, count) = rest.split_once("} ").context("no value")?;
+/// Parses the rest of a line after [`SERIES_PREFIX`], such as `kind="Pod",operation="CREATE"} 3`.
+fn parse_series(rest: &str) -> Result<(Labels, u64)> {
+    let (labels, count) = rest.split_once("} ").context("the series has no value")?;
     let pairs = labels.split(',').map(|pair| {
-        let (name, value) = pair.split_once('=').context("no label value")?;
+        let (name, value) = pair.split_once('=').context("a label has no value")?;
         Ok((name.to_owned(), value.trim_matches('"').to_owned()))
     });
     Ok((pairs.collect::<Result<_>>()?, count.trim().parse()?))
@@ -64,12 +65,12 @@ fn one(rest: &str) -> Result<(Labels, u64)> {
 
 impl fmt::Display for Counts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let all = self.0.iter().map(|(labels, count)| {
+        let entries = self.0.iter().map(|(labels, count)| {
             let value = |name: &str| labels.get(name).map_or("?", String::as_str);
             let code = value("code");
             let code = if code.is_empty() { String::new() } else { format!(" {code}") };
             format!("{count} {} {} {}{code}", value("kind"), value("operation"), value("outcome"))
         });
-        f.write_str(&all.collect::<Vec<_>>().join(", "))
+        f.write_str(&entries.collect::<Vec<_>>().join(", "))
     }
 }

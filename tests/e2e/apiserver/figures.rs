@@ -1,4 +1,4 @@
-//! What the scenarios of the label updater showed: a table of all at the end.
+//! The table of measurements from the sidecar scenarios, which is printed at the end of a run.
 
 #[path = "../../support/report/mod.rs"]
 mod shared;
@@ -10,28 +10,29 @@ use crate::program;
 pub use shared::{Row, Times};
 
 impl Row {
-    /// What this scenario must show.
-    pub fn new(scenario: &'static str, must: &'static str) -> Self {
-        Self::of(vec![scenario.to_owned(), must.to_owned()], true)
+    /// Starts a row for a scenario and the requirement that it must meet.
+    pub fn new(scenario: &'static str, requirement: &'static str) -> Self {
+        Self::of(vec![scenario.to_owned(), requirement.to_owned()], true)
     }
 
-    /// Something that must hold of the program as it is shipped, see [`program::label_updater`].
+    /// Records `failure` unless `passed` is true, but only if the sidecar is a release binary (see
+    /// [`program::sidecar_path`]). With any other binary, the row is marked as not verified.
     #[must_use]
-    pub fn claim_of_the_shipped(mut self, holds: bool, what: &str) -> Self {
-        if program::is_shipped() {
-            return self.claim(holds, what);
+    pub fn claim_of_the_shipped(mut self, passed: bool, failure: &str) -> Self {
+        if program::is_release_binary() {
+            return self.claim(passed, failure);
         }
-        self.reservation = Some("not shown: not the shipped program");
+        self.reservation = Some("not verified: needs a release binary in DKRON_HA_PROGRAM");
         self
     }
 
-    /// Keeps it for the table; an error names what does not hold.
+    /// Adds the row to the table, and fails if any of its checks failed.
     pub fn finish(self) -> Result<()> {
         self.keep()
     }
 }
 
-/// Prints all rows as a table in Markdown, and writes it to the file that `DKRON_HA_TABLE` names.
+/// Prints all rows as a Markdown table, and writes the table to the file that `DKRON_HA_TABLE` names.
 pub fn print_table() -> Result<()> {
-    shared::print_table_of(&["scenario", "must show"])
+    shared::print_table_of(&["scenario", "requirement"])
 }

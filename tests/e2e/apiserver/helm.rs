@@ -1,4 +1,4 @@
-//! `helm`, run as a person runs it, with the chart of this repository.
+//! Runs the `helm` program with this repository's chart.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -12,7 +12,6 @@ use crate::kubectl::Kubectl;
 
 pub const CHART: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/helm/dkron-ha");
 
-/// One user's `helm`.
 pub struct Helm {
     program: PathBuf,
     kubeconfig: PathBuf,
@@ -20,25 +19,25 @@ pub struct Helm {
 }
 
 impl Helm {
-    /// The same user as `kubectl`'s.
+    /// Helm will use the kubeconfig of `kubectl`, and a home directory next to that file.
     pub fn new(program: PathBuf, kubectl: &Kubectl) -> Self {
         let home = kubectl.kubeconfig.with_file_name("helm");
         Self { program, kubeconfig: kubectl.kubeconfig.clone(), home }
     }
 
-    /// Runs to the end; see [`Output::ok`].
+    /// Runs `helm` and waits for it to exit. Call [`Output::ok`] to require success.
     pub fn run(&self, arguments: &[&str]) -> Result<Output> {
         let mut command = Command::new(&self.program);
         command.args(arguments).env_clear().env("HOME", &self.home).env("KUBECONFIG", &self.kubeconfig);
         command::run(&mut command, "", format!("helm {}", arguments.join(" ")))
     }
 
-    /// The objects of `helm template` in this namespace.
+    /// The objects that `helm template` renders for this namespace. `values` are extra flags, such as `--set`.
     pub fn template(&self, namespace: &str, values: &[&str]) -> Result<Vec<Value>> {
         let rendered =
             self.run(&[&["template", "dkron-ha", CHART, "--namespace", namespace], values].concat())?.ok()?;
         let objects = corpus::objects(rendered.stdout.as_bytes())?;
-        ensure!(!objects.is_empty(), "the chart renders nothing");
+        ensure!(!objects.is_empty(), "helm template rendered no objects");
         Ok(objects)
     }
 }

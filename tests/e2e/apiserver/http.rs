@@ -1,4 +1,4 @@
-//! One GET over plain HTTP on loopback: the webhook's admin port.
+//! A minimal HTTP client for the probes and metrics that the webhook and the sidecar serve on loopback.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
@@ -6,25 +6,24 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 
-/// For each of connecting, sending, and receiving.
-const DEADLINE: Duration = Duration::from_secs(5);
+/// Applies separately to connecting, writing and reading.
+const IO_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Status and body.
-pub struct Answer {
+pub struct Response {
     pub status: u16,
     pub body: String,
 }
 
-/// Asks. HTTP/1.0, so that the body comes in one piece and ends with the connection.
-pub fn get(port: u16, path: &str) -> Result<Answer> {
+/// Sends a GET request. It uses HTTP/1.0, so that the body is not chunked and ends when the connection closes.
+pub fn get(port: u16, path: &str) -> Result<Response> {
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-    let mut stream = TcpStream::connect_timeout(&address, DEADLINE)?;
-    stream.set_read_timeout(Some(DEADLINE))?;
-    stream.set_write_timeout(Some(DEADLINE))?;
+    let mut stream = TcpStream::connect_timeout(&address, IO_TIMEOUT)?;
+    stream.set_read_timeout(Some(IO_TIMEOUT))?;
+    stream.set_write_timeout(Some(IO_TIMEOUT))?;
     write!(stream, "GET {path} HTTP/1.0\r\nHost: {address}\r\n\r\n")?;
     let mut text = String::new();
     stream.read_to_string(&mut text)?;
-    let (head, body) = text.split_once("\r\n\r\n").context("no HTTP answer")?;
-    let status = head.split(' ').nth(1).context("no HTTP status")?.parse()?;
-    Ok(Answer { status, body: body.to_owned() })
+    let (head, body) = text.split_once("\r\n\r\n").context("the HTTP response has no complete header")?;
+    let status = head.split(' ').nth(1).context("the HTTP response has no status code")?.parse()?;
+    Ok(Response { status, body: body.to_owned() })
 }

@@ -1,4 +1,5 @@
-//! dkron-ha in the cluster: what `dkron-ha manifests` renders, by `kubectl apply`.
+//! Installs dkron-ha by applying the output of `dkron-ha manifests`, and points its webhook configuration at a local
+//! process.
 
 use std::path::{Path, PathBuf};
 
@@ -10,56 +11,56 @@ use serde_json::Value;
 use crate::kubectl::Kubectl;
 use crate::program::dkron_ha;
 
-/// What was installed.
+/// An installation that uses certificates from files instead of the built-in CA.
 pub struct Installation {
-    /// What `dkron-ha manifests` printed.
+    /// The output of `dkron-ha manifests`.
     pub rendered: String,
-    /// The same, object by object, as `kubectl` reads it.
+    /// The objects in `rendered`, as kubectl parses them.
     pub objects: Vec<Value>,
-    /// Certificate of the webhook, its key, and the authority that the registration trusts.
+    /// The directory with the webhook's certificate and key, and the CA that the webhook configuration trusts.
     pub certificates: PathBuf,
-    /// Of the webhook's account.
+    /// Authenticates as the webhook's ServiceAccount.
     pub kubeconfig: PathBuf,
 }
 
 impl Installation {
-    /// Makes certificates in `directory`, renders, and applies all of it as it is. The API server then calls a Service that
-    /// no pod stands behind: see [`Self::register`].
+    /// Creates certificates in `directory`, renders the manifests, and applies them unchanged. Until [`Self::register`]
+    /// is called, the webhook configuration points at a Service without endpoints.
     pub fn apply(kubectl: &Kubectl, directory: &Path) -> Result<Self> {
-        let certificates = directory.join("certificates");
-        let into = certificates.to_string_lossy();
-        // The Service's name is what `manifests` wants to see, the address is where the webhook listens here.
-        dkron_ha(&["certs", &into, "--host=dkron-ha.dkron-ha.svc", "--host=127.0.0.1"], "")?.ok()?;
-        let rendered = dkron_ha(&["manifests", "--cert-dir", &into], "")?.ok()?.stdout;
+        let cert_dir = directory.join("certificates");
+        let cert_dir_arg = cert_dir.to_string_lossy();
+        // `manifests` requires a certificate for the Service's DNS name, but here the webhook listens on loopback.
+        dkron_ha(&["certs", &cert_dir_arg, "--host=dkron-ha.dkron-ha.svc", "--host=127.0.0.1"], "")?.ok()?;
+        let rendered = dkron_ha(&["manifests", "--cert-dir", &cert_dir_arg], "")?.ok()?.stdout;
         let objects = kubectl.run(&["create", "--dry-run=client", "-o=json", "-f=-"], Some(&rendered))?;
         let objects = objects.ok()?.json_stream()?;
         kubectl.apply(&rendered, &[])?.ok()?;
-        // The configuration that a pod of the webhook's account would have.
+        // Give the local webhook process the credentials that its pod would have.
         let token = kubectl.run(&["create", "token", INSTALLATION, "-n", INSTALLATION], None)?.ok()?.stdout;
         let kubeconfig = kubectl.with_token(&token)?.kubeconfig;
-        Ok(Self { rendered, objects, certificates, kubeconfig })
+        Ok(Self { rendered, objects, certificates: cert_dir, kubeconfig })
     }
 
-    /// The registration as it was rendered: it calls the Service, which has no ready replica here.
-    pub fn rendered_registration(&self) -> Result<&Value> {
+    /// The webhook configuration as rendered. It points at the Service, which has no endpoints in this cluster.
+    pub fn rendered_webhook_config(&self) -> Result<&Value> {
         let rendered = self.objects.iter().find(|object| object["kind"] == "MutatingWebhookConfiguration");
-        rendered.context("no registration was rendered")
+        rendered.context("the manifests contain no webhook configuration")
     }
 
-    /// The registration for a webhook at this port of loopback: as it was rendered, but for where to call.
+    /// The rendered webhook configuration, changed to call this loopback port instead of the Service.
     pub fn registration(&self, port: u16) -> Result<Value> {
-        let mut registration = self.rendered_registration()?.clone();
-        let webhooks = registration["webhooks"].as_array_mut().context("no webhooks in the registration")?;
+        let mut config = self.rendered_webhook_config()?.clone();
+        let webhooks = config["webhooks"].as_array_mut().context("the webhook configuration has no webhooks")?;
         for webhook in webhooks {
-            let config = webhook["clientConfig"].as_object_mut().context("a webhook without clientConfig")?;
-            ensure!(config.contains_key("caBundle"), "a webhook without caBundle");
-            config.remove("service").context("a webhook without service")?;
-            config.insert("url".to_owned(), format!("https://127.0.0.1:{port}{MUTATE}").into());
+            let client_config = webhook["clientConfig"].as_object_mut().context("a webhook has no clientConfig")?;
+            ensure!(client_config.contains_key("caBundle"), "a webhook has no clientConfig.caBundle");
+            client_config.remove("service").context("a webhook has no clientConfig.service")?;
+            client_config.insert("url".to_owned(), format!("https://127.0.0.1:{port}{MUTATE}").into());
         }
-        Ok(registration)
+        Ok(config)
     }
 
-    /// Sends reviews to loopback from now on; it may take a moment until the API server knows.
+    /// Points the webhook configuration at this loopback port. The API server may take a moment to notice the change.
     pub fn register(&self, kubectl: &Kubectl, port: u16) -> Result<()> {
         kubectl.apply(&self.registration(port)?.to_string(), &[])?.ok()?;
         Ok(())

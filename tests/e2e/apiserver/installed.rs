@@ -1,4 +1,4 @@
-//! An installation as the API server stores it, without what differs by nature.
+//! Compares the objects of two installations, such as one made with Helm and one made with `dkron-ha manifests`.
 
 use std::collections::BTreeMap;
 
@@ -9,73 +9,73 @@ use crate::corpus;
 use crate::difference::differences;
 use crate::kubectl::Kubectl;
 
-/// Objects by kind and name.
+/// Objects keyed by `<kind> <name>`.
 pub type Objects = BTreeMap<String, Value>;
 
-/// What the API server itself writes, new for each object.
-const WRITTEN_BY_THE_SERVER: [&str; 5] = ["uid", "resourceVersion", "generation", "creationTimestamp", "managedFields"];
+/// The metadata fields that the API server sets on each object.
+const SERVER_SET_FIELDS: [&str; 5] = ["uid", "resourceVersion", "generation", "creationTimestamp", "managedFields"];
 
-/// What `kubectl apply` and `helm install` note of themselves.
-const NOTES: [&str; 4] = [
+/// The annotations that kubectl, Helm and the Deployment controller add for their own bookkeeping.
+const TOOL_ANNOTATIONS: [&str; 4] = [
     "kubectl.kubernetes.io/last-applied-configuration",
     "meta.helm.sh/release-name",
     "meta.helm.sh/release-namespace",
     "deployment.kubernetes.io/revision",
 ];
-const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
+const MANAGED_BY_LABEL: &str = "app.kubernetes.io/managed-by";
 
-/// By kind and name, as they are.
+/// Indexes the objects by kind and name, without normalizing them.
 pub fn by_name(objects: &[Value]) -> Objects {
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     objects
         .iter()
-        .map(|one| (format!("{} {}", text(&one["kind"]), text(&one["metadata"]["name"])), one.clone()))
+        .map(|object| (format!("{} {}", text(&object["kind"]), text(&object["metadata"]["name"])), object.clone()))
         .collect()
 }
 
-/// These objects as they are stored; those that are not there are left out.
+/// Fetches the stored version of each object. Objects that do not exist are omitted.
 pub fn live(kubectl: &Kubectl, objects: &[Value]) -> Result<Vec<Value>> {
     let list = json!({"apiVersion": "v1", "kind": "List", "items": objects}).to_string();
     let found = kubectl.run(&["get", "--ignore-not-found", "-o=json", "-f=-"], Some(&list))?.ok()?;
     if found.stdout.is_empty() { Ok(Vec::new()) } else { corpus::objects(found.stdout.as_bytes()) }
 }
 
-/// Takes away what differs by nature.
+/// Removes the fields that differ even between equivalent installations.
 pub fn normal(mut object: Value) -> Value {
     let Some(fields) = object.as_object_mut() else { return object };
     fields.shift_remove("status");
     if let Some(metadata) = fields.get_mut("metadata").and_then(Value::as_object_mut) {
-        metadata.retain(|field, _| !WRITTEN_BY_THE_SERVER.contains(&field.as_str()));
-        drop_from(metadata, "annotations", &NOTES);
-        drop_from(metadata, "labels", &[MANAGED_BY]);
+        metadata.retain(|field, _| !SERVER_SET_FIELDS.contains(&field.as_str()));
+        remove_keys(metadata, "annotations", &TOOL_ANNOTATIONS);
+        remove_keys(metadata, "labels", &[MANAGED_BY_LABEL]);
     }
-    // The next free address.
+    // The API server allocates a Service's cluster IP.
     if let Some(spec) = fields.get_mut("spec").and_then(Value::as_object_mut) {
         spec.retain(|field, _| !["clusterIP", "clusterIPs"].contains(&field.as_str()));
     }
     object
 }
 
-fn drop_from(metadata: &mut Map<String, Value>, part: &str, keys: &[&str]) {
-    let Some(map) = metadata.get_mut(part).and_then(Value::as_object_mut) else { return };
+/// Removes `keys` from the map `metadata[field]`, and removes that map if it ends up empty.
+fn remove_keys(metadata: &mut Map<String, Value>, field: &str, keys: &[&str]) {
+    let Some(map) = metadata.get_mut(field).and_then(Value::as_object_mut) else { return };
     map.retain(|key, _| !keys.contains(&key.as_str()));
     if map.is_empty() {
-        metadata.shift_remove(part);
+        metadata.shift_remove(field);
     }
 }
 
-/// A line for each place where two installations differ.
-pub fn compare(one: &Objects, other: &Objects) -> Vec<String> {
-    let mut found = Vec::new();
-    for name in one.keys().chain(other.keys().filter(|name| !one.contains_key(*name))) {
-        match (one.get(name), other.get(name)) {
-            (Some(one), Some(other)) => {
-                found.extend(differences(one, other).into_iter().map(|place| format!("{name} {place}")));
+/// Returns one line for each difference between two installations.
+pub fn compare(first: &Objects, second: &Objects) -> Vec<String> {
+    let mut lines = Vec::new();
+    for name in first.keys().chain(second.keys().filter(|name| !first.contains_key(*name))) {
+        match (first.get(name), second.get(name)) {
+            (Some(left), Some(right)) => {
+                lines.extend(differences(left, right).into_iter().map(|line| format!("{name} {line}")));
             }
-            (one, _) => {
-                found.push(format!("{name}: only {} has it", if one.is_some() { "the first" } else { "the second" }));
-            }
+            (Some(_), None) => lines.push(format!("{name}: only in the first installation")),
+            (None, _) => lines.push(format!("{name}: only in the second installation")),
         }
     }
-    found
+    lines
 }

@@ -1,4 +1,4 @@
-//! Ctrl-C and TERM become an ordinary error, so that the control plane is torn down by the same path as always.
+//! Turns Ctrl-C and SIGTERM into an ordinary error, so that an interrupted run tears down its control plane normally.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
@@ -9,17 +9,18 @@ use signal_hook::flag;
 
 static INTERRUPTED: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
 
-/// Takes over the signals that end a program. The first is noted; a second one ends the process at once.
+/// Installs handlers for the termination signals. The first signal sets a flag, and a second one kills the process.
 pub fn install() -> Result<()> {
     for signal in [SIGHUP, SIGINT, SIGQUIT, SIGTERM] {
-        // In this order: the first signal finds the flag still unset.
-        flag::register_conditional_default(signal, Arc::clone(&INTERRUPTED)).context("taking over a signal")?;
-        flag::register(signal, Arc::clone(&INTERRUPTED)).context("taking over a signal")?;
+        // Handlers run in the order of registration. The one that kills the process must come first, so that it finds
+        // the flag still unset on the first signal.
+        flag::register_conditional_default(signal, Arc::clone(&INTERRUPTED)).context("installing a signal handler")?;
+        flag::register(signal, Arc::clone(&INTERRUPTED)).context("installing a signal handler")?;
     }
     Ok(())
 }
 
-/// An error once a signal came; asked by everything here that waits.
+/// Fails once a termination signal has arrived. Every polling loop calls this.
 pub fn check() -> Result<()> {
     ensure!(!INTERRUPTED.load(Ordering::SeqCst), "interrupted by a signal");
     Ok(())

@@ -1,5 +1,5 @@
-//! dkron-ha as it is installed by default, with an authority of its own: replicas behind a Service, in the place of the webhook that
-//! the other scenarios share.
+//! Temporarily replaces the shared webhook with a default installation of dkron-ha: two replicas behind a Service,
+//! which get their certificates from the built-in CA.
 
 use std::net::Ipv4Addr;
 use std::path::Path;
@@ -8,11 +8,11 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use dkron_ha::common::names::object::{AUTHORITY_SECRET, INSTALLATION};
 use dkron_ha::common::names::path::{METRICS, MUTATE, READYZ};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
 use crate::command::Output;
-use crate::control_plane::LOGS;
+use crate::control_plane::LOG_DIR;
 use crate::http;
 use crate::process::Process;
 use crate::program::{self, dkron_ha};
@@ -20,39 +20,41 @@ use crate::service::{Endpoint, Service};
 use crate::wait::wait_until;
 use crate::webhook::Ports;
 
-/// Longest until a replica has looked at a Secret that changed, a successor has settled, and everybody has looked again; on a busy machine.
+/// How long recovery from a change to the CA Secret may take on a busy machine. A replica must notice the change, the
+/// new CA must be trusted for long enough to be used, and then every replica must poll again.
 pub const HEALED_WITHIN: Duration = Duration::from_secs(300);
 
-const NAMES: [&str; 2] = ["dkron-ha-serve-0", "dkron-ha-serve-1"];
+const REPLICA_NAMES: [&str; 2] = ["dkron-ha-serve-0", "dkron-ha-serve-1"];
 
-/// Two replicas, an empty registration that leads to them, and the rights of the default installation.
+/// Two replicas with the default RBAC rules, and a webhook configuration that points at them. The configuration is
+/// applied without a `caBundle`, which the replicas must fill in.
 pub struct Kept<'c> {
     pub cluster: &'c Cluster,
     pub service: Service,
     pub replicas: Vec<Replica>,
-    /// The registration as it was applied: as rendered, but for where to call.
+    /// The webhook configuration that was applied. It differs from the rendered one only in calling `service`.
     pub registration: String,
-    /// Everything else, as rendered.
+    /// The rendered manifests, without the webhook configuration.
     pub rendered: String,
 }
 
-/// One process.
+/// One `dkron-ha serve` process.
 pub struct Replica {
     process: Process,
     pub ports: Ports,
 }
 
-/// Does something with such an installation and puts the shared one back, whatever came of it.
+/// Runs `scenario` with a default installation, and then restores the shared one, even if the scenario fails.
 pub fn with(cluster: &Cluster, scenario: impl FnOnce(&mut Kept<'_>) -> Result<()>) -> Result<()> {
     cluster.webhook().while_down(|| {
-        let outcome = Kept::install(cluster).and_then(|mut kept| scenario(&mut kept));
-        put_back(cluster).context("putting the shared installation back")?;
+        let outcome = Kept::install(cluster).and_then(|mut install| scenario(&mut install));
+        restore_shared_installation(cluster).context("restoring the shared installation")?;
         outcome
     })
 }
 
-fn put_back(cluster: &Cluster) -> Result<()> {
-    clear(cluster)?;
+fn restore_shared_installation(cluster: &Cluster) -> Result<()> {
+    delete_webhook_config_and_ca(cluster)?;
     let kubectl = cluster.kubectl();
     for kind in ["role", "rolebinding"] {
         kubectl.run(&["delete", kind, INSTALLATION, "-n", INSTALLATION, "--ignore-not-found"], None)?.ok()?;
@@ -61,8 +63,8 @@ fn put_back(cluster: &Cluster) -> Result<()> {
     cluster.installation().register(kubectl, cluster.webhook().port())
 }
 
-/// Neither registration nor authority: as before a first installation.
-fn clear(cluster: &Cluster) -> Result<()> {
+/// Deletes the webhook configuration and the CA Secret, neither of which exists before a first installation.
+fn delete_webhook_config_and_ca(cluster: &Cluster) -> Result<()> {
     let kubectl = cluster.kubectl();
     kubectl.run(&["delete", "mutatingwebhookconfiguration", INSTALLATION, "--ignore-not-found"], None)?.ok()?;
     kubectl.run(&["delete", "secret", AUTHORITY_SECRET, "-n", INSTALLATION, "--ignore-not-found"], None)?.ok()?;
@@ -70,78 +72,80 @@ fn clear(cluster: &Cluster) -> Result<()> {
 }
 
 impl<'c> Kept<'c> {
-    /// Applies what `dkron-ha manifests` prints and starts both replicas at once. Nothing is waited for.
+    /// Applies the output of `dkron-ha manifests` and starts both replicas, without waiting for them to be ready.
     fn install(cluster: &'c Cluster) -> Result<Self> {
-        clear(cluster)?;
+        delete_webhook_config_and_ca(cluster)?;
         let service = Service::start()?;
         let rendered = dkron_ha(&["manifests"], "")?.ok()?.stdout;
         let kubectl = cluster.kubectl();
         let objects = kubectl.run(&["create", "--dry-run=client", "-o=json", "-f=-"], Some(&rendered))?.ok()?;
         let objects = objects.json_stream()?.into_iter();
-        let (registration, rest): (Vec<_>, Vec<_>) =
+        let (configs, other_objects): (Vec<_>, Vec<_>) =
             objects.partition(|object| object["kind"] == "MutatingWebhookConfiguration");
-        let mut registration = registration.into_iter().next().context("no registration was rendered")?;
-        for webhook in registration["webhooks"].as_array_mut().context("no webhooks")? {
-            let config = webhook["clientConfig"].as_object_mut().context("no clientConfig")?;
-            config.remove("service").context("a webhook without service")?;
-            config.insert("url".to_owned(), format!("https://127.0.0.1:{}{MUTATE}", service.port).into());
+        let mut config = configs.into_iter().next().context("the manifests contain no webhook configuration")?;
+        for webhook in config["webhooks"].as_array_mut().context("the webhook configuration has no webhooks")? {
+            let client_config = webhook["clientConfig"].as_object_mut().context("a webhook has no clientConfig")?;
+            client_config.remove("service").context("a webhook has no clientConfig.service")?;
+            client_config.insert("url".to_owned(), format!("https://127.0.0.1:{}{MUTATE}", service.port).into());
         }
-        let rendered: String = rest.iter().map(|object| format!("{object}\n---\n")).collect();
+        let rendered: String = other_objects.iter().map(|object| format!("{object}\n---\n")).collect();
         kubectl.apply(&rendered, &[])?.ok()?;
-        let registration = registration.to_string();
-        kubectl.apply(&registration, &[])?.ok()?;
-        let mut kept = Self { cluster, service, replicas: Vec::new(), registration, rendered };
-        for name in NAMES {
-            kept.replicas.push(Replica::start(name, &cluster.installation().kubeconfig)?);
+        let config = config.to_string();
+        kubectl.apply(&config, &[])?.ok()?;
+        let mut install = Self { cluster, service, replicas: Vec::new(), registration: config, rendered };
+        for name in REPLICA_NAMES {
+            install.replicas.push(Replica::start(name, &cluster.installation().kubeconfig)?);
         }
-        for replica in &kept.replicas {
-            kept.service.add(Endpoint { webhook: replica.ports.webhook, admin: replica.ports.admin });
+        for replica in &install.replicas {
+            install.service.add(Endpoint { webhook_port: replica.ports.webhook, admin_port: replica.ports.admin });
         }
-        Ok(kept)
+        Ok(install)
     }
 
-    /// Waits until both are ready.
+    /// Waits until both replicas are ready. On failure, the error includes the end of their logs.
     pub fn until_ready(&mut self) -> Result<()> {
         wait_until("both replicas to be ready", HEALED_WITHIN, || {
-            let mut ready = true;
+            let mut all_ready = true;
             for replica in &mut self.replicas {
                 replica.process.check()?;
-                ready &= replica.readiness().is_ok_and(|(status, _)| status == 200);
+                all_ready &= replica.readiness().is_ok_and(|(status, _)| status == 200);
             }
-            Ok(ready.then_some(()))
+            Ok(all_ready.then_some(()))
         })
         .with_context(|| self.replicas.iter().map(|replica| replica.process.story()).collect::<String>())
     }
 
-    /// The live registration.
+    /// Fetches the webhook configuration from the API server.
     pub fn live(&self) -> Result<Value> {
         self.cluster.kubectl().get_json("mutatingwebhookconfiguration", "", INSTALLATION)
     }
 
-    /// `caBundle` of each webhook of it, base64.
+    /// The base64-encoded `caBundle` of each webhook in the live configuration. A missing one is an empty string.
     pub fn bundles(&self) -> Result<Vec<String>> {
-        let live = self.live()?;
-        let webhooks = live["webhooks"].as_array().context("no webhooks")?.iter();
-        let text = |webhook: &Value| webhook["clientConfig"]["caBundle"].as_str().unwrap_or_default().to_owned();
-        Ok(webhooks.map(text).collect())
+        let config = self.live()?;
+        let webhooks = config["webhooks"].as_array().context("the webhook configuration has no webhooks")?.iter();
+        let ca_bundle = |webhook: &Value| webhook["clientConfig"]["caBundle"].as_str().unwrap_or_default().to_owned();
+        Ok(webhooks.map(ca_bundle).collect())
     }
 
-    /// Data of the Secret, base64; null if there is none.
+    /// The `data` of the CA Secret, with base64-encoded values, or null if the Secret does not exist.
     pub fn secret(&self) -> Result<Value> {
         let found = self.cluster.kubectl().find("secret", INSTALLATION, AUTHORITY_SECRET)?;
         Ok(found.map_or(Value::Null, |mut secret| secret["data"].take()))
     }
 
-    /// `kubectl` as an administrator, which has to end with 0.
+    /// Runs kubectl as a cluster administrator, and fails unless it succeeds.
     pub fn run(&self, arguments: &[&str], stdin: Option<&str>) -> Result<Output> {
         self.cluster.kubectl().run(arguments, stdin)?.ok()
     }
 
-    /// Each webhook's `caBundle` becomes this text (base64), by a person's hand.
-    pub fn overwrite_bundles(&self, text: &str) -> Result<()> {
-        let patch: Vec<_> = (0..self.bundles()?.len())
-            .map(|at| serde_json::json!({"op": "replace", "path": format!("/webhooks/{at}/clientConfig/caBundle"), "value": text}))
-            .collect();
+    /// Sets every webhook's `caBundle` to this base64-encoded value, as a user might with `kubectl patch`.
+    pub fn overwrite_bundles(&self, ca_bundle: &str) -> Result<()> {
+        let replace_operation = |index| {
+            let path = format!("/webhooks/{index}/clientConfig/caBundle");
+            json!({"op": "replace", "path": path, "value": ca_bundle})
+        };
+        let patch: Vec<_> = (0..self.bundles()?.len()).map(replace_operation).collect();
         let patch = Value::from(patch).to_string();
         self.run(&["patch", "mutatingwebhookconfiguration", INSTALLATION, "--type=json", "-p", &patch], None)?;
         Ok(())
@@ -151,7 +155,7 @@ impl<'c> Kept<'c> {
 impl Replica {
     fn start(name: &'static str, kubeconfig: &Path) -> Result<Self> {
         let ports = Ports::choose()?;
-        // No word of certificates: this is the default where there is a cluster.
+        // Pass no certificate flags: with access to a cluster, the built-in CA is the default.
         let arguments = [
             "serve".to_owned(),
             format!("--listen={}", Ipv4Addr::LOCALHOST),
@@ -162,17 +166,17 @@ impl Replica {
             "--log=dkron_ha=debug".to_owned(),
         ];
         let environment = [("KUBECONFIG", kubeconfig.as_os_str())];
-        let process = Process::start(name, program::path(), &arguments, &environment, Path::new(LOGS))?;
+        let process = Process::start(name, program::path(), &arguments, &environment, Path::new(LOG_DIR))?;
         Ok(Self { process, ports })
     }
 
-    /// Status and text of the readiness probe.
+    /// The status code and the body of the readiness probe's response.
     pub fn readiness(&self) -> Result<(u16, String)> {
-        let answer = http::get(self.ports.admin, READYZ)?;
-        Ok((answer.status, answer.body))
+        let response = http::get(self.ports.admin, READYZ)?;
+        Ok((response.status, response.body))
     }
 
-    /// Value of the series that begins so, 0 if there is none.
+    /// The value of a metric series, given as its name and labels, or 0 if the series does not exist.
     pub fn metric(&self, series: &str) -> Result<u64> {
         let text = http::get(self.ports.admin, METRICS)?.body;
         let value = text.lines().find_map(|line| line.strip_prefix(series)?.trim().parse().ok());

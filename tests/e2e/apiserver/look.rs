@@ -1,53 +1,55 @@
-//! Looking at stored objects.
+//! Helpers for inspecting Kubernetes objects in their JSON form.
 
 use anyhow::{Result, ensure};
 use dkron_ha::common::names::{DOMAIN, annotation, injected, label, path};
 use serde_json::Value;
 
-/// Found and expected must be the same; an error shows both.
-pub fn same(what: &str, found: &Value, expected: impl Into<Value>) -> Result<()> {
+/// Fails unless `actual` equals `expected`. `what` names the value in the error.
+pub fn same(what: &str, actual: &Value, expected: impl Into<Value>) -> Result<()> {
     let expected = expected.into();
-    ensure!(*found == expected, "{what} is {found}, not {expected}");
+    ensure!(*actual == expected, "{what} is {actual}, expected {expected}");
     Ok(())
 }
 
-/// The item of a list that has this name; null if none has.
+/// The item of a JSON array that has this `name`, or null if there is none.
 pub fn named<'v>(list: &'v Value, name: &str) -> &'v Value {
     list.as_array().into_iter().flatten().find(|item| item["name"] == name).unwrap_or(&Value::Null)
 }
 
-/// Names of a list's items.
+/// The `name` of each item of a JSON array.
 pub fn names(list: &Value) -> Vec<&str> {
     list.as_array().into_iter().flatten().filter_map(|item| item["name"].as_str()).collect()
 }
 
-/// Value of the container's variable; null if it has none.
+/// The value of a container's environment variable, or null if the variable has no literal value or is not set.
 pub fn variable<'v>(container: &'v Value, name: &str) -> &'v Value {
     &named(&container["env"], name)["value"]
 }
 
-/// Whether an object of this uid owns and controls the other.
+/// Whether `object` has a controller reference to `owner`.
 pub fn is_controlled_by(object: &Value, owner: &Value) -> bool {
-    object["metadata"]["ownerReferences"].as_array().is_some_and(|owners| {
-        owners.iter().any(|one| one["controller"] == true && one["uid"] == owner["metadata"]["uid"])
+    object["metadata"]["ownerReferences"].as_array().is_some_and(|references| {
+        references
+            .iter()
+            .any(|reference| reference["controller"] == true && reference["uid"] == owner["metadata"]["uid"])
     })
 }
 
-/// Whether the pod bears the mark of injection, and its first container the wrapper.
+/// Whether the pod has the status annotation, and its first container runs the wrapper.
 pub fn is_injected(pod: &Value) -> bool {
     pod["metadata"]["annotations"][annotation::STATUS].is_string()
         && pod["spec"]["containers"][0]["command"][0] == path::WRAPPER
 }
 
-/// Whether nothing of dkron-ha is in the object.
+/// Whether the object contains no trace of dkron-ha.
 pub fn is_untouched(object: &Value) -> bool {
     let text = object.to_string();
     !text.contains(DOMAIN) && !text.contains(path::SHARED) && !text.contains(injected::INSTALL)
 }
 
-/// Whether the set bears the mark of the first pass, itself and on its template.
+/// Whether both the StatefulSet and its pod template are labelled as injected.
 pub fn is_stamped(set: &Value) -> bool {
     [&set["metadata"], &set["spec"]["template"]["metadata"]]
         .iter()
-        .all(|meta| meta["labels"][label::INJECTED] == "true")
+        .all(|metadata| metadata["labels"][label::INJECTED] == "true")
 }

@@ -1,9 +1,9 @@
-//! The API-server tier: scenarios on a real etcd, kube-apiserver, kube-controller-manager and kubectl, with the real
-//! `dkron-ha serve` registered there.
+//! End-to-end scenarios that run `dkron-ha serve` against a real etcd, kube-apiserver, kube-controller-manager and
+//! kubectl.
 //!
-//! `tests/e2e/apiserver/run` builds these and runs all; with a plain `cargo test`, which lacks `KUBE_ASSETS` (the
-//! directory that holds them), every scenario is ignored, and a line says so.
-#![allow(clippy::print_stdout, clippy::print_stderr, reason = "the report of a test program")]
+//! `tests/e2e/apiserver/run` builds those programs, sets `KUBE_ASSETS` to their directory, and runs every scenario.
+//! Without `KUBE_ASSETS`, as in a plain `cargo test`, the suite prints `SKIPPED` and ignores every scenario.
+#![allow(clippy::print_stdout, clippy::print_stderr, reason = "the suite prints its own report")]
 
 mod api;
 mod assets;
@@ -14,6 +14,7 @@ mod control_plane;
 mod corpus;
 mod counts;
 mod difference;
+mod fault_proxy;
 mod figures;
 mod helm;
 mod http;
@@ -23,7 +24,7 @@ mod interrupt;
 mod kept;
 #[path = "../../support/kubernetes/mod.rs"]
 mod kubernetes;
-mod labels;
+mod leader_labels;
 mod lockout;
 mod look;
 mod namespace;
@@ -33,10 +34,9 @@ mod scenarios;
 mod servers;
 mod service;
 mod snapshot;
-mod tier;
+mod suite;
 mod updater;
 mod webhook;
-mod wire;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -46,39 +46,40 @@ use libtest_mimic::{Arguments, Failed, Trial};
 
 use crate::kubernetes::{authority, command, kubectl, process, stopwatch, wait};
 use crate::scenarios::Scenario;
-use crate::tier::Tier;
+use crate::suite::Suite;
 
 fn main() -> ExitCode {
-    if let Some(outcome) = process::become_tied() {
-        return outcome;
+    if let Some(exit_code) = process::become_tied() {
+        return exit_code;
     }
-    // One after the other and in this thread: with the thread that started a process ends the process.
+    // Run the scenarios one at a time on the main thread. The kernel kills a background process when the thread that
+    // started it exits, and the control plane must outlive the first scenario.
     let arguments = Arguments { test_threads: Some(1), ..Arguments::from_args() };
-    let Some(assets) = std::env::var_os("KUBE_ASSETS").map(PathBuf::from) else {
+    let Some(assets_dir) = std::env::var_os("KUBE_ASSETS").map(PathBuf::from) else {
         if !arguments.list {
-            println!("SKIPPED: API-server tier: set KUBE_ASSETS, or run tests/e2e/apiserver/run");
+            println!("SKIPPED: apiserver suite: set KUBE_ASSETS, or run tests/e2e/apiserver/run");
         }
-        let ignored = |&(name, _): &(&str, Scenario)| {
+        let ignored_trial = |&(name, _): &(&str, Scenario)| {
             Trial::test(name, || Err("KUBE_ASSETS is not set".into())).with_ignored_flag(true)
         };
-        return libtest_mimic::run(&arguments, scenarios::ALL.iter().map(ignored).collect()).exit_code();
+        return libtest_mimic::run(&arguments, scenarios::ALL.iter().map(ignored_trial).collect()).exit_code();
     };
     if let Err(error) = interrupt::install() {
         eprintln!("{error:#}");
         return ExitCode::FAILURE;
     }
-    let has_helm = assets.join("helm").is_file();
+    let has_helm = assets_dir.join("helm").is_file();
     if !has_helm && !arguments.list {
-        println!("SKIPPED: scenarios of the chart: no helm could be built");
+        println!("SKIPPED: chart scenarios: helm is not in KUBE_ASSETS");
     }
-    let tier = Arc::new(Tier::new(assets));
+    let suite = Arc::new(Suite::new(assets_dir));
     let trial = |&(name, scenario): &(&'static str, Scenario)| {
-        let tier = Arc::clone(&tier);
-        Trial::test(name, move || tier.run(name, scenario).map_err(|error| Failed::from(format!("{error:#}"))))
+        let suite = Arc::clone(&suite);
+        Trial::test(name, move || suite.run(name, scenario).map_err(|error| Failed::from(format!("{error:#}"))))
             .with_ignored_flag(name.starts_with("chart::") && !has_helm)
     };
     let conclusion = libtest_mimic::run(&arguments, scenarios::ALL.iter().map(trial).collect());
-    match tier.finish() {
+    match suite.finish() {
         Ok(()) => conclusion.exit_code(),
         Err(error) => {
             eprintln!("{error:#}");

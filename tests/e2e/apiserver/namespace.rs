@@ -1,4 +1,4 @@
-//! A fresh namespace: what a scenario does there, and looks at.
+//! A scenario's namespace, with helpers to apply objects there and to wait for the results.
 
 use anyhow::{Context, Result, bail};
 use dkron_ha::common::names::label::{INJECTION, INJECTION_ENABLED};
@@ -10,102 +10,107 @@ use crate::kubectl::Kubectl;
 use crate::look::is_injected;
 use crate::wait::wait_until;
 
-/// Has its `default` service account.
+/// A namespace whose `default` ServiceAccount exists, so that pods can be created in it.
 pub struct Namespace {
     pub name: String,
-    /// An administrator's whose default namespace this is.
+    /// A kubectl that acts as a cluster administrator, and defaults to this namespace.
     pub kubectl: Kubectl,
 }
 
 impl Namespace {
-    /// `kubectl` with these arguments, which has to end with 0.
+    /// Runs kubectl with these arguments, and fails unless it succeeds.
     pub fn run(&self, arguments: &[&str]) -> Result<Output> {
         self.kubectl.run(arguments, None)?.ok()
     }
 
-    /// `kubectl apply -f -`, which has to end with 0.
+    /// Runs `kubectl apply` on the manifest, and fails unless it succeeds.
     pub fn apply(&self, manifest: &str) -> Result<Output> {
         self.kubectl.apply(manifest, &[])?.ok()
     }
 
-    /// A stored object.
+    /// Fetches an object from this namespace.
     pub fn get(&self, kind: &str, name: &str) -> Result<Value> {
         self.kubectl.get_json(kind, &self.name, name)
     }
 
-    /// Waits until the namespace has exactly this many pods of the app, none of them on its way out.
+    /// Waits until exactly `count` pods have this `app` label and none of them is terminating. Returns those pods.
     pub fn pods(&self, app: &str, count: usize) -> Result<Vec<Value>> {
-        let mut last = Vec::new();
+        let mut last_names = Vec::new();
         let pods = wait_until(&format!("{count} pods of {app}"), CONTROLLERS_ACT_WITHIN, || {
             let mut pods = self.kubectl.list_json("pods", &self.name)?;
             pods.retain(|pod| pod["metadata"]["labels"]["app"] == app);
-            let settled = pods.iter().all(|pod| pod["metadata"]["deletionTimestamp"].is_null());
-            last = pods.iter().map(|pod| pod["metadata"]["name"].to_string()).collect();
-            Ok((settled && pods.len() == count).then_some(pods))
+            let none_terminating = pods.iter().all(|pod| pod["metadata"]["deletionTimestamp"].is_null());
+            last_names = pods.iter().map(|pod| pod["metadata"]["name"].to_string()).collect();
+            Ok((none_terminating && pods.len() == count).then_some(pods))
         });
-        pods.with_context(|| format!("the pods there are: {last:?}"))
+        pods.with_context(|| format!("the last poll found these pods: {last_names:?}"))
     }
 
-    /// The set once its controller has acted on all of it.
+    /// Waits until the StatefulSet controller has observed the latest generation, and returns the StatefulSet.
     pub fn observed_set(&self, name: &str) -> Result<Value> {
-        wait_until("the controller to see the set", CONTROLLERS_ACT_WITHIN, || {
+        wait_until("the StatefulSet controller to observe the latest generation", CONTROLLERS_ACT_WITHIN, || {
             let set = self.get("statefulset", name)?;
             Ok((set["status"]["observedGeneration"] == set["metadata"]["generation"]).then_some(set))
         })
     }
 
-    /// How many templates the set has had. Its controller must have seen it: see [`Self::observed_set`].
+    /// Counts the StatefulSet's revisions, one for each pod template that it has had. Call
+    /// [`Self::wait_for_observed_set`] first, or the latest revision may not exist yet.
     pub fn revisions(&self, set: &Value) -> Result<usize> {
         let uid = &set["metadata"]["uid"];
-        let all = self.kubectl.list_json("controllerrevisions", &self.name)?;
-        Ok(all.iter().filter(|revision| &revision["metadata"]["ownerReferences"][0]["uid"] == uid).count())
+        let revisions = self.kubectl.list_json("controllerrevisions", &self.name)?;
+        Ok(revisions.iter().filter(|revision| &revision["metadata"]["ownerReferences"][0]["uid"] == uid).count())
     }
 
-    /// Labels the namespace for injection and waits until the API server knows.
+    /// Labels the namespace for injection, and waits until new pods are injected.
     pub fn opt_in(&self) -> Result<()> {
         self.run(&["label", "namespace", &self.name, &format!("{INJECTION}={INJECTION_ENABLED}")])?;
         self.wait_until_opted_in()
     }
 
-    /// Takes the label off and waits until the API server knows.
+    /// Removes the injection label, and waits until new pods are no longer injected.
     pub fn opt_out(&self) -> Result<()> {
         self.run(&["label", "namespace", &self.name, &format!("{INJECTION}-")])?;
-        self.wait_until_probe(false)
+        self.wait_for_injection_state(false)
     }
 
-    /// A namespace's labels and a registration come to the API server's webhooks by a watch.
+    /// Waits until new dkron pods are injected. The API server learns of namespace labels and webhook configurations
+    /// through watches, so a change to either takes a moment to apply.
     pub fn wait_until_opted_in(&self) -> Result<()> {
-        self.wait_until_probe(true)
+        self.wait_for_injection_state(true)
     }
 
-    /// Waits until dkron pods are refused, with these words.
-    pub fn wait_until_refused(&self, words: &str) -> Result<()> {
-        wait_until(&format!("pods to be refused: {words}"), CONTROLLERS_ACT_WITHIN, || {
-            let answer = self.probe()?;
-            Ok((!answer.status.success() && answer.stderr.contains(words)).then_some(()))
+    /// Waits until new dkron pods are rejected with an error that contains `message`.
+    pub fn wait_until_rejected(&self, message: &str) -> Result<()> {
+        wait_until(&format!("pods to be rejected with this message: {message}"), CONTROLLERS_ACT_WITHIN, || {
+            let output = self.dry_run_server_pod()?;
+            Ok((!output.status.success() && output.stderr.contains(message)).then_some(()))
         })
     }
 
-    /// What the API server would do with a server.
-    fn probe(&self) -> Result<Output> {
+    /// Creates a dkron server pod as a server-side dry run, to see what admission does with it.
+    fn dry_run_server_pod(&self) -> Result<Output> {
         let container = json!({"name": "dkron", "image": "dkron/dkron", "args": ["agent", "--server"]});
-        let probe = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "probe"}, "spec": {"containers": [container]}});
-        self.kubectl.run(&["create", "--dry-run=server", "-o=json", "-f=-"], Some(&probe.to_string()))
+        let pod = json!({
+            "apiVersion": "v1", "kind": "Pod", "metadata": {"name": "probe"}, "spec": {"containers": [container]},
+        });
+        self.kubectl.run(&["create", "--dry-run=server", "-o=json", "-f=-"], Some(&pod.to_string()))
     }
 
-    fn wait_until_probe(&self, injected: bool) -> Result<()> {
-        let mut last = String::new();
-        let waited = wait_until("pods to be sent as the namespace says", CONTROLLERS_ACT_WITHIN, || {
-            let answer = self.probe()?;
-            if !answer.status.success() {
-                last = answer.to_string();
+    fn wait_for_injection_state(&self, expect_injected: bool) -> Result<()> {
+        let mut last_failure = String::new();
+        let what = if expect_injected { "new pods to be injected" } else { "new pods to be left uninjected" };
+        let result = wait_until(what, CONTROLLERS_ACT_WITHIN, || {
+            let output = self.dry_run_server_pod()?;
+            if !output.status.success() {
+                last_failure = output.to_string();
                 return Ok(None);
             }
-            Ok((is_injected(&answer.json()?) == injected).then_some(()))
+            Ok((is_injected(&output.json()?) == expect_injected).then_some(()))
         });
-        match waited {
-            Err(error) if !last.is_empty() => bail!("{error}; last: {last}"),
-            waited => waited,
+        match result {
+            Err(error) if !last_failure.is_empty() => bail!("{error}; the last failure was: {last_failure}"),
+            result => result,
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The program under test, on the command line of a person.
+//! Locates and runs the `dkron-ha` binary under test.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -7,22 +7,22 @@ use anyhow::Result;
 
 use crate::command::{self, Output};
 
-/// The `dkron-ha` of this build.
+/// The `dkron-ha` binary that Cargo built along with this suite.
 pub fn path() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_dkron-ha"))
 }
 
-/// The same as the label updater: what `DKRON_HA_PROGRAM` names, such as the static program as it is shipped, or of this build.
-pub fn label_updater() -> PathBuf {
+/// The binary to run as the sidecar. Set `DKRON_HA_PROGRAM` to test the static release binary instead of [`path`].
+pub fn sidecar_path() -> PathBuf {
     std::env::var_os("DKRON_HA_PROGRAM").map_or_else(|| path().to_owned(), PathBuf::from)
 }
 
-/// Whether [`label_updater`] is a program as it is shipped.
-pub fn is_shipped() -> bool {
+/// Whether `DKRON_HA_PROGRAM` is set, in which case [`sidecar_path`] is assumed to be a release binary.
+pub fn is_release_binary() -> bool {
     std::env::var_os("DKRON_HA_PROGRAM").is_some()
 }
 
-/// Runs `dkron-ha` to its end, without any environment.
+/// Runs `dkron-ha` with an empty environment, and waits for it to exit.
 pub fn dkron_ha(arguments: &[&str], stdin: &str) -> Result<Output> {
     let title = format!("dkron-ha {}", arguments.join(" "));
     command::run(Command::new(path()).args(arguments).env_clear(), stdin, title)

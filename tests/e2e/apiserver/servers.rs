@@ -1,11 +1,13 @@
-//! A set of three servers in a namespace of its own. Nobody runs their containers, so the label updater of each runs here, with a
-//! token of its pod, beside a dkron and a wrapper that are played.
+//! The fixture for the sidecar scenarios: a StatefulSet of three dkron servers in a namespace of its own.
+//!
+//! No kubelet runs the pods. Instead, each pod's sidecar runs as a local process, with a token that is bound to the
+//! pod, next to a mock dkron and a mock wrapper.
 
 use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use dkron_ha::common::clock;
@@ -17,153 +19,163 @@ use dkron_ha::wrapper::state_machine::Reason;
 use serde_json::json;
 use tempfile::TempDir;
 
-use crate::audit::Requests;
+use crate::audit::RequestCounts;
 use crate::cluster::{CONTROLLERS_ACT_WITHIN, Cluster};
-use crate::labels::{Labels, Said};
+use crate::fault_proxy::FaultProxy;
+use crate::leader_labels::{LabelsByPod, LeaderLabels};
 use crate::namespace::Namespace;
 use crate::played::Played;
 use crate::scenarios::SERVERS;
-use crate::updater::{Surroundings, Updater};
-use crate::wire::Wire;
+use crate::updater::{PodContext, Sidecar};
 
 pub const COUNT: usize = 3;
 
-/// A set with everything beside it.
+/// The StatefulSet, with the local processes and mocks that take the place of its containers.
 pub struct Servers<'c> {
     cluster: &'c Cluster,
     pub namespace: Namespace,
-    /// Between all updaters and the API server.
-    pub wire: Wire,
-    pub labels: Labels,
+    /// Every sidecar reaches the API server through this proxy.
+    pub wire: FaultProxy,
+    pub labels: LeaderLabels,
     pub members: Vec<Server>,
+    /// The ordinal of the server whose mock dkron reports that it is the leader.
     leader: Arc<Mutex<Option<usize>>>,
 }
 
-/// One pod.
+/// One server pod.
 pub struct Server {
     pub name: String,
-    /// What is mounted into the label updater.
+    /// Contains the files that would be mounted into the sidecar's container.
     pub directory: TempDir,
     pub dkron: Played,
     pub wrapper: Played,
-    /// What the wrapper has to tell people.
-    said: Arc<Mutex<Notices>>,
-    /// `None` while its container does not run.
-    pub updater: Option<Updater>,
+    /// The messages that the mock wrapper has queued for the sidecar to publish as Events.
+    notices: Arc<Mutex<Notices>>,
+    /// `None` while the sidecar is not running.
+    pub updater: Option<Sidecar>,
 }
 
 impl Server {
-    /// The wrapper has said this, so that people must know it.
+    /// Passes `reason` to the mock wrapper's notice queue, as the real wrapper does when it reports that reason.
     pub fn says(&self, reason: &Reason) {
-        self.said.lock().unwrap_or_else(PoisonError::into_inner).hear(reason, clock::now().at);
+        self.notices.lock().unwrap_or_else(PoisonError::into_inner).hear(reason, clock::now().at);
     }
 
-    /// The process, which must run.
-    pub fn updater(&self) -> Result<&Updater> {
-        self.updater.as_ref().with_context(|| format!("the label updater of {} does not run", self.name))
+    /// The sidecar process. Fails if it is not running.
+    pub fn updater(&self) -> Result<&Sidecar> {
+        self.updater.as_ref().with_context(|| format!("the sidecar of {} is not running", self.name))
     }
 }
 
 impl<'c> Servers<'c> {
-    /// Applies the set, waits for its pods, and starts the updater of each. Nobody leads yet.
-    pub fn start(cluster: &'c Cluster, stem: &str) -> Result<Self> {
-        let namespace = cluster.opted_in(stem)?;
+    /// Applies the StatefulSet in a new namespace, waits for its pods, and starts their sidecars. There is no leader
+    /// yet, so this returns once every pod's leader label is `false`.
+    pub fn start(cluster: &'c Cluster, namespace_prefix: &str) -> Result<Self> {
+        let namespace = cluster.opted_in(namespace_prefix)?;
         namespace.apply(SERVERS)?;
         namespace.pods("dkron", COUNT)?;
         let config = namespace.kubectl.config()?;
-        let place = config["clusters"][0]["cluster"]["server"].as_str().context("no server in the kubeconfig")?;
-        let place: SocketAddr = place.trim_start_matches("https://").parse().context("where the API server is")?;
-        let labels = Labels::follow(&namespace.kubectl, &namespace.name, &format!("{SERVER_OF}=dkron"))?;
+        let url = config["clusters"][0]["cluster"]["server"].as_str().context("the kubeconfig has no server")?;
+        let api_server: SocketAddr =
+            url.trim_start_matches("https://").parse().context("parsing the API server's address")?;
+        let labels = LeaderLabels::watch(&namespace.kubectl, &namespace.name, &format!("{SERVER_OF}=dkron"))?;
         let leader = Arc::default();
-        let members = (0..COUNT).map(|ordinal| server(&namespace.name, ordinal, &leader)).collect::<Result<_>>()?;
-        let mut servers = Self { cluster, namespace, wire: Wire::to(place)?, labels, members, leader };
+        let members =
+            (0..COUNT).map(|ordinal| start_mocks(&namespace.name, ordinal, &leader)).collect::<Result<_>>()?;
+        let mut servers = Self { cluster, namespace, wire: FaultProxy::start(api_server)?, labels, members, leader };
         for ordinal in 0..COUNT {
             servers.start_updater(ordinal)?;
         }
-        servers.labels.until(CONTROLLERS_ACT_WITHIN, |said| *said == expected(None))?;
+        servers.labels.until(CONTROLLERS_ACT_WITHIN, |labels| *labels == expected(None))?;
         Ok(servers)
     }
 
-    /// dkron of this one leads from now on, or nobody.
+    /// Makes the mock dkron with this ordinal report that it is the leader. With `None`, all report being followers.
     pub fn lead(&self, leader: Option<usize>) {
         *self.leader.lock().unwrap_or_else(PoisonError::into_inner) = leader;
     }
 
-    /// Waits until the labels name this leader and no other.
-    pub fn until_labelled(&self, leader: Option<usize>, deadline: Duration) -> Result<std::time::Instant> {
+    /// Waits until the leader label is `true` on this pod and `false` on all others. Returns the time of the watch
+    /// event that showed this.
+    pub fn until_labelled(&self, leader: Option<usize>, timeout: Duration) -> Result<Instant> {
         let expected = expected(leader);
-        self.labels.until(deadline, |said| *said == expected)
+        self.labels.until(timeout, |labels| *labels == expected)
     }
 
-    /// As the kubelet does for a new container: a token of the pod as it is now, and the process.
+    /// Starts a pod's sidecar as the kubelet would: with the cluster's CA, and a token bound to the pod's current UID.
     pub fn start_updater(&mut self, ordinal: usize) -> Result<()> {
-        let member = self.members.get(ordinal).context("no such server")?;
+        let member = self.members.get(ordinal).context("there is no server with this ordinal")?;
         let directory = member.directory.path();
         let uid = self.namespace.get("pod", &member.name)?["metadata"]["uid"].as_str().map(str::to_owned);
-        let uid = uid.context("a pod without uid")?;
-        let bound = ["--bound-object-kind=Pod", &format!("--bound-object-name={}", member.name)];
-        self.write_token(directory, &[bound[0], bound[1], &format!("--bound-object-uid={uid}")])?;
-        fs::copy(self.authority()?, directory.join("ca.crt")).context("mounting the authority")?;
-        let around = Surroundings {
+        let uid = uid.context("the pod has no UID")?;
+        let name_flag = format!("--bound-object-name={}", member.name);
+        let uid_flag = format!("--bound-object-uid={uid}");
+        self.write_token(directory, &["--bound-object-kind=Pod", &name_flag, &uid_flag])?;
+        fs::copy(self.ca_file()?, directory.join("ca.crt")).context("copying the cluster's CA certificate")?;
+        let context = PodContext {
             pod: &member.name,
             namespace: &self.namespace.name,
-            api_server: self.wire.port(),
-            dkron: member.dkron.port,
-            wrapper: member.wrapper.port,
+            api_server_port: self.wire.port(),
+            dkron_port: member.dkron.port,
+            wrapper_port: member.wrapper.port,
             directory,
         };
-        let updater = Updater::start(&around)?;
-        self.members[ordinal].updater = Some(updater);
+        let sidecar = Sidecar::start(&context)?;
+        self.members[ordinal].updater = Some(sidecar);
         Ok(())
     }
 
-    /// Has a token made for the account, bound as these flags say, and puts it where the pod finds it.
+    /// Writes a new token for the servers' ServiceAccount into `directory`. `flags` go to `kubectl create token`.
     pub fn write_token(&self, directory: &Path, flags: &[&str]) -> Result<()> {
         let arguments = [&["create", "token", SERVER_ACCOUNT, "--duration=1h"], flags].concat();
         let token = self.namespace.run(&arguments)?.stdout;
-        // As the kubelet does it: whole, or not yet.
-        let (new, file) = (directory.join("token.new"), directory.join("token"));
-        fs::write(&new, token.trim()).and_then(|()| fs::rename(&new, &file)).context("mounting a token")
+        // Replace the file atomically, as the kubelet does, so that the sidecar never reads a partial token.
+        let temp_file = directory.join("token.new");
+        let token_file = directory.join("token");
+        fs::write(&temp_file, token.trim())
+            .and_then(|()| fs::rename(&temp_file, &token_file))
+            .context("writing the ServiceAccount token")
     }
 
-    /// Everything that the updaters asked of the API server so far.
-    pub fn requests(&self) -> Result<Requests> {
-        self.cluster.control_plane().audit().requests(&self.namespace.name, SERVER_ACCOUNT)
+    /// Counts the requests that all sidecars together have sent to the API server so far.
+    pub fn requests(&self) -> Result<RequestCounts> {
+        self.cluster.control_plane().audit().count_requests(&self.namespace.name, SERVER_ACCOUNT)
     }
 
-    fn authority(&self) -> Result<String> {
+    fn ca_file(&self) -> Result<String> {
         let config = self.namespace.kubectl.config()?;
-        let authority = config["clusters"][0]["cluster"]["certificate-authority"].as_str().map(str::to_owned);
-        authority.context("no authority in the kubeconfig")
+        let ca_file = config["clusters"][0]["cluster"]["certificate-authority"].as_str().map(str::to_owned);
+        ca_file.context("the kubeconfig has no CA file")
     }
 }
 
-/// Labels of the whole set while this one leads.
-pub fn expected(leader: Option<usize>) -> Said {
-    (0..COUNT).map(|ordinal| (name(ordinal), Some(leader == Some(ordinal)))).collect()
+/// The leader label that each pod should have while the server with this ordinal is the leader.
+pub fn expected(leader: Option<usize>) -> LabelsByPod {
+    (0..COUNT).map(|ordinal| (pod_name(ordinal), Some(leader == Some(ordinal)))).collect()
 }
 
-fn name(ordinal: usize) -> String {
+fn pod_name(ordinal: usize) -> String {
     format!("dkron-{ordinal}")
 }
 
-fn server(namespace: &str, ordinal: usize, leader: &Arc<Mutex<Option<usize>>>) -> Result<Server> {
+/// Starts the mock dkron and the mock wrapper of one pod, but not its sidecar.
+fn start_mocks(namespace: &str, ordinal: usize, leader: &Arc<Mutex<Option<usize>>>) -> Result<Server> {
     let leader = Arc::clone(leader);
     let dkron = Played::start(move |_| {
-        let leads = *leader.lock().unwrap_or_else(PoisonError::into_inner) == Some(ordinal);
-        if leads { (200, "\"I am a leader\"".into()) } else { (404, "\"I am a follower\"".into()) }
+        let is_leader = *leader.lock().unwrap_or_else(PoisonError::into_inner) == Some(ordinal);
+        if is_leader { (200, "\"I am a leader\"".into()) } else { (404, "\"I am a follower\"".into()) }
     })?;
-    let said = Arc::new(Mutex::new(Notices::new(namespace.into(), name(ordinal).into(), clock::now().at)));
-    let state = json!({"namespace": namespace, "pod": name(ordinal), "formed": true}).to_string();
-    let tells = Arc::clone(&said);
+    let notices = Arc::new(Mutex::new(Notices::new(namespace.into(), pod_name(ordinal).into(), clock::now().at)));
+    let state = json!({"namespace": namespace, "pod": pod_name(ordinal), "formed": true}).to_string();
+    let served_notices = Arc::clone(&notices);
     let wrapper = Played::start(move |path| match path {
         STATE => (200, state.clone()),
-        NOTICES => match serde_json::to_string(&*tells.lock().unwrap_or_else(PoisonError::into_inner)) {
+        NOTICES => match serde_json::to_string(&*served_notices.lock().unwrap_or_else(PoisonError::into_inner)) {
             Ok(text) => (200, text),
             Err(error) => (500, error.to_string()),
         },
         path if path.starts_with("/probe/") => (200, "this server takes part".into()),
         _ => (404, String::new()),
     })?;
-    Ok(Server { name: name(ordinal), directory: tempfile::tempdir()?, dkron, wrapper, said, updater: None })
+    Ok(Server { name: pod_name(ordinal), directory: tempfile::tempdir()?, dkron, wrapper, notices, updater: None })
 }

@@ -1,4 +1,4 @@
-//! What a Service with ready endpoints would do: each new connection goes to the next replica that is ready.
+//! A TCP proxy that imitates a Kubernetes Service: it sends each new connection to the next ready webhook replica.
 
 use std::io;
 use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
@@ -11,14 +11,14 @@ use dkron_ha::common::names::path::READYZ;
 
 use crate::http;
 
-/// One replica behind the Service.
+/// The loopback ports of one replica behind the Service.
 #[derive(Clone, Copy)]
 pub struct Endpoint {
-    pub webhook: u16,
-    pub admin: u16,
+    pub webhook_port: u16,
+    pub admin_port: u16,
 }
 
-/// Passes connections on while it lives.
+/// Forwards connections until it is dropped.
 pub struct Service {
     pub port: u16,
     shared: Arc<Shared>,
@@ -27,71 +27,73 @@ pub struct Service {
 #[derive(Default)]
 struct Shared {
     endpoints: Mutex<Vec<Endpoint>>,
-    open: Mutex<Vec<TcpStream>>,
-    over: AtomicBool,
+    /// Both sockets of every forwarded connection.
+    streams: Mutex<Vec<TcpStream>>,
+    stopped: AtomicBool,
 }
 
 impl Service {
     pub fn start() -> Result<Self> {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).context("a port for the Service")?;
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).context("binding a port for the fake Service")?;
         let port = listener.local_addr()?.port();
         let shared = Arc::new(Shared::default());
-        let passing = Arc::clone(&shared);
-        thread::spawn(move || accept(&listener, &passing));
+        let thread_shared = Arc::clone(&shared);
+        thread::spawn(move || accept_loop(&listener, &thread_shared));
         Ok(Self { port, shared })
     }
 
-    /// One more replica stands behind it.
     pub fn add(&self, endpoint: Endpoint) {
         lock(&self.shared.endpoints).push(endpoint);
     }
 
-    /// Ends every connection, so that the next call begins with a handshake.
+    /// Closes every open connection, so that the next admission request needs a new TLS handshake.
     pub fn cut(&self) {
-        for stream in lock(&self.shared.open).drain(..) {
-            let _ = stream.shutdown(Shutdown::Both); // gone already, perhaps
+        for stream in lock(&self.shared.streams).drain(..) {
+            let _ = stream.shutdown(Shutdown::Both); // fails if the connection is already closed
         }
     }
 }
 
 impl Drop for Service {
     fn drop(&mut self) {
-        self.shared.over.store(true, Ordering::SeqCst);
+        self.shared.stopped.store(true, Ordering::SeqCst);
         self.cut();
-        // Wakes the thread that accepts; if that fails, the thread ends with the program.
+        // Wake the accept loop so that it sees the flag. If this fails, its thread runs until the test program exits.
         let _ = TcpStream::connect((Ipv4Addr::LOCALHOST, self.port));
     }
 }
 
-fn accept(listener: &TcpListener, shared: &Arc<Shared>) {
-    for near in listener.incoming() {
-        if shared.over.load(Ordering::SeqCst) {
+fn accept_loop(listener: &TcpListener, shared: &Arc<Shared>) {
+    for client in listener.incoming() {
+        if shared.stopped.load(Ordering::SeqCst) {
             return;
         }
-        // A connection that fails here ends, as on any network.
-        let _ = near.and_then(|near| connect(near, shared));
+        // An error only closes this connection, which the client sees as an ordinary network failure.
+        let _ = client.and_then(|client| forward(client, shared));
     }
 }
 
-fn connect(near: TcpStream, shared: &Arc<Shared>) -> io::Result<()> {
-    let Some(endpoint) = next_ready(shared) else { return near.shutdown(Shutdown::Both) };
-    let far = TcpStream::connect((Ipv4Addr::LOCALHOST, endpoint.webhook))?;
-    lock(&shared.open).extend([near.try_clone()?, far.try_clone()?]);
-    for (mut from, mut to) in [(near.try_clone()?, far.try_clone()?), (far, near)] {
+fn forward(client: TcpStream, shared: &Arc<Shared>) -> io::Result<()> {
+    let Some(endpoint) = next_ready(shared) else { return client.shutdown(Shutdown::Both) };
+    let upstream = TcpStream::connect((Ipv4Addr::LOCALHOST, endpoint.webhook_port))?;
+    lock(&shared.streams).extend([client.try_clone()?, upstream.try_clone()?]);
+    for (mut from, mut to) in [(client.try_clone()?, upstream.try_clone()?), (upstream, client)] {
         thread::spawn(move || {
             let _ = io::copy(&mut from, &mut to);
-            let _ = (from.shutdown(Shutdown::Both), to.shutdown(Shutdown::Both));
+            let _ = from.shutdown(Shutdown::Both);
+            let _ = to.shutdown(Shutdown::Both);
         });
     }
     Ok(())
 }
 
-/// In turn, so that each is called.
+/// Picks a ready replica in round-robin order, so that every replica receives requests.
 fn next_ready(shared: &Shared) -> Option<Endpoint> {
     let mut endpoints = lock(&shared.endpoints);
-    let ready = |one: &Endpoint| http::get(one.admin, READYZ).is_ok_and(|answer| answer.status == 200);
-    let at = endpoints.iter().position(ready)?;
-    endpoints.rotate_left(at + 1);
+    let is_ready =
+        |endpoint: &Endpoint| http::get(endpoint.admin_port, READYZ).is_ok_and(|response| response.status == 200);
+    let index = endpoints.iter().position(is_ready)?;
+    endpoints.rotate_left(index + 1);
     endpoints.last().copied()
 }
 

@@ -1,49 +1,56 @@
-//! Everything that a cluster stores.
+//! Takes a snapshot of all objects in the cluster, so that a scenario can check that nothing changed.
 
 use std::collections::BTreeMap;
 
 use anyhow::{Result, ensure};
 use serde_json::Value;
 
-use crate::api::{Api, Call};
+use crate::api::{Api, ApiRequest};
 
-/// In motion by themselves, on a cluster where nobody does anything.
-const IN_MOTION: [&str; 2] = ["events", "leases"];
+/// Resources that change even in an idle cluster, and are therefore left out of the snapshot.
+const VOLATILE_RESOURCES: [&str; 2] = ["events", "leases"];
 
-/// Every object whole, its version included, by path.
+/// Fetches every object in full, including its `resourceVersion`. The key is the resource path, namespace and name.
 pub fn everything(api: &Api) -> Result<BTreeMap<String, Value>> {
-    let groups = get(api, &["/apis".to_owned()])?.remove(0);
+    let groups = get_all(api, &["/apis".to_owned()])?.remove(0);
     let groups = groups["groups"].as_array().into_iter().flatten();
-    let preferred = groups.filter_map(|group| group["preferredVersion"]["groupVersion"].as_str());
-    let roots: Vec<String> =
-        ["/api/v1".to_owned()].into_iter().chain(preferred.map(|version| format!("/apis/{version}"))).collect();
-    let mut lists = Vec::new();
-    for (root, resources) in roots.iter().zip(get(api, &roots)?) {
+    let preferred_versions = groups.filter_map(|group| group["preferredVersion"]["groupVersion"].as_str());
+    let roots: Vec<String> = ["/api/v1".to_owned()]
+        .into_iter()
+        .chain(preferred_versions.map(|version| format!("/apis/{version}")))
+        .collect();
+    let mut list_paths = Vec::new();
+    for (root, resources) in roots.iter().zip(get_all(api, &roots)?) {
         for resource in resources["resources"].as_array().into_iter().flatten() {
             let name = resource["name"].as_str().unwrap_or_default();
-            let listed = resource["verbs"].as_array().is_some_and(|verbs| verbs.contains(&"list".into()));
-            if listed && !IN_MOTION.contains(&name) && name != "componentstatuses" {
-                lists.push(format!("{root}/{name}"));
+            let is_listable = resource["verbs"].as_array().is_some_and(|verbs| verbs.contains(&"list".into()));
+            if is_listable && !VOLATILE_RESOURCES.contains(&name) && name != "componentstatuses" {
+                list_paths.push(format!("{root}/{name}"));
             }
         }
     }
-    let mut all = BTreeMap::new();
-    for (list, found) in lists.iter().zip(get(api, &lists)?) {
-        for object in found["items"].as_array().into_iter().flatten() {
+    let mut objects = BTreeMap::new();
+    for (path, list) in list_paths.iter().zip(get_all(api, &list_paths)?) {
+        for object in list["items"].as_array().into_iter().flatten() {
             let metadata = &object["metadata"];
-            all.insert(format!("{list} {} {}", metadata["namespace"], metadata["name"]), object.clone());
+            objects.insert(format!("{path} {} {}", metadata["namespace"], metadata["name"]), object.clone());
         }
     }
-    Ok(all)
+    Ok(objects)
 }
 
-fn get(api: &Api, paths: &[String]) -> Result<Vec<Value>> {
-    let call =
-        |path: &String| Call { method: "GET", path: path.clone(), content_type: "application/json", body: Value::Null };
-    let calls: Vec<Call> = paths.iter().map(call).collect();
-    let answers = api.send(&calls)?;
-    for (path, answer) in paths.iter().zip(&answers) {
-        ensure!(answer.status == 200, "{path}: {} {}", answer.status, answer.message());
+/// Fetches every path, and returns the response bodies in the same order.
+fn get_all(api: &Api, paths: &[String]) -> Result<Vec<Value>> {
+    let get_request = |path: &String| ApiRequest {
+        method: "GET",
+        path: path.clone(),
+        content_type: "application/json",
+        body: Value::Null,
+    };
+    let requests: Vec<ApiRequest> = paths.iter().map(get_request).collect();
+    let responses = api.send(&requests)?;
+    for (path, response) in paths.iter().zip(&responses) {
+        ensure!(response.status == 200, "GET {path} returned {}: {}", response.status, response.message());
     }
-    Ok(answers.into_iter().map(|answer| answer.body).collect())
+    Ok(responses.into_iter().map(|response| response.body).collect())
 }

@@ -1,4 +1,4 @@
-//! The real `dkron-ha label` of one pod: its variables, its mounted token, and the process.
+//! Runs the sidecar (`dkron-ha label`) as a local process, with the environment that it would have in a pod.
 
 use std::ffi::{OsStr, OsString};
 use std::fs;
@@ -10,101 +10,106 @@ use anyhow::{Context, Result, ensure};
 use dkron_ha::common::names::env;
 use dkron_ha::common::names::path::METRICS;
 
-use crate::control_plane::LOGS;
+use crate::control_plane::LOG_DIR;
 use crate::http;
 use crate::process::Process;
 use crate::program;
 
-/// A farewell takes 3 s at most.
-const ENDS_WITHIN: Duration = Duration::from_secs(10);
+/// How long to wait for the sidecar to exit after SIGTERM. Its graceful shutdown takes at most 3 s.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Clock ticks of `/proc`: 100 a second on every Linux that programs can see.
-const TICKS: u64 = 100;
+/// The unit of CPU times in `/proc` (`USER_HZ`), which Linux fixes at 100 for user space.
+const TICKS_PER_SECOND: u64 = 100;
 
-/// What a container of the pod is given.
-pub struct Surroundings<'s> {
+/// What the sidecar's container would get from its pod. All ports are on loopback.
+pub struct PodContext<'s> {
     pub pod: &'s str,
     pub namespace: &'s str,
-    /// Where the API server is, on loopback.
-    pub api_server: u16,
-    pub dkron: u16,
-    pub wrapper: u16,
-    /// Holds `ca.crt` and `token`; `desired.json` comes there too.
+    pub api_server_port: u16,
+    pub dkron_port: u16,
+    pub wrapper_port: u16,
+    /// Contains the ServiceAccount's `ca.crt` and `token`. The sidecar also writes `desired.json` here.
     pub directory: &'s Path,
 }
 
-/// Killed when dropped.
-pub struct Updater {
+/// A running sidecar process, which is killed on drop.
+pub struct Sidecar {
     process: Process,
     port: u16,
 }
 
-/// What `/proc` says of a process.
+/// The resource usage of a process, read from `/proc`.
 #[derive(Clone, Copy, Debug)]
 pub struct Usage {
+    /// User and system CPU time since the process started.
     pub cpu: Duration,
-    /// KiB, now.
+    /// The current resident set size, in KiB.
     pub resident: u32,
 }
 
-impl Updater {
-    pub fn start(around: &Surroundings<'_>) -> Result<Self> {
+impl Sidecar {
+    pub fn start(context: &PodContext<'_>) -> Result<Self> {
         let port = TcpListener::bind((Ipv4Addr::UNSPECIFIED, 0))?.local_addr()?.port();
-        let desired = desired_file(around.directory);
-        let set: [(&str, OsString); 10] = [
-            (env::POD_NAME, around.pod.into()),
-            (env::STATEFULSET_NAMESPACE, around.namespace.into()),
+        let desired = desired_file(context.directory);
+        let environment: [(&str, OsString); 10] = [
+            (env::POD_NAME, context.pod.into()),
+            (env::STATEFULSET_NAMESPACE, context.namespace.into()),
             (env::KUBERNETES_HOST, Ipv4Addr::LOCALHOST.to_string().into()),
-            (env::KUBERNETES_PORT, around.api_server.to_string().into()),
-            (env::ACCOUNT, around.directory.into()),
-            (env::DKRON_HTTP_PORT, around.dkron.to_string().into()),
-            (env::WRAPPER_PORT, around.wrapper.to_string().into()),
+            (env::KUBERNETES_PORT, context.api_server_port.to_string().into()),
+            (env::ACCOUNT, context.directory.into()),
+            (env::DKRON_HTTP_PORT, context.dkron_port.to_string().into()),
+            (env::WRAPPER_PORT, context.wrapper_port.to_string().into()),
             (env::LABEL_PORT, port.to_string().into()),
             (env::DESIRED, desired.into()),
             ("DKRON_HA_LOG", "info".into()),
         ];
-        let set: Vec<(&str, &OsStr)> = set.iter().map(|(name, value)| (*name, value.as_os_str())).collect();
-        let program = program::label_updater();
-        let process = Process::start("dkron-ha-label", &program, &["label".to_owned()], &set, Path::new(LOGS))?;
+        let environment: Vec<(&str, &OsStr)> =
+            environment.iter().map(|(name, value)| (*name, value.as_os_str())).collect();
+        let program = program::sidecar_path();
+        let process =
+            Process::start("dkron-ha-label", &program, &["label".to_owned()], &environment, Path::new(LOG_DIR))?;
         Ok(Self { process, port })
     }
 
-    /// Status and body of a path of its own port.
-    pub fn ask(&self, path: &str) -> Result<http::Answer> {
+    /// Sends a GET request to the sidecar's own HTTP port.
+    pub fn ask(&self, path: &str) -> Result<http::Response> {
         http::get(self.port, path)
     }
 
-    /// A counter of its metrics; 0 while it was never counted.
+    /// The value of a metric series, given as its name and labels, or 0 if the series does not exist yet.
     pub fn counted(&self, name: &str) -> Result<f64> {
-        let page = self.ask(METRICS)?.body;
-        let line = page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
-        line.map_or(Ok(0.0), |value| value.parse().with_context(|| format!("{name} is {value}")))
+        let metrics = self.ask(METRICS)?.body;
+        let line = metrics.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+        line.map_or(Ok(0.0), |value| value.parse().with_context(|| format!("parsing the value {value} of {name}")))
     }
 
-    /// TERM, and its own end.
+    /// Sends SIGTERM, and fails unless the sidecar exits with status 0.
     pub fn terminate(self) -> Result<()> {
-        let status = self.process.terminate(ENDS_WITHIN)?;
-        ensure!(status.success(), "dkron-ha label ended with {status} after TERM");
+        let status = self.process.terminate(EXIT_TIMEOUT)?;
+        ensure!(status.success(), "dkron-ha label exited with {status} after SIGTERM");
         Ok(())
     }
 
-    /// CPU since the start, and memory.
     pub fn usage(&self) -> Result<Usage> {
-        let of =
+        let read_proc_file =
             |file: &str| -> Result<String> { Ok(fs::read_to_string(format!("/proc/{}/{file}", self.process.id()))?) };
-        let stat = of("stat")?;
-        // The name of the program, in brackets, may hold spaces.
+        let stat = read_proc_file("stat")?;
+        // Skip past the program name, which is in parentheses and may contain spaces.
         let fields: Vec<&str> = stat.rsplit(')').next().unwrap_or_default().split_whitespace().collect();
-        let ticks = |field: usize| -> Result<u64> { Ok(fields.get(field).context("a short stat")?.parse()?) };
-        let cpu = Duration::from_millis((ticks(11)? + ticks(12)?) * 1000 / TICKS);
-        let status = of("status")?;
-        let resident = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).context("no VmRSS")?;
-        let resident = resident.trim().trim_end_matches(" kB").parse()?;
-        Ok(Usage { cpu, resident })
+        let ticks = |field: usize| -> Result<u64> {
+            Ok(fields.get(field).context("/proc/<pid>/stat has too few fields")?.parse()?)
+        };
+        let user_ticks = ticks(11)?;
+        let system_ticks = ticks(12)?;
+        let cpu = Duration::from_millis((user_ticks + system_ticks) * 1000 / TICKS_PER_SECOND);
+        let status = read_proc_file("status")?;
+        let rss = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
+        let rss = rss.context("/proc/<pid>/status has no VmRSS")?;
+        Ok(Usage { cpu, resident: rss.trim().trim_end_matches(" kB").parse()? })
     }
 }
 
-/// What it tells the wrapper.
+/// The path of `desired.json`, in which the sidecar passes the StatefulSet's state to the wrapper.
 pub fn desired_file(directory: &Path) -> PathBuf {
     directory.join("desired.json")
 }

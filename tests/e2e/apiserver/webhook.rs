@@ -1,4 +1,4 @@
-//! The real `dkron-ha serve`, on loopback, with the account and the rights that it is installed with.
+//! Runs `dkron-ha serve` as a local process, with the ServiceAccount and the permissions that it is installed with.
 
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
@@ -8,32 +8,32 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use dkron_ha::common::names::path::{METRICS, READYZ};
 
-use crate::control_plane::LOGS;
+use crate::control_plane::LOG_DIR;
 use crate::counts::Counts;
 use crate::http;
 use crate::process::{Ended, Process};
 use crate::program;
 use crate::wait::wait_until;
 
-const READY_WITHIN: Duration = Duration::from_secs(30);
+const READY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// With a drain of 0 s nothing but the answers under way is waited for.
-const ENDS_WITHIN: Duration = Duration::from_secs(10);
+/// How long to wait for the webhook to exit after SIGTERM. With `--drain=0` it only finishes the requests in flight.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Each start chooses new ports.
-const STARTS: usize = 3;
+/// How many times to try starting if a port turns out to be in use. Each attempt chooses new ports.
+const MAX_START_ATTEMPTS: usize = 3;
 
-/// Runs while it lives, except in [`Webhook::while_down`].
+/// A webhook process that runs until this value is dropped, except during [`Webhook::while_down`].
 pub struct Webhook {
     process: Mutex<Option<Process>>,
     ports: Ports,
-    certificates: PathBuf,
+    cert_dir: PathBuf,
     kubeconfig: PathBuf,
-    /// Of the processes before the present one.
-    earlier: Mutex<Counts>,
+    /// The admission requests that earlier processes handled, because a restart resets the metrics.
+    earlier_counts: Mutex<Counts>,
 }
 
-/// Of one process.
+/// The ports of one `dkron-ha serve` process.
 pub struct Ports {
     pub webhook: u16,
     pub admin: u16,
@@ -41,57 +41,61 @@ pub struct Ports {
 
 impl Ports {
     pub fn choose() -> Result<Self> {
-        // Both are held at once, so that they differ.
-        let held = [TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?, TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?];
-        Ok(Self { webhook: held[0].local_addr()?.port(), admin: held[1].local_addr()?.port() })
+        // Keep both listeners open at once, so that the ports differ.
+        let webhook = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
+        let admin = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
+        Ok(Self { webhook: webhook.local_addr()?.port(), admin: admin.local_addr()?.port() })
     }
 }
 
 impl Webhook {
-    /// Starts it and waits until it is ready. `kubeconfig` says whose rights it has.
-    pub fn start(certificates: &Path, kubeconfig: &Path) -> Result<Self> {
-        for _ in 1..STARTS {
-            match Self::start_once(certificates, kubeconfig) {
+    /// Starts the webhook with the credentials in `kubeconfig`, and waits until it is ready.
+    pub fn start(cert_dir: &Path, kubeconfig: &Path) -> Result<Self> {
+        for _ in 1..MAX_START_ATTEMPTS {
+            match Self::start_once(cert_dir, kubeconfig) {
                 Err(error) if error.downcast_ref().is_some_and(Ended::for_a_taken_port) => {}
                 result => return result,
             }
         }
-        Self::start_once(certificates, kubeconfig)
+        Self::start_once(cert_dir, kubeconfig)
     }
 
-    fn start_once(certificates: &Path, kubeconfig: &Path) -> Result<Self> {
+    fn start_once(cert_dir: &Path, kubeconfig: &Path) -> Result<Self> {
         let webhook = Self {
             process: Mutex::default(),
             ports: Ports::choose()?,
-            certificates: certificates.to_owned(),
+            cert_dir: cert_dir.to_owned(),
             kubeconfig: kubeconfig.to_owned(),
-            earlier: Mutex::default(),
+            earlier_counts: Mutex::default(),
         };
-        webhook.up()?;
+        webhook.start_process()?;
         Ok(webhook)
     }
 
-    /// Where reviews are answered.
+    /// The port that serves admission requests.
     pub fn port(&self) -> u16 {
         self.ports.webhook
     }
 
-    fn up(&self) -> Result<()> {
+    fn start_process(&self) -> Result<()> {
         let arguments = [
             "serve".to_owned(),
             format!("--listen={}", Ipv4Addr::LOCALHOST),
             format!("--webhook-port={}", self.ports.webhook),
             format!("--admin-port={}", self.ports.admin),
-            format!("--cert-dir={}", self.certificates.display()),
-            "--drain=0".to_owned(), // the one API server is told by nobody that a replica goes
-            "--watch=always".to_owned(), // agents find their cluster as in a real installation
+            format!("--cert-dir={}", self.cert_dir.display()),
+            // The API server calls this process directly, so there is no endpoint removal to wait for at shutdown.
+            "--drain=0".to_owned(),
+            // Watch StatefulSets, so that agents are matched to their cluster as in a real installation.
+            "--watch=always".to_owned(),
             "--log=dkron_ha=debug".to_owned(),
         ];
         let environment = [("KUBECONFIG", self.kubeconfig.as_os_str())];
-        let mut process = Process::start("dkron-ha-serve", program::path(), &arguments, &environment, Path::new(LOGS))?;
-        let ready = wait_until("dkron-ha serve to be ready", READY_WITHIN, || {
+        let mut process =
+            Process::start("dkron-ha-serve", program::path(), &arguments, &environment, Path::new(LOG_DIR))?;
+        let ready = wait_until("dkron-ha serve to be ready", READY_TIMEOUT, || {
             process.check()?;
-            Ok(http::get(self.ports.admin, READYZ).is_ok_and(|answer| answer.status == 200).then_some(()))
+            Ok(http::get(self.ports.admin, READYZ).is_ok_and(|response| response.status == 200).then_some(()))
         });
         if let Err(error) = ready {
             return Err(if error.is::<Ended>() { error } else { anyhow!("{error}\n{}", process.story()) });
@@ -100,45 +104,45 @@ impl Webhook {
         Ok(())
     }
 
-    /// Ends it as Kubernetes does: TERM, and it has to end itself, with 0.
-    fn down(&self) -> Result<()> {
-        let counts = self.present()?;
-        let Some(process) = lock(&self.process).take() else { bail!("the webhook does not run") };
-        let mut earlier = lock(&self.earlier);
-        *earlier = std::mem::take(&mut *earlier).and(&counts);
-        let status = process.terminate(ENDS_WITHIN)?;
-        ensure!(status.success(), "dkron-ha serve ended with {status} after TERM");
+    /// Sends SIGTERM, as the kubelet does, and fails unless the webhook exits with status 0.
+    fn stop_process(&self) -> Result<()> {
+        let counts = self.current_process_counts()?;
+        let Some(process) = lock(&self.process).take() else { bail!("the webhook is not running") };
+        let mut earlier_counts = lock(&self.earlier_counts);
+        *earlier_counts = std::mem::take(&mut *earlier_counts).plus(&counts);
+        let status = process.terminate(EXIT_TIMEOUT)?;
+        ensure!(status.success(), "dkron-ha serve exited with {status} after SIGTERM");
         Ok(())
     }
 
-    /// Does something while the webhook is gone, and starts it again on the same ports, whatever came of it.
+    /// Stops the webhook, runs `scenario`, and restarts the webhook on the same ports, even if the scenario fails.
     pub fn while_down<T>(&self, scenario: impl FnOnce() -> Result<T>) -> Result<T> {
-        self.down()?;
+        self.stop_process()?;
         let outcome = scenario();
-        self.up().context("starting the webhook again")?;
+        self.start_process().context("restarting the webhook")?;
         outcome
     }
 
-    /// Reviews answered since the first start.
+    /// The admission requests handled since the first start, across restarts.
     pub fn counts(&self) -> Result<Counts> {
-        Ok(self.present()?.and(&lock(&self.earlier)))
+        Ok(self.current_process_counts()?.plus(&lock(&self.earlier_counts)))
     }
 
-    /// Does something, and gives the reviews that were answered meanwhile.
+    /// Runs `scenario`, and returns its result with the admission requests that the webhook handled meanwhile.
     pub fn counting<T>(&self, scenario: impl FnOnce() -> Result<T>) -> Result<(T, Counts)> {
         let before = self.counts()?;
         let outcome = scenario()?;
         Ok((outcome, self.counts()?.since(&before)))
     }
 
-    fn present(&self) -> Result<Counts> {
-        let answer = http::get(self.ports.admin, METRICS).context("asking the webhook for its metrics")?;
-        ensure!(answer.status == 200, "{METRICS} answers with {}", answer.status);
-        Counts::read(&answer.body)
+    fn current_process_counts(&self) -> Result<Counts> {
+        let response = http::get(self.ports.admin, METRICS).context("fetching the webhook's metrics")?;
+        ensure!(response.status == 200, "GET {METRICS} returned {}", response.status);
+        Counts::parse(&response.body)
     }
 }
 
-/// A scenario that panicked has failed, and that is all.
+/// Ignores lock poisoning: a panic fails one scenario, but the webhook is still usable for the others.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

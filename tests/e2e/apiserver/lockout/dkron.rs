@@ -1,15 +1,15 @@
-//! What is dkron: by image, by command, by label.
+//! Requests for pods and StatefulSets that the webhook configuration recognises as dkron, by image, command or label.
 
 use dkron_ha::common::names::label::{INJECT, INJECTED, SERVER_OF};
 use serde_json::{Value, json};
 
-use super::calls::{container, create, create_both, merge, of, pod, set};
-use super::stage::{NEVER, OPTED_IN, OPTED_OUT_AGAIN, PLAIN};
-use super::{Call, Stage};
+use super::fixture::{INJECTION_DISABLED, OPTED_IN, OPTED_OUT, UNLABELLED};
+use super::requests::{collection_path, container, create, create_pod_and_set, merge_patch, pod, stateful_set};
+use super::{ApiRequest, Stage};
 
 const DIGEST: &str = "sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
 
-/// Images of dkron, as registries, mirrors, tags and digests write them.
+/// References to dkron images, with various registries, mirrors, tags and digests.
 pub fn images() -> Vec<String> {
     let names = [
         "dkron",
@@ -28,7 +28,7 @@ pub fn images() -> Vec<String> {
     names.iter().map(|name| (*name).to_owned()).chain(digests).collect()
 }
 
-/// Commands that run a dkron agent in whatever image.
+/// Pairs of `command` and `args` that run `dkron agent`, whatever the image is.
 pub const COMMANDS: [(&[&str], &[&str]); 16] = [
     (&[], &["dkron", "agent", "--server"]),
     (&["dkron"], &["agent"]),
@@ -48,8 +48,9 @@ pub const COMMANDS: [(&[&str], &[&str]); 16] = [
     (&["sh", "-c"], &["dkron agent&wait"]),
 ];
 
-/// Whatever runs in an image of dkron: the API server does not look further.
-const IN_ITS_IMAGE: [(&[&str], &[&str]); 6] = [
+/// Pairs of `command` and `args` for a dkron image. The API server calls the webhook for such an image whatever it
+/// runs.
+const ANY_COMMANDS: [(&[&str], &[&str]); 6] = [
     (&[], &[]),
     (&[], &["agent"]),
     (&[], &["agent", "--server", "--bootstrap-expect=3"]),
@@ -58,150 +59,159 @@ const IN_ITS_IMAGE: [(&[&str], &[&str]); 6] = [
     (&["sleep"], &["infinity"]),
 ];
 
-/// A server as the manual has it.
+/// The container of a typical dkron server.
 pub fn server() -> Value {
     container("dkron/dkron:4.0.9", &[], &["agent", "--server"])
 }
 
-pub fn by_image(_: &Stage) -> Vec<Call> {
-    let pods = of("v1", OPTED_IN, "pods");
-    let each = |image: &String| {
-        IN_ITS_IMAGE.map(|(command, args)| create(&pods, pod("dkron-20", &container(image, command, args))))
+pub fn by_image(_: &Stage) -> Vec<ApiRequest> {
+    let pods = collection_path("v1", OPTED_IN, "pods");
+    let requests_for_image = |image: &String| {
+        ANY_COMMANDS.map(|(command, args)| create(&pods, pod("dkron-20", &container(image, command, args))))
     };
-    images().iter().flat_map(each).collect()
+    images().iter().flat_map(requests_for_image).collect()
 }
 
-pub fn by_command(_: &Stage) -> Vec<Call> {
-    let pods = of("v1", OPTED_IN, "pods");
-    let mut calls = Vec::new();
+pub fn by_command(_: &Stage) -> Vec<ApiRequest> {
+    let pods = collection_path("v1", OPTED_IN, "pods");
+    let mut requests = Vec::new();
     for image in ["registry.example/scheduler:1", "debian", "registry.example/dkron-base:1"] {
         for (command, args) in COMMANDS {
-            calls.push(create(&pods, pod("scheduler-0", &container(image, command, args))));
+            requests.push(create(&pods, pod("scheduler-0", &container(image, command, args))));
         }
-        // Too long to look through: better asked for nothing than missed.
-        let long = format!("{}; dkron --flag agent", "x".repeat(20_000));
-        calls.push(create(&pods, pod("scheduler-0", &container(image, &["sh", "-c", &long], &[]))));
+        // A script this long is not parsed. It matches if it contains both "dkron" and "agent", because a needless
+        // webhook call is better than a missed server.
+        let long_script = format!("{}; dkron --flag agent", "x".repeat(20_000));
+        requests.push(create(&pods, pod("scheduler-0", &container(image, &["sh", "-c", &long_script], &[]))));
     }
-    // It need not be the first container.
-    let mut second = pod("web-0", &container("registry.example/web:1", &[], &["serve"]));
-    let mut other = server();
-    other["name"] = "second".into();
-    second["spec"]["containers"].as_array_mut().into_iter().for_each(|list| list.push(other.clone()));
-    calls.push(create(&pods, second));
-    // Without a name of its own.
+    // dkron does not have to be the first container.
+    let mut two_containers = pod("web-0", &container("registry.example/web:1", &[], &["serve"]));
+    let mut dkron_container = server();
+    dkron_container["name"] = "second".into();
+    two_containers["spec"]["containers"].as_array_mut().into_iter().for_each(|list| list.push(dkron_container.clone()));
+    requests.push(create(&pods, two_containers));
+    // A pod that has only `generateName`.
     let mut generated = pod("", &server());
     generated["metadata"] = json!({"generateName": "dkron-"});
-    calls.push(create(&pods, generated));
-    calls
+    requests.push(create(&pods, generated));
+    requests
 }
 
-pub fn by_label(_: &Stage) -> Vec<Call> {
-    let mut calls = Vec::new();
+/// Objects that request injection with a label on the pod, on the StatefulSet or on its pod template.
+pub fn by_label(_: &Stage) -> Vec<ApiRequest> {
+    let mut requests = Vec::new();
     for image in ["registry.example/web:1", "registry.example/scheduler:2", "dkron-ha:0.1.0", "dkron/dkron:4.0.9"] {
-        let mut asked = pod("asked-0", &container(image, &[], &["serve"]));
-        asked["metadata"]["labels"] = json!({INJECT: "true"});
-        calls.push(create(&of("v1", OPTED_IN, "pods"), asked));
-        let mut of_set = set("asked", &container(image, &[], &["serve"]));
-        of_set["metadata"]["labels"] = json!({INJECT: "true"});
-        calls.push(create(&of("apps/v1", OPTED_IN, "statefulsets"), of_set));
-        let mut of_template = set("asked", &container(image, &[], &["serve"]));
-        of_template["spec"]["template"]["metadata"]["labels"][INJECT] = "true".into();
-        calls.push(create(&of("apps/v1", OPTED_IN, "statefulsets"), of_template));
+        let mut labelled_pod = pod("asked-0", &container(image, &[], &["serve"]));
+        labelled_pod["metadata"]["labels"] = json!({INJECT: "true"});
+        requests.push(create(&collection_path("v1", OPTED_IN, "pods"), labelled_pod));
+        let mut labelled_set = stateful_set("asked", &container(image, &[], &["serve"]));
+        labelled_set["metadata"]["labels"] = json!({INJECT: "true"});
+        requests.push(create(&collection_path("apps/v1", OPTED_IN, "statefulsets"), labelled_set));
+        let mut labelled_template = stateful_set("asked", &container(image, &[], &["serve"]));
+        labelled_template["spec"]["template"]["metadata"]["labels"][INJECT] = "true".into();
+        requests.push(create(&collection_path("apps/v1", OPTED_IN, "statefulsets"), labelled_template));
     }
-    calls
+    requests
 }
 
-pub fn new_sets(_: &Stage) -> Vec<Call> {
-    let sets = of("apps/v1", OPTED_IN, "statefulsets");
+pub fn new_sets(_: &Stage) -> Vec<ApiRequest> {
+    let sets = collection_path("apps/v1", OPTED_IN, "statefulsets");
     let by_image = images().into_iter().map(|image| container(&image, &[], &["agent", "--server"]));
     let by_command =
         COMMANDS.into_iter().map(|(command, args)| container("registry.example/scheduler:1", command, args));
     let containers = by_image.chain(by_command);
-    containers.map(|container| create(&sets, set("new", &container))).collect()
+    containers.map(|container| create(&sets, stateful_set("new", &container))).collect()
 }
 
-/// By the label, on a pod, on a set, on its template.
-pub fn opted_out(_: &Stage) -> Vec<Call> {
-    let (pods, sets) = (of("v1", OPTED_IN, "pods"), of("apps/v1", OPTED_IN, "statefulsets"));
-    let mut calls = Vec::new();
+/// dkron objects that opt out with a label on the pod, on the StatefulSet or on its pod template.
+pub fn opted_out(_: &Stage) -> Vec<ApiRequest> {
+    let pods = collection_path("v1", OPTED_IN, "pods");
+    let sets = collection_path("apps/v1", OPTED_IN, "statefulsets");
+    let mut requests = Vec::new();
     for image in images() {
         for (command, args) in [(&[][..], &["agent", "--server"][..]), (&["dkron", "agent"], &[])] {
-            let one = || container(&image, command, args);
-            let mut out = pod("out-0", &one());
-            out["metadata"]["labels"] = json!({INJECT: "false"});
-            calls.push(create(&pods, out.clone()));
-            // Also one that bears every other mark.
-            out["metadata"]["labels"] = json!({INJECT: "false", INJECTED: "true", SERVER_OF: "out"});
-            calls.push(create(&pods, out));
-            let mut of_set = set("out", &one());
-            of_set["metadata"]["labels"] = json!({INJECT: "false"});
-            calls.push(create(&sets, of_set));
-            let mut of_template = set("out", &one());
-            of_template["spec"]["template"]["metadata"]["labels"][INJECT] = "false".into();
-            calls.push(create(&sets, of_template));
+            let dkron_container = || container(&image, command, args);
+            let mut labelled_pod = pod("out-0", &dkron_container());
+            labelled_pod["metadata"]["labels"] = json!({INJECT: "false"});
+            requests.push(create(&pods, labelled_pod.clone()));
+            // Opting out takes precedence over the labels of an injected pod.
+            labelled_pod["metadata"]["labels"] = json!({INJECT: "false", INJECTED: "true", SERVER_OF: "out"});
+            requests.push(create(&pods, labelled_pod));
+            let mut labelled_set = stateful_set("out", &dkron_container());
+            labelled_set["metadata"]["labels"] = json!({INJECT: "false"});
+            requests.push(create(&sets, labelled_set));
+            let mut labelled_template = stateful_set("out", &dkron_container());
+            labelled_template["spec"]["template"]["metadata"]["labels"][INJECT] = "false".into();
+            requests.push(create(&sets, labelled_template));
         }
     }
-    calls
+    requests
 }
 
-/// Where nobody asked for anything: with no label, and with another value of it.
-pub fn elsewhere(_: &Stage) -> Vec<Call> {
-    let mut calls = Vec::new();
-    for namespace in [PLAIN, NEVER, "default"] {
+/// dkron objects in namespaces that never opted in: those without the injection label, and one where it is `disabled`.
+pub fn in_other_namespaces(_: &Stage) -> Vec<ApiRequest> {
+    let mut requests = Vec::new();
+    for namespace in [UNLABELLED, INJECTION_DISABLED, "default"] {
         for image in images() {
-            calls.extend(create_both(namespace, "new", &container(&image, &[], &["agent", "--server"])));
+            requests.extend(create_pod_and_set(namespace, "new", &container(&image, &[], &["agent", "--server"])));
         }
         for (command, args) in COMMANDS {
-            calls.extend(create_both(namespace, "new", &container("registry.example/scheduler:1", command, args)));
+            requests.extend(create_pod_and_set(
+                namespace,
+                "new",
+                &container("registry.example/scheduler:1", command, args),
+            ));
         }
     }
-    let stored = format!("{}/dkron", of("apps/v1", PLAIN, "statefulsets"));
-    calls.extend(super::stored::changes(&stored));
-    calls.push(merge(&stored, json!({"metadata": {"labels": {"team": "a"}}})));
-    calls
+    let set_path = format!("{}/dkron", collection_path("apps/v1", UNLABELLED, "statefulsets"));
+    requests.extend(super::existing::spec_patches(&set_path));
+    requests.push(merge_patch(&set_path, json!({"metadata": {"labels": {"team": "a"}}})));
+    requests
 }
 
-/// The label of a namespace that went away asks for nothing new.
-pub fn new_where_opted_out(_: &Stage) -> Vec<Call> {
-    let mut calls = Vec::new();
+/// Once a namespace has opted out, new dkron objects there are not sent to the webhook.
+pub fn new_after_opt_out(_: &Stage) -> Vec<ApiRequest> {
+    let mut requests = Vec::new();
     for image in images() {
-        calls.extend(create_both(OPTED_OUT_AGAIN, "new", &container(&image, &[], &["agent", "--server"])));
+        requests.extend(create_pod_and_set(OPTED_OUT, "new", &container(&image, &[], &["agent", "--server"])));
     }
-    calls
+    requests
 }
 
-/// But who was injected once never starts without.
-pub fn stamped_where_opted_out(_: &Stage) -> Vec<Call> {
-    let mut calls = Vec::new();
+/// The pods of an injected StatefulSet must never start uninjected, even after their namespace has opted out.
+pub fn injected_after_opt_out(_: &Stage) -> Vec<ApiRequest> {
+    let mut requests = Vec::new();
     for image in images() {
         for args in [&["agent"][..], &["agent", "--server"]] {
-            let mut stamped = pod("dkron-7", &container(&image, &[], args));
-            stamped["metadata"]["labels"] = json!({INJECTED: "true", SERVER_OF: "dkron"});
-            calls.push(create(&of("v1", OPTED_OUT_AGAIN, "pods"), stamped));
+            let mut injected_pod = pod("dkron-7", &container(&image, &[], args));
+            injected_pod["metadata"]["labels"] = json!({INJECTED: "true", SERVER_OF: "dkron"});
+            requests.push(create(&collection_path("v1", OPTED_OUT, "pods"), injected_pod));
         }
     }
-    calls
+    requests
 }
 
-/// Conditions come before Kubernetes' own look at an object; it says in better words what is wrong with these.
-pub fn without_containers(_: &Stage) -> Vec<Call> {
-    let (pods, sets) = (of("v1", OPTED_IN, "pods"), of("apps/v1", OPTED_IN, "statefulsets"));
-    let mut calls = Vec::new();
+/// The API server evaluates match conditions before it validates an object. The conditions must let these objects pass,
+/// so that the user gets Kubernetes' own, clearer, validation error.
+pub fn without_containers(_: &Stage) -> Vec<ApiRequest> {
+    let pods = collection_path("v1", OPTED_IN, "pods");
+    let sets = collection_path("apps/v1", OPTED_IN, "statefulsets");
+    let mut requests = Vec::new();
     for name in ["dkron-0", "dkron", "web"] {
         for labels in [json!({}), json!({INJECT: "true"}), json!({INJECTED: "true"})] {
             for spec in [json!({}), json!({"containers": []}), json!({"containers": null})] {
                 let metadata = json!({"name": name, "labels": labels});
-                calls.push(create(
+                requests.push(create(
                     &pods,
                     json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}),
                 ));
-                let mut empty = set(name, &server());
-                empty["metadata"]["name"] = "empty".into();
-                empty["metadata"]["labels"] = labels.clone();
-                empty["spec"]["template"]["spec"] = spec;
-                calls.push(create(&sets, empty));
+                let mut empty_set = stateful_set(name, &server());
+                empty_set["metadata"]["name"] = "empty".into();
+                empty_set["metadata"]["labels"] = labels.clone();
+                empty_set["spec"]["template"]["spec"] = spec;
+                requests.push(create(&sets, empty_set));
             }
         }
     }
-    calls
+    requests
 }

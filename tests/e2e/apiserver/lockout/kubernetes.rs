@@ -1,70 +1,74 @@
-//! What keeps a cluster alive, and the way out.
+//! Requests that Kubernetes needs to keep running, and requests that repair or uninstall dkron-ha.
 
 use dkron_ha::common::names::EXCLUDED_NAMESPACES;
 use dkron_ha::common::names::label::{INJECT, INJECTED, INJECTION, INJECTION_ENABLED, SERVER_OF};
 use dkron_ha::common::names::object::{INSTALLATION, SERVER_ACCOUNT};
 use serde_json::{Value, json};
 
-use super::calls::{container, create, create_both, delete, merge, of, pod, root, set, strategic};
-use super::stage::{OPTED_IN, OPTED_OUT_AGAIN, PLAIN};
-use super::{Call, Stage};
+use super::fixture::{OPTED_IN, OPTED_OUT, UNLABELLED};
+use super::requests::{
+    api_root, collection_path, container, create, create_pod_and_set, delete, merge_patch, pod, stateful_set,
+    strategic_patch,
+};
+use super::{ApiRequest, Stage};
 
-/// dkron where it is never injected, plain, asked for and stamped.
-fn dkron_in(namespace: &str) -> Vec<Call> {
-    let mut calls = Vec::new();
+/// dkron pods and StatefulSets for a namespace that is excluded from injection. Some have no labels, some request
+/// injection, and some are labelled as injected.
+fn create_dkron_in(namespace: &str) -> Vec<ApiRequest> {
+    let mut requests = Vec::new();
     for image in super::dkron::images() {
-        calls.extend(create_both(namespace, "dkron", &container(&image, &[], &["agent", "--server"])));
+        requests.extend(create_pod_and_set(namespace, "dkron", &container(&image, &[], &["agent", "--server"])));
     }
     for (command, args) in super::dkron::COMMANDS {
-        calls.extend(create_both(namespace, "dkron", &container("debian", command, args)));
+        requests.extend(create_pod_and_set(namespace, "dkron", &container("debian", command, args)));
     }
     for labels in [json!({INJECT: "true"}), json!({INJECTED: "true", SERVER_OF: "dkron"})] {
         let mut pod = pod("dkron-0", &super::dkron::server());
         pod["metadata"]["labels"] = labels.clone();
-        let mut set = set("dkron", &super::dkron::server());
+        let mut set = stateful_set("dkron", &super::dkron::server());
         set["metadata"]["labels"] = labels;
-        calls.push(create(&of("v1", namespace, "pods"), pod));
-        calls.push(create(&of("apps/v1", namespace, "statefulsets"), set));
+        requests.push(create(&collection_path("v1", namespace, "pods"), pod));
+        requests.push(create(&collection_path("apps/v1", namespace, "statefulsets"), set));
     }
-    calls
+    requests
 }
 
-pub fn own_namespaces(_: &Stage) -> Vec<Call> {
-    let mut calls: Vec<Call> = EXCLUDED_NAMESPACES.into_iter().flat_map(dkron_in).collect();
+pub fn system_namespaces(_: &Stage) -> Vec<ApiRequest> {
+    let mut requests: Vec<ApiRequest> = EXCLUDED_NAMESPACES.into_iter().flat_map(create_dkron_in).collect();
     for namespace in EXCLUDED_NAMESPACES {
         for image in ["registry.k8s.io/coredns/coredns:v1.12.1", "registry.k8s.io/kube-proxy:v1.34.4"] {
-            calls.extend(create_both(namespace, "system", &container(image, &[], &["agent"])));
+            requests.extend(create_pod_and_set(namespace, "system", &container(image, &[], &["agent"])));
         }
     }
-    calls
+    requests
 }
 
-pub fn webhooks_namespace(_: &Stage) -> Vec<Call> {
-    let mut calls = dkron_in(INSTALLATION);
-    let deployment = format!("{}/{INSTALLATION}", of("apps/v1", INSTALLATION, "deployments"));
+pub fn webhook_namespace(_: &Stage) -> Vec<ApiRequest> {
+    let mut requests = create_dkron_in(INSTALLATION);
+    let deployment = format!("{}/{INSTALLATION}", collection_path("apps/v1", INSTALLATION, "deployments"));
     let restarted = json!({"kubectl.kubernetes.io/restartedAt": "2026-01-01T00:00:00Z"});
     let mut replica = pod("dkron-ha-7c5d-x", &container("dkron-ha:0.1.0", &["/usr/local/bin/dkron-ha"], &["serve"]));
     replica["metadata"]["labels"] = json!({"app.kubernetes.io/name": INSTALLATION});
-    calls.extend([
-        create(&of("v1", INSTALLATION, "pods"), replica),
-        merge(&deployment, json!({"spec": {"replicas": 3}})),
-        merge(&format!("{deployment}/scale"), json!({"spec": {"replicas": 0}})),
-        merge(&deployment, json!({"spec": {"template": {"metadata": {"annotations": restarted}}}})),
+    requests.extend([
+        create(&collection_path("v1", INSTALLATION, "pods"), replica),
+        merge_patch(&deployment, json!({"spec": {"replicas": 3}})),
+        merge_patch(&format!("{deployment}/scale"), json!({"spec": {"replicas": 0}})),
+        merge_patch(&deployment, json!({"spec": {"template": {"metadata": {"annotations": restarted}}}})),
         delete(&deployment),
-        delete(&format!("{}/{INSTALLATION}", of("v1", INSTALLATION, "services"))),
-        delete(&format!("{}/{INSTALLATION}", of("v1", INSTALLATION, "serviceaccounts"))),
+        delete(&format!("{}/{INSTALLATION}", collection_path("v1", INSTALLATION, "services"))),
+        delete(&format!("{}/{INSTALLATION}", collection_path("v1", INSTALLATION, "serviceaccounts"))),
     ]);
-    calls
+    requests
 }
 
-pub fn nodes(stage: &Stage) -> Vec<Call> {
-    let nodes = format!("{}/nodes", root("v1"));
-    let leases = of("coordination.k8s.io/v1", "kube-node-lease", "leases");
-    let mut calls = Vec::new();
+pub fn nodes(fixture: &Stage) -> Vec<ApiRequest> {
+    let nodes = format!("{}/nodes", api_root("v1"));
+    let leases = collection_path("coordination.k8s.io/v1", "kube-node-lease", "leases");
+    let mut requests = Vec::new();
     for number in 0..10 {
         let name = format!("dkron-{number}");
         let labels = json!({INJECT: "true", INJECTED: "true"});
-        calls.push(create(
+        requests.push(create(
             &nodes,
             json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": name, "labels": labels}}),
         ));
@@ -72,80 +76,80 @@ pub fn nodes(stage: &Stage) -> Vec<Call> {
             json!({"holderIdentity": name, "leaseDurationSeconds": 40, "renewTime": "2026-01-01T00:00:00.000000Z"});
         let lease =
             json!({"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": {"name": name}, "spec": spec});
-        calls.push(create(&leases, lease.clone()));
-        calls.push(create(&of("coordination.k8s.io/v1", "kube-system", "leases"), lease));
+        requests.push(create(&leases, lease.clone()));
+        requests.push(create(&collection_path("coordination.k8s.io/v1", "kube-system", "leases"), lease));
     }
-    let node = format!("{nodes}/{}", stage.node);
-    let lease = format!("{leases}/{}", stage.node);
+    let node = format!("{nodes}/{}", fixture.node_name);
+    let lease = format!("{leases}/{}", fixture.node_name);
     let condition = json!({"type": "Ready", "status": "True", "reason": "KubeletReady", "message": "dkron agent"});
-    calls.extend([
-        merge(&node, json!({"metadata": {"labels": {"dkron": "agent"}}})),
-        merge(&node, json!({"metadata": {"annotations": {"dkron": "agent"}}})),
-        merge(&node, json!({"spec": {"unschedulable": true}})),
-        merge(&node, json!({"spec": {"taints": [{"key": "dkron", "effect": "NoSchedule"}]}})),
-        strategic(&format!("{node}/status"), json!({"status": {"conditions": [condition]}})),
-        strategic(&format!("{node}/status"), json!({"status": {"capacity": {"cpu": "8", "pods": "110"}}})),
+    requests.extend([
+        merge_patch(&node, json!({"metadata": {"labels": {"dkron": "agent"}}})),
+        merge_patch(&node, json!({"metadata": {"annotations": {"dkron": "agent"}}})),
+        merge_patch(&node, json!({"spec": {"unschedulable": true}})),
+        merge_patch(&node, json!({"spec": {"taints": [{"key": "dkron", "effect": "NoSchedule"}]}})),
+        strategic_patch(&format!("{node}/status"), json!({"status": {"conditions": [condition]}})),
+        strategic_patch(&format!("{node}/status"), json!({"status": {"capacity": {"cpu": "8", "pods": "110"}}})),
         delete(&node),
-        merge(&lease, json!({"spec": {"renewTime": "2026-01-01T00:00:10.000000Z"}})),
+        merge_patch(&lease, json!({"spec": {"renewTime": "2026-01-01T00:00:10.000000Z"}})),
         delete(&lease),
     ]);
-    calls
+    requests
 }
 
-pub fn signing_requests(stage: &Stage) -> Vec<Call> {
-    let all = format!("{}/certificatesigningrequests", root("certificates.k8s.io/v1"));
-    let object = |name: &str, signer: &str, usages: Value| {
+pub fn signing_requests(fixture: &Stage) -> Vec<ApiRequest> {
+    let collection = format!("{}/certificatesigningrequests", api_root("certificates.k8s.io/v1"));
+    let csr = |name: &str, signer: &str, usages: Value| {
         json!({
             "apiVersion": "certificates.k8s.io/v1", "kind": "CertificateSigningRequest", "metadata": {"name": name},
-            "spec": {"request": stage.signing_request, "signerName": signer, "usages": usages},
+            "spec": {"request": fixture.csr_pem, "signerName": signer, "usages": usages},
         })
     };
-    let mut calls = Vec::new();
+    let mut requests = Vec::new();
     for name in ["node-csr-1", "dkron-0", "dkron-ha", "csr-dkron-agent"] {
-        let client = json!(["digital signature", "client auth"]);
-        calls.push(create(&all, object(name, "kubernetes.io/kube-apiserver-client", client)));
-        calls.push(create(&all, object(name, "example.com/dkron", json!(["server auth"]))));
+        let client_usages = json!(["digital signature", "client auth"]);
+        requests.push(create(&collection, csr(name, "kubernetes.io/kube-apiserver-client", client_usages)));
+        requests.push(create(&collection, csr(name, "example.com/dkron", json!(["server auth"]))));
     }
-    let one = format!("{all}/{}", stage.csr);
+    let path = format!("{collection}/{}", fixture.csr_name);
     let denied = json!({"type": "Denied", "status": "True", "reason": "dkron", "message": "agent"});
-    calls.extend([
-        merge(&one, json!({"metadata": {"labels": {INJECT: "true"}}})),
-        merge(&format!("{one}/approval"), json!({"status": {"conditions": [denied]}})),
-        merge(&format!("{one}/status"), json!({"status": {}})),
-        delete(&one),
+    requests.extend([
+        merge_patch(&path, json!({"metadata": {"labels": {INJECT: "true"}}})),
+        merge_patch(&format!("{path}/approval"), json!({"status": {"conditions": [denied]}})),
+        merge_patch(&format!("{path}/status"), json!({"status": {}})),
+        delete(&path),
     ]);
-    calls
+    requests
 }
 
-/// Whoever wants dkron-ha gone, or a namespace out of it, is never held up by it.
-pub fn way_out(stage: &Stage) -> Vec<Call> {
-    let admission = root("admissionregistration.k8s.io/v1");
-    let mut calls = Vec::new();
+/// A broken dkron-ha must never block an attempt to uninstall it, or to opt a namespace out.
+pub fn uninstall_and_opt_out(fixture: &Stage) -> Vec<ApiRequest> {
+    let admission = api_root("admissionregistration.k8s.io/v1");
+    let mut requests = Vec::new();
     for plural in ["validatingadmissionpolicies", "validatingadmissionpolicybindings"] {
-        let at = format!("{admission}/{plural}/{SERVER_ACCOUNT}");
-        calls.push(merge(&at, json!({"metadata": {"annotations": {"team": "a"}}})));
-        calls.push(delete(&at));
+        let path = format!("{admission}/{plural}/{SERVER_ACCOUNT}");
+        requests.push(merge_patch(&path, json!({"metadata": {"annotations": {"team": "a"}}})));
+        requests.push(delete(&path));
     }
-    if stage.registered {
-        let registration = format!("{admission}/mutatingwebhookconfigurations/{INSTALLATION}");
-        calls.push(merge(&registration, json!({"metadata": {"annotations": {"team": "a"}}})));
-        calls.push(merge(&registration, json!({"metadata": {"labels": {INJECT: "true"}}})));
-        calls.push(merge(&registration, json!({"webhooks": []})));
-        calls.push(delete(&registration));
+    if fixture.registered {
+        let webhook_config = format!("{admission}/mutatingwebhookconfigurations/{INSTALLATION}");
+        requests.push(merge_patch(&webhook_config, json!({"metadata": {"annotations": {"team": "a"}}})));
+        requests.push(merge_patch(&webhook_config, json!({"metadata": {"labels": {INJECT: "true"}}})));
+        requests.push(merge_patch(&webhook_config, json!({"webhooks": []})));
+        requests.push(delete(&webhook_config));
     }
-    let namespaces = format!("{}/namespaces", root("v1"));
-    for namespace in [OPTED_IN, OPTED_OUT_AGAIN, PLAIN, INSTALLATION, "kube-system"] {
-        let at = format!("{namespaces}/{namespace}");
-        calls.push(merge(&at, json!({"metadata": {"labels": {INJECTION: null}}})));
-        calls.push(merge(&at, json!({"metadata": {"labels": {INJECTION: INJECTION_ENABLED}}})));
-        calls.push(merge(&at, json!({"metadata": {"annotations": {"dkron": "agent"}}})));
+    let namespaces = format!("{}/namespaces", api_root("v1"));
+    for namespace in [OPTED_IN, OPTED_OUT, UNLABELLED, INSTALLATION, "kube-system"] {
+        let path = format!("{namespaces}/{namespace}");
+        requests.push(merge_patch(&path, json!({"metadata": {"labels": {INJECTION: null}}})));
+        requests.push(merge_patch(&path, json!({"metadata": {"labels": {INJECTION: INJECTION_ENABLED}}})));
+        requests.push(merge_patch(&path, json!({"metadata": {"annotations": {"dkron": "agent"}}})));
     }
-    for namespace in [OPTED_IN, OPTED_OUT_AGAIN, PLAIN, INSTALLATION] {
-        calls.push(delete(&format!("{namespaces}/{namespace}")));
+    for namespace in [OPTED_IN, OPTED_OUT, UNLABELLED, INSTALLATION] {
+        requests.push(delete(&format!("{namespaces}/{namespace}")));
     }
     for (name, labels) in [("new", json!({})), ("dkron", json!({INJECTION: INJECTION_ENABLED}))] {
         let metadata = json!({"name": format!("lockout-{name}"), "labels": labels});
-        calls.push(create(&namespaces, json!({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata})));
+        requests.push(create(&namespaces, json!({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata})));
     }
-    calls
+    requests
 }

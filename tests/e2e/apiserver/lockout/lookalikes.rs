@@ -1,13 +1,13 @@
-//! What is not dkron and nearly looks like it, in namespaces that are opted in.
+//! Requests for pods and StatefulSets in an opted-in namespace that resemble dkron, but do not run it.
 
 use dkron_ha::common::names::label::{INJECT, INJECTED, SERVER_OF};
 use serde_json::{Value, json};
 
-use super::calls::{container, create, merge, of, pod, replace, set, strategic};
-use super::stage::OPTED_IN;
-use super::{Call, Stage};
+use super::fixture::OPTED_IN;
+use super::requests::{collection_path, container, create, merge_patch, pod, replace, stateful_set, strategic_patch};
+use super::{ApiRequest, Stage};
 
-/// Images of others.
+/// Images that are not dkron.
 const IMAGES: [&str; 26] = [
     "nginx",
     "registry.example/web:1",
@@ -37,7 +37,7 @@ const IMAGES: [&str; 26] = [
     "registry.example/dkron-pro/agent",
 ];
 
-/// Commands of others.
+/// Pairs of `command` and `args` that do not run `dkron agent`.
 const COMMANDS: [(&[&str], &[&str]); 24] = [
     (&[], &[]),
     (&[], &["serve"]),
@@ -65,32 +65,32 @@ const COMMANDS: [(&[&str], &[&str]); 24] = [
     (&["consul", "agent", "-node=dkron"], &[]),
 ];
 
-pub fn images_and_commands(_: &Stage) -> Vec<Call> {
-    let pods = of("v1", OPTED_IN, "pods");
-    let mut calls = Vec::new();
+pub fn images_and_commands(_: &Stage) -> Vec<ApiRequest> {
+    let pods = collection_path("v1", OPTED_IN, "pods");
+    let mut requests = Vec::new();
     for image in IMAGES {
         for (command, args) in COMMANDS {
-            calls.push(create(&pods, pod("dkron-20", &container(image, command, args))));
+            requests.push(create(&pods, pod("dkron-20", &container(image, command, args))));
         }
-        // Long, and only one of both words is in it.
-        for word in ["dkron", "agent"] {
-            let long = format!("{} {word}", "x".repeat(20_000));
-            calls.push(create(&pods, pod("dkron-20", &container(image, &["sh", "-c", &long], &[]))));
+        // A very long script matches if it contains both "dkron" and "agent". These scripts contain only one of them.
+        for keyword in ["dkron", "agent"] {
+            let long_script = format!("{} {keyword}", "x".repeat(20_000));
+            requests.push(create(&pods, pod("dkron-20", &container(image, &["sh", "-c", &long_script], &[]))));
         }
     }
-    calls
+    requests
 }
 
-/// Everything about a pod that is neither the image nor the command of a container.
-pub fn shapes(_: &Stage) -> Vec<Call> {
-    let dkron = || {
+/// Pods that mention dkron anywhere but in the image or the command of a regular container.
+pub fn other_fields(_: &Stage) -> Vec<ApiRequest> {
+    let init_container = || {
         let mut init = super::dkron::server();
         init["name"] = "before".into();
         init
     };
-    let mut native = dkron();
-    native["restartPolicy"] = "Always".into();
-    let shapes: [(&str, Value); 24] = [
+    let mut native_sidecar = init_container();
+    native_sidecar["restartPolicy"] = "Always".into();
+    let fields: [(&str, Value); 24] = [
         ("/metadata/name", json!("dkron")),
         ("/metadata/labels", json!({"app": "dkron", "app.kubernetes.io/name": "dkron"})),
         ("/metadata/labels", json!({INJECT: ""})),
@@ -110,8 +110,8 @@ pub fn shapes(_: &Stage) -> Vec<Call> {
         ("/spec/containers/0/workingDir", json!("/opt/local/dkron")),
         ("/spec/containers/0/lifecycle", json!({"preStop": {"exec": {"command": ["dkron", "agent"]}}})),
         ("/spec/containers/0/livenessProbe", json!({"exec": {"command": ["pgrep", "-f", "dkron agent"]}})),
-        ("/spec/initContainers", json!([dkron()])),
-        ("/spec/initContainers", json!([native])),
+        ("/spec/initContainers", json!([init_container()])),
+        ("/spec/initContainers", json!([native_sidecar])),
         (
             "/spec/volumes",
             json!([{"name": "dkron", "emptyDir": {}}, {"name": "dkron-ha", "configMap": {"name": "dkron"}}]),
@@ -122,45 +122,47 @@ pub fn shapes(_: &Stage) -> Vec<Call> {
         ("/spec/terminationGracePeriodSeconds", json!(300)),
         ("/spec/nodeSelector", json!({"dkron": "agent"})),
     ];
-    let mut calls = Vec::new();
+    let mut requests = Vec::new();
     for image in ["registry.example/web:1", "dkron-exporter", "dkron-ha:0.1.0"] {
-        for (place, value) in &shapes {
+        for (pointer, value) in &fields {
             let mut changed = pod("front-0", &container(image, &[], &["serve"]));
-            put(&mut changed, place, value.clone());
-            calls.push(create(&of("v1", OPTED_IN, "pods"), changed));
+            set_at_pointer(&mut changed, pointer, value.clone());
+            requests.push(create(&collection_path("v1", OPTED_IN, "pods"), changed));
         }
     }
-    calls
+    requests
 }
 
-/// Writes a value into an object; a list is stepped into by its items' numbers.
-fn put(object: &mut Value, place: &str, value: Value) {
-    let mut at = object;
-    for step in place.trim_start_matches('/').split('/') {
-        at = match step.parse::<usize>() {
-            Ok(number) => &mut at[number],
-            Err(_) => &mut at[step],
+/// Sets the value at a JSON pointer, creating missing object keys. A numeric segment indexes an array.
+fn set_at_pointer(object: &mut Value, pointer: &str, value: Value) {
+    let mut target = object;
+    for segment in pointer.trim_start_matches('/').split('/') {
+        target = match segment.parse::<usize>() {
+            Ok(index) => &mut target[index],
+            Err(_) => &mut target[segment],
         };
     }
-    *at = value;
+    *target = value;
 }
 
-/// New ones, and every change of the one that is stored.
-pub fn sets(_: &Stage) -> Vec<Call> {
-    let sets = of("apps/v1", OPTED_IN, "statefulsets");
+/// New StatefulSets that do not run dkron, and updates to the existing one named `web`.
+pub fn stateful_sets(_: &Stage) -> Vec<ApiRequest> {
+    let sets = collection_path("apps/v1", OPTED_IN, "statefulsets");
     let web = format!("{sets}/web");
-    let mut calls: Vec<Call> =
-        IMAGES.iter().map(|image| create(&sets, set("dkron-new", &container(image, &[], &["agent"])))).collect();
+    let mut requests: Vec<ApiRequest> = IMAGES
+        .iter()
+        .map(|image| create(&sets, stateful_set("dkron-new", &container(image, &[], &["agent"]))))
+        .collect();
     let commands = COMMANDS.iter().map(|(command, args)| container("registry.example/web:1", command, args));
-    calls.extend(commands.map(|container| create(&sets, set("dkron-new", &container))));
-    calls.extend(super::stored::changes(&web));
+    requests.extend(commands.map(|container| create(&sets, stateful_set("dkron-new", &container))));
+    requests.extend(super::existing::spec_patches(&web));
     for image in IMAGES {
-        calls.push(strategic(
+        requests.push(strategic_patch(
             &web,
             json!({"spec": {"template": {"spec": {"containers": [{"name": "main", "image": image}]}}}}),
         ));
     }
-    calls.push(replace(&web, set("web", &container("registry.example/web:3", &[], &["agent"]))));
-    calls.push(merge(&web, json!({"metadata": {"labels": {INJECTED: "true"}}, "spec": {"replicas": 2}})));
-    calls
+    requests.push(replace(&web, stateful_set("web", &container("registry.example/web:3", &[], &["agent"]))));
+    requests.push(merge_patch(&web, json!({"metadata": {"labels": {INJECTED: "true"}}, "spec": {"replicas": 2}})));
+    requests
 }

@@ -1,173 +1,200 @@
-//! Who is held up while the registration stands and nobody answers, and by the guard while there is no registration: tables
-//! of classes of requests, each with what must become of them, written by hand and never taken from what is installed.
+//! Requests which check that dkron-ha cannot lock users out of their cluster. `README.md` shows the results.
 //!
-//! Every request is a server-side dry run: it goes through the whole of admission as any other, and as nothing is stored,
-//! each meets the same cluster.
+//! The requests are grouped into classes, each with an expected outcome. The expectations are stated in this file and
+//! never derived from the installed configuration, so that they check it independently.
+//!
+//! Every write is a server-side dry run. It passes through all of admission but stores nothing, so every request sees
+//! the same cluster state.
 
-mod calls;
 mod controllers;
 mod dkron;
-mod everything_else;
-mod guarded;
+mod existing;
+mod fixture;
+mod guard;
 mod kubernetes;
 mod lookalikes;
-mod stage;
-mod stored;
+mod other_resources;
+mod requests;
 
 use anyhow::Result;
 
-use crate::api::{Answer, Api, Call};
-pub use stage::Stage;
+use crate::api::{Api, ApiRequest, ApiResponse};
+pub use fixture::Stage;
 
-/// What must become of a request.
+/// How the API server responds to a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Expected {
-    /// Nobody is asked.
+    /// The request succeeds.
     Accepted,
-    /// The webhook was to be asked, and did not answer; or the guard refuses.
+    /// The request fails because the webhook cannot be reached, or because the guard denies it.
     Refused,
-    /// Kubernetes says itself what is wrong with it.
+    /// The request fails Kubernetes' own validation.
     Invalid,
 }
 
-/// Requests that share a fate.
-pub struct Class {
-    pub name: &'static str,
-    pub expected: Expected,
-    calls: fn(&Stage) -> Vec<Call>,
+impl Expected {
+    fn as_str(self) -> &'static str {
+        match self {
+            Self::Accepted => "accepted",
+            Self::Refused => "rejected",
+            Self::Invalid => "invalid",
+        }
+    }
 }
 
-/// How the requests of a class fared.
+type BuildRequests = fn(&Stage) -> Vec<ApiRequest>;
+
+/// A group of requests that must all have the same outcome.
+pub struct Class {
+    /// The first column of the table in `README.md`, which must be updated when this changes.
+    pub name: &'static str,
+    pub expected: Expected,
+    build_requests: BuildRequests,
+}
+
+/// The outcomes of the requests of one class.
 pub struct Fared {
     pub class: &'static Class,
     pub requests: usize,
     pub accepted: usize,
-    pub refused: usize,
-    /// What did not become of a request what must, a line each.
+    pub rejected: usize,
+    /// A description of each request whose outcome was not the expected one.
     pub surprises: Vec<String>,
 }
 
-/// A table: fate, class, requests.
-macro_rules! classes {
-    ($table:ident: $($expected:ident $name:literal $calls:path;)*) => {
-        pub const $table: &[Class] =
-            &[$(Class { name: $name, expected: Expected::$expected, calls: $calls },)*];
-    };
+const fn accepted(name: &'static str, build_requests: BuildRequests) -> Class {
+    Class { name, expected: Expected::Accepted, build_requests }
 }
 
-classes! {
-    UNANSWERED:
-    Accepted "kube-system, kube-public, kube-node-lease, labelled for injection: dkron pods and sets" kubernetes::own_namespaces;
-    Accepted "the webhook's own namespace: dkron pods and sets, its own Deployment" kubernetes::webhooks_namespace;
-    Accepted "nodes, their status, their leases" kubernetes::nodes;
-    Accepted "certificate signing requests, their approval" kubernetes::signing_requests;
-    Accepted "the way out: our registration, policies, namespace; labels of namespaces" kubernetes::way_out;
-    Accepted "objects of the whole cluster, reviews of access" everything_else::of_the_cluster;
-    Accepted "other objects in opted-in and system namespaces" everything_else::in_namespaces;
-    Accepted "custom resources called Pod and StatefulSet, of dkron" everything_else::custom_resources;
-    Accepted "mirror pods of dkron" stored::mirror_pods;
-    Accepted "pods of others: images and commands that nearly look like dkron" lookalikes::images_and_commands;
-    Accepted "pods of others: names, labels, volumes, init containers of dkron" lookalikes::shapes;
-    Accepted "StatefulSets of others, new and changed" lookalikes::sets;
-    Accepted "dkron pods and sets that are opted out" dkron::opted_out;
-    Accepted "Deployments, DaemonSets, Jobs, CronJobs and others with templates of dkron" controllers::templates;
-    Accepted "dkron pods that run: labels, status, ephemeral containers, eviction, binding, deletion" stored::pods_that_run;
-    Accepted "stamped sets: labels, annotations, scale, status, the same spec again, deletion" stored::sets_without_change;
-    Accepted "namespaces that nobody opted in: dkron pods and sets, new and changed" dkron::elsewhere;
-    Accepted "a namespace that opted out again: what is new there" dkron::new_where_opted_out;
-    Accepted "reading" everything_else::reading;
-    Refused "dkron pods by image" dkron::by_image;
-    Refused "dkron pods by command, in images of others" dkron::by_command;
-    Refused "pods that the label asks for" dkron::by_label;
-    Refused "dkron pods as controllers make them, also of sets that were never stamped" controllers::pods;
-    Refused "pods of stamped sets in a namespace that opted out again" dkron::stamped_where_opted_out;
-    Refused "dkron sets, new" dkron::new_sets;
-    Refused "dkron sets whose spec changes, wherever a stamped one lives" stored::sets_changed;
-    Invalid "dkron pods and sets without containers" dkron::without_containers;
+const fn rejected(name: &'static str, build_requests: BuildRequests) -> Class {
+    Class { name, expected: Expected::Refused, build_requests }
 }
 
-// Beside all that is accepted above.
-classes! {
-    GUARDED:
-    Accepted "agents, in every form" guarded::agents;
-    Accepted "images of dkron that run something else" guarded::other_commands;
-    Accepted "servers that have their wrapper, also behind what others put in front" guarded::wrapped;
-    Accepted "servers of sets that were never stamped, and of owners that give no names" guarded::left_alone;
-    Accepted "dkron sets, new and changed" guarded::sets;
-    Refused "bare servers by image" guarded::servers_by_image;
-    Refused "bare servers by command, in images of others" guarded::servers_by_command;
-    Refused "bare servers by variable and annotation" guarded::servers_by_word;
-    Refused "pods of stamped sets, wherever they live" guarded::stamped;
+const fn invalid(name: &'static str, build_requests: BuildRequests) -> Class {
+    Class { name, expected: Expected::Invalid, build_requests }
 }
 
-/// How the API server says that the webhook did not answer.
-const NOBODY_ANSWERED: &str = "failed calling webhook \"";
+/// The expected outcomes while the webhook configuration exists, but no webhook replica is ready.
+pub const UNANSWERED: &[Class] = &[
+    accepted("dkron in kube-system, kube-public and kube-node-lease, even if opted in", kubernetes::system_namespaces),
+    accepted("the webhook's own namespace: dkron, and the webhook's Deployment", kubernetes::webhook_namespace),
+    accepted("nodes, their status and their Leases", kubernetes::nodes),
+    accepted("CertificateSigningRequests and their approval", kubernetes::signing_requests),
+    accepted("uninstalling dkron-ha, and managing namespaces", kubernetes::uninstall_and_opt_out),
+    accepted("cluster-scoped objects and access reviews", other_resources::cluster_scoped),
+    accepted("other kinds of objects, in opted-in and system namespaces", other_resources::namespaced),
+    accepted("custom resources named Pod and StatefulSet that describe dkron", other_resources::custom_resources),
+    accepted("dkron mirror pods", existing::mirror_pods),
+    accepted("other pods whose images or commands resemble dkron", lookalikes::images_and_commands),
+    accepted("other pods with dkron in names, labels, volumes or init containers", lookalikes::other_fields),
+    accepted("other StatefulSets: create and update", lookalikes::stateful_sets),
+    accepted("dkron pods and StatefulSets that are opted out", dkron::opted_out),
+    accepted("Deployments, DaemonSets, Jobs, CronJobs and the like that run dkron", controllers::workloads),
+    accepted("existing pods: labels, status, ephemeral containers, eviction, binding, deletion", existing::pods),
+    accepted("existing dkron StatefulSets: metadata, scale, status, same spec, deletion", existing::non_spec_updates),
+    accepted("dkron in namespaces that never opted in: create and update", dkron::in_other_namespaces),
+    accepted("new dkron pods and StatefulSets in a namespace that opted out", dkron::new_after_opt_out),
+    accepted("reads", other_resources::reads),
+    rejected("dkron pods, recognised by image", dkron::by_image),
+    rejected("dkron pods, recognised by command", dkron::by_command),
+    rejected("pods and StatefulSets that request injection by label", dkron::by_label),
+    rejected("dkron pods created by controllers, including those of uninjected StatefulSets", controllers::owned_pods),
+    rejected("pods of injected StatefulSets in a namespace that opted out", dkron::injected_after_opt_out),
+    rejected("new dkron StatefulSets", dkron::new_sets),
+    rejected(
+        "spec changes to dkron StatefulSets that are injected or in an opted-in namespace",
+        existing::spec_updates,
+    ),
+    invalid("dkron pods and StatefulSets without containers", dkron::without_containers),
+];
 
-/// Characters of a request that are shown.
-const MUCH_OF_A_BODY: usize = 300;
+/// The expected outcomes while the webhook configuration is missing, so that only the guard applies. Every class that
+/// [`WEBHOOK_DOWN_CLASSES`] expects to be accepted must be accepted then, too.
+pub const GUARDED: &[Class] = &[
+    accepted("agent pods, however they are started", guard::agents),
+    accepted("dkron images that run another command", guard::other_commands),
+    accepted("servers that run the wrapper, even behind another tool's entry point", guard::wrapped_servers),
+    accepted("servers that are never injected: uninjected StatefulSets, other owners, Windows", guard::never_injected),
+    accepted("dkron StatefulSets: create and update", guard::stateful_sets),
+    rejected("bare server pods, recognised by image", guard::servers_by_image),
+    rejected("bare server pods, recognised by command", guard::servers_by_command),
+    rejected("bare server pods, recognised by variable, annotation or second container", guard::other_servers),
+    rejected("pods of injected StatefulSets, whether or not the namespace is opted in", guard::pods_of_injected_sets),
+];
+
+/// Part of the API server's error message when it cannot reach a webhook. The webhook's name follows it.
+const WEBHOOK_CALL_FAILED: &str = "failed calling webhook \"";
+
+/// How much of a request's body is shown when its outcome is unexpected.
+const MAX_BODY_CHARS: usize = 300;
 
 impl Class {
-    /// Sends the requests of the class, and compares.
-    pub fn play(&'static self, api: &Api, stage: &Stage) -> Result<Fared> {
-        self.play_expecting(self.expected, api, stage)
+    /// Sends the requests of the class, and compares each outcome with the expected one.
+    pub fn play(&'static self, api: &Api, fixture: &Stage) -> Result<Fared> {
+        self.play_expecting(self.expected, api, fixture)
     }
 
-    /// The same where another fate is theirs.
-    pub fn play_expecting(&'static self, expected: Expected, api: &Api, stage: &Stage) -> Result<Fared> {
-        let calls = (self.calls)(stage);
-        let answers = api.send(&calls)?;
-        let mut fared = Fared { class: self, requests: calls.len(), accepted: 0, refused: 0, surprises: Vec::new() };
-        for (call, answer) in calls.iter().zip(&answers) {
-            let became = became(answer);
-            fared.accepted += usize::from(became == Some(Expected::Accepted));
-            fared.refused += usize::from(became == Some(Expected::Refused));
-            // Older ones take sets without containers.
-            let is_taken = expected == Expected::Invalid && became == Some(Expected::Accepted);
-            if became != Some(expected) && !(is_taken && is_another_kubernetes()) {
-                let Call { method, path, body, .. } = call;
-                let body: String = body.to_string().chars().take(MUCH_OF_A_BODY).collect();
-                let said = answer.message();
-                fared.surprises.push(format!("{}: {method} {path} {body}\n  {} {said}", self.name, answer.status));
+    /// Sends the requests of the class, and compares each outcome with `expected` instead of the class's own.
+    pub fn play_expecting(&'static self, expected: Expected, api: &Api, fixture: &Stage) -> Result<Fared> {
+        let requests = (self.build_requests)(fixture);
+        let responses = api.send(&requests)?;
+        let mut result =
+            Fared { class: self, requests: requests.len(), accepted: 0, rejected: 0, surprises: Vec::new() };
+        for (request, response) in requests.iter().zip(&responses) {
+            let outcome = classify(response);
+            result.accepted += usize::from(outcome == Some(Expected::Accepted));
+            result.rejected += usize::from(outcome == Some(Expected::Refused));
+            // Older Kubernetes versions accept StatefulSets without containers.
+            let is_invalid_but_accepted = expected == Expected::Invalid && outcome == Some(Expected::Accepted);
+            if outcome != Some(expected) && !(is_invalid_but_accepted && is_another_kubernetes()) {
+                let ApiRequest { method, path, body, .. } = request;
+                let body: String = body.to_string().chars().take(MAX_BODY_CHARS).collect();
+                let message = response.message();
+                result
+                    .surprises
+                    .push(format!("{}: {method} {path} {body}\n  {} {message}", self.name, response.status));
             }
         }
-        Ok(fared)
+        Ok(result)
     }
 }
 
-/// Whether it is not the version that `lockout/README.md` tells of.
+/// Whether `DKRON_HA_KUBERNETES` selects the Kubernetes version. The tables in `README.md` apply to the default one.
 pub fn is_another_kubernetes() -> bool {
     std::env::var_os("DKRON_HA_KUBERNETES").is_some()
 }
 
-/// `None` for an answer that has nothing to do with any of these.
-fn became(answer: &Answer) -> Option<Expected> {
-    let unanswered = answer.message().contains(NOBODY_ANSWERED) && answer.message().contains(".dkron-ha.io\"");
-    let guarded = answer.message().contains("ValidatingAdmissionPolicy 'dkron-ha-guard'");
-    match answer.status {
+/// The outcome that a response shows, or `None` if the request failed for an unrelated reason.
+fn classify(response: &ApiResponse) -> Option<Expected> {
+    let message = response.message();
+    let is_webhook_failure = message.contains(WEBHOOK_CALL_FAILED) && message.contains(".dkron-ha.io\"");
+    let is_guard_denial = message.contains("ValidatingAdmissionPolicy 'dkron-ha-guard'");
+    match response.status {
         200..300 => Some(Expected::Accepted),
-        500 if unanswered => Some(Expected::Refused),
-        403 if guarded => Some(Expected::Refused),
+        500 if is_webhook_failure => Some(Expected::Refused),
+        403 if is_guard_denial => Some(Expected::Refused),
         422 => Some(Expected::Invalid),
         _ => None,
     }
 }
 
-/// The table in Markdown, with its sums.
-pub fn table(all: &[Fared]) -> String {
-    let mut rows = vec!["| class | must be | requests | accepted | refused | surprises |".to_owned()];
+/// Renders the results as a Markdown table with a row of totals. `README.md` must contain exactly this text.
+pub fn table(results: &[Fared]) -> String {
+    let mut rows = vec!["| class | expected | requests | accepted | rejected | mismatches |".to_owned()];
     rows.push("| --- | --- | --- | --- | --- | --- |".to_owned());
-    for fared in all {
-        let Fared { class, requests, accepted, refused, surprises } = fared;
-        let must = format!("{:?}", class.expected).to_lowercase();
-        rows.push(format!("| {} | {must} | {requests} | {accepted} | {refused} | {} |", class.name, surprises.len()));
+    for result in results {
+        let Fared { class, requests, accepted, rejected, .. } = result;
+        let expected = class.expected.as_str();
+        let mismatches = result.surprises.len();
+        rows.push(format!("| {} | {expected} | {requests} | {accepted} | {rejected} | {mismatches} |", class.name));
     }
-    let sum = |of: fn(&Fared) -> usize| all.iter().map(of).sum::<usize>();
+    let total = |column: fn(&Fared) -> usize| results.iter().map(column).sum::<usize>();
     rows.push(format!(
-        "| all | | {} | {} | {} | {} |",
-        sum(|fared| fared.requests),
-        sum(|fared| fared.accepted),
-        sum(|fared| fared.refused),
-        sum(|fared| fared.surprises.len()),
+        "| total | | {} | {} | {} | {} |",
+        total(|result| result.requests),
+        total(|result| result.accepted),
+        total(|result| result.rejected),
+        total(|result| result.surprises.len()),
     ));
     rows.join("\n") + "\n"
 }

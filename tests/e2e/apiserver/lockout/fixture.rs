@@ -1,0 +1,205 @@
+//! Creates the objects that the lockout requests refer to: namespaces, StatefulSets, pods, custom resources, a node and
+//! a certificate signing request. Unlike the requests, these are not dry runs.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context, Result, ensure};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use dkron_ha::common::names::EXCLUDED_NAMESPACES;
+use dkron_ha::common::names::label::{INJECTION, INJECTION_ENABLED};
+use serde_json::{Value, json};
+
+use super::requests::{container, pod, stateful_set};
+use crate::cluster::{CONTROLLERS_ACT_WITHIN, Cluster};
+use crate::look::{is_injected, is_stamped, is_untouched};
+use crate::namespace::Namespace;
+use crate::wait::wait_until;
+
+/// An opted-in namespace. It has two injected StatefulSets, an uninjected one, and one that does not run dkron.
+pub const OPTED_IN: &str = "lockout-in";
+/// A namespace that opted in and later opted out. It still has an injected StatefulSet.
+pub const OPTED_OUT: &str = "lockout-left";
+/// A namespace that never had the injection label. It has an uninjected dkron StatefulSet.
+pub const UNLABELLED: &str = "lockout-plain";
+/// A namespace whose injection label is `disabled`.
+pub const INJECTION_DISABLED: &str = "lockout-never";
+
+/// The name of an injected StatefulSet in [`OPTED_IN`] and in [`OPTED_OUT`].
+pub const INJECTED_SET: &str = "dkron";
+/// The name of a dkron StatefulSet in [`OPTED_IN`] that is not injected, because it was created before the opt-in.
+pub const UNINJECTED_SET: &str = "old";
+
+/// A custom API group version whose kinds have the same names as built-in kinds.
+pub const LOOKALIKE_API: &str = "lookalike.example/v1";
+
+/// The plural and the kind of each custom resource in [`LOOKALIKE_API`].
+const LOOKALIKE_KINDS: [(&str, &str); 3] =
+    [("pods", "Pod"), ("statefulsets", "StatefulSet"), ("dkronjobs", "DkronJob")];
+
+const NODE_NAME: &str = "lockout";
+const CSR_NAME: &str = "lockout";
+
+/// The existing objects from which the lockout requests are built.
+pub struct Stage {
+    /// Whether the webhook configuration exists while the requests are sent.
+    pub registered: bool,
+    pub node_name: &'static str,
+    pub csr_name: &'static str,
+    /// A value for `spec.request` of a certificate signing request: base64-encoded PEM.
+    pub csr_pem: String,
+    objects: BTreeMap<ObjectKey, Value>,
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct ObjectKey {
+    namespace: String,
+    plural: &'static str,
+    name: String,
+}
+
+impl ObjectKey {
+    fn for_object(namespace: &str, plural: &'static str, object: &Value) -> Self {
+        let name = object["metadata"]["name"].as_str().unwrap_or_default();
+        Self { namespace: namespace.to_owned(), plural, name: name.to_owned() }
+    }
+}
+
+impl Stage {
+    /// Creates the objects, and waits for the StatefulSets' pods. The webhook must be running.
+    pub fn build(cluster: &Cluster) -> Result<Self> {
+        let opted_in = cluster.ensure_namespace(OPTED_IN)?;
+        let opted_out = cluster.ensure_namespace(OPTED_OUT)?;
+        let unlabelled = cluster.ensure_namespace(UNLABELLED)?;
+        cluster.create_namespace(INJECTION_DISABLED, &[(INJECTION, "disabled")])?;
+        let server = super::dkron::server;
+        opted_in.apply(&stateful_set(UNINJECTED_SET, &server()).to_string())?;
+        // An uninjected StatefulSet starts its pods in order. No pod becomes ready here, so only the first is created.
+        opted_in.pods(UNINJECTED_SET, 1)?;
+        unlabelled.apply(&stateful_set("dkron", &server()).to_string())?;
+        for namespace in [&opted_in, &opted_out] {
+            cluster.create_accounts(&namespace.name)?;
+            namespace.opt_in()?;
+            namespace.apply(&stateful_set(INJECTED_SET, &server()).to_string())?;
+        }
+        opted_in.apply(&stateful_set("nightly", &server()).to_string())?;
+        let web = container("registry.example/web:1", &[], &["serve"]);
+        opted_in.apply(&stateful_set("web", &web).to_string())?;
+        opted_in.apply(&pod("x-0", &server()).to_string())?;
+        for name in EXCLUDED_NAMESPACES {
+            set_injection_label(cluster, name, INJECTION_ENABLED)?;
+        }
+        create_custom_resources(cluster, &opted_in)?;
+        let csr_pem = create_signing_request(cluster)?;
+        create_node(cluster)?;
+
+        let sets = [
+            (&opted_in, INJECTED_SET),
+            (&opted_in, "nightly"),
+            (&opted_in, UNINJECTED_SET),
+            (&opted_in, "web"),
+            (&opted_out, INJECTED_SET),
+            (&unlabelled, "dkron"),
+        ];
+        let mut objects = BTreeMap::new();
+        for (namespace, name) in sets {
+            let expect_injected = namespace.name != UNLABELLED && ![UNINJECTED_SET, "web"].contains(&name);
+            for pod in namespace.pods(name, if expect_injected { 3 } else { 1 })? {
+                ensure!(
+                    is_injected(&pod) == expect_injected,
+                    "expected injected={expect_injected} for this pod: {pod}"
+                );
+                objects.insert(ObjectKey::for_object(&namespace.name, "pods", &pod), pod);
+            }
+            let set = namespace.observed_set(name)?;
+            let is_as_expected = is_stamped(&set) == expect_injected && (expect_injected || is_untouched(&set));
+            ensure!(is_as_expected, "expected injected={expect_injected} for this StatefulSet: {set}");
+            objects.insert(ObjectKey::for_object(&namespace.name, "statefulsets", &set), set);
+        }
+        opted_out.opt_out()?;
+        Ok(Self { registered: true, node_name: NODE_NAME, csr_name: CSR_NAME, csr_pem, objects })
+    }
+
+    /// A pod or StatefulSet as it was when the fixture was created, or null if there is none.
+    pub fn object(&self, namespace: &str, plural: &'static str, name: &str) -> Value {
+        let key = ObjectKey { namespace: namespace.to_owned(), plural, name: name.to_owned() };
+        self.objects.get(&key).cloned().unwrap_or_default()
+    }
+
+    /// Removes what could affect other scenarios. The objects in the fixture's own namespaces are left in place.
+    pub fn clear(cluster: &Cluster) -> Result<()> {
+        for name in EXCLUDED_NAMESPACES {
+            set_injection_label(cluster, name, "")?;
+        }
+        let crds = LOOKALIKE_KINDS.map(|(plural, _)| format!("crd/{plural}.lookalike.example"));
+        let crds: Vec<&str> = crds.iter().map(String::as_str).collect();
+        cluster.kubectl().run(&[&["delete", "--ignore-not-found"], &crds[..]].concat(), None)?.ok()?;
+        cluster.kubectl().run(&["delete", "--ignore-not-found", &format!("node/{NODE_NAME}")], None)?.ok()?;
+        Ok(())
+    }
+}
+
+/// Sets the namespace's injection label, or removes it if `value` is empty.
+fn set_injection_label(cluster: &Cluster, namespace: &str, value: &str) -> Result<()> {
+    let label = if value.is_empty() { format!("{INJECTION}-") } else { format!("{INJECTION}={value}") };
+    cluster.kubectl().run(&["label", "--overwrite", "namespace", namespace, &label], None)?.ok()?;
+    Ok(())
+}
+
+/// Defines the custom resources in [`LOOKALIKE_KINDS`], and creates an object named `dkron` of each kind.
+fn create_custom_resources(cluster: &Cluster, namespace: &Namespace) -> Result<()> {
+    let schema = json!({"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}});
+    let version = json!({
+        "name": "v1", "served": true, "storage": true, "schema": schema, "subresources": {"status": {}},
+    });
+    let items: Vec<Value> = LOOKALIKE_KINDS
+        .iter()
+        .map(|(plural, kind)| {
+            json!({
+                "apiVersion": "apiextensions.k8s.io/v1",
+                "kind": "CustomResourceDefinition",
+                "metadata": {"name": format!("{plural}.lookalike.example")},
+                "spec": {
+                    "group": "lookalike.example", "scope": "Namespaced", "versions": [version],
+                    "names": {"plural": plural, "kind": kind, "singular": kind.to_lowercase()},
+                },
+            })
+        })
+        .collect();
+    let list = json!({"apiVersion": "v1", "kind": "List", "items": items});
+    cluster.kubectl().apply(&list.to_string(), &[])?.ok()?;
+    for (plural, kind) in LOOKALIKE_KINDS {
+        let object =
+            json!({"apiVersion": LOOKALIKE_API, "kind": kind, "metadata": {"name": "dkron"}, "spec": {"replicas": 3}});
+        wait_until(&format!("the API server to serve {plural} in {LOOKALIKE_API}"), CONTROLLERS_ACT_WITHIN, || {
+            let applied = namespace.kubectl.apply(&object.to_string(), &["--validate=false"])?;
+            Ok(applied.status.success().then_some(()))
+        })?;
+    }
+    Ok(())
+}
+
+/// Creates a certificate signing request, and returns its `spec.request`.
+fn create_signing_request(cluster: &Cluster) -> Result<String> {
+    let key = rcgen::KeyPair::generate()?;
+    let request = rcgen::CertificateParams::new(vec!["dkron".to_owned()])?.serialize_request(&key)?;
+    let request = STANDARD.encode(request.pem().context("encoding the certificate signing request")?);
+    let object = json!({
+        "apiVersion": "certificates.k8s.io/v1", "kind": "CertificateSigningRequest", "metadata": {"name": CSR_NAME},
+        "spec": {"request": request, "signerName": "example.com/dkron", "usages": ["client auth"]},
+    });
+    cluster.kubectl().apply(&object.to_string(), &[])?.ok()?;
+    Ok(request)
+}
+
+/// Creates a Node object and its Lease. No kubelet runs for this node.
+fn create_node(cluster: &Cluster) -> Result<()> {
+    let node = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": NODE_NAME}});
+    let lease = json!({
+        "apiVersion": "coordination.k8s.io/v1", "kind": "Lease",
+        "metadata": {"name": NODE_NAME, "namespace": "kube-node-lease"}, "spec": {"holderIdentity": NODE_NAME},
+    });
+    let list = json!({"apiVersion": "v1", "kind": "List", "items": [node, lease]});
+    cluster.kubectl().apply(&list.to_string(), &[])?.ok()?;
+    Ok(())
+}

@@ -1,0 +1,89 @@
+//! Runs the scenarios on one shared cluster, which starts with the first scenario and stops after the last.
+
+use std::path::PathBuf;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail};
+
+use crate::cluster::Cluster;
+use crate::control_plane::LOG_DIR;
+use crate::figures;
+use crate::interrupt;
+use crate::scenarios::Scenario;
+
+/// The state that all scenarios of a run share.
+pub struct Suite {
+    assets_dir: PathBuf,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    cluster: ClusterState,
+    durations: Vec<(&'static str, Duration)>,
+}
+
+#[derive(Default)]
+enum ClusterState {
+    #[default]
+    NotStarted,
+    Running(Box<Cluster>),
+    Failed,
+}
+
+impl Suite {
+    /// Does not start the cluster yet, because `--list`, or a filter that matches nothing, does not need one.
+    pub fn new(assets_dir: PathBuf) -> Self {
+        Self { assets_dir, state: Mutex::default() }
+    }
+
+    /// Runs one scenario, starting the cluster first if necessary. Concurrent calls run one at a time.
+    pub fn run(&self, name: &'static str, scenario: Scenario) -> Result<()> {
+        interrupt::check()?;
+        let mut state = self.lock_state();
+        if matches!(state.cluster, ClusterState::NotStarted) {
+            // If the start fails, this state remains, and later scenarios fail without trying again.
+            state.cluster = ClusterState::Failed;
+            let cluster = Cluster::start(&self.assets_dir).context("starting the control plane")?;
+            state.cluster = ClusterState::Running(Box::new(cluster));
+        }
+        let ClusterState::Running(cluster) = &state.cluster else {
+            bail!("the control plane failed to start; see the error of the first scenario");
+        };
+        let started = Instant::now();
+        let outcome = scenario(cluster);
+        state.durations.push((name, started.elapsed()));
+        outcome
+    }
+
+    /// Stops the control plane and prints the summary: durations, measurements, notes and program versions.
+    pub fn finish(&self) -> Result<()> {
+        let State { cluster, durations } = std::mem::take(&mut *self.lock_state());
+        let ClusterState::Running(cluster) = cluster else { return Ok(()) };
+        for (name, duration) in &durations {
+            println!("{:6.1}s {name}", duration.as_secs_f64());
+        }
+        let total: Duration = durations.iter().map(|(_, duration)| duration).sum();
+        println!("{:6.1}s {} scenarios", total.as_secs_f64(), durations.len());
+        figures::print_table()?;
+        for note in cluster.summary_notes() {
+            println!("{note}");
+        }
+        match cluster.webhook().counts() {
+            Ok(counts) => println!("webhook: {} admission requests: {counts}", counts.total()),
+            Err(error) => println!("webhook: {error:#}"),
+        }
+        for version in cluster.control_plane().versions() {
+            println!("{version}");
+        }
+        println!("control plane: started in {}", cluster.control_plane().startup_times());
+        println!("control plane: stopped in {:.1}s; logs in {LOG_DIR}", cluster.stop()?.as_secs_f64());
+        Ok(())
+    }
+
+    /// Ignores lock poisoning: a panic fails one scenario, but the cluster is still usable for the others.
+    fn lock_state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -19,29 +19,29 @@ use crate::common::moment::Moment;
 #[derive(Debug, Default)]
 pub struct Dispatches {
     /// Whether dkron was the leader when it last answered.
-    pub leading: bool,
+    pub is_leading: bool,
     /// dkron has dispatched no run after this moment. `None` if it has never led.
     led_until: Option<Moment>,
     /// Runs that were dispatched up to this moment need no more waiting.
     drained_until: Option<Moment>,
     /// When `/v1/busy` was last requested.
     requested: Option<Moment>,
-    /// The answer to that request, once it has arrived.
-    answer: Option<Outcome<Runs>>,
+    /// The response to the latest `/v1/busy` request, once it has arrived.
+    response: Option<Outcome<Runs>>,
 }
 
 impl Dispatches {
     /// Records whether dkron leads.
-    pub fn observe(&mut self, view: &DkronView, now: Moment) {
-        if self.leading || view.leads {
+    pub fn observe(&mut self, dkron: &DkronView, now: Moment) {
+        if self.is_leading || dkron.leads {
             self.led_until = Some(now);
         }
-        self.leading = view.leads;
+        self.is_leading = dkron.leads;
     }
 
-    /// Records the answer of `/v1/busy`.
-    pub fn answered(&mut self, runs: Outcome<Runs>) {
-        self.answer = Some(runs);
+    /// Records the response of `/v1/busy`.
+    pub fn record_runs(&mut self, runs: Outcome<Runs>) {
+        self.response = Some(runs);
     }
 }
 
@@ -50,41 +50,46 @@ impl Procedure {
     ///
     /// The server may then still be the leader, if the transfer has failed.
     pub(super) fn drain(&mut self, elapsed: Duration) -> bool {
-        if self.known.leads() {
+        if self.view.is_leader() {
             return !self.transfer_leadership();
         }
-        if self.child.dispatches.drained_until == self.child.dispatches.led_until {
+        // Both are `None` if this dkron process has never been the leader.
+        if self.dkron.dispatches.drained_until == self.dkron.dispatches.led_until {
             return true;
         }
-        // dkron 4.0.9 renamed its gRPC services. Results cannot be forwarded across that version, so waiting is useless.
-        if elapsed >= self.known.wait_limit() || self.known.is_deaf() {
+        // dkron 4.0.9 renamed its gRPC services. Results cannot be forwarded across that version, so waiting is
+        // useless.
+        if elapsed >= self.view.shutdown_wait_limit() || self.view.is_leader_incompatible() {
             return true;
         }
-        let Dispatches { led_until, requested, .. } = self.child.dispatches;
+        let Dispatches { led_until, requested, .. } = self.dkron.dispatches;
+        let is_past_half_time = elapsed >= self.view.grace_period() / 2;
+        // A response to a request from before the end of the leadership could miss the last dispatches.
         match self.poll_runs().filter(|_| requested >= led_until) {
             // After half the grace period, stop waiting once no run executes here. dkron can then exit at once, and the
             // remaining runs report to another server. Waiting longer would attract runs that have no time to finish.
-            Some(Ok(runs)) if runs.dispatched == 0 || runs.local == 0 && elapsed >= self.known.grace() / 2 => {
-                self.child.dispatches.drained_until = led_until;
+            Some(Ok(runs)) if runs.dispatched == 0 || (runs.local == 0 && is_past_half_time) => {
+                self.dkron.dispatches.drained_until = led_until;
                 return true;
             }
-            Some(Ok(runs)) => self.because(Reason::WaitingForRuns(runs.dispatched)),
-            Some(Err(error)) => self.because(Reason::Failed("listing the running jobs", error)),
+            Some(Ok(runs)) => self.set_reason(Reason::WaitingForRuns(runs.dispatched)),
+            Some(Err(error)) => self.set_reason(Reason::Failed("listing the running jobs", error)),
             None => {}
         }
         false
     }
 
-    /// Polls `/v1/busy`, one request at a time. Returns the latest answer, or `None` while a request is in flight.
+    /// Polls `/v1/busy`, one request at a time. Returns the latest response, or `None` while a request is in flight.
     pub(super) fn poll_runs(&mut self) -> Option<Outcome<Runs>> {
-        let (now, dispatches) = (self.known.now.at, &mut self.child.dispatches);
+        let now = self.view.now.at;
+        let dispatches = &mut self.dkron.dispatches;
         let led_until = dispatches.led_until?;
-        let interval = if dispatches.answer.is_some() { times::RUNS_POLL_INTERVAL } else { times::ANSWER };
+        let interval = if dispatches.response.is_some() { times::RUNS_POLL_INTERVAL } else { times::REQUEST_TIMEOUT };
         if dispatches.requested.is_some_and(|requested| now.since(requested) < interval) {
-            return dispatches.answer.clone();
+            return dispatches.response.clone();
         }
         dispatches.requested = Some(now);
-        self.out.push(Action::AskBusy { led_until });
-        dispatches.answer.take()
+        self.actions.push(Action::AskBusy { led_until });
+        dispatches.response.take()
     }
 }

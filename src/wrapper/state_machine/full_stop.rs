@@ -1,11 +1,11 @@
 //! The shutdown when no server will remain: a single server restarts, all servers stop together, or there is no quorum.
 //!
-//! The leader goes first. Its `/v1/leave` stops the scheduler and waits for the scheduled runs before it stops Raft, and the
-//! followers keep the quorum that records their results. They then exit before they can elect a new leader, so the Raft
-//! configuration keeps all its voters.
+//! The leader goes first. Its `/v1/leave` stops the scheduler and waits for the scheduled runs before it stops Raft,
+//! and the followers keep the quorum that records their results. They then exit before they can elect a new leader, so
+//! the Raft configuration keeps all its voters.
 
 use super::action::Action;
-use super::known::Known;
+use super::cluster_view::{ClusterView, Peer};
 use super::reason::Reason;
 use super::{Procedure, Stage, times};
 use crate::common::moment::Moment;
@@ -16,64 +16,72 @@ use crate::common::protocol::state::Phase;
 pub struct FullStop {
     since: Moment,
     /// When this server last had to wait for the leader's runs.
-    waited: Moment,
+    last_waited_for_runs: Moment,
     /// When this server last knew that it had every committed entry, while it waited for the leader.
-    complete: Option<Moment>,
+    log_last_complete: Option<Moment>,
     /// When this server, as the leader, requested its leave.
     pub leave_requested: Option<Moment>,
-    /// That request has succeeded or was refused.
-    pub leave_over: bool,
+    /// The leave request has succeeded or was refused.
+    pub leave_finished: bool,
 }
 
 impl FullStop {
-    /// A shutdown that begins now.
     pub fn new(now: Moment) -> Self {
-        Self { since: now, waited: now, ..Self::default() }
+        Self { since: now, last_waited_for_runs: now, ..Self::default() }
     }
 }
 
 impl Procedure {
     /// Advances the shutdown. With `out_of_time`, runs are no longer waited for.
-    pub(super) fn stop_with_cluster(&mut self, out_of_time: bool) {
-        let Stage::Stopping(stop) = &mut self.stage else { return };
-        let Some(full) = &mut stop.full else { return };
-        let now = self.known.now.at;
-        let known = &mut self.known;
-        let leading = self.child.dispatches.leading && !full.leave_over;
-        if !out_of_time && (leading || known.is_leader_finishing_runs(full.since)) {
-            full.waited = now;
-            full.complete = known.is_complete.then_some(now).or(full.complete);
-            if leading && full.leave_requested.is_none() {
-                full.leave_requested = Some(now);
-                self.out.push(Action::Leave);
+    pub(super) fn advance_full_stop(&mut self, out_of_time: bool) {
+        let Stage::Stopping(shutdown) = &mut self.stage else { return };
+        let Some(full_stop) = &mut shutdown.full_stop else { return };
+        let view = &mut self.view;
+        let now = view.now.at;
+
+        let is_leading = self.dkron.dispatches.is_leading && !full_stop.leave_finished;
+        if !out_of_time && (is_leading || view.is_leader_finishing_runs(full_stop.since)) {
+            full_stop.last_waited_for_runs = now;
+            if view.has_complete_log {
+                full_stop.log_last_complete = Some(now);
             }
-            return self.because(Reason::FinishingRuns);
+            if is_leading && full_stop.leave_requested.is_none() {
+                full_stop.leave_requested = Some(now);
+                self.actions.push(Action::Leave);
+            }
+            return self.set_reason(Reason::FinishingRuns);
         }
+
         // The highest ordinal exits first. The lowest, which may come back alone, then has every committed entry.
-        let others_have_quorum = known.most_run(|_| true);
-        let higher_is_running = known.serving().any(|(peer, _)| !known.is_before_me(peer));
-        if others_have_quorum && higher_is_running && now.since(full.waited) < times::ORDER {
+        let peers_have_quorum = view.peers_have_quorum();
+        let higher_ordinal_is_serving = view.serving_peers().any(|peer| !view.has_lower_ordinal(peer));
+        let waited = now.since(full_stop.last_waited_for_runs);
+        if peers_have_quorum && higher_ordinal_is_serving && waited < times::EXIT_ORDER_TIMEOUT {
             return;
         }
-        // At the next start, a `dkron-ha.json` without members would mean an empty disk, but this server may just have joined.
-        if !known.marker.members.is_empty() {
+
+        // A marker file without members is not written. At the next start it would mean an empty disk, but this server
+        // may just have joined.
+        if !view.marker.members.is_empty() {
             // Servers notice the leader's leave at slightly different times, which briefly looks like a partition.
-            let just_complete = full.complete.is_some_and(|complete| now.since(complete) < times::NEWS);
-            known.marker.complete = (known.is_complete || just_complete) && !others_have_quorum;
+            let was_just_complete =
+                full_stop.log_last_complete.is_some_and(|moment| now.since(moment) < times::PROPAGATION_DELAY);
+            // Peers that still have a quorum could commit more entries after this server has exited.
+            view.marker.complete = (view.has_complete_log || was_just_complete) && !peers_have_quorum;
             self.write_marker();
         }
-        self.go(Reason::NobodyStays);
+        self.terminate_without_leave(Reason::NobodyStays);
     }
 }
 
-impl Known {
+impl ClusterView {
     /// Whether another server leads and is leaving, or leads and is about to start its leave.
-    fn is_leader_finishing_runs(&self, since: Moment) -> bool {
-        let Some(leader) = self.others().filter_map(|peer| peer.state()).find(|state| state.leads) else {
-            return false;
-        };
-        let mut pods = self.desired().into_iter().flat_map(|desired| &desired.pods);
+    fn is_leader_finishing_runs(&self, full_stop_since: Moment) -> bool {
+        let Some(leader) = self.peers().filter_map(Peer::state).find(|state| state.leads) else { return false };
+        let mut pods = self.fresh_desired().into_iter().flat_map(|desired| &desired.pods);
         let is_terminating = leader.phase == Phase::Holding || pods.any(|pod| pod.name == leader.pod && pod.deleting);
-        leader.phase == Phase::Leaving || is_terminating && self.now.at.since(since) < times::WORD + times::NEWS
+        // The leader needs at most this long to recognise the full stop, and the peers to see that it has.
+        let decision_timeout = times::DESIRED_STATE_TIMEOUT + times::PROPAGATION_DELAY;
+        leader.phase == Phase::Leaving || (is_terminating && self.now.at.since(full_stop_since) < decision_timeout)
     }
 }

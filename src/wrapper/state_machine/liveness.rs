@@ -7,57 +7,59 @@ use super::reason::Reason;
 use super::{Procedure, Stage, times};
 use crate::common::moment::Moment;
 
-/// dkron counts as hung after this many probes in a row have timed out. That takes 30 s, like a default Kubernetes probe.
+/// dkron counts as hung after this many probes in a row have timed out. That takes 30 s, like a default Kubernetes
+/// probe.
 const FAILURE_THRESHOLD: u8 = 6;
 
 /// The liveness probes of the current dkron process.
 #[derive(Debug, Default)]
 pub struct Liveness {
     next_probe: Moment,
-    timeouts: u8,
+    consecutive_timeouts: u8,
     killed: bool,
 }
 
 impl Liveness {
     /// Records the result of a probe.
-    pub fn probed(&mut self, timed_out: bool) {
-        self.timeouts = if timed_out { self.timeouts.saturating_add(1) } else { 0 };
+    pub fn record_probe(&mut self, timed_out: bool) {
+        self.consecutive_timeouts = if timed_out { self.consecutive_timeouts.saturating_add(1) } else { 0 };
     }
 }
 
 impl Procedure {
     /// Probes a dkron whose API has stopped answering, and kills one that is hung or out of time.
     pub(super) fn check_liveness(&mut self) {
-        if self.child.liveness.killed || matches!(self.stage, Stage::Waiting(_) | Stage::Over) {
+        if self.dkron.liveness.killed || matches!(self.stage, Stage::Waiting(_) | Stage::Exited) {
             return;
         }
-        let now = self.known.now.at;
+        let now = self.view.now.at;
         if self.kill_deadline().is_some_and(|deadline| now >= deadline) {
             return self.kill(Reason::Killing);
         }
-        let liveness = &mut self.child.liveness;
-        if self.known.own.is_some() || !self.child.served {
-            liveness.timeouts = 0;
-        } else if liveness.timeouts >= FAILURE_THRESHOLD {
+        let liveness = &mut self.dkron.liveness;
+        if self.view.local_dkron.is_some() || !self.dkron.has_served {
+            liveness.consecutive_timeouts = 0;
+        } else if liveness.consecutive_timeouts >= FAILURE_THRESHOLD {
             self.kill(Reason::Hung);
         } else if now >= liveness.next_probe {
             liveness.next_probe = now + times::PROBE_TIMEOUT;
-            self.out.push(Action::Probe);
+            self.actions.push(Action::Probe);
         }
     }
 
-    /// After SIGTERM dkron waits for its own jobs, which the wrapper cannot all see. So it is killed as late as possible.
+    /// After SIGTERM dkron waits for its own jobs, which the wrapper cannot all see. So it is killed as late as
+    /// possible.
     fn kill_deadline(&self) -> Option<Moment> {
-        let signalled = self.ending?;
-        let since = if let Stage::Stopping(stop) = &self.stage { stop.since } else { signalled };
-        let deadline = since + self.known.grace().saturating_sub(times::EVENT_RESERVE);
+        let signalled = self.signalled_at?;
+        let grace_period_start = if let Stage::Stopping(shutdown) = &self.stage { shutdown.since } else { signalled };
+        let deadline = grace_period_start + self.view.grace_period().saturating_sub(times::EVENT_RESERVE);
         Some(deadline.max(signalled + times::MIN_EXIT_TIMEOUT))
     }
 
     fn kill(&mut self, reason: Reason) {
-        self.child.liveness.killed = true;
-        self.ending.get_or_insert(self.known.now.at);
-        self.because(reason);
-        self.out.push(Action::Kill);
+        self.dkron.liveness.killed = true;
+        self.signalled_at.get_or_insert(self.view.now.at);
+        self.set_reason(reason);
+        self.actions.push(Action::Kill);
     }
 }

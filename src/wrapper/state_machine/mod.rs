@@ -1,25 +1,45 @@
-//! The procedure: how a server is started, watched and stopped. A pure state machine: [`Input`]s and the time go in,
-//! [`Action`]s come out. No socket, process, clock or random source is in here, so that a simulator can drive it.
+//! The state machine that starts, supervises and stops one dkron server.
 //!
-//! Five principles, each explained in `docs/procedure.md`: one server bootstraps and all others join; joining never blocks; leaving is
-//! dkron's own; Kubernetes adds knowledge; what needs a lost disk to go wrong is a person's.
+//! [`Input`]s and the current time go in, and [`Action`]s come out. Nothing here uses a socket, a process, a clock or a
+//! random source, so `tests/simulation` can drive the same code through thousands of failures. Run that simulation
+//! after changing any rule.
 //!
-//! | module | what it is |
+//! The rules follow five principles, which `docs/procedure.md` explains:
+//!
+//! 1. One server bootstraps the cluster alone, and all others join it.
+//! 2. Joining never blocks: dkron starts even if the addresses that it joins do not answer.
+//! 3. A server leaves through dkron's own leave call. It has itself removed from Raft first only where necessary.
+//! 4. Information from Kubernetes improves decisions, but may be missing at any time.
+//! 5. Failures caused by disk loss require manual recovery, unless a specific rule covers them.
+//!
+//! | module | contents |
 //! | --- | --- |
-//! | `input`, `action` | what goes in, and what comes out |
-//! | `known` | what is known, and plain questions about it |
-//! | `start`, `watch`, `stop` | what is decided while dkron does not run, while it runs, and after TERM |
-//! | `transfer`, `drain`, `full_stop` | how a stop protects job runs, with and without servers that remain |
+//! | `input`, `action` | the inputs and outputs |
+//! | `cluster_view` | what this server has observed, and queries on that data |
+//! | `start`, `wait` | when and how dkron is started |
+//! | `supervise` | what happens while dkron runs, including recovery restarts |
+//! | `stop` | the graceful shutdown after SIGTERM |
+//! | `transfer`, `drain`, `full_stop` | how a shutdown protects job runs, with and without remaining servers |
 //! | `liveness` | when dkron is killed |
-//! | `raft`, `quorum`, `recovery` | raft's configuration: read, counted, and written anew where it can never elect again |
-//! | `reason` | why: what people read |
-//! | `times` | every time, with its reason |
+//! | `quorum` | whether the cluster can spare this server, or needs its vote |
+//! | `raft` | reading the Raft configuration, saving it in the marker file, and removing servers from it |
+//! | `recovery` | replacing a Raft configuration that can never reach quorum again |
+//! | `reason` | the messages for logs and Events |
+//! | `times` | the timeouts and intervals, and the reasons for their values |
+//!
+//! # Terms
+//!
+//! - A **peer** is another server of the same StatefulSet. An **uninjected** peer runs dkron without a wrapper.
+//! - A server is **desired** while its ordinal is within the StatefulSet's replicas.
+//! - A server is **serving** while the HTTP API of its dkron answers, with or without a leader.
+//! - The **marker file** is `dkron-ha.json` in the data directory. It records the last known Raft configuration.
+//! - A disk **has Raft state** unless it is known to be **empty**. `ClusterView::new` decides this at startup.
 
 mod action;
+mod cluster_view;
 mod drain;
 mod full_stop;
 mod input;
-mod known;
 mod liveness;
 mod quorum;
 mod raft;
@@ -27,10 +47,10 @@ mod reason;
 mod recovery;
 mod start;
 mod stop;
+mod supervise;
 mod times;
 mod transfer;
 mod wait;
-mod watch;
 
 use std::mem;
 use std::net::IpAddr;
@@ -44,252 +64,276 @@ pub use reason::{Cure, Reason, Why};
 pub use times::{EVENT_RESERVE, PROBE_TIMEOUT};
 
 use crate::common::moment::{Moment, Now, Since, millis};
-use crate::common::protocol::state::{self, Disk, Name, PROTOCOL, Phase, State};
-use known::{Known, Peer};
-use stop::Stop;
-use wait::Wait;
-use watch::Child;
+use crate::common::protocol::state::{Name, PROTOCOL, Phase, State};
+use cluster_view::{ClusterView, Peer};
+use stop::Shutdown;
+use supervise::DkronProcess;
+use wait::StartupWait;
 
-/// How often the edges look, while nothing asks for more.
+/// How often the caller should poll, in addition to the polls that `Action::PollNow` requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pace {
-    /// Time between two looks at a peer.
+    /// The interval between two polls of each peer.
     pub peers: Duration,
-    /// Time between two looks at the own dkron.
+    /// The interval between two polls of the local dkron.
     pub own: Duration,
 }
 
-/// What the probes of the container answer; the text is the reason.
+/// The results of the container's probes. Each carries the text of the response body.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Health {
-    /// `/probe/live`, and `/probe/start`.
+    /// The result of `/probe/live` and `/probe/start`.
     pub live: Result<String, String>,
-    /// `/probe/ready`.
+    /// The result of `/probe/ready`.
     pub ready: Result<String, String>,
 }
 
-/// What a life goes through.
+/// The top-level state. A server moves between `Waiting` and `Running` until it receives SIGTERM.
 #[derive(Debug)]
 enum Stage {
-    /// dkron does not run.
-    Waiting(Wait),
-    /// dkron runs.
+    /// dkron is not running, and the wrapper is waiting until it can be started.
+    Waiting(StartupWait),
+    /// The dkron process exists.
     Running,
-    /// TERM came.
-    Stopping(Stop),
-    /// Nothing is left to do.
-    Over,
+    /// The wrapper has received SIGTERM, and dkron has not exited yet.
+    Stopping(Shutdown),
+    /// [`Action::Exit`] has been emitted.
+    Exited,
 }
 
-/// The procedure of one server.
+/// The explanation that the readiness probe and `/v1/state` currently show.
+#[derive(Debug)]
+struct CurrentReason {
+    reason: Reason,
+    /// `reason`, formatted once.
+    text: Name,
+    logged_at: Moment,
+}
+
+impl CurrentReason {
+    fn new(reason: Reason, logged_at: Moment) -> Self {
+        let text = reason.to_string().into();
+        Self { reason, text, logged_at }
+    }
+}
+
+/// The state machine of one dkron server.
 ///
-/// Drive it with [`step`](Self::step) for each input and with [`Input::Tick`] not later than at [`next`](Self::next), and do
-/// what it returns, in order.
+/// Call [`step`](Self::step) for each input, and carry out the returned actions in order. If no other input arrives,
+/// send [`Input::Tick`] by the time that `next_tick` returns.
 #[derive(Debug)]
 pub struct Procedure {
-    known: Known,
+    view: ClusterView,
     stage: Stage,
-    child: Child,
-    /// Why it does what it does, in words, and when that was told last.
-    reason: (Reason, Name, Moment),
-    /// When dkron was told to end.
-    ending: Option<Moment>,
-    /// When the wrapper restarted dkron last.
-    restarted: Option<Moment>,
-    /// When dkron died by itself.
-    deaths: Vec<Moment>,
-    /// No raft configuration is asked for until then: one was, and has not come.
-    reading: Option<Moment>,
-    /// When a removal was asked for.
-    removing: Option<Moment>,
-    /// The marker on the disk.
-    written: Option<Marker>,
-    /// This server is a voter that knows its leader.
-    voter: Since,
-    out: Vec<Action>,
+    /// The current or most recent dkron process. Replaced at every start.
+    dkron: DkronProcess,
+    current_reason: CurrentReason,
+    /// When dkron was sent SIGTERM or SIGKILL. Cleared when it exits.
+    signalled_at: Option<Moment>,
+    /// When the latest recovery restart began.
+    last_restart: Option<Moment>,
+    /// When dkron recently exited without having been signalled.
+    crashes: Vec<Moment>,
+    /// No Raft configuration is requested before this moment, because a request is in flight or has just failed.
+    next_raft_read: Option<Moment>,
+    /// When the removal of a surplus server was requested, until the response arrives.
+    surplus_removal_requested: Option<Moment>,
+    /// The marker file as this wrapper last wrote it.
+    written_marker: Option<Marker>,
+    /// Since when this server has been a voter that knows its leader.
+    active_voter: Since,
+    /// The actions that the current step will return.
+    actions: Vec<Action>,
 }
 
 impl Procedure {
-    /// The procedure of a server that has just begun.
-    pub fn new(me: Me) -> Self {
-        let text = Reason::Looking.to_string().into();
+    /// Creates the state machine for a wrapper that has just started.
+    pub fn new(local: Me) -> Self {
         Self {
-            known: Known::new(me),
-            stage: Stage::Waiting(Wait::new(None)),
-            child: Child::default(),
-            reason: (Reason::Looking, text, Moment::default()),
-            ending: None,
-            restarted: None,
-            deaths: Vec::new(),
-            reading: None,
-            removing: None,
-            written: None,
-            voter: Since::default(),
-            out: vec![Action::Say(Reason::Looking)],
+            view: ClusterView::new(local),
+            stage: Stage::Waiting(StartupWait::default()),
+            dkron: DkronProcess::default(),
+            current_reason: CurrentReason::new(Reason::Looking, Moment::default()),
+            signalled_at: None,
+            last_restart: None,
+            crashes: Vec::new(),
+            next_raft_read: None,
+            surplus_removal_requested: None,
+            written_marker: None,
+            active_voter: Since::default(),
+            actions: vec![Action::Say(Reason::Looking)],
         }
     }
 
-    /// Takes in one fact and returns what is to be done.
+    /// Processes one input, re-evaluates the rules of the current stage, and returns the actions to carry out.
     pub fn step(&mut self, now: Now, input: Input) -> Vec<Action> {
-        self.known.now = now;
-        self.known.begun.get_or_insert(now.at);
-        self.learn(input);
-        self.known.compare();
+        self.view.now = now;
+        self.view.wrapper_started.get_or_insert(now.at);
+        self.handle_input(input);
+        self.view.update_log_completeness();
         self.check_liveness();
         if matches!(self.stage, Stage::Waiting(_) | Stage::Running) {
-            self.read_plain();
+            self.query_uninjected_peers();
         }
         match &self.stage {
-            Stage::Waiting(_) => self.start(),
-            Stage::Running if self.ending.is_none() => self.watch(),
-            Stage::Stopping(_) => self.stop(),
-            Stage::Running | Stage::Over => {}
+            Stage::Waiting(_) => self.advance_startup(),
+            Stage::Running if self.signalled_at.is_none() => self.supervise(),
+            Stage::Stopping(_) => self.advance_shutdown(),
+            Stage::Running | Stage::Exited => {}
         }
-        self.voter.track(self.known.follows(), now.at);
-        mem::take(&mut self.out)
+        self.active_voter.track(self.view.is_active_voter(), now.at);
+        mem::take(&mut self.actions)
     }
 
-    fn learn(&mut self, input: Input) {
+    fn handle_input(&mut self, input: Input) {
         match input {
             Input::Tick | Input::HandedOver(_, Ok(())) => {}
-            Input::Stop => self.term(),
-            Input::Looked { pod, asked, looks } => self.known.look(&pod, asked, looks),
-            Input::SeenBy(pod) => self.known.seen_by(&pod),
-            Input::Own(view) => self.observe_own(view),
-            Input::Desired(desired, written) => self.known.want(desired, written),
-            Input::Generation(generation) => self.known.me.generation = generation,
-            Input::Ended(code) => self.ended(code),
-            Input::Raft(at, told) => {
-                let lists_me = told.as_ref().is_ok_and(|told| state::lists(&told.servers, &self.known.me.node));
-                if !self.checked(lists_me) {
-                    self.read(at, told);
-                }
-            }
-            Input::Removed(id, outcome) => self.removed(&id, outcome),
-            Input::Logs(logs) => self.child.transfer.logs_read(logs, self.known.now.at),
-            Input::HandedOver(_, Err(why)) => self.transfer_rejected(why),
-            Input::Left(outcome) => self.left(outcome.is_ok()),
-            Input::Busy(runs) => self.busy(runs),
-            Input::Probed { timed_out } => self.child.liveness.probed(timed_out),
+            Input::Stop => self.begin_shutdown(),
+            Input::Looked { pod, asked: started, looks: polls } => self.view.record_peer_poll(&pod, started, polls),
+            Input::SeenBy(pod) => self.view.record_polled_by(&pod),
+            Input::Own(dkron) => self.on_local_poll(dkron),
+            Input::Desired(desired, written_at) => self.view.record_desired(desired, written_at),
+            Input::Generation(major_version) => self.view.local.generation = major_version,
+            Input::Ended(code) => self.on_dkron_exited(code),
+            Input::Raft(_, response) if self.is_verifying_removal() => self.finish_removal_check(&response),
+            Input::Raft(source, response) => self.on_raft_listed(source, response),
+            Input::Removed(id, outcome) => self.on_peer_removed(&id, outcome),
+            Input::Logs(logs) => self.dkron.transfer.record_logs(logs, self.view.now.at),
+            Input::HandedOver(_, Err(error)) => self.on_transfer_rejected(error),
+            Input::Left(outcome) => self.on_leave_returned(outcome.is_ok()),
+            Input::Busy(runs) => self.on_runs_counted(runs),
+            Input::Probed { timed_out } => self.dkron.liveness.record_probe(timed_out),
         }
     }
 
-    fn observe_own(&mut self, view: Option<DkronView>) {
-        if let Some(view) = &view {
-            self.child.dispatches.observe(view, self.known.now.at);
+    fn on_local_poll(&mut self, dkron: Option<DkronView>) {
+        if let Some(dkron) = &dkron {
+            self.dkron.dispatches.observe(dkron, self.view.now.at);
         }
-        // While dkron waits for its last jobs, its API still shows the members as they were when it left. Peers must not
-        // rely on that.
-        self.known.look_at_own(view.filter(|view| self.ending.is_none() || view.leader.is_some()));
+        // While a signalled dkron waits for its last jobs, its API still shows the members as they were when it left
+        // the cluster. Peers must not rely on that list, so such a dkron counts as not serving.
+        let up_to_date = dkron.filter(|dkron| self.signalled_at.is_none() || dkron.leader.is_some());
+        self.view.record_local_poll(up_to_date);
     }
 
-    /// When the next [`Input::Tick`] is due at the latest.
+    /// The latest moment at which the next [`Input::Tick`] must be sent.
     pub fn next(&self, now: Now) -> Moment {
-        let wait = match &self.stage {
-            Stage::Stopping(_) => times::STOP,
-            Stage::Running if self.phase() == Phase::Going => times::STOP,
-            Stage::Waiting(_) => times::HURRY,
-            Stage::Running | Stage::Over => times::CALM,
+        let interval = match &self.stage {
+            Stage::Stopping(_) => times::SHUTDOWN_POLL_INTERVAL,
+            Stage::Running if self.phase() == Phase::Going => times::SHUTDOWN_POLL_INTERVAL,
+            Stage::Waiting(_) => times::FAST_POLL_INTERVAL,
+            Stage::Running | Stage::Exited => times::SLOW_POLL_INTERVAL,
         };
-        now.at + wait
+        now.at + interval
     }
 
-    /// How often the edges are to look.
+    /// How often the peers and the local dkron should be polled in the current state.
     pub fn pace(&self) -> Pace {
+        let is_steady = self.active_voter.begun().is_some() && self.dkron.unseen_by_peers.begun().is_none();
         match &self.stage {
-            // The followers must exit within Raft's election timeout after the leader has left.
-            Stage::Stopping(stop) if stop.full.is_some() => Pace { peers: times::OWN, own: times::OWN },
-            Stage::Running if self.voter.begun().is_some() && self.child.unseen.begun().is_none() => {
-                Pace { peers: times::CALM, own: times::CALM }
+            // When all servers stop, the followers must exit within Raft's election timeout after the leader has left.
+            Stage::Stopping(shutdown) if shutdown.full_stop.is_some() => {
+                Pace { peers: times::LOCAL_POLL_INTERVAL, own: times::LOCAL_POLL_INTERVAL }
             }
-            Stage::Waiting(_) => Pace { peers: times::HURRY, own: times::CALM },
-            _ => Pace { peers: times::HURRY, own: times::OWN },
+            Stage::Running if is_steady => Pace { peers: times::SLOW_POLL_INTERVAL, own: times::SLOW_POLL_INTERVAL },
+            Stage::Waiting(_) => Pace { peers: times::FAST_POLL_INTERVAL, own: times::SLOW_POLL_INTERVAL },
+            _ => Pace { peers: times::FAST_POLL_INTERVAL, own: times::LOCAL_POLL_INTERVAL },
         }
     }
 
-    /// Other servers that are to be looked at, with the address that Kubernetes gives them, if it is known.
+    /// The peers to poll, each with its pod IP if Kubernetes has reported one.
     pub fn peers(&self) -> Vec<(PeerName, Option<IpAddr>)> {
-        self.known.others().map(|peer| (peer.name.clone(), self.known.address(&peer.name.pod))).collect()
+        self.view.peers().map(|peer| (peer.name.clone(), self.view.pod_ip(&peer.name.pod))).collect()
     }
 
-    /// What other wrappers are told.
+    /// The state that this wrapper publishes at `/v1/state`, where the other wrappers read it.
     pub fn state(&self, now: Now) -> State {
-        let (known, me) = (&self.known, &self.known.me);
-        let own = known.own.as_ref();
-        let holds = known.disk != Disk::Empty;
-        let members = Some(&known.marker.members).filter(|members| !members.is_empty());
+        let view = &self.view;
+        let local = &view.local;
+        let local_dkron = view.local_dkron.as_ref();
+        let has_raft_state = view.has_raft_state();
+        let marker_members = Some(&view.marker.members).filter(|members| !members.is_empty());
         State {
             protocol: PROTOCOL,
             version: env!("CARGO_PKG_VERSION").into(),
-            namespace: me.namespace.clone(),
-            cluster: me.cluster.clone(),
-            set_uid: known.marker.owner.set_uid.clone(),
-            pod: me.pod.clone(),
-            node: me.node.clone(),
-            ip: me.ip,
+            namespace: local.namespace.clone(),
+            cluster: local.cluster.clone(),
+            set_uid: view.marker.owner.set_uid.clone(),
+            pod: local.pod.clone(),
+            node: local.node.clone(),
+            ip: local.ip,
             phase: self.phase(),
-            disk: known.disk,
-            owner: holds.then(|| known.marker.owner.clone()),
-            formed: holds || self.child.led,
-            expecting: self.child.bootstraps() && !matches!(self.stage, Stage::Waiting(_)),
-            complete: known.is_complete,
-            reason: Some(self.reason.1.clone()),
-            up: own.is_some(),
-            leads: known.leads(),
-            leader: own.and_then(|own| own.leader.clone()),
-            voter_for: self.voter.lasts(now.at).map(millis),
-            raft: known.raft.as_ref().map(|raft| &raft.servers).or(members).cloned(),
-            members: known.members(now.at),
+            disk: view.disk,
+            owner: has_raft_state.then(|| view.marker.owner.clone()),
+            formed: has_raft_state || self.dkron.has_known_leader,
+            expecting: self.dkron.is_bootstrapping() && !matches!(self.stage, Stage::Waiting(_)),
+            complete: view.has_complete_log,
+            reason: Some(self.current_reason.text.clone()),
+            up: local_dkron.is_some(),
+            leads: view.is_leader(),
+            leader: local_dkron.and_then(|dkron| dkron.leader.clone()),
+            voter_for: self.active_voter.lasts(now.at).map(millis),
+            raft: view.raft.as_ref().map(|raft| &raft.servers).or(marker_members).cloned(),
+            members: view.serf_members(now.at),
         }
     }
 
     fn phase(&self) -> Phase {
         match &self.stage {
             Stage::Waiting(_) => Phase::Waiting,
-            Stage::Running if self.child.goes.begun().is_some() => Phase::Going,
-            Stage::Running if self.known.own.is_some() && self.ending.is_none() => Phase::Serving,
+            Stage::Running if self.dkron.restart_announced.begun().is_some() => Phase::Going,
+            Stage::Running if self.view.local_dkron.is_some() && self.signalled_at.is_none() => Phase::Serving,
             Stage::Running => Phase::Starting,
-            Stage::Stopping(stop) if stop.is_holding() => Phase::Holding,
-            Stage::Stopping(_) | Stage::Over => Phase::Leaving,
+            Stage::Stopping(shutdown) if shutdown.is_still_participating() => Phase::Holding,
+            Stage::Stopping(_) | Stage::Exited => Phase::Leaving,
         }
     }
 
-    /// What the probes answer.
+    /// The results of the container's probes. The liveness probe always succeeds, even while dkron waits to start.
     pub fn health(&self) -> Health {
-        let reason = self.reason.1.to_string();
+        let reason = self.current_reason.text.to_string();
         Health { live: Ok("alive".into()), ready: if self.is_ready() { Ok(reason) } else { Err(reason) } }
     }
 
-    /// The leader lists this server; or there is none yet, and it is not to be waited for.
+    /// Whether the readiness probe succeeds.
+    ///
+    /// If there is a leader, a server is ready while it is a voter that follows this leader. Without a leader it is
+    /// ready only if no server has ever known one, or if Kubernetes would otherwise never create the next pod.
     fn is_ready(&self) -> bool {
-        let known = &self.known;
-        if self.phase().stops() || known.leader().is_some() {
-            return known.follows() && !self.phase().stops();
+        let view = &self.view;
+        if self.phase().stops() {
+            return false;
         }
-        // Who does not answer may lead.
-        let all_answer = || known.others().all(|peer| peer.seen.is_some() || known.address(&peer.name.pod).is_none());
-        let never_led = || known.disk == Disk::Empty && known.others().all(Peer::was_never_led);
-        never_led() || known.is_waited_for() && all_answer()
+        if view.leader().is_some() {
+            return view.is_active_voter();
+        }
+        if !view.has_raft_state() && view.peers().all(Peer::has_never_known_leader) {
+            return true;
+        }
+        // A peer that has a pod IP but does not answer might be the leader.
+        let answers_or_has_no_ip = |peer: &Peer| peer.is_reachable() || view.pod_ip(&peer.name.pod).is_none();
+        view.is_blocking_next_pod() && view.peers().all(answers_or_has_no_ip)
     }
 
-    /// This is why the server does what it does from now on: told when that changes, and now and then while it waits.
-    fn because(&mut self, reason: Reason) {
-        let now = self.known.now.at;
-        let (before, _, told) = &self.reason;
-        if *before != reason || reason.repeats().is_some_and(|pause| now.since(*told) >= pause) {
-            self.reason = (reason.clone(), reason.to_string().into(), now);
-            self.out.push(Action::Say(reason));
+    /// Sets the current reason. It is logged when it changes, and again after its [`Reason::repeat_interval`].
+    fn set_reason(&mut self, reason: Reason) {
+        let now = self.view.now.at;
+        let current = &self.current_reason;
+        let is_repeat_due = reason.repeat_interval().is_some_and(|interval| now.since(current.logged_at) >= interval);
+        if current.reason != reason || is_repeat_due {
+            self.current_reason = CurrentReason::new(reason.clone(), now);
+            self.actions.push(Action::Say(reason));
         }
     }
 
-    /// Something that people may want to know, beside that.
-    fn note(&mut self, reason: Reason) {
-        self.out.push(Action::Say(reason));
+    /// Logs a message without changing the current reason.
+    fn log(&mut self, reason: Reason) {
+        self.actions.push(Action::Say(reason));
     }
 
     fn exit(&mut self, code: u8) {
-        self.stage = Stage::Over;
-        self.out.push(Action::Exit(code));
+        self.stage = Stage::Exited;
+        self.actions.push(Action::Exit(code));
     }
 }
 

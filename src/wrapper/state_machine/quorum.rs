@@ -1,100 +1,156 @@
-//! Majorities: who may go without taking one away, and who has to vote to make one.
+//! The quorum rules: whether the cluster can spare this server, and whether it needs the vote of an empty one.
+//!
+//! Every server in a Raft configuration counts as a voter here. Each wrapper applies these rules by itself, so servers
+//! that decide at the same time break ties by ordinal.
 
-use super::known::{Known, Peer};
+use super::cluster_view::{ClusterView, Peer, majority};
 use super::times;
-use crate::common::protocol::state::{Phase, lists};
+use crate::common::protocol::state::{Phase, Server, lists};
 
-/// What going would mean for the others.
+/// What would happen to the cluster if this server left now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Going {
-    /// That is not known yet.
+pub enum LeaveImpact {
+    /// The Raft configuration has not been read recently enough to tell.
     Unknown,
-    /// So many stay, and so many have to.
-    Harms(usize, usize),
-    /// Nothing, if the leader takes this server out first.
-    Removed,
-    /// Nothing.
-    Fine,
+    /// Too few servers would remain.
+    BreaksQuorum { remaining: usize, required: usize },
+    /// Leaving is safe if the leader removes this server from the Raft configuration first.
+    SafeAfterRemoval,
+    /// Leaving is safe.
+    Safe,
 }
 
-impl Known {
-    /// Who stays if this server goes: voters of the leader's configuration that follow it, and do not go before this one.
-    pub fn staying(&self) -> impl Iterator<Item = &Peer> {
+impl ClusterView {
+    /// The other voters that the cluster can rely on after this server has left.
+    ///
+    /// Such a voter knows a leader, is alive in Serf, and will not stop before this server does.
+    pub fn remaining_voters(&self) -> impl Iterator<Item = &Peer> {
         let servers = self.raft.iter().flat_map(|raft| &raft.servers);
-        let stays = |peer: &&Peer| {
-            let follows = peer.dkron().is_some_and(|dkron| dkron.leader.is_some());
-            // Of several who hold, the highest goes first.
-            let after_me = peer.phase() == Some(Phase::Holding) && self.is_before_me(peer);
-            follows && self.is_alive(peer) && (!self.goes(peer) || after_me)
-        };
-        servers.filter_map(|server| self.peer(&server.id)).filter(stays)
+        servers.filter_map(|server| self.peer(&server.id)).filter(|peer| {
+            let knows_leader = peer.dkron().is_some_and(|dkron| dkron.leader.is_some());
+            // If several servers are waiting to stop, the highest ordinal goes first. A waiting peer with a lower
+            // ordinal does not count on this server, so this server can count on that peer.
+            let stops_after_us = peer.phase() == Some(Phase::Holding) && self.has_lower_ordinal(peer);
+            knows_leader && self.is_peer_alive(peer) && (!self.is_stopping(peer) || stops_after_us)
+        })
     }
 
-    /// What it would mean for the others if this server went now. Whom the leader took up while it left, that one `needs`.
-    pub fn going(&self, needs_me: bool) -> Going {
-        let fresh = times::READ + times::HURRY;
-        let Some(raft) = self.raft.as_ref().filter(|raft| self.now.at.since(raft.at) < fresh) else {
-            return Going::Unknown;
+    /// Decides whether the cluster can spare this server. Both of these conditions must hold:
+    ///
+    /// 1. At least half of the desired servers remain. Raft's own majority is not enough, because its configuration
+    ///    shrinks with every leave: three servers could otherwise leave one after another until only one is left.
+    /// 2. The remaining voters are a majority of the Raft configuration, if necessary after this server's removal.
+    ///
+    /// `was_readded` is true if the leader re-added this server to Raft while it was leaving.
+    pub fn leave_impact(&self, was_readded: bool) -> LeaveImpact {
+        // The extra time lets a reading stay valid while the next one is in flight.
+        let max_age = times::RAFT_POLL_INTERVAL + times::FAST_POLL_INTERVAL;
+        let Some(raft) = self.raft.as_ref().filter(|raft| self.now.at.since(raft.read_at) < max_age) else {
+            return LeaveImpact::Unknown;
         };
-        if !raft.of_leader && needs_me {
-            return Going::Harms(0, 1);
+        if !raft.from_leader {
+            return self.leave_impact_without_leader(&raft.servers, was_readded);
         }
-        if !raft.of_leader {
-            // Nobody leads: who has a vote, by anybody's word, is needed.
-            let told = self.others().filter_map(Peer::configuration).chain([&*raft.servers]);
-            let needs = told.filter(|servers| lists(servers, &self.me.node)).map(<[_]>::len).max();
-            return needs.map_or(Going::Fine, |voters| Going::Harms(0, voters / 2 + 1));
+
+        let desired = self.peers.keys().chain([&self.local.pod]).filter(|pod| self.is_desired(pod)).count();
+        let desired_remaining = self.remaining_voters().filter(|peer| self.is_desired(&peer.name.pod)).count();
+        let half_of_desired = desired.div_ceil(2);
+        if desired_remaining < half_of_desired {
+            return LeaveImpact::BreaksQuorum { remaining: desired_remaining, required: half_of_desired };
         }
-        let wanted = self.peers.keys().chain([&self.me.pod]).filter(|pod| self.is_wanted(pod)).count();
-        let wanted_stay = self.staying().filter(|peer| self.is_wanted(&peer.name.pod)).count();
-        if wanted_stay * 2 < wanted {
-            return Going::Harms(wanted_stay, wanted.div_ceil(2));
+
+        if !lists(&raft.servers, &self.local.node) {
+            return LeaveImpact::Safe;
         }
-        let (voters, stay) = (raft.servers.len(), self.staying().count());
-        // Raft of dkron 3 would go on to look for this server where it was.
-        if !lists(&raft.servers, &self.me.node) || stay > voters / 2 && !self.is_three() {
-            return Going::Fine;
+        let voters = raft.servers.len();
+        let remaining = self.remaining_voters().count();
+        // After a plain leave, the leader has to commit the removal without this server's vote. With dkron 3 the
+        // removal always comes first, because its Raft would keep dialing this server's old IP.
+        if remaining >= majority(voters) && !self.is_dkron_v3() {
+            return LeaveImpact::Safe;
         }
-        if stay > (voters - 1) / 2 { Going::Removed } else { Going::Harms(stay, voters / 2 + 1) }
+        // A removal before the leave lowers the quorum. With two voters, for example, it drops from 2 to 1.
+        if remaining >= majority(voters - 1) {
+            return LeaveImpact::SafeAfterRemoval;
+        }
+        LeaveImpact::BreaksQuorum { remaining, required: majority(voters) }
     }
 
-    /// Most members run without this one, of those that `count`.
-    pub fn most_run(&self, count: impl Fn(&Peer) -> bool) -> bool {
+    /// Without a leader there is no authoritative configuration. This server is then needed for the election if any
+    /// known configuration lists it, or if the last leader has just re-added it.
+    fn leave_impact_without_leader(&self, local_configuration: &[Server], was_readded: bool) -> LeaveImpact {
+        if was_readded {
+            return LeaveImpact::BreaksQuorum { remaining: 0, required: 1 };
+        }
+        let configurations = self.peers().filter_map(Peer::raft_configuration).chain([local_configuration]);
+        let most_voters = configurations.filter(|servers| lists(servers, &self.local.node)).map(<[Server]>::len).max();
+        match most_voters {
+            Some(voters) => LeaveImpact::BreaksQuorum { remaining: 0, required: majority(voters) },
+            None => LeaveImpact::Safe,
+        }
+    }
+
+    /// Whether the serving peers are a majority of the members in the marker file, without this server.
+    pub fn peers_have_quorum(&self) -> bool {
+        self.is_member_majority(self.serving_peers())
+    }
+
+    /// Whether the cluster keeps its quorum while the local dkron restarts.
+    pub fn keeps_quorum_during_restart(&self) -> bool {
+        let is_member = lists(&self.marker.members, &self.local.node);
+        // A peer that has only announced a restart still counts, because `is_peer_restart_ahead` lets just one of the
+        // two servers proceed.
+        let is_terminating = |peer: &Peer| matches!(peer.phase(), Some(Phase::Holding | Phase::Leaving));
+        !is_member || self.is_member_majority(self.serving_peers().filter(|peer| !is_terminating(peer)))
+    }
+
+    /// Whether these peers include a majority of the members in the marker file.
+    fn is_member_majority<'a>(&self, peers: impl Iterator<Item = &'a Peer>) -> bool {
         let members = &self.marker.members;
-        self.serving().filter(|(peer, _)| lists(members, peer.node()) && count(peer)).count() > members.len() / 2
+        peers.filter(|peer| lists(members, peer.node())).count() >= majority(members.len())
     }
 
-    /// Most members of the cluster serve on without this one. Who is no member has no vote that they could lose.
-    pub fn most_serve(&self) -> bool {
-        // Of two that are about to be restarted one gives way.
-        let stays = |peer: &Peer| !matches!(peer.phase(), Some(Phase::Holding | Phase::Leaving));
-        !lists(&self.marker.members, &self.me.node) || self.most_run(stays)
-    }
-
-    /// One server is restarted at a time, the highest first.
-    pub fn is_another_restarted(&self) -> bool {
-        self.others().any(|peer| match peer.phase() {
+    /// Whether a recovery restart must wait for a peer. Servers restart one at a time, the highest ordinal first.
+    pub fn is_peer_restart_ahead(&self) -> bool {
+        self.peers().any(|peer| match peer.phase() {
             Some(Phase::Starting) => true,
-            Some(Phase::Going) => !self.is_before_me(peer),
+            Some(Phase::Going) => !self.has_lower_ordinal(peer),
             _ => false,
         })
     }
 
-    /// Those who hold the cluster run and are too few to elect, and this server is one of as many empty ones as are missing. An empty
-    /// raft votes for anybody, so never more of them.
-    pub fn needs_my_vote(&self) -> bool {
-        // dkron of a released wrapper looks for others before it serves, for ever.
-        let runs = |peer: &&Peer| peer.dkron().is_some() || peer.phase() == Some(Phase::Starting);
-        let is_missing = |raft: &[_]| {
-            let members = || self.others().filter(|peer| lists(raft, peer.node()));
-            // Who holds it and is still to start may have the newest log.
-            let complete = members().all(|peer| !peer.holds() || runs(&peer));
-            let votes = members().filter(runs).count();
-            let before = members().filter(|peer| peer.waits_empty() && self.is_before_me(peer)).count();
-            complete && lists(raft, &self.me.node) && votes + before < raft.len() / 2 + 1
-        };
-        let mut wanted = self.others().filter(|peer| self.is_wanted(&peer.name.pod));
-        wanted.all(|peer| peer.seen.is_some())
-            && self.others().filter(runs).filter_map(Peer::configuration).any(is_missing)
+    /// Whether this empty server should start dkron because the servers with Raft state are too few to elect a leader.
+    ///
+    /// A server with an empty log votes for any candidate, even one that lacks committed entries. To limit that risk,
+    /// every desired server must be reachable, every member with Raft state must already be running, and only as many
+    /// empty servers start as the quorum lacks, the lowest ordinals first.
+    pub fn is_empty_vote_needed(&self) -> bool {
+        let all_desired_are_reachable =
+            self.peers().filter(|peer| self.is_desired(&peer.name.pod)).all(Peer::is_reachable);
+        all_desired_are_reachable
+            && self
+                .peers()
+                .filter(|peer| has_started_dkron(peer))
+                .filter_map(Peer::raft_configuration)
+                .any(|configuration| self.lacks_our_vote(configuration))
     }
+
+    /// Whether this server is one of the empty voters that `configuration` needs for a quorum.
+    fn lacks_our_vote(&self, configuration: &[Server]) -> bool {
+        let members = || self.peers().filter(|peer| lists(configuration, peer.node()));
+        // A member with Raft state that has not started yet may have the newest log.
+        let all_with_state_have_started = members().filter(|peer| peer.has_raft_state()).all(has_started_dkron);
+        let started = members().filter(|peer| has_started_dkron(peer)).count();
+        let empty_before_us =
+            members().filter(|peer| peer.is_waiting_with_empty_disk() && self.has_lower_ordinal(peer)).count();
+        all_with_state_have_started
+            && lists(configuration, &self.local.node)
+            && started + empty_before_us < majority(configuration.len())
+    }
+}
+
+/// Whether the peer's dkron process is running. It need not be serving: under the wrapper of the first release, dkron
+/// does not serve until it has joined another server, however long that takes.
+fn has_started_dkron(peer: &Peer) -> bool {
+    peer.is_serving() || peer.phase() == Some(Phase::Starting)
 }

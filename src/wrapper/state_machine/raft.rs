@@ -1,174 +1,216 @@
-//! raft's configuration: read from the leader, written into the marker, and rid of servers that are gone for good.
+//! Reads the Raft configuration, saves it in the marker file, and removes servers that were scaled away.
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::action::Action;
+use super::cluster_view::{ClusterView, Peer, RaftReading, majority};
 use super::input::{Configuration, Outcome};
-use super::known::{Known, Peer, Reading};
 use super::reason::Reason;
 use super::{Procedure, Stage, times};
+use crate::common::moment::Moment;
 use crate::common::protocol::state::{Disk, Name, lists};
 
-/// What gRPC says where the leader's dkron has other names for its services than the own one, as across 4.0.8 and 4.0.9.
+/// The gRPC status when the leader's services have other names than the local dkron expects. dkron 4.0.9 renamed them.
 const UNKNOWN_SERVICE: &str = "Unimplemented";
 
 impl Procedure {
-    /// Reads the leader's raft configuration, or without a leader the own one, if what is known of it is older than that.
-    pub(super) fn read_raft(&mut self, age: Duration) {
-        let (known, now) = (&self.known, self.known.now.at);
-        let led = known.hears_leader();
-        let fresh = known.raft.as_ref().is_some_and(|raft| raft.of_leader == led && now.since(raft.at) < age);
-        let at = if led && !known.is_deaf() { known.leader_address() } else { known.own_address() };
-        if let Some(at) = at.filter(|_| !fresh) {
-            self.list_raft(at);
+    /// Requests the Raft configuration if the latest reading has reached `max_age`, or if the local dkron has gained
+    /// or lost its leader since.
+    ///
+    /// The request goes to the leader. If there is none or it is incompatible, the request goes to the local dkron.
+    pub(super) fn refresh_raft(&mut self, max_age: Duration) {
+        let view = &self.view;
+        let knows_leader = view.local_knows_leader();
+        let is_fresh = view
+            .raft
+            .as_ref()
+            .is_some_and(|raft| raft.from_leader == knows_leader && view.now.at.since(raft.read_at) < max_age);
+        if is_fresh {
+            return;
+        }
+        let source =
+            if knows_leader && !view.is_leader_incompatible() { view.leader_address() } else { view.local_address() };
+        if let Some(source) = source {
+            self.request_raft(source);
         }
     }
 
-    /// Where nobody leads, servers without a wrapper are asked what they hold.
-    pub(super) fn read_plain(&mut self) {
-        if self.known.leader().is_none()
-            && let Some(at) = self.known.plain(None).map(|(at, _)| at)
+    /// While there is no leader, reads the Raft configuration of each uninjected peer, which has no wrapper to report
+    /// whether its disk is empty.
+    pub(super) fn query_uninjected_peers(&mut self) {
+        if self.view.leader().is_none()
+            && let Some(address) = self.view.unqueried_uninjected_peer()
         {
-            self.list_raft(at);
+            self.request_raft(address);
         }
     }
 
-    fn list_raft(&mut self, at: SocketAddr) {
-        let now = self.known.now.at;
-        if self.reading.is_none_or(|until| now >= until) {
-            self.reading = Some(now + times::ANSWER);
-            self.out.push(Action::ListRaft(at));
+    /// Requests the Raft configuration of `source`, unless another request is in flight or has just failed.
+    fn request_raft(&mut self, source: SocketAddr) {
+        let now = self.view.now.at;
+        if self.next_raft_read.is_none_or(|next_read| now >= next_read) {
+            self.next_raft_read = Some(now + times::REQUEST_TIMEOUT);
+            self.actions.push(Action::ListRaft(source));
         }
     }
 
-    /// The raft configuration at this address was told, or was not.
-    pub(super) fn read(&mut self, at: SocketAddr, told: Outcome<Configuration>) {
-        let now = self.known.now.at;
-        let known = &mut self.known;
-        self.reading = told.is_err().then(|| now + times::READ);
-        let Configuration { servers, leader } = match told {
-            Ok(told) => told,
-            Err(why) => {
-                if why.contains(UNKNOWN_SERVICE) && known.leader_address() == Some(at) {
-                    known.deaf_to = known.leader().map(|leader| leader.name.clone());
-                    self.reading = None;
+    /// Handles the response of `source` to [`Action::ListRaft`].
+    pub(super) fn on_raft_listed(&mut self, source: SocketAddr, response: Outcome<Configuration>) {
+        let now = self.view.now.at;
+        let view = &mut self.view;
+        self.next_raft_read = response.is_err().then(|| now + times::RAFT_POLL_INTERVAL);
+        let Configuration { servers, leader } = match response {
+            Ok(configuration) => configuration,
+            Err(error) => {
+                if error.contains(UNKNOWN_SERVICE) && view.leader_address() == Some(source) {
+                    view.incompatible_leader = view.leader().map(|leader| leader.name.clone());
+                    // The local dkron can be queried instead without delay.
+                    self.next_raft_read = None;
                 }
-                return self.note(Reason::Failed("reading the raft configuration", why));
+                return self.log(Reason::Failed("reading the Raft configuration", error));
             }
         };
-        if let Some((_, peer)) = known.plain(Some(at)) {
-            peer.raft = Some(servers.clone());
+        if let Some(peer) = view.uninjected_peer_at(source) {
+            peer.uninjected_raft = Some(servers.clone());
         }
-        let at_leader = known.leader_address() == Some(at) || known.is_deaf() && known.own_address() == Some(at);
-        let of_leader = known.hears_leader() && at_leader;
-        if !of_leader && known.own_address() != Some(at) {
-            return;
+        let is_local = view.local_address() == Some(source);
+        let is_authoritative = view.leader_address() == Some(source) || (is_local && view.is_leader_incompatible());
+        let from_leader = view.local_knows_leader() && is_authoritative;
+        if from_leader || is_local {
+            view.raft = Some(RaftReading { servers, read_at: now, from_leader, has_raft_leader: leader.is_some() });
+            self.save_raft_in_marker();
         }
-        known.raft = Some(Reading { servers, at: now, of_leader, follows: leader.is_some() });
-        self.mark();
     }
 
-    /// Writes down what the disk holds.
-    fn mark(&mut self) {
-        let known = &mut self.known;
-        let Some(raft) = &known.raft else { return };
-        // Without a leader the own raft tells, and may have nothing.
-        if !lists(&raft.servers, &known.me.node) && (raft.of_leader || raft.servers.is_empty()) {
+    /// Copies the latest Raft configuration to the marker file, if it shows that the local disk has Raft state.
+    fn save_raft_in_marker(&mut self) {
+        let view = &mut self.view;
+        let Some(raft) = &view.raft else { return };
+        // The leader's configuration says something about this disk only if it lists this server. The local dkron's own
+        // configuration proves that there is Raft state unless it is empty.
+        let proves_raft_state =
+            if raft.from_leader { lists(&raft.servers, &view.local.node) } else { !raft.servers.is_empty() };
+        if !proves_raft_state {
             return;
         }
-        let mut marker = known.marker.clone();
+        let mut marker = view.marker.clone();
         marker.members.clone_from(&raft.servers);
-        marker.complete &= !raft.of_leader;
-        if raft.of_leader {
-            marker.owner.cluster_id = known.id_of_leader().or(marker.owner.cluster_id);
+        if raft.from_leader {
+            // A leader can commit new entries, so the flag from the last shutdown no longer applies.
+            marker.complete = false;
+            marker.owner.cluster_id = view.leader_cluster_id().or(marker.owner.cluster_id);
         }
-        (known.disk, known.is_read) = (Disk::State, true);
-        known.marker = marker;
+        view.disk = Disk::State;
+        view.members_confirmed = true;
+        view.marker = marker;
         self.write_marker();
     }
 
-    /// Puts the marker on the disk, if another one lies there.
+    /// Writes the marker file, unless it is unchanged since this wrapper last wrote it.
     pub(super) fn write_marker(&mut self) {
-        let marker = &mut self.known.marker;
+        let marker = &mut self.view.marker;
         if !marker.members.is_empty() {
             marker.elsewhere.clear();
         }
-        if self.written.as_ref() != Some(&*marker) {
-            self.written = Some(marker.clone());
-            self.out.push(Action::Mark(marker.clone()));
+        if self.written_marker.as_ref() != Some(&*marker) {
+            self.written_marker = Some(marker.clone());
+            self.actions.push(Action::Mark(marker.clone()));
         }
     }
 
-    /// The leader takes servers out that nobody wants any more and whose pods are gone.
-    pub(super) fn remove_surplus(&mut self) {
-        let (known, now) = (&self.known, self.known.now.at);
-        let waits = self.removing.is_some_and(|asked| now.since(asked) < times::ANSWER);
-        let Some(raft) = known.raft.as_ref().filter(|raft| raft.of_leader && known.leads() && !waits) else { return };
-        let others = raft.servers.iter().map(|server| &server.id).filter(|id| **id != known.me.node);
-        let gone = others.into_iter().find(|id| known.is_surplus(id)).cloned();
-        // Who has joined a moment ago is not shown yet.
-        let lasts = self.child.surplus.track(gone.is_some(), now) >= Some(times::REMOVAL);
-        if let (Some(id), Some(at)) = (gone.filter(|_| lasts), known.own_address()) {
-            self.removing = Some(now);
-            self.note(Reason::Surplus(id.clone()));
-            self.out.push(Action::RemovePeer { at, id });
+    /// On the leader, removes one server from Raft that was scaled away without leaving.
+    ///
+    /// dkron never removes a failed server by itself, so that server would count towards the quorum forever.
+    pub(super) fn remove_surplus_server(&mut self) {
+        let view = &self.view;
+        let now = view.now.at;
+        let is_in_flight =
+            self.surplus_removal_requested.is_some_and(|requested| now.since(requested) < times::REQUEST_TIMEOUT);
+        if !view.is_leader() || is_in_flight {
+            return;
+        }
+        let Some(raft) = view.raft.as_ref().filter(|raft| raft.from_leader) else { return };
+        let mut ids = raft.servers.iter().map(|server| &server.id);
+        let surplus = ids.find(|id| **id != view.local.node && view.is_surplus(id)).cloned();
+        let surplus_for = self.dkron.surplus_server.track(surplus.is_some(), now);
+        if surplus_for >= Some(times::SURPLUS_REMOVAL_DELAY)
+            && let Some(id) = surplus
+            && let Some(address) = view.local_address()
+        {
+            self.surplus_removal_requested = Some(now);
+            self.log(Reason::Surplus(id.clone()));
+            self.actions.push(Action::RemovePeer { at: address, id });
         }
     }
 
-    /// A removal was done, or was not.
-    pub(super) fn removed(&mut self, id: &Name, outcome: Outcome<()>) {
-        let done = outcome.is_ok();
-        if let Err(why) = outcome {
-            // Whoever was asked leads no more: the next one is not there yet.
-            self.reading = Some(self.known.now.at + times::READ);
-            self.note(Reason::Failed("removing a server from raft", why));
+    /// Handles the response to [`Action::RemovePeer`], for a surplus server or for this one.
+    pub(super) fn on_peer_removed(&mut self, id: &Name, outcome: Outcome<()>) {
+        let succeeded = outcome.is_ok();
+        if let Err(error) = outcome {
+            // The server that was asked has probably lost leadership, and its successor needs time to be elected.
+            self.next_raft_read = Some(self.view.now.at + times::RAFT_POLL_INTERVAL);
+            self.log(Reason::Failed("removing a server from Raft", error));
         }
-        // It is read again at once; whoever was not there to be removed is not in it either.
-        if let Some(raft) = &mut self.known.raft {
+        // The cached configuration drops the server even if the request failed. It is marked as stale, so that the
+        // real configuration is read before the next decision to leave.
+        if let Some(raft) = &mut self.view.raft {
             raft.servers.retain(|server| server.id != *id);
-            raft.at = crate::common::moment::Moment::default();
+            raft.read_at = Moment::default();
         }
-        self.removing = None;
-        if *id == self.known.me.node {
+        self.surplus_removal_requested = None;
+        if *id == self.view.local.node {
             match &mut self.stage {
-                Stage::Waiting(wait) => wait.removed = Some(done),
-                _ => self.removed_while_stopping(done),
+                Stage::Waiting(wait) => wait.removal_succeeded = Some(succeeded),
+                _ => self.on_removed_during_shutdown(succeeded),
             }
         }
     }
 }
 
-impl Known {
-    /// dkron's own tool cannot ask the leader, which is of another version: the own copy of its configuration has to do.
-    pub fn is_deaf(&self) -> bool {
-        self.deaf_to.is_some() && self.leader().map(|leader| &leader.name) == self.deaf_to.as_ref()
+impl ClusterView {
+    /// Whether gRPC calls from the local dkron binary to the current leader fail because their versions differ.
+    ///
+    /// Raft replication still works, so the local copy of the configuration then stands in for the leader's.
+    pub fn is_leader_incompatible(&self) -> bool {
+        let Some(incompatible) = &self.incompatible_leader else { return false };
+        self.leader().is_some_and(|leader| leader.name == *incompatible)
     }
 
-    /// The id of the leader's cluster.
-    fn id_of_leader(&self) -> Option<Name> {
+    /// The cluster ID according to the leader, which all members copy to their marker files.
+    fn leader_cluster_id(&self) -> Option<Name> {
         let leader = self.leader()?;
-        if leader.name != self.me.node {
+        if leader.name != self.local.node {
             return self.peer(&leader.name)?.cluster_id().cloned();
         }
-        self.marker.owner.cluster_id.clone().or_else(|| self.id_of_adopted())
+        self.marker.owner.cluster_id.clone().or_else(|| self.adopted_cluster_id())
     }
 
-    /// A cluster that was adopted from plain servers has none: it gets its set's UID, once every member can say that there is none.
-    fn id_of_adopted(&self) -> Option<Name> {
+    /// Chooses the cluster ID on a leader that has none, as in a cluster that uninjected servers bootstrapped.
+    ///
+    /// An ID that a peer already has is reused. Otherwise the StatefulSet's UID becomes the ID, but only once every
+    /// member has a reachable wrapper to confirm that it has no ID.
+    fn adopted_cluster_id(&self) -> Option<Name> {
         let members = &self.raft.as_ref()?.servers;
-        let mut others = members.iter().filter(|server| server.id != self.me.node).map(|server| self.peer(&server.id));
-        let all_say = others.all(|peer| peer.is_some_and(|peer| peer.state().is_some()));
-        let told = self.others().find_map(Peer::cluster_id).cloned();
-        told.or_else(|| self.marker.owner.set_uid.clone().filter(|_| all_say))
+        if let Some(id) = self.peers().find_map(Peer::cluster_id) {
+            return Some(id.clone());
+        }
+        let all_members_report = members
+            .iter()
+            .filter(|server| server.id != self.local.node)
+            .all(|server| self.peer(&server.id).is_some_and(|peer| peer.state().is_some()));
+        self.marker.owner.set_uid.clone().filter(|_| all_members_report)
     }
 
-    /// Most servers that the own disk lists are in the leader's configuration no more: its log can only do harm, if others that are empty
-    /// vote for it.
-    pub fn is_outlived(&self) -> bool {
-        let leader = self.leader().and_then(|leader| self.peer(&leader.name)?.configuration());
+    /// Whether a majority of the members in the marker file is missing from the leader's configuration.
+    ///
+    /// The local log is then useless and dangerous: if those servers return with empty disks, they could elect this
+    /// one.
+    pub fn is_raft_state_obsolete(&self) -> bool {
+        let Some(current) = self.leader().and_then(|leader| self.peer(&leader.name)?.raft_configuration()) else {
+            return false;
+        };
         let members = &self.marker.members;
-        let gone = |raft: &[_]| members.iter().filter(|server| !lists(raft, &server.id)).count();
-        leader.is_some_and(|raft| gone(raft) > members.len() / 2)
+        members.iter().filter(|server| !lists(current, &server.id)).count() >= majority(members.len())
     }
 }

@@ -1,63 +1,67 @@
-//! Why a server does what it does, or waits: one value for the log, the readiness probe, `/v1/state` and Events.
+//! The messages that explain what a server is doing or waiting for.
+//!
+//! The same text appears in the log, the readiness probe, `/v1/state` and Events. `wrapper::notices` chooses the
+//! messages that become Events, and `docs/wrapper.md` lists them all. Only the texts leave the process, never the names
+//! of the variants.
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use crate::common::diagnostics;
-
-use super::known::Peer;
+use super::cluster_view::Peer;
 use super::times;
+use crate::common::diagnostics::{self, Code};
 use crate::common::protocol::state::{Disk, Name, Server};
 
-/// A reason.
+/// What a server is doing or waiting for. `Display` gives the message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reason {
-    /// It has only just begun.
+    /// The wrapper has just started, and is polling its peers.
     Looking,
-    /// Nothing is here, and any of these may lead, or hold the cluster.
+    /// The local disk is empty, and the peers described here prevent a bootstrap.
     Servers(Vec<Name>),
-    /// The cluster is here, nobody leads it, and these are members too.
+    /// The local disk has Raft state, there is no leader, and the start waits for the members described here.
     Members(Vec<Name>),
-    /// This one starts first.
+    /// This pod has to start dkron first.
     Turn(Name),
-    /// Its own name is taken at this address.
+    /// Serf still reserves this server's node name for this other IP.
     NameTaken(IpAddr),
-    /// The own disk holds another cluster than this.
+    /// DKHA-301: the local Raft state belongs to another cluster. The text describes the mismatch.
     DiskOfAnother(Name),
-    /// There is raft state, and nobody has led for a minute: these may help.
+    /// DKHA-302: a cluster exists, but this server has had no leader for a minute. The texts describe the servers that
+    /// an operator should check.
     NoLeader(Vec<Name>),
-    /// dkron is started.
+    /// dkron is being started.
     Starting(Why),
-    /// dkron's API answers, this long after its start.
+    /// dkron's API answered for the first time, this long after the start.
     Serves(Duration),
-    /// This one leads, and lists this server.
+    /// The normal state: this server is a voter under this leader, which may be the server itself.
     Follows(Name),
-    /// This one leads, and does not list this server.
+    /// dkron knows this leader, but the leader's Raft configuration does not list this server.
     Unlisted(Name),
-    /// This one leads, and the own dkron does not follow it.
+    /// Peers report this leader, but the local dkron knows none.
     Apart(Name),
-    /// Nobody leads.
+    /// Neither the local dkron nor any peer knows a leader.
     Unled,
-    /// dkron ended without being asked to; it is started again after this pause.
+    /// dkron exited unexpectedly with this code, and is restarted after this delay.
     Died(u8, Duration),
-    /// dkron did so too often.
+    /// dkron has crashed too often, most recently with this code, and the wrapper exits.
     DiesAlways(u8),
-    /// dkron is restarted.
+    /// A recovery restart has begun.
     Cured(Cure),
-    /// The leader takes out a server that nobody wants any more.
+    /// The leader is removing this server, which was scaled away, from the Raft configuration.
     Surplus(Name),
-    /// TERM came.
+    /// The wrapper has received SIGTERM.
     Stopping,
-    /// So many would stay, and so many have to.
+    /// DKHA-304: the shutdown is delayed to preserve quorum. The numbers are the remaining and the required servers.
     Holding(usize, usize),
-    /// The grace period is nearly over.
+    /// The shutdown cannot wait any longer, so dkron is stopped without a leave.
     GraceOver,
-    /// Nobody stays to whom anything could be handed.
+    /// No server will remain, so dkron is stopped and this server stays in the Raft configuration.
     NobodyStays,
-    /// dkron does not serve, so that it cannot leave.
+    /// dkron's API does not answer, so dkron is stopped without a leave.
     Silent,
-    /// The server there is asked to lead.
+    /// The server at this address has been asked to take over leadership.
     HandingOver(SocketAddr),
     /// No follower took over, so this server leaves as the leader.
     TransferFailed,
@@ -65,9 +69,9 @@ pub enum Reason {
     WaitingForRuns(usize),
     /// No server will remain, and the leader is waiting for its runs.
     FinishingRuns,
-    /// dkron leaves the cluster.
+    /// dkron has been asked to leave the cluster.
     Leaving,
-    /// The leader took this server up again while it left.
+    /// The leader re-added this server to Raft while it was leaving, so the shutdown is repeated.
     TakenUpAgain,
     /// dkron's API has answered before, but does not now.
     Unreachable,
@@ -75,104 +79,128 @@ pub enum Reason {
     Hung,
     /// dkron is still running at the end of the grace period.
     Killing,
-    /// Something was asked of dkron, and failed.
+    /// A request to dkron failed. The fields are the operation and the error.
     Failed(&'static str, Name),
 }
 
-/// Why dkron is started.
+/// The purpose for which dkron is started.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Why {
-    /// This one leads.
+    /// Join this server, which is the leader or is bootstrapping.
     Join(Name),
-    /// Nobody holds anything, and this server is the lowest.
+    /// Create a new cluster, with this server as its only voter.
     Bootstrap,
-    /// The own disk holds a cluster that nobody leads.
+    /// Take part in an election with the local Raft state.
     Elect,
-    /// Those who hold the cluster are too few to elect.
+    /// DKHA-303: vote with an empty log, because the servers with Raft state are too few for a quorum.
     Vote,
-    /// Raft would never find a majority: it gets these servers for its configuration.
+    /// Replace a Raft configuration that cannot reach quorum with these servers.
     Recover(Vec<Server>),
 }
 
-/// What a restart of dkron mends.
+/// The fault that a recovery restart is meant to fix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cure {
-    /// Nobody leads, and its raft has nothing.
+    /// There is no leader, and the local Raft configuration is empty.
     Empty,
-    /// Nobody leads, and raft would never find a majority.
+    /// There is no leader, and the Raft configuration can never reach quorum.
     Stranded,
-    /// The others do not see this server.
+    /// The peers do not see this server as alive in Serf.
     Unseen,
-    /// A plugin has exited.
+    /// `/health` fails, which since dkron 4.1 means that a plugin has exited.
     Unhealthy,
 }
 
 impl Reason {
-    /// While it lasts it is told again after this time.
-    pub fn repeats(&self) -> Option<Duration> {
+    /// How often the message is logged again while the reason lasts. `None` if it is logged only once.
+    pub fn repeat_interval(&self) -> Option<Duration> {
         match self {
-            Self::Servers(_) | Self::Members(_) | Self::Turn(_) | Self::NameTaken(_) => Some(times::START),
-            Self::DiskOfAnother(_) | Self::NoLeader(_) => Some(times::UNLED),
+            Self::Servers(_) | Self::Members(_) | Self::Turn(_) | Self::NameTaken(_) => Some(times::WAIT_LOG_INTERVAL),
+            Self::DiskOfAnother(_) | Self::NoLeader(_) => Some(times::PROBLEM_LOG_INTERVAL),
             _ => None,
         }
     }
 }
 
 impl fmt::Display for Reason {
+    #[allow(clippy::too_many_lines, reason = "one exhaustive match keeps every message in one place")]
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Looking => f.write_str("looking for the other servers"),
-            Self::Servers(sights) => {
-                write!(f, "waiting for a leader, or until all servers are there and empty: {}", sights.join(", "))
+            Self::Servers(peers) => write!(
+                f,
+                "waiting for a leader, or for all servers to be up with empty disks so that the cluster can \
+                 bootstrap: {}",
+                peers.join(", ")
+            ),
+            Self::Members(peers) => {
+                write!(f, "waiting for other members with existing Raft state: {}", peers.join(", "))
             }
-            Self::Members(sights) => write!(f, "waiting for those who have the cluster too: {}", sights.join(", ")),
-            Self::Turn(first) => write!(f, "waiting for {first}, which starts first"),
-            Self::NameTaken(ip) => {
-                write!(f, "the others still see this server at {ip}: waiting until its name is free")
-            }
-            Self::DiskOfAnother(whose) => coded(f, diagnostics::DISK_OF_ANOTHER, whose),
-            Self::NoLeader(sights) => coded(f, diagnostics::NO_LEADER, &sights.join(", ")),
-            Self::Starting(why) => why.fmt(f),
-            Self::Serves(after) => write!(f, "dkron serves after {:.2} s", after.as_secs_f32()),
+            Self::Turn(pod) => write!(f, "waiting for {pod}, which starts first"),
+            Self::NameTaken(ip) => write!(
+                f,
+                "the other servers still see this node name at {ip}: waiting for Serf to release it; \
+                 if this takes much longer than a minute, check whether the pod is running twice"
+            ),
+            Self::DiskOfAnother(mismatch) => write_with_code(f, diagnostics::DISK_OF_ANOTHER, mismatch),
+            Self::NoLeader(peers) => write_with_code(f, diagnostics::NO_LEADER, &peers.join(", ")),
+            Self::Starting(mode) => mode.fmt(f),
+            Self::Serves(elapsed) => write!(f, "dkron's API is up after {:.2} s", elapsed.as_secs_f32()),
             Self::Follows(leader) => write!(f, "leader: {leader}"),
-            Self::Unlisted(leader) => write!(f, "{leader} leads, and does not list this server yet"),
-            Self::Apart(leader) => write!(f, "{leader} leads, and dkron does not follow it"),
-            Self::Unled => f.write_str("dkron knows no leader"),
-            Self::Died(code, pause) if pause.is_zero() => write!(f, "dkron died with code {code}: starting it again"),
-            Self::Died(code, pause) => {
-                write!(f, "dkron died with code {code}: starting it again in {} s", pause.as_secs())
+            Self::Unlisted(leader) => write!(f, "{leader} is the leader, but has not added this server to Raft yet"),
+            Self::Apart(leader) => write!(
+                f,
+                "{leader} is the leader, but the local dkron does not follow it; \
+                 if this lasts, check the network between the pods"
+            ),
+            Self::Unled => f.write_str("dkron knows no leader: waiting for an election"),
+            Self::Died(code, backoff) if backoff.is_zero() => {
+                write!(f, "dkron exited unexpectedly with code {code}: restarting it; see dkron's log for the cause")
             }
-            Self::DiesAlways(code) => write!(f, "dkron died with code {code}, too often within a minute: giving up"),
-            Self::Cured(cure) => cure.fmt(f),
+            Self::Died(code, backoff) => write!(
+                f,
+                "dkron exited unexpectedly with code {code}: restarting it in {} s; see dkron's log for the cause",
+                backoff.as_secs()
+            ),
+            Self::DiesAlways(code) => write!(
+                f,
+                "dkron exited unexpectedly with code {code}, its fifth crash within a minute: exiting the container; \
+                 see dkron's log for the cause"
+            ),
+            Self::Cured(cause) => cause.fmt(f),
             Self::Surplus(server) => {
-                write!(f, "{server} is no longer wanted and its pod is gone: removing it from raft")
+                write!(f, "{server} was scaled away and its pod is gone: removing it from the Raft configuration")
             }
             Self::Stopping => f.write_str("stopping"),
-            Self::Holding(stay, need) => {
-                let (code, title) = (diagnostics::HOLDING, diagnostics::HOLDING.title());
-                write!(f, "{code}: {title}: {stay} would stay, {need} are needed; serving on")
-            }
-            Self::GraceOver => f.write_str("the grace period is used up: ending dkron without a leave"),
+            Self::Holding(remaining, required) => write_with_code(
+                f,
+                diagnostics::HOLDING,
+                &format!("{remaining} of the {required} required servers would remain, so dkron keeps running"),
+            ),
+            Self::GraceOver => f.write_str(
+                "the grace period is almost over: stopping dkron without leaving the cluster, which may lose quorum; \
+                 check the other servers with dkron-ha status",
+            ),
             Self::NobodyStays => f.write_str("no server remains: stopping dkron, which stays a Raft voter"),
-            Self::Silent => f.write_str("dkron does not serve: ending it without a leave"),
-            Self::HandingOver(to) => write!(f, "asking {to} to lead"),
+            Self::Silent => f.write_str("dkron's API is not answering: stopping dkron without leaving the cluster"),
+            Self::HandingOver(target) => write!(f, "transferring leadership to {target}"),
             Self::TransferFailed => {
                 f.write_str("leadership transfer failed: no job starts until the other servers elect a leader")
             }
             Self::WaitingForRuns(count) => write!(f, "waiting for job runs that this server dispatched: {count} left"),
             Self::FinishingRuns => f.write_str("all servers are stopping: waiting for the running jobs to finish"),
-            Self::Unreachable => f.write_str("dkron's API has stopped answering"),
+            Self::Leaving => f.write_str("leaving the cluster"),
+            Self::TakenUpAgain => f.write_str(
+                "the leader re-added this server to Raft while it was leaving: restarting dkron to leave again",
+            ),
+            Self::Unreachable => f.write_str("dkron's API has stopped answering; if this lasts, check dkron's log"),
             Self::Hung => {
                 f.write_str("dkron has not responded for 30 s: killing it; check the pod's CPU and memory limits")
             }
-            Self::Leaving => f.write_str("dkron leaves the cluster"),
-            Self::TakenUpAgain => f.write_str(
-                "the leader took this server up again before it had left: starting dkron once more to leave",
-            ),
             Self::Killing => f.write_str(
                 "the grace period is over: killing dkron; if a job was running, raise terminationGracePeriodSeconds",
             ),
-            Self::Failed(what, why) => write!(f, "{what} failed: {why}"),
+            Self::Failed(operation, error) => write!(f, "{operation} failed: {error}"),
         }
     }
 }
@@ -180,20 +208,23 @@ impl fmt::Display for Reason {
 impl fmt::Display for Why {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Join(leader) => write!(f, "{leader} leads: starting dkron to join it"),
-            Self::Bootstrap => f.write_str("all servers are there and empty: starting dkron to bootstrap the cluster"),
-            Self::Elect => f.write_str("there is raft state and no leader: starting dkron, the voters elect"),
-            Self::Vote => {
+            Self::Join(leader) => write!(f, "starting dkron to join the cluster led by {leader}"),
+            Self::Bootstrap => {
+                f.write_str("all servers are up with empty disks: starting dkron to bootstrap a new cluster")
+            }
+            Self::Elect => f.write_str("found Raft state but no leader: starting dkron to take part in the election"),
+            Self::Vote => write_with_code(
+                f,
+                diagnostics::EMPTY_DISK_VOTES,
+                "starting dkron; check for lost jobs after the election",
+            ),
+            Self::Recover(servers) => {
+                let ids: Vec<_> = servers.iter().map(|server| &*server.id).collect();
                 write!(
                     f,
-                    "{}: {}: starting dkron to vote",
-                    diagnostics::EMPTY_DISK_VOTES,
-                    diagnostics::EMPTY_DISK_VOTES.title()
+                    "the old Raft configuration cannot reach quorum: starting dkron with a new one that lists {}",
+                    ids.join(", ")
                 )
-            }
-            Self::Recover(servers) => {
-                let names: Vec<_> = servers.iter().map(|server| &*server.id).collect();
-                write!(f, "raft would find no majority: starting dkron with {} as its servers", names.join(", "))
             }
         }
     }
@@ -202,38 +233,52 @@ impl fmt::Display for Why {
 impl fmt::Display for Cure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Empty => "nobody leads, and raft has nothing here: restarting dkron to wait with the others",
-            Self::Stranded => {
-                "nobody leads, and raft would find no majority: restarting dkron with the servers that stay"
+            Self::Empty => {
+                "there is no leader and the local Raft configuration is empty: \
+                 stopping dkron until it can join or bootstrap a cluster"
             }
-            Self::Unseen => "the others do not see this server: restarting dkron",
-            Self::Unhealthy => "dkron has lost a plugin: restarting it",
+            Self::Stranded => {
+                "there is no leader and the Raft configuration cannot reach quorum: \
+                 restarting dkron to recover with the remaining servers"
+            }
+            Self::Unseen => {
+                "the other servers do not see this server as alive: restarting dkron; \
+                 if this repeats, check ports 8946 and 6868 between the pods"
+            }
+            Self::Unhealthy => {
+                "dkron's health check fails because a plugin has exited: restarting dkron; \
+                 see dkron's log for the cause"
+            }
         })
     }
 }
 
-fn coded(f: &mut fmt::Formatter<'_>, code: diagnostics::Code, about: &str) -> fmt::Result {
-    write!(f, "{code}: {}: {about}; see {}", code.title(), code.anchor())
+/// Writes a message that starts with an error code and its title, and ends with a link to the code's documentation.
+fn write_with_code(f: &mut fmt::Formatter<'_>, code: Code, details: &str) -> fmt::Result {
+    write!(f, "{code}: {}: {details}; see {}", code.title(), code.anchor())
 }
 
-/// What is seen of one peer, whose dkron would answer at this port.
-pub fn sight(peer: &Peer, http_port: u16) -> Name {
+/// Describes a peer that this server is waiting for. `http_port` is the port at which its dkron was polled.
+pub fn describe_peer(peer: &Peer, http_port: u16) -> Name {
     let pod = &peer.name.pod;
-    let seen = match peer.state() {
-        Some(state) if state.disk == Disk::Empty => format!("{pod} (empty)"),
-        Some(_) => format!("{pod} (with raft state)"),
-        None if peer.seen.is_some() => format!("{pod} (without a wrapper that is understood)"),
-        None => format!("{pod} (no answer of a wrapper, nor of dkron at port {http_port})"),
+    let description = match peer.state() {
+        Some(state) if state.disk == Disk::Empty => format!("{pod} (empty disk)"),
+        Some(_) => format!("{pod} (has Raft state)"),
+        None if peer.is_reachable() => format!("{pod} (not injected, or its wrapper is incompatible)"),
+        None => format!(
+            "{pod} (unreachable on the wrapper's port and dkron's port {http_port}; \
+             check the pod and any NetworkPolicy)"
+        ),
     };
-    seen.into()
+    description.into()
 }
 
-/// The same of one that leads others, and whom the own dkron does not follow.
-pub fn elsewhere(leader: &Name) -> Name {
-    format!("{leader} (leads others, and dkron does not follow it)").into()
+/// Describes a leader that the peers follow and the local dkron does not.
+pub fn describe_unfollowed_leader(leader: &Name) -> Name {
+    format!("{leader} (is the leader, but the local dkron does not follow it)").into()
 }
 
-/// The same of one that nobody wants any more.
-pub fn gone(pod: &Name) -> Name {
-    format!("{pod} (no longer wanted)").into()
+/// Describes a server that this one is waiting for, but that is no longer part of the StatefulSet.
+pub fn describe_scaled_away(pod: &Name) -> Name {
+    format!("{pod} (scaled away)").into()
 }

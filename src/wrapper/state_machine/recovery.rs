@@ -1,85 +1,117 @@
-//! Where raft can never find a majority again: the members that stay write `peers.json` with themselves. Members may be gone for good,
-//! and raft of dkron 3 looks for them where they were.
+//! Recovery from a Raft configuration that can never reach quorum again.
+//!
+//! That happens when a majority of the members was scaled away, or with dkron 3 when their IPs have changed. Each
+//! surviving member then writes `raft/peers.json` before it starts dkron, which replaces the configuration without
+//! consensus. Done carelessly, that loses committed entries or splits the cluster, so [`ClusterView::can_recover`]
+//! checks first that the survivors have all entries and agree on the members.
 
 use std::net::SocketAddr;
 
-use super::known::{Known, Peer};
+use super::cluster_view::{ClusterView, Peer, majority};
 use crate::common::protocol::state::{Name, Phase, Server, lists};
 
-impl Known {
-    /// dkron 3 has this server at another address.
-    pub fn has_moved(&self) -> bool {
-        let own = self.marker.members.iter().find(|server| server.id == self.me.node);
-        self.is_three() && !own.is_some_and(|own| self.is_there(own))
+impl ClusterView {
+    /// Whether this is dkron 3, and the marker file does not list this server at its current IP.
+    pub fn has_stale_raft_address(&self) -> bool {
+        let local_entry = self.marker.members.iter().find(|server| server.id == self.local.node);
+        self.is_dkron_v3() && !local_entry.is_some_and(|server| self.is_at_raft_address(server))
     }
 
-    /// A server is at the address that raft has.
-    fn is_there(&self, server: &Server) -> bool {
-        server.address.parse().is_ok_and(|at: SocketAddr| Some(at.ip()) == self.place(&server.id))
+    /// Whether the server is known to be at the IP in its Raft entry. This is false for an unreachable peer.
+    fn is_at_raft_address(&self, server: &Server) -> bool {
+        server.address.parse().is_ok_and(|address: SocketAddr| Some(address.ip()) == self.current_ip(&server.id))
     }
 
-    /// Those of a configuration who may come back.
-    fn may_return<'a>(&'a self, servers: &'a [Server]) -> impl Iterator<Item = &'a Server> {
-        servers.iter().filter(|server| server.id == self.me.node || !self.is_gone(&server.id))
+    /// The servers of a configuration that have not been scaled away. This server always counts.
+    fn survivors<'a>(&'a self, servers: &'a [Server]) -> impl Iterator<Item = &'a Server> {
+        servers.iter().filter(|server| server.id == self.local.node || !self.is_scaled_away(&server.id))
     }
 
-    /// Raft can never find a majority.
-    pub fn is_stranded(&self) -> bool {
+    /// Whether the members in the marker file cannot reach quorum, even if every survivor starts dkron.
+    ///
+    /// The member list must be confirmed by Raft or by all peers, because the file may lack the last change.
+    pub fn is_quorum_impossible(&self) -> bool {
         let members = &self.marker.members;
-        let votes = |server: &&Server| {
-            let empty = self.peer(&server.id).is_some_and(Peer::waits_empty);
-            !self.is_three() || !empty && self.is_there(server)
+        if members.is_empty() || !(self.members_confirmed || self.all_agree_on_members()) {
+            return false;
+        }
+        // With dkron 3, a survivor counts only if it is still at its old IP and has not lost its disk.
+        let can_vote = |server: &&Server| {
+            let has_empty_disk = self.peer(&server.id).is_some_and(Peer::is_waiting_with_empty_disk);
+            !self.is_dkron_v3() || (!has_empty_disk && self.is_at_raft_address(server))
         };
-        (self.is_read || self.all_agree())
-            && !members.is_empty()
-            && self.may_return(members).filter(votes).count() <= members.len() / 2
+        self.survivors(members).filter(can_vote).count() < majority(members.len())
     }
 
-    /// All servers are there, and those who hold the cluster name the same members, all of them: nobody can lack the last change.
-    pub fn all_agree(&self) -> bool {
+    /// Whether the marker file lists exactly the servers of the StatefulSet, and every peer either reports the same
+    /// members or is waiting with an empty disk. No server can then have missed a membership change.
+    pub fn all_agree_on_members(&self) -> bool {
         let members = &self.marker.members;
-        let same =
-            |raft: &[Server]| raft.len() == members.len() && raft.iter().all(|server| lists(members, &server.id));
-        let agrees = |peer: &Peer| peer.waits_empty() || peer.holds() && peer.configuration().is_some_and(same);
-        self.others().all(|peer| lists(members, peer.node()) && agrees(peer)) && members.len() == self.peers.len() + 1
-    }
-
-    /// The members that may come back and of which all who hold the cluster know, with their present addresses.
-    pub fn those_who_stay(&self) -> Vec<Server> {
-        let told: Vec<_> = self.others().filter(|peer| peer.holds()).filter_map(Peer::configuration).collect();
-        let all_know = |server: &&Server| told.iter().all(|raft| lists(raft, &server.id));
-        let at_present = |server: &Server| {
-            let address = self.place(&server.id).map(|ip| SocketAddr::new(ip, self.me.rpc_port).to_string().into());
-            Server { address: address.unwrap_or_else(|| server.address.clone()), ..server.clone() }
+        let has_same_members = |configuration: &[Server]| {
+            configuration.len() == members.len() && configuration.iter().all(|server| lists(members, &server.id))
         };
-        self.may_return(&self.marker.members).filter(all_know).map(at_present).collect()
-    }
-
-    /// All who may come back are there, and agree. Configurations differ by one change at most.
-    pub fn can_recover(&self) -> bool {
-        let stay = self.those_who_stay();
-        let differs_little = |raft: &[Server]| self.may_return(raft).count() <= stay.len() + 1;
         let agrees = |peer: &Peer| {
-            let Some(raft) = peer.configuration().filter(|_| peer.holds()) else { return peer.waits_empty() };
-            // Who runs already has done so with most of the present addresses.
-            let same = || raft.iter().filter(|server| stay.contains(server)).count();
-            if peer.phase() == Some(Phase::Waiting) { differs_little(raft) } else { same() > stay.len() / 2 }
+            peer.is_waiting_with_empty_disk()
+                || (peer.has_raft_state() && peer.raft_configuration().is_some_and(has_same_members))
         };
-        let others = || stay.iter().filter(|server| server.id != self.me.node).map(|server| self.peer(&server.id));
-        let hold = others().flatten().filter(|peer| peer.holds()).count() + 1;
-        self.has_everything(&stay)
-            && lists(&stay, &self.me.node)
-            && differs_little(&self.marker.members)
-            && others().all(|peer| peer.is_some_and(agrees))
-            && hold > stay.len() / 2
+        members.len() == self.peers.len() + 1 && self.peers().all(|peer| lists(members, peer.node()) && agrees(peer))
     }
 
-    /// Nobody who is gone for good can have had what those who stay lack.
-    fn has_everything(&self, stay: &[Server]) -> bool {
-        let complete = |id: &Name| self.peer(id).and_then(Peer::state).is_some_and(|state| state.complete);
+    /// The configuration for `peers.json`: the survivors that every peer with Raft state lists, at their current IPs.
+    ///
+    /// Using the intersection of the configurations makes all survivors arrive at the same list.
+    pub fn recovery_configuration(&self) -> Vec<Server> {
+        let peer_configurations: Vec<_> =
+            self.peers().filter(|peer| peer.has_raft_state()).filter_map(Peer::raft_configuration).collect();
+        let with_current_address = |server: &Server| match self.current_ip(&server.id) {
+            Some(ip) => {
+                Server { address: SocketAddr::new(ip, self.local.rpc_port).to_string().into(), ..server.clone() }
+            }
+            None => server.clone(),
+        };
+        self.survivors(&self.marker.members)
+            .filter(|server| peer_configurations.iter().all(|configuration| lists(configuration, &server.id)))
+            .map(with_current_address)
+            .collect()
+    }
+
+    /// Whether it is safe to start dkron with [`Self::recovery_configuration`]. All of these conditions must hold:
+    ///
+    /// - The new configuration loses no committed entry, and includes this server.
+    /// - Every other server in it is reachable, and no server's old configuration contradicts it.
+    /// - A majority of its servers has Raft state.
+    pub fn can_recover(&self) -> bool {
+        let recovered = self.recovery_configuration();
+        // Raft changes one server at a time, so a configuration may have one survivor that the others do not list.
+        let is_within_one_change = |old: &[Server]| self.survivors(old).count() <= recovered.len() + 1;
+        let agrees = |peer: &Peer| {
+            let Some(configuration) = peer.raft_configuration().filter(|_| peer.has_raft_state()) else {
+                return peer.is_waiting_with_empty_disk();
+            };
+            if peer.phase() == Some(Phase::Waiting) {
+                return is_within_one_change(configuration);
+            }
+            // A peer that has already started dkron must have done so with a majority of the same IDs and addresses.
+            configuration.iter().filter(|server| recovered.contains(server)).count() >= majority(recovered.len())
+        };
+        let other_ids = || recovered.iter().map(|server| &server.id).filter(|id| **id != self.local.node);
+        let peers_with_state = other_ids().filter(|id| self.peer(id).is_some_and(Peer::has_raft_state)).count();
+        let servers_with_state = peers_with_state + 1;
+
+        self.keeps_all_committed_entries(&recovered)
+            && lists(&recovered, &self.local.node)
+            && is_within_one_change(&self.marker.members)
+            && other_ids().all(|id| self.peer(id).is_some_and(agrees))
+            && servers_with_state >= majority(recovered.len())
+    }
+
+    /// Whether no committed entry can exist only on members that were scaled away. That is so if there are no such
+    /// members, or if a server in the `recovered` configuration has a complete log.
+    fn keeps_all_committed_entries(&self, recovered: &[Server]) -> bool {
+        let reports_complete_log = |id: &Name| self.peer(id).and_then(Peer::state).is_some_and(|state| state.complete);
         let members = &self.marker.members;
-        self.is_complete
-            || self.may_return(members).count() == members.len()
-            || stay.iter().any(|server| complete(&server.id))
+        self.has_complete_log
+            || self.survivors(members).count() == members.len()
+            || recovered.iter().any(|server| reports_complete_log(&server.id))
     }
 }

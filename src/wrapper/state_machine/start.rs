@@ -1,223 +1,267 @@
-//! How dkron is started: decided anew with every fact, while it does not run.
+//! Decides when and how to start dkron. The decision is made again after every input while dkron is not running.
 //!
-//! | own disk | somebody leads | nobody leads |
+//! | local disk | there is a leader | there is no leader |
 //! | --- | --- | --- |
-//! | holds a cluster | start | start; of several who would start alone one does, and the others join it |
-//! | is empty | have an old entry removed, start | bootstrap, if this is the lowest and all are empty. Else wait |
+//! | has Raft state | join it | start for an election; if no peer is serving, one server starts first |
+//! | is empty | have the old Raft entry removed, then join | bootstrap if lowest and all are empty; otherwise wait |
+//!
+//! Two exceptions apply when there is no leader. An empty server may start in order to vote (see `quorum`), and
+//! servers with Raft state may replace a configuration that cannot reach quorum (see `recovery`).
 
 use std::net::SocketAddr;
 
 use super::action::{Action, Launch, Prepare};
+use super::cluster_view::{ClusterView, Peer, ordinal};
 use super::input::Storage;
-use super::known::{Known, Peer, ordinal};
 use super::reason::{self, Reason, Why};
-use super::wait::Wait;
-use super::watch::Child;
+use super::supervise::DkronProcess;
+use super::wait::StartupWait;
 use super::{Procedure, Stage, times};
 use crate::common::protocol::state::{Disk, Name, Phase, Server, lists};
 
-/// What is to be done.
-enum Next {
-    /// Wait for this.
-    For(Reason),
-    /// Wait for a moment.
-    Moment,
-    /// Have the leader there remove the own old entry.
-    Remove(SocketAddr),
-    /// Start dkron.
+enum StartupDecision {
+    /// Keep waiting, and report this reason.
+    Wait(Reason),
+    /// Keep waiting for a short time, without changing the reported reason.
+    WaitSilently,
+    /// Ask the leader at this address to remove this server's old Raft entry.
+    RemoveOldEntry(SocketAddr),
     Start(Why),
 }
 
 impl Procedure {
-    /// Starts dkron, or says what that waits for.
-    pub(super) fn start(&mut self) {
+    /// Starts dkron, or reports what the start is waiting for.
+    pub(super) fn advance_startup(&mut self) {
         let Stage::Waiting(wait) = &mut self.stage else { return };
-        match self.known.next(wait) {
-            Next::Moment => {}
-            Next::For(reason) => self.because(reason),
-            Next::Remove(at) => {
-                wait.removal = Some(self.known.now.at);
-                self.out.push(Action::RemovePeer { at, id: self.known.me.node.clone() });
+        match self.view.decide_startup(wait) {
+            StartupDecision::WaitSilently => {}
+            StartupDecision::Wait(reason) => self.set_reason(reason),
+            StartupDecision::RemoveOldEntry(address) => {
+                wait.removal_requested = Some(self.view.now.at);
+                self.actions.push(Action::RemovePeer { at: address, id: self.view.local.node.clone() });
             }
-            Next::Start(why) => self.launch(why),
+            StartupDecision::Start(mode) => self.start_dkron(mode),
         }
     }
 
-    fn launch(&mut self, why: Why) {
-        // A leader that could not remove this server may have lost its majority, and need what is on the disk.
-        let removed = matches!(&self.stage, Stage::Waiting(wait) if wait.removed == Some(true));
-        let known = &mut self.known;
-        let (join, mut expect, mut disk) = (known.targets(), None, Prepare::Keep);
-        match &why {
+    fn start_dkron(&mut self, mode: Why) {
+        // Only a successful removal allows the Raft state to be discarded. A leader that could not remove this server
+        // may have lost its quorum, and may need this server's log.
+        let was_removed = matches!(&self.stage, Stage::Waiting(wait) if wait.removal_succeeded == Some(true));
+        let view = &mut self.view;
+        let mut launch = Launch { join: view.join_addresses(), expect: None, disk: Prepare::Keep };
+        match &mode {
             Why::Bootstrap => {
-                known.marker.owner.cluster_id.clone_from(&known.me.new_id);
-                known.marker.members = vec![known.myself()];
-                known.disk = Disk::State;
-                expect = Some(1);
+                view.marker.owner.cluster_id.clone_from(&view.local.new_id);
+                view.marker.members = vec![view.local_raft_entry()];
+                view.disk = Disk::State;
+                launch.expect = Some(1);
             }
-            Why::Join(_) if known.disk != Disk::Empty && (removed || known.is_outlived()) => {
-                known.forget_cluster();
-                disk = Prepare::MoveAside;
+            Why::Join(_) if view.has_raft_state() && (was_removed || view.is_raft_state_obsolete()) => {
+                view.forget_raft_state();
+                launch.disk = Prepare::MoveAside;
             }
             Why::Recover(servers) => {
-                known.marker.members.clone_from(servers);
-                disk = Prepare::Recover(servers.clone());
+                view.marker.members.clone_from(servers);
+                launch.disk = Prepare::Recover(servers.clone());
             }
             Why::Join(_) | Why::Elect | Why::Vote => {}
         }
-        if known.disk == Disk::Empty && known.me.storage == Storage::Persistent {
-            // Scaled away before this server is a member, they take the cluster along: nobody bootstraps another one then.
-            let holds = known.others().filter(|peer| peer.holds());
-            known.marker.elsewhere = holds.map(|peer| peer.name.pod.clone()).collect();
+        if !view.has_raft_state() && view.local.storage == Storage::Persistent {
+            // If these peers are scaled away before this server becomes a member, it must not bootstrap a new cluster.
+            view.marker.elsewhere =
+                view.peers().filter(|peer| peer.has_raft_state()).map(|peer| peer.name.pod.clone()).collect();
         }
-        // They may lead from now on, with or without this server.
-        let outlived = known.marker.complete && known.serving().next().is_some();
-        known.marker.complete &= !outlived;
-        known.raft = None;
-        self.child = Child::new(known.now.at, why.clone());
-        if expect.is_some() || outlived || disk != Prepare::Keep || !known.marker.elsewhere.is_empty() {
-            // Before dkron can build anything on it.
+        // Serving peers may elect a leader and commit entries from now on, with or without this server.
+        let loses_complete_flag = view.marker.complete && view.has_serving_peer();
+        if loses_complete_flag {
+            view.marker.complete = false;
+        }
+        view.raft = None;
+        self.dkron = DkronProcess::new(view.now.at, mode.clone());
+
+        // The marker file must be on disk before dkron starts, so that a crash cannot leave the two inconsistent.
+        let must_write_marker = launch.expect.is_some()
+            || launch.disk != Prepare::Keep
+            || loses_complete_flag
+            || !view.marker.elsewhere.is_empty();
+        if must_write_marker {
             self.write_marker();
         }
-        self.because(Reason::Starting(why));
-        self.out.push(Action::Start(Launch { join, expect, disk }));
+        self.set_reason(Reason::Starting(mode));
+        self.actions.push(Action::Start(launch));
         self.stage = Stage::Running;
     }
 }
 
-impl Known {
-    fn next(&self, wait: &mut Wait) -> Next {
+impl ClusterView {
+    /// Decides the next step towards starting dkron, and updates the timers in `wait`.
+    fn decide_startup(&self, wait: &mut StartupWait) -> StartupDecision {
         let now = self.now.at;
-        if wait.pause.is_some_and(|pause| now < pause) {
-            return Next::Moment;
+        if wait.backoff_until.is_some_and(|until| now < until) {
+            return StartupDecision::WaitSilently;
         }
         let since = *wait.since.get_or_insert(now);
         let waited = now.since(since);
-        if self.others().any(|peer| peer.asked.is_none_or(|asked| asked < since)) {
-            return Next::Moment;
+        let has_polled_all = self.peers().all(|peer| peer.polled_at.is_some_and(|polled_at| polled_at >= since));
+        if !has_polled_all {
+            return StartupDecision::WaitSilently;
         }
-        if let Some(whose) = self.disk_of_another() {
-            return Next::For(Reason::DiskOfAnother(whose));
+        if let Some(mismatch) = self.foreign_raft_state() {
+            return StartupDecision::Wait(Reason::DiskOfAnother(mismatch));
         }
-        if let Some(leader) = self.leader().filter(|leader| leader.name != self.me.node) {
-            return self.behind(&leader.name, wait);
+        if let Some(leader) = self.leader().filter(|leader| leader.name != self.local.node) {
+            return self.join_leader(&leader.name, wait);
         }
-        // Who would start alone first looks where Kubernetes says that the others are: some were added, or have moved a moment ago.
-        let alone = self.serving().next().is_none();
-        let elects_in_vain = self.disk != Disk::Empty && self.has_moved() && !self.all_agree();
-        if alone && (elects_in_vain || !self.has_looked_where_told()) && waited < times::WORD {
-            return Next::Moment;
+
+        // Before it starts alone, a server gives Kubernetes time to report peers that were added or have just moved. A
+        // dkron 3 that has moved also waits for the peers to confirm the members, so that it can recover at once.
+        let awaits_member_agreement =
+            self.has_raft_state() && self.has_stale_raft_address() && !self.all_agree_on_members();
+        let lacks_information = awaits_member_agreement || !self.has_polled_all_since_first_desired();
+        if !self.has_serving_peer() && lacks_information && waited < times::DESIRED_STATE_TIMEOUT {
+            return StartupDecision::WaitSilently;
         }
-        let next = if self.disk == Disk::Empty { self.with_nothing(wait) } else { self.with_state(alone, wait) };
-        let somebody_holds =
-            self.disk != Disk::Empty || self.others().any(Peer::holds) || self.elsewhere().next().is_some();
-        match next {
-            Next::For(Reason::Servers(sights) | Reason::Members(sights))
-                if somebody_holds && waited >= times::UNLED =>
+
+        let decision =
+            if self.has_raft_state() { self.start_with_raft_state(wait) } else { self.start_with_empty_disk(wait) };
+        // A long wait is reported as DKHA-302 if there is a cluster that should be running.
+        let cluster_exists = self.has_raft_state()
+            || self.peers().any(Peer::has_raft_state)
+            || self.scaled_away_pods_with_state().next().is_some();
+        match decision {
+            StartupDecision::Wait(Reason::Servers(descriptions) | Reason::Members(descriptions))
+                if cluster_exists && waited >= times::LEADERLESS_TIMEOUT =>
             {
-                Next::For(Reason::NoLeader(sights))
+                StartupDecision::Wait(Reason::NoLeader(descriptions))
             }
-            next => next,
+            decision => decision,
         }
     }
 
-    /// Somebody leads.
-    fn behind(&self, leader: &Name, wait: &Wait) -> Next {
-        if let Some(ip) = self.name_taken() {
-            return Next::For(Reason::NameTaken(ip));
+    /// Decides the startup when another server is the leader.
+    fn join_leader(&self, leader: &Name, wait: &StartupWait) -> StartupDecision {
+        if let Some(ip) = self.name_conflict() {
+            return StartupDecision::Wait(Reason::NameTaken(ip));
         }
-        // Whoever comes back with nothing would vote for anybody; raft of dkron 3 would look for this server where it was.
-        if wait.removed.is_none() && (self.disk == Disk::Empty || self.has_moved()) {
-            match (wait.removal, self.leader_address()) {
-                (None, Some(at)) => return Next::Remove(at),
-                (Some(asked), _) if self.now.at.since(asked) < times::REMOVAL => return Next::Moment,
+        // Remove our old Raft entry before rejoining. A voter with an empty log could help elect a stale leader, and
+        // dkron 3 would keep dialing our previous IP address. If the removal fails or times out, dkron starts anyway.
+        let needs_removal = !self.has_raft_state() || self.has_stale_raft_address();
+        if needs_removal && wait.removal_succeeded.is_none() {
+            match (wait.removal_requested, self.leader_address()) {
+                (None, Some(address)) => return StartupDecision::RemoveOldEntry(address),
+                (Some(requested), _) if self.now.at.since(requested) < times::REMOVAL_TIMEOUT => {
+                    return StartupDecision::WaitSilently;
+                }
                 _ => {}
             }
         }
-        Next::Start(Why::Join(leader.clone()))
+        StartupDecision::Start(Why::Join(leader.clone()))
     }
 
-    /// The own disk holds a cluster that nobody leads.
-    fn with_state(&self, alone: bool, wait: &mut Wait) -> Next {
+    /// Decides the startup when there is no leader and the local disk has Raft state.
+    fn start_with_raft_state(&self, wait: &mut StartupWait) -> StartupDecision {
         let now = self.now.at;
-        // Whoever was taken out has an older log, and comes after those who were not.
-        let out = self.others().filter_map(Peer::configuration).any(|raft| !lists(raft, &self.me.node));
-        let stranded = self.is_stranded();
-        if wait.out.track(out, now).is_some_and(|out| out < times::OUT) || stranded && !self.can_recover() {
-            return Next::For(Reason::Members(self.missing_members()));
+        // A server that was removed from Raft has an older log than the others, so it lets them elect a leader first.
+        let was_removed =
+            self.peers().filter_map(Peer::raft_configuration).any(|servers| !lists(servers, &self.local.node));
+        let removed_for = wait.missing_from_peer_raft.track(was_removed, now);
+        let defers_to_members = removed_for.is_some_and(|elapsed| elapsed < times::REMOVED_SERVER_START_DELAY);
+        let needs_recovery = self.is_quorum_impossible();
+        if defers_to_members || (needs_recovery && !self.can_recover()) {
+            return StartupDecision::Wait(Reason::Members(self.describe_missing_members()));
         }
-        // Of those who would start alone one does, the first or the lowest, and the others join it.
-        let goes_first = |peer: &&Peer| match peer.phase().filter(|_| peer.holds()) {
+
+        // dkron only joins the peers that are serving when it starts, so servers that start at the same moment would
+        // not find each other. One goes first: a server that is already starting, or else the lowest ordinal.
+        let starts_before_us = |peer: &&Peer| match peer.phase().filter(|_| peer.has_raft_state()) {
             Some(Phase::Starting) => true,
-            Some(Phase::Waiting) => self.is_before_me(peer),
+            Some(Phase::Waiting) => self.has_lower_ordinal(peer),
             _ => false,
         };
-        let first = self.others().find(goes_first).filter(|_| alone);
-        let turn = wait.turn.track(first.is_some(), now);
-        match first.filter(|_| turn < Some(times::START)) {
-            Some(first) => Next::For(Reason::Turn(first.name.pod.clone())),
-            None if stranded => Next::Start(Why::Recover(self.those_who_stay())),
-            None => Next::Start(Why::Elect),
+        let first = if self.has_serving_peer() { None } else { self.peers().find(starts_before_us) };
+        let waited_for_first = wait.peer_starts_first.track(first.is_some(), now);
+        match first.filter(|_| waited_for_first < Some(times::STARTUP_TIMEOUT)) {
+            Some(first) => StartupDecision::Wait(Reason::Turn(first.name.pod.clone())),
+            None if needs_recovery => StartupDecision::Start(Why::Recover(self.recovery_configuration())),
+            None => StartupDecision::Start(Why::Elect),
         }
     }
 
-    /// The own disk holds nothing, and nobody leads.
-    fn with_nothing(&self, wait: &mut Wait) -> Next {
+    /// Decides the startup when there is no leader and the local disk is empty.
+    ///
+    /// A bootstrap while any server has Raft state would create a second cluster. It therefore requires every peer to
+    /// confirm that its disk is empty, and an unreachable peer blocks it indefinitely.
+    fn start_with_empty_disk(&self, wait: &mut StartupWait) -> StartupDecision {
         let now = self.now.at;
-        // Who bootstraps alone leads in a moment, and takes up at once who is there by then.
-        let bootstraps = |peer: &&Peer| peer.state().is_some_and(|state| state.expecting && state.up);
-        if let Some(first) = self.others().find(bootstraps) {
-            return Next::Start(Why::Join(first.name.pod.clone()));
+        // A peer that is bootstrapping will be the leader in a moment, and at once adds the servers that have joined
+        // it.
+        let is_bootstrapping = |peer: &&Peer| peer.state().is_some_and(|state| state.expecting && state.up);
+        if let Some(peer) = self.peers().find(is_bootstrapping) {
+            return StartupDecision::Start(Why::Join(peer.name.pod.clone()));
         }
-        // Servers without a wrapper have elected somebody by then, or never will: they stop to try once this one is among them.
-        let plain = Peer::is_plain_and_empty;
-        let lowest = !self.others().any(|peer| !plain(peer) && self.is_before_me(peer));
-        let empty = self.others().all(|peer| plain(peer) || peer.waits_empty()) && self.elsewhere().next().is_none();
-        let all_empty = wait.empty.track(lowest && empty && self.am_wanted(), now);
-        if let (Some(lasts), Some(since)) = (all_empty, wait.empty.begun()) {
-            let time = if self.others().any(plain) { times::ELECTION } else { times::HURRY };
-            let twice = self.others().all(|peer| peer.asked.is_some_and(|asked| asked > since));
-            return if twice && lasts >= time { Next::Start(Why::Bootstrap) } else { Next::Moment };
+
+        // The lowest ordinal bootstraps. Empty uninjected peers are skipped, because they do not follow this rule.
+        let is_lowest = !self.peers().any(|peer| !peer.is_uninjected_and_empty() && self.has_lower_ordinal(peer));
+        let has_uninjected_peer = self.peers().any(Peer::is_uninjected_and_empty);
+        let all_are_empty =
+            self.peers().all(|peer| peer.is_uninjected_and_empty() || peer.is_waiting_with_empty_disk())
+                && self.scaled_away_pods_with_state().next().is_none();
+        wait.can_bootstrap.track(is_lowest && all_are_empty && self.is_local_desired(), now);
+        if let Some(since) = wait.can_bootstrap.begun() {
+            // Uninjected peers get time for their own bootstrap. After that delay they have elected a leader or have
+            // stalled, and they stop trying once a server with Raft state joins them.
+            let delay = if has_uninjected_peer { times::ELECTION_WAIT_TIMEOUT } else { times::FAST_POLL_INTERVAL };
+            let all_confirmed_twice =
+                self.peers().all(|peer| peer.polled_at.is_some_and(|polled_at| polled_at > since));
+            return if all_confirmed_twice && now.since(since) >= delay {
+                StartupDecision::Start(Why::Bootstrap)
+            } else {
+                StartupDecision::WaitSilently
+            };
         }
-        if wait.unled.track(self.needs_my_vote(), now) >= Some(times::ELECTION) {
-            return Next::Start(Why::Vote);
+
+        if wait.vote_needed.track(self.is_empty_vote_needed(), now) >= Some(times::ELECTION_WAIT_TIMEOUT) {
+            return StartupDecision::Start(Why::Vote);
         }
-        let lowest = self.others().min_by_key(|peer| ordinal(&peer.name.pod));
-        if let Some(lowest) = lowest.filter(|_| empty && !self.others().any(plain)) {
-            return Next::For(Reason::Turn(lowest.name.pod.clone()));
+
+        if all_are_empty
+            && !has_uninjected_peer
+            && let Some(lowest) = self.peers().min_by_key(|peer| ordinal(&peer.name.pod))
+        {
+            return StartupDecision::Wait(Reason::Turn(lowest.name.pod.clone()));
         }
-        let sights = self.sights(self.others().filter(|peer| !peer.waits_empty()));
-        Next::For(Reason::Servers(sights.into_iter().chain(self.elsewhere().map(reason::gone)).collect()))
+        let blocking_peers = self.peers().filter(|peer| !peer.is_waiting_with_empty_disk());
+        let descriptions = blocking_peers
+            .map(|peer| reason::describe_peer(peer, self.local.http_port))
+            .chain(self.scaled_away_pods_with_state().map(reason::describe_scaled_away));
+        StartupDecision::Wait(Reason::Servers(descriptions.collect()))
     }
 
-    /// Those who had the cluster when this server joined it with nothing, and who are no longer wanted.
-    fn elsewhere(&self) -> impl Iterator<Item = &Name> {
+    /// The pods that had Raft state when this server started with an empty disk, and that are no longer peers.
+    fn scaled_away_pods_with_state(&self) -> impl Iterator<Item = &Name> {
         self.marker.elsewhere.iter().filter(|pod| !self.peers.contains_key(*pod))
     }
 
-    /// What is seen of these, for people.
-    fn sights<'a>(&self, peers: impl Iterator<Item = &'a Peer>) -> Vec<Name> {
-        peers.map(|peer| reason::sight(peer, self.me.http_port)).collect()
-    }
-
-    /// The other members of the cluster on the own disk whose dkron does not serve.
-    pub fn missing_members(&self) -> Vec<Name> {
-        let others = self.marker.members.iter().map(|server| &server.id).filter(|id| **id != self.me.node);
-        let sight = |id: &Name| match self.peer(id) {
-            Some(peer) => peer.dkron().is_none().then(|| reason::sight(peer, self.me.http_port)),
-            None => Some(reason::gone(id)),
+    /// Describes, for the log, each other member in the marker file that is not serving.
+    pub fn describe_missing_members(&self) -> Vec<Name> {
+        let describe = |id: &Name| match self.peer(id) {
+            Some(peer) if peer.is_serving() => None,
+            Some(peer) => Some(reason::describe_peer(peer, self.local.http_port)),
+            None => Some(reason::describe_scaled_away(id)),
         };
-        others.filter_map(sight).collect()
+        let ids = self.marker.members.iter().map(|server| &server.id);
+        ids.filter(|id| **id != self.local.node).filter_map(describe).collect()
     }
 
-    /// This server as raft lists it.
-    fn myself(&self) -> Server {
-        let address = self.own_address().map(|at| at.to_string().into()).unwrap_or_default();
-        Server { id: self.me.node.clone(), address, voter: true }
+    /// This server as an entry of a Raft configuration.
+    fn local_raft_entry(&self) -> Server {
+        let address = self.local_address().map(|address| address.to_string().into()).unwrap_or_default();
+        Server { id: self.local.node.clone(), address, voter: true }
     }
 
-    /// The own disk counts as empty from now on.
-    pub fn forget_cluster(&mut self) {
+    /// Treats the local disk as empty from now on. This does not change any file.
+    pub fn forget_raft_state(&mut self) {
         self.disk = Disk::Empty;
         self.marker.members.clear();
         self.marker.owner.cluster_id = None;

@@ -1,300 +1,388 @@
-//! How a server stops: it stays until its going harms nobody, hands over what it does, leaves and ends.
+//! The graceful shutdown of a server after SIGTERM.
+//!
+//! The server keeps running until the cluster can spare it (see `quorum`) and its job runs are safe (see `drain`). It
+//! then leaves the cluster, and dkron gets SIGTERM. If no server will remain, `full_stop` takes over instead.
+//!
+//! Usually the leader removes the server from Raft after the leave. With two voters it could not commit that change,
+//! so the server has itself removed first, as it always does with dkron 3. That races with the leader, which
+//! periodically re-adds every server that is alive in Serf. The second path below deals with that race:
+//!
+//! ```text
+//! WaitUntilSafe -> Leave -> Terminate
+//!
+//! WaitUntilSafe -> RemoveFromRaft -> AwaitReconcile -> RemoveFromRaft -> Leave -> VerifyRemoval -> Terminate
+//!       ^                                                                              |
+//!       +---------------------------------- Restart <--------- re-added ---------------+
+//! ```
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::action::{Action, Launch, Prepare, TERMINATED};
+use super::cluster_view::ClusterView;
 use super::full_stop::FullStop;
-use super::input::{Outcome, Runs, Storage};
-use super::known::Known;
-use super::quorum::Going;
+use super::input::{Configuration, Outcome, Runs, Storage};
+use super::quorum::LeaveImpact;
 use super::reason::{Reason, Why};
-use super::watch::Child;
+use super::supervise::DkronProcess;
 use super::{Procedure, Stage, times};
 use crate::common::moment::{Moment, Since};
-use crate::common::protocol::state::Phase;
+use crate::common::protocol::state::{Phase, lists};
 
-/// How far a stop is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Step {
-    /// Its going would harm the others, or runs that it dispatched have not ended.
+enum ShutdownStep {
+    /// Keep running until the cluster can spare this server, and the runs that it dispatched have ended.
     #[default]
-    Hold,
-    /// The leader takes this server out.
-    Remove,
-    /// It has, and will take it up again when it looks next: right after that there is most time to leave.
-    Out,
-    /// dkron leaves.
+    WaitUntilSafe,
+    /// Wait for the leader to remove this server from the Raft configuration.
+    RemoveFromRaft,
+    /// Wait for the leader's next reconcile to re-add this server. A second removal right after that leaves the most
+    /// time for the leave before the following reconcile.
+    AwaitReconcile,
+    /// Wait for `/v1/leave` to return.
     Leave,
-    /// It has left: whether the leader has taken it up again is looked at once.
-    Check,
-    /// The leader has: dkron is to end, and to be started once more.
-    Again,
-    /// dkron is to end.
-    End,
+    /// Read the leader's configuration once, to check that it did not re-add this server during the leave.
+    VerifyRemoval,
+    /// Wait for dkron to exit, and start it again, because the leader re-added this server and may need its vote.
+    Restart,
+    /// Wait for dkron to exit, and then exit the wrapper.
+    Terminate,
 }
 
-/// A stop.
+/// The progress of a graceful shutdown.
 #[derive(Debug, Default)]
-pub struct Stop {
-    /// When TERM came.
+pub struct Shutdown {
+    /// When the wrapper received SIGTERM.
     pub since: Moment,
-    /// How far it is.
-    step: Step,
-    /// When that began.
-    at: Moment,
-    /// The leader does not list this server any more, or yet.
-    removed: bool,
-    /// It has looked since then, and taken it up again.
-    looked: bool,
-    /// It has taken it up while it left: dkron was started once more.
-    again: bool,
-    /// Where that leader is.
-    leader: Option<SocketAddr>,
+    step: ShutdownStep,
+    step_started: Moment,
+    /// This server is not in the leader's configuration: it has been removed, or was never added.
+    is_out_of_raft: bool,
+    /// The leader re-added this server after the first removal, so the next removal is the final one.
+    has_seen_reconcile: bool,
+    /// The leader re-added this server while it was leaving, and dkron is restarted because of that.
+    was_readded: bool,
+    /// The leader's address when this server decided to leave. After the leave, dkron no longer knows the leader.
+    leader_address: Option<SocketAddr>,
     /// dkron gets SIGTERM at this moment even if its leave has not finished.
     leave_deadline: Moment,
     /// Since when there has been no leader.
     leaderless: Since,
     /// Since when dkron's API has not answered.
-    unreachable: Since,
+    api_unreachable: Since,
     /// Set once it is clear that no server will remain.
-    pub full: Option<FullStop>,
+    pub full_stop: Option<FullStop>,
 }
 
-impl Stop {
+impl Shutdown {
     /// Whether the server still takes part in the cluster as usual.
-    pub fn is_holding(&self) -> bool {
-        self.step == Step::Hold && self.full.as_ref().is_none_or(|full| full.leave_requested.is_none())
+    pub fn is_still_participating(&self) -> bool {
+        self.step == ShutdownStep::WaitUntilSafe
+            && self.full_stop.as_ref().is_none_or(|full_stop| full_stop.leave_requested.is_none())
     }
 }
 
 impl Procedure {
-    /// TERM came.
-    pub(super) fn term(&mut self) {
-        let now = self.known.now.at;
+    /// Handles SIGTERM. Further signals are ignored.
+    pub(super) fn begin_shutdown(&mut self) {
+        let now = self.view.now.at;
         match self.stage {
-            Stage::Stopping(_) | Stage::Over => return,
+            Stage::Stopping(_) | Stage::Exited => {}
             Stage::Waiting(_) => {
-                self.because(Reason::Stopping);
-                return self.exit(TERMINATED);
+                self.set_reason(Reason::Stopping);
+                self.exit(TERMINATED);
             }
-            Stage::Running => {}
+            Stage::Running => {
+                self.set_reason(Reason::Stopping);
+                // A dkron that has already been signalled for a restart cannot take part in a graceful shutdown.
+                let step =
+                    if self.signalled_at.is_some() { ShutdownStep::Terminate } else { ShutdownStep::WaitUntilSafe };
+                self.stage = Stage::Stopping(Shutdown { since: now, step_started: now, step, ..Shutdown::default() });
+                self.actions.push(Action::Look);
+            }
         }
-        self.because(Reason::Stopping);
-        let step = if self.ending.is_some() { Step::End } else { Step::Hold };
-        self.stage = Stage::Stopping(Stop { since: now, at: now, step, ..Stop::default() });
-        self.out.push(Action::Look);
     }
 
-    /// Goes on with a stop.
-    pub(super) fn stop(&mut self) {
-        let Stage::Stopping(stop) = &mut self.stage else { return };
-        let known = &self.known;
-        let lasts = known.now.at.since(stop.at);
-        // Who comes back alone needs the names of the others, and the word of a leader that was elected a moment ago.
-        let unread = !known.is_read || known.hears_leader() && !known.is_voter();
-        match stop.step {
-            Step::Hold if unread && known.own.is_some() && known.now.at.since(stop.since) < times::NEWS => {
-                self.read_raft(times::STOP);
+    /// Does the periodic work of the current step, and enforces its timeout.
+    pub(super) fn advance_shutdown(&mut self) {
+        let Stage::Stopping(shutdown) = &mut self.stage else { return };
+        let view = &self.view;
+        let now = view.now.at;
+        let step_elapsed = now.since(shutdown.step_started);
+        match shutdown.step {
+            ShutdownStep::WaitUntilSafe if view.needs_initial_raft_read(shutdown.since) => {
+                self.refresh_raft(times::SHUTDOWN_POLL_INTERVAL);
             }
-            Step::Hold => self.hold(),
-            Step::Remove if lasts >= times::ANSWER => self.turn_to(Step::Hold),
-            Step::Out if self.known.is_voter() => {
-                stop.looked = true;
-                self.turn_to(Step::Remove);
+            ShutdownStep::WaitUntilSafe => self.wait_until_safe(),
+            ShutdownStep::RemoveFromRaft if step_elapsed >= times::REQUEST_TIMEOUT => {
+                self.enter_step(ShutdownStep::WaitUntilSafe);
             }
-            Step::Out if lasts >= times::LOOKS => self.turn_to(Step::Leave),
-            Step::Out => self.read_raft(times::STOP),
-            Step::Leave if known.now.at >= stop.leave_deadline => self.end_for_good(),
-            Step::Leave if self.child.dispatches.leading => drop(self.poll_runs()),
-            Step::Check if lasts >= times::REMOVAL => self.end_for_good(),
+            ShutdownStep::AwaitReconcile if view.is_voter() => {
+                shutdown.has_seen_reconcile = true;
+                self.enter_step(ShutdownStep::RemoveFromRaft);
+            }
+            ShutdownStep::AwaitReconcile if step_elapsed >= times::LEADER_RECONCILE_TIMEOUT => {
+                self.enter_step(ShutdownStep::Leave);
+            }
+            ShutdownStep::AwaitReconcile => self.refresh_raft(times::SHUTDOWN_POLL_INTERVAL),
+            ShutdownStep::Leave if now >= shutdown.leave_deadline => self.terminate_for_exit(),
+            // `on_runs_counted` extends the deadline of a leader's leave while runs execute on this server.
+            ShutdownStep::Leave if self.dkron.dispatches.is_leading => drop(self.poll_runs()),
+            ShutdownStep::VerifyRemoval if step_elapsed >= times::REMOVAL_TIMEOUT => self.terminate_for_exit(),
             _ => {}
         }
     }
 
-    fn turn_to(&mut self, step: Step) {
-        let Stage::Stopping(stop) = &mut self.stage else { return };
-        (stop.step, stop.at) = (step, self.known.now.at);
-        let left = stop.leader;
+    /// Moves to `step`, and sends the request that the step waits for.
+    fn enter_step(&mut self, step: ShutdownStep) {
+        let Stage::Stopping(shutdown) = &mut self.stage else { return };
+        let now = self.view.now.at;
+        shutdown.step = step;
+        shutdown.step_started = now;
         match step {
-            Step::Leave => {
-                stop.leave_deadline = stop.at + times::ANSWER;
-                self.because(Reason::Leaving);
-                self.out.push(Action::Leave);
+            ShutdownStep::Leave => {
+                shutdown.leave_deadline = now + times::REQUEST_TIMEOUT;
+                self.set_reason(Reason::Leaving);
+                self.actions.push(Action::Leave);
             }
-            Step::Remove => match self.known.leader_address() {
-                Some(at) => self.out.push(Action::RemovePeer { at, id: self.known.me.node.clone() }),
-                None => self.turn_to(Step::Hold),
+            ShutdownStep::RemoveFromRaft => match self.view.leader_address() {
+                Some(address) => {
+                    self.actions.push(Action::RemovePeer { at: address, id: self.view.local.node.clone() });
+                }
+                None => self.enter_step(ShutdownStep::WaitUntilSafe),
             },
-            Step::Check => match left {
-                Some(at) => self.out.push(Action::ListRaft(at)),
-                None => self.end_for_good(),
+            ShutdownStep::VerifyRemoval => match shutdown.leader_address {
+                Some(address) => self.actions.push(Action::ListRaft(address)),
+                None => self.terminate_for_exit(),
             },
-            Step::Hold | Step::Out | Step::Again | Step::End => {}
+            ShutdownStep::WaitUntilSafe
+            | ShutdownStep::AwaitReconcile
+            | ShutdownStep::Restart
+            | ShutdownStep::Terminate => {}
         }
     }
 
-    /// Ends dkron without a leave.
-    pub(super) fn go(&mut self, reason: Reason) {
-        self.because(reason);
-        self.end_for_good();
+    /// Reports `reason` and sends SIGTERM to dkron, skipping the steps that would take this server out of Raft.
+    pub(super) fn terminate_without_leave(&mut self, reason: Reason) {
+        self.set_reason(reason);
+        self.terminate_for_exit();
     }
 
-    fn end_for_good(&mut self) {
-        self.turn_to(Step::End);
-        self.end();
+    /// Sends SIGTERM to dkron. The wrapper exits when dkron does.
+    fn terminate_for_exit(&mut self) {
+        self.enter_step(ShutdownStep::Terminate);
+        self.terminate_dkron();
     }
 
-    /// Stays until its going harms nobody, and no longer than the grace period allows.
-    fn hold(&mut self) {
-        let Stage::Stopping(stop) = &mut self.stage else { return };
-        let now = self.known.now.at;
-        let known = &self.known;
-        let unled = stop.leaderless.track(known.leader().is_none(), now);
-        let (lasts, grace) = (now.since(stop.since), known.grace());
-        let heard = known.has_heard_all(stop.since);
-        let told = known.has_news_since(stop.since) || lasts >= times::WORD;
-        if heard && known.stays_in_vain(told, unled) {
-            stop.full.get_or_insert_with(|| FullStop::new(now));
+    /// Chooses between a full stop, a forced stop and an orderly leave, once enough is known about the peers.
+    fn wait_until_safe(&mut self) {
+        let Stage::Stopping(shutdown) = &mut self.stage else { return };
+        let view = &self.view;
+        let now = view.now.at;
+        let elapsed = now.since(shutdown.since);
+        let leaderless_for = shutdown.leaderless.track(view.leader().is_none(), now);
+        let peers_are_current = view.has_polled_all_since_sigterm(shutdown.since);
+        // Only a `desired.json` from after SIGTERM shows whether this is a restart or a scale-down.
+        let desired_wait_is_over =
+            view.has_desired_newer_than(shutdown.since) || elapsed >= times::DESIRED_STATE_TIMEOUT;
+        if peers_are_current && view.is_full_stop(desired_wait_is_over, leaderless_for) {
+            shutdown.full_stop.get_or_insert_with(|| FullStop::new(now));
         }
-        let out_of_time = lasts + times::LAST >= grace;
-        if stop.full.is_some() {
-            return self.stop_with_cluster(out_of_time);
+
+        let out_of_time = elapsed + times::EXIT_RESERVE >= view.grace_period();
+        if shutdown.full_stop.is_some() {
+            return self.advance_full_stop(out_of_time);
         }
         if out_of_time {
-            return self.go(Reason::GraceOver);
+            return self.terminate_without_leave(Reason::GraceOver);
         }
-        if let Some(unreachable) = stop.unreachable.track(known.own.is_none(), now) {
+        if let Some(unreachable_for) = shutdown.api_unreachable.track(view.local_dkron.is_none(), now) {
             // A dkron that exits without a leave blocks its node name, so it gets time to start or to recover.
-            if unreachable >= times::START {
-                self.go(Reason::Silent);
+            if unreachable_for >= times::STARTUP_TIMEOUT {
+                self.terminate_without_leave(Reason::Silent);
             }
             return;
         }
+
         self.retry_lost_election();
-        // Of those who cannot say it themselves Kubernetes says who goes.
-        if heard && (told || self.known.others().all(|peer| peer.state().is_some())) {
-            self.go_if_harmless(lasts);
+        // If a peer is unreachable or uninjected, only Kubernetes can tell whether it is stopping too.
+        let all_wrappers_answer = self.view.peers().all(|peer| peer.state().is_some());
+        if peers_are_current && (desired_wait_is_over || all_wrappers_answer) {
+            self.leave_if_safe(elapsed);
         }
     }
 
-    /// Goes if that harms nobody: leadership is handed over, jobs end, and the leader's last word decides how.
-    fn go_if_harmless(&mut self, elapsed: Duration) {
-        let Stage::Stopping(stop) = &mut self.stage else { return };
-        let (known, now) = (&self.known, self.known.now.at);
-        let going = known.going(stop.again);
-        match going {
-            Going::Unknown => return self.read_raft(times::READ),
-            Going::Harms(..) if elapsed >= known.wait_limit() => return self.go(Reason::GraceOver),
-            Going::Harms(stay, need) => {
-                // Who came back a moment ago follows in the next one.
-                if elapsed >= times::NEWS {
-                    self.because(Reason::Holding(stay, need));
-                }
-                self.remove_surplus();
-                return self.read_raft(times::READ);
+    /// Begins to leave once the cluster can spare this server and the drain has finished.
+    ///
+    /// `elapsed` is the time since SIGTERM. The quorum is checked on every call, because a drain can take minutes.
+    fn leave_if_safe(&mut self, elapsed: Duration) {
+        let Stage::Stopping(shutdown) = &self.stage else { return };
+        let impact = self.view.leave_impact(shutdown.was_readded);
+        match impact {
+            LeaveImpact::Unknown => return self.refresh_raft(times::RAFT_POLL_INTERVAL),
+            LeaveImpact::BreaksQuorum { .. } if elapsed >= self.view.shutdown_wait_limit() => {
+                return self.terminate_without_leave(Reason::GraceOver);
             }
-            Going::Removed | Going::Fine => {}
+            LeaveImpact::BreaksQuorum { remaining, required } => {
+                // DKHA-304 is not reported at once, because a peer that has just restarted will count in a moment.
+                if elapsed >= times::PROPAGATION_DELAY {
+                    self.set_reason(Reason::Holding(remaining, required));
+                }
+                // Removing a server that was scaled away can lower the quorum enough for this one to leave.
+                self.remove_surplus_server();
+                return self.refresh_raft(times::RAFT_POLL_INTERVAL);
+            }
+            LeaveImpact::SafeAfterRemoval | LeaveImpact::Safe => {}
         }
         if !self.drain(elapsed) {
             return;
         }
-        let Stage::Stopping(stop) = &mut self.stage else { return };
-        let known = &self.known;
-        if known.raft.as_ref().is_none_or(|raft| now.since(raft.at) > times::STOP) {
-            return self.read_raft(times::STOP);
+
+        let Stage::Stopping(shutdown) = &mut self.stage else { return };
+        let view = &self.view;
+        // The leader can change the configuration at any moment, so the final decision needs a brand-new reading.
+        if view.raft.as_ref().is_none_or(|raft| view.now.at.since(raft.read_at) > times::SHUTDOWN_POLL_INTERVAL) {
+            return self.refresh_raft(times::SHUTDOWN_POLL_INTERVAL);
         }
-        (stop.removed, stop.looked, stop.again) = (!known.is_voter(), false, false);
-        stop.leader = known.leader_address();
-        // A leader that removes itself can leave the cluster unable to elect another one.
-        let remove_first = going == Going::Removed && !known.is_deaf() && !known.leads();
-        if known.leads() {
-            self.note(Reason::TransferFailed);
+        shutdown.is_out_of_raft = !view.is_voter();
+        shutdown.has_seen_reconcile = false;
+        shutdown.was_readded = false;
+        shutdown.leader_address = view.leader_address();
+        // An incompatible leader cannot be asked for the removal. A leader that removes itself can leave the cluster
+        // unable to elect another one.
+        let can_request_removal = !view.is_leader_incompatible() && !view.is_leader();
+        if view.is_leader() {
+            self.log(Reason::TransferFailed);
         }
-        self.turn_to(if remove_first { Step::Remove } else { Step::Leave });
+        if impact == LeaveImpact::SafeAfterRemoval && can_request_removal {
+            self.enter_step(ShutdownStep::RemoveFromRaft);
+        } else {
+            self.enter_step(ShutdownStep::Leave);
+        }
     }
 
-    /// Handles the answer of `/v1/busy`.
-    pub(super) fn busy(&mut self, runs: Outcome<Runs>) {
+    /// Handles the response of `/v1/busy`.
+    pub(super) fn on_runs_counted(&mut self, runs: Outcome<Runs>) {
         // A server that leaves as the leader keeps Raft running until its runs end. SIGTERM would cut that short, and
         // dkron would still wait for its local runs, but drop their results.
-        if let Stage::Stopping(stop) = &mut self.stage
-            && !runs.as_ref().is_ok_and(|runs| runs.local == 0)
+        let may_have_local_runs = !runs.as_ref().is_ok_and(|runs| runs.local == 0);
+        if let Stage::Stopping(shutdown) = &mut self.stage
+            && may_have_local_runs
         {
-            let latest = stop.since + self.known.grace().saturating_sub(times::LAST);
-            stop.leave_deadline = stop.leave_deadline.max(latest.min(self.known.now.at + times::IDLE_LEAVE_TIMEOUT));
+            let latest_allowed = shutdown.since + self.view.grace_period().saturating_sub(times::EXIT_RESERVE);
+            let extended = latest_allowed.min(self.view.now.at + times::IDLE_LEAVE_TIMEOUT);
+            shutdown.leave_deadline = shutdown.leave_deadline.max(extended);
         }
-        self.child.dispatches.answered(runs);
+        self.dkron.dispatches.record_runs(runs);
     }
 
-    /// The leader has taken this server out, or has not.
-    pub(super) fn removed_while_stopping(&mut self, done: bool) {
-        let Stage::Stopping(stop) = &mut self.stage else { return };
-        if stop.step == Step::Remove {
-            stop.removed |= done;
-            let then = if stop.looked { Step::Leave } else { Step::Out };
-            self.turn_to(if done { then } else { Step::Hold });
-        }
-    }
-
-    /// The leave request has returned.
-    pub(super) fn left(&mut self, succeeded: bool) {
-        let Stage::Stopping(stop) = &mut self.stage else { return };
-        let requested = stop.full.as_ref().and_then(|full| full.leave_requested).unwrap_or(stop.at);
-        // The request times out while a leader waits for long runs, but the leave goes on.
-        if !succeeded && self.known.now.at.since(requested) >= times::ANSWER {
+    /// Handles the leader's response to the request to remove this server from Raft.
+    pub(super) fn on_removed_during_shutdown(&mut self, succeeded: bool) {
+        let Stage::Stopping(shutdown) = &mut self.stage else { return };
+        if shutdown.step != ShutdownStep::RemoveFromRaft {
             return;
         }
-        if let Some(full) = &mut stop.full {
-            full.leave_over = true;
-        } else if stop.step == Step::Leave {
-            if stop.removed { self.turn_to(Step::Check) } else { self.end_for_good() }
+        if !succeeded {
+            return self.enter_step(ShutdownStep::WaitUntilSafe);
+        }
+        shutdown.is_out_of_raft = true;
+        let next_step = if shutdown.has_seen_reconcile { ShutdownStep::Leave } else { ShutdownStep::AwaitReconcile };
+        self.enter_step(next_step);
+    }
+
+    /// Handles the response of `/v1/leave`.
+    pub(super) fn on_leave_returned(&mut self, succeeded: bool) {
+        let Stage::Stopping(shutdown) = &mut self.stage else { return };
+        let full_stop_request = shutdown.full_stop.as_ref().and_then(|full_stop| full_stop.leave_requested);
+        let requested = full_stop_request.unwrap_or(shutdown.step_started);
+        // The request times out while a leader waits for long runs, but the leave goes on.
+        if !succeeded && self.view.now.at.since(requested) >= times::REQUEST_TIMEOUT {
+            return;
+        }
+        if let Some(full_stop) = &mut shutdown.full_stop {
+            full_stop.leave_finished = true;
+        } else if shutdown.step == ShutdownStep::Leave {
+            if shutdown.is_out_of_raft {
+                self.enter_step(ShutdownStep::VerifyRemoval);
+            } else {
+                self.terminate_for_exit();
+            }
         }
     }
 
-    /// The leader's configuration after a removal: says whether it was asked for that.
-    pub(super) fn checked(&mut self, again: bool) -> bool {
-        let Stage::Stopping(stop) = &mut self.stage else { return false };
-        if stop.step != Step::Check {
-            return false;
-        }
-        stop.again = again;
-        if again {
-            self.because(Reason::TakenUpAgain);
-            self.turn_to(Step::Again);
-            self.end();
+    /// Whether the next Raft configuration that arrives is for [`Self::finish_removal_check`].
+    pub(super) fn is_verifying_removal(&self) -> bool {
+        matches!(&self.stage, Stage::Stopping(shutdown) if shutdown.step == ShutdownStep::VerifyRemoval)
+    }
+
+    /// Repeats the shutdown with a new dkron process if the leader lists this server again. If the leader does not, or
+    /// its configuration could not be read, dkron is stopped for good.
+    pub(super) fn finish_removal_check(&mut self, response: &Outcome<Configuration>) {
+        let Stage::Stopping(shutdown) = &mut self.stage else { return };
+        shutdown.was_readded = response.as_ref().is_ok_and(|raft| lists(&raft.servers, &self.view.local.node));
+        if shutdown.was_readded {
+            self.set_reason(Reason::TakenUpAgain);
+            self.enter_step(ShutdownStep::Restart);
+            self.terminate_dkron();
         } else {
-            self.end_for_good();
+            self.terminate_for_exit();
         }
-        true
     }
 
-    /// dkron has ended, for good or to be started once more.
-    pub(super) fn ended_while_stopping(&mut self, code: u8) {
-        if !matches!(&self.stage, Stage::Stopping(stop) if stop.step == Step::Again) {
+    /// Exits the wrapper with dkron's exit code, unless dkron was stopped in order to repeat the shutdown.
+    pub(super) fn on_dkron_exited_during_shutdown(&mut self, code: u8) {
+        if !matches!(&self.stage, Stage::Stopping(shutdown) if shutdown.step == ShutdownStep::Restart) {
             return self.exit(code);
         }
-        self.child = Child::new(self.known.now.at, Why::Elect);
-        self.out.push(Action::Start(Launch { join: self.known.targets(), expect: None, disk: Prepare::Keep }));
-        self.turn_to(Step::Hold);
+        self.dkron = DkronProcess::new(self.view.now.at, Why::Elect);
+        self.actions.push(Action::Start(Launch {
+            join: self.view.join_addresses(),
+            expect: None,
+            disk: Prepare::Keep,
+        }));
+        self.enter_step(ShutdownStep::WaitUntilSafe);
     }
 }
 
-impl Known {
-    /// All others were looked at since TERM came here: twice, where they answer, for the TERM that comes to all at once.
-    fn has_heard_all(&self, since: Moment) -> bool {
-        let now = self.now.at;
-        let twice = |asked: Moment| now.since(since) >= times::NEWS || asked >= since + times::HURRY;
-        self.others().all(|peer| peer.asked.is_some_and(|asked| now.since(asked) < times::NEWS && twice(asked)))
+impl ClusterView {
+    /// Whether a shutdown that has just begun should read the Raft configuration before it decides anything.
+    ///
+    /// A server may have joined, or a leader may have been elected, since the last reading. If this server later
+    /// comes back alone, its marker file must name the other members and record whether its log is complete.
+    fn needs_initial_raft_read(&self, sigterm_at: Moment) -> bool {
+        let is_outdated = !self.members_confirmed || (self.local_knows_leader() && !self.is_voter());
+        is_outdated && self.local_dkron.is_some() && self.now.at.since(sigterm_at) < times::PROPAGATION_DELAY
     }
 
-    /// Staying would help nobody: nobody is wanted; or this server comes back, and all others go too, or nobody leads.
-    fn stays_in_vain(&self, told: bool, unled: Option<Duration>) -> bool {
-        // Who is about to be restarted comes back.
-        let all_go = self.others().all(|peer| self.goes(peer) && peer.phase() != Some(Phase::Going));
-        let is_alone = self.serving().next().is_none();
-        let in_vain = unled.is_some_and(|unled| is_alone || unled >= times::ELECTION);
-        let comes_back = told && self.am_wanted();
-        self.none_is_wanted() || comes_back && (all_go || in_vain && self.me.storage == Storage::Persistent)
+    /// Whether every peer has been polled recently, and late enough to show whether it received SIGTERM too.
+    ///
+    /// Pods that are deleted together get the signal at slightly different times, so the poll that begins right after
+    /// SIGTERM is too early.
+    fn has_polled_all_since_sigterm(&self, sigterm_at: Moment) -> bool {
+        let now = self.now.at;
+        self.peers().all(|peer| {
+            let Some(polled_at) = peer.polled_at else { return false };
+            let is_recent = now.since(polled_at) < times::PROPAGATION_DELAY;
+            let is_late_enough = polled_at >= sigterm_at + times::FAST_POLL_INTERVAL
+                || now.since(sigterm_at) >= times::PROPAGATION_DELAY;
+            is_recent && is_late_enough
+        })
+    }
+
+    /// Whether there is no working cluster to preserve, so that this server should stop and remain a voter.
+    ///
+    /// That is always so if no server is desired. Otherwise this server must be one that Kubernetes will recreate, and
+    /// either all peers are stopping too, or there is no leader and this server's disk will survive.
+    fn is_full_stop(&self, desired_wait_is_over: bool, leaderless_for: Option<Duration>) -> bool {
+        if self.is_no_server_desired() {
+            return true;
+        }
+        let will_be_recreated = desired_wait_is_over && self.is_local_desired();
+        // A peer that has announced a recovery restart is not terminating, and will be back shortly.
+        let all_peers_stop = self.peers().all(|peer| self.is_stopping(peer) && peer.phase() != Some(Phase::Going));
+        let election_is_hopeless =
+            leaderless_for.is_some_and(|elapsed| !self.has_serving_peer() || elapsed >= times::ELECTION_WAIT_TIMEOUT);
+        let keeps_disk = self.local.storage == Storage::Persistent;
+        will_be_recreated && (all_peers_stop || (election_is_hopeless && keeps_disk))
     }
 }

@@ -1,80 +1,150 @@
-//! Every time that the procedure knows, and why it is that long.
+//! The timeouts and intervals of the state machine, and the reasons for their values.
 
 use std::time::Duration;
 
-const fn ms(time: u64) -> Duration {
-    Duration::from_millis(time)
-}
+// Polling
 
-/// Between two looks while something is about to change: others wait for what is seen.
-pub const HURRY: Duration = ms(250);
-/// Between two looks while nothing is.
-pub const CALM: Duration = ms(1_000);
-/// Between two looks at the own dkron while it starts or stops: it is near, and each answer moves things on.
-pub const OWN: Duration = ms(100);
-/// Between two thoughts of a stop, and the age of a raft configuration by which it goes: the leader changes it at any moment.
-pub const STOP: Duration = ms(50);
-/// Word of a TERM has reached everybody: a look each 0.25 s, and 0.8 s until silence is an answer.
-pub const NEWS: Duration = ms(1_000);
-/// A raft configuration older than this says nothing to who is about to go.
-pub const READ: Duration = ms(1_000);
-/// The same while nothing happens: readiness and the marker follow it.
-pub const READ_CALM: Duration = ms(10_000);
-/// A request without an answer is asked again: dkron's own command line gives up after 10 s.
-pub const ANSWER: Duration = ms(12_000);
-/// Kubernetes' word comes within a second or two. Without it this server goes on, knowing less.
-pub const WORD: Duration = ms(3_000);
-/// The removal of an entry takes milliseconds: it is waited for so long, and is never a condition.
-pub const REMOVAL: Duration = ms(3_000);
-/// `desired.json` is written each 10 s: after three of them it says nothing any more.
-pub const DESIRED: Duration = ms(30_000);
-/// serf keeps the name of a dead member for 30 s, and notices a little later.
-pub const NAME: Duration = ms(35_000);
-/// Who has lost its own name shows that of others alive for ever: nobody is believed for longer than a name can be taken.
-pub const NAME_AT_MOST: Duration = ms(100_000);
-/// dkron serves 1 to 3 s after its start: whoever has not by then is no longer waited for.
-pub const START: Duration = ms(10_000);
-/// Those who can elect have done so after 1 to 5 s.
-pub const ELECTION: Duration = ms(10_000);
-/// Who was taken out comes after the others, unless they lead nobody for so long: an empty server may have to vote first.
-pub const OUT: Duration = ms(60_000);
-/// Gossip shows a new server everywhere within a second or two: then it has lost its name, or never joined.
-pub const UNSEEN: Duration = ms(15_000);
-/// `/health` may fail while a plugin is started anew; one that has exited for good stays away.
-pub const UNHEALTHY: Duration = ms(30_000);
-/// Nobody leads: a person is told, and again after the same time.
-pub const UNLED: Duration = ms(60_000);
-/// Between two restarts of dkron by the wrapper: a name needs up to 63 s to be free.
-pub const AGAIN: Duration = ms(75_000);
-/// dkron died five times within this time: something is wrong that a restart does not mend.
-pub const DEATHS: Duration = ms(60_000);
-/// The interval between two readings of the Raft logs during a leadership transfer. An election takes 10 to 60 ms.
-pub const LOG_POLL_INTERVAL: Duration = ms(25);
-/// If the leader's log has not grown for this long, the dispatches of the current second are taken to be complete.
-pub const MIN_LOG_PAUSE: Duration = ms(200);
-/// How long a transfer waits for such a pause. Jobs keep running meanwhile, but a very busy leader may never pause.
-pub const LOG_PAUSE_TIMEOUT: Duration = ms(20_000);
-/// How long a transfer waits if the logs cannot be read at all.
-pub const LOG_READ_TIMEOUT: Duration = ms(3_000);
-/// A server that has been a voter for this long is assumed to have replayed its log, and could start the scheduler at once.
-pub const SETTLING_TIME: Duration = ms(60_000);
-/// An election after a hand-over that missed takes 1 to 2 s.
-pub const HAND_OVER: Duration = ms(2_500);
-/// The leader looks each second for who has come, or each second one: whom it has taken out and sees alive it takes up again by then.
-pub const LOOKS: Duration = ms(2_250);
-/// Where all stop, the higher ones have ended a second or two after TERM came: a lower one waits no longer for them.
-pub const ORDER: Duration = ms(3_000);
-/// The end of the grace period that a stop keeps for itself: hand-over, leave, TERM and KILL.
-pub const FAREWELL: Duration = ms(30_000);
-/// The last of it, for TERM and KILL alone.
-pub const LAST: Duration = ms(10_000);
-/// dkron gets at least this long between SIGTERM and SIGKILL, however short the grace period. An idle one exits in 0.1 s.
-pub const MIN_EXIT_TIMEOUT: Duration = ms(5_000);
-/// dkron is killed this long before the grace period ends, so that the sidecar, which polls every 2 s, can write the Event.
-pub const EVENT_RESERVE: Duration = ms(3_000);
+/// The polling interval while a change is expected, because other servers are then waiting for this one to react.
+pub const FAST_POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The polling interval while nothing is changing.
+pub const SLOW_POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The polling interval for the local dkron while it starts or stops. Local polls are cheap, and each can unblock the
+/// next step. When all servers stop together, peers are polled at this interval too.
+pub const LOCAL_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The interval between ticks during a shutdown. It is also the maximum age of the Raft configuration that the final
+/// decision to leave is based on, because the leader can change the configuration at any moment.
+pub const SHUTDOWN_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The time in which every peer notices a change of this server's phase, such as the start of a shutdown. Peers poll
+/// every 0.25 s, and a poll without a response takes 0.8 s.
+pub const PROPAGATION_DELAY: Duration = Duration::from_secs(1);
+
+/// The interval between two readings of the Raft configuration during a shutdown or a membership change, and the delay
+/// before a failed reading is retried.
+pub const RAFT_POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The interval between two readings of the Raft configuration in a stable cluster. The readings keep the readiness
+/// probe and the marker file up to date.
+pub const SLOW_RAFT_POLL_INTERVAL: Duration = Duration::from_secs(10);
+
+/// How long the state machine waits for the response to an action. dkron's own CLI gives up after 10 s.
+pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(12);
+
+// Kubernetes
+
+/// How long a decision waits for an up-to-date `desired.json`, which normally arrives within 1 to 2 s. After that, the
+/// server decides without it.
+pub const DESIRED_STATE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// `desired.json` is stale at this age. The sidecar rewrites it every 10 s.
+pub const DESIRED_STATE_MAX_AGE: Duration = Duration::from_secs(30);
+
+// Startup
+
+/// How long a server waits for a response about the removal of its own Raft entry, which normally takes milliseconds.
+/// After that, the server proceeds without the response.
+pub const REMOVAL_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// How long Serf blocks the name of a failed member. It keeps the name for 30 s, and drops it a little later.
+pub const NAME_RELEASE_DELAY: Duration = Duration::from_secs(35);
+
+/// How long after the wrapper's start a conflict over its node name is respected. A peer that has lost a name conflict
+/// itself shows other members as alive forever, so the wait ends after the longest time that a name can be blocked.
+pub const NAME_CONFLICT_TIMEOUT: Duration = Duration::from_secs(100);
+
+/// How long a server waits for a dkron, its own or a peer's, to begin serving. That normally takes 1 to 3 s.
+pub const STARTUP_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Servers that have not elected a leader after this long are assumed to be unable to. An election takes 1 to 5 s.
+pub const ELECTION_WAIT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long a server that was removed from the Raft configuration waits for the others to elect a leader without it.
+/// The delay is long because an empty server may have to start and vote first.
+pub const REMOVED_SERVER_START_DELAY: Duration = Duration::from_secs(60);
+
+/// The interval at which an ordinary wait before the start is logged again.
+pub const WAIT_LOG_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The interval at which a problem that needs an operator is logged again.
+pub const PROBLEM_LOG_INTERVAL: Duration = Duration::from_secs(60);
+
+// Supervision
+
+/// dkron is restarted if its peers have not seen it alive for this long. Gossip spreads a new member within 1 to 2 s,
+/// so by then dkron has lost a conflict over its node name, or has never joined.
+pub const UNSEEN_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// dkron is restarted if `/health` fails for this long. It can fail briefly while a plugin restarts, but a plugin that
+/// has exited permanently does not come back.
+pub const UNHEALTHY_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// After this long without a leader, the server reports DKHA-302. It is also how long dkron 4 runs with a Raft
+/// configuration that cannot reach quorum before it is restarted to recover.
+pub const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The minimum time since the last recovery restart before an unseen or unhealthy dkron is restarted. Serf can need
+/// 63 s to release a node name.
+pub const MIN_RESTART_INTERVAL: Duration = Duration::from_secs(75);
+
+/// The period over which crashes are counted. Five crashes within it indicate a problem that restarts do not fix.
+pub const CRASH_WINDOW: Duration = Duration::from_secs(60);
+
+/// How long a server must look surplus before the leader removes it. Serf may not show a new server yet.
+pub const SURPLUS_REMOVAL_DELAY: Duration = Duration::from_secs(3);
+
 /// The timeout of one liveness probe, and the interval between two.
-pub const PROBE_TIMEOUT: Duration = ms(5_000);
+pub const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
+
+// Leadership transfer
+
+/// The interval between two readings of the Raft logs during a leadership transfer. An election takes 10 to 60 ms.
+pub const LOG_POLL_INTERVAL: Duration = Duration::from_millis(25);
+
+/// If the leader's log has not grown for this long, the dispatches of the current second are taken to be complete.
+pub const MIN_LOG_PAUSE: Duration = Duration::from_millis(200);
+
+/// How long a transfer waits for the leader's log to stop growing. Jobs keep running meanwhile, but a very busy leader
+/// may never pause.
+pub const LOG_PAUSE_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// How long a transfer waits if the logs cannot be read at all.
+pub const LOG_READ_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// A server that has been a voter for this long is assumed to have replayed its log, so that it could start the
+/// scheduler at once.
+pub const LOG_REPLAY_TIME: Duration = Duration::from_secs(60);
+
+/// How long a transfer waits for a response or a new leader before it tries again. If the target does not win, the
+/// ordinary election that follows takes 1 to 2 s.
+pub const TRANSFER_ROUND_TIMEOUT: Duration = Duration::from_millis(2_500);
+
+// Shutdown
+
+/// Within this time, the leader re-adds a server that was removed from Raft but is still alive in Serf. The leader
+/// reconciles Raft with Serf every 1 or 2 s.
+pub const LEADER_RECONCILE_TIMEOUT: Duration = Duration::from_millis(2_250);
+
+/// When all servers stop, how long a server waits for those with higher ordinals to exit. They normally need 1 to 2 s.
+pub const EXIT_ORDER_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The last part of the grace period, which is reserved for the leadership transfer, the leave, SIGTERM and SIGKILL.
+pub const SHUTDOWN_RESERVE: Duration = Duration::from_secs(30);
+
+/// The last part of [`SHUTDOWN_RESERVE`], which is reserved for SIGTERM and SIGKILL alone.
+pub const EXIT_RESERVE: Duration = Duration::from_secs(10);
+
+/// The minimum time between SIGTERM and SIGKILL, however short the grace period. An idle dkron exits in 0.1 s.
+pub const MIN_EXIT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// dkron is killed this long before the grace period ends, so that the sidecar, which polls every 2 s, can still write
+/// the Event.
+pub const EVENT_RESERVE: Duration = Duration::from_secs(3);
+
 /// The interval between two requests to `/v1/busy`, each of which makes dkron call every server.
-pub const RUNS_POLL_INTERVAL: Duration = ms(500);
-/// A leave that has no runs to wait for takes about 1.7 s.
-pub const IDLE_LEAVE_TIMEOUT: Duration = ms(3_000);
+pub const RUNS_POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// How long a leave may still take once no run executes on this server. An idle leave takes about 1.7 s.
+pub const IDLE_LEAVE_TIMEOUT: Duration = Duration::from_secs(3);

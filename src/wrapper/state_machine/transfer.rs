@@ -1,19 +1,20 @@
 //! Leadership transfer: before a leader stops, it asks a follower to start an election at once.
 //!
-//! dkron drops the result of any run that ends while there is no leader, so the election has to be short. Raft servers only
-//! vote for a candidate whose log is at least as long as their own. The wrapper therefore reads the length of each log: before
-//! the election, to ask a follower that will win, and during it, to tell a lost election from a slow one. Asking another
-//! server during a slow election would depose the winner.
+//! dkron drops the result of any run that ends while there is no leader, so the election has to be short. Raft servers
+//! only vote for a candidate whose log is at least as long as their own. The wrapper therefore reads the length of each
+//! log: before the election, to ask a follower that will win, and during it, to tell a lost election from a slow one.
+//! Asking another server during a slow election would depose the winner.
 //!
-//! The leader's log also shows when it is busy. Every dispatch and every result appends an entry. The append fails if leadership
-//! moves at that moment, and dkron 4.0 can then exit with a fatal error. So the transfer waits until the log has stopped growing.
+//! The leader's log also shows when it is busy. Every dispatch and every result appends an entry. The append fails if
+//! leadership moves at that moment, and dkron 4.0 can then exit with a fatal error. So the transfer waits until the log
+//! has stopped growing.
 
 use std::net::SocketAddr;
 use std::ops::Range;
 
 use super::action::Action;
+use super::cluster_view::{ClusterView, Peer, majority, ordinal};
 use super::input::LogPosition;
-use super::known::{Known, Peer};
 use super::reason::Reason;
 use super::{Procedure, times};
 use crate::common::moment::{Moment, millis};
@@ -41,11 +42,11 @@ pub struct Transfer {
     election: Option<Election>,
     /// The latest log positions. A server that did not answer is missing.
     logs: Vec<LogPosition>,
-    logs_read: Moment,
+    logs_read_at: Moment,
     next_read: Moment,
     pause: Option<Pause>,
     /// Whether this server's Raft port has ever answered. It never does with Dkron Pro.
-    readable: bool,
+    is_log_readable: bool,
 }
 
 /// The leader's log has ended at `index` in every reading since `since`.
@@ -62,31 +63,46 @@ struct Election {
 }
 
 impl Transfer {
-    /// Records the answer to [`Action::ReadLogs`].
-    pub fn logs_read(&mut self, logs: Vec<LogPosition>, now: Moment) {
-        (self.logs, self.logs_read, self.next_read) = (logs, now, now + times::LOG_POLL_INTERVAL);
+    /// Records the response to `Action::ReadLogPositions`.
+    pub fn record_logs(&mut self, logs: Vec<LogPosition>, now: Moment) {
+        self.logs = logs;
+        self.logs_read_at = now;
+        self.next_read = now + times::LOG_POLL_INTERVAL;
     }
 
-    fn log(&self, server: SocketAddr) -> Option<&LogPosition> {
+    fn log_position(&self, server: SocketAddr) -> Option<&LogPosition> {
         self.logs.iter().find(|log| log.server == server)
     }
 
-    /// Updates `pause` and `readable` from the latest reading. Returns whether the leader's log has stopped growing, and the
-    /// preferred follower has all of it.
-    fn is_good_moment(&mut self, leader: SocketAddr, now: Moment) -> bool {
-        let just_read = now.since(self.logs_read) < times::LOG_POLL_INTERVAL;
-        let Some(index) = self.log(leader).filter(|_| just_read).map(|log| log.index) else { return false };
-        let pause = self.pause.filter(|pause| pause.index == index).unwrap_or(Pause { index, since: self.logs_read });
-        (self.pause, self.readable) = (Some(pause), true);
-        let follower = self.followers.first().and_then(|follower| self.log(*follower));
-        self.logs_read.since(pause.since) >= times::MIN_LOG_PAUSE && follower.is_some_and(|log| log.index >= index)
+    /// The index of the server's last log entry, if it was read within the last polling interval.
+    fn fresh_log_index(&self, server: SocketAddr, now: Moment) -> Option<u64> {
+        let is_fresh = now.since(self.logs_read_at) < times::LOG_POLL_INTERVAL;
+        self.log_position(server).filter(|_| is_fresh).map(|log| log.index)
+    }
+
+    /// Updates `pause` and `is_log_readable` from a fresh reading of the leader's log, if there is one.
+    fn track_leader_log(&mut self, leader: SocketAddr, now: Moment) {
+        let Some(index) = self.fresh_log_index(leader, now) else { return };
+        self.is_log_readable = true;
+        if self.pause.is_none_or(|pause| pause.index != index) {
+            self.pause = Some(Pause { index, since: self.logs_read_at });
+        }
+    }
+
+    /// Whether a fresh reading shows that the leader's log has stopped growing, and the preferred follower has all of
+    /// it. [`Self::track_leader_log`] must have seen that reading.
+    fn is_good_moment(&self, leader: SocketAddr, now: Moment) -> bool {
+        let Some(index) = self.fresh_log_index(leader, now) else { return false };
+        let has_paused = self.pause.is_some_and(|pause| self.logs_read_at.since(pause.since) >= times::MIN_LOG_PAUSE);
+        let follower_log = self.followers.first().and_then(|follower| self.log_position(*follower));
+        has_paused && follower_log.is_some_and(|log| log.index >= index)
     }
 
     /// Whether too many voters have a longer log for `candidate` to win.
     fn cannot_win(&self, candidate: SocketAddr) -> bool {
-        let Some(candidate) = self.log(candidate) else { return false };
+        let Some(candidate) = self.log_position(candidate) else { return false };
         let refusals = self.logs.iter().filter(|log| log.index > candidate.index).count();
-        self.voters.saturating_sub(refusals) <= self.voters / 2
+        self.voters.saturating_sub(refusals) < majority(self.voters)
     }
 
     /// Whether every server that answered is in the term of this election, and the candidate cannot win it.
@@ -100,100 +116,110 @@ impl Transfer {
 impl Procedure {
     /// Advances the transfer while this server leads. Returns false once it has been given up.
     pub(super) fn transfer_leadership(&mut self) -> bool {
-        let (now, transfer) = (self.known.now, &mut self.child.transfer);
+        let now = self.view.now;
+        let transfer = &mut self.dkron.transfer;
         if now.at < transfer.next_round {
             return true;
         }
-        let Some(own) = self.known.own_address().filter(|_| transfer.rounds < MAX_ROUNDS) else { return false };
+        let Some(leader) = self.view.local_address().filter(|_| transfer.rounds < MAX_ROUNDS) else { return false };
         transfer.election = None;
-        transfer.followers = self.known.transfer_targets();
+        transfer.followers = self.view.transfer_targets();
         let waited = now.at.since(*transfer.started.get_or_insert(now.at));
         if !TRANSFER_WINDOW.contains(&now.in_second) {
             transfer.pause = None;
             return true;
         }
-        let timeout = if transfer.readable { times::LOG_PAUSE_TIMEOUT } else { times::LOG_READ_TIMEOUT };
-        if transfer.is_good_moment(own, now.at) || waited >= timeout {
+        let timeout = if transfer.is_log_readable { times::LOG_PAUSE_TIMEOUT } else { times::LOG_READ_TIMEOUT };
+        transfer.track_leader_log(leader, now.at);
+        if transfer.is_good_moment(leader, now.at) || waited >= timeout {
             transfer.rounds += 1;
-            transfer.voters = self.known.raft.as_ref().map_or(0, |raft| raft.servers.len());
+            transfer.voters = self.view.raft.as_ref().map_or(0, |raft| raft.servers.len());
             transfer.targets.clone_from(&transfer.followers);
             self.ask_next_target();
         } else {
-            self.read_logs(own);
+            self.read_logs(leader);
         }
         true
     }
 
-    /// Watches the election. If the candidate cannot win, this server takes leadership back and tries again in the next round.
+    /// Watches the election. If the candidate cannot win, this server takes leadership back and tries again in the next
+    /// round.
     ///
-    /// That saves an election timeout. Another follower might win too, but if it has just restarted, it would replay its log for
-    /// seconds before it starts the scheduler.
+    /// That saves an election timeout. Another follower might win too, but if it has just restarted, it would replay
+    /// its log for seconds before it starts the scheduler.
     pub(super) fn retry_lost_election(&mut self) {
-        let (known, transfer) = (&self.known, &mut self.child.transfer);
+        let view = &self.view;
+        let transfer = &mut self.dkron.transfer;
         let Some(election) = transfer.election else { return };
-        if known.now.at >= transfer.next_round || known.hears_leader() && !known.leads() {
+        let has_new_leader = view.local_knows_leader() && !view.is_leader();
+        if view.now.at >= transfer.next_round || has_new_leader {
             transfer.election = None;
         } else if transfer.is_lost(election) {
             // The transfer works, and only the moment was bad. While there is time, the round does not count.
-            if transfer.started.is_some_and(|started| known.now.at.since(started) < times::LOG_PAUSE_TIMEOUT) {
+            if transfer.started.is_some_and(|started| view.now.at.since(started) < times::LOG_PAUSE_TIMEOUT) {
                 transfer.rounds = transfer.rounds.saturating_sub(1);
             }
-            transfer.targets = known.own_address().into_iter().collect();
+            transfer.targets = view.local_address().into_iter().collect();
             self.ask_next_target();
         } else {
             self.read_logs(election.candidate);
         }
     }
 
-    /// The target did not accept the request, so there is no election to wait for.
-    pub(super) fn transfer_rejected(&mut self, error: Name) {
-        self.note(Reason::Failed("handing over", error));
-        let transfer = &mut self.child.transfer;
+    /// Handles a target that did not accept the request. There is no election to wait for, so the next one is asked.
+    pub(super) fn on_transfer_rejected(&mut self, error: Name) {
+        self.log(Reason::Failed("requesting a leadership transfer", error));
+        let transfer = &mut self.dkron.transfer;
         transfer.election = None;
-        transfer.next_round = self.known.now.at + times::HURRY;
-        if self.known.leads() {
+        transfer.next_round = self.view.now.at + times::FAST_POLL_INTERVAL;
+        if self.view.is_leader() {
             self.ask_next_target();
         }
     }
 
     /// Polls the logs of the followers and of this server, one request at a time.
     ///
-    /// The servers are read one after another while their logs grow. `last` is read last, so that it never looks shorter than it is.
+    /// The servers are read one after another while their logs grow. `last` is read last, so that it never looks
+    /// shorter than it is.
     fn read_logs(&mut self, last: SocketAddr) {
-        let (now, transfer) = (self.known.now.at, &mut self.child.transfer);
+        let now = self.view.now.at;
+        let transfer = &mut self.dkron.transfer;
         if now >= transfer.next_read {
-            transfer.next_read = now + times::HAND_OVER;
-            let servers = transfer.followers.iter().copied().chain(self.known.own_address());
-            self.out.push(Action::ReadLogs(servers.filter(|server| *server != last).chain([last]).collect()));
+            transfer.next_read = now + times::TRANSFER_ROUND_TIMEOUT;
+            let servers = transfer.followers.iter().copied().chain(self.view.local_address());
+            self.actions.push(Action::ReadLogs(servers.filter(|server| *server != last).chain([last]).collect()));
         }
     }
 
     /// Asks the first target that has answered and can win, or else the first one.
     fn ask_next_target(&mut self) {
-        let (now, transfer) = (self.known.now.at, &mut self.child.transfer);
-        let is_unlikely = |target: &SocketAddr| transfer.log(*target).is_none() || transfer.cannot_win(*target);
+        let now = self.view.now.at;
+        let transfer = &mut self.dkron.transfer;
+        let is_unlikely =
+            |target: &SocketAddr| transfer.log_position(*target).is_none() || transfer.cannot_win(*target);
         let best = transfer.targets.iter().copied().min_by_key(is_unlikely);
         let Some(target) = best else { return };
         transfer.targets.retain(|other| *other != target);
         transfer.election =
-            transfer.log(target).map(|log| Election { candidate: target, term: log.term.saturating_add(1) });
-        transfer.next_round = now + times::HAND_OVER;
-        self.because(Reason::HandingOver(target));
-        self.out.push(Action::HandOver(target));
+            transfer.log_position(target).map(|log| Election { candidate: target, term: log.term.saturating_add(1) });
+        transfer.next_round = now + times::TRANSFER_ROUND_TIMEOUT;
+        self.set_reason(Reason::HandingOver(target));
+        self.actions.push(Action::HandOver(target));
     }
 }
 
-impl Known {
+impl ClusterView {
     /// The Raft addresses of the followers that may take over, the preferred one first.
     ///
-    /// A terminating server comes last, and a server that has just joined may still be replaying its log. Among the others the
-    /// lowest ordinal comes first, because a rolling update replaces it last.
+    /// A terminating server comes last, and a server that has just joined may still be replaying its log. Among the
+    /// others the lowest ordinal comes first, because a rolling update replaces it last.
     fn transfer_targets(&self) -> Vec<SocketAddr> {
-        let settling = |peer: &Peer| {
-            millis(times::SETTLING_TIME).saturating_sub(peer.state().and_then(|state| state.voter_for).unwrap_or(0))
+        let replay_time_left = |peer: &Peer| {
+            let voter_for = peer.state().and_then(|state| state.voter_for).unwrap_or(0);
+            millis(times::LOG_REPLAY_TIME).saturating_sub(voter_for)
         };
-        let mut followers: Vec<&Peer> = self.staying().collect();
-        followers.sort_by_key(|peer| (self.goes(peer), settling(peer), super::known::ordinal(&peer.name.pod)));
-        followers.iter().filter_map(|peer| Some(SocketAddr::new(peer.seen.as_ref()?.ip, self.me.rpc_port))).collect()
+        let mut followers: Vec<&Peer> = self.remaining_voters().collect();
+        followers.sort_by_key(|peer| (self.is_stopping(peer), replay_time_left(peer), ordinal(&peer.name.pod)));
+        followers.iter().filter_map(|peer| Some(SocketAddr::new(peer.ip()?, self.local.rpc_port))).collect()
     }
 }

@@ -1,31 +1,24 @@
-//! What a server remembers while it waits to start dkron.
+//! The timers of a server that is waiting to start dkron. The rules that use them are in `start`.
 
 use crate::common::moment::{Moment, Since};
 
-/// A wait for the start of dkron.
+/// The progress of one wait, which begins when the wrapper starts or when dkron exits.
 #[derive(Debug, Default)]
-pub struct Wait {
-    /// Since when: the first fact begins a life.
+pub struct StartupWait {
+    /// When the wait began. For the wrapper's first wait, this is `None` until the first input.
     pub since: Option<Moment>,
-    /// Not before, since dkron has died.
-    pub pause: Option<Moment>,
-    /// Everybody is seen empty.
-    pub empty: Since,
-    /// Another server is about to start first.
-    pub turn: Since,
-    /// Those who hold the cluster elect nobody.
-    pub unled: Since,
-    /// Others have a configuration without this server.
-    pub out: Since,
-    /// When the removal of the own old entry was asked for.
-    pub removal: Option<Moment>,
-    /// How that has ended: done or not.
-    pub removed: Option<bool>,
-}
-
-impl Wait {
-    /// One that begins.
-    pub fn new(since: Option<Moment>) -> Self {
-        Self { since, ..Self::default() }
-    }
+    /// After a crash, dkron is not started before this moment.
+    pub backoff_until: Option<Moment>,
+    /// Since when all disks have been empty, and this server has been the one that should bootstrap.
+    pub can_bootstrap: Since,
+    /// Since when this server has been waiting for a peer to start dkron first.
+    pub peer_starts_first: Since,
+    /// Since when the servers with Raft state have needed this empty server's vote.
+    pub vote_needed: Since,
+    /// Since when some peer's Raft configuration has lacked this server.
+    pub missing_from_peer_raft: Since,
+    /// When the leader was asked to remove this server's old Raft entry.
+    pub removal_requested: Option<Moment>,
+    /// Whether the removal of the old Raft entry succeeded. `None` until the response arrives.
+    pub removal_succeeded: Option<bool>,
 }

@@ -1,11 +1,11 @@
-//! Each decision by itself, in a played scene. How many of these servers get on with each other is shown by `tests/simulation`.
+//! Unit tests for the decisions of one server, with scripted peers. `tests/simulation` tests whole clusters.
 
 #![allow(clippy::cast_possible_truncation, reason = "ordinals are small")]
 
+mod harness;
 mod job_runs;
 mod liveness;
-mod scene;
 mod start;
 mod stop;
+mod supervise;
 mod transfer;
-mod watch;

@@ -1,281 +1,297 @@
-//! How dkron is started.
+//! When and how dkron is started.
 
-use super::scene::{Scene, empty, follows, holds, ip, leader, marker, name, server, servers};
+use super::harness::{
+    Harness, empty_peer, healthy_peer, ip, marker, name, peer_with_state, rpc_address, server, servers,
+};
 use crate::common::protocol::state::{Member, Server, Status};
 use crate::wrapper::state_machine::*;
 
-/// A start that joins these.
+/// An ordinary start that joins the servers with these ordinals.
 fn joining(ordinals: &[u32]) -> Launch {
     let join = ordinals.iter().map(|ordinal| ip(*ordinal).to_string().into()).collect();
     Launch { join, expect: None, disk: Prepare::Keep }
 }
 
 #[test]
-fn the_lowest_bootstraps_alone_once_all_are_seen_empty() {
-    let mut scene = Scene::of(0, 3, None);
-    scene.others = [1, 2].map(|other| (other, empty(other))).into();
-    scene.pass(250);
-    assert_eq!(scene.wants(), [], "all are looked at twice");
-    scene.pass(500);
-    let wants = scene.wants();
-    let [Action::Mark(marker), Action::Start(launch)] = &wants[..] else { panic!("{wants:?}") };
-    assert_eq!((&marker.members, marker.owner.cluster_id.as_deref()), (&servers(&[0]), Some("new")));
+fn lowest_ordinal_bootstraps_alone_once_all_disks_are_confirmed_empty() {
+    let mut harness = Harness::new(0, 3, None);
+    harness.peers = [1, 2].map(|peer| (peer, empty_peer(peer))).into();
+    harness.advance(250);
+    assert_eq!(harness.take_actions(), [], "every peer must be polled twice first");
+    harness.advance(500);
+    let actions = harness.take_actions();
+    let [Action::Mark(marker), Action::Start(launch)] = &actions[..] else { panic!("{actions:?}") };
+    assert_eq!(marker.members, servers(&[0]));
+    assert_eq!(marker.owner.cluster_id.as_deref(), Some("new"));
     assert_eq!(*launch, Launch { join: Vec::new(), expect: Some(1), disk: Prepare::Keep });
-    assert_eq!(*scene.reason(), Reason::Starting(Why::Bootstrap));
+    assert_eq!(*harness.reason(), Reason::Starting(Why::Bootstrap));
 }
 
 #[test]
-fn all_others_wait_for_it_and_join_as_soon_as_it_serves() {
-    let mut scene = Scene::of(1, 3, None);
-    scene.others = [0, 2].map(|other| (other, empty(other))).into();
-    scene.pass(60_000);
-    assert_eq!((scene.wants(), scene.reason()), (vec![], &Reason::Turn(name(0))));
-    let first = State { phase: Phase::Serving, up: true, expecting: true, ..holds(0, &[0]) };
-    scene.others.insert(0, first);
-    scene.pass(250);
-    assert_eq!(scene.starts(), Some(joining(&[0])));
+fn higher_ordinals_wait_for_the_bootstrap_and_join_as_soon_as_it_serves() {
+    let mut harness = Harness::new(1, 3, None);
+    harness.peers = [0, 2].map(|peer| (peer, empty_peer(peer))).into();
+    harness.advance(60_000);
+    assert_eq!(harness.take_actions(), []);
+    assert_eq!(harness.reason(), &Reason::Turn(name(0)));
+    let bootstrapping = State { phase: Phase::Serving, up: true, expecting: true, ..peer_with_state(0, &[0]) };
+    harness.peers.insert(0, bootstrapping);
+    harness.advance(250);
+    assert_eq!(harness.take_launch(), Some(joining(&[0])));
 }
 
 #[test]
-fn nobody_bootstraps_while_one_is_missing_or_holds_something_or_speaks_another_language() {
-    let foreign = State { protocol: PROTOCOL + 1, ..empty(2) };
-    for other in [None, Some(holds(2, &[0, 1, 2])), Some(foreign)] {
-        let mut scene = Scene::of(0, 3, None);
-        scene.others.insert(1, empty(1));
-        scene.others.extend(other.map(|other| (2, other)));
-        scene.pass(600_000);
-        assert_eq!(scene.wants(), []);
-        let one = |reason: &Reason| matches!(reason, Reason::Servers(seen) | Reason::NoLeader(seen) if seen.len() == 1);
-        assert!(one(scene.reason()), "{:?}", scene.reason());
-        assert!(scene.reason().to_string().contains("a-2 ("), "it is named: {}", scene.reason());
+fn does_not_bootstrap_while_a_peer_is_unreachable_or_incompatible_or_has_raft_state() {
+    let incompatible = State { protocol: PROTOCOL + 1, ..empty_peer(2) };
+    for peer in [None, Some(peer_with_state(2, &[0, 1, 2])), Some(incompatible)] {
+        let mut harness = Harness::new(0, 3, None);
+        harness.peers.insert(1, empty_peer(1));
+        harness.peers.extend(peer.map(|peer| (2, peer)));
+        harness.advance(600_000);
+        assert_eq!(harness.take_actions(), []);
+        let reason = harness.reason();
+        assert!(matches!(reason, Reason::Servers(peers) | Reason::NoLeader(peers) if peers.len() == 1), "{reason:?}");
+        assert!(reason.to_string().contains("a-2 ("), "the message must name the peer: {reason}");
     }
 }
 
 #[test]
-fn a_server_of_another_namespace_at_a_peers_address_is_nobody() {
-    let mut scene = Scene::of(0, 2, None);
-    scene.others.insert(1, State { namespace: "m".into(), ..follows(1, 1, &[1]) });
-    scene.pass(20_000);
-    assert_eq!(scene.wants(), []);
+fn ignores_a_server_of_another_namespace_at_a_peers_address() {
+    let mut harness = Harness::new(0, 2, None);
+    harness.peers.insert(1, State { namespace: "m".into(), ..healthy_peer(1, 1, &[1]) });
+    harness.advance(20_000);
+    assert_eq!(harness.take_actions(), []);
 }
 
 #[test]
-fn nobody_who_is_not_wanted_bootstraps() {
-    let mut scene = Scene::of(1, 2, None);
-    scene.want(1, &[1]);
-    scene.others.insert(0, empty(0));
-    scene.pass(20_000);
-    assert_eq!(scene.wants(), []);
+fn does_not_bootstrap_if_it_is_not_desired() {
+    let mut harness = Harness::new(1, 2, None);
+    harness.set_desired(1, &[1]);
+    harness.peers.insert(0, empty_peer(0));
+    harness.advance(20_000);
+    assert_eq!(harness.take_actions(), []);
 }
 
 #[test]
-fn a_leader_is_joined_at_once_and_by_an_empty_disk_after_its_old_entry_is_removed() {
-    let others = || [1, 2].map(|other| (other, follows(other, 1, &[0, 1, 2])));
-    let mut kept = Scene::of(0, 3, Some(marker(&[0, 1, 2])));
-    kept.others = others().into();
-    // They do not show this server, whose pod was replaced.
-    kept.others.values_mut().for_each(|other| other.members.clear());
-    let mut lost = Scene::of(0, 3, None);
-    lost.others = kept.others.clone();
-    kept.pass(250);
-    assert_eq!(kept.starts(), Some(joining(&[1, 2])));
-    lost.pass(250);
-    let at = leader(1).rpc_addr.parse().expect("an address");
-    assert_eq!(lost.wants(), [Action::RemovePeer { at, id: name(0) }]);
-    lost.hear(Input::Removed(name(0), Ok(())));
-    assert_eq!(lost.starts(), Some(joining(&[1, 2])));
+fn joins_a_leader_at_once_with_raft_state_and_after_a_removal_with_an_empty_disk() {
+    let peers = || [1, 2].map(|peer| (peer, healthy_peer(peer, 1, &[0, 1, 2])));
+    let mut kept_disk = Harness::new(0, 3, Some(marker(&[0, 1, 2])));
+    kept_disk.peers = peers().into();
+    // The pod was replaced, and the peers' Serf does not list this server.
+    kept_disk.peers.values_mut().for_each(|peer| peer.members.clear());
+    let mut lost_disk = Harness::new(0, 3, None);
+    lost_disk.peers = kept_disk.peers.clone();
+    kept_disk.advance(250);
+    assert_eq!(kept_disk.take_launch(), Some(joining(&[1, 2])));
+    lost_disk.advance(250);
+    assert_eq!(lost_disk.take_actions(), [Action::RemovePeer { at: rpc_address(1), id: name(0) }]);
+    lost_disk.send(Input::Removed(name(0), Ok(())));
+    assert_eq!(lost_disk.take_launch(), Some(joining(&[1, 2])));
 }
 
 #[test]
-fn a_leader_that_does_not_answer_keeps_nobody_from_starting() {
-    let mut scene = Scene::of(0, 2, None);
-    scene.others.insert(1, State { members: Vec::new(), ..follows(1, 1, &[1]) });
-    scene.pass(2_000);
-    assert_eq!(scene.starts(), None);
-    scene.pass(2_000);
-    assert_eq!(scene.starts(), Some(joining(&[1])));
+fn starts_even_if_the_leader_does_not_answer_the_removal() {
+    let mut harness = Harness::new(0, 2, None);
+    harness.peers.insert(1, State { members: Vec::new(), ..healthy_peer(1, 1, &[1]) });
+    harness.advance(2_000);
+    assert_eq!(harness.take_launch(), None);
+    harness.advance(2_000);
+    assert_eq!(harness.take_launch(), Some(joining(&[1])));
 }
 
 #[test]
-fn of_several_with_raft_state_one_starts_first_and_the_others_join_it() {
+fn one_server_with_raft_state_starts_first_and_the_others_join_it() {
     let members = &[0, 1, 2];
-    let mut first = Scene::of(0, 3, Some(marker(members)));
-    first.others = [1, 2].map(|other| (other, holds(other, members))).into();
-    first.pass(250);
-    assert_eq!(first.starts(), Some(joining(&[])));
-    let mut second = Scene::of(1, 3, Some(marker(members)));
-    second.others = [0, 2].map(|other| (other, holds(other, members))).into();
-    second.pass(5_000);
-    assert_eq!((second.starts(), second.reason()), (None, &Reason::Turn(name(0))));
-    second.others.insert(0, State { phase: Phase::Serving, up: true, ..holds(0, members) });
-    second.pass(250);
-    assert_eq!(second.starts(), Some(joining(&[0])));
+    let mut first = Harness::new(0, 3, Some(marker(members)));
+    first.peers = [1, 2].map(|peer| (peer, peer_with_state(peer, members))).into();
+    first.advance(250);
+    assert_eq!(first.take_launch(), Some(joining(&[])));
+    let mut second = Harness::new(1, 3, Some(marker(members)));
+    second.peers = [0, 2].map(|peer| (peer, peer_with_state(peer, members))).into();
+    second.advance(5_000);
+    assert_eq!(second.take_launch(), None);
+    assert_eq!(second.reason(), &Reason::Turn(name(0)));
+    second.peers.insert(0, State { phase: Phase::Serving, up: true, ..peer_with_state(0, members) });
+    second.advance(250);
+    assert_eq!(second.take_launch(), Some(joining(&[0])));
 }
 
 #[test]
-fn whom_the_others_have_taken_out_comes_after_them() {
-    let mut scene = Scene::of(0, 3, Some(marker(&[0, 1, 2])));
-    scene.others = [1, 2].map(|other| (other, holds(other, &[1, 2]))).into();
-    scene.pass(59_000);
-    assert_eq!(scene.starts(), None);
-    scene.pass(2_000);
-    assert_eq!(scene.starts(), Some(joining(&[])));
+fn a_server_that_was_removed_from_raft_starts_after_the_others() {
+    let mut harness = Harness::new(0, 3, Some(marker(&[0, 1, 2])));
+    harness.peers = [1, 2].map(|peer| (peer, peer_with_state(peer, &[1, 2]))).into();
+    harness.advance(59_000);
+    assert_eq!(harness.take_launch(), None);
+    harness.advance(2_000);
+    assert_eq!(harness.take_launch(), Some(joining(&[])));
 }
 
 #[test]
-fn a_name_that_others_see_elsewhere_is_waited_for() {
-    let mut scene = Scene::of(0, 2, Some(marker(&[0, 1])));
-    let shown = Member { seen_for: Some(5_000), ..Member::new(name(0), ip(50), Status::Failed) };
-    scene.others.insert(1, State { members: vec![shown], ..follows(1, 1, &[0, 1]) });
-    scene.pass(1_000);
-    assert_eq!((scene.starts(), scene.reason()), (None, &Reason::NameTaken(ip(50))));
-    if let Some(other) = scene.others.get_mut(&1) {
-        other.members[0].seen_for = Some(35_000);
+fn waits_until_serf_releases_its_node_name() {
+    let mut harness = Harness::new(0, 2, Some(marker(&[0, 1])));
+    let old_entry = Member { seen_for: Some(5_000), ..Member::new(name(0), ip(50), Status::Failed) };
+    harness.peers.insert(1, State { members: vec![old_entry], ..healthy_peer(1, 1, &[0, 1]) });
+    harness.advance(1_000);
+    assert_eq!(harness.take_launch(), None);
+    assert_eq!(harness.reason(), &Reason::NameTaken(ip(50)));
+    if let Some(peer) = harness.peers.get_mut(&1) {
+        peer.members[0].seen_for = Some(35_000);
     }
-    scene.pass(250);
-    assert_eq!(scene.starts(), Some(joining(&[1])));
+    harness.advance(250);
+    assert_eq!(harness.take_launch(), Some(joining(&[1])));
 }
 
 #[test]
-fn a_disk_of_another_cluster_is_a_persons() {
-    let mut elsewhere = marker(&[0, 1]);
-    elsewhere.owner.namespace = "m".into();
-    let mut before = marker(&[0, 1]);
-    before.owner.cluster_id = Some("before".into());
-    for (marker, words) in [(elsewhere, "cluster: m/a;"), (before, "cluster: a-1 has one that was bootstrapped")] {
-        let mut scene = Scene::of(0, 2, Some(marker));
-        scene.others.insert(1, State { members: Vec::new(), ..follows(1, 1, &[0, 1]) });
-        scene.pass(600_000);
-        assert_eq!(scene.wants(), []);
-        let reason = scene.reason().to_string();
-        assert!(reason.starts_with("DKHA-301: ") && reason.contains(words) && !scene.is_ready(), "{reason}");
+fn refuses_to_start_with_raft_state_of_another_cluster() {
+    let mut other_namespace = marker(&[0, 1]);
+    other_namespace.owner.namespace = "m".into();
+    let mut other_id = marker(&[0, 1]);
+    other_id.owner.cluster_id = Some("earlier".into());
+    let cases = [
+        (other_namespace, ": the volume belongs to cluster m/a;"),
+        (other_id, ": a-1 is in a cluster that was bootstrapped separately;"),
+    ];
+    for (marker, expected) in cases {
+        let mut harness = Harness::new(0, 2, Some(marker));
+        harness.peers.insert(1, State { members: Vec::new(), ..healthy_peer(1, 1, &[0, 1]) });
+        harness.advance(600_000);
+        assert_eq!(harness.take_actions(), []);
+        let reason = harness.reason().to_string();
+        assert!(reason.starts_with("DKHA-301: ") && reason.contains(expected) && !harness.is_ready(), "{reason}");
     }
 }
 
 #[test]
-fn as_many_empty_servers_vote_as_are_missing_for_a_majority() {
+fn only_as_many_empty_servers_vote_as_the_quorum_lacks() {
     let members = &[0, 1, 2, 3, 4];
-    let runs = State { phase: Phase::Serving, up: true, ..holds(0, members) };
-    let starts = |own: u32| {
-        let mut scene = Scene::of(own, 5, None);
-        scene.others = (1..5).filter(|other| *other != own).map(|other| (other, empty(other))).collect();
-        scene.others.insert(0, runs.clone());
-        scene.pass(9_000);
-        assert_eq!(scene.starts(), None, "those who can elect have time to");
-        scene.pass(2_000);
-        scene.starts().is_some()
+    let survivor = State { phase: Phase::Serving, up: true, ..peer_with_state(0, members) };
+    let starts_dkron = |ordinal: u32| {
+        let mut harness = Harness::new(ordinal, 5, None);
+        harness.peers = (1..5).filter(|peer| *peer != ordinal).map(|peer| (peer, empty_peer(peer))).collect();
+        harness.peers.insert(0, survivor.clone());
+        harness.advance(9_000);
+        assert_eq!(harness.take_launch(), None, "the servers with Raft state first get time for an election");
+        harness.advance(2_000);
+        harness.take_launch().is_some()
     };
-    assert_eq!([1, 2, 3, 4].map(starts), [true, true, false, false]);
+    assert_eq!([1, 2, 3, 4].map(starts_dkron), [true, true, false, false]);
 }
 
 #[test]
-fn who_joined_with_nothing_bootstraps_no_other_cluster_once_those_who_had_it_are_scaled_away() {
-    let mut scene = Scene::of(0, 3, None);
-    scene.others = [1, 2].map(|other| (other, follows(other, 1, &[1, 2]))).into();
-    scene.pass(250);
-    scene.hear(Input::Removed(name(0), Ok(())));
-    scene.pass(250);
-    assert_eq!(scene.marked().map(|marker| (marker.members, marker.elsewhere)), Some((vec![], vec![name(1), name(2)])));
-    scene.others.clear();
-    scene.want(1, &[0]);
-    scene.hear(Input::Ended(1));
-    scene.pass(61_000);
-    assert_eq!(scene.starts(), None);
-    let reason = scene.reason().to_string();
-    assert!(reason.contains("DKHA-302") && reason.contains("a-2 (no longer wanted)"), "{reason}");
+fn does_not_bootstrap_after_the_peers_that_it_was_joining_are_scaled_away() {
+    let mut harness = Harness::new(0, 3, None);
+    harness.peers = [1, 2].map(|peer| (peer, healthy_peer(peer, 1, &[1, 2]))).into();
+    harness.advance(250);
+    harness.send(Input::Removed(name(0), Ok(())));
+    harness.advance(250);
+    assert_eq!(
+        harness.take_marker().map(|marker| (marker.members, marker.elsewhere)),
+        Some((vec![], vec![name(1), name(2)]))
+    );
+    harness.peers.clear();
+    harness.set_desired(1, &[0]);
+    harness.send(Input::Ended(1));
+    harness.advance(61_000);
+    assert_eq!(harness.take_launch(), None);
+    let reason = harness.reason().to_string();
+    assert!(reason.contains("DKHA-302") && reason.contains("a-2 (scaled away)"), "{reason}");
 }
 
 #[test]
-fn who_was_made_alone_joins_those_who_were_added_and_look_at_it_while_kubernetes_is_silent() {
-    let others = || [1, 2].map(|other| (other, follows(other, 1, &[1, 2])));
-    let mut alone = Scene::of(0, 1, None);
+fn without_desired_state_learns_of_new_peers_from_their_polls() {
+    let peers = || [1, 2].map(|peer| (peer, healthy_peer(peer, 1, &[1, 2])));
+    let mut alone = Harness::new(0, 1, None);
     alone.desired = None;
-    alone.others = others().into();
-    alone.pass(5_000);
-    assert_eq!(alone.starts().and_then(|launch| launch.expect), Some(1), "nobody says that there are others");
-    let mut seen = Scene::of(0, 1, None);
-    seen.desired = None;
-    seen.others = others().into();
+    alone.peers = peers().into();
+    alone.advance(5_000);
+    assert_eq!(
+        alone.take_launch().and_then(|launch| launch.expect),
+        Some(1),
+        "nothing reveals that there are other servers"
+    );
+    let mut polled = Harness::new(0, 1, None);
+    polled.desired = None;
+    polled.peers = peers().into();
     for stranger in ["b-1", "a-x", "a"] {
-        seen.hear(Input::SeenBy(stranger.into()));
+        polled.send(Input::SeenBy(stranger.into()));
     }
-    assert_eq!(seen.procedure.peers(), []);
-    seen.hear(Input::SeenBy(name(1)));
-    seen.pass(250);
-    seen.hear(Input::Removed(name(0), Ok(())));
-    seen.pass(250);
-    assert_eq!(seen.starts().map(|launch| (launch.expect, launch.join.len())), Some((None, 1)));
+    assert_eq!(polled.machine.peers(), []);
+    polled.send(Input::SeenBy(name(1)));
+    polled.advance(250);
+    polled.send(Input::Removed(name(0), Ok(())));
+    polled.advance(250);
+    assert_eq!(polled.take_launch().map(|launch| (launch.expect, launch.join.len())), Some((None, 1)));
 }
 
 #[test]
-fn who_starts_beside_others_no_longer_says_that_it_has_everything() {
-    let mut scene = Scene::of(0, 3, Some(Marker { complete: true, ..marker(&[0, 1, 2]) }));
-    let electing = |other| State { phase: Phase::Serving, up: true, ..holds(other, &[0, 1, 2]) };
-    scene.others = [1, 2].map(|other| (other, electing(other))).into();
-    scene.pass(500);
-    let wants = scene.wants();
-    let [Action::Mark(marked), Action::Start(_)] = &wants[..] else { panic!("{wants:?}") };
-    assert!(!marked.complete, "killed now, it would not know what they have committed since");
+fn clears_the_complete_flag_before_starting_next_to_serving_peers() {
+    let mut harness = Harness::new(0, 3, Some(Marker { complete: true, ..marker(&[0, 1, 2]) }));
+    let electing = |peer| State { phase: Phase::Serving, up: true, ..peer_with_state(peer, &[0, 1, 2]) };
+    harness.peers = [1, 2].map(|peer| (peer, electing(peer))).into();
+    harness.advance(500);
+    let actions = harness.take_actions();
+    let [Action::Mark(written), Action::Start(_)] = &actions[..] else { panic!("{actions:?}") };
+    assert!(!written.complete, "after a crash, this server could lack entries that the peers commit");
 }
 
-/// Only this server is wanted any more, and dkron has found no majority for a minute.
-fn left_alone(complete: bool) -> Scene {
-    let mut scene = Scene::of(0, 3, Some(Marker { complete, ..marker(&[0, 1, 2]) }));
-    scene.want(1, &[0]);
-    scene.raft = servers(&[0, 1, 2]);
-    scene.pass(500);
-    scene.serve(None, &[0]);
-    scene.pass(61_500);
-    scene
-}
-
-#[test]
-fn who_has_everything_goes_on_without_those_who_are_gone_for_good() {
-    let mut scene = left_alone(true);
-    assert_eq!(scene.wants().last(), Some(&Action::Term));
-    scene.own = None;
-    scene.hear(Input::Ended(0));
-    scene.pass(250);
-    assert_eq!(scene.starts().map(|launch| launch.disk), Some(Prepare::Recover(vec![server(0)])));
+/// The only server that remains after a scale-down from three, once it has been without quorum for a minute.
+fn sole_survivor(has_complete_log: bool) -> Harness {
+    let mut harness = Harness::new(0, 3, Some(Marker { complete: has_complete_log, ..marker(&[0, 1, 2]) }));
+    harness.set_desired(1, &[0]);
+    harness.raft = servers(&[0, 1, 2]);
+    harness.advance(500);
+    harness.serve(None, &[0]);
+    harness.advance(61_500);
+    harness
 }
 
 #[test]
-fn who_may_lack_something_leaves_that_to_a_person_and_names_the_others() {
-    let mut scene = left_alone(false);
-    scene.own = None;
-    scene.hear(Input::Ended(0));
-    scene.wants();
-    scene.pass(61_000);
-    assert_eq!(scene.starts(), None);
-    let reason = scene.reason().to_string();
-    assert!(reason.contains("DKHA-302") && reason.contains("a-1 (no longer wanted), a-2 ("), "{reason}");
+fn a_survivor_with_a_complete_log_recovers_without_the_scaled_away_members() {
+    let mut harness = sole_survivor(true);
+    assert_eq!(harness.take_actions().last(), Some(&Action::Term));
+    harness.local_dkron = None;
+    harness.send(Input::Ended(0));
+    harness.advance(250);
+    assert_eq!(harness.take_launch().map(|launch| launch.disk), Some(Prepare::Recover(vec![server(0)])));
 }
 
 #[test]
-fn dkron_3_goes_on_at_once_where_all_have_moved_and_name_the_same_members() {
+fn a_survivor_with_an_incomplete_log_waits_and_names_the_missing_members() {
+    let mut harness = sole_survivor(false);
+    harness.local_dkron = None;
+    harness.send(Input::Ended(0));
+    harness.take_actions();
+    harness.advance(61_000);
+    assert_eq!(harness.take_launch(), None);
+    let reason = harness.reason().to_string();
+    assert!(reason.contains("DKHA-302") && reason.contains("a-1 (scaled away), a-2 ("), "{reason}");
+}
+
+#[test]
+fn dkron_3_recovers_at_once_if_all_ips_changed_and_all_agree_on_the_members() {
     let mut moved = marker(&[0, 1]);
     for (server, address) in moved.members.iter_mut().zip(["10.0.0.77:6868", "10.0.0.78:6868"]) {
         server.address = address.into();
     }
-    let starts = |other: &[Server]| {
-        let mut scene = Scene::of(0, 2, Some(moved.clone()));
-        scene.hear(Input::Generation(Generation::Three));
-        scene.others.insert(1, State { raft: Some(other.to_vec()), ..holds(1, &[0, 1]) });
-        scene.pass(1_000);
-        scene.starts().map(|launch| launch.disk)
+    let preparation = |peer_raft: &[Server]| {
+        let mut harness = Harness::new(0, 2, Some(moved.clone()));
+        harness.send(Input::Generation(Generation::Three));
+        harness.peers.insert(1, State { raft: Some(peer_raft.to_vec()), ..peer_with_state(1, &[0, 1]) });
+        harness.advance(1_000);
+        harness.take_launch().map(|launch| launch.disk)
     };
-    assert_eq!(starts(&moved.members), Some(Prepare::Recover(servers(&[0, 1]))));
-    assert_eq!(starts(&moved.members[1..]), None, "one of them may lack the last change");
+    assert_eq!(preparation(&moved.members), Some(Prepare::Recover(servers(&[0, 1]))));
+    assert_eq!(preparation(&moved.members[1..]), None, "one server may have missed the last membership change");
 }
 
 #[test]
-fn dkron_3_that_has_moved_comes_back_with_nothing() {
+fn dkron_3_rejoins_with_an_empty_log_after_its_ip_changed() {
     let mut moved = marker(&[0, 1]);
     moved.members[0].address = "10.0.0.77:6868".into();
-    let mut scene = Scene::of(0, 2, Some(moved));
-    scene.hear(Input::Generation(Generation::Three));
-    scene.others.insert(1, State { members: Vec::new(), ..follows(1, 1, &[0, 1]) });
-    scene.pass(250);
-    scene.hear(Input::Removed(name(0), Ok(())));
-    assert_eq!(scene.starts().map(|launch| launch.disk), Some(Prepare::MoveAside));
+    let mut harness = Harness::new(0, 2, Some(moved));
+    harness.send(Input::Generation(Generation::Three));
+    harness.peers.insert(1, State { members: Vec::new(), ..healthy_peer(1, 1, &[0, 1]) });
+    harness.advance(250);
+    harness.send(Input::Removed(name(0), Ok(())));
+    assert_eq!(harness.take_launch().map(|launch| launch.disk), Some(Prepare::MoveAside));
 }

@@ -1,192 +1,187 @@
-//! How a server stops.
+//! The graceful shutdown of a server.
 
-use super::scene::{Scene, follows, holds, ip, leader, marker, name, servers};
+use super::harness::{Harness, after_sigterm, healthy_peer, ip, marker, name, peer_with_state, rpc_address, servers};
 use crate::wrapper::state_machine::*;
 
-pub fn at(ordinal: u32) -> std::net::SocketAddr {
-    leader(ordinal).rpc_addr.parse().expect("an address")
-}
-
-/// It hears TERM, and goes as far as it can for so many milliseconds.
-pub fn stopped(mut scene: Scene, time: u64) -> Scene {
-    scene.hear(Input::Stop);
-    assert_eq!(scene.wants(), [Action::Look]);
-    assert!(!scene.is_ready());
-    scene.pass(time);
-    scene
-}
-
-/// dkron ends, and the wrapper with it.
-fn ends(mut scene: Scene) {
-    scene.own = None;
-    scene.hear(Input::Ended(0));
-    assert_eq!(scene.wants(), [Action::EndPlugins, Action::Exit(0)]);
+/// Lets dkron exit, and checks that the wrapper exits too.
+fn assert_exits_with_dkron(mut harness: Harness) {
+    harness.local_dkron = None;
+    harness.send(Input::Ended(0));
+    assert_eq!(harness.take_actions(), [Action::EndPlugins, Action::Exit(0)]);
 }
 
 #[test]
-fn a_wait_ends_at_once() {
-    let mut scene = Scene::of(0, 3, None);
-    scene.pass(500);
-    scene.hear(Input::Stop);
-    assert_eq!(scene.wants(), [Action::Exit(TERMINATED)]);
+fn exits_at_once_if_dkron_has_not_started() {
+    let mut harness = Harness::new(0, 3, None);
+    harness.advance(500);
+    harness.send(Input::Stop);
+    assert_eq!(harness.take_actions(), [Action::Exit(TERMINATED)]);
 }
 
 #[test]
-fn a_follower_leaves_and_ends() {
-    let mut scene = stopped(Scene::in_cluster(0, 1, &[0, 1, 2]), 1_000);
-    assert_eq!(scene.wants(), [Action::Leave]);
-    scene.hear(Input::Left(Ok(())));
-    assert_eq!(scene.wants(), [Action::Term]);
-    ends(scene);
+fn a_follower_leaves_and_exits() {
+    let mut harness = after_sigterm(Harness::in_cluster(0, 1, &[0, 1, 2]), 1_000);
+    assert_eq!(harness.take_actions(), [Action::Leave]);
+    harness.send(Input::Left(Ok(())));
+    assert_eq!(harness.take_actions(), [Action::Term]);
+    assert_exits_with_dkron(harness);
 }
 
 #[test]
-fn a_leader_hands_over_to_who_has_voted_longest_and_then_leaves() {
-    let mut scene = Scene::in_cluster(0, 0, &[0, 1, 2]);
-    scene.others.insert(2, State { voter_for: Some(9_000), ..follows(2, 0, &[0, 1, 2]) });
-    scene.now.in_second = 100;
-    let mut scene = stopped(scene, 2_000);
-    assert_eq!(scene.wants(), [], "jobs begin now");
-    scene.now.in_second = 700;
-    scene.pass(500);
-    assert_eq!(scene.wants(), [Action::HandOver(at(2))]);
-    scene.others = [1, 2].map(|other| (other, follows(other, 2, &[0, 1, 2]))).into();
-    scene.serve(Some(2), &[0, 1, 2]);
-    scene.pass(1_000);
-    assert_eq!(scene.wants(), [Action::Leave]);
+fn a_leader_transfers_leadership_to_the_oldest_voter_and_then_leaves() {
+    let mut harness = Harness::in_cluster(0, 0, &[0, 1, 2]);
+    harness.peers.insert(2, State { voter_for: Some(9_000), ..healthy_peer(2, 0, &[0, 1, 2]) });
+    harness.now.in_second = 100;
+    let mut harness = after_sigterm(harness, 2_000);
+    assert_eq!(harness.take_actions(), [], "no transfer early in the second, when dkron starts jobs");
+    harness.now.in_second = 700;
+    harness.advance(500);
+    assert_eq!(harness.take_actions(), [Action::HandOver(rpc_address(2))]);
+    harness.peers = [1, 2].map(|peer| (peer, healthy_peer(peer, 2, &[0, 1, 2]))).into();
+    harness.serve(Some(2), &[0, 1, 2]);
+    harness.advance(1_000);
+    assert_eq!(harness.take_actions(), [Action::Leave]);
 }
 
 #[test]
-fn who_is_needed_for_a_majority_stays_until_the_grace_period_is_nearly_over() {
-    let mut scene = Scene::in_cluster(0, 1, &[0, 1, 2]);
-    scene.others.remove(&2);
-    let mut scene = stopped(scene, 200_000);
-    assert_eq!((scene.wants(), scene.reason()), (vec![], &Reason::Holding(1, 2)));
-    scene.pass(71_000);
-    assert_eq!((scene.wants(), scene.reason()), (vec![Action::Term], &Reason::GraceOver));
-    ends(scene);
+fn a_server_that_the_quorum_needs_stays_until_the_grace_period_is_almost_over() {
+    let mut harness = Harness::in_cluster(0, 1, &[0, 1, 2]);
+    harness.peers.remove(&2);
+    let mut harness = after_sigterm(harness, 200_000);
+    assert_eq!(harness.take_actions(), []);
+    assert_eq!(harness.reason(), &Reason::Holding(1, 2));
+    harness.advance(71_000);
+    assert_eq!(harness.take_actions(), [Action::Term]);
+    assert_eq!(harness.reason(), &Reason::GraceOver);
+    assert_exits_with_dkron(harness);
 }
 
 #[test]
-fn of_two_voters_one_is_removed_before_it_leaves_and_looks_whether_it_was_taken_up_again() {
-    let mut scene = Scene::in_cluster(0, 1, &[0, 1]);
-    scene.hear(Input::Stop);
-    scene.pass(1_000);
-    assert_eq!(scene.wants()[1..], [Action::RemovePeer { at: at(1), id: name(0) }]);
-    scene.raft = servers(&[1]);
-    scene.hear(Input::Removed(name(0), Ok(())));
-    scene.pass(500);
-    scene.raft = servers(&[0, 1]);
-    scene.pass(500);
-    assert_eq!(scene.wants(), [Action::RemovePeer { at: at(1), id: name(0) }], "the leader has looked");
-    scene.raft = servers(&[1]);
-    scene.hear(Input::Removed(name(0), Ok(())));
-    assert_eq!(scene.wants(), [Action::Leave], "now there is most time for it");
-    scene.raft = servers(&[0, 1]);
-    scene.hear(Input::Left(Ok(())));
-    assert_eq!((scene.wants(), scene.reason()), (vec![Action::Term], &Reason::TakenUpAgain));
-    scene.own = None;
-    scene.hear(Input::Ended(0));
-    assert!(scene.starts().is_some(), "the leader needs its vote");
+fn one_of_two_voters_is_removed_before_it_leaves_and_restarts_if_it_was_readded() {
+    let mut harness = Harness::in_cluster(0, 1, &[0, 1]);
+    harness.send(Input::Stop);
+    harness.advance(1_000);
+    assert_eq!(harness.take_actions()[1..], [Action::RemovePeer { at: rpc_address(1), id: name(0) }]);
+    harness.raft = servers(&[1]);
+    harness.send(Input::Removed(name(0), Ok(())));
+    harness.advance(500);
+    harness.raft = servers(&[0, 1]);
+    harness.advance(500);
+    assert_eq!(
+        harness.take_actions(),
+        [Action::RemovePeer { at: rpc_address(1), id: name(0) }],
+        "the leader's reconcile re-added it"
+    );
+    harness.raft = servers(&[1]);
+    harness.send(Input::Removed(name(0), Ok(())));
+    assert_eq!(harness.take_actions(), [Action::Leave], "the leave follows the second removal at once");
+    harness.raft = servers(&[0, 1]);
+    harness.send(Input::Left(Ok(())));
+    assert_eq!(harness.take_actions(), [Action::Term]);
+    assert_eq!(harness.reason(), &Reason::TakenUpAgain);
+    harness.local_dkron = None;
+    harness.send(Input::Ended(0));
+    assert!(harness.take_launch().is_some(), "dkron must restart, because the leader needs its vote");
 }
 
 #[test]
-fn where_nobody_is_wanted_any_more_all_keep_their_seats() {
-    let mut scene = Scene::in_cluster(0, 1, &[0, 1, 2]);
-    scene.want(0, &[0, 1, 2]);
-    let mut scene = stopped(scene, 2_000);
-    assert_eq!(scene.wants(), [], "the highest goes first");
-    scene.others.remove(&2);
-    scene.pass(250);
+fn all_servers_stay_voters_when_scaled_to_zero() {
+    let mut harness = Harness::in_cluster(0, 1, &[0, 1, 2]);
+    harness.set_desired(0, &[0, 1, 2]);
+    let mut harness = after_sigterm(harness, 2_000);
+    assert_eq!(harness.take_actions(), [], "the highest ordinal must exit first");
+    harness.peers.remove(&2);
+    harness.advance(250);
     let complete = Marker { complete: true, ..marker(&[0, 1, 2]) };
-    assert_eq!(scene.wants(), [Action::Mark(complete), Action::Term]);
-    assert_eq!(*scene.reason(), Reason::NobodyStays);
-    ends(scene);
+    assert_eq!(harness.take_actions(), [Action::Mark(complete), Action::Term]);
+    assert_eq!(*harness.reason(), Reason::NobodyStays);
+    assert_exits_with_dkron(harness);
 }
 
 #[test]
-fn who_ends_before_the_others_does_not_say_that_it_has_everything() {
-    let mut highest = Scene::in_cluster(2, 1, &[0, 1, 2]);
-    highest.want(0, &[0, 1, 2]);
-    assert_eq!(stopped(highest, 500).wants(), [Action::Term], "its marker stays as it was");
-    let mut lowest = Scene::in_cluster(0, 1, &[0, 1, 2]);
-    lowest.want(0, &[0, 1, 2]);
-    assert_eq!(stopped(lowest, 4_500).wants(), [Action::Term], "the others did not end in time");
+fn does_not_claim_a_complete_log_if_it_exits_while_the_peers_have_quorum() {
+    let mut highest = Harness::in_cluster(2, 1, &[0, 1, 2]);
+    highest.set_desired(0, &[0, 1, 2]);
+    assert_eq!(after_sigterm(highest, 500).take_actions(), [Action::Term], "the marker file must not change");
+    let mut lowest = Harness::in_cluster(0, 1, &[0, 1, 2]);
+    lowest.set_desired(0, &[0, 1, 2]);
+    assert_eq!(after_sigterm(lowest, 4_500).take_actions(), [Action::Term], "the peers still have a quorum");
 }
 
 #[test]
-fn who_has_joined_a_moment_ago_takes_the_names_of_the_others_along_or_says_nothing() {
-    let goes_with_all = |raft: &[u32]| {
-        let mut scene = Scene::of(1, 3, None);
-        scene.others = [0, 2].map(|other| (other, follows(other, 0, &[0, 2]))).into();
-        scene.pass(500);
-        scene.hear(Input::Removed(name(1), Ok(())));
-        scene.pass(500);
-        assert!(scene.starts().is_some());
-        scene.serve(Some(0), &[0, 1, 2]);
-        scene.hear(Input::Own(scene.own.clone()));
-        scene.raft = servers(raft);
-        scene.want(0, &[0, 1, 2]);
-        stopped(scene, 500).marked().map(|marker| marker.members)
+fn a_server_that_has_just_joined_saves_the_members_only_if_raft_lists_it() {
+    let members_after_full_stop = |raft: &[u32]| {
+        let mut harness = Harness::new(1, 3, None);
+        harness.peers = [0, 2].map(|peer| (peer, healthy_peer(peer, 0, &[0, 2]))).into();
+        harness.advance(500);
+        harness.send(Input::Removed(name(1), Ok(())));
+        harness.advance(500);
+        assert!(harness.take_launch().is_some());
+        harness.serve(Some(0), &[0, 1, 2]);
+        harness.send(Input::Own(harness.local_dkron.clone()));
+        harness.raft = servers(raft);
+        harness.set_desired(0, &[0, 1, 2]);
+        after_sigterm(harness, 500).take_marker().map(|marker| marker.members)
     };
-    assert_eq!(goes_with_all(&[0, 1, 2]), Some(servers(&[0, 1, 2])));
-    assert_eq!(goes_with_all(&[0, 2]), None, "its raft may have them a moment later");
+    assert_eq!(members_after_full_stop(&[0, 1, 2]), Some(servers(&[0, 1, 2])));
+    assert_eq!(members_after_full_stop(&[0, 2]), None, "a marker file without members would claim an empty disk");
 }
 
 #[test]
-fn who_was_elected_a_moment_ago_knows_that_nobody_has_more() {
-    let mut scene = Scene::of(0, 3, Some(marker(&[0, 1, 2])));
-    scene.others = [1, 2].map(|other| (other, holds(other, &[0, 1, 2]))).into();
-    scene.raft = servers(&[0, 1, 2]);
-    scene.pass(4_000);
-    scene.serve(None, &[0, 1, 2]);
-    scene.pass(1_000);
-    scene.serve(Some(0), &[0, 1, 2]);
-    scene.others = [1, 2].map(|other| (other, follows(other, 0, &[0, 1, 2]))).into();
-    scene.want(0, &[0, 1, 2]);
-    scene.hear(Input::Stop);
-    scene.hear(Input::Own(scene.own.clone()));
-    scene.others.remove(&2);
-    scene.pass(500);
-    scene.hear(Input::Left(Ok(())));
-    let marked = scene.marked().expect("a marker");
-    assert!(marked.complete, "it may come back alone");
+fn a_newly_elected_leader_records_a_complete_log_in_a_full_stop() {
+    let mut harness = Harness::new(0, 3, Some(marker(&[0, 1, 2])));
+    harness.peers = [1, 2].map(|peer| (peer, peer_with_state(peer, &[0, 1, 2]))).into();
+    harness.raft = servers(&[0, 1, 2]);
+    harness.advance(4_000);
+    harness.serve(None, &[0, 1, 2]);
+    harness.advance(1_000);
+    harness.serve(Some(0), &[0, 1, 2]);
+    harness.peers = [1, 2].map(|peer| (peer, healthy_peer(peer, 0, &[0, 1, 2]))).into();
+    harness.set_desired(0, &[0, 1, 2]);
+    harness.send(Input::Stop);
+    harness.send(Input::Own(harness.local_dkron.clone()));
+    harness.peers.remove(&2);
+    harness.advance(500);
+    harness.send(Input::Left(Ok(())));
+    let written = harness.take_marker().expect("a marker");
+    assert!(written.complete, "the flag lets this server recover alone");
 }
 
 #[test]
-fn who_is_scaled_away_stays_for_the_one_that_comes_back() {
-    let mut scene = Scene::in_cluster(1, 1, &[0, 1]);
-    scene.others.insert(0, State { phase: Phase::Leaving, ..follows(0, 1, &[0, 1]) });
-    scene.want(1, &[0, 1]);
-    let mut scene = stopped(scene, 60_000);
-    assert_eq!(scene.wants(), []);
+fn a_scaled_away_server_waits_for_the_restarting_one() {
+    let mut harness = Harness::in_cluster(1, 1, &[0, 1]);
+    harness.peers.insert(0, State { phase: Phase::Leaving, ..healthy_peer(0, 1, &[0, 1]) });
+    harness.set_desired(1, &[0, 1]);
+    let mut harness = after_sigterm(harness, 60_000);
+    assert_eq!(harness.take_actions(), []);
 }
 
 #[test]
-fn a_dkron_that_does_not_serve_is_not_waited_for_and_one_that_does_not_end_is_killed() {
-    let mut scene = Scene::of(0, 3, Some(marker(&[0, 1, 2])));
-    scene.others.insert(1, follows(1, 1, &[1, 2]));
-    scene.pass(500);
-    scene.wants();
-    let mut scene = stopped(scene, 9_000);
-    assert_eq!(scene.wants(), []);
-    scene.pass(2_000);
-    assert_eq!((scene.wants(), scene.reason()), (vec![Action::Term], &Reason::Silent));
-    scene.pass(285_000);
-    assert_eq!(scene.wants(), []);
-    scene.pass(2_000);
-    assert_eq!(scene.wants(), [Action::Kill]);
+fn terminates_a_dkron_that_is_not_serving_and_kills_one_that_does_not_exit() {
+    let mut harness = Harness::new(0, 3, Some(marker(&[0, 1, 2])));
+    harness.peers.insert(1, healthy_peer(1, 1, &[1, 2]));
+    harness.advance(500);
+    harness.take_actions();
+    let mut harness = after_sigterm(harness, 9_000);
+    assert_eq!(harness.take_actions(), []);
+    harness.advance(2_000);
+    assert_eq!(harness.take_actions(), [Action::Term]);
+    assert_eq!(harness.reason(), &Reason::Silent);
+    harness.advance(285_000);
+    assert_eq!(harness.take_actions(), []);
+    harness.advance(2_000);
+    assert_eq!(harness.take_actions(), [Action::Kill]);
 }
 
 #[test]
-fn a_grace_period_is_what_kubernetes_says() {
-    let mut scene = Scene::in_cluster(0, 1, &[0, 1, 2]);
-    scene.others.remove(&2);
-    scene.desired.as_mut().expect("it was said").grace_seconds = Some(30);
-    let mut scene = stopped(scene, 14_000);
-    assert_eq!(scene.wants(), []);
-    scene.pass(2_000);
-    assert_eq!(scene.wants(), [Action::Term]);
-    assert_eq!(scene.procedure.peers().len(), 2);
-    assert_eq!(scene.procedure.state(scene.now).ip, Some(ip(0)));
+fn uses_the_grace_period_from_the_desired_state() {
+    let mut harness = Harness::in_cluster(0, 1, &[0, 1, 2]);
+    harness.peers.remove(&2);
+    harness.desired.as_mut().expect("desired.json exists").grace_seconds = Some(30);
+    let mut harness = after_sigterm(harness, 14_000);
+    assert_eq!(harness.take_actions(), []);
+    harness.advance(2_000);
+    assert_eq!(harness.take_actions(), [Action::Term]);
+    assert_eq!(harness.machine.peers().len(), 2);
+    assert_eq!(harness.machine.state(harness.now).ip, Some(ip(0)));
 }

@@ -1,0 +1,121 @@
+//! Serf membership: how the local dkron sees the peers, and how the peers see this server.
+
+use std::mem;
+use std::net::IpAddr;
+
+use super::{ClusterView, Peer, TrackedMember, ordinal};
+use crate::common::moment::{Moment, millis};
+use crate::common::protocol::state::{Member, Name, Status};
+use crate::wrapper::state_machine::input::DkronView;
+use crate::wrapper::state_machine::times;
+
+impl ClusterView {
+    /// Records the result of a poll of the local dkron. `None` means that it is not serving.
+    pub fn record_local_poll(&mut self, dkron: Option<DkronView>) {
+        let now = self.now.at;
+        let previous = mem::take(&mut self.serf_members);
+        for member in dkron.iter().flat_map(|dkron| &dkron.members) {
+            let unchanged = previous.get(&member.name).filter(|tracked| tracked.member == *member);
+            let since = unchanged.map_or(now, |tracked| tracked.since);
+            self.serf_members.insert(member.name.clone(), TrackedMember { member: member.clone(), since });
+        }
+        self.local_serving.track(dkron.is_some(), now);
+        self.local_dkron = dkron;
+    }
+
+    /// The servers in the local Serf member list, each with the time since its entry last changed.
+    pub fn serf_members(&self, now: Moment) -> Vec<Member> {
+        self.serf_members
+            .values()
+            .map(|tracked| Member { seen_for: Some(millis(now.since(tracked.since))), ..tracked.member.clone() })
+            .collect()
+    }
+
+    pub(super) fn is_alive_in_local_serf(&self, node: &Name) -> bool {
+        self.serf_members.get(node).is_some_and(|tracked| tracked.member.status == Status::Alive)
+    }
+
+    /// Whether Raft lists exactly the servers that are alive in Serf, so that the leader has no change to make.
+    pub fn is_raft_in_sync_with_serf(&self) -> bool {
+        let Some(raft) = &self.raft else { return false };
+        let alive = self.serf_members.values().filter(|tracked| tracked.member.status == Status::Alive).count();
+        raft.servers.len() == alive && raft.servers.iter().all(|server| self.is_alive_in_local_serf(&server.id))
+    }
+
+    /// The other IP for which a peer's Serf still reserves this server's node name, if there is one.
+    ///
+    /// That is the case after a pod was replaced without a leave. A dkron that joins too early can lose the name
+    /// conflict, and then keeps running without Serf.
+    pub fn name_conflict(&self) -> Option<IpAddr> {
+        let now = self.now.at;
+        if self.wrapper_started.is_some_and(|started| now.since(started) >= times::NAME_CONFLICT_TIMEOUT) {
+            return None;
+        }
+        let local_ip = self.local.ip?;
+        let reserves_name = |entry: &&TrackedMember| match entry.member.status {
+            Status::Alive | Status::Leaving => true,
+            Status::Failed => now.since(entry.since) < times::NAME_RELEASE_DELAY,
+            Status::Left | Status::Unknown => false,
+        };
+        self.peers()
+            .filter_map(|peer| peer.our_serf_entry.as_ref())
+            .filter(reserves_name)
+            .map(|entry| entry.member.ip)
+            .find(|ip| *ip != local_ip)
+    }
+
+    /// Whether this server is missing from the cluster's gossip.
+    ///
+    /// The Serf member list of a reference server decides: the leader, or without a leader the serving server with
+    /// the lowest ordinal. If the reference is this server or is not serving, this server counts as unseen only if
+    /// some peers are serving and none of them sees it.
+    pub fn is_unseen(&self) -> bool {
+        let reference_peer = match self.leader() {
+            Some(leader) => self.peer(&leader.name).filter(|peer| peer.is_serving()),
+            None => self
+                .serving_peers()
+                .min_by_key(|peer| ordinal(&peer.name.pod))
+                .filter(|peer| self.has_lower_ordinal(peer)),
+        };
+        match reference_peer {
+            Some(peer) => !self.is_seen_by(peer),
+            None => self.has_serving_peer() && !self.is_seen_by_any_peer(),
+        }
+    }
+
+    /// Whether the peers use this server as their reference in [`Self::is_unseen`].
+    pub fn is_reference_server(&self) -> bool {
+        match self.leader() {
+            Some(leader) => leader.name == self.local.node,
+            None => !self.serving_peers().any(|peer| self.has_lower_ordinal(peer)),
+        }
+    }
+
+    pub fn is_seen_by_any_peer(&self) -> bool {
+        self.serving_peers().any(|peer| self.is_seen_by(peer))
+    }
+
+    /// Whether the peer's Serf shows this server as alive at its current IP.
+    fn is_seen_by(&self, peer: &Peer) -> bool {
+        peer.our_serf_entry.as_ref().is_some_and(|TrackedMember { member, .. }| {
+            member.status == Status::Alive && self.local.ip.is_none_or(|ip| ip == member.ip)
+        })
+    }
+
+    /// Whether both the local dkron and the leader see the peer as alive at its current IP.
+    ///
+    /// The leader is only consulted if it is a third server.
+    pub fn is_peer_alive(&self, peer: &Peer) -> bool {
+        let leader = self.leader().and_then(|leader| self.peer(&leader.name)).filter(|leader| leader.name != peer.name);
+        let leader_agrees = leader.is_none_or(|leader| leader.dkron().is_some_and(|dkron| sees_alive(dkron, peer)));
+        leader_agrees && self.local_dkron.as_ref().is_some_and(|dkron| sees_alive(dkron, peer))
+    }
+}
+
+/// Whether the Serf member list of `dkron` shows the peer as alive at the IP at which the peer last answered.
+fn sees_alive(dkron: &DkronView, peer: &Peer) -> bool {
+    dkron
+        .members
+        .iter()
+        .any(|member| member.name == *peer.node() && member.status == Status::Alive && Some(member.ip) == peer.ip())
+}

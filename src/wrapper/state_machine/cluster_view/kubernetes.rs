@@ -1,0 +1,137 @@
+//! The StatefulSet and its pods, as the sidecar reports them in `desired.json`.
+//!
+//! The file can lag behind or be missing. What a peer's wrapper reports takes precedence over it, and so does a Serf
+//! update that is newer than the file.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use super::{ClusterView, DesiredSnapshot, Peer, ordinal, set_name};
+use crate::common::moment::Moment;
+use crate::common::protocol::desired::{Desired, address_of};
+use crate::common::protocol::state::Name;
+use crate::wrapper::state_machine::times;
+
+impl ClusterView {
+    /// Records a new `desired.json`. Afterwards the peers are exactly the other pods that exist or are desired.
+    pub fn record_desired(&mut self, desired: Desired, written_at: Moment) {
+        if self.has_desired_newer_than(written_at) {
+            return;
+        }
+        self.first_desired_at.get_or_insert(self.now.at);
+
+        let mut pods: Vec<Name> = desired.pods.iter().map(|pod| pod.name.clone()).collect();
+        if let Some(set) = set_name(&self.local.pod) {
+            pods.extend(desired.wanted().map(|ordinal| Name::from(format!("{set}-{ordinal}"))));
+        }
+        self.peers.retain(|pod, _| pods.contains(pod));
+        for pod in &pods {
+            self.add_peer(pod);
+        }
+
+        let owner = &mut self.marker.owner;
+        if owner.set_uid.as_ref() != Some(&desired.set_uid) {
+            // A StatefulSet that was deleted and recreated on the same volumes is still the same cluster.
+            let previous_uid = owner.set_uid.replace(desired.set_uid.clone());
+            owner.former.retain(|uid| *uid != desired.set_uid);
+            owner.former.extend(previous_uid);
+        }
+        self.desired = Some(DesiredSnapshot { desired, written_at });
+    }
+
+    /// The desired state, unless it is stale.
+    pub fn fresh_desired(&self) -> Option<&Desired> {
+        let snapshot = self.desired.as_ref()?;
+        (self.now.at.since(snapshot.written_at) < times::DESIRED_STATE_MAX_AGE).then_some(&snapshot.desired)
+    }
+
+    /// Whether the latest `desired.json` was written after `moment`.
+    pub fn has_desired_newer_than(&self, moment: Moment) -> bool {
+        self.desired.as_ref().is_some_and(|snapshot| snapshot.written_at > moment)
+    }
+
+    /// Whether a `desired.json` has arrived, and every peer has been polled since the first one did.
+    pub fn has_polled_all_since_first_desired(&self) -> bool {
+        let Some(first_desired_at) = self.first_desired_at else { return false };
+        self.peers().all(|peer| peer.polled_at.is_some_and(|polled_at| polled_at >= first_desired_at))
+    }
+
+    /// The pod's IP according to the latest `desired.json`, however old.
+    pub fn pod_ip(&self, pod: &Name) -> Option<IpAddr> {
+        address_of(&self.desired.as_ref()?.desired.pods, pod)
+    }
+
+    /// Whether the pod's ordinal is within the replicas of the latest `desired.json`, however old. Before the first
+    /// one arrives, the servers that the StatefulSet was created with count as desired.
+    pub fn is_desired(&self, pod: &Name) -> bool {
+        match &self.desired {
+            Some(snapshot) => ordinal(pod).is_some_and(|ordinal| snapshot.desired.wanted().contains(&ordinal)),
+            None => self.local.peers.iter().any(|name| name.pod == *pod),
+        }
+    }
+
+    pub fn is_local_desired(&self) -> bool {
+        self.is_desired(&self.local.pod)
+    }
+
+    /// Whether the StatefulSet is scaled to zero or is being deleted.
+    pub fn is_no_server_desired(&self) -> bool {
+        self.fresh_desired().is_some_and(|desired| desired.replicas == 0 || desired.set_deleting)
+    }
+
+    /// Whether a fresh `desired.json` shows that the pod is not desired and no longer exists.
+    pub fn is_scaled_away(&self, pod: &Name) -> bool {
+        let Some(desired) = self.fresh_desired() else { return false };
+        !self.is_desired(pod) && !desired.pods.iter().any(|existing| existing.name == *pod)
+    }
+
+    /// The fresh desired state, if it was written after the last change to this node in the local Serf member list.
+    /// For a node that is not in the list, it must have been written after the local dkron began serving.
+    fn desired_newer_than_gossip(&self, node: &Name) -> Option<&Desired> {
+        let changed_at = self.serf_members.get(node).map(|tracked| tracked.since).or(self.local_serving.begun());
+        self.fresh_desired().filter(|_| changed_at.is_none_or(|changed_at| self.has_desired_newer_than(changed_at)))
+    }
+
+    /// Whether the node should be removed from Raft: it is scaled away, and Serf does not contradict that.
+    pub fn is_surplus(&self, node: &Name) -> bool {
+        !self.is_alive_in_local_serf(node)
+            && self.desired_newer_than_gossip(node).is_some()
+            && self.is_scaled_away(node)
+    }
+
+    /// Whether the peer is stopping, is about to restart, or has stopped.
+    ///
+    /// The best available source decides: the peer's wrapper, then Kubernetes, then the peer's last response.
+    pub fn is_stopping(&self, peer: &Peer) -> bool {
+        if let Some(phase) = peer.phase() {
+            return phase.stops();
+        }
+        let pod = &peer.name.pod;
+        let Some(desired) = self.desired_newer_than_gossip(pod) else { return peer.announced_shutdown };
+        let is_terminating = desired.pods.iter().any(|existing| existing.name == *pod && existing.deleting);
+        is_terminating || (!self.is_desired(pod) && !peer.is_serving())
+    }
+
+    /// Whether an `OrderedReady` StatefulSet lacks a pod with a higher ordinal, and so waits for this one to be ready.
+    pub fn is_blocking_next_pod(&self) -> bool {
+        let Some(desired) = self.fresh_desired().filter(|desired| desired.ordered_ready && !desired.set_deleting)
+        else {
+            return false;
+        };
+        let Some(local_ordinal) = ordinal(&self.local.pod) else { return false };
+        let pod_exists = |number| desired.pods.iter().any(|pod| ordinal(&pod.name) == Some(number));
+        desired.wanted().any(|number| number > local_ordinal && !pod_exists(number))
+    }
+
+    /// How long a stopping server may wait for quorum or for runs. The rest of the grace period is for leaving.
+    pub fn shutdown_wait_limit(&self) -> Duration {
+        let grace_period = self.grace_period();
+        grace_period.saturating_sub(times::SHUTDOWN_RESERVE).max(grace_period / 2)
+    }
+
+    /// The time between the kubelet's SIGTERM and SIGKILL. A deletion can override the value in the pod's spec.
+    pub fn grace_period(&self) -> Duration {
+        let deletion_grace_seconds = self.fresh_desired().and_then(|desired| desired.grace_seconds);
+        deletion_grace_seconds.map_or(self.local.grace, Duration::from_secs)
+    }
+}

@@ -1,0 +1,252 @@
+//! What this server has observed about itself, its peers and its StatefulSet, and queries on that data.
+//!
+//! This module emits no actions. Its submodules each cover one source of information:
+//!
+//! | module | source |
+//! | --- | --- |
+//! | `peer` | polls of the other servers |
+//! | `kubernetes` | the StatefulSet and its pods, from `desired.json` |
+//! | `gossip` | the Serf member lists of the local dkron and of the peers |
+
+mod gossip;
+mod kubernetes;
+mod peer;
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+
+use super::input::{DkronView, Generation, Marker, Me};
+use crate::common::moment::{Moment, Now, Since};
+use crate::common::protocol::desired::Desired;
+use crate::common::protocol::state::{Disk, Leader, Member, Name, Owner, Server, lists};
+
+use peer::set_name;
+pub use peer::{Peer, ordinal};
+
+/// The cluster as one server sees it. Any part of it can be slightly out of date.
+#[derive(Debug)]
+pub struct ClusterView {
+    /// The time of the current step.
+    pub now: Now,
+    /// The time of the wrapper's first step.
+    pub wrapper_started: Option<Moment>,
+    pub local: Me,
+    /// The other servers that exist or are desired, by pod name.
+    pub peers: BTreeMap<Name, Peer>,
+    /// What the local disk currently contains.
+    pub disk: Disk,
+    /// The contents of the marker file, including changes that have not been written yet.
+    pub marker: Marker,
+    /// The local Raft log has every committed entry. See [`Self::update_log_completeness`].
+    pub has_complete_log: bool,
+    /// `marker.members` has been read from Raft since the wrapper started. Until then it comes from the marker file,
+    /// which may lack the last membership change.
+    pub members_confirmed: bool,
+    /// The latest response of the local dkron, or `None` if it is not serving.
+    pub local_dkron: Option<DkronView>,
+    /// Since when the local dkron has been serving.
+    local_serving: Since,
+    /// The latest Raft configuration that was read since dkron started.
+    pub raft: Option<RaftReading>,
+    /// A leader that rejected a gRPC call from the local dkron binary because its services have other names.
+    pub incompatible_leader: Option<Name>,
+    /// The latest `desired.json`, however old.
+    desired: Option<DesiredSnapshot>,
+    /// When the first `desired.json` was received.
+    first_desired_at: Option<Moment>,
+    /// The servers in the local dkron's Serf member list, by node name.
+    serf_members: BTreeMap<Name, TrackedMember>,
+}
+
+/// A Raft configuration, and where and when it was read.
+#[derive(Debug)]
+pub struct RaftReading {
+    pub servers: Vec<Server>,
+    pub read_at: Moment,
+    /// The configuration is the current leader's. Otherwise it is the local dkron's own, which may be out of date.
+    pub from_leader: bool,
+    /// The queried server's Raft was following a leader, regardless of what Serf shows.
+    pub has_raft_leader: bool,
+}
+
+/// A Serf member, and since when it has had its current address and status.
+#[derive(Debug)]
+pub struct TrackedMember {
+    member: Member,
+    since: Moment,
+}
+
+#[derive(Debug)]
+struct DesiredSnapshot {
+    desired: Desired,
+    written_at: Moment,
+}
+
+/// The quorum of a Raft configuration with this many voters: 1 of 1, 2 of 2, 2 of 3, 3 of 4, 3 of 5.
+pub fn majority(voters: usize) -> usize {
+    voters / 2 + 1
+}
+
+impl ClusterView {
+    /// Creates the initial view, in which no peer has been polled.
+    pub fn new(local: Me) -> Self {
+        // dkron creates its Raft database even if it never joins a cluster. If the database exists, the marker file
+        // therefore decides whether it contains anything.
+        let disk = match &local.marker {
+            _ if local.disk == Disk::Empty => Disk::Empty,
+            Some(marker) if !marker.members.is_empty() => Disk::State,
+            // This server was joining a cluster, and may have become a member before the marker file was updated.
+            Some(marker) if !marker.elsewhere.is_empty() => Disk::Unknown,
+            Some(_) => Disk::Empty,
+            None => Disk::Unknown,
+        };
+        let marker = local.marker.clone().filter(|_| disk != Disk::Empty).unwrap_or_else(|| Marker {
+            owner: Owner { namespace: local.namespace.clone(), cluster: local.cluster.clone(), ..Owner::default() },
+            ..Marker::default()
+        });
+        let mut view = Self {
+            now: Now::default(),
+            wrapper_started: None,
+            disk,
+            has_complete_log: marker.complete,
+            marker,
+            members_confirmed: false,
+            local_dkron: None,
+            local_serving: Since::default(),
+            raft: None,
+            incompatible_leader: None,
+            peers: BTreeMap::new(),
+            desired: None,
+            first_desired_at: None,
+            serf_members: BTreeMap::new(),
+            local,
+        };
+        for name in view.local.peers.clone() {
+            view.add_peer(&name.pod);
+        }
+        view
+    }
+
+    /// Updates `has_complete_log`, which `recovery` relies on to drop members without losing committed entries.
+    ///
+    /// The log counts as complete while this server is an active voter. Afterwards it stays complete only as long as
+    /// no leader is known, and the other members cannot have elected one unnoticed. They could have if, while the local
+    /// dkron is serving, a majority of the members is unreachable without having announced a shutdown.
+    pub fn update_log_completeness(&mut self) {
+        let members = &self.marker.members;
+        let unaccounted_members = self
+            .peers()
+            .filter(|peer| lists(members, peer.node()))
+            .filter(|peer| !peer.is_reachable() && !peer.announced_shutdown)
+            .count();
+        let may_have_hidden_leader = self.local_dkron.is_some() && unaccounted_members >= majority(members.len());
+        let is_still_complete = self.has_complete_log && self.leader().is_none() && !may_have_hidden_leader;
+        self.has_complete_log = self.is_active_voter() || is_still_complete;
+    }
+
+    /// Whether the local disk has Raft state, or may have.
+    pub fn has_raft_state(&self) -> bool {
+        self.disk != Disk::Empty
+    }
+
+    /// All other servers, reachable or not, in the order of their pod names.
+    pub fn peers(&self) -> impl Iterator<Item = &Peer> {
+        self.peers.values()
+    }
+
+    /// The peers whose dkron API answers.
+    pub fn serving_peers(&self) -> impl Iterator<Item = &Peer> {
+        self.peers().filter(|peer| peer.is_serving())
+    }
+
+    pub fn has_serving_peer(&self) -> bool {
+        self.serving_peers().next().is_some()
+    }
+
+    /// The peer with this dkron node name, which is usually also its pod name.
+    pub fn peer(&self, node: &Name) -> Option<&Peer> {
+        let has_node_name = |peer: &&Peer| peer.node() == node;
+        self.peers.get(node).filter(has_node_name).or_else(|| self.peers().find(has_node_name))
+    }
+
+    /// The leader according to the local dkron or, if that knows none, according to a peer.
+    ///
+    /// A peer that is the leader itself takes precedence over other peers. A peer that names this server is ignored.
+    pub fn leader(&self) -> Option<&Leader> {
+        if let Some(leader) = self.local_dkron.as_ref().and_then(|dkron| dkron.leader.as_ref()) {
+            return Some(leader);
+        }
+        self.peers()
+            .filter_map(Peer::dkron)
+            .filter(|dkron| dkron.leader.as_ref().is_some_and(|leader| leader.name != self.local.node))
+            .max_by_key(|dkron| dkron.leads)
+            .and_then(|dkron| dkron.leader.as_ref())
+    }
+
+    /// The leader's RPC address, if the leader is verified to be at that IP. An old IP may belong to another pod now.
+    pub fn leader_address(&self) -> Option<SocketAddr> {
+        let leader = self.leader()?;
+        let address: SocketAddr = leader.rpc_addr.parse().ok()?;
+        let verified_ip = if self.is_leader() { self.local.ip } else { self.current_ip(&leader.name) };
+        (verified_ip == Some(address.ip())).then_some(address)
+    }
+
+    /// Whether the local dkron itself knows a leader. [`Self::leader`] also considers what the peers report.
+    pub fn local_knows_leader(&self) -> bool {
+        self.local_dkron.as_ref().is_some_and(|dkron| dkron.leader.is_some())
+    }
+
+    /// Whether the local dkron is the leader.
+    pub fn is_leader(&self) -> bool {
+        self.local_dkron.as_ref().is_some_and(|dkron| dkron.leads)
+    }
+
+    /// The gRPC and Raft address of the local dkron.
+    pub fn local_address(&self) -> Option<SocketAddr> {
+        Some(SocketAddr::new(self.local.ip?, self.local.rpc_port))
+    }
+
+    /// The IP of this server, or the IP at which a peer answered the latest poll.
+    pub fn current_ip(&self, node: &Name) -> Option<IpAddr> {
+        if *node == self.local.node { self.local.ip } else { self.peer(node)?.ip() }
+    }
+
+    /// Whether the leader's Raft configuration lists this server.
+    pub fn is_voter(&self) -> bool {
+        self.raft.as_ref().is_some_and(|raft| raft.from_leader && lists(&raft.servers, &self.local.node))
+    }
+
+    /// Whether this server is a voter and the local dkron knows the leader, which may be this server.
+    pub fn is_active_voter(&self) -> bool {
+        self.local_knows_leader() && self.is_voter()
+    }
+
+    /// Whether this is dkron 3 or older, whose Raft keeps dialing the addresses in its configuration.
+    pub fn is_dkron_v3(&self) -> bool {
+        self.local.generation == Generation::Three
+    }
+
+    /// If the local Raft state belongs to a different cluster, describes the mismatch for DKHA-301.
+    ///
+    /// That is so if the marker file names another namespace or cluster, or if a peer has another cluster ID. While
+    /// there is a leader, only the peers that follow it are compared, so that one foreign disk blocks only its own pod.
+    pub fn foreign_raft_state(&self) -> Option<Name> {
+        if !self.has_raft_state() {
+            return None;
+        }
+        let Owner { namespace, cluster, cluster_id, .. } = &self.marker.owner;
+        if *namespace != self.local.namespace || *cluster != self.local.cluster {
+            return Some(format!("the volume belongs to cluster {namespace}/{cluster}").into());
+        }
+        let local_id = cluster_id.as_ref()?;
+        let follows = |peer: &Peer, leader: &Leader| {
+            peer.dkron().and_then(|dkron| dkron.leader.as_ref()).is_some_and(|followed| followed.name == leader.name)
+        };
+        let leader = self.leader();
+        let peer = self
+            .peers()
+            .filter(|peer| leader.is_none_or(|leader| follows(peer, leader)))
+            .find(|peer| peer.cluster_id().is_some_and(|id| id != local_id))?;
+        Some(format!("{} is in a cluster that was bootstrapped separately", peer.name.pod).into())
+    }
+}

@@ -1,0 +1,237 @@
+//! The other servers: how they are discovered, how their responses are verified, and what they report.
+
+use std::mem;
+use std::net::{IpAddr, SocketAddr};
+
+use super::{ClusterView, TrackedMember};
+use crate::common::moment::Moment;
+use crate::common::protocol::state::{Disk, Member, Name, PROTOCOL, Phase, Server, State};
+use crate::wrapper::state_machine::input::{DkronView, Look, Outcome, PeerName, Told};
+
+/// Another server of the StatefulSet.
+#[derive(Debug)]
+pub struct Peer {
+    pub name: PeerName,
+    /// The result of the latest poll. `None` if there was no response that verifiably came from this peer.
+    response: Option<PeerResponse>,
+    /// When the latest finished poll began, whether or not it was answered.
+    pub polled_at: Option<Moment>,
+    /// The peer was stopping when it last answered. The flag is kept while the peer is unreachable.
+    pub announced_shutdown: bool,
+    /// The Raft configuration of an uninjected peer, which is read from its dkron directly.
+    pub uninjected_raft: Option<Vec<Server>>,
+    /// The entry for this server's node name in the peer's Serf member list.
+    pub our_serf_entry: Option<TrackedMember>,
+}
+
+/// A response that verifiably came from the expected peer.
+#[derive(Debug)]
+struct PeerResponse {
+    ip: IpAddr,
+    /// The wrapper's state. `None` if there is no wrapper, or one with another protocol version.
+    state: Option<State>,
+    /// `None` if the peer's dkron is not serving.
+    dkron: Option<DkronView>,
+}
+
+impl Peer {
+    fn new(name: PeerName) -> Self {
+        Self {
+            name,
+            response: None,
+            polled_at: None,
+            announced_shutdown: false,
+            uninjected_raft: None,
+            our_serf_entry: None,
+        }
+    }
+
+    /// Whether the peer's wrapper or dkron answered the latest poll.
+    pub fn is_reachable(&self) -> bool {
+        self.response.is_some()
+    }
+
+    /// The IP at which the peer answered the latest poll.
+    pub fn ip(&self) -> Option<IpAddr> {
+        Some(self.response.as_ref()?.ip)
+    }
+
+    /// The state that the peer's wrapper reports. `None` if the peer is unreachable or has no compatible wrapper.
+    pub fn state(&self) -> Option<&State> {
+        self.response.as_ref()?.state.as_ref()
+    }
+
+    pub fn phase(&self) -> Option<Phase> {
+        Some(self.state()?.phase)
+    }
+
+    /// What the peer's dkron reports, if it is serving.
+    pub fn dkron(&self) -> Option<&DkronView> {
+        self.response.as_ref()?.dkron.as_ref()
+    }
+
+    /// Whether the peer's dkron API answers.
+    pub fn is_serving(&self) -> bool {
+        self.dkron().is_some()
+    }
+
+    /// The peer's dkron node name. It is assumed to be the pod name unless the peer's wrapper reports another.
+    pub fn node(&self) -> &Name {
+        self.state().map_or(&self.name.pod, |state| &state.node)
+    }
+
+    /// Whether the peer's wrapper reports that its disk is empty and that it is waiting to start dkron.
+    pub fn is_waiting_with_empty_disk(&self) -> bool {
+        self.state().is_some_and(|state| state.disk == Disk::Empty && state.phase == Phase::Waiting && !state.up)
+    }
+
+    /// Whether the peer's wrapper reports Raft state. This is false for an unreachable or uninjected peer, so false
+    /// does not prove that the disk is empty.
+    pub fn has_raft_state(&self) -> bool {
+        self.state().is_some_and(|state| state.disk != Disk::Empty)
+    }
+
+    /// The ID of the cluster that the peer's Raft state belongs to.
+    pub fn cluster_id(&self) -> Option<&Name> {
+        self.state().filter(|_| self.has_raft_state())?.owner.as_ref()?.cluster_id.as_ref()
+    }
+
+    /// The peer's Raft configuration, unless it is unknown or empty.
+    pub fn raft_configuration(&self) -> Option<&[Server]> {
+        match self.state() {
+            Some(state) => state.configuration(),
+            None => self.uninjected_raft.as_deref().filter(|servers| !servers.is_empty()),
+        }
+    }
+
+    /// Whether the peer is uninjected and had an empty Raft configuration. Its bootstrap is then waiting for more
+    /// servers, or has stalled.
+    pub fn is_uninjected_and_empty(&self) -> bool {
+        self.uninjected_raft.as_ref().is_some_and(Vec::is_empty)
+    }
+
+    /// Whether the peer confirms that it has never known a leader.
+    pub fn has_never_known_leader(&self) -> bool {
+        match self.state() {
+            Some(state) => !state.formed && state.disk == Disk::Empty,
+            None => self.is_uninjected_and_empty(),
+        }
+    }
+
+    /// The peer's IP, if its dkron is serving without a compatible wrapper.
+    fn uninjected_ip(&self) -> Option<IpAddr> {
+        self.ip().filter(|_| self.state().is_none() && self.is_serving())
+    }
+
+    /// Updates `our_serf_entry` from the latest response.
+    fn track_our_serf_entry(&mut self, local_node: &Name, now: Moment) {
+        let previous = self.our_serf_entry.take();
+        let Some(dkron) = self.dkron() else { return };
+        let Some(member) = dkron.members.iter().find(|member| member.name == *local_node).cloned() else { return };
+        // A wrapper reports the age of the entry. For an uninjected peer, the age counts from our first sighting.
+        let reported_since = member.seen_for.map(|age| Moment(now.0.saturating_sub(age)));
+        let is_unchanged = |Member { ip, status, .. }: &Member| *ip == member.ip && *status == member.status;
+        let observed_since = previous.filter(|previous| is_unchanged(&previous.member)).map(|previous| previous.since);
+        let since = reported_since.or(observed_since).unwrap_or(now);
+        self.our_serf_entry = Some(TrackedMember { member, since });
+    }
+}
+
+impl ClusterView {
+    /// Adds a pod to the peers that are polled, unless it is this pod or already a peer.
+    pub fn add_peer(&mut self, pod: &Name) {
+        if *pod == self.local.pod || self.peers.contains_key(pod) {
+            return;
+        }
+        let initial_peers = &self.local.peers;
+        let name = initial_peers.iter().find(|name| name.pod == *pod).cloned().unwrap_or_else(|| {
+            // A pod from a later scale-up has the same DNS suffix as the initial pods.
+            let suffix = initial_peers.iter().find_map(|name| name.host.strip_prefix(&*name.pod)).unwrap_or_default();
+            PeerName { pod: pod.clone(), host: format!("{pod}{suffix}").into() }
+        });
+        self.peers.insert(pod.clone(), Peer::new(name));
+    }
+
+    /// Adds a pod that has polled this server as a peer, if its name belongs to the same StatefulSet.
+    ///
+    /// Until the first `desired.json` arrives, this is the only way to learn of servers from a later scale-up.
+    pub fn record_polled_by(&mut self, pod: &Name) {
+        if self.desired.is_none() && ordinal(pod).is_some() && set_name(pod) == set_name(&self.local.pod) {
+            self.add_peer(pod);
+        }
+    }
+
+    /// Records the results of a poll of `pod` that began at `started`.
+    pub fn record_peer_poll(&mut self, pod: &Name, started: Moment, polls: Outcome<Vec<Look>>) {
+        let response = polls.into_iter().flatten().find_map(|poll| self.verify_response(pod, poll));
+        let Some(peer) = self.peers.get_mut(pod) else { return };
+        // Polls can finish out of order. An older one must not replace a newer one.
+        if peer.polled_at.is_some_and(|latest| latest > started) {
+            return;
+        }
+        peer.response = response;
+        peer.polled_at = Some(started);
+        peer.track_our_serf_entry(&self.local.node, self.now.at);
+        if peer.uninjected_ip().is_none() {
+            peer.uninjected_raft = None;
+        }
+        if peer.is_reachable() {
+            peer.announced_shutdown = peer.phase().is_some_and(Phase::stops);
+        }
+    }
+
+    /// Accepts a response only if it verifiably came from `pod`, because pod IPs are reused, even across namespaces.
+    ///
+    /// A wrapper must report the expected pod, namespace and cluster. A dkron without a wrapper counts only if
+    /// Kubernetes reports that the pod has this IP.
+    fn verify_response(&self, pod: &Name, poll: Look) -> Option<PeerResponse> {
+        let ip = poll.ip;
+        let direct_dkron = if let Told::Answer(dkron) = poll.dkron { Some(dkron) } else { None };
+        let Told::Answer(mut state) = poll.wrapper else {
+            let is_verified = direct_dkron.is_some() && self.pod_ip(pod) == Some(ip);
+            return is_verified.then_some(PeerResponse { ip, state: None, dkron: direct_dkron });
+        };
+        if state.pod != *pod || state.namespace != self.local.namespace || state.cluster != self.local.cluster {
+            return None;
+        }
+        if state.protocol != PROTOCOL {
+            return Some(PeerResponse { ip, state: None, dkron: direct_dkron });
+        }
+        let members = mem::take(&mut state.members);
+        let dkron =
+            state.up.then(|| DkronView { leader: state.leader.clone(), leads: state.leads, members, unhealthy: false });
+        Some(PeerResponse { ip, state: Some(state), dkron })
+    }
+
+    /// The values for dkron's `--join`: the IPs of the peers that are serving now.
+    pub fn join_addresses(&self) -> Vec<Name> {
+        self.serving_peers().filter_map(Peer::ip).map(|ip| ip.to_string().into()).collect()
+    }
+
+    /// The RPC address of an uninjected peer whose Raft configuration has not been read yet.
+    pub fn unqueried_uninjected_peer(&self) -> Option<SocketAddr> {
+        let ip = self.peers().filter(|peer| peer.uninjected_raft.is_none()).find_map(Peer::uninjected_ip)?;
+        Some(SocketAddr::new(ip, self.local.rpc_port))
+    }
+
+    /// The uninjected peer with this RPC address.
+    pub fn uninjected_peer_at(&mut self, address: SocketAddr) -> Option<&mut Peer> {
+        let port = self.local.rpc_port;
+        self.peers.values_mut().find(|peer| peer.uninjected_ip().is_some_and(|ip| SocketAddr::new(ip, port) == address))
+    }
+
+    /// Whether the peer's ordinal is lower than this server's.
+    pub fn has_lower_ordinal(&self, peer: &Peer) -> bool {
+        ordinal(&peer.name.pod) < ordinal(&self.local.pod)
+    }
+}
+
+/// The ordinal in the name of a StatefulSet's pod: 2 for `dkron-2`.
+pub fn ordinal(pod: &str) -> Option<u32> {
+    pod.rsplit_once('-')?.1.parse().ok()
+}
+
+/// The StatefulSet in the name of its pod: `dkron` for `dkron-2`.
+pub fn set_name(pod: &str) -> Option<&str> {
+    Some(pod.rsplit_once('-')?.0)
+}

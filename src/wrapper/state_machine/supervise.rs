@@ -1,0 +1,200 @@
+//! Supervises a running dkron: tracks its Raft configuration, restarts it after a crash, and performs a recovery
+//! restart for faults that dkron cannot fix by itself.
+
+use std::time::Duration;
+
+use super::action::Action;
+use super::cluster_view::{ClusterView, Peer};
+use super::drain::Dispatches;
+use super::liveness::Liveness;
+use super::reason::{self, Cure, Reason, Why};
+use super::transfer::Transfer;
+use super::wait::StartupWait;
+use super::{Procedure, Stage, times};
+use crate::common::moment::{Moment, Since};
+
+/// The wrapper exits when dkron has crashed this many times within [`times::CRASH_WINDOW`].
+const CRASH_LIMIT: usize = 5;
+
+/// The state that belongs to one dkron process, and is reset when dkron is started again.
+#[derive(Debug, Default)]
+pub struct DkronProcess {
+    started_at: Moment,
+    /// `None` before the first start.
+    start_mode: Option<Why>,
+    /// The API of this process has answered at least once.
+    pub has_served: bool,
+    /// This process has known a leader at least once.
+    pub has_known_leader: bool,
+    /// Since when the peers have not seen this server alive in Serf.
+    pub unseen_by_peers: Since,
+    /// Since when `/health` has been failing.
+    unhealthy: Since,
+    /// Since when there has been no leader, with a Raft configuration that cannot reach quorum.
+    quorum_impossible: Since,
+    /// Since when this process has known no leader.
+    leaderless: Since,
+    /// Since when there has been no leader, with an empty local Raft configuration.
+    empty_raft: Since,
+    /// Since when the Raft configuration has listed a server that was scaled away. Only tracked on the leader.
+    pub surplus_server: Since,
+    /// Since when this server's phase has announced a recovery restart to the peers.
+    pub restart_announced: Since,
+    pub transfer: Transfer,
+    pub dispatches: Dispatches,
+    pub liveness: Liveness,
+}
+
+impl Procedure {
+    /// Checks a running dkron that has not been signalled, and begins a recovery restart if it needs one.
+    pub(super) fn supervise(&mut self) {
+        let now = self.view.now.at;
+        if self.view.local_dkron.is_none() {
+            if self.dkron.has_served {
+                self.set_reason(Reason::Unreachable);
+            }
+            return;
+        }
+        if !self.dkron.has_served {
+            self.dkron.has_served = true;
+            self.log(Reason::Serves(now.since(self.dkron.started_at)));
+        }
+        self.dkron.has_known_leader |= self.view.local_knows_leader();
+
+        let is_stable = self.view.is_active_voter() && self.view.is_raft_in_sync_with_serf();
+        self.refresh_raft(if is_stable { times::SLOW_RAFT_POLL_INTERVAL } else { times::RAFT_POLL_INTERVAL });
+        self.remove_surplus_server();
+
+        let membership = self.dkron.track_membership(&self.view);
+        let restart_cause = self.dkron.check_for_restart(&self.view, self.last_restart);
+        // Of the servers that need a restart, only an unhealthy one is still a working member that can forward results.
+        if restart_cause == Some(Cure::Unhealthy) {
+            self.retry_lost_election();
+            if !self.drain(self.dkron.restart_announced.lasts(now).unwrap_or_default()) {
+                return;
+            }
+        }
+        self.set_reason(membership);
+        if let Some(cause) = restart_cause {
+            if cause == Cure::Empty {
+                self.view.forget_raft_state();
+            }
+            self.last_restart = Some(now);
+            self.set_reason(Reason::Cured(cause));
+            self.terminate_dkron();
+        }
+    }
+
+    /// Sends SIGTERM to dkron. What happens after its exit depends on the stage.
+    pub(super) fn terminate_dkron(&mut self) {
+        self.signalled_at = Some(self.view.now.at);
+        self.actions.push(Action::Term);
+    }
+
+    /// Handles the exit of dkron. Unless the wrapper is shutting down or gives up, the startup rules apply again.
+    pub(super) fn on_dkron_exited(&mut self, code: u8) {
+        let now = self.view.now.at;
+        let has_crashed = self.signalled_at.take().is_none();
+        self.view.local_dkron = None;
+        self.view.raft = None;
+        self.actions.push(Action::EndPlugins);
+        if matches!(self.stage, Stage::Stopping(_)) {
+            return self.on_dkron_exited_during_shutdown(code);
+        }
+        let mut wait = StartupWait { since: Some(now), ..StartupWait::default() };
+        if has_crashed {
+            self.crashes.retain(|crash| now.since(*crash) < times::CRASH_WINDOW);
+            let earlier_crashes = self.crashes.len() as u64;
+            self.crashes.push(now);
+            if self.crashes.len() >= CRASH_LIMIT {
+                self.set_reason(Reason::DiesAlways(code));
+                return self.exit(code);
+            }
+            let backoff = Duration::from_secs(2 * earlier_crashes);
+            self.set_reason(Reason::Died(code, backoff));
+            wait.backoff_until = Some(now + backoff);
+        }
+        self.stage = Stage::Waiting(wait);
+    }
+}
+
+impl DkronProcess {
+    pub fn new(started_at: Moment, start_mode: Why) -> Self {
+        Self { started_at, start_mode: Some(start_mode), ..Self::default() }
+    }
+
+    /// Whether this process was started to bootstrap a cluster, and has not known a leader yet.
+    pub fn is_bootstrapping(&self) -> bool {
+        self.start_mode == Some(Why::Bootstrap) && !self.has_known_leader
+    }
+
+    /// Updates `leaderless`, and returns the reason that describes this server's relation to the leader.
+    fn track_membership(&mut self, view: &ClusterView) -> Reason {
+        let leaderless_for = self.leaderless.track(!view.local_knows_leader(), view.now.at);
+        let is_overdue = leaderless_for >= Some(times::LEADERLESS_TIMEOUT);
+        match view.leader().map(|leader| leader.name.clone()) {
+            Some(leader) if is_overdue => Reason::NoLeader(vec![reason::describe_unfollowed_leader(&leader)]),
+            Some(leader) if leaderless_for.is_some() => Reason::Apart(leader),
+            Some(leader) if view.is_voter() => Reason::Follows(leader),
+            Some(leader) => Reason::Unlisted(leader),
+            None if is_overdue => Reason::NoLeader(view.describe_missing_members()),
+            None => Reason::Unled,
+        }
+    }
+
+    /// Updates the fault timers, and returns the cause of a recovery restart if one is due now.
+    ///
+    /// The two faults checked here only occur without a leader, so their restarts need no coordination with the peers.
+    fn check_for_restart(&mut self, view: &ClusterView, last_restart: Option<Moment>) -> Option<Cure> {
+        let now = view.now.at;
+        // An empty Raft configuration is expected on a server that was started to vote, while a peer with Raft state
+        // can still win. It is also fine if there is a leader, which adds this server within a minute.
+        let is_voting = self.start_mode == Some(Why::Vote) && view.serving_peers().any(Peer::has_raft_state);
+        let is_raft_empty = view.raft.as_ref().is_some_and(|raft| !raft.from_leader && raft.servers.is_empty());
+        let is_leaderless = view.leader().is_none();
+        let empty_for = self.empty_raft.track(is_raft_empty && !is_voting && is_leaderless, now);
+        if empty_for >= Some(times::ELECTION_WAIT_TIMEOUT) {
+            return Some(Cure::Empty);
+        }
+
+        let impossible_for = self.quorum_impossible.track(is_leaderless && view.is_quorum_impossible(), now);
+        let timeout = if view.is_dkron_v3() { times::ELECTION_WAIT_TIMEOUT } else { times::LEADERLESS_TIMEOUT };
+        if impossible_for >= Some(timeout) {
+            return Some(Cure::Stranded);
+        }
+        self.check_for_coordinated_restart(view, last_restart)
+    }
+
+    /// Checks the faults that can occur in a working cluster, where a restart takes a voter away for a while.
+    ///
+    /// Such a restart must not break the quorum, and happens on one server at a time. It is announced to the peers
+    /// first, so that two servers that decide at the same moment notice each other.
+    fn check_for_coordinated_restart(&mut self, view: &ClusterView, last_restart: Option<Moment>) -> Option<Cure> {
+        let now = view.now.at;
+        let unseen_for = self.unseen_by_peers.track(view.is_unseen(), now);
+        let unhealthy_for = self.unhealthy.track(view.local_dkron.as_ref().is_some_and(|dkron| dkron.unhealthy), now);
+        let restarted_recently = last_restart.is_some_and(|restart| now.since(restart) < times::MIN_RESTART_INTERVAL);
+        if restarted_recently || view.name_conflict().is_some() {
+            return None;
+        }
+
+        // The reference server, and a server whose Raft still follows a leader, wait twice as long. The fault may be
+        // on the other side, and the restart of the peers may fix it.
+        let has_raft_leader = view.raft.as_ref().is_some_and(|raft| raft.has_raft_leader);
+        let restarts_last = has_raft_leader || view.is_reference_server();
+        let unseen_timeout = if restarts_last { times::UNSEEN_TIMEOUT * 2 } else { times::UNSEEN_TIMEOUT };
+        let cause = if unseen_for >= Some(unseen_timeout) {
+            Some(Cure::Unseen)
+        } else if unhealthy_for >= Some(times::UNHEALTHY_TIMEOUT) {
+            Some(Cure::Unhealthy)
+        } else {
+            None
+        };
+
+        // A server that no peer sees is assumed to contribute nothing to the quorum.
+        let keeps_quorum = !view.is_seen_by_any_peer() || view.keeps_quorum_during_restart();
+        let is_safe = keeps_quorum && !view.is_peer_restart_ahead();
+        let announced_for = self.restart_announced.track(cause.is_some() && is_safe, now);
+        cause.filter(|_| announced_for >= Some(times::PROPAGATION_DELAY))
+    }
+}

@@ -1,0 +1,295 @@
+//! A test harness that drives one state machine with scripted peers, a fake dkron and a fake clock.
+//!
+//! Servers are identified by their ordinals in the StatefulSet `a` of namespace `n`. Times are in milliseconds.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use crate::common::protocol::desired::{Desired, DesiredPod};
+use crate::common::protocol::state::{Disk, Leader, Member, Owner, Server, Status};
+use crate::wrapper::state_machine::*;
+
+const POLL_INTERVAL_MILLIS: u64 = 250;
+
+pub fn ip(ordinal: u32) -> IpAddr {
+    IpAddr::from([10, 0, 0, ordinal as u8])
+}
+
+pub fn rpc_address(ordinal: u32) -> SocketAddr {
+    SocketAddr::new(ip(ordinal), 6868)
+}
+
+pub fn name(ordinal: u32) -> Name {
+    format!("a-{ordinal}").into()
+}
+
+pub fn server(ordinal: u32) -> Server {
+    Server { id: name(ordinal), address: rpc_address(ordinal).to_string().into(), voter: true }
+}
+
+pub fn servers(ordinals: &[u32]) -> Vec<Server> {
+    ordinals.iter().copied().map(server).collect()
+}
+
+pub fn leader(ordinal: u32) -> Leader {
+    Leader { name: name(ordinal), rpc_addr: server(ordinal).address }
+}
+
+fn alive_members(ordinals: &[u32]) -> Vec<Member> {
+    ordinals.iter().map(|ordinal| Member::new(name(*ordinal), ip(*ordinal), Status::Alive)).collect()
+}
+
+/// The marker file of a cluster with these members.
+pub fn marker(members: &[u32]) -> Marker {
+    let owner = Owner {
+        namespace: "n".into(),
+        cluster: "a".into(),
+        set_uid: Some("set".into()),
+        former: Vec::new(),
+        cluster_id: Some("id".into()),
+    };
+    Marker { owner, members: servers(members), elsewhere: Vec::new(), complete: false }
+}
+
+/// The state of a peer that is waiting to start dkron with an empty disk.
+pub fn empty_peer(ordinal: u32) -> State {
+    let mut machine = Harness::new(ordinal, 3, None).machine;
+    machine.step(Now::default(), Input::Tick);
+    machine.state(Now::default())
+}
+
+/// The state of a peer that is waiting to start dkron with Raft state that lists `members`.
+pub fn peer_with_state(ordinal: u32, members: &[u32]) -> State {
+    State {
+        disk: Disk::State,
+        formed: true,
+        owner: Some(marker(members).owner),
+        raft: Some(servers(members)),
+        ..empty_peer(ordinal)
+    }
+}
+
+/// The state of a peer that is serving, has a leader, and sees all `members` as alive.
+pub fn healthy_peer(ordinal: u32, leader_ordinal: u32, members: &[u32]) -> State {
+    State {
+        phase: Phase::Serving,
+        up: true,
+        leads: ordinal == leader_ordinal,
+        leader: Some(leader(leader_ordinal)),
+        voter_for: Some(1_000),
+        members: alive_members(members),
+        ..peer_with_state(ordinal, members)
+    }
+}
+
+/// Sends SIGTERM, checks the immediate reaction, and lets `millis` pass.
+pub fn after_sigterm(mut harness: Harness, millis: u64) -> Harness {
+    harness.send(Input::Stop);
+    assert_eq!(harness.take_actions(), [Action::Look]);
+    assert!(!harness.is_ready());
+    harness.advance(millis);
+    harness
+}
+
+/// The server under test and its environment. Tests change the public fields to script what the server observes.
+pub struct Harness {
+    pub machine: Procedure,
+    pub now: Now,
+    /// The states that the peers' wrappers report, by ordinal. A peer without an entry is unreachable.
+    pub peers: BTreeMap<u32, State>,
+    /// What the local dkron reports. `None` if it is not serving.
+    pub local_dkron: Option<DkronView>,
+    /// The Raft configuration that every server reports.
+    pub raft: Vec<Server>,
+    /// The contents of `desired.json`.
+    pub desired: Option<Desired>,
+    /// If set, gRPC calls to any other IP fail as they do between incompatible dkron versions.
+    pub only_compatible_ip: Option<IpAddr>,
+    /// Every message that the server has logged.
+    pub logged: Vec<Reason>,
+    /// The response of `/v1/busy`.
+    pub runs: Outcome<Runs>,
+    pub probes_time_out: bool,
+    /// The Raft term of every server.
+    pub term: u64,
+    /// The index of the last entry in the leader's log.
+    pub last_index: u64,
+    /// How many log entries the servers with these ordinals lack.
+    pub lag: BTreeMap<u32, u64>,
+    ordinal: u32,
+    /// The actions since the last call of [`Self::take_actions`].
+    actions: Vec<Action>,
+}
+
+impl Harness {
+    /// A wrapper that has just started in a StatefulSet with `replicas` pods. Without a marker file its disk is empty.
+    pub fn new(ordinal: u32, replicas: u32, marker: Option<Marker>) -> Self {
+        let peer_name = |pod: Name| PeerName { host: format!("{pod}.a.n.svc.").into(), pod };
+        let local = Me {
+            namespace: "n".into(),
+            cluster: "a".into(),
+            pod: name(ordinal),
+            node: name(ordinal),
+            ip: Some(ip(ordinal)),
+            peers: (0..replicas).map(name).map(peer_name).collect(),
+            storage: Storage::Persistent,
+            generation: Generation::Four,
+            grace: Duration::from_secs(300),
+            rpc_port: 6868,
+            http_port: 8080,
+            disk: if marker.is_some() { Disk::State } else { Disk::Empty },
+            marker,
+            new_id: Some("new".into()),
+        };
+        let mut harness = Self {
+            machine: Procedure::new(local),
+            now: Now { at: Moment(1_000_000), in_second: 700 },
+            peers: BTreeMap::new(),
+            local_dkron: None,
+            raft: Vec::new(),
+            desired: None,
+            only_compatible_ip: None,
+            logged: Vec::new(),
+            runs: Ok(Runs::default()),
+            probes_time_out: false,
+            term: 1,
+            last_index: 100,
+            lag: BTreeMap::new(),
+            ordinal,
+            actions: Vec::new(),
+        };
+        harness.set_desired(replicas, &(0..replicas).collect::<Vec<_>>());
+        harness
+    }
+
+    /// A serving member of a healthy cluster.
+    pub fn in_cluster(ordinal: u32, leader_ordinal: u32, members: &[u32]) -> Self {
+        let mut harness = Self::new(ordinal, members.len() as u32, Some(marker(members)));
+        for peer in members.iter().filter(|member| **member != ordinal) {
+            harness.peers.insert(*peer, healthy_peer(*peer, leader_ordinal, members));
+        }
+        harness.raft = servers(members);
+        harness.advance(500);
+        harness.serve(Some(leader_ordinal), members);
+        harness.advance(2_000);
+        harness.take_actions();
+        harness
+    }
+
+    /// Makes the local dkron answer from now on, with this leader and these alive members.
+    pub fn serve(&mut self, leader_ordinal: Option<u32>, alive: &[u32]) {
+        self.local_dkron = Some(DkronView {
+            leader: leader_ordinal.map(leader),
+            leads: leader_ordinal == Some(self.ordinal),
+            members: alive_members(alive),
+            unhealthy: false,
+        });
+    }
+
+    /// Sets the StatefulSet's replicas, and the pods that exist.
+    pub fn set_desired(&mut self, replicas: u32, pods: &[u32]) {
+        let pod = |ordinal: &u32| DesiredPod {
+            name: name(*ordinal),
+            uid: name(*ordinal),
+            ip: Some(ip(*ordinal)),
+            deleting: false,
+            formed: false,
+        };
+        self.desired = Some(Desired {
+            replicas,
+            ordinals_start: 0,
+            set_uid: "set".into(),
+            set_deleting: false,
+            ordered_ready: false,
+            grace_seconds: None,
+            pods: pods.iter().map(pod).collect(),
+        });
+    }
+
+    /// Sends one input. Read-only requests are answered at once; the test has to answer all others.
+    pub fn send(&mut self, input: Input) {
+        let actions = self.machine.step(self.now, input);
+        for action in &actions {
+            match action {
+                Action::ListRaft(address) => self.send(Input::Raft(*address, self.list_raft(*address))),
+                Action::AskBusy { .. } => self.send(Input::Busy(self.runs.clone())),
+                Action::ReadLogs(servers) => {
+                    self.send(Input::Logs(servers.iter().map(|server| self.log_position(*server)).collect()));
+                }
+                Action::Probe => self.send(Input::Probed { timed_out: self.probes_time_out }),
+                Action::Say(reason) => self.logged.push(reason.clone()),
+                _ => {}
+            }
+        }
+        self.actions.extend(actions);
+    }
+
+    fn list_raft(&self, address: SocketAddr) -> Outcome<Configuration> {
+        if self.only_compatible_ip.is_some_and(|compatible| compatible != address.ip()) {
+            return Err("rpc error: code = Unimplemented desc = unknown service types.v1.Dkron".into());
+        }
+        Ok(Configuration { servers: self.raft.clone(), leader: None })
+    }
+
+    fn log_position(&self, server: SocketAddr) -> LogPosition {
+        let lag = self.lag.iter().find(|(ordinal, _)| ip(**ordinal) == server.ip()).map_or(0, |(_, lag)| *lag);
+        LogPosition { server, term: self.term, index: self.last_index - lag }
+    }
+
+    /// Lets `millis` pass. Every 250 ms, the server gets `desired.json`, the results of all polls, and a tick.
+    pub fn advance(&mut self, millis: u64) {
+        let end = self.now.at.0 + millis;
+        while self.now.at.0 < end {
+            self.now.at.0 += POLL_INTERVAL_MILLIS;
+            if let Some(desired) = self.desired.clone() {
+                self.send(Input::Desired(desired, self.now.at));
+            }
+            for (peer, pod_ip) in self.machine.peers() {
+                let state = cluster_view::ordinal(&peer.pod).and_then(|ordinal| self.peers.get(&ordinal)).cloned();
+                let poll = |state| Look {
+                    ip: pod_ip.unwrap_or(ip(99)),
+                    by_name: true,
+                    wrapper: Told::Answer(state),
+                    dkron: Told::Silence,
+                };
+                let polls = state.map(|state| vec![poll(state)]).ok_or("no address".into());
+                self.send(Input::Looked { pod: peer.pod, asked: self.now.at, looks: polls });
+            }
+            self.send(Input::Own(self.local_dkron.clone()));
+            self.send(Input::Tick);
+        }
+    }
+
+    /// Removes and returns the actions so far, except for log messages and read-only requests.
+    pub fn take_actions(&mut self) -> Vec<Action> {
+        let is_read_only = |action: &Action| {
+            matches!(
+                action,
+                Action::Say(_) | Action::ListRaft(_) | Action::ReadLogs(_) | Action::AskBusy { .. } | Action::Probe
+            )
+        };
+        std::mem::take(&mut self.actions).into_iter().filter(|action| !is_read_only(action)).collect()
+    }
+
+    /// Removes the actions so far, and returns the last marker file that they wrote.
+    pub fn take_marker(&mut self) -> Option<Marker> {
+        let written = |action| if let Action::Mark(marker) = action { Some(marker) } else { None };
+        self.take_actions().into_iter().rev().find_map(written)
+    }
+
+    /// Removes the actions so far, and returns the first start of dkron among them.
+    pub fn take_launch(&mut self) -> Option<Launch> {
+        let launch = |action| if let Action::Start(launch) = action { Some(launch) } else { None };
+        self.take_actions().into_iter().find_map(launch)
+    }
+
+    /// The reason that the server currently reports.
+    pub fn reason(&self) -> &Reason {
+        &self.machine.current_reason.reason
+    }
+
+    pub fn is_ready(&self) -> bool {
+        self.machine.health().ready.is_ok()
+    }
+}

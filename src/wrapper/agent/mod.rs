@@ -1,7 +1,13 @@
-//! The life of an agent: its dkron is restarted where its servers have lost sight of it and nothing runs on it. A pure state machine as
-//! the [`state_machine`](super::state_machine) of servers: [`Input`]s and the time go in, [`Action`]s come out.
+//! The state machine that supervises a dkron agent.
+//!
+//! An agent stays in the cluster through gossip. If all servers change their IPs at once, its Serf only retries the
+//! old addresses and never finds them again. The wrapper therefore asks the servers whether they see the agent, and
+//! restarts dkron if they do not and no job is running.
+//!
+//! Like the [`state_machine`](super::state_machine) of a server, this module does no I/O: [`Input`]s and the current
+//! time go in, and [`Action`]s come out.
 
-mod saying;
+mod message;
 
 use std::mem;
 use std::time::Duration;
@@ -12,248 +18,292 @@ use super::state_machine::{Health, Outcome};
 use crate::common::moment::Moment;
 use crate::common::protocol::state::{Member, Name, Status};
 
-pub use saying::Saying;
+pub use message::Saying;
 
-/// Time between two questions while the servers see it: a dkron without a wrapper lists every agent for an answer.
-const CALM: Duration = Duration::from_secs(20);
+/// The interval between polls while the servers see this agent. It is long because an uninjected server can only
+/// answer by listing every agent.
+const SLOW_POLL_INTERVAL: Duration = Duration::from_secs(20);
 
-/// The same while they do not.
-const HURRY: Duration = Duration::from_secs(5);
+/// The interval between polls while the servers do not see this agent.
+const FAST_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The same for a while after a start, since the pod is ready with the answer.
-const BEGINNING: Duration = Duration::from_secs(1);
+/// The interval between polls just after dkron has started, because the pod's readiness depends on the response.
+const STARTUP_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Whom the servers miss for so long does not come back by itself: serf of a lost agent only tries old addresses. A start takes a
-/// second, and gossip a few more.
-const PATIENCE: Duration = Duration::from_secs(15);
+/// An agent that the servers have not seen for this long will not rejoin by itself. A start takes one second, and
+/// gossip a few more.
+const UNSEEN_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Agents that were lost at the same moment do not restart at the same moment: each by its name, up to so many milliseconds later.
-const SPREAD: u32 = 15_000;
+/// The upper limit of [`UNSEEN_TIMEOUT`], which doubles after every restart that did not help.
+const MAX_UNSEEN_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
-/// Pauses between restarts that did not help grow up to this.
-const LONGEST: Duration = Duration::from_secs(15 * 60);
+/// The upper limit of the extra delay that keeps agents that were lost together from restarting together.
+const MAX_JITTER_MILLIS: u32 = 15_000;
 
 /// A dkron that is being restarted gets at least this long to exit, however short the grace period.
 const MIN_EXIT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Nothing is due.
-const LONG: Duration = Duration::from_secs(3600);
+/// The interval between ticks while no timeout is pending.
+const IDLE_TICK_INTERVAL: Duration = Duration::from_secs(3600);
 
-/// What never changes while the wrapper lives.
+/// This agent's identity and settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Me {
     /// dkron's node name.
     pub node: Name,
-    /// There are names or addresses of servers to ask.
+    /// The wrapper has names or addresses of servers to poll.
     pub asks: bool,
-    /// They are surely those that it joins: by its own words, or since the webhook made it join them.
+    /// The polled servers are certainly those that dkron joins, according to its own configuration or to the join
+    /// setting that the webhook added.
     pub sure: bool,
-    /// Their cluster, where the webhook said it.
+    /// The cluster of the polled servers, if the webhook has named it.
     pub home: Option<Home>,
     /// The pod's termination grace period.
     pub grace: Duration,
 }
 
-/// A cluster.
+/// Identifies a dkron cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Home {
-    /// Its namespace.
     pub namespace: Name,
-    /// Its name.
     pub cluster: Name,
 }
 
-/// How the serf of one server sees one member, as its wrapper tells it: what the wrapper of an agent asks for, over and over, and
-/// therefore short.
+/// The response of `/v1/member/NAME`: how one server's Serf sees one member. It is small because every agent polls it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seen {
-    /// The server's cluster; a plain dkron does not know.
+    /// The server's cluster. `None` for an uninjected server, which does not know it.
     #[serde(flatten)]
     pub home: Option<Home>,
-    /// Its dkron knows a leader.
+    /// The server's dkron knows a leader.
+    #[serde(rename = "led")]
     pub led: bool,
-    /// The member; `None` if it has never heard of it.
+    /// `None` if the server has never heard of the member.
     pub member: Option<Member>,
 }
 
-/// What happens.
+/// An event for the state machine to process.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Input {
-    /// Time has passed; the first one begins the life.
+    /// Time has passed. The first tick starts dkron.
     Tick,
-    /// The servers were asked after this agent; `Err` where none answered.
+    /// The servers were asked about this agent. `Err` if none answered.
     Seen(Outcome<Seen>),
-    /// Answer to [`Action::CountJobs`]: jobs that run here.
+    /// The response to [`Action::CountJobs`].
     Jobs(usize),
-    /// dkron ended with this exit code (128 + n after signal n).
+    /// dkron exited with this code (128 + n after signal n).
     Ended(u8),
-    /// TERM or INT came.
+    /// The wrapper received SIGTERM or SIGINT.
     Stop,
 }
 
-/// One thing to do, in the order given.
+/// One thing for the caller to do. Actions must be carried out in the order in which they are returned.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Start dkron; answered by `Ended` one day.
+    /// Start dkron. Its exit is reported as `Input::DkronExited`.
     Start,
-    /// Send TERM to dkron.
+    /// Send SIGTERM to dkron.
     Term,
-    /// Send KILL to dkron.
+    /// Send SIGKILL to dkron.
     Kill,
-    /// Count the jobs that run here; answered by `Jobs`.
+    /// Count the jobs that are running on this agent. Answered by `Input::JobsCounted`.
     CountJobs,
-    /// Tell people.
+    /// Log this message.
     Say(Saying),
-    /// End this program as dkron ended, with this code.
+    /// Exit the wrapper with this code, which is dkron's.
     Exit(u8),
 }
 
-/// What a life goes through.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
-    New,
+    NotStarted,
     Running,
-    /// dkron was told to end then, to be started again.
-    Restarting(Moment),
-    /// TERM came.
+    /// dkron has been sent SIGTERM for a restart. The timeout for its exit counts from `since`.
+    Restarting {
+        since: Moment,
+    },
+    /// The wrapper has received SIGTERM, and exits when dkron does.
     Stopping,
 }
 
-/// The life of one agent.
+/// The state machine of one dkron agent.
 ///
-/// Drive it with [`step`](Self::step) for each input and with [`Input::Tick`] not later than at [`next`](Self::next), and do
-/// what it returns, in order.
+/// Call [`step`](Self::step) for each input, and carry out the returned actions in order. If no other input arrives,
+/// send [`Input::Tick`] by the time that `next_tick` returns.
 #[derive(Debug)]
 pub struct Agent {
-    me: Me,
+    local: Me,
     stage: Stage,
-    /// When dkron was started last, and how often since it was last seen.
-    started: Moment,
-    starts: u32,
-    /// A server that knows a leader saw it when it was last asked.
+    /// When dkron was last started.
+    started_at: Moment,
+    /// The number of restarts since the servers last saw this agent, plus one for the start before them.
+    start_attempts: u32,
+    /// The latest response from a server with a leader showed this agent as alive.
     is_seen: bool,
-    /// A server has heard of it: they belong together.
-    is_known: bool,
-    /// Since when such servers have missed it.
-    missed: Option<Moment>,
-    /// Why nothing is done about that was told.
-    told: bool,
-    out: Vec<Action>,
+    /// The polled servers are known to be this agent's, from the settings or because one of them has heard of it.
+    servers_are_ours: bool,
+    /// Since when every poll has found a server that has a leader but does not see this agent as alive.
+    missing_since: Option<Moment>,
+    /// A reason for not restarting dkron has been logged since the servers last saw this agent.
+    has_logged_skipped_restart: bool,
+    /// The actions that the current step will return.
+    actions: Vec<Action>,
 }
 
 impl Agent {
-    /// An agent that is still to be started.
-    pub fn new(me: Me) -> Self {
-        let (is_known, started) = (me.sure, Moment::default());
-        let (stage, out) = (Stage::New, Vec::new());
-        Self { me, stage, started, starts: 0, is_seen: false, is_known, missed: None, told: false, out }
+    /// Creates the state machine. It starts dkron on the first tick.
+    pub fn new(local: Me) -> Self {
+        Self {
+            servers_are_ours: local.sure,
+            local,
+            stage: Stage::NotStarted,
+            started_at: Moment::default(),
+            start_attempts: 0,
+            is_seen: false,
+            missing_since: None,
+            has_logged_skipped_restart: false,
+            actions: Vec::new(),
+        }
     }
 
-    /// Takes in one input; returns what is to be done now.
+    /// Processes one input, and returns the actions to carry out.
     pub fn step(&mut self, now: Moment, input: Input) -> Vec<Action> {
         match (input, self.stage) {
-            (Input::Tick, Stage::Restarting(since)) if now.since(since) >= self.exit_timeout() => {
-                self.stage = Stage::Restarting(now);
-                self.out.push(Action::CountJobs);
+            // dkron has not exited in time. It is killed if no job is running, and otherwise gets another timeout.
+            (Input::Tick, Stage::Restarting { since }) if now.since(since) >= self.exit_timeout() => {
+                self.stage = Stage::Restarting { since: now };
+                self.actions.push(Action::CountJobs);
             }
-            (Input::Seen(seen), Stage::Running) => self.seen(now, seen),
-            (Input::Jobs(jobs), stage) => self.jobs(now, jobs, stage),
-            // dkron waits for its jobs by itself, and takes no new ones. A second signal would change the code that it ends with.
+            (Input::Seen(response), Stage::Running) => self.on_servers_polled(now, response),
+            (Input::Jobs(jobs), _) => self.on_jobs_counted(now, jobs),
+            // After SIGTERM, dkron takes no new jobs and waits for the running ones by itself.
             (Input::Stop, Stage::Running) => {
-                self.out.extend([Action::Say(Saying::Stopping), Action::Term]);
+                self.actions.extend([Action::Say(Saying::Stopping), Action::Term]);
                 self.stage = Stage::Stopping;
             }
-            (Input::Stop, Stage::Restarting(_)) => self.stage = Stage::Stopping,
-            (Input::Tick, Stage::New) | (Input::Ended(_), Stage::Restarting(_)) => self.start(now),
-            (Input::Ended(code), _) => self.out.push(Action::Exit(code)),
+            // dkron has already been sent SIGTERM, and a second signal would change its exit code.
+            (Input::Stop, Stage::Restarting { .. }) => self.stage = Stage::Stopping,
+            (Input::Tick, Stage::NotStarted) | (Input::Ended(_), Stage::Restarting { .. }) => self.start_dkron(now),
+            (Input::Ended(code), _) => self.actions.push(Action::Exit(code)),
             _ => {}
         }
-        mem::take(&mut self.out)
+        mem::take(&mut self.actions)
     }
 
-    /// When the next [`Input::Tick`] is due at the latest.
+    /// The latest moment at which the next [`Input::Tick`] must be sent.
     pub fn next(&self, now: Moment) -> Moment {
-        if let Stage::Restarting(since) = self.stage { since + self.exit_timeout() } else { now + LONG }
-    }
-
-    /// Time between two questions to the servers.
-    pub fn pace(&self, now: Moment) -> Duration {
-        match self.is_seen {
-            true => CALM,
-            false if now.since(self.started) < PATIENCE => BEGINNING,
-            false => HURRY,
+        match self.stage {
+            Stage::Restarting { since } => since + self.exit_timeout(),
+            _ => now + IDLE_TICK_INTERVAL,
         }
     }
 
-    /// What the probes answer: alive always; ready as the servers see it, where they can be asked.
+    /// How often the servers should be polled in the current state.
+    pub fn pace(&self, now: Moment) -> Duration {
+        if self.is_seen {
+            SLOW_POLL_INTERVAL
+        } else if now.since(self.started_at) < UNSEEN_TIMEOUT {
+            STARTUP_POLL_INTERVAL
+        } else {
+            FAST_POLL_INTERVAL
+        }
+    }
+
+    /// The results of the container's probes. An agent is always live. It is ready if the servers see it, or if there
+    /// are no servers to poll.
     pub fn health(&self) -> Health {
-        let ready = match (self.me.asks, self.is_seen) {
-            (false, _) => Ok("an agent: no servers are known to ask".into()),
-            (true, true) => Ok("an agent that its servers see".into()),
-            (true, false) => Err("no server that knows a leader sees this agent alive".into()),
+        let ready = if !self.local.asks {
+            Ok("this agent's membership is not checked, because no servers are known".into())
+        } else if self.is_seen {
+            Ok("the servers see this agent".into())
+        } else {
+            Err("no server with a leader sees this agent as alive".into())
         };
         Health { live: Ok("alive".into()), ready }
     }
 
-    /// dkron may be waiting for a run that the wrapper cannot see, such as an HTTP job whose dispatcher has restarted.
+    /// How long a restart waits for dkron to exit. dkron may be waiting for a run that the wrapper cannot see, such as
+    /// an HTTP job whose dispatcher has restarted.
     fn exit_timeout(&self) -> Duration {
-        self.me.grace.max(MIN_EXIT_TIMEOUT)
+        self.local.grace.max(MIN_EXIT_TIMEOUT)
     }
 
-    fn start(&mut self, now: Moment) {
-        (self.stage, self.started) = (Stage::Running, now);
-        self.starts += 1;
-        self.out.push(Action::Start);
+    /// How long the servers must have missed this agent before dkron is restarted.
+    fn restart_delay(&self) -> Duration {
+        let failed_restarts = self.start_attempts.saturating_sub(1);
+        let timeout = UNSEEN_TIMEOUT.saturating_mul(1 << failed_restarts.min(8)).min(MAX_UNSEEN_TIMEOUT);
+        timeout + jitter(&self.local.node)
     }
 
-    fn seen(&mut self, now: Moment, seen: Outcome<Seen>) {
-        let is_foreign = |seen: &Seen| self.me.home.is_some() && seen.home.is_some() && seen.home != self.me.home;
-        let seen = seen.ok().filter(|seen| !is_foreign(seen));
-        self.is_known |= seen.as_ref().is_some_and(|seen| seen.member.is_some());
-        // Whoever knows no leader may be cut off itself, and nothing would be better after a restart.
-        let Some(seen) = seen.filter(|seen| seen.led) else {
-            self.missed = None;
+    fn start_dkron(&mut self, now: Moment) {
+        self.stage = Stage::Running;
+        self.started_at = now;
+        self.start_attempts += 1;
+        self.actions.push(Action::Start);
+    }
+
+    fn on_servers_polled(&mut self, now: Moment, response: Outcome<Seen>) {
+        let is_from_another_cluster =
+            |report: &Seen| self.local.home.is_some() && report.home.is_some() && report.home != self.local.home;
+        let report = response.ok().filter(|report| !is_from_another_cluster(report));
+        self.servers_are_ours |= report.as_ref().is_some_and(|report| report.member.is_some());
+        // A server without a leader may be partitioned itself, in which case restarting the agent would not help.
+        let Some(report) = report.filter(|report| report.led) else {
+            self.missing_since = None;
             return;
         };
-        if seen.member.is_some_and(|member| member.status == Status::Alive) {
-            let after = self.missed.take().map(|since| now.since(since));
-            if !mem::replace(&mut self.is_seen, true) {
-                self.out.push(Action::Say(Saying::Seen(after)));
+
+        if report.member.is_some_and(|member| member.status == Status::Alive) {
+            let missing_for = self.missing_since.take().map(|since| now.since(since));
+            if !self.is_seen {
+                self.actions.push(Action::Say(Saying::Seen(missing_for)));
             }
-            (self.starts, self.told) = (1, false);
+            self.is_seen = true;
+            self.start_attempts = 1;
+            self.has_logged_skipped_restart = false;
             return;
         }
+
         self.is_seen = false;
-        let lost = now.since(self.started.max(*self.missed.get_or_insert(now)));
-        let patience = PATIENCE.saturating_mul(1 << self.starts.saturating_sub(1).min(8)).min(LONGEST);
-        if lost < patience + spread(&self.me.node) {
+        let missing_since = *self.missing_since.get_or_insert(now);
+        // Each new dkron process gets the full delay to join.
+        if now.since(missing_since.max(self.started_at)) < self.restart_delay() {
             return;
         }
-        if self.is_known {
-            self.out.push(Action::CountJobs);
-        } else if !mem::replace(&mut self.told, true) {
-            self.out.push(Action::Say(Saying::Unknown));
+        if self.servers_are_ours {
+            self.actions.push(Action::CountJobs);
+        } else {
+            self.log_skipped_restart(Saying::Unknown);
         }
     }
 
-    fn jobs(&mut self, now: Moment, jobs: usize, stage: Stage) {
-        match stage {
+    /// Sends the signal for which the jobs were counted, unless a job is running.
+    fn on_jobs_counted(&mut self, now: Moment, jobs: usize) {
+        match self.stage {
             Stage::Running if jobs == 0 => {
-                self.stage = Stage::Restarting(now);
-                self.out.extend([Action::Say(Saying::Lost), Action::Term]);
+                self.stage = Stage::Restarting { since: now };
+                self.actions.extend([Action::Say(Saying::Lost), Action::Term]);
             }
-            Stage::Running if !mem::replace(&mut self.told, true) => self.out.push(Action::Say(Saying::HeldUp(jobs))),
-            Stage::Restarting(_) if jobs == 0 => self.out.extend([Action::Say(Saying::Killing), Action::Kill]),
+            Stage::Running => self.log_skipped_restart(Saying::HeldUp(jobs)),
+            Stage::Restarting { .. } if jobs == 0 => self.actions.extend([Action::Say(Saying::Killing), Action::Kill]),
             _ => {}
+        }
+    }
+
+    /// Logs why dkron is not restarted, at most once until the servers see this agent again.
+    fn log_skipped_restart(&mut self, message: Saying) {
+        if !self.has_logged_skipped_restart {
+            self.has_logged_skipped_restart = true;
+            self.actions.push(Action::Say(message));
         }
     }
 }
 
-/// How much later than others an agent of this name acts: the same at each time, and from zero to [`SPREAD`] over all names.
-fn spread(name: &str) -> Duration {
-    // FNV-1a, which is short and mixes names that differ in a digit.
-    let hash = name.bytes().fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
-    Duration::from_millis((hash % SPREAD).into())
+/// An extra delay below [`MAX_JITTER_MILLIS`] that is fixed for each node name, and evenly spread across names.
+fn jitter(node: &str) -> Duration {
+    // FNV-1a, which is short and separates names that differ in one digit.
+    let hash = node.bytes().fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
+    Duration::from_millis((hash % MAX_JITTER_MILLIS).into())
 }
 
 #[cfg(test)]

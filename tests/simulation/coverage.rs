@@ -1,90 +1,94 @@
-//! What the schedules have led to, so that it can be judged what a million of them is worth.
+//! Counts the situations that the schedules reached, to show what a passing run has actually tested.
 
-macro_rules! seen {
-    ($($name:ident = $text:literal,)*) => {
-        /// Something that happened.
+/// Defines [`Counter`] and the label of each counter in the report.
+macro_rules! counters {
+    ($($name:ident = $label:literal,)*) => {
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        pub enum Seen { $(#[doc = $text] $name,)* }
+        pub enum Counter { $(#[doc = $label] $name,)* }
 
-        const TEXTS: &[&str] = &[$($text,)*];
+        const LABELS: &[&str] = &[$($label,)*];
     };
 }
 
-seen! {
+counters! {
     Bootstrap = "bootstraps",
-    Election = "elections won",
-    LostLeadership = "leaderships lost",
-    CrashOnLostLeadership = "crashes on lost leadership",
-    HandOver = "hand-overs",
-    HandOverMissed = "hand-overs that missed",
-    Leave = "leaves",
-    RemovePeer = "remove-peers",
+    ElectionWon = "elections won",
+    LeadershipLost = "leadership losses",
+    CrashOnLeadershipLoss = "dkron crashes after a leadership loss",
+    Transfer = "leadership transfers",
+    TransferFailed = "failed leadership transfers",
+    Leave = "leave requests",
+    RemovePeer = "remove-peer requests",
     VoterAdded = "voters added by the leader",
-    VoterRemoved = "voters dropped by the leader",
-    NameTaken = "claims of a name that is not free",
-    Zombie = "zombies",
-    ZombieEnded = "zombies ended",
-    DkronKilled = "dkron killed",
-    WrapperKilled = "wrapper killed",
-    ForceDelete = "pods force-deleted",
-    Delete = "pods deleted",
+    VoterRemoved = "voters removed by the leader",
+    NameConflict = "Serf updates rejected because the name was in use",
+    Zombie = "zombies (servers that lost a Serf name conflict)",
+    ZombieExited = "zombies that exited",
+    DkronKilled = "dkron processes killed",
+    WrapperKilled = "wrappers killed",
+    PodForceDeleted = "pods force-deleted",
+    PodDeleted = "pods deleted",
     ContainerStopped = "containers stopped",
-    Scale = "scalings",
-    FullStop = "full stops",
-    Roll = "rolling restarts",
-    Reapply = "sets made anew",
-    Orphan = "sets deleted without their pods",
+    Scale = "scale operations",
+    ScaleToZero = "scale operations to zero replicas",
+    RollingRestart = "rolling restarts",
+    SetRecreated = "StatefulSets deleted and recreated",
+    SetOrphaned = "StatefulSets deleted without their pods",
     DiskLost = "disks lost",
-    Partition = "partitions",
-    StatePortCut = "state ports cut",
-    UpdaterDead = "label updaters dead",
-    DnsDown = "DNS outages",
-    Down = "nodes down",
-    Job = "long jobs",
-    PlainPod = "pods without wrapper",
-    ForeignPod = "pods of another protocol",
-    LivenessKill = "liveness kills",
-    Recovered = "raft configurations recovered from peers.json",
-    GraceUsedUp = "grace periods used up",
-    AddressReused = "addresses used again",
-    Stranger = "looks that met a stranger",
-    Unpreventable = "joins of another set that no wrapper could prevent",
-    QuorumLost = "stops that left the others without a majority for a moment",
-    WantedRemoved = "removals of a server that is wanted, asked by another one",
-    Settled = "schedules that settled",
-    Person = "schedules in which a person has to come",
+    Partition = "network partitions",
+    WrapperPortBlocked = "blocks of the wrapper port",
+    SidecarOutage = "sidecar outages",
+    DnsOutage = "DNS outages",
+    NodeOutage = "node outages",
+    LongJob = "long-running jobs",
+    UninjectedStart = "container starts without a wrapper",
+    OtherProtocolStart = "container starts with another protocol version",
+    LivenessRestart = "restarts after failed liveness probes",
+    PeersJsonApplied = "Raft configurations recovered from peers.json",
+    GracePeriodExpired = "grace periods that expired",
+    AddressReused = "IP addresses reused",
+    PolledOtherSet = "polls that reached a pod of the other StatefulSet",
+    UnavoidableCrossJoin = "joins of the other StatefulSet that no wrapper could prevent",
+    QuorumLostByStop = "stops that temporarily broke the quorum",
+    DesiredServerRemoved = "removals of a desired server requested by another server",
+    Recovered = "schedules that recovered",
+    NeedsManualRecovery = "schedules that need manual recovery",
 }
 
-/// Counts of it.
+/// How long one schedule took to settle after its failures had ended. Ordered by duration.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Recovery {
+    pub duration: u64,
+    pub seed: u64,
+}
+
+/// The counters of one schedule, or the totals of many.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Coverage {
-    counts: [u64; TEXTS.len()],
-    /// Longest time until all was well again, milliseconds, and the seed.
-    pub slowest: (u64, u64),
+    counts: [u64; LABELS.len()],
+    pub slowest_recovery: Recovery,
 }
 
 impl Default for Coverage {
     fn default() -> Self {
-        Self { counts: [0; TEXTS.len()], slowest: (0, 0) }
+        Self { counts: [0; LABELS.len()], slowest_recovery: Recovery::default() }
     }
 }
 
 impl Coverage {
-    /// It happened.
-    pub fn count(&mut self, what: Seen) {
-        self.counts[what as usize] += 1;
+    pub fn count(&mut self, counter: Counter) {
+        self.counts[counter as usize] += 1;
     }
 
-    /// Adds those of other schedules.
-    pub fn add(&mut self, other: &Self) {
-        for (sum, count) in self.counts.iter_mut().zip(other.counts) {
-            *sum += count;
+    pub fn merge(&mut self, other: &Self) {
+        for (total, count) in self.counts.iter_mut().zip(other.counts) {
+            *total += count;
         }
-        self.slowest = self.slowest.max(other.slowest);
+        self.slowest_recovery = self.slowest_recovery.max(other.slowest_recovery);
     }
 
-    /// A line for each.
+    /// Returns one report line for each counter.
     pub fn lines(&self) -> impl Iterator<Item = String> + '_ {
-        TEXTS.iter().zip(self.counts).map(|(text, count)| format!("{count:>12}  {text}"))
+        LABELS.iter().zip(self.counts).map(|(label, count)| format!("{count:>12}  {label}"))
     }
 }

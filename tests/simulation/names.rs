@@ -1,5 +1,12 @@
-//! Places, addresses and names of the simulated world. Shared texts are made once for each world: making them while it runs would
-//! cost more than the rest of it.
+//! How the simulation numbers StatefulSets, pods and IP addresses, and the names that belong to those numbers.
+//!
+//! There are two StatefulSets. The *main* set (index 0) is the one under test. The optional *neighbour* set (index 1)
+//! is in another namespace, but has the same pod names and shares the pool of IP addresses. It tests that a wrapper
+//! does not mistake another cluster's server for its peer.
+//!
+//! - An **ordinal** is the position of a pod within its StatefulSet. It always counts from zero, even if the pod names
+//!   start at a higher number. It also stands for the server's Serf name and Raft ID.
+//! - A **slot** identifies a pod position across both StatefulSets. In the main set it equals the ordinal.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -7,99 +14,101 @@ use std::sync::Arc;
 use dkron_ha::common::names::port;
 use dkron_ha::common::protocol::state::Name;
 
-/// Places of the set that is watched: as many ordinals as it can be scaled out to.
-pub const PLACES: usize = 7;
-/// Places of the set in another namespace whose pods have equal names.
-pub const STRANGERS: usize = 3;
-/// All places.
-pub const SLOTS: usize = PLACES + STRANGERS;
-/// Addresses of the pod network. Zero means "none".
-pub const ADDRESSES: usize = 80;
+/// The index of the StatefulSet under test.
+pub const MAIN_SET: usize = 0;
+/// The largest number of replicas that the main StatefulSet can be scaled to.
+pub const MAX_REPLICAS: usize = 7;
+pub const NEIGHBOUR_REPLICAS: usize = 3;
+pub const SLOT_COUNT: usize = MAX_REPLICAS + NEIGHBOUR_REPLICAS;
+/// The size of the pod network. Address 0 is never assigned, and means "no address".
+pub const ADDRESS_COUNT: usize = 80;
 
-/// A place for a pod: those of the watched set first.
+/// A pod position in either StatefulSet. The slots of the main set come first.
 pub type Slot = usize;
-/// Number of a pod's address.
+/// The last octet of a pod's IP address.
 pub type Ip = u8;
-/// Places as bits.
+/// A set of slots or ordinals, with one bit for each.
 pub type Mask = u16;
 
-/// Bit of a place.
+/// Returns the mask that contains only `slot`.
 pub const fn bit(slot: usize) -> Mask {
     1 << slot
 }
 
-/// The places in a mask.
-pub fn slots(mask: Mask) -> impl Iterator<Item = Slot> {
+pub fn slots_in(mask: Mask) -> impl Iterator<Item = Slot> {
     (0..Mask::BITS as usize).filter(move |slot| mask & bit(*slot) != 0)
 }
 
-/// Which of the two sets a place belongs to.
+/// Returns the index of the StatefulSet that `slot` belongs to.
 pub const fn set_of(slot: Slot) -> usize {
-    if slot < PLACES { 0 } else { 1 }
+    if slot < MAX_REPLICAS { 0 } else { 1 }
 }
 
-/// Number of a place within its set: with the first ordinal it makes the name, so it stands for serf's name and raft's ID too.
-pub const fn place_of(slot: Slot) -> usize {
-    if slot < PLACES { slot } else { slot - PLACES }
+/// Returns the zero-based position of `slot` within its StatefulSet.
+pub const fn ordinal_of(slot: Slot) -> usize {
+    if slot < MAX_REPLICAS { slot } else { slot - MAX_REPLICAS }
 }
 
-/// The place with this number in this set.
-pub const fn slot_of(set: usize, place: usize) -> Slot {
-    if set == 0 { place } else { PLACES + place }
+pub const fn slot_of(set: usize, ordinal: usize) -> Slot {
+    if set == MAIN_SET { ordinal } else { MAX_REPLICAS + ordinal }
 }
 
-/// The address itself.
-pub fn address(ip: Ip) -> IpAddr {
+pub fn ip_addr(ip: Ip) -> IpAddr {
     IpAddr::V4(Ipv4Addr::new(10, 77, 0, ip))
 }
 
-/// Number of an address of the pod network.
-pub fn number(ip: IpAddr) -> Option<Ip> {
-    match ip {
-        IpAddr::V4(four) if four.octets()[..3] == [10, 77, 0] => Some(four.octets()[3]),
+/// The inverse of [`ip_addr`]. Returns `None` for an address outside the pod network.
+pub fn pod_ip(address: IpAddr) -> Option<Ip> {
+    match address {
+        IpAddr::V4(v4) if v4.octets()[..3] == [10, 77, 0] => Some(v4.octets()[3]),
         _ => None,
     }
 }
 
-/// The shared texts.
+/// Returns the address of dkron's gRPC API and of Raft.
+pub fn rpc_addr(ip: Ip) -> SocketAddr {
+    SocketAddr::new(ip_addr(ip), port::DKRON_RPC)
+}
+
+/// Strings that are formatted once per run. Formatting them on demand would cost more than the rest of the simulation.
 #[derive(Debug)]
 pub struct Names {
-    /// Names of pods and nodes by place.
+    /// Pod names, which are also dkron's node names, indexed by ordinal.
     pub nodes: Vec<Name>,
-    /// DNS names by slot.
+    /// DNS names, indexed by slot.
     pub hosts: Vec<Name>,
-    /// `IP:PORT` of gRPC and raft by address.
-    pub rpc: Vec<Name>,
-    /// Namespaces of the two sets.
+    /// The `IP:PORT` of gRPC and Raft, indexed by [`Ip`].
+    pub rpc_addrs: Vec<Name>,
+    /// Indexed by StatefulSet.
     pub namespaces: [Name; 2],
-    /// The cluster, of both.
+    /// The cluster name, which is the same for both StatefulSets.
     pub cluster: Name,
-    /// A reason for whatever failed.
-    pub failed: Name,
-    /// Names of the UIDs of sets and pods that were given out.
+    /// The error message of every failed request.
+    pub error: Name,
+    /// The UIDs of StatefulSets and pods, indexed by their number.
     pub uids: Vec<Name>,
 }
 
 impl Names {
-    /// Names of sets whose first ordinal is this.
-    pub fn new(first: usize) -> Self {
+    /// `first_ordinal` is the number in the name of each StatefulSet's first pod.
+    pub fn new(first_ordinal: usize) -> Self {
         let namespaces: [Name; 2] = ["green".into(), "blue".into()];
         let host = |slot: Slot| {
-            let ordinal = first + place_of(slot);
-            format!("dkron-{ordinal}.dkron.{}.svc.cluster.local.", namespaces[set_of(slot)]).into()
+            let number = first_ordinal + ordinal_of(slot);
+            format!("dkron-{number}.dkron.{}.svc.cluster.local.", namespaces[set_of(slot)]).into()
         };
         Self {
-            nodes: (0..PLACES).map(|place| format!("dkron-{}", first + place).into()).collect(),
-            hosts: (0..SLOTS).map(host).collect(),
-            rpc: (0..ADDRESSES).map(|ip| rpc(ip as Ip).to_string().into()).collect(),
+            nodes: (0..MAX_REPLICAS).map(|ordinal| format!("dkron-{}", first_ordinal + ordinal).into()).collect(),
+            hosts: (0..SLOT_COUNT).map(host).collect(),
+            rpc_addrs: (0..ADDRESS_COUNT).map(|ip| rpc_addr(ip as Ip).to_string().into()).collect(),
             namespaces,
             cluster: "dkron".into(),
-            failed: "failed".into(),
+            error: "failed".into(),
             uids: Vec::new(),
         }
     }
 
-    /// The name of UID number `uid`.
+    /// Returns `uid` as a string, and extends [`Self::uids`] up to it if necessary.
     pub fn uid(&mut self, uid: u32) -> Name {
         while self.uids.len() <= uid as usize {
             self.uids.push(format!("uid-{}", self.uids.len()).into());
@@ -107,13 +116,8 @@ impl Names {
         self.uids[uid as usize].clone()
     }
 
-    /// The place of this node's name.
-    pub fn place(&self, name: &Name) -> Option<usize> {
+    /// Returns the ordinal of the pod or dkron node called `name`.
+    pub fn find_ordinal(&self, name: &Name) -> Option<usize> {
         self.nodes.iter().position(|node| Arc::ptr_eq(node, name) || node == name)
     }
-}
-
-/// `IP:PORT` of gRPC and raft.
-pub fn rpc(ip: Ip) -> SocketAddr {
-    SocketAddr::new(address(ip), port::DKRON_RPC)
 }

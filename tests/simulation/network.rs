@@ -1,109 +1,108 @@
-//! Addresses of pods, partitions, and DNS that is late.
+//! A model of the pod network: IP address allocation, partitions, and DNS with stale caches.
 
 use std::collections::VecDeque;
 
-use crate::names::{ADDRESSES, Ip, Mask, SLOTS, Slot, bit};
+use crate::names::{ADDRESS_COUNT, Ip, Mask, SLOT_COUNT, Slot, bit};
 use crate::world::World;
 
-const NOBODY: u8 = u8::MAX;
+const UNASSIGNED: u8 = u8::MAX;
 
-/// The pod network.
 #[derive(Debug)]
 pub struct Network {
-    owners: [u8; ADDRESSES],
+    /// The slot that has each address, or [`UNASSIGNED`].
+    owners: [u8; ADDRESS_COUNT],
     free: VecDeque<Ip>,
-    used: [bool; ADDRESSES],
-    reuse: bool,
-    /// Whom each place cannot reach.
-    pub cuts: [Mask; SLOTS],
-    /// Places whose state port is blocked.
-    pub state_cut: Mask,
-    /// DNS does not answer until then.
+    ever_used: [bool; ADDRESS_COUNT],
+    /// Assign the most recently released address first, instead of last.
+    reuse_ips: bool,
+    /// For each slot, the slots that it cannot reach.
+    pub unreachable: [Mask; SLOT_COUNT],
+    /// The slots whose traffic to and from wrapper ports is dropped. dkron's own ports are not affected.
+    pub wrapper_port_blocked: Mask,
     pub dns_down_until: u64,
-    dns: [Cached; SLOTS],
+    dns_cache: [DnsCacheEntry; SLOT_COUNT],
 }
 
-/// What DNS keeps of a name.
 #[derive(Clone, Copy, Debug, Default)]
-struct Cached {
-    until: u64,
+struct DnsCacheEntry {
+    expires_at: u64,
+    /// `None` is a cached negative answer.
     ip: Option<Ip>,
 }
 
 impl Network {
-    /// All addresses free.
-    pub fn new(reuse: bool) -> Self {
+    pub fn new(reuse_ips: bool) -> Self {
         Self {
-            owners: [NOBODY; ADDRESSES],
-            free: (1..ADDRESSES as Ip).collect(),
-            used: [false; ADDRESSES],
-            reuse,
-            cuts: [0; SLOTS],
-            state_cut: 0,
+            owners: [UNASSIGNED; ADDRESS_COUNT],
+            free: (1..ADDRESS_COUNT as Ip).collect(),
+            ever_used: [false; ADDRESS_COUNT],
+            reuse_ips,
+            unreachable: [0; SLOT_COUNT],
+            wrapper_port_blocked: 0,
             dns_down_until: 0,
-            dns: [Cached::default(); SLOTS],
+            dns_cache: [DnsCacheEntry::default(); SLOT_COUNT],
         }
     }
 
-    /// Gives a free address to a place, and says whether a pod had it before.
-    pub fn take(&mut self, slot: Slot) -> (Ip, bool) {
-        let next = if self.reuse { self.free.pop_back() } else { self.free.pop_front() };
-        let ip = next.expect("addresses for all pods");
+    /// Assigns a free address to `slot`. Returns the address, and whether another pod had it before.
+    pub fn allocate(&mut self, slot: Slot) -> (Ip, bool) {
+        let next = if self.reuse_ips { self.free.pop_back() } else { self.free.pop_front() };
+        let ip = next.expect("the pod network has more addresses than there are pods");
         self.owners[usize::from(ip)] = slot as u8;
-        (ip, std::mem::replace(&mut self.used[usize::from(ip)], true))
+        (ip, std::mem::replace(&mut self.ever_used[usize::from(ip)], true))
     }
 
-    /// The address is free again.
-    pub fn give_back(&mut self, ip: Ip) {
-        self.owners[usize::from(ip)] = NOBODY;
+    pub fn release(&mut self, ip: Ip) {
+        self.owners[usize::from(ip)] = UNASSIGNED;
         self.free.push_back(ip);
     }
 
-    /// The place whose pod has this address.
+    /// Returns the slot whose pod has the address `ip`.
     pub fn owner(&self, ip: Ip) -> Option<Slot> {
         let owner = *self.owners.get(usize::from(ip))?;
-        (owner != NOBODY).then_some(usize::from(owner))
+        (owner != UNASSIGNED).then_some(usize::from(owner))
     }
 
-    /// The state port of one of the two swallows what the other one sends there.
-    pub fn are_mute(&self, one: Slot, other: Slot) -> bool {
-        self.state_cut & (bit(one) | bit(other)) != 0
+    /// Whether requests between the wrappers of two slots are dropped.
+    pub fn is_wrapper_port_blocked(&self, from: Slot, to: Slot) -> bool {
+        self.wrapper_port_blocked & (bit(from) | bit(to)) != 0
     }
 
-    /// Whether packets go both ways.
-    pub fn reaches(&self, one: Slot, other: Slot) -> bool {
-        self.cuts[one] & bit(other) == 0 && self.cuts[other] & bit(one) == 0
+    /// Whether packets get through in both directions.
+    pub fn can_reach(&self, from: Slot, to: Slot) -> bool {
+        self.unreachable[from] & bit(to) == 0 && self.unreachable[to] & bit(from) == 0
     }
 
-    /// Cuts these places off from all others of these sets.
-    pub fn part(&mut self, apart: Mask) {
-        for slot in 0..SLOTS {
-            self.cuts[slot] |= if apart & bit(slot) == 0 { apart } else { !apart & (bit(SLOTS) - 1) };
+    /// Cuts the `isolated` slots off from all other slots, in addition to any existing partition.
+    pub fn partition(&mut self, isolated: Mask) {
+        let others = !isolated & (bit(SLOT_COUNT) - 1);
+        for slot in 0..SLOT_COUNT {
+            self.unreachable[slot] |= if isolated & bit(slot) == 0 { isolated } else { others };
         }
     }
 
-    /// Everybody reaches everybody.
+    /// Ends all partitions, port blocks and DNS outages.
     pub fn heal(&mut self) {
-        self.cuts = [0; SLOTS];
-        self.state_cut = 0;
+        self.unreachable = [0; SLOT_COUNT];
+        self.wrapper_port_blocked = 0;
         self.dns_down_until = 0;
     }
 }
 
 impl World {
-    /// The address that DNS gives for the name of a place: what it kept, or what Kubernetes says by now.
+    /// Looks up the DNS name of `slot`. The answer may come from the cache, and so may be stale.
     pub fn resolve(&mut self, slot: Slot) -> Option<Ip> {
         if self.now < self.network.dns_down_until {
             return None;
         }
-        let kept = self.network.dns[slot];
-        if self.now < kept.until {
-            return kept.ip;
+        let cached = self.network.dns_cache[slot];
+        if self.now < cached.expires_at {
+            return cached.ip;
         }
-        let known = self.pods[slot].as_ref().filter(|pod| pod.named_at <= self.now);
-        let ip = known.map(|pod| pod.ip);
-        let ttl = if ip.is_some() { self.params.positive_ttl } else { self.params.negative_ttl };
-        self.network.dns[slot] = Cached { until: self.now + self.random.between(0, ttl), ip };
+        let published = self.pods[slot].as_ref().filter(|pod| pod.dns_published_at <= self.now);
+        let ip = published.map(|pod| pod.ip);
+        let ttl = if ip.is_some() { self.params.dns_positive_ttl } else { self.params.dns_negative_ttl };
+        self.network.dns_cache[slot] = DnsCacheEntry { expires_at: self.now + self.random.between(0, ttl), ip };
         ip
     }
 }

@@ -1,5 +1,7 @@
-//! The procedure of the first release in this world. What wrappers tell each other, markers and `desired.json` pass as JSON, as between
-//! real ones.
+//! Adapts the state machine of the first release to the current inputs and actions.
+//!
+//! Wrapper states, marker files and `desired.json` are converted through JSON, as they are between real wrappers. Only
+//! `tests/simulation/run` compiles this module. The names under `old::` are those of the first release.
 
 use std::cell::Cell;
 use std::net::IpAddr;
@@ -14,167 +16,178 @@ use released::init::procedure as old;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// It, and the time that it was told last.
+/// The first release's state machine, behind the same interface as the current one.
 #[derive(Debug)]
 pub struct Released {
-    procedure: old::Procedure,
+    machine: old::Procedure,
+    /// The time of the last step. Unlike the current code, the first release needs it for `peers` and `health`.
     now: Cell<old::Now>,
-    /// It has had dkron started, and is to hear of that.
-    starts: bool,
-    /// What it said last under a code.
-    said: Option<Name>,
+    /// The last step started dkron. The first release expects `old::Input::Started` as confirmation.
+    start_unconfirmed: bool,
+    /// The last log message with a `DKHA-` code. The first release does not include messages in its state.
+    last_coded_message: Option<Name>,
 }
 
-fn as_json<A: Serialize, B: DeserializeOwned>(value: &A) -> B {
-    let text = serde_json::to_vec(value).expect("JSON");
-    serde_json::from_slice(&text).expect("what both releases read")
+/// Converts between the types of the two releases by serializing one and parsing the other.
+fn via_json<A: Serialize, B: DeserializeOwned>(value: &A) -> B {
+    let json = serde_json::to_vec(value).expect("protocol types serialize to JSON");
+    serde_json::from_slice(&json).expect("each release can parse the JSON of the other")
 }
 
-fn time(now: Now) -> old::Now {
+fn to_old_time(now: Now) -> old::Now {
     old::Now { at: old::Moment(now.at.0), in_second: now.in_second }
 }
 
-fn told<A, B>(told: Told<A>, pass: impl FnOnce(A) -> B) -> old::Told<B> {
-    match told {
-        Told::Answer(answer) => old::Told::Answer(pass(answer)),
+fn to_old_reply<A, B>(reply: Told<A>, convert: impl FnOnce(A) -> B) -> old::Told<B> {
+    match reply {
+        Told::Answer(answer) => old::Told::Answer(convert(answer)),
         Told::Unreadable => old::Told::Unreadable,
         Told::Nobody => old::Told::Nobody,
         Told::Silence => old::Told::Silence,
     }
 }
 
-fn view(view: DkronView) -> old::DkronView {
-    old::DkronView { leader: as_json(&view.leader), leads: view.leads, members: as_json(&view.members) }
+fn to_old_view(view: DkronView) -> old::DkronView {
+    old::DkronView { leader: via_json(&view.leader), leads: view.leads, members: via_json(&view.members) }
 }
 
-/// What it told itself of itself has fields that the present type has not: they pass in the place of the version.
-fn state(state: &State) -> old::State {
-    serde_json::from_str(&state.version).unwrap_or_else(|_| as_json(state))
+/// Converts a peer's state. If the peer runs the first release, its original state is in `version`: see
+/// [`Released::state`].
+fn to_old_state(state: &State) -> old::State {
+    serde_json::from_str(&state.version).unwrap_or_else(|_| via_json(state))
 }
 
-fn look(look: Look) -> old::Look {
-    let wrapper = told(look.wrapper, |told| old::State { protocol: told.protocol, ..state(&told) });
-    old::Look { ip: look.ip, by_name: look.by_name, wrapper, dkron: told(look.dkron, view) }
+fn to_old_poll_result(result: Look) -> old::Look {
+    let wrapper = to_old_reply(result.wrapper, |state| old::State { protocol: state.protocol, ..to_old_state(&state) });
+    old::Look { ip: result.ip, by_name: result.by_name, wrapper, dkron: to_old_reply(result.dkron, to_old_view) }
 }
 
-fn generation(generation: Generation) -> old::Generation {
-    if generation == Generation::Three { old::Generation::Three } else { old::Generation::Four }
+fn to_old_version(version: Generation) -> old::Generation {
+    if version == Generation::Three { old::Generation::Three } else { old::Generation::Four }
 }
 
-fn input(input: Input) -> old::Input {
+fn to_old_input(input: Input) -> old::Input {
     match input {
-        // Its own port does not tell who asks.
+        // The first release has no equivalent of the last three inputs.
         Input::Tick | Input::SeenBy(_) | Input::Probed { .. } | Input::Logs(_) => old::Input::Tick,
         Input::Stop => old::Input::Stop,
-        Input::Looked { pod, asked, looks } => {
-            let looks = looks.map(|looks| looks.into_iter().map(look).collect());
-            old::Input::Looked { pod, asked: old::Moment(asked.0), looks }
+        Input::Looked { pod, asked: started_at, looks: results } => {
+            let results = results.map(|results| results.into_iter().map(to_old_poll_result).collect());
+            old::Input::Looked { pod, asked: old::Moment(started_at.0), looks: results }
         }
-        Input::Own(own) => old::Input::Own(own.map(view)),
-        Input::Desired(desired, written) => old::Input::Desired(as_json(&desired), old::Moment(written.0)),
-        Input::Generation(of) => old::Input::Generation(generation(of)),
+        Input::Own(view) => old::Input::Own(view.map(to_old_view)),
+        Input::Desired(desired, written_at) => old::Input::Desired(via_json(&desired), old::Moment(written_at.0)),
+        Input::Generation(version) => old::Input::Generation(to_old_version(version)),
         Input::Ended(code) => old::Input::Ended(code),
-        Input::Raft(at, told) => {
-            let pass = |Configuration { servers, leader }| old::Configuration { servers: as_json(&servers), leader };
-            old::Input::Raft(at, told.map(pass))
+        Input::Raft(address, outcome) => {
+            let convert =
+                |Configuration { servers, leader }| old::Configuration { servers: via_json(&servers), leader };
+            old::Input::Raft(address, outcome.map(convert))
         }
         Input::Removed(id, outcome) => old::Input::Removed(id, outcome),
-        Input::HandedOver(to, outcome) => old::Input::HandedOver(to, outcome),
+        Input::HandedOver(target, outcome) => old::Input::HandedOver(target, outcome),
         Input::Left(outcome) => old::Input::Left(outcome),
         Input::Busy(outcome) => old::Input::Busy(outcome.map(|runs| runs.local)),
     }
 }
 
-fn action(action: old::Action) -> Action {
+fn from_old_action(action: old::Action) -> Action {
     match action {
         old::Action::Start(launch) => {
             let disk = match &launch.disk {
                 old::Prepare::Keep => Prepare::Keep,
                 old::Prepare::MoveAside => Prepare::MoveAside,
-                old::Prepare::Recover(servers) => Prepare::Recover(as_json(servers)),
+                old::Prepare::Recover(servers) => Prepare::Recover(via_json(servers)),
             };
             Action::Start(Launch { join: launch.join, expect: launch.expect, disk })
         }
         old::Action::Term => Action::Term,
         old::Action::Kill => Action::Kill,
         old::Action::EndPlugins => Action::EndPlugins,
-        old::Action::ListRaft(at) => Action::ListRaft(at),
+        old::Action::ListRaft(address) => Action::ListRaft(address),
         old::Action::RemovePeer { at, id } => Action::RemovePeer { at, id },
-        old::Action::HandOver(to) => Action::HandOver(to),
+        old::Action::HandOver(target) => Action::HandOver(target),
         old::Action::Leave => Action::Leave,
         old::Action::AskBusy => Action::AskBusy { led_until: Moment::default() },
-        old::Action::Mark(marker) => Action::Mark(as_json(&marker)),
+        old::Action::Mark(marker) => Action::Mark(via_json(&marker)),
         old::Action::Look => Action::Look,
-        old::Action::Say(saying) => Action::Say(Reason::Failed("released", saying.to_string().into())),
+        old::Action::Say(message) => Action::Say(Reason::Failed("released", message.to_string().into())),
         old::Action::Exit(code) => Action::Exit(code),
     }
 }
 
 impl Released {
-    pub fn new(me: Me) -> Self {
-        let size = u32::try_from(me.peers.len()).ok();
-        let me = old::Me {
-            namespace: me.namespace,
-            cluster: me.cluster,
-            pod: me.pod,
-            node: me.node,
-            ip: me.ip,
-            peers: me.peers.into_iter().map(|PeerName { pod, host }| old::PeerName { pod, host }).collect(),
+    pub fn new(local: Me) -> Self {
+        let size = u32::try_from(local.peers.len()).ok();
+        let old_local = old::Me {
+            namespace: local.namespace,
+            cluster: local.cluster,
+            pod: local.pod,
+            node: local.node,
+            ip: local.ip,
+            peers: local.peers.into_iter().map(|PeerName { pod, host }| old::PeerName { pod, host }).collect(),
             size,
             users_size: size,
-            storage: match me.storage {
+            storage: match local.storage {
                 Storage::Persistent => old::Storage::Persistent,
                 Storage::Ephemeral => old::Storage::Ephemeral,
             },
-            generation: generation(me.generation),
-            grace: me.grace,
-            rpc_port: me.rpc_port,
-            disk: as_json(&me.disk),
-            marker: me.marker.map(|marker| as_json(&marker)),
-            founding: me.new_id,
+            generation: to_old_version(local.generation),
+            grace: local.grace,
+            rpc_port: local.rpc_port,
+            disk: via_json(&local.disk),
+            marker: local.marker.map(|marker| via_json(&marker)),
+            founding: local.new_id,
         };
-        Self { procedure: old::Procedure::new(me), now: Cell::default(), starts: false, said: None }
+        let machine = old::Procedure::new(old_local);
+        Self { machine, now: Cell::default(), start_unconfirmed: false, last_coded_message: None }
     }
 
-    pub fn step(&mut self, now: Now, heard: Input) -> Vec<Action> {
-        self.now.set(time(now));
-        let started = std::mem::take(&mut self.starts).then(|| self.procedure.step(time(now), old::Input::Started));
-        let wanted = started.into_iter().flatten().chain(self.procedure.step(time(now), input(heard)));
-        let wanted: Vec<_> = wanted.map(action).collect();
-        self.starts = wanted.iter().any(|action| matches!(action, Action::Start(_)));
-        for action in &wanted {
+    pub fn step(&mut self, now: Now, input: Input) -> Vec<Action> {
+        let now = to_old_time(now);
+        self.now.set(now);
+        let mut old_actions = Vec::new();
+        if self.start_unconfirmed {
+            old_actions.extend(self.machine.step(now, old::Input::Started));
+        }
+        old_actions.extend(self.machine.step(now, to_old_input(input)));
+        let actions: Vec<_> = old_actions.into_iter().map(from_old_action).collect();
+        self.start_unconfirmed = actions.iter().any(|action| matches!(action, Action::Start(_)));
+        for action in &actions {
             if let Action::Say(reason) = action {
-                let text = reason.to_string();
-                if text.contains("DKHA-") {
-                    self.said = Some(text.into());
+                let message = reason.to_string();
+                if message.contains("DKHA-") {
+                    self.last_coded_message = Some(message.into());
                 }
             }
         }
-        wanted
+        actions
     }
 
-    pub fn next(&self, now: Now) -> Moment {
-        Moment(self.procedure.next(time(now)).0)
+    pub fn next_tick(&self, now: Now) -> Moment {
+        Moment(self.machine.next(to_old_time(now)).0)
     }
 
-    pub fn pace(&self) -> Pace {
-        let pace = self.procedure.pace();
-        Pace { peers: pace.peers, own: pace.own }
+    pub fn poll_intervals(&self) -> Pace {
+        let intervals = self.machine.pace();
+        Pace { peers: intervals.peers, own: intervals.own }
     }
 
     pub fn peers(&self) -> Vec<(PeerName, Option<IpAddr>)> {
-        let peers = self.procedure.peers(self.now.get()).into_iter();
+        let peers = self.machine.peers(self.now.get()).into_iter();
         peers.map(|(old::PeerName { pod, host }, ip)| (PeerName { pod, host }, ip)).collect()
     }
 
+    /// Returns the state in the current format. The old format has fields that the current one lacks, so the whole old
+    /// state is also passed as JSON in `version`, where peers of the first release read it.
     pub fn state(&self, now: Now) -> State {
-        let state = self.procedure.state(time(now));
-        let whole = serde_json::to_string(&state).expect("JSON").into();
-        State { version: whole, reason: self.said.clone(), ..as_json(&state) }
+        let state = self.machine.state(to_old_time(now));
+        let original_json = serde_json::to_string(&state).expect("protocol types serialize to JSON").into();
+        State { version: original_json, reason: self.last_coded_message.clone(), ..via_json(&state) }
     }
 
     pub fn health(&self) -> Health {
-        let health = self.procedure.health(self.now.get());
+        let health = self.machine.health(self.now.get());
         Health { live: health.live, ready: health.ready }
     }
 }

@@ -1,74 +1,82 @@
-//! What dkron tells: its HTTP API and `raft list-peers`.
+//! The responses of dkron's HTTP API and of `dkron raft list-peers`.
 
 use dkron_ha::common::protocol::state::{Leader, Member, Server, Status};
 use dkron_ha::wrapper::state_machine::{Configuration, DkronView};
 
-use crate::names::{Slot, address, place_of, set_of, slot_of};
+use crate::names::{Slot, ip_addr, ordinal_of, set_of, slot_of};
 use crate::world::World;
 
-use super::serf::Standing;
-use super::{Servers, Stage};
+use super::serf::SerfStatus;
+use super::{Stage, Voters};
 
 impl World {
-    /// What the HTTP API of the dkron at `slot` shows, read strictly; `None` while it does not answer.
-    pub fn view_of(&self, slot: Slot) -> Option<DkronView> {
+    /// Returns what a wrapper reads from the HTTP API of the dkron in `slot`, or `None` if the API does not answer.
+    pub fn query_dkron(&self, slot: Slot) -> Option<DkronView> {
         let process = self.dkron[slot].as_ref().filter(|process| process.stage >= Stage::Serving)?;
-        let view = &process.serf.view;
-        let members = view.iter().enumerate().filter_map(|(place, entry)| {
-            let status = match entry.standing {
-                Standing::Unknown => return None,
-                Standing::Alive => Status::Alive,
-                Standing::Leaving => Status::Leaving,
-                Standing::Left => Status::Left,
-                Standing::Failed => Status::Failed,
+        let members = process.serf.members.iter().enumerate().filter_map(|(ordinal, entry)| {
+            let status = match entry.status {
+                SerfStatus::Unknown => return None,
+                SerfStatus::Alive => Status::Alive,
+                SerfStatus::Leaving => Status::Leaving,
+                SerfStatus::Left => Status::Left,
+                SerfStatus::Failed => Status::Failed,
             };
-            Some(Member::new(self.names.nodes[place].clone(), address(entry.ip), status))
+            Some(Member::new(self.names.nodes[ordinal].clone(), ip_addr(entry.ip), status))
         });
-        let members = members.collect();
-        Some(DkronView { leader: self.leader_named_by(slot), leads: process.raft.leads, members, unhealthy: false })
-    }
-
-    /// The leader that the dkron at `slot` names: raft's leader, where serf has an alive member with that address.
-    pub fn leader_named_by(&self, slot: Slot) -> Option<Leader> {
-        let process = self.dkron[slot].as_ref().filter(|process| process.stage >= Stage::Serving)?;
-        let leader = process.raft.leader.filter(|_| process.raft.running)?;
-        let place = place_of(leader);
-        let entry = &process.serf.view[place];
-        let ip = self.dkron[leader].as_ref()?.ip;
-        let named = entry.standing == Standing::Alive && entry.tagged && entry.ip == ip;
-        named.then(|| Leader {
-            name: self.names.nodes[place].clone(),
-            rpc_addr: self.names.rpc[usize::from(ip)].clone(),
+        Some(DkronView {
+            leader: self.reported_leader(slot),
+            leads: process.raft.is_leader,
+            members: members.collect(),
+            unhealthy: false,
         })
     }
 
-    /// `raft list-peers` at `slot`.
-    pub fn raft_servers(&self, slot: Slot) -> Option<Configuration> {
-        let process = self.dkron[slot].as_ref().filter(|process| process.raft.running)?;
-        let servers = self.volumes[slot].log.servers;
-        // It tells the leader by its address.
-        let ip = |at: Slot| self.dkron[at].as_ref().map(|leader| leader.ip);
-        let stands = |at: &Slot| servers.has(place_of(*at)) && ip(*at) == Some(servers.ips[place_of(*at)]);
-        let leader = process.raft.leader.filter(stands).map(|at| self.names.nodes[place_of(at)].clone());
-        Some(Configuration { servers: self.servers(&servers), leader })
+    /// Returns the leader that the dkron in `slot` reports. dkron only reports Raft's leader if its Serf has an alive
+    /// member with the leader's address.
+    pub fn reported_leader(&self, slot: Slot) -> Option<Leader> {
+        let process = self.dkron[slot].as_ref().filter(|process| process.stage >= Stage::Serving)?;
+        let leader = process.raft.leader.filter(|_| process.raft.running)?;
+        let ordinal = ordinal_of(leader);
+        let entry = &process.serf.members[ordinal];
+        let ip = self.dkron[leader].as_ref()?.ip;
+        let is_known_to_serf = entry.status == SerfStatus::Alive && entry.has_tags && entry.ip == ip;
+        is_known_to_serf.then(|| Leader {
+            name: self.names.nodes[ordinal].clone(),
+            rpc_addr: self.names.rpc_addrs[usize::from(ip)].clone(),
+        })
     }
 
-    /// A configuration as people see it.
-    pub fn servers(&self, servers: &Servers) -> Vec<Server> {
-        let server = |place: usize| Server {
-            id: self.names.nodes[place].clone(),
-            address: self.names.rpc[usize::from(servers.ips[place])].clone(),
+    /// Returns the result of running `dkron raft list-peers` against `slot`.
+    pub fn list_peers(&self, slot: Slot) -> Option<Configuration> {
+        let process = self.dkron[slot].as_ref().filter(|process| process.raft.running)?;
+        let voters = self.volumes[slot].log.voters;
+        // dkron identifies the leader by its address, so it does not mark a leader that has moved.
+        let is_at_configured_ip = |leader: &Slot| {
+            let ordinal = ordinal_of(*leader);
+            let current_ip = self.dkron[*leader].as_ref().map(|process| process.ip);
+            voters.contains(ordinal) && current_ip == Some(voters.ips[ordinal])
+        };
+        let leader = process.raft.leader.filter(is_at_configured_ip);
+        let leader = leader.map(|leader| self.names.nodes[ordinal_of(leader)].clone());
+        Some(Configuration { servers: self.to_raft_servers(&voters), leader })
+    }
+
+    /// Converts the model's Raft configuration to the wrapper's format.
+    pub fn to_raft_servers(&self, voters: &Voters) -> Vec<Server> {
+        let to_server = |ordinal: usize| Server {
+            id: self.names.nodes[ordinal].clone(),
+            address: self.names.rpc_addrs[usize::from(voters.ips[ordinal])].clone(),
             voter: true,
         };
-        servers.places().map(server).collect()
+        voters.ordinals().map(to_server).collect()
     }
 
-    /// Whether the dkron at `slot` hears its leader and stands in that leader's configuration.
-    pub fn is_in(&self, slot: Slot) -> bool {
-        self.leader_named_by(slot).is_some_and(|named| {
-            let place = self.names.place(&named.name).unwrap_or_default();
-            let leader = slot_of(set_of(slot), place);
-            self.volumes[leader].log.servers.has(place_of(slot))
+    /// Whether the dkron in `slot` reports a leader, and is in that leader's Raft configuration.
+    pub fn is_active_voter(&self, slot: Slot) -> bool {
+        self.reported_leader(slot).is_some_and(|reported| {
+            let leader_ordinal = self.names.find_ordinal(&reported.name).unwrap_or_default();
+            let leader = slot_of(set_of(slot), leader_ordinal);
+            self.volumes[leader].log.voters.contains(ordinal_of(slot))
         })
     }
 }

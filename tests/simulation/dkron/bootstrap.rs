@@ -1,118 +1,134 @@
-//! How a first raft configuration comes about: `--bootstrap-expect`, with all that dkron leaves open.
+//! How dkron creates its first Raft configuration with `--bootstrap-expect`, including the cases where that is unsafe.
 
-use crate::coverage::Seen;
-use crate::names::{Slot, place_of, set_of, slot_of};
+use crate::coverage::Counter;
+use crate::names::{Slot, ordinal_of, set_of, slot_of};
 use crate::world::World;
 
-use super::serf::Standing;
-use super::{Cluster, Log, Servers, Stage, Step};
+use super::log::EntryId;
+use super::serf::SerfStatus;
+use super::{Cluster, DkronEvent, Log, Stage, Voters};
 
-/// What dkron waits for a counted server that does not tell its raft configuration, milliseconds.
-const UNREACHABLE: u64 = 63_000;
+/// How long dkron 4 waits for each server that does not report its Raft configuration before a bootstrap.
+const BOOTSTRAP_CHECK_TIMEOUT: u64 = 63_000;
 
 impl World {
-    /// `--bootstrap-expect 1` makes a cluster at once, if there is none on the disk.
-    pub fn bootstrap_alone(&mut self, slot: Slot) {
+    /// With `--bootstrap-expect 1`, dkron bootstraps immediately unless its disk has Raft state.
+    pub fn maybe_bootstrap_alone(&mut self, slot: Slot) {
         let Some(process) = self.dkron[slot].as_ref() else { return };
-        if process.flags.expect == 1 && self.volumes[slot].log.is_empty() {
-            let servers = Servers::default().with(place_of(slot), process.ip);
-            self.bootstrap(slot, servers);
+        if process.flags.bootstrap_expect == 1 && self.volumes[slot].log.is_empty() {
+            let voters = Voters::default().with(ordinal_of(slot), process.ip);
+            self.bootstrap(slot, voters);
         }
     }
 
-    /// A server with its tags was met.
+    /// Handles the join event of a server whose tags are set, and bootstraps if enough servers are known.
+    ///
+    /// dkron 4 first asks those servers whether they already have a Raft configuration. dkron 3 does not.
     pub fn maybe_bootstrap(&mut self, slot: Slot) {
         let Some(process) = self.dkron[slot].as_mut() else { return };
-        process.serf.events_wait = false;
-        if process.flags.expect < 2 || process.stage < Stage::Up || !process.raft.running {
+        process.serf.join_events_pending = false;
+        if process.flags.bootstrap_expect < 2 || process.stage < Stage::Started || !process.raft.running {
             return;
         }
         if !self.volumes[slot].log.is_empty() {
-            process.flags.expect = 0;
+            process.flags.bootstrap_expect = 0;
             return;
         }
-        let Some(servers) = self.counted(slot) else { return };
-        if self.params.three {
-            self.bootstrap(slot, servers);
+        let Some(voters) = self.initial_voters(slot) else { return };
+        if self.params.dkron_3 {
+            self.bootstrap(slot, voters);
             return;
         }
-        let mut silent = 0;
-        for place in servers.places() {
-            let there = self.raft_at(servers.ips[place], place).filter(|at| self.reaches(slot, *at));
-            match there {
-                Some(at) if !self.volumes[at].log.is_empty() => {
-                    self.note(|| format!("dkron {slot} does not bootstrap: {at} has a raft configuration"));
+        let mut unreachable_count = 0;
+        for ordinal in voters.ordinals() {
+            let peer = self.find_raft_server(voters.ips[ordinal], ordinal).filter(|peer| self.can_reach(slot, *peer));
+            match peer {
+                Some(peer) if !self.volumes[peer].log.is_empty() => {
+                    self.trace(|| format!("dkron {slot} does not bootstrap: server {peer} has a Raft configuration"));
                     if let Some(process) = self.dkron[slot].as_mut() {
-                        process.flags.expect = 0;
+                        process.flags.bootstrap_expect = 0;
                     }
                     return;
                 }
                 Some(_) => {}
-                None => silent += 1,
+                None => unreachable_count += 1,
             }
         }
-        if silent == 0 {
-            self.bootstrap(slot, servers);
+        if unreachable_count == 0 {
+            self.bootstrap(slot, voters);
         } else {
-            self.dkron_in(UNREACHABLE * silent, slot, Step::Asked);
+            self.enqueue_dkron(BOOTSTRAP_CHECK_TIMEOUT * unreachable_count, slot, DkronEvent::BootstrapCheckTimedOut);
         }
     }
 
-    /// The servers that a bootstrap would take, if they are as many as expected: of any standing, as dkron counts.
-    fn counted(&self, slot: Slot) -> Option<Servers> {
+    /// Returns the servers that `slot` would bootstrap with, or `None` if there are too few or if they disagree on
+    /// `--bootstrap-expect`. Like real dkron, this also counts Serf members that have failed or left.
+    fn initial_voters(&self, slot: Slot) -> Option<Voters> {
         let process = self.dkron[slot].as_ref()?;
-        let expect = process.flags.expect;
-        let mut servers = Servers::default();
-        for (place, entry) in process.serf.view.iter().enumerate() {
-            if entry.standing == Standing::Unknown || !entry.tagged {
+        let expected = process.flags.bootstrap_expect;
+        let mut voters = Voters::default();
+        for (ordinal, entry) in process.serf.members.iter().enumerate() {
+            if entry.status == SerfStatus::Unknown || !entry.has_tags {
                 continue;
             }
-            if entry.expect != 0 && entry.expect != expect {
+            if entry.expect_tag != 0 && entry.expect_tag != expected {
                 return None;
             }
-            servers = servers.with(place, entry.ip);
+            voters = voters.with(ordinal, entry.ip);
         }
-        (servers.voters.count_ones() >= expect).then_some(servers)
+        (voters.count() >= expected).then_some(voters)
     }
 
-    /// Those who were asked did not answer: dkron goes on without their answer.
-    pub fn bootstrap_by(&mut self, slot: Slot) {
-        let runs = self.runs_raft(slot);
-        let servers = self.counted(slot).filter(|_| runs);
-        if let Some(servers) = servers.filter(|_| self.volumes[slot].log.is_empty()) {
-            self.bootstrap(slot, servers);
+    /// Bootstraps without knowing whether the other servers have Raft state, as dkron does if they do not answer.
+    pub fn bootstrap_unchecked(&mut self, slot: Slot) {
+        let Some(voters) = self.initial_voters(slot) else { return };
+        if self.is_raft_running(slot) && self.volumes[slot].log.is_empty() {
+            self.bootstrap(slot, voters);
         }
     }
 
-    fn bootstrap(&mut self, slot: Slot, servers: Servers) {
-        let first = self.random.between(20, 900);
+    fn bootstrap(&mut self, slot: Slot, voters: Voters) {
+        let election_delay = self.random.between(20, 900);
         let now = self.now;
         let Some(process) = self.dkron[slot].as_mut() else { return };
-        process.flags.expect = 0;
-        process.raft.deadline = now + first;
-        self.seen.count(Seen::Bootstrap);
-        self.note(|| format!("dkron {slot} bootstraps with {:b}", servers.voters));
+        process.flags.bootstrap_expect = 0;
+        process.raft.election_at = now + election_delay;
+        self.coverage.count(Counter::Bootstrap);
+        self.trace(|| format!("dkron {slot} bootstraps with the voter mask {:b}", voters.mask));
         let set = set_of(slot);
-        // Two servers that bootstrap with the same servers write the same first entry. Raft goes by their IDs, and each votes once, so
-        // that one who has moved between the two makes no other cluster of the second. dkron 4 looks for it where gossip shows it;
-        // with dkron 3 nobody else may answer where it was.
-        let nobodys = |ip, place| self.slot_at(ip).is_none_or(|at| at == slot_of(set, place));
-        let found = |first: &Servers, place: usize| {
-            first.ips[place] == servers.ips[place]
-                || nobodys(first.ips[place], place) && nobodys(servers.ips[place], place)
-        };
-        let same = |cluster: &Cluster| {
-            let all_found = || servers.places().all(|place| found(&cluster.first, place));
-            cluster.set == set
-                && !cluster.led
-                && cluster.first.voters == servers.voters
-                && (!self.params.three || all_found())
-        };
-        let twin = self.clusters.iter().position(same);
-        let genesis = twin.unwrap_or_else(|| {
-            self.clusters.push(Cluster { set, committed: (0, 0), first: servers, servers, led: false, dead: false });
+        let cluster_index = self.find_identical_bootstrap(set, &voters).unwrap_or_else(|| {
+            self.clusters.push(Cluster {
+                set,
+                committed: EntryId::default(),
+                initial_voters: voters,
+                committed_voters: voters,
+                has_had_leader: false,
+                is_lost: false,
+            });
             self.clusters.len() - 1
         });
-        self.volumes[slot].log = Log { genesis: genesis as u32 + 1, term: 1, index: 1, servers };
+        self.volumes[slot].log = Log { cluster: cluster_index as u32 + 1, term: 1, index: 1, voters };
+    }
+
+    /// Returns the index of a cluster without a leader so far that a bootstrap with `voters` would become part of.
+    ///
+    /// Servers that bootstrap with the same voters write the same first log entry, and so form one cluster. That holds
+    /// even if a voter changed its address between the two bootstraps, because Raft identifies voters by ID and each
+    /// has one vote. dkron 4 finds such a voter through Serf. dkron 3 dials the configured address, so there it only
+    /// holds if no other pod has the old or the new address.
+    fn find_identical_bootstrap(&self, set: usize, voters: &Voters) -> Option<usize> {
+        let is_unambiguous = |earlier: &Voters, ordinal: usize| {
+            let is_free_or_own = |ip| self.slot_at(ip).is_none_or(|owner| owner == slot_of(set, ordinal));
+            let old_ip = earlier.ips[ordinal];
+            let new_ip = voters.ips[ordinal];
+            old_ip == new_ip || (is_free_or_own(old_ip) && is_free_or_own(new_ip))
+        };
+        self.clusters.iter().position(|cluster| {
+            let all_unambiguous = || voters.ordinals().all(|ordinal| is_unambiguous(&cluster.initial_voters, ordinal));
+            cluster.set == set
+                && !cluster.has_had_leader
+                && cluster.initial_voters.mask == voters.mask
+                && (!self.params.dkron_3 || all_unambiguous())
+        })
     }
 }

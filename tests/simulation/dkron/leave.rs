@@ -1,63 +1,62 @@
-//! How a server leaves: raft stops first, then serf says goodbye, then the request is answered; the process lives on.
+//! How dkron leaves a cluster. Raft stops first, then Serf leaves, and then the HTTP request is answered. The process
+//! keeps running afterwards.
 
-use crate::coverage::Seen;
-use crate::names::{Slot, place_of};
+use crate::coverage::Counter;
+use crate::names::{Slot, ordinal_of};
 use crate::world::World;
 
-use super::serf::Standing;
-use super::{Stage, Step};
+use super::serf::SerfStatus;
+use super::{DkronEvent, Process, Stage};
 
 impl World {
-    /// `POST /v1/leave`; says whether dkron takes it.
-    pub fn leave(&mut self, slot: Slot) -> bool {
-        let serves = |stage: Stage| stage >= Stage::Serving;
-        let taken = self.dkron[slot].as_ref().is_some_and(|process| serves(process.stage) && !process.leaving);
-        if taken {
-            self.seen.count(Seen::Leave);
+    /// Handles `POST /v1/leave`, and returns whether dkron accepted the request.
+    pub fn request_leave(&mut self, slot: Slot) -> bool {
+        let can_leave = |process: &Process| process.stage >= Stage::Serving && !process.leaving;
+        let accepted = self.dkron[slot].as_ref().is_some_and(can_leave);
+        if accepted {
+            self.coverage.count(Counter::Leave);
             self.begin_leave(slot);
-            let time = self.random.between(1_450, 1_850);
-            self.dkron_in(time, slot, Step::LeaveAnswered);
+            let response_time = self.random.between(1_450, 1_850);
+            self.enqueue_dkron(response_time, slot, DkronEvent::RespondToLeave);
         }
-        taken
+        accepted
     }
 
-    /// What a leave does, whoever asked for it.
+    /// Starts a leave, which either the HTTP API or SIGTERM can trigger.
     pub fn begin_leave(&mut self, slot: Slot) {
-        self.raft_stops(slot);
+        self.stop_raft(slot);
         if let Some(process) = self.dkron[slot].as_mut() {
             process.leaving = true;
         }
-        let intent = self.random.between(20, 120);
-        let left = self.random.between(350, 700);
-        self.dkron_in(intent, slot, Step::Intent);
-        self.dkron_in(intent + left, slot, Step::Left);
+        let announce_delay = self.random.between(20, 120);
+        let leave_time = self.random.between(350, 700);
+        self.enqueue_dkron(announce_delay, slot, DkronEvent::AnnounceLeave);
+        self.enqueue_dkron(announce_delay + leave_time, slot, DkronEvent::FinishLeave);
     }
 
-    /// The intent to leave goes out.
-    pub fn say_leaving(&mut self, slot: Slot) {
-        self.stand(slot, Standing::Leaving);
+    pub fn announce_leave(&mut self, slot: Slot) {
+        self.set_own_status(slot, SerfStatus::Leaving);
     }
 
-    /// The member has left.
-    pub fn serf_leaves(&mut self, slot: Slot) {
-        self.stand(slot, Standing::Left);
-        self.spread(slot);
+    /// Tells the other members that this server has left, and shuts Serf down.
+    pub fn finish_leave(&mut self, slot: Slot) {
+        self.set_own_status(slot, SerfStatus::Left);
+        self.broadcast(slot);
         if let Some(process) = self.dkron[slot].as_mut() {
             process.serf.running = false;
         }
     }
 
-    fn stand(&mut self, slot: Slot, standing: Standing) {
+    fn set_own_status(&mut self, slot: Slot, status: SerfStatus) {
         let now = self.now;
         let Some(process) = self.dkron[slot].as_mut().filter(|process| process.serf.running) else { return };
-        let own = &mut process.serf.view[place_of(slot)];
-        own.standing = standing;
-        own.stamp = now;
-        process.serf.has_news = true;
+        let own_entry = &mut process.serf.members[ordinal_of(slot)];
+        own_entry.status = status;
+        own_entry.incarnation = now;
+        process.serf.has_updates = true;
     }
 
-    /// The request is answered.
-    pub fn leave_ends(&mut self, slot: Slot) {
-        self.wrapper_hears_leave(slot, true);
+    pub fn respond_to_leave(&mut self, slot: Slot) {
+        self.report_leave_result(slot, true);
     }
 }

@@ -1,107 +1,110 @@
-//! raft's log as far as it matters: which cluster it belongs to, how far it goes and the configuration that it ends with.
+//! A model of the Raft log and of the disk that stores it.
 //!
-//! raft's logs agree up to every entry of equal index and term, so that (term, index) of the last entry stands for all before it.
+//! Two Raft logs that share an entry with the same term and index also share all earlier entries. The model therefore
+//! keeps only a log's cluster, its last entry and its latest configuration.
 
 use dkron_ha::wrapper::state_machine::Marker;
 
-use crate::names::{Ip, Mask, PLACES, bit, slots};
+use crate::names::{Ip, MAX_REPLICAS, Mask, bit, slots_in};
 
-/// A raft configuration: voters by place. Non-voters do not occur in dkron.
+/// A Raft configuration. dkron never adds non-voters, so every server in it is a voter.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Servers {
-    /// The voters.
-    pub voters: Mask,
-    /// Their addresses.
-    pub ips: [Ip; PLACES],
+pub struct Voters {
+    /// The ordinals of the voters.
+    pub mask: Mask,
+    /// The voters' addresses, indexed by ordinal.
+    pub ips: [Ip; MAX_REPLICAS],
 }
 
-impl Servers {
-    /// How many votes are a majority.
-    pub fn majority(&self) -> u32 {
-        self.voters.count_ones() / 2 + 1
+impl Voters {
+    pub fn count(&self) -> u32 {
+        self.mask.count_ones()
     }
 
-    /// Whether this place votes.
-    pub fn has(&self, place: usize) -> bool {
-        self.voters & bit(place) != 0
+    /// Returns the number of votes that form a majority.
+    pub fn quorum(&self) -> u32 {
+        self.count() / 2 + 1
     }
 
-    /// With this voter at this address.
+    pub fn contains(&self, ordinal: usize) -> bool {
+        self.mask & bit(ordinal) != 0
+    }
+
+    /// Adds a voter, or changes its address.
     #[must_use]
-    pub fn with(mut self, place: usize, ip: Ip) -> Self {
-        self.voters |= bit(place);
-        self.ips[place] = ip;
+    pub fn with(mut self, ordinal: usize, ip: Ip) -> Self {
+        self.mask |= bit(ordinal);
+        self.ips[ordinal] = ip;
         self
     }
 
-    /// Without this voter.
     #[must_use]
-    pub fn without(mut self, place: usize) -> Self {
-        self.voters &= !bit(place);
+    pub fn without(mut self, ordinal: usize) -> Self {
+        self.mask &= !bit(ordinal);
         self
     }
 
-    /// The voters' places.
-    pub fn places(&self) -> impl Iterator<Item = usize> + use<> {
-        slots(self.voters)
+    pub fn ordinals(&self) -> impl Iterator<Item = usize> + use<> {
+        slots_in(self.mask)
     }
 }
 
-/// A raft log.
+/// Identifies a log entry. The order is the one that Raft uses to decide which log is newer: by term, then by index.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct EntryId {
+    pub term: u32,
+    pub index: u32,
+}
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Log {
-    /// Number of the bootstrap that it began with; zero for an empty log.
-    pub genesis: u32,
-    /// Term of the last entry.
+    /// The number of the cluster that this log belongs to, counted from 1. Zero for an empty log.
+    pub cluster: u32,
+    /// The term of the last entry.
     pub term: u32,
-    /// Index of the last entry.
+    /// The index of the last entry.
     pub index: u32,
-    /// The configuration that it ends with.
-    pub servers: Servers,
+    /// The latest configuration in the log, which may not be committed yet.
+    pub voters: Voters,
 }
 
 impl Log {
-    /// What raft compares before it votes.
-    pub fn end(&self) -> (u32, u32) {
-        (self.term, self.index)
+    pub fn last_entry(&self) -> EntryId {
+        EntryId { term: self.term, index: self.index }
     }
 
-    /// There is nothing in it.
     pub fn is_empty(&self) -> bool {
-        self.genesis == 0
+        self.cluster == 0
     }
 
-    /// Whose log this is hears out the server at `place` that has `log` and asks for its vote: nobody votes for one that its own
-    /// configuration does not have.
-    pub fn knows(&self, place: usize, log: &Self) -> bool {
-        self.is_empty() || self.genesis == log.genesis && self.servers.has(place)
+    /// Whether the server with this log considers a vote request from the ordinal `candidate`. An empty server
+    /// considers every candidate. Any other server ignores candidates that are not in its own configuration.
+    pub fn accepts_candidate(&self, candidate: usize, candidate_log: &Self) -> bool {
+        self.is_empty() || (self.cluster == candidate_log.cluster && self.voters.contains(candidate))
     }
 }
 
-/// What is on a disk.
+/// The contents of a server's data directory.
 #[derive(Clone, Debug, Default)]
 pub struct Volume {
-    /// dkron ran on it: `raft.db` exists.
-    pub database: bool,
-    /// raft's log.
+    /// The file `raft.db` exists, because dkron has run on this disk. The log may still be empty.
+    pub has_raft_db: bool,
     pub log: Log,
-    /// The wrapper's marker.
+    /// The wrapper's marker file.
     pub marker: Option<Marker>,
 }
 
-/// A bootstrap and what became of it.
+/// The true state of one bootstrapped Raft cluster, against which the invariants are checked.
 #[derive(Clone, Copy, Debug)]
 pub struct Cluster {
-    /// The set whose server did it.
+    /// The StatefulSet whose server bootstrapped the cluster.
     pub set: usize,
-    /// The end of the committed entries.
-    pub committed: (u32, u32),
-    /// The configuration that it began with.
-    pub first: Servers,
-    /// The configuration committed last.
-    pub servers: Servers,
-    /// It has had a leader.
-    pub led: bool,
-    /// More of its disks are lost than it can do without: whatever follows is a new beginning.
-    pub dead: bool,
+    /// The last committed entry.
+    pub committed: EntryId,
+    pub initial_voters: Voters,
+    /// The last committed configuration.
+    pub committed_voters: Voters,
+    pub has_had_leader: bool,
+    /// The cluster has lost more disks than Raft tolerates, so losing entries or bootstrapping again is no violation.
+    pub is_lost: bool,
 }

@@ -1,121 +1,131 @@
-//! Changes of raft's configuration: the leader's own, by serf's members, and those asked for by `raft remove-peer`.
+//! Changes to the Raft configuration, made by the leader's reconcile loop or by `dkron raft remove-peer`.
 
-use crate::coverage::Seen;
-use crate::names::{Ip, Slot, place_of, set_of, slot_of};
+use crate::coverage::Counter;
+use crate::names::{Ip, Slot, ordinal_of, set_of, slot_of};
 use crate::world::World;
 
-use super::Servers;
-use super::serf::Standing;
+use super::Voters;
+use super::serf::SerfStatus;
 
-/// Why `raft remove-peer` failed.
+/// Why `dkron raft remove-peer` failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Refusal {
-    /// Nobody answers there.
+pub enum RemovePeerError {
+    /// No Raft server answers at the address.
     Unreachable,
-    /// It does not lead.
+    /// The server at the address is not the leader.
     NotLeader,
-    /// The ID is not in the configuration.
+    /// The ID is not in the Raft configuration.
     NotFound,
-    /// The change is not committed.
+    /// The change could not be committed.
     NotCommitted,
 }
 
-/// Who lacks more entries than these is not told that it was taken out.
-const STRAGGLES: u32 = 3;
+/// A server that lags by more than this many entries does not learn that it was removed from the configuration.
+const MAX_LAG_TO_LEARN_OF_REMOVAL: u32 = 3;
 
 impl World {
-    /// The leader looks through serf's members.
-    pub fn reconcile(&mut self, leader: Slot) {
-        let Some(view) = self.dkron[leader].as_ref().map(|process| process.serf.view) else { return };
-        for (place, entry) in view.iter().enumerate() {
-            let servers = self.volumes[leader].log.servers;
-            if place == place_of(leader) || !self.leads(leader) {
+    /// Adds alive Serf members to the Raft configuration, and removes those that have left. Stops at the first change
+    /// that cannot be committed.
+    pub fn reconcile_voters(&mut self, leader: Slot) {
+        let Some(members) = self.dkron[leader].as_ref().map(|process| process.serf.members) else { return };
+        for (ordinal, entry) in members.iter().enumerate() {
+            let voters = self.volumes[leader].log.voters;
+            if ordinal == ordinal_of(leader) || !self.is_leader(leader) {
                 continue;
             }
-            let stands_so = servers.has(place) && servers.ips[place] == entry.ip;
-            match entry.standing {
-                Standing::Alive if entry.tagged && !stands_so => {
-                    if self.params.three && servers.has(place) && !self.change(leader, servers.without(place)) {
-                        return;
-                    }
-                    // No two others stand at one address.
-                    let servers = self.volumes[leader].log.servers;
-                    let others = |at: &usize| *at != place && *at != place_of(leader);
-                    let mut same = servers.places().filter(|at| others(at) && servers.ips[*at] == entry.ip);
-                    if let Some(other) = same.next()
-                        && !self.change(leader, servers.without(other))
-                    {
-                        return;
-                    }
-                    let servers = self.volumes[leader].log.servers;
-                    self.seen.count(Seen::VoterAdded);
-                    self.note(|| format!("leader {leader} adds voter {place}"));
-                    if !self.change(leader, servers.with(place, entry.ip)) {
-                        return;
-                    }
+            let is_up_to_date = voters.contains(ordinal) && voters.ips[ordinal] == entry.ip;
+            let committed = match entry.status {
+                SerfStatus::Alive if entry.has_tags && !is_up_to_date => self.add_voter(leader, ordinal, entry.ip),
+                SerfStatus::Left if voters.contains(ordinal) => {
+                    self.coverage.count(Counter::VoterRemoved);
+                    self.trace(|| format!("leader {leader} removes voter {ordinal}"));
+                    self.change_voters(leader, voters.without(ordinal))
                 }
-                Standing::Left if servers.has(place) => {
-                    self.seen.count(Seen::VoterRemoved);
-                    self.note(|| format!("leader {leader} drops voter {place}"));
-                    if !self.change(leader, servers.without(place)) {
-                        return;
-                    }
-                }
-                _ => {}
+                _ => continue,
+            };
+            if !committed {
+                return;
             }
         }
     }
 
-    /// Writes a configuration; says whether it is committed. Raft begins none before the last one is committed.
-    fn change(&mut self, leader: Slot, servers: Servers) -> bool {
-        let log = self.volumes[leader].log;
-        if self.clusters[log.genesis as usize - 1].servers != log.servers
-            && self.replicate(leader) < log.servers.majority()
+    /// Adds a voter or updates its address, and returns whether all the necessary changes were committed.
+    fn add_voter(&mut self, leader: Slot, ordinal: usize, ip: Ip) -> bool {
+        // dkron 3 removes a voter that has moved before it adds the voter again.
+        let voters = self.volumes[leader].log.voters;
+        if self.params.dkron_3 && voters.contains(ordinal) && !self.change_voters(leader, voters.without(ordinal)) {
+            return false;
+        }
+        // Another follower that is configured with the same address is removed first.
+        let voters = self.volumes[leader].log.voters;
+        let has_same_ip = |other: &usize| *other != ordinal && *other != ordinal_of(leader) && voters.ips[*other] == ip;
+        if let Some(other) = voters.ordinals().find(has_same_ip)
+            && !self.change_voters(leader, voters.without(other))
         {
             return false;
         }
+        let voters = self.volumes[leader].log.voters;
+        self.coverage.count(Counter::VoterAdded);
+        self.trace(|| format!("leader {leader} adds voter {ordinal}"));
+        self.change_voters(leader, voters.with(ordinal, ip))
+    }
+
+    /// Appends a configuration to the leader's log, and returns whether it was committed.
+    fn change_voters(&mut self, leader: Slot, voters: Voters) -> bool {
+        // Raft does not start a configuration change until the previous one is committed.
+        let log = self.volumes[leader].log;
+        let has_pending_change = self.clusters[log.cluster as usize - 1].committed_voters != log.voters;
+        if has_pending_change && self.replicate(leader) < log.voters.quorum() {
+            return false;
+        }
         let log = &mut self.volumes[leader].log;
-        let before = std::mem::replace(&mut log.servers, servers);
+        let previous = std::mem::replace(&mut log.voters, voters);
         log.index += 1;
-        let committed = self.replicate(leader) >= servers.majority();
-        // Whom it takes out it tells so, once: that reaches who has had all before, if it is there.
-        for place in before.places().filter(|place| !servers.has(*place)) {
-            let has_most = |at: Slot| self.volumes[at].log.index + STRAGGLES >= self.volumes[leader].log.index;
-            if self.contact(leader, place, &before).is_some_and(has_most) && !self.random.one_in(20) {
-                self.replicate_to(leader, place, &before);
+        let committed = self.replicate(leader) >= voters.quorum();
+        // The leader makes one attempt to send the change to a removed server. That usually works if the server is
+        // reachable and nearly up to date.
+        for removed in previous.ordinals().filter(|ordinal| !voters.contains(*ordinal)) {
+            let leader_index = self.volumes[leader].log.index;
+            let is_caught_up = |peer: Slot| self.volumes[peer].log.index + MAX_LAG_TO_LEARN_OF_REMOVAL >= leader_index;
+            if self.dial(leader, removed, &previous).is_some_and(is_caught_up) && !self.random.one_in(20) {
+                self.replicate_to(leader, removed, &previous);
             }
         }
         committed
     }
 
-    /// `raft remove-peer` of `place` at `ip`, asked by `by`.
-    pub fn remove_peer(&mut self, by: Slot, ip: Ip, place: usize) -> Result<(), Refusal> {
-        let at = self.slot_at(ip).filter(|at| self.reaches(by, *at)).ok_or(Refusal::Unreachable)?;
-        let process = self.dkron[at].as_ref().filter(|process| process.raft.running).ok_or(Refusal::Unreachable)?;
-        if !process.raft.leads {
-            return Err(Refusal::NotLeader);
+    /// Runs `dkron raft remove-peer` in the pod `caller`, asking the server at `leader_ip` to remove `ordinal`.
+    pub fn remove_peer(&mut self, caller: Slot, leader_ip: Ip, ordinal: usize) -> Result<(), RemovePeerError> {
+        let leader = self.reachable_slot_at(caller, leader_ip).ok_or(RemovePeerError::Unreachable)?;
+        if !self.is_raft_running(leader) {
+            return Err(RemovePeerError::Unreachable);
         }
-        let servers = self.volumes[at].log.servers;
-        if !servers.has(place) {
-            return Err(Refusal::NotFound);
+        if !self.is_leader(leader) {
+            return Err(RemovePeerError::NotLeader);
         }
-        let rest = servers.without(place);
-        if rest.voters == 0 {
-            return Err(Refusal::NotCommitted);
+        let voters = self.volumes[leader].log.voters;
+        if !voters.contains(ordinal) {
+            return Err(RemovePeerError::NotFound);
         }
-        if self.is_wanted(slot_of(set_of(at), place)) && by != slot_of(set_of(at), place) {
-            self.seen.count(Seen::WantedRemoved);
+        let remaining = voters.without(ordinal);
+        if remaining.count() == 0 {
+            return Err(RemovePeerError::NotCommitted);
         }
-        self.seen.count(Seen::RemovePeer);
-        self.note(|| format!("{by} has leader {at} remove {place}"));
-        if place == place_of(at) {
-            // It commits with the others, if they are a majority without it, and shuts its own raft down.
-            if servers.voters.count_ones() > 2 {
-                self.change(at, rest);
+        let removed = slot_of(set_of(leader), ordinal);
+        if self.is_desired(removed) && caller != removed {
+            self.coverage.count(Counter::DesiredServerRemoved);
+        }
+        self.coverage.count(Counter::RemovePeer);
+        self.trace(|| format!("server {caller} asks leader {leader} to remove voter {ordinal}"));
+        if ordinal == ordinal_of(leader) {
+            // A leader that removes itself shuts its Raft down. The change only takes effect if the other voters are a
+            // majority without the leader.
+            if voters.count() > 2 {
+                self.change_voters(leader, remaining);
             }
-            self.raft_stops(at);
+            self.stop_raft(leader);
             return Ok(());
         }
-        if self.change(at, rest) { Ok(()) } else { Err(Refusal::NotCommitted) }
+        if self.change_voters(leader, remaining) { Ok(()) } else { Err(RemovePeerError::NotCommitted) }
     }
 }

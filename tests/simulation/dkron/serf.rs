@@ -1,356 +1,390 @@
-//! serf: who knows whom at which address, how names are freed, and how a server that comes back too early loses its own.
+//! A model of Serf: member lists, gossip, failure detection and name conflicts.
+//!
+//! A member that exits without leaving keeps its name reserved for a while. If the server returns at a new address
+//! during that time, the members vote on which address owns the name. A server that loses this vote becomes a
+//! *zombie*: its Serf shuts down, but the dkron process keeps running.
 
-use crate::coverage::Seen;
-use crate::judge::Harm;
-use crate::names::{Ip, PLACES, Slot, place_of, set_of, slot_of};
+use crate::coverage::Counter;
+use crate::invariants::ViolationKind;
+use crate::names::{Ip, MAX_REPLICAS, Slot, ordinal_of, set_of, slot_of};
 use crate::world::World;
 
-use super::{Process, Step};
+use super::{DkronEvent, Process, Stage};
 
-/// Whoever has had an address for so short a while, milliseconds, no wrapper has seen there: it looks each 0.25 s, and where nobody
-/// answered before it has waited 0.8 s for that.
-const SEEN: u64 = 1_100;
+/// How long a wrapper may need to notice that an address has a new owner. It polls every 0.25 s, and a poll of an
+/// unused address takes 0.8 s to time out.
+const NEW_POD_DETECTION_DELAY: u64 = 1_100;
 
-/// serf's states of a member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Standing {
-    /// Never heard of.
+pub enum SerfStatus {
+    /// The name is not in the member list.
     #[default]
     Unknown,
-    /// Alive, or suspected.
+    /// The member is alive, or only suspected to have failed.
     Alive,
-    /// It says that it goes.
+    /// The member has announced that it is leaving.
     Leaving,
-    /// It has said so and gone.
+    /// The member has left gracefully.
     Left,
-    /// Gone without a word.
+    /// The member disappeared without leaving.
     Failed,
 }
 
-/// What one process knows of one name.
+/// What one process knows about one member.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Entry {
-    /// The member's address.
+pub struct MemberEntry {
     pub ip: Ip,
-    /// How it stands.
-    pub standing: Standing,
-    /// Its tags `port` and `rpc_addr` are there.
-    pub tagged: bool,
-    /// Its tag `expect`.
-    pub expect: u32,
-    /// When the member itself said this: memberlist's incarnation.
-    pub stamp: u64,
-    /// It is suspected from then on; zero if it answers.
+    pub status: SerfStatus,
+    /// The member has set its tags `port` and `rpc_addr`.
+    pub has_tags: bool,
+    /// The member's tag `expect`, which is its `--bootstrap-expect`.
+    pub expect_tag: u32,
+    /// When the member itself published this information. Stands for memberlist's incarnation number.
+    pub incarnation: u64,
+    /// When the member becomes suspected. Zero while it answers probes.
     pub suspect_at: u64,
-    /// It counts as failed from then on.
+    /// When the member is declared failed. Zero while it answers probes.
     pub fail_at: u64,
-    /// Its name is free from then on, if it failed.
-    pub free_at: u64,
+    /// When the name of a failed member can be used at another address.
+    pub name_free_at: u64,
 }
 
-/// The gossip of one process.
+impl MemberEntry {
+    fn is_suspected(&self, now: u64) -> bool {
+        self.suspect_at != 0 && self.suspect_at <= now
+    }
+
+    /// Whether a member with another address can take this entry's name.
+    fn is_name_free(&self, now: u64) -> bool {
+        match self.status {
+            SerfStatus::Unknown | SerfStatus::Left => true,
+            SerfStatus::Failed => self.name_free_at <= now,
+            SerfStatus::Alive | SerfStatus::Leaving => false,
+        }
+    }
+}
+
+/// The Serf state of one dkron process.
 #[derive(Clone, Debug)]
 pub struct Serf {
-    /// It runs.
     pub running: bool,
-    /// It lost its name: serf is shut down in a process that goes on.
-    pub zombie: bool,
-    /// What it knows, by place.
-    pub view: [Entry; PLACES],
-    /// It knows something that the others may not know.
-    pub has_news: bool,
-    /// When it next exchanges everything with another one.
-    pub exchange_at: u64,
-    /// A vote on its name is under way.
-    pub votes: bool,
-    /// Join events came before the end of the start.
-    pub events_wait: bool,
+    /// Serf has shut down after losing a name conflict, but the process keeps running.
+    pub is_zombie: bool,
+    /// The member list, indexed by ordinal.
+    pub members: [MemberEntry; MAX_REPLICAS],
+    /// The member list has changed since the last round of gossip.
+    pub has_updates: bool,
+    /// When this process next exchanges its whole member list with random members.
+    pub next_sync_at: u64,
+    /// A vote on a conflict about this server's name is in progress.
+    pub name_vote_pending: bool,
+    /// Join events arrived before dkron had finished starting.
+    pub join_events_pending: bool,
 }
 
 impl Serf {
-    /// Before its start.
+    /// Returns the state before dkron has started Serf.
     pub fn new() -> Self {
         Self {
             running: false,
-            zombie: false,
-            view: [Entry::default(); PLACES],
-            has_news: false,
-            exchange_at: 0,
-            votes: false,
-            events_wait: false,
+            is_zombie: false,
+            members: [MemberEntry::default(); MAX_REPLICAS],
+            has_updates: false,
+            next_sync_at: 0,
+            name_vote_pending: false,
+            join_events_pending: false,
         }
     }
 }
 
 impl World {
-    /// serf opens its port.
-    pub fn serf_begins(&mut self, slot: Slot) {
-        let exchange_at = self.now + self.random.between(10_000, 30_000);
+    /// Opens Serf's port, with a member list that contains only the server itself.
+    pub fn start_serf(&mut self, slot: Slot) {
+        let next_sync_at = self.now + self.random.between(10_000, 30_000);
         let now = self.now;
         let Some(process) = self.dkron[slot].as_mut() else { return };
         process.serf.running = true;
-        process.serf.exchange_at = exchange_at;
-        let (ip, expect) = (process.ip, process.flags.expect);
-        process.serf.view[place_of(slot)] =
-            Entry { ip, standing: Standing::Alive, expect, stamp: now, ..Entry::default() };
+        process.serf.next_sync_at = next_sync_at;
+        process.serf.members[ordinal_of(slot)] = MemberEntry {
+            ip: process.ip,
+            status: SerfStatus::Alive,
+            expect_tag: process.flags.bootstrap_expect,
+            incarnation: now,
+            ..MemberEntry::default()
+        };
     }
 
-    /// The tags are set: the others hear of an update.
+    /// Sets the server's tags. Members that already know the server see an update, not a join.
     pub fn set_tags(&mut self, slot: Slot) {
         let now = self.now;
         let Some(process) = self.dkron[slot].as_mut() else { return };
-        let own = &mut process.serf.view[place_of(slot)];
-        own.tagged = true;
-        own.stamp = now;
-        process.serf.has_news = true;
-        self.spread(slot);
+        let own_entry = &mut process.serf.members[ordinal_of(slot)];
+        own_entry.has_tags = true;
+        own_entry.incarnation = now;
+        process.serf.has_updates = true;
+        self.broadcast(slot);
     }
 
-    /// Joins whoever answers serf at `ip`; says whether somebody did.
+    /// Joins the Serf member at `ip`, and returns whether one answered.
     pub fn join(&mut self, slot: Slot, ip: Ip) -> bool {
-        let Some(other) = self.slot_at(ip).filter(|other| self.serf_at(*other).is_some()) else { return false };
-        if other == slot {
+        let Some(peer) = self.slot_at(ip).filter(|peer| self.serf_process(*peer).is_some()) else { return false };
+        if peer == slot {
             return true;
         }
-        if !self.reaches(slot, other) {
+        if !self.can_reach(slot, peer) {
             return false;
         }
-        if set_of(other) == set_of(slot) {
-            self.exchange(slot, other);
+        if set_of(peer) == set_of(slot) {
+            self.push_pull(slot, peer);
             return true;
         }
-        // An address that was given to somebody else this moment, nobody can know: they would be merged.
-        if self.pods[other].as_ref().is_some_and(|pod| self.now < pod.born + SEEN) {
-            self.seen.count(Seen::Unpreventable);
+        // Joining the other StatefulSet would merge the two clusters. That is not counted as a violation if the address
+        // changed hands too recently for any wrapper to notice.
+        if self.pods[peer].as_ref().is_some_and(|pod| self.now < pod.created_at + NEW_POD_DETECTION_DELAY) {
+            self.coverage.count(Counter::UnavoidableCrossJoin);
             return false;
         }
-        self.harm(Harm::TwoClusters, || format!("server {slot} joins {other}, which is of another set"));
+        self.record_violation(ViolationKind::SplitBrain, || {
+            format!("server {slot} joins server {peer}, which belongs to another StatefulSet")
+        });
         true
     }
 
-    /// Both tell each other all they know.
-    pub fn exchange(&mut self, one: Slot, other: Slot) {
-        self.tell_all(one, other);
-        self.tell_all(other, one);
+    /// Exchanges the member lists of two servers.
+    pub fn push_pull(&mut self, slot: Slot, peer: Slot) {
+        self.push_members(slot, peer);
+        self.push_members(peer, slot);
     }
 
-    fn tell_all(&mut self, from: Slot, to: Slot) {
-        let Some(view) = self.serf_at(from).map(|process| process.serf.view) else { return };
-        for (place, entry) in view.iter().enumerate() {
-            if entry.standing != Standing::Unknown {
-                self.hear(to, place, *entry);
+    fn push_members(&mut self, from: Slot, to: Slot) {
+        let Some(members) = self.serf_process(from).map(|process| process.serf.members) else { return };
+        for (ordinal, entry) in members.iter().enumerate() {
+            if entry.status != SerfStatus::Unknown {
+                self.merge_entry(to, ordinal, *entry);
             }
         }
     }
 
-    /// `slot` hears that the member `place` stands so.
-    fn hear(&mut self, slot: Slot, place: usize, told: Entry) {
+    /// Merges another server's entry for the member `ordinal` into the member list of `slot`.
+    fn merge_entry(&mut self, slot: Slot, ordinal: usize, received: MemberEntry) {
+        if ordinal == ordinal_of(slot) {
+            return self.merge_own_entry(slot, received);
+        }
         let now = self.now;
         let Some(process) = self.dkron[slot].as_mut().filter(|process| process.serf.running) else { return };
-        let known = &mut process.serf.view[place];
-        // Who tells it suspects that it is dead.
-        let suspected = told.suspect_at != 0 && told.suspect_at <= now;
-        if place == place_of(slot) {
-            if told.ip != process.ip && told.standing == Standing::Alive && !suspected {
-                if !process.serf.votes {
-                    process.serf.votes = true;
-                    let time = self.random.between(2_900, 3_600);
-                    self.dkron_in(time, slot, Step::NameVote);
-                }
-            } else if told.ip == process.ip && told.standing != Standing::Alive && !process.leaving {
-                // It contradicts whoever holds it for dead.
-                known.stamp = now;
-                process.serf.has_news = true;
+        let known = &mut process.serf.members[ordinal];
+        let is_alive = received.status == SerfStatus::Alive;
+        // The timers of failure detection are local to each server.
+        let updated = MemberEntry { suspect_at: 0, fail_at: 0, name_free_at: 0, ..received };
+        let is_join;
+        if known.status == SerfStatus::Unknown {
+            // An unknown member is not added if the sender suspects it or has declared it failed.
+            is_join = is_alive && !received.is_suspected(now);
+            if is_join || received.status == SerfStatus::Left {
+                *known = updated;
+            }
+        } else if received.status == SerfStatus::Failed {
+            // A reported failure only makes the member suspected. If it is alive, it hears of that and refutes it.
+            let is_current = known.ip == received.ip && received.incarnation >= known.incarnation;
+            if known.status == SerfStatus::Alive && is_current {
+                self.refute_suspicion(slot, ordinal, received.ip);
             }
             return;
-        }
-        let alive = told.standing == Standing::Alive;
-        let free = match known.standing {
-            Standing::Unknown | Standing::Left => true,
-            Standing::Failed => known.free_at <= now,
-            Standing::Alive | Standing::Leaving => false,
-        };
-        let told_again = Entry { suspect_at: 0, fail_at: 0, free_at: 0, ..told };
-        let joins;
-        if known.standing == Standing::Unknown {
-            // What is dead is not new, nor is what the other one suspects to be.
-            let alive = alive && !suspected;
-            joins = alive;
-            if alive || told.standing == Standing::Left {
-                *known = told_again;
-            }
-        } else if told.standing == Standing::Failed {
-            // Whom somebody else holds for dead is suspected, hears of that, and contradicts.
-            if known.standing == Standing::Alive && known.ip == told.ip && told.stamp >= known.stamp {
-                self.contradict(slot, place, told.ip);
-            }
+        } else if received.incarnation <= known.incarnation {
             return;
-        } else if told.stamp <= known.stamp {
-            return;
-        } else if known.ip == told.ip {
-            joins = alive && known.standing != Standing::Alive;
-            *known = told_again;
-        } else if alive && free {
-            joins = true;
-            *known = told_again;
+        } else if known.ip == received.ip {
+            is_join = is_alive && known.status != SerfStatus::Alive;
+            *known = updated;
+        } else if is_alive && known.is_name_free(now) {
+            is_join = true;
+            *known = updated;
         } else {
-            if alive {
-                self.seen.count(Seen::NameTaken);
+            if is_alive {
+                self.coverage.count(Counter::NameConflict);
             }
             return;
         }
-        process.serf.has_news = true;
-        // Coalescing makes one lone update of a join and the tags that follow: only who is met with its tags is an event that
-        // makes a bootstrap.
-        if joins && told.tagged && process.flags.expect > 1 {
-            let time = self.random.between(1_000, 1_200);
-            self.dkron_in(time, slot, Step::Events);
+        process.serf.has_updates = true;
+        // Serf coalesces a join and the tag update that follows it into one update event, which does not trigger a
+        // bootstrap. Only a member that already has its tags when it is first seen does.
+        if is_join && received.has_tags && process.flags.bootstrap_expect > 1 {
+            let coalesce_delay = self.random.between(1_000, 1_200);
+            self.enqueue_dkron(coalesce_delay, slot, DkronEvent::DeliverJoinEvents);
         }
     }
 
-    /// The member `place` hears from `slot` that somebody holds it for dead.
-    fn contradict(&mut self, slot: Slot, place: usize, ip: Ip) {
-        let (at, now) = (slot_of(set_of(slot), place), self.now);
-        let reached = self.reaches(slot, at);
-        let lives = |process: &&mut Process| process.serf.running && process.ip == ip && !process.leaving && reached;
-        if let Some(process) = self.dkron[at].as_mut().filter(lives) {
-            process.serf.view[place].stamp = now;
-            process.serf.has_news = true;
+    /// Handles another server's entry for the name of `slot` itself.
+    fn merge_own_entry(&mut self, slot: Slot, received: MemberEntry) {
+        let now = self.now;
+        let Some(process) = self.dkron[slot].as_mut().filter(|process| process.serf.running) else { return };
+        let is_alive = received.status == SerfStatus::Alive;
+        if received.ip != process.ip && is_alive && !received.is_suspected(now) {
+            // The sender believes that this name is in use at another address.
+            if !process.serf.name_vote_pending {
+                process.serf.name_vote_pending = true;
+                let vote_time = self.random.between(2_900, 3_600);
+                self.enqueue_dkron(vote_time, slot, DkronEvent::ResolveNameConflict);
+            }
+        } else if received.ip == process.ip && !is_alive && !process.leaving {
+            // The sender believes that this server is gone, so refute that with a new incarnation.
+            process.serf.members[ordinal_of(slot)].incarnation = now;
+            process.serf.has_updates = true;
         }
     }
 
-    /// One round of gossip: failures are noticed, names become free, news spread.
-    pub fn gossip(&mut self) {
+    /// Tells the member `ordinal` at `ip` that it is suspected. If it is alive, it publishes a new incarnation.
+    fn refute_suspicion(&mut self, from: Slot, ordinal: usize, ip: Ip) {
+        let suspect = slot_of(set_of(from), ordinal);
+        let now = self.now;
+        let is_reachable = self.can_reach(from, suspect);
+        let can_refute =
+            |process: &&mut Process| process.serf.running && process.ip == ip && !process.leaving && is_reachable;
+        if let Some(process) = self.dkron[suspect].as_mut().filter(can_refute) {
+            process.serf.members[ordinal].incarnation = now;
+            process.serf.has_updates = true;
+        }
+    }
+
+    /// Runs one round of failure detection and gossip in every dkron process.
+    pub fn tick_gossip(&mut self) {
         for slot in 0..self.dkron.len() {
-            if self.serf_at(slot).is_none() {
+            if self.serf_process(slot).is_none() {
                 continue;
             }
-            self.probe(slot);
+            self.probe_members(slot);
             let Some(process) = self.dkron[slot].as_mut() else { continue };
-            let news = std::mem::take(&mut process.serf.has_news);
-            let exchange = process.serf.exchange_at <= self.now;
-            if exchange {
-                self.reconnect(slot);
+            let has_updates = std::mem::take(&mut process.serf.has_updates);
+            if process.serf.next_sync_at <= self.now {
+                self.sync_with_random_members(slot);
             }
-            if news {
-                self.spread(slot);
+            if has_updates {
+                self.broadcast(slot);
             }
         }
     }
 
-    /// Tells all that are alive all that is known.
-    pub fn spread(&mut self, slot: Slot) {
-        for place in 0..PLACES {
-            self.tell_one(slot, place);
+    /// Sends the member list of `slot` to every member that it believes to be alive.
+    pub fn broadcast(&mut self, slot: Slot) {
+        for ordinal in 0..MAX_REPLICAS {
+            self.gossip_to(slot, ordinal);
         }
     }
 
-    fn tell_one(&mut self, slot: Slot, place: usize) {
-        let Some(entry) = self.serf_at(slot).map(|process| process.serf.view[place]) else { return };
-        if place == place_of(slot) || entry.standing != Standing::Alive {
+    fn gossip_to(&mut self, slot: Slot, ordinal: usize) {
+        let Some(entry) = self.serf_process(slot).map(|process| process.serf.members[ordinal]) else { return };
+        if ordinal == ordinal_of(slot) || entry.status != SerfStatus::Alive {
             return;
         }
-        let ours = |other: &Slot| set_of(*other) == set_of(slot) && self.reaches(slot, *other);
-        if let Some(other) = self.slot_at(entry.ip).filter(ours) {
-            self.tell_all(slot, other);
+        if let Some(peer) = self.reachable_slot_at(slot, entry.ip).filter(|peer| set_of(*peer) == set_of(slot)) {
+            self.push_members(slot, peer);
         }
     }
 
-    /// Exchanges everything with one that is alive, and tries one that failed at the address that it had. An address that serves
-    /// another set by now is left out: what serf does there by itself no wrapper can prevent.
-    fn reconnect(&mut self, slot: Slot) {
-        let next = self.now + self.random.between(10_000, 30_000);
+    /// Exchanges member lists with one alive member, and tries to reconnect to one failed member at its last address.
+    ///
+    /// Reconnecting to an address that now belongs to the other StatefulSet is not modelled. No wrapper can prevent it.
+    fn sync_with_random_members(&mut self, slot: Slot) {
+        let next_sync_at = self.now + self.random.between(10_000, 30_000);
         let Some(process) = self.dkron[slot].as_mut() else { return };
-        process.serf.exchange_at = next;
-        let view = process.serf.view;
-        for wanted in [Standing::Alive, Standing::Failed] {
-            let mut found = (0..PLACES).filter(|place| view[*place].standing == wanted && *place != place_of(slot));
-            let count = found.clone().count();
-            let nth = if count == 0 { 0 } else { self.random.index(count) };
-            if let Some(place) = found.nth(nth) {
-                let other = slot_of(set_of(slot), place);
-                let there = self.serf_at(other).is_some_and(|process| process.ip == view[place].ip);
-                if there && self.reaches(slot, other) {
-                    self.exchange(slot, other);
+        process.serf.next_sync_at = next_sync_at;
+        let members = process.serf.members;
+        for status in [SerfStatus::Alive, SerfStatus::Failed] {
+            let is_candidate = |ordinal: &usize| members[*ordinal].status == status && *ordinal != ordinal_of(slot);
+            let mut candidates = (0..MAX_REPLICAS).filter(is_candidate);
+            let count = candidates.clone().count();
+            let choice = if count == 0 { 0 } else { self.random.index(count) };
+            if let Some(ordinal) = candidates.nth(choice) {
+                let peer = slot_of(set_of(slot), ordinal);
+                let is_at_known_ip = self.serf_process(peer).is_some_and(|process| process.ip == members[ordinal].ip);
+                if is_at_known_ip && self.can_reach(slot, peer) {
+                    self.push_pull(slot, peer);
                 }
             }
         }
     }
 
-    fn probe(&mut self, slot: Slot) {
+    /// Probes all members. One that does not answer is first suspected, and later declared failed.
+    fn probe_members(&mut self, slot: Slot) {
         let Some(process) = &self.dkron[slot] else { return };
-        let view = process.serf.view;
-        for (place, entry) in view.iter().enumerate() {
-            let waits = matches!(entry.standing, Standing::Alive | Standing::Leaving);
-            if place == place_of(slot) || !waits {
+        let members = process.serf.members;
+        for (ordinal, entry) in members.iter().enumerate() {
+            let is_probed = matches!(entry.status, SerfStatus::Alive | SerfStatus::Leaving);
+            if ordinal == ordinal_of(slot) || !is_probed {
                 continue;
             }
-            let answers = self.answers_probe(slot, place, entry.ip, &view);
-            if answers && entry.fail_at == 0 || !answers && entry.fail_at > self.now {
+            let answers = self.answers_probe(slot, ordinal, entry.ip, &members);
+            let is_unchanged = if answers { entry.fail_at == 0 } else { entry.fail_at > self.now };
+            if is_unchanged {
                 continue;
             }
-            let now = self.now;
-            let (suspect, fail) = (now + self.random.between(300, 2_200), now + self.random.between(4_000, 9_500));
-            let free = now + self.random.between(30_000, 35_000);
+            let suspect_at = self.now + self.random.between(300, 2_200);
+            let fail_at = self.now + self.random.between(4_000, 9_500);
+            let name_free_at = self.now + self.random.between(30_000, 35_000);
             let Some(process) = self.dkron[slot].as_mut() else { return };
-            let known = &mut process.serf.view[place];
+            let known = &mut process.serf.members[ordinal];
             if answers {
-                (known.suspect_at, known.fail_at) = (0, 0);
+                known.suspect_at = 0;
+                known.fail_at = 0;
             } else if known.fail_at == 0 {
-                (known.suspect_at, known.fail_at) = (suspect, fail);
+                known.suspect_at = suspect_at;
+                known.fail_at = fail_at;
             } else {
-                known.standing = Standing::Failed;
-                known.free_at = free;
+                known.status = SerfStatus::Failed;
+                known.name_free_at = name_free_at;
             }
         }
     }
 
-    /// A probe is answered, directly or through another member.
-    fn answers_probe(&self, slot: Slot, place: usize, ip: Ip, view: &[Entry; PLACES]) -> bool {
-        // Another set's server of that name would answer too: no wrapper has a hand in that either.
-        let same = |at: &Slot| place_of(*at) == place && set_of(*at) == set_of(slot);
-        let at = self.slot_at(ip).filter(|at| same(at) && self.serf_at(*at).is_some());
-        let Some(target) = at else { return false };
-        let through = |entry: &Entry| {
-            entry.standing == Standing::Alive
-                && self
-                    .slot_at(entry.ip)
-                    .is_some_and(|by| by != slot && by != target && self.reaches(slot, by) && self.reaches(by, target))
+    /// Whether the member `ordinal` at `ip` answers a probe, either directly or through another member.
+    fn answers_probe(&self, from: Slot, ordinal: usize, ip: Ip, members: &[MemberEntry; MAX_REPLICAS]) -> bool {
+        // In reality, the other StatefulSet's server with the same name would answer too. That is not modelled, because
+        // no wrapper can prevent it.
+        let is_member = |slot: &Slot| ordinal_of(*slot) == ordinal && set_of(*slot) == set_of(from);
+        let target = self.slot_at(ip).filter(|slot| is_member(slot) && self.serf_process(*slot).is_some());
+        let Some(target) = target else { return false };
+        let can_relay = |relay: Slot| {
+            relay != from && relay != target && self.can_reach(from, relay) && self.can_reach(relay, target)
         };
-        self.reaches(slot, target) || view.iter().any(through)
+        let is_relay =
+            |entry: &MemberEntry| entry.status == SerfStatus::Alive && self.slot_at(entry.ip).is_some_and(can_relay);
+        self.can_reach(from, target) || members.iter().any(is_relay)
     }
 
-    /// The members say which address they know for the name of `slot`; a minority shuts serf down.
-    pub fn vote_on_name(&mut self, slot: Slot) {
-        let Some(process) = self.serf_at(slot) else { return };
-        let (place, ip, view) = (place_of(slot), process.ip, process.serf.view);
-        let (mut answers, mut own) = (1, 1);
-        for (other, entry) in view.iter().enumerate() {
-            if other == place || entry.standing != Standing::Alive {
+    /// Asks the members which address they have for the name of `slot`. Unless a majority of the responses has the
+    /// server's own address, its Serf shuts down.
+    pub fn resolve_name_conflict(&mut self, slot: Slot) {
+        let Some(process) = self.serf_process(slot) else { return };
+        let own_ordinal = ordinal_of(slot);
+        // The server votes for itself.
+        let mut responses = 1;
+        let mut votes = 1;
+        for (ordinal, entry) in process.serf.members.iter().enumerate() {
+            if ordinal == own_ordinal || entry.status != SerfStatus::Alive {
                 continue;
             }
-            let at = self.slot_at(entry.ip).filter(|at| set_of(*at) == set_of(slot) && self.reaches(slot, *at));
-            let Some(known) = at.and_then(|at| self.serf_at(at)).map(|other| other.serf.view[place]) else { continue };
-            if known.standing != Standing::Unknown {
-                answers += 1;
-                own += u32::from(known.ip == ip);
+            let peer = self.reachable_slot_at(slot, entry.ip).filter(|peer| set_of(*peer) == set_of(slot));
+            let Some(peer_process) = peer.and_then(|peer| self.serf_process(peer)) else { continue };
+            let response = peer_process.serf.members[own_ordinal];
+            if response.status != SerfStatus::Unknown {
+                responses += 1;
+                votes += u32::from(response.ip == process.ip);
             }
         }
         let Some(process) = self.dkron[slot].as_mut() else { return };
-        process.serf.votes = false;
-        if own < answers / 2 + 1 {
+        process.serf.name_vote_pending = false;
+        if votes < responses / 2 + 1 {
             process.serf.running = false;
-            process.serf.zombie = true;
-            self.seen.count(Seen::Zombie);
-            self.note(|| format!("dkron {slot} loses its name: zombie"));
+            process.serf.is_zombie = true;
+            self.coverage.count(Counter::Zombie);
+            self.trace(|| format!("dkron {slot} loses a Serf name conflict and becomes a zombie"));
         }
     }
 
-    /// Something was learned of a server that came with its tags: perhaps it is time to bootstrap.
-    pub fn events_arrive(&mut self, slot: Slot) {
+    /// Passes Serf's join events to dkron, which may then bootstrap. During startup the events are kept for later.
+    pub fn deliver_join_events(&mut self, slot: Slot) {
         let Some(process) = self.dkron[slot].as_mut() else { return };
-        if process.stage < super::Stage::Up {
-            process.serf.events_wait = true;
+        if process.stage < Stage::Started {
+            process.serf.join_events_pending = true;
         } else {
             self.maybe_bootstrap(slot);
         }

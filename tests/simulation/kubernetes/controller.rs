@@ -1,77 +1,79 @@
-//! The controller of a StatefulSet: makes and deletes pods, Parallel or one after another, and restarts them one by one.
+//! A model of the StatefulSet controller, with both pod management policies and rolling restarts.
 
-use crate::coverage::Seen;
-use crate::names::{Slot, place_of, set_of};
+use crate::coverage::Counter;
+use crate::names::{Slot, ordinal_of, set_of};
 use crate::world::{Event, World};
 
 use super::Pod;
 
-/// A rolling restart: pods that are older are replaced, the highest first.
+/// A rolling restart in progress. It replaces the pods that were created before it, highest ordinal first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Roll {
-    /// When the template was changed.
-    pub since: u64,
+pub struct RollingRestart {
+    /// When the pod template was changed.
+    pub started_at: u64,
 }
 
 impl World {
-    /// One look of the controller.
-    pub fn control(&mut self, set: usize) {
+    pub fn reconcile_set(&mut self, set: usize) {
         if self.sets[set].uid == 0 || self.sets[set].orphaned {
             return;
         }
         if self.sets[set].deleting {
-            self.delete_set(set);
+            self.delete_and_recreate_set(set);
             return;
         }
-        // Only one by one does what is missing keep it from deleting what is too much.
-        let complete = self.make_missing(set);
-        let deletes = complete || !self.sets[set].ordered;
-        if deletes && self.delete_surplus(set) && complete {
-            self.roll(set);
+        let is_complete = self.create_missing_pods(set);
+        // A missing pod only blocks a scale-down under `OrderedReady`.
+        let can_scale_down = is_complete || !self.sets[set].ordered_ready;
+        if can_scale_down && self.delete_surplus_pods(set) && is_complete {
+            self.advance_rolling_restart(set);
         }
     }
 
-    fn delete_set(&mut self, set: usize) {
-        let mut gone = true;
-        for slot in Self::places(set) {
-            gone &= self.pods[slot].is_none();
+    /// Deletes all pods. Once they are gone and `recreate_at` has passed, recreates the StatefulSet with a new UID.
+    fn delete_and_recreate_set(&mut self, set: usize) {
+        let mut all_gone = true;
+        for slot in Self::slots(set) {
+            all_gone &= self.pods[slot].is_none();
             self.delete_pod(slot);
         }
-        if gone && self.now >= self.sets[set].anew_at {
+        if all_gone && self.now >= self.sets[set].recreate_at {
             let uid = self.new_uid();
-            let made = &mut self.sets[set];
-            made.deleting = false;
-            made.uid = uid;
+            self.sets[set].deleting = false;
+            self.sets[set].uid = uid;
         }
     }
 
-    /// Makes the pods that are missing; says whether all are there (and ready, where the set asks for that).
-    fn make_missing(&mut self, set: usize) -> bool {
-        let ordered = self.sets[set].ordered;
-        let mut complete = true;
-        for slot in Self::places(set).take(self.sets[set].replicas) {
+    /// Returns whether all desired pods already existed and none is terminating. Under `OrderedReady` they must also be
+    /// ready.
+    fn create_missing_pods(&mut self, set: usize) -> bool {
+        let ordered_ready = self.sets[set].ordered_ready;
+        let mut is_complete = true;
+        for slot in Self::slots(set).take(self.sets[set].replicas) {
             if self.pods[slot].is_none() {
-                complete = false;
-                if self.sets[set].down_until[place_of(slot)] <= self.now {
-                    self.make_pod(slot);
+                is_complete = false;
+                if self.sets[set].node_down_until[ordinal_of(slot)] <= self.now {
+                    self.create_pod(slot);
                 }
-            } else if self.pods[slot].as_ref().is_some_and(Pod::is_deleted) {
-                complete = false;
+            } else if self.pods[slot].as_ref().is_some_and(Pod::is_terminating) {
+                is_complete = false;
             }
-            if ordered && !self.is_ready(slot) {
+            if ordered_ready && !self.is_ready(slot) {
                 return false;
             }
         }
-        complete
+        is_complete
     }
 
-    /// Deletes the pods beyond the wanted number, the highest first; says whether none are left.
-    fn delete_surplus(&mut self, set: usize) -> bool {
-        let (replicas, ordered) = (self.sets[set].replicas, self.sets[set].ordered);
-        for slot in Self::places(set).skip(replicas).collect::<Vec<_>>().into_iter().rev() {
+    /// Deletes the pods beyond `replicas`, highest ordinal first. Returns false if the controller has to wait for one
+    /// of them to disappear, which it only does under `OrderedReady`.
+    fn delete_surplus_pods(&mut self, set: usize) -> bool {
+        let ordered_ready = self.sets[set].ordered_ready;
+        let surplus: Vec<Slot> = Self::slots(set).skip(self.sets[set].replicas).collect();
+        for slot in surplus.into_iter().rev() {
             if self.pods[slot].is_some() {
                 self.delete_pod(slot);
-                if ordered {
+                if ordered_ready {
                     return false;
                 }
             }
@@ -79,11 +81,12 @@ impl World {
         true
     }
 
-    /// The next pod of a rolling restart: the highest old one, once all above it are ready.
-    fn roll(&mut self, set: usize) {
-        let Some(roll) = self.sets[set].roll else { return };
-        for slot in Self::places(set).take(self.sets[set].replicas).collect::<Vec<_>>().into_iter().rev() {
-            if self.pods[slot].as_ref().is_some_and(|pod| pod.born < roll.since) {
+    /// Deletes the outdated pod with the highest ordinal, once all pods above it are ready.
+    fn advance_rolling_restart(&mut self, set: usize) {
+        let Some(restart) = self.sets[set].rolling_restart else { return };
+        let desired: Vec<Slot> = Self::slots(set).take(self.sets[set].replicas).collect();
+        for slot in desired.into_iter().rev() {
+            if self.pods[slot].as_ref().is_some_and(|pod| pod.created_at < restart.started_at) {
                 self.delete_pod(slot);
                 return;
             }
@@ -91,71 +94,70 @@ impl World {
                 return;
             }
         }
-        self.sets[set].roll = None;
+        self.sets[set].rolling_restart = None;
     }
 
-    /// A UID that nothing had before.
+    /// Returns an unused UID, and adds its string form to `Names::uids`.
     pub fn new_uid(&mut self) -> u32 {
-        self.lives += 1;
-        self.names.uid(self.lives);
-        self.lives
+        self.last_id += 1;
+        self.names.uid(self.last_id);
+        self.last_id
     }
 
-    fn make_pod(&mut self, slot: Slot) {
+    fn create_pod(&mut self, slot: Slot) {
         let uid = self.new_uid();
-        self.put_pod(slot, uid);
-        let begins = self.random.between(300, self.params.spread.max(400));
-        self.after(begins, Event::Container { slot: slot as u8, uid });
-        self.after(begins + 500, Event::Desired { slot: slot as u8, uid, again: true });
-        self.desired_changes(set_of(slot));
+        self.add_idle_pod(slot, uid);
+        let start_delay = self.random.between(300, self.params.max_start_delay.max(400));
+        self.enqueue(start_delay, Event::StartContainer { slot: slot as u8, uid });
+        self.enqueue(start_delay + 500, Event::WriteDesired { slot: slot as u8, uid, periodic: true });
+        self.notify_sidecars(set_of(slot));
     }
 
-    /// A pod is there and has its address; nothing runs in it yet.
-    pub fn put_pod(&mut self, slot: Slot, uid: u32) {
-        let (set, place) = (set_of(slot), place_of(slot));
-        let (ip, used) = self.network.take(slot);
-        if used {
-            self.seen.count(Seen::AddressReused);
+    /// Adds a pod with an IP address, without starting its containers.
+    pub fn add_idle_pod(&mut self, slot: Slot, uid: u32) {
+        let (ip, is_reused) = self.network.allocate(slot);
+        if is_reused {
+            self.coverage.count(Counter::AddressReused);
         }
-        let named_at = self.now + self.random.between(100, 2_000);
-        self.note(|| format!("pod {slot} is made at address {ip}"));
+        let dns_published_at = self.now + self.random.between(100, 2_000);
+        self.trace(|| format!("pod {slot} is created with address {ip}"));
         self.pods[slot] = Some(Pod {
             uid,
             ip,
-            born: self.now,
-            named_at,
-            kind: self.sets[set].kinds[place],
-            deadline: None,
-            stop_by: None,
-            running: false,
-            restarts: 0,
-            updater_dead_until: 0,
-            read_at: 0,
-            write_due: false,
-            desired: None,
+            created_at: self.now,
+            dns_published_at,
+            kind: self.sets[set_of(slot)].pod_kinds[ordinal_of(slot)],
+            deletion_deadline: None,
+            kill_deadline: None,
+            container_running: false,
+            restart_count: 0,
+            sidecar_down_until: 0,
+            desired_read_at: 0,
+            desired_write_pending: false,
+            desired_file: None,
             formed: false,
-            disk_goes: false,
-            unhealthy: 0,
+            loses_disk: false,
+            liveness_failures: 0,
         });
     }
 
-    /// The pod is deleted with its grace period.
+    /// Deletes a pod gracefully. Does nothing if the pod is missing or already terminating.
     pub fn delete_pod(&mut self, slot: Slot) {
-        let grace = self.params.grace * 1_000;
+        let grace_period = self.params.grace_seconds * 1_000;
         let now = self.now;
-        let Some(pod) = self.pods[slot].as_mut().filter(|pod| !pod.is_deleted()) else { return };
-        pod.deadline = Some(now + grace);
-        let (uid, running) = (pod.uid, pod.running);
-        self.seen.count(Seen::Delete);
-        self.note(|| format!("pod {slot} is deleted"));
-        let slot8 = slot as u8;
-        if running {
-            let time = self.random.between(10, 150);
-            self.after(time, Event::Stop { slot: slot8, uid });
-            self.after(grace, Event::Deadline { slot: slot8, uid });
+        let Some(pod) = self.pods[slot].as_mut().filter(|pod| !pod.is_terminating()) else { return };
+        pod.deletion_deadline = Some(now + grace_period);
+        let uid = pod.uid;
+        let container_running = pod.container_running;
+        self.coverage.count(Counter::PodDeleted);
+        self.trace(|| format!("pod {slot} is deleted"));
+        if container_running {
+            let delay = self.random.between(10, 150);
+            self.enqueue(delay, Event::TerminateContainer { slot: slot as u8, uid });
+            self.enqueue(grace_period, Event::GracePeriodEnd { slot: slot as u8, uid });
         } else {
-            self.after(50, Event::PodGone { slot: slot8, uid });
+            self.enqueue(50, Event::RemovePod { slot: slot as u8, uid });
         }
-        self.desired_changes(set_of(slot));
+        self.notify_sidecars(set_of(slot));
     }
 }

@@ -1,0 +1,217 @@
+//! What must hold during a schedule, and how recovery is checked after its failures have ended.
+//!
+//! Only outcomes that users would notice are checked, and not how the wrappers achieve them.
+
+use std::fmt;
+
+use dkron_ha::common::protocol::state::Phase;
+
+use crate::coverage::{Counter, Recovery};
+use crate::driver::node_clock;
+use crate::kubernetes::PodKind;
+use crate::names::{MAX_REPLICAS, SLOT_COUNT, Slot, bit, ordinal_of, set_of, slot_of};
+use crate::world::World;
+
+/// A cluster that has not settled this long after the failures ended counts as needing manual recovery.
+const RECOVERY_TIMEOUT: u64 = 180_000;
+/// The recovery timeout if dkron's leader reconciles its voters only once a minute. Each server of a rolling restart
+/// then has to wait for the next reconcile.
+const SLOW_RECOVERY_TIMEOUT: u64 = 540_000;
+/// A cluster has recovered once it has stayed settled for this long.
+const MIN_SETTLED_TIME: u64 = 2_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub enum ViolationKind {
+    /// One StatefulSet has two Raft clusters, or two StatefulSets share one.
+    SplitBrain,
+    /// Committed log entries were lost although most disks survived.
+    EntriesLost,
+    /// The cluster needs manual recovery, but no wrapper reports a `DKHA-` code.
+    SilentFailure,
+    /// A wrapper has processed so many inputs that it must be in an endless loop.
+    EndlessLoop,
+}
+
+impl fmt::Display for ViolationKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::SplitBrain => "split brain",
+            Self::EntriesLost => "committed entries lost",
+            Self::SilentFailure => "manual recovery is needed, but no wrapper reports a DKHA code",
+            Self::EndlessLoop => "endless loop",
+        })
+    }
+}
+
+/// A violated invariant.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Violation {
+    pub kind: ViolationKind,
+    pub details: String,
+    pub at: u64,
+}
+
+impl World {
+    /// Records a violation, unless there already is one.
+    pub fn record_violation(&mut self, kind: ViolationKind, details: impl FnOnce() -> String) {
+        if self.violation.is_none() {
+            let details = details();
+            self.trace(|| format!("VIOLATION: {kind}: {details}"));
+            self.violation = Some(Violation { kind, details, at: self.now });
+        }
+    }
+
+    /// Checks that a newly elected leader leads its StatefulSet's only cluster, and has all committed entries.
+    pub fn check_new_leader(&mut self, slot: Slot) {
+        let set = set_of(slot);
+        let log = self.volumes[slot].log;
+        let cluster = self.clusters[log.cluster as usize - 1];
+        if cluster.set != set {
+            return self.record_violation(ViolationKind::SplitBrain, || {
+                format!("server {slot} leads a cluster of the other StatefulSet")
+            });
+        }
+        let belongs_to_other_cluster = |peer: &Slot| {
+            let number = self.volumes[*peer].log.cluster;
+            let peer_cluster = number.checked_sub(1).map(|index| &self.clusters[index as usize]);
+            number != log.cluster && peer_cluster.is_some_and(|other| other.has_had_leader && !other.is_lost)
+        };
+        if let Some(peer) = Self::slots(set).find(belongs_to_other_cluster) {
+            return self.record_violation(ViolationKind::SplitBrain, || {
+                format!(
+                    "server {slot} leads cluster {}, but the disk of server {peer} has another cluster",
+                    log.cluster
+                )
+            });
+        }
+        if log.last_entry() < cluster.committed && !cluster.is_lost {
+            self.record_violation(ViolationKind::EntriesLost, || {
+                format!(
+                    "server {slot} was elected with a log that ends at {:?}, but {:?} was committed",
+                    log.last_entry(),
+                    cluster.committed
+                )
+            });
+        }
+    }
+
+    /// Called when a wrapper is about to stop its dkron. Counts the stop if it leaves the cluster without a quorum.
+    pub fn count_quorum_loss(&mut self, slot: Slot) {
+        let set = set_of(slot);
+        let Some(leader) = self.leader(set).filter(|_| self.is_raft_running(slot)) else { return };
+        let voters = self.volumes[leader].log.voters;
+        let running = voters.ordinals().filter(|ordinal| self.is_raft_running(slot_of(set, *ordinal))).count() as u32;
+        if voters.contains(ordinal_of(slot)) && running == voters.quorum() && voters.quorum() > 1 {
+            self.coverage.count(Counter::QuorumLostByStop);
+        }
+    }
+
+    /// Ends all failures. The network, nodes and sidecars work again, deleted StatefulSets are recreated, and a set
+    /// with zero replicas is scaled up. Pods without a compatible wrapper are replaced.
+    pub fn heal(&mut self) {
+        let now = self.now;
+        self.trace(|| "all failures end".to_owned());
+        self.healed_at = Some(now);
+        self.network.heal();
+        self.adopt_orphans();
+        for set in &mut self.sets {
+            set.node_down_until = [0; MAX_REPLICAS];
+            set.pod_kinds = [self.params.final_kind; MAX_REPLICAS];
+            set.deleting &= set.recreate_at != 0;
+            if set.replicas == 0 {
+                set.replicas = set.initial_size;
+            }
+        }
+        for slot in 0..SLOT_COUNT {
+            if let Some(pod) = self.pods[slot].as_mut() {
+                pod.sidecar_down_until = pod.sidecar_down_until.min(now);
+                if matches!(pod.kind, PodKind::OtherProtocol | PodKind::Uninjected) {
+                    self.delete_pod(slot);
+                }
+            }
+        }
+    }
+
+    /// After [`Self::heal`], finishes the run once the cluster has recovered or the recovery timeout has passed.
+    pub fn check_recovery(&mut self) {
+        let Some(healed_at) = self.healed_at else { return };
+        let now = self.now;
+        if (0..self.sets.len()).all(|set| self.sets[set].uid == 0 || self.is_settled(set)) {
+            let settled_since = *self.settled_since.get_or_insert(now);
+            if now - settled_since >= MIN_SETTLED_TIME {
+                self.finished = true;
+                self.coverage.count(Counter::Recovered);
+                self.coverage.slowest_recovery =
+                    Recovery { duration: settled_since.saturating_sub(healed_at), seed: 0 };
+            }
+            return;
+        }
+        self.settled_since = None;
+        // Two kinds of waiting restart the timeout. A server that delays its shutdown to preserve quorum may use its
+        // whole grace period, and Kubernetes only then creates the pods that wait for it. And nothing can recover while
+        // a deleted StatefulSet has not been recreated.
+        let delays_shutdown = |slot: Slot| {
+            let wrapper = self.wrappers[slot].as_ref();
+            wrapper.is_some_and(|wrapper| wrapper.machine.state(node_clock(slot, now)).phase == Phase::Holding)
+        };
+        if self.sets.iter().any(|set| set.deleting) || (0..SLOT_COUNT).any(delays_shutdown) {
+            self.recovery_blocked_at = now;
+        }
+        let timeout = if self.params.reconcile_interval > 2_000 { SLOW_RECOVERY_TIMEOUT } else { RECOVERY_TIMEOUT };
+        if now - healed_at.max(self.recovery_blocked_at) > timeout {
+            self.finished = true;
+            self.needs_manual_recovery = true;
+            self.coverage.count(Counter::NeedsManualRecovery);
+            self.check_failure_is_reported();
+        }
+    }
+
+    /// Checks that at least one wrapper of a cluster that needs manual recovery shows a `DKHA-` code in its state.
+    fn check_failure_is_reported(&mut self) {
+        let describe = |slot: Slot| {
+            let state = self.wrappers[slot].as_ref()?.machine.state(node_clock(slot, self.now));
+            Some(format!("wrapper {slot}: phase {:?}, disk {:?}: {}", state.phase, state.disk, state.reason?))
+        };
+        let reports: Vec<String> = (0..SLOT_COUNT).filter_map(describe).collect();
+        self.trace(|| reports.join("\n          "));
+        let has_code = reports.iter().any(|report| report.contains("DKHA-"));
+        // The first release is exempt, because it reports problems only in its log.
+        let runs_first_release = self.pods.iter().flatten().any(|pod| pod.kind == PodKind::FirstRelease);
+        if !has_code && !runs_first_release {
+            self.record_violation(ViolationKind::SilentFailure, || reports.join("; "));
+        }
+    }
+
+    /// Whether `set` is in its desired state. It must have exactly one leader and no zombie. Exactly the desired pods
+    /// must exist, be ready, and be voters at their current addresses.
+    pub fn is_settled(&self, set: usize) -> bool {
+        let mut leader = None;
+        let mut desired_mask = 0;
+        for slot in Self::slots(set) {
+            let is_desired = self.is_desired(slot);
+            if is_desired != self.pods[slot].is_some() {
+                return false;
+            }
+            if is_desired {
+                if !self.is_ready(slot) || !self.is_active_voter(slot) {
+                    return false;
+                }
+                desired_mask |= bit(ordinal_of(slot));
+            }
+            let Some(process) = self.dkron[slot].as_ref() else { continue };
+            let is_second_leader = process.raft.is_leader && leader.is_some();
+            if process.serf.is_zombie || is_second_leader {
+                return false;
+            }
+            leader = leader.or(process.raft.is_leader.then_some(slot));
+        }
+        let Some(leader) = leader else { return false };
+        let voters = self.volumes[leader].log.voters;
+        // The leader is exempt, because it never updates its own address in the Raft configuration.
+        let has_current_ip = |ordinal: usize| {
+            let current_ip = self.pods[slot_of(set, ordinal)].as_ref().map(|pod| pod.ip);
+            ordinal == ordinal_of(leader) || current_ip == Some(voters.ips[ordinal])
+        };
+        voters.mask == desired_mask && voters.ordinals().all(has_current_ip)
+    }
+}

@@ -1,0 +1,112 @@
+//! The tests that run many random schedules, and the limits on how many of those may end badly.
+
+use std::env;
+use std::time::Instant;
+
+use crate::bugs::Bug;
+use crate::invariants::ViolationKind;
+use crate::report;
+use crate::runner::run;
+use crate::schedule::{Profile, Schedule};
+use crate::statistics::Statistics;
+
+/// The number of schedules if `DKRON_HA_SCHEDULES` is not set. They take about ten seconds without optimisation.
+const DEFAULT_SCHEDULE_COUNT: u64 = 300;
+/// The number of schedules that the violation limits refer to. The means of smaller samples are too noisy to check.
+const SAMPLE_SIZE: u64 = 10_000;
+/// The limit on the mean leaderless time of ordinary schedules with dkron 4.
+const MAX_LEADERLESS_SECONDS_DKRON_4: f64 = 12.1;
+/// The limit on the mean leaderless time of ordinary schedules with dkron 3.
+const MAX_LEADERLESS_SECONDS_DKRON_3: f64 = 19.3;
+
+/// How many schedules may end badly. Silent failures and endless loops are never allowed.
+struct Limits {
+    /// Schedules with a split brain, per [`SAMPLE_SIZE`].
+    split_brain: u64,
+    /// Schedules that lose committed entries, per [`SAMPLE_SIZE`].
+    entries_lost: u64,
+    manual_recovery_percent: u64,
+}
+
+/// Returns the value of an environment variable, or `None` if it is not set to a number.
+pub fn env_number(name: &str) -> Option<u64> {
+    env::var(name).ok()?.parse().ok()
+}
+
+/// Runs schedules with restarts, crashes, scaling, network partitions, node failures and API server outages.
+pub fn run_ordinary() -> Result<(), String> {
+    run_schedules(Profile::Ordinary, &Limits { split_brain: 0, entries_lost: 1, manual_recovery_percent: 1 })
+}
+
+/// Runs schedules that also have lost disks, uninjected servers and wrappers with another protocol version.
+///
+/// The limits allow for these known violations, which `docs/recovery.md` covers:
+///
+/// - A StatefulSet is scaled down to a server that has just lost its disk, and that server bootstraps a new cluster.
+/// - An uninjected dkron bootstraps, or joins an address that now belongs to another StatefulSet.
+/// - The vote of an empty server elects a leader with an outdated log.
+pub fn run_extreme() -> Result<(), String> {
+    run_schedules(Profile::Extreme, &Limits { split_brain: 20, entries_lost: 4, manual_recovery_percent: 10 })
+}
+
+/// Runs ordinary schedules in which wrappers of the first release and current wrappers share a cluster.
+#[cfg(feature = "released")]
+pub fn run_mixed() -> Result<(), String> {
+    run_schedules(Profile::Mixed, &Limits { split_brain: 0, entries_lost: 1, manual_recovery_percent: 4 })
+}
+
+fn run_schedules(profile: Profile, limits: &Limits) -> Result<(), String> {
+    if let Some(seed) = env_number("DKRON_HA_SEED") {
+        return replay(seed, profile);
+    }
+    let count = env_number("DKRON_HA_SCHEDULES").unwrap_or(DEFAULT_SCHEDULE_COUNT);
+    let first_seed = env_number("DKRON_HA_FIRST").unwrap_or(0);
+    let started = Instant::now();
+    let statistics =
+        Statistics::collect(first_seed..first_seed + count, |seed| Schedule::new(seed, profile, Bug::None));
+    println!("{}\n{statistics}", report::describe_coverage(&statistics, started.elapsed()));
+    for (schedule, violation) in &statistics.violations {
+        println!("seed {}: {}: {}", schedule.seed, violation.kind, violation.details);
+    }
+    let manual_seeds = &statistics.manual_recovery_seeds;
+    println!("first seeds that need manual recovery: {:?}", &manual_seeds[..manual_seeds.len().min(20)]);
+
+    let sample_count = count.div_ceil(SAMPLE_SIZE);
+    let allowances = [
+        (ViolationKind::SplitBrain, limits.split_brain * sample_count),
+        (ViolationKind::EntriesLost, limits.entries_lost * sample_count),
+        (ViolationKind::SilentFailure, 0),
+        (ViolationKind::EndlessLoop, 0),
+    ];
+    for (kind, allowed) in allowances {
+        let mut violations = statistics.violations.iter().filter(|(_, violation)| violation.kind == kind);
+        if let Some((schedule, violation)) = violations.nth(allowed as usize) {
+            return Err(report::describe_violation(schedule, violation));
+        }
+    }
+    let manual_count = manual_seeds.len() as u64;
+    let manual_limit = (limits.manual_recovery_percent * count).div_ceil(100) + 2;
+    if manual_count > manual_limit {
+        return Err(format!("{manual_count} of {count} schedules need manual recovery; the limit is {manual_limit}"));
+    }
+    let is_too_slow = statistics.leaderless_dkron_4.mean_seconds() > MAX_LEADERLESS_SECONDS_DKRON_4
+        || statistics.leaderless_dkron_3.mean_seconds() > MAX_LEADERLESS_SECONDS_DKRON_3;
+    if profile == Profile::Ordinary && count >= SAMPLE_SIZE && is_too_slow {
+        return Err(format!(
+            "the mean time without a leader exceeds its limit of {MAX_LEADERLESS_SECONDS_DKRON_4} s for dkron 4 or \
+             {MAX_LEADERLESS_SECONDS_DKRON_3} s for dkron 3"
+        ));
+    }
+    Ok(())
+}
+
+/// Runs one schedule, and prints its operations and its timeline.
+fn replay(seed: u64, profile: Profile) -> Result<(), String> {
+    let schedule = Schedule::new(seed, profile, Bug::None);
+    println!("{}", report::describe_schedule(&schedule));
+    let result = run(&schedule, true);
+    for line in &result.timeline {
+        println!("{line}");
+    }
+    result.violation.map_or(Ok(()), |violation| Err(report::describe_violation(&schedule, &violation)))
+}

@@ -1,0 +1,74 @@
+//! A common interface to the current state machine and to that of the first release.
+
+use std::net::IpAddr;
+
+use dkron_ha::common::moment::{Moment, Now};
+use dkron_ha::common::protocol::state::State;
+use dkron_ha::wrapper::state_machine::{Action, Health, Input, Me, Pace, PeerName, Procedure};
+
+#[cfg(feature = "released")]
+use crate::released::Released;
+
+#[derive(Debug)]
+pub enum VersionedStateMachine {
+    Current(Box<Procedure>),
+    /// The state machine of the first release.
+    #[cfg(feature = "released")]
+    Released(Box<Released>),
+}
+
+/// Evaluates `$call` with `$machine` bound to the state machine of either version.
+macro_rules! dispatch {
+    ($versioned:expr, $machine:ident => $call:expr) => {
+        match $versioned {
+            VersionedStateMachine::Current($machine) => $call,
+            #[cfg(feature = "released")]
+            VersionedStateMachine::Released($machine) => $call,
+        }
+    };
+}
+
+impl VersionedStateMachine {
+    /// `use_first_release` is ignored unless the feature `released` is enabled.
+    pub fn new(local: Me, use_first_release: bool) -> Self {
+        #[cfg(feature = "released")]
+        if use_first_release {
+            return Self::Released(Box::new(Released::new(local)));
+        }
+        let _ = use_first_release;
+        Self::Current(Box::new(Procedure::new(local)))
+    }
+
+    pub fn step(&mut self, now: Now, input: Input) -> Vec<Action> {
+        dispatch!(self, machine => machine.step(now, input))
+    }
+
+    pub fn next_tick(&self, now: Now) -> Moment {
+        match self {
+            Self::Current(machine) => machine.next(now),
+            #[cfg(feature = "released")]
+            Self::Released(machine) => machine.next_tick(now),
+        }
+    }
+
+    pub fn poll_intervals(&self) -> Pace {
+        match self {
+            Self::Current(machine) => machine.pace(),
+            #[cfg(feature = "released")]
+            Self::Released(machine) => machine.poll_intervals(),
+        }
+    }
+
+    /// Returns the peers to poll, each with its IP address if the state machine knows one.
+    pub fn peers(&self) -> Vec<(PeerName, Option<IpAddr>)> {
+        dispatch!(self, machine => machine.peers())
+    }
+
+    pub fn state(&self, now: Now) -> State {
+        dispatch!(self, machine => machine.state(now))
+    }
+
+    pub fn health(&self) -> Health {
+        dispatch!(self, machine => machine.health())
+    }
+}

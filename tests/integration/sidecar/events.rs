@@ -1,6 +1,7 @@
-//! What the wrapper says that people must know becomes Events on the own pod.
+//! The sidecar publishes the wrapper's notices as Events on its own pod. A notice is a message for operators that the
+//! wrapper queues at `/v1/notices`, because it cannot talk to the API server itself.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -12,72 +13,68 @@ use dkron_ha::common::protocol::notices::Notices;
 use dkron_ha::wrapper::state_machine::{Cure, Reason};
 use serde_json::Value;
 use tempfile::TempDir;
-use tokio::net::TcpListener;
 use tokio::time::sleep;
 
-use crate::kubernetes::{Kubernetes, pod};
-use crate::neighbours::{Updater, config, free_port};
+use crate::fake_kubernetes::{FakeKubernetes, server_pod};
+use crate::net::listen_on_loopback;
+use crate::sidecar::{TestSidecar, test_config};
+use crate::wait::wait_until;
 
-/// The updater of `dkron-0`, and the wrapper's own list, served as the wrapper serves it.
-struct Scene {
-    kubernetes: Kubernetes,
-    said: Arc<Mutex<Notices>>,
-    updater: Updater,
+/// The sidecar of `dkron-0`, next to a fake wrapper that serves a real notice queue.
+struct Fixture {
+    kubernetes: FakeKubernetes,
+    notices: Arc<Mutex<Notices>>,
+    sidecar: TestSidecar,
     _directory: TempDir,
 }
 
-impl Scene {
+impl Fixture {
     async fn start() -> Self {
-        Self::beside("dkron-0").await
+        Self::with_wrapper_of("dkron-0").await
     }
 
-    /// Beside the wrapper of this pod.
-    async fn beside(pod_of_the_wrapper: &str) -> Self {
-        let kubernetes = Kubernetes::start(vec![pod("dkron-0", "10.0.0.1", false)]).await;
-        let said = Arc::new(Mutex::new(Notices::new("jobs".into(), pod_of_the_wrapper.into(), clock::now().at)));
-        let wrapper = wrapper(Arc::clone(&said)).await;
-        let directory = tempfile::tempdir().expect("a directory");
-        let updater = Updater::with(config(
-            free_port().await,
-            wrapper.port(),
-            wrapper.port(),
-            kubernetes.address,
-            directory.path(),
-        ));
-        Self { kubernetes, said, updater, _directory: directory }
+    /// Starts the fixture with a wrapper that belongs to the pod `wrapper_pod`.
+    async fn with_wrapper_of(wrapper_pod: &str) -> Self {
+        let kubernetes = FakeKubernetes::start(vec![server_pod("dkron-0", "10.0.0.1", false)]).await;
+        let notices = Arc::new(Mutex::new(Notices::new("jobs".into(), wrapper_pod.into(), clock::now().at)));
+        let port = serve_notices(Arc::clone(&notices)).await.port();
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let sidecar = TestSidecar::with_config(test_config(port, port, kubernetes.address, directory.path()).await);
+        Self { kubernetes, notices, sidecar, _directory: directory }
     }
 
-    fn say(&self, reason: &Reason) {
-        assert!(self.said.lock().expect("no panic while locked").hear(reason, clock::now().at));
+    fn queue_notice(&self, reason: &Reason) {
+        assert!(self.notices.lock().expect("an unpoisoned lock").hear(reason, clock::now().at));
     }
 
-    async fn until_events(&self, count: usize) -> Vec<Value> {
-        self.kubernetes.until("Events", |kubernetes| kubernetes.world().events.len() >= count).await;
-        self.kubernetes.world().events.clone()
+    /// Waits until at least `count` Events exist, and returns all of them.
+    async fn wait_for_events(&self, count: usize) -> Vec<Value> {
+        wait_until(&format!("{count} Events"), || self.kubernetes.state().events.len() >= count).await;
+        self.kubernetes.state().events.clone()
     }
 }
 
-/// It answers that one question.
-async fn wrapper(said: Arc<Mutex<Notices>>) -> SocketAddr {
-    let tell = move || {
-        let said = serde_json::to_string(&*said.lock().expect("no panic while locked")).expect("JSON");
-        async move { said }
+/// Starts a fake wrapper whose only route is `/v1/notices`.
+async fn serve_notices(notices: Arc<Mutex<Notices>>) -> SocketAddr {
+    let handler = move || {
+        let body = serde_json::to_string(&*notices.lock().expect("an unpoisoned lock")).expect("serializable notices");
+        async move { body }
     };
-    let router = Router::new().route("/v1/notices", get(tell)).fallback(|| async { StatusCode::NOT_FOUND });
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a port");
-    let address = listener.local_addr().expect("an address");
-    tokio::spawn(async move { axum::serve(listener, router).await.expect("a server") });
+    let router = Router::new().route("/v1/notices", get(handler)).fallback(|| async { StatusCode::NOT_FOUND });
+    let (listener, address) = listen_on_loopback().await;
+    tokio::spawn(async move { axum::serve(listener, router).await.expect("serve HTTP") });
     address
 }
 
 #[tokio::test]
-async fn an_event_tells_what_the_wrapper_said_of_which_pod_and_set() {
-    let scene = Scene::start().await;
-    scene.say(&Reason::Holding(1, 2));
-    let event = scene.until_events(1).await.remove(0);
+async fn event_carries_the_notice_and_refers_to_the_pod_and_stateful_set() {
+    let fixture = Fixture::start().await;
+    let reason = Reason::Holding(1, 2);
+    fixture.queue_notice(&reason);
+    let event = fixture.wait_for_events(1).await.remove(0);
     assert_eq!(event["reason"], "StopHeld");
     assert_eq!(event["type"], "Warning");
-    assert_eq!(event["note"], Reason::Holding(1, 2).to_string());
+    assert_eq!(event["note"], reason.to_string());
     assert_eq!(event["regarding"]["kind"], "Pod");
     assert_eq!(event["regarding"]["name"], "dkron-0");
     assert_eq!(event["regarding"]["uid"], "uid of dkron-0");
@@ -87,45 +84,47 @@ async fn an_event_tells_what_the_wrapper_said_of_which_pod_and_set() {
     assert_eq!(event["reportingInstance"], "dkron-0");
     assert!(event["action"].is_string() && event["eventTime"].is_string(), "{event}");
     assert!(event["series"].is_null(), "{event}");
-    scene.updater.stop().await;
+    fixture.sidecar.stop().await;
 }
 
 #[tokio::test]
-async fn what_is_said_often_is_told_as_one_event_with_a_count() {
-    let scene = Scene::start().await;
+async fn publishes_a_repeated_notice_as_one_event() {
+    let fixture = Fixture::start().await;
+    let crash = Reason::Died(1, Duration::ZERO);
     for _ in 0..5 {
-        scene.say(&Reason::Died(1, Duration::ZERO));
+        fixture.queue_notice(&crash);
     }
-    let events = scene.until_events(1).await;
+    let events = fixture.wait_for_events(1).await;
     sleep(Duration::from_millis(200)).await;
     for _ in 0..5 {
-        scene.say(&Reason::Died(1, Duration::ZERO));
+        fixture.queue_notice(&crash);
     }
     sleep(Duration::from_millis(500)).await;
-    assert_eq!(scene.kubernetes.world().events.len(), 1, "no flood");
+    assert_eq!(fixture.kubernetes.state().events.len(), 1, "repetitions must not create more Events");
     assert!(events[0]["series"]["count"].as_u64().is_none_or(|count| count <= 5), "{}", events[0]);
-    scene.updater.stop().await;
+    fixture.sidecar.stop().await;
 }
 
 #[tokio::test]
-async fn what_is_said_while_the_api_server_is_away_is_told_later() {
-    let scene = Scene::start().await;
-    scene.say(&Reason::Cured(Cure::Empty));
-    scene.until_events(1).await;
-    scene.kubernetes.world().away = true;
-    scene.say(&Reason::Cured(Cure::Unseen));
+async fn publishes_a_notice_after_the_api_server_recovers() {
+    let fixture = Fixture::start().await;
+    fixture.queue_notice(&Reason::Cured(Cure::Empty));
+    fixture.wait_for_events(1).await;
+    fixture.kubernetes.state().is_unresponsive = true;
+    fixture.queue_notice(&Reason::Cured(Cure::Unseen));
     sleep(Duration::from_millis(800)).await;
-    scene.kubernetes.world().away = false;
-    let events = scene.until_events(2).await;
+    fixture.kubernetes.state().is_unresponsive = false;
+    let events = fixture.wait_for_events(2).await;
     assert!(events.iter().any(|event| event["reason"] == "ZombieRestarted"), "{events:?}");
-    scene.updater.stop().await;
+    fixture.sidecar.stop().await;
 }
 
+/// Pods that share a network namespace can reach each other's wrappers on the loopback interface.
 #[tokio::test]
-async fn another_pods_word_on_the_same_network_is_nobodys_event() {
-    let scene = Scene::beside("dkron-1").await;
-    scene.say(&Reason::Cured(Cure::Empty));
+async fn ignores_notices_from_the_wrapper_of_another_pod() {
+    let fixture = Fixture::with_wrapper_of("dkron-1").await;
+    fixture.queue_notice(&Reason::Cured(Cure::Empty));
     sleep(Duration::from_millis(500)).await;
-    assert!(scene.kubernetes.world().events.is_empty());
-    scene.updater.stop().await;
+    assert!(fixture.kubernetes.state().events.is_empty());
+    fixture.sidecar.stop().await;
 }

@@ -1,15 +1,23 @@
-//! The label updater between a dkron and an API server that a test plays, over real connections on the loopback interface.
+//! Tests of the sidecar. It runs inside the test process, and talks to fakes of dkron, the wrapper and the API server
+//! over real connections on the loopback interface.
 
-mod door;
-mod events;
+// Helpers.
 #[path = "../../support/fake_dkron_pro/mod.rs"]
 mod fake_dkron_pro;
-mod health;
-mod jobs;
-mod keeping;
-mod kubernetes;
-mod neighbours;
-mod pro;
+mod fake_kubernetes;
+mod mock_server;
+mod net;
+mod sidecar;
+mod wait;
+mod wrapper;
+
+// Tests.
+mod api_proxy;
+mod dkron_pro;
+mod events;
+mod http_server;
+mod job_backup;
+mod leader_label;
 mod real_wrapper;
-mod set;
-mod stopping;
+mod shutdown;
+mod stateful_set;

@@ -1,48 +1,58 @@
-//! Agents: asked for at their servers, and restarted where those have lost them and nothing runs on them.
+//! The wrapper of a dkron agent. It asks the servers whether they see the agent, and restarts dkron if they do not and
+//! no job is running.
 
 use std::fs;
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::path::PathBuf;
+use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
-use serde_json::{Value, json};
+use serde_json::json;
 use tempfile::TempDir;
 
-use crate::fake_dkron::{Fake, free_port, program};
-use crate::wrapped::{Running, Wrapped, until, until_within};
+use crate::fakes::{FakeServer, free_port, write_fake_dkron};
+use crate::wait::{wait_until, wait_until_with};
+use crate::wrapper::{RunningWrapper, WrapperCommand};
 
-/// Address of the agent's pod.
-const OWN: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 30);
+const AGENT_IP: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 30);
+const SERVER_IP: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 31);
 
-/// Address of the server.
-const SERVER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 31);
+/// The wrapper delays a restart by a jitter that it derives from the node name. This name has almost none.
+const NODE_NAME: &str = "w-34";
 
-/// An agent of this name acts as early as any.
-const NODE: &str = "w-34";
+/// A `--retry-join` value that uses Kubernetes discovery, and so gives the wrapper no server address.
+const DISCOVERY_JOIN: &str = "provider=k8s label_selector=a=b";
 
-/// A dkron that writes down its starts, and ends on TERM when the job below its plugin has ended.
-const DKRON: &str = r#"cd "${0%/*}" || exit 1
+/// A fake dkron that logs each start and each SIGTERM in the file `events`.
+///
+/// If the FIFO `job` exists, the fake's plugin process runs a job that blocks on it, and SIGTERM waits for that job.
+const DKRON_SCRIPT: &str = r#"cd "${0%/*}" || exit 1
 [ "$1" = agent ] || exit 0
 sh -c 'if [ -e job ]; then cat job; fi; exec sleep 600' & plugin=$!
-trap 'echo term >> starts; while [ -e job ]; do sleep 0.1; done; kill $plugin; exit 0' TERM
-echo start >> starts
+trap 'echo term >> events; while [ -e job ]; do sleep 0.1; done; kill $plugin; exit 0' TERM
+echo start >> events
 while :; do wait; done
 "#;
 
-/// One agent, and ports of its own for everything.
-struct Agent {
+// The contents of the file `events` at each stage.
+const STARTED: &str = "start\n";
+const SIGNALLED: &str = "start\nterm\n";
+const RESTARTED: &str = "start\nterm\nstart\n";
+
+/// The files and ports of one agent.
+struct TestAgent {
     directory: TempDir,
     wrapper_port: u16,
     serf_port: u16,
     rpc_port: u16,
 }
 
-impl Agent {
+impl TestAgent {
     fn new() -> Self {
-        let directory = tempfile::tempdir().expect("a directory");
-        program(directory.path(), DKRON);
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        write_fake_dkron(directory.path(), DKRON_SCRIPT);
         Self { directory, wrapper_port: free_port(), serf_port: free_port(), rpc_port: free_port() }
     }
 
@@ -50,139 +60,158 @@ impl Agent {
         self.directory.path().join(name)
     }
 
-    /// A job that runs until it is told to end.
-    fn with_a_job(self) -> Self {
-        assert!(std::process::Command::new("mkfifo").arg(self.path("job")).status().expect("mkfifo").success());
+    /// Makes the fake dkron run a job that lasts until [`Self::finish_job`] is called.
+    fn with_running_job(self) -> Self {
+        assert!(Command::new("mkfifo").arg(self.path("job")).status().expect("run mkfifo").success());
         self
     }
 
-    fn end_job(&self) {
-        fs::OpenOptions::new().write(true).open(self.path("job")).expect("the job reads");
-        fs::remove_file(self.path("job")).expect("a file");
+    fn finish_job(&self) {
+        // Opening and closing the FIFO gives the job an end of file.
+        fs::OpenOptions::new().write(true).open(self.path("job")).expect("open the job's FIFO");
+        fs::remove_file(self.path("job")).expect("remove the job's FIFO");
     }
 
-    /// The server that it joins, by the wrapper there.
-    fn server(&self) -> Fake {
-        Fake::wrapper(SERVER, self.wrapper_port, &json!({}))
+    /// Starts a fake wrapper for the server that this agent joins.
+    fn start_server(&self) -> FakeServer {
+        FakeServer::wrapper(SERVER_IP, self.wrapper_port, &json!({}))
     }
 
-    fn start(&self) -> Running {
-        self.started(self.joining(&SERVER.to_string()))
+    fn start(&self) -> RunningWrapper {
+        self.start_with(self.wrapper_command(&SERVER_IP.to_string()))
     }
 
-    fn started(&self, wrapped: Wrapped) -> Running {
-        let running = wrapped.start();
-        until("dkron is started", || self.starts() == "start\n");
-        running
+    /// Starts the wrapper, and waits for dkron to start.
+    fn start_with(&self, command: WrapperCommand) -> RunningWrapper {
+        let wrapper = command.spawn();
+        wait_until("dkron to start", || self.events() == STARTED);
+        wrapper
     }
 
-    /// The program with an agent that joins so.
-    fn joining(&self, join: &str) -> Wrapped {
-        let program = self.path("dkron");
-        let flags = [
-            format!("--node-name={NODE}"),
-            format!("--bind-addr={OWN}:{}", self.serf_port),
-            format!("--rpc-port={}", self.rpc_port),
-            format!("--retry-join={join}"),
-        ];
-        let mut words = vec![program.to_str().expect("text"), "agent"];
-        words.extend(flags.iter().map(String::as_str));
-        Wrapped::run(&words)
-            .env("DKRON_HA_ROLE", "agent")
-            .env("POD_IP", OWN.to_string())
-            .env("DKRON_HA_WRAPPER_PORT", self.wrapper_port.to_string())
-            .env("DKRON_HA_DKRON_PORT", free_port().to_string())
+    fn wrapper_command(&self, retry_join: &str) -> WrapperCommand {
+        WrapperCommand::run(&[
+            self.path("dkron").to_str().expect("a UTF-8 path"),
+            "agent",
+            &format!("--node-name={NODE_NAME}"),
+            &format!("--bind-addr={AGENT_IP}:{}", self.serf_port),
+            &format!("--rpc-port={}", self.rpc_port),
+            &format!("--retry-join={retry_join}"),
+        ])
+        .env("DKRON_HA_ROLE", "agent")
+        .env("POD_IP", AGENT_IP.to_string())
+        .env("DKRON_HA_WRAPPER_PORT", self.wrapper_port.to_string())
+        .env("DKRON_HA_DKRON_PORT", free_port().to_string())
     }
 
-    fn starts(&self) -> String {
-        fs::read_to_string(self.path("starts")).unwrap_or_default()
+    fn events(&self) -> String {
+        fs::read_to_string(self.path("events")).unwrap_or_default()
     }
 }
 
-/// What the server's wrapper says of the agent.
-fn sees(server: &Fake, status: Option<&str>) {
-    let member = status.map(|status| json!({"name": NODE, "ip": OWN, "status": status}));
-    let answer: Value = json!({"namespace": "n", "cluster": "a", "led": true, "member": member});
-    server.says("/v1/member/w-34", &answer);
+/// Sets the Serf status that a server of cluster `a` reports for the agent.
+fn set_agent_status(server: &FakeServer, status: &str) {
+    let member = json!({"name": NODE_NAME, "ip": AGENT_IP, "status": status});
+    let report = json!({"namespace": "n", "cluster": "a", "led": true, "member": member});
+    server.set_only_route("/v1/member/w-34", &report);
+}
+
+/// Waits long enough for the wrapper to decide whether to restart dkron.
+fn wait_for_restart_decision(description: &str, condition: impl FnMut() -> bool) {
+    wait_until_with(Duration::from_secs(150), Duration::from_millis(100), description, condition);
 }
 
 #[test]
-fn an_agent_that_its_servers_lost_is_restarted_but_not_while_a_job_runs() {
-    let (idle, busy, given) = (Agent::new(), Agent::new().with_a_job(), Agent::new());
-    // A server holds its connection for as long as the job runs that it gave.
-    let port = TcpListener::bind((OWN, given.rpc_port)).expect("a free port");
-    let _stream = TcpStream::connect((OWN, given.rpc_port)).expect("a connection");
-    let _other_end = port.accept().expect("a connection");
-    let agents = [&idle, &busy, &given];
-    let servers = agents.map(Agent::server);
-    let all_see = |status| {
+fn restarts_a_lost_agent_only_when_no_job_is_running() {
+    let idle = TestAgent::new();
+    let with_job_process = TestAgent::new().with_running_job();
+    let with_job_connection = TestAgent::new();
+    // A server stays connected to the agent's RPC port for as long as a job that it dispatched is running.
+    let rpc_address = (AGENT_IP, with_job_connection.rpc_port);
+    let rpc_listener = TcpListener::bind(rpc_address).expect("bind the RPC port");
+    let _server_side = TcpStream::connect(rpc_address).expect("connect to the RPC port");
+    let _agent_side = rpc_listener.accept().expect("accept the connection");
+
+    let agents = [&idle, &with_job_process, &with_job_connection];
+    let servers = agents.map(TestAgent::start_server);
+    let set_all_statuses = |status| {
         for server in &servers {
-            sees(server, Some(status));
+            set_agent_status(server, status);
         }
     };
-    all_see("alive");
-    let running = agents.map(Agent::start);
-    for running in &running {
-        running.wait_for("stderr", "the servers see this agent\n");
+    set_all_statuses("alive");
+    let wrappers = agents.map(TestAgent::start);
+    for wrapper in &wrappers {
+        wrapper.wait_for_text("stderr", "the servers see this agent\n");
     }
-    all_see("failed");
-    let begun = Instant::now();
-    let patience = Duration::from_secs(150);
-    let look = Duration::from_millis(100);
-    until_within(patience, look, "the idle one is restarted", || idle.starts() == "start\nterm\nstart\n");
-    assert!(begun.elapsed() > Duration::from_secs(15), "{:?}", begun.elapsed());
-    let said = running[0].file("stderr");
-    assert!(said.contains("no job runs: restarting dkron\n"), "{said}");
-    for running in &running[1..] {
-        until_within(patience, look, "the others are spared", || running.file("stderr").contains("while 1 jobs run"));
+    let [idle_wrapper, busy_wrappers @ ..] = &wrappers;
+
+    set_all_statuses("failed");
+    let failed_at = Instant::now();
+    wait_for_restart_decision("the idle agent to restart", || idle.events() == RESTARTED);
+    assert!(failed_at.elapsed() > Duration::from_secs(15), "restarted after only {:?}", failed_at.elapsed());
+    let log = idle_wrapper.read("stderr");
+    assert!(log.contains("no job is running: restarting dkron to rejoin\n"), "{log}");
+    for wrapper in busy_wrappers {
+        wait_for_restart_decision("a busy agent to postpone its restart", || {
+            wrapper.read("stderr").contains("when its jobs have finished (1 running)")
+        });
     }
-    assert_eq!((busy.starts().as_str(), given.starts().as_str()), ("start\n", "start\n"));
-    busy.end_job();
-    until_within(patience, look, "its job has ended", || busy.starts() == "start\nterm\nstart\n");
-    assert_eq!(given.starts(), "start\n");
-    sees(&servers[0], Some("alive"));
-    running[0].wait_for("stderr", "the servers see this agent again, after ");
+    assert_eq!(with_job_process.events(), STARTED);
+    assert_eq!(with_job_connection.events(), STARTED);
+
+    with_job_process.finish_job();
+    wait_for_restart_decision("a restart after the job has finished", || with_job_process.events() == RESTARTED);
+    assert_eq!(with_job_connection.events(), STARTED);
+
+    set_agent_status(&servers[0], "alive");
+    idle_wrapper.wait_for_text("stderr", "the servers see this agent again, after ");
 }
 
 #[test]
-fn term_is_passed_on_at_once_and_dkron_waits_for_its_job() {
-    let agent = Agent::new().with_a_job();
-    let running = agent.start();
-    running.signal(Signal::TERM);
-    until("dkron hears it", || agent.starts() == "start\nterm\n");
-    running.signal(Signal::TERM);
+fn forwards_sigterm_once_and_lets_dkron_finish_its_job() {
+    let agent = TestAgent::new().with_running_job();
+    let wrapper = agent.start();
+    wrapper.signal(Signal::TERM);
+    wait_until("dkron to receive SIGTERM", || agent.events() == SIGNALLED);
+    wrapper.signal(Signal::TERM);
     thread::sleep(Duration::from_millis(300));
-    agent.end_job();
-    let ended = running.ended();
-    assert_eq!(ended.code, Some(0), "{}", ended.stderr);
-    assert_eq!(agent.starts(), "start\nterm\n", "a second one would change its code");
+    agent.finish_job();
+    let output = wrapper.wait();
+    assert_eq!(output.code, Some(0), "{}", output.stderr);
+    assert_eq!(agent.events(), SIGNALLED, "a second SIGTERM would change dkron's exit code");
 }
 
 #[test]
-fn an_agent_that_names_no_hosts_asks_where_the_webhook_says() {
-    let agent = Agent::new();
-    let server = agent.server();
-    sees(&server, Some("alive"));
-    let place = |wrapped: Wrapped, cluster: &str| {
-        let place = wrapped.env("STATEFULSET_NAMESPACE", "n").env("DKRON_HA_CLUSTER", cluster);
-        agent.started(place.env("DKRON_HA_SERVERS", SERVER.to_string()))
+fn polls_the_injected_server_address_when_the_join_flag_names_no_host() {
+    let agent = TestAgent::new();
+    let server = agent.start_server();
+    set_agent_status(&server, "alive");
+    let start_in_cluster = |cluster: &str| {
+        let command = agent
+            .wrapper_command(DISCOVERY_JOIN)
+            .env("STATEFULSET_NAMESPACE", "n")
+            .env("DKRON_HA_CLUSTER", cluster)
+            .env("DKRON_HA_SERVERS", SERVER_IP.to_string());
+        agent.start_with(command)
     };
-    let running = place(agent.joining("provider=k8s label_selector=a=b"), "a");
-    running.wait_for("stderr", "the servers see this agent\n");
-    drop(running);
-    fs::remove_file(agent.path("starts")).expect("a file");
-    let asked = server.asked();
-    let other = place(agent.joining("provider=k8s label_selector=a=b"), "b");
-    until("it has asked", || server.asked() > asked + 2);
-    assert!(!other.file("stderr").contains("the servers see"), "the webhook said another cluster");
+    let wrapper = start_in_cluster("a");
+    wrapper.wait_for_text("stderr", "the servers see this agent\n");
+    drop(wrapper);
+
+    fs::remove_file(agent.path("events")).expect("remove the events file");
+    let requests_before = server.request_count();
+    let wrapper = start_in_cluster("b");
+    wait_until("the wrapper to poll the server", || server.request_count() > requests_before + 2);
+    let log = wrapper.read("stderr");
+    assert!(!log.contains("the servers see"), "a server of another cluster must be ignored: {log}");
 }
 
 #[test]
-fn an_agent_without_anybody_to_ask_says_so_once() {
-    let agent = Agent::new();
-    let running = agent.started(agent.joining("provider=k8s label_selector=a=b"));
-    running.wait_for("stderr", "no servers are known to ask after this agent");
-    running.signal(Signal::INT);
-    let ended = running.ended();
-    assert_eq!(ended.code, Some(0), "{}", ended.stderr);
+fn logs_that_it_knows_no_server_to_poll() {
+    let agent = TestAgent::new();
+    let wrapper = agent.start_with(agent.wrapper_command(DISCOVERY_JOIN));
+    wrapper.wait_for_text("stderr", "cannot check whether the servers see this agent");
+    wrapper.signal(Signal::INT);
+    let output = wrapper.wait();
+    assert_eq!(output.code, Some(0), "{}", output.stderr);
 }

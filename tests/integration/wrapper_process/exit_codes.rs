@@ -1,113 +1,112 @@
-//! The table of exit codes.
+//! The wrapper's exit codes, and the messages that go with them.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use crate::wrapped::{Wrapped, write_program};
+use crate::wrapper::{WrapperCommand, write_executable};
+
+/// Where `--find-dkron` looks before it searches `PATH`.
+const DKRON_LOCATIONS: [&str; 3] = ["/usr/local/bin/dkron", "/opt/local/dkron/dkron", "/usr/bin/dkron"];
 
 #[test]
-fn the_childs_own_code_is_passed_on() {
+fn exits_with_the_childs_exit_code() {
     for code in [0, 1, 42, 64, 126, 255] {
-        let ended = Wrapped::shell(&format!("exit {code}")).ended();
-        assert_eq!(ended.code, Some(code), "{}", ended.stderr);
-        let said: Vec<_> = ended.stderr.lines().filter_map(|line| line.split_once(" INFO dkron-ha: ")).collect();
-        let end = format!("dkron ended with code {code}; orphans reaped: 0");
-        assert_eq!(
-            said.iter().map(|(_, words)| *words).collect::<Vec<_>>(),
-            ["starting the command as it is written", &end]
-        );
+        let output = WrapperCommand::run_shell(&format!("exit {code}")).output();
+        assert_eq!(output.code, Some(code), "{}", output.stderr);
+        let info_lines = output.stderr.lines().filter_map(|line| line.split_once(" INFO dkron-ha: "));
+        let messages: Vec<_> = info_lines.map(|(_, message)| message).collect();
+        let exit_message = format!("dkron exited with code {code}; orphans reaped: 0");
+        assert_eq!(messages, ["starting the command unchanged", &exit_message]);
     }
 }
 
 #[test]
-fn a_child_killed_by_a_signal_gives_128_and_its_number() {
-    for (signal, number) in [("HUP", 1), ("INT", 2), ("ABRT", 6), ("KILL", 9), ("SEGV", 11), ("PIPE", 13), ("TERM", 15)]
-    {
-        // `ulimit`: no core files in the way.
-        let ended = Wrapped::shell(&format!("ulimit -c 0; kill -{signal} $$; sleep 60")).ended();
-        assert_eq!(ended.code, Some(128 + number), "{signal}: {}", ended.stderr);
+fn exits_with_128_plus_the_signal_that_killed_the_child() {
+    let signals = [("HUP", 1), ("INT", 2), ("ABRT", 6), ("KILL", 9), ("SEGV", 11), ("PIPE", 13), ("TERM", 15)];
+    for (signal, number) in signals {
+        // `ulimit -c 0` prevents core dumps.
+        let output = WrapperCommand::run_shell(&format!("ulimit -c 0; kill -{signal} $$; sleep 60")).output();
+        assert_eq!(output.code, Some(128 + number), "{signal}: {}", output.stderr);
     }
 }
 
 #[test]
-fn what_is_not_found_gives_127_and_what_cannot_be_executed_126() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let file = |name: &str, text: &str, mode: u32| {
+fn exits_with_127_if_not_found_and_126_if_not_executable() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let to_string = |path: &Path| path.to_str().expect("a UTF-8 path").to_owned();
+    let create = |name: &str, text: &str, mode: u32| {
         let path = directory.path().join(name);
-        write_program(&path, text, mode);
-        path.to_str().expect("text").to_owned()
+        write_executable(&path, text, mode);
+        to_string(&path)
     };
-    let table = [
+    let cases = [
         ("no-such-program-anywhere".to_owned(), 127, "not found"),
-        (directory.path().join("nothing").to_str().expect("text").to_owned(), 127, "not found"),
-        (file("orphaned-script", "#!/no/such/interpreter\n", 0o755), 127, "interpreter"),
-        (file("plain", "#!/bin/sh\n", 0o644), 126, "not an executable file"),
-        (file("no-program", "neither script nor program", 0o755), 126, "cannot execute"),
-        (directory.path().to_str().expect("text").to_owned(), 126, "not an executable file"),
+        (to_string(&directory.path().join("missing")), 127, "not found"),
+        (create("bad-shebang", "#!/no/such/interpreter\n", 0o755), 127, "interpreter"),
+        (create("wrong-mode", "#!/bin/sh\n", 0o644), 126, "not an executable file"),
+        (create("bad-format", "neither script nor program", 0o755), 126, "cannot execute"),
+        (to_string(directory.path()), 126, "not an executable file"),
     ];
-    for (program, code, text) in table {
-        let ended = Wrapped::run(&[&program, "agent"]).ended();
-        assert_eq!(ended.code, Some(code), "{program}: {}", ended.stderr);
-        assert!(ended.stderr.contains(text) && ended.stderr.contains(&program), "{}", ended.stderr);
+    for (program, code, message) in cases {
+        let output = WrapperCommand::run(&[&program, "agent"]).output();
+        assert_eq!(output.code, Some(code), "{program}: {}", output.stderr);
+        assert!(output.stderr.contains(message) && output.stderr.contains(&program), "{}", output.stderr);
     }
 }
 
 #[test]
-fn a_command_line_that_cannot_be_read_gives_64() {
+fn exits_with_64_on_a_usage_error() {
     for arguments in [&[][..], &["start"], &["install"], &["run"], &["run", "--"], &["run", "sh"]] {
-        let ended = Wrapped::with(arguments).ended();
-        assert_eq!(ended.code, Some(64), "{arguments:?}");
-        assert!(ended.stderr.starts_with("dkron-ha: ") && ended.stderr.contains("--help"), "{}", ended.stderr);
+        let output = WrapperCommand::new(arguments).output();
+        assert_eq!(output.code, Some(64), "{arguments:?}");
+        assert!(output.stderr.starts_with("dkron-ha: ") && output.stderr.contains("--help"), "{}", output.stderr);
     }
 }
 
 #[test]
-fn a_variable_that_cannot_be_meant_gives_78_before_anything_runs() {
-    let ended = Wrapped::shell("echo ran").env("INITIAL_CLUSTER_SIZE", "three").ended();
-    assert_eq!((ended.code, ended.stdout.as_str()), (Some(78), ""));
-    assert!(ended.stderr.contains("INITIAL_CLUSTER_SIZE=\"three\""), "{}", ended.stderr);
+fn exits_with_78_on_an_invalid_variable_without_running_the_command() {
+    let output = WrapperCommand::run_shell("echo ran").env("INITIAL_CLUSTER_SIZE", "three").output();
+    assert_eq!(output.code, Some(78));
+    assert_eq!(output.stdout, "");
+    assert!(output.stderr.contains("INITIAL_CLUSTER_SIZE=\"three\""), "{}", output.stderr);
 }
 
 #[test]
-fn help_and_version_go_to_stdout() {
-    let help = Wrapped::with(&["--help"]).ended();
-    assert_eq!((help.code, help.stderr.as_str()), (Some(0), ""));
+fn prints_help_and_version_to_stdout() {
+    let help = WrapperCommand::new(&["--help"]).output();
+    assert_eq!(help.code, Some(0));
+    assert_eq!(help.stderr, "");
     assert!(help.stdout.contains("--find-dkron"));
-    let version = Wrapped::with(&["--version"]).ended();
+    let version = WrapperCommand::new(&["--version"]).output();
     assert_eq!(version.stdout, format!("dkron-ha-init {}\n", env!("CARGO_PKG_VERSION")));
 }
 
 #[test]
-fn dkron_is_found_along_the_path_and_runs_in_its_own_place() {
-    if ["/usr/local/bin/dkron", "/opt/local/dkron/dkron", "/usr/bin/dkron"]
-        .iter()
-        .any(|place| Path::new(place).exists())
-    {
-        println!("skipped: this machine has a dkron of its own");
+fn finds_dkron_on_the_path_and_executes_it_in_place() {
+    if DKRON_LOCATIONS.iter().any(|location| Path::new(location).exists()) {
+        println!("skipped: dkron is installed on this machine");
         return;
     }
-    let directory = tempfile::tempdir().expect("a directory");
+    let directory = tempfile::tempdir().expect("a temporary directory");
     let dkron = directory.path().join("dkron");
-    write_program(&dkron, "#!/bin/sh\necho \"$0 $*\"\n", 0o644);
-    let wrapped = || Wrapped::with(&["run", "--find-dkron", "--", "agent", "--ui"]);
-    let path = format!("/no/such/place:{}:/usr/bin:/bin", directory.path().display());
+    write_executable(&dkron, "#!/bin/sh\necho \"$0 $*\"\n", 0o644);
+    let run_with_path = |search_path: &str| {
+        WrapperCommand::new(&["run", "--find-dkron", "--", "agent", "--ui"]).env("PATH", search_path).output()
+    };
+    let search_path = format!("/no/such/place:{}:/usr/bin:/bin", directory.path().display());
 
-    assert_eq!(wrapped().env("PATH", &path).ended().code, Some(126));
+    assert_eq!(run_with_path(&search_path).code, Some(126), "dkron is not executable yet");
 
-    fs::set_permissions(&dkron, fs::Permissions::from_mode(0o755)).expect("its mode");
-    let found = wrapped().env("PATH", &path).ended();
-    assert_eq!((found.code, found.stdout), (Some(0), format!("{} agent --ui\n", dkron.display())));
+    fs::set_permissions(&dkron, fs::Permissions::from_mode(0o755)).expect("make dkron executable");
+    let found = run_with_path(&search_path);
+    assert_eq!(found.code, Some(0));
+    assert_eq!(found.stdout, format!("{} agent --ui\n", dkron.display()));
 
-    let missing = wrapped().env("PATH", "/no/such/place").ended();
+    // The error lists every path that was tried, and the annotation that fixes the problem.
+    let missing = run_with_path("/no/such/place");
     assert_eq!(missing.code, Some(127));
-    for told in [
-        "/usr/local/bin/dkron",
-        "/opt/local/dkron/dkron",
-        "/usr/bin/dkron",
-        "/no/such/place/dkron",
-        "dkron-ha.io/command",
-    ] {
-        assert!(missing.stderr.contains(told), "{told}: {}", missing.stderr);
+    for expected in DKRON_LOCATIONS.into_iter().chain(["/no/such/place/dkron", "dkron-ha.io/command"]) {
+        assert!(missing.stderr.contains(expected), "{expected}: {}", missing.stderr);
     }
 }

@@ -1,27 +1,31 @@
-//! `dkron-ha-init` from outside: the built program as a process, with shells as children.
+//! Black-box tests of the wrapper, `dkron-ha-init`. They run the built program, with shell scripts in place of dkron.
 
-#![allow(clippy::expect_used, clippy::print_stdout, reason = "helpers of tests are tests")]
+#![allow(clippy::expect_used, clippy::print_stdout, reason = "test helpers may panic and print, as tests do")]
 
+// Helpers.
+mod fakes;
+mod namespaces;
+mod process_tree;
+mod test_pod;
+mod wait;
+mod wrapper;
+
+// Tests.
 mod agents;
-mod child_state;
-mod deaths;
+mod child_environment;
+mod command_forms;
+mod crashes;
+mod dns;
+mod empty_root;
 mod exit_codes;
-mod fake_dkron;
-mod figures;
-mod forms;
+mod inline_scripts;
 mod install;
 mod linkage;
+mod measurements;
 mod merged_config;
-mod names;
-mod namespaces;
 mod orphans;
 mod pid_one;
 mod probes;
-mod processes;
-mod scratch;
-mod scripts;
-mod server;
 mod signals;
-mod start;
+mod startup;
 mod terminal;
-mod wrapped;

@@ -1,17 +1,24 @@
-//! Configuration files, read and merged by the wrapper and judged by whole parsers: whatever the parser takes, the wrapper
-//! reads alike as far as it reads at all, and a merged text says the same and one thing more.
+//! Compares the wrapper's handling of dkron's configuration files with full YAML, TOML and JSON parsers.
 //!
-//! Texts are put together from lines that are easy and lines that are traps; most of them are broken, and then nothing may
-//! panic.
+//! For every text that the reference parser accepts, each value that the wrapper reads must match the parser's, and
+//! merging must add `reconcileinterval` without changing anything else. The texts are random combinations of ordinary
+//! and tricky lines. Most of them are invalid, and for those the wrapper only has to avoid a panic.
+
+use std::cell::RefCell;
+use std::ops::Range;
 
 use dkron_ha::common::k8s::manifest;
 use dkron_ha::wrapper::config::{Format, INTERVAL, KEY, Merged, Value, merge};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
+use proptest::test_runner::TestRunner;
 use serde_json::{Map, Value as Json};
 
-const YAML: [&str; 63] = [
+/// How many texts are generated for each format, unless `DKRON_HA_TEXTS` is set.
+const DEFAULT_TEXT_COUNT: u32 = 4000;
+
+const YAML_LINES: [&str; 63] = [
     "server: true",
     "node-name: a-0 # name",
     "Bind-Addr: 0.0.0.0:8946",
@@ -77,7 +84,7 @@ const YAML: [&str; 63] = [
     "- item",
 ];
 
-const TOML: [&str; 36] = [
+const TOML_LINES: [&str; 36] = [
     "server = true",
     "node-name = \"a-0\" # name",
     "\"Bind-Addr\" = '0.0.0.0:8946'",
@@ -116,7 +123,8 @@ const TOML: [&str; 36] = [
     "unicode = \"\\u0061\"",
 ];
 
-const JSON: [&str; 24] = [
+/// The fragments in [`JSON_MEMBERS`] are complete object members.
+const JSON_FRAGMENTS: [&str; 24] = [
     "{",
     "}",
     "[",
@@ -143,14 +151,16 @@ const JSON: [&str; 24] = [
     "true",
 ];
 
-/// The root of a text as a whole parser reads it; `None` if it refuses the text or the root is no mapping.
-fn parsed(format: Format, text: &str) -> Option<Map<String, Json>> {
-    let read = match format {
+const JSON_MEMBERS: Range<usize> = 8..22;
+
+/// Parses a text with the reference parser. Returns `None` if the text is invalid or its root is not a mapping.
+fn parse_with_reference(format: Format, text: &str) -> Option<Map<String, Json>> {
+    let root = match format {
         Format::Yaml => {
-            // kubectl takes a file that begins with a brace for JSON, dkron does not.
-            let begin =
-                if text.trim_start_matches(['\u{feff}', ' ', '\r', '\n']).starts_with('{') { "---\n" } else { "" };
-            let documents = manifest::read([begin, text].concat().as_bytes()).ok()?;
+            // Like kubectl, the manifest reader treats a file that starts with a brace as JSON. dkron does not.
+            let starts_with_brace = text.trim_start_matches(['\u{feff}', ' ', '\r', '\n']).starts_with('{');
+            let document_start = if starts_with_brace { "---\n" } else { "" };
+            let documents = manifest::read([document_start, text].concat().as_bytes()).ok()?;
             match documents.first() {
                 Some(first) => serde_json::from_str(&first.json).ok()?,
                 None => Json::Object(Map::new()),
@@ -159,133 +169,151 @@ fn parsed(format: Format, text: &str) -> Option<Map<String, Json>> {
         Format::Json => serde_json::from_str(text).ok()?,
         _ => serde_json::to_value(toml::from_str::<toml::Table>(text).ok()?).ok()?,
     };
-    let Json::Object(mut map) = read else { return None };
-    // For kubectl `<<` replaces keys in front of it, for dkron it does not.
+    let Json::Object(mut map) = root else { return None };
+    // In kubectl, the YAML merge key `<<` overrides the keys above it. In dkron it does not, so restore those keys.
     if text.contains("<<:")
-        && let Some(mut own) = parsed(format, &text.replace("<<:", "merged:"))
-        && own.remove("merged").is_some()
+        && let Some(mut explicit_keys) = parse_with_reference(format, &text.replace("<<:", "merged:"))
+        && explicit_keys.remove("merged").is_some()
     {
-        map.extend(own);
+        map.extend(explicit_keys);
     }
     Some(map)
 }
 
-/// Whether the wrapper's reading of a value is the parser's.
-fn agrees(value: &Value, parsed: &Json) -> bool {
-    let scalar = |text: &str, parsed: &Json| match parsed {
+/// Checks a value that the wrapper read against the reference parser's. A value that the wrapper skipped always passes.
+fn matches_reference(value: &Value, reference: &Json) -> bool {
+    let scalar_matches = |text: &str, reference: &Json| match reference {
         Json::String(string) => string == text,
         Json::Number(number) => number.to_string() == text,
-        Json::Bool(truth) => text == if *truth { "true" } else { "false" },
+        Json::Bool(boolean) => text == if *boolean { "true" } else { "false" },
         _ => false,
     };
-    match (value, parsed) {
+    match (value, reference) {
         (Value::Unread, _) | (Value::Null, Json::Null) => true,
-        (Value::Scalar(text), parsed) => scalar(text, parsed),
-        (Value::List(items), Json::Array(list)) => {
-            items.len() == list.len() && items.iter().zip(list).all(|(item, parsed)| scalar(item, parsed))
+        (Value::Scalar(text), reference) => scalar_matches(text, reference),
+        (Value::List(items), Json::Array(references)) => {
+            items.len() == references.len()
+                && items.iter().zip(references).all(|(item, reference)| scalar_matches(item, reference))
         }
         _ => false,
     }
 }
 
-/// What was found of a text; the test fails where the wrapper and the parser differ.
 #[derive(Debug, PartialEq, Eq)]
-enum Found {
-    Broken,
-    Own,
-    Refused,
-    Merged,
+enum Outcome {
+    /// The reference parser rejects the text.
+    Invalid,
+    /// The text sets `reconcileinterval` itself.
+    AlreadySet,
+    /// The text is valid, but the wrapper declines to change it.
+    Unsupported,
+    /// The wrapper added `reconcileinterval`.
+    Added,
 }
 
-fn judge(format: Format, text: &str) -> Found {
+/// Has the wrapper read and merge a text, and panics if the result disagrees with the reference parser.
+fn check_against_parser(format: Format, text: &str) -> Outcome {
+    // Run the wrapper's code first, so that it also sees the invalid texts.
     let values = format.values(text);
-    let merged = merge(format, text);
-    let Some(original) = parsed(format, text) else { return Found::Broken };
+    let merge_outcome = merge(format, text);
+    let Some(original) = parse_with_reference(format, text) else { return Outcome::Invalid };
     for name in original.keys() {
         let key = name.to_lowercase();
-        let value = values.get(&key).unwrap_or_else(|| panic!("{name} is missed in\n{text}"));
-        let mut alike = original.iter().filter(|(name, _)| name.to_lowercase() == key);
-        assert!(alike.any(|(_, parsed)| agrees(value, parsed)), "{key}: {value:?} in\n{text}");
+        let value = values.get(&key).unwrap_or_else(|| panic!("the wrapper missed key {name} in\n{text}"));
+        // dkron ignores the case of keys, so the value may come from any spelling.
+        let mut spellings = original.iter().filter(|(name, _)| name.to_lowercase() == key);
+        let is_correct = spellings.any(|(_, reference)| matches_reference(value, reference));
+        assert!(is_correct, "the wrapper misread {key} as {value:?} in\n{text}");
     }
-    match merged {
-        Merged::Refused(_) => Found::Refused,
+    match merge_outcome {
+        Merged::Refused(_) => Outcome::Unsupported,
         Merged::Own => {
-            assert!(original.keys().any(|name| name.to_lowercase() == KEY), "no such key in\n{text}");
-            Found::Own
+            assert!(original.keys().any(|name| name.to_lowercase() == KEY), "{KEY} is not actually set in\n{text}");
+            Outcome::AlreadySet
         }
         Merged::Text(merged) => {
             let mut expected = original;
-            assert!(expected.insert(KEY.to_owned(), INTERVAL.into()).is_none(), "set twice in\n{merged}");
-            let mut read = parsed(format, &merged).unwrap_or_else(|| panic!("broken by the merge:\n{merged}"));
+            assert!(expected.insert(KEY.to_owned(), INTERVAL.into()).is_none(), "{KEY} is set twice in\n{merged}");
+            let mut actual =
+                parse_with_reference(format, &merged).unwrap_or_else(|| panic!("the result is invalid:\n{merged}"));
             expected.sort_keys();
-            read.sort_keys();
-            assert_eq!(read, expected, "from\n{text}\nto\n{merged}");
-            Found::Merged
+            actual.sort_keys();
+            assert_eq!(actual, expected, "merging changed\n{text}\nto\n{merged}");
+            Outcome::Added
         }
     }
 }
 
-fn lines(pool: &'static [&'static str]) -> impl Strategy<Value = String> {
+/// Generates texts of up to eight lines from `pool`, with varying preambles, indentation and line endings.
+fn random_text(pool: &'static [&'static str]) -> impl Strategy<Value = String> {
     let line_end = prop_oneof![9 => Just("\n"), 1 => Just("\r\n")];
-    let start = prop_oneof![12 => Just(""), 1 => Just("\u{feff}"), 1 => Just("# first\n\n"), 1 => Just("---\n")];
+    let preamble = prop_oneof![12 => Just(""), 1 => Just("\u{feff}"), 1 => Just("# first\n\n"), 1 => Just("---\n")];
     let indent = prop_oneof![9 => Just(""), 1 => Just("  ")];
-    (start, vec(select(pool), 0..9), indent, line_end, any::<bool>()).prop_map(
-        |(start, mut lines, indent, line_end, end)| {
-            // dkron refuses a file with a key that stands there twice; the parser here does not.
-            let mut seen = Vec::new();
+    (preamble, vec(select(pool), 0..9), indent, line_end, any::<bool>()).prop_map(
+        |(preamble, mut lines, indent, line_end, has_final_line_end)| {
+            // Drop duplicate keys, which dkron rejects but the reference parser accepts.
+            let mut seen_keys = Vec::new();
             lines.retain(|line| {
                 let key = line.split_once(':').map(|(key, _)| key.replace('"', ""));
-                let first = key.as_ref().is_none_or(|key| !seen.contains(key));
-                seen.extend(key);
-                first
+                let is_new = key.as_ref().is_none_or(|key| !seen_keys.contains(key));
+                seen_keys.extend(key);
+                is_new
             });
             let lines: Vec<String> = lines.iter().map(|line| format!("{indent}{line}")).collect();
-            [start, &lines.join(line_end), if end { line_end } else { "" }].concat()
+            [preamble, &lines.join(line_end), if has_final_line_end { line_end } else { "" }].concat()
         },
     )
 }
 
-/// Judges as many texts as `DKRON_HA_TEXTS` says, and shows that every outcome was met.
-fn judge_many(format: Format, texts: &impl Strategy<Value = String>) {
-    let cases = std::env::var("DKRON_HA_TEXTS").ok().and_then(|cases| cases.parse().ok()).unwrap_or(4000);
+/// Checks many generated texts, and asserts that enough of them were valid for the test to mean something.
+fn check_random_texts(format: Format, texts: &impl Strategy<Value = String>) {
+    let cases = std::env::var("DKRON_HA_TEXTS").ok().and_then(|count| count.parse().ok()).unwrap_or(DEFAULT_TEXT_COUNT);
     let config = ProptestConfig { cases, failure_persistence: None, ..ProptestConfig::default() };
-    let met = std::cell::RefCell::new([0u32; 4]);
-    let mut runner = proptest::test_runner::TestRunner::new(config);
-    let judged = runner.run(texts, |text| {
-        met.borrow_mut()[judge(format, &text) as usize] += 1;
+    let outcomes = RefCell::new(Vec::new());
+    let result = TestRunner::new(config).run(texts, |text| {
+        let outcome = check_against_parser(format, &text);
+        outcomes.borrow_mut().push(outcome);
         Ok(())
     });
-    judged.unwrap_or_else(|failure| panic!("{failure}"));
-    let [broken, own, refused, merged] = met.into_inner();
-    println!("{format:?}: {merged} merged, {own} with a key of their own, {refused} refused, {broken} broken");
-    assert!(own > 0 && merged > cases / 50, "the texts show too little");
+    result.unwrap_or_else(|failure| panic!("{failure}"));
+
+    let outcomes = outcomes.into_inner();
+    let count = |expected: Outcome| outcomes.iter().filter(|outcome| **outcome == expected).count();
+    let added = count(Outcome::Added);
+    let already_set = count(Outcome::AlreadySet);
+    let unsupported = count(Outcome::Unsupported);
+    let invalid = count(Outcome::Invalid);
+    println!("{format:?}: {added} merged, {already_set} already set, {unsupported} unsupported, {invalid} invalid");
+    assert!(already_set > 0 && added > cases as usize / 50, "too few of the generated texts exercise the merge");
 }
 
 #[test]
-fn yaml_is_read_and_merged_as_a_parser_would() {
-    judge_many(Format::Yaml, &lines(&YAML));
+fn reads_and_merges_yaml_like_a_full_parser() {
+    check_random_texts(Format::Yaml, &random_text(&YAML_LINES));
 }
 
 #[test]
-fn a_key_of_its_own_goes_before_a_merged_one() {
-    assert_eq!(judge(Format::Yaml, "server: true\nbase: &b\n  server: false\n<<: *b\n"), Found::Merged);
+fn explicit_yaml_key_takes_precedence_over_a_merge_key() {
+    let text = "server: true\nbase: &b\n  server: false\n<<: *b\n";
+    assert_eq!(check_against_parser(Format::Yaml, text), Outcome::Added);
 }
 
 #[test]
-fn toml_is_read_and_merged_as_a_parser_would() {
-    judge_many(Format::Toml, &lines(&TOML));
+fn reads_and_merges_toml_like_a_full_parser() {
+    check_random_texts(Format::Toml, &random_text(&TOML_LINES));
 }
 
 #[test]
-fn json_is_read_and_merged_as_a_parser_would() {
-    let members = vec(select(&JSON[8..22]), 0..6).prop_map(|members| format!("{{\n {}\n}}", members.join(",\n ")));
-    let pieces = vec(select(&JSON[..]), 0..9).prop_map(|pieces| pieces.concat());
-    judge_many(Format::Json, &prop_oneof![members, pieces]);
+fn reads_and_merges_json_like_a_full_parser() {
+    let members = vec(select(&JSON_FRAGMENTS[JSON_MEMBERS]), 0..6);
+    let objects = members.prop_map(|members| format!("{{\n {}\n}}", members.join(",\n ")));
+    let arbitrary_texts = vec(select(&JSON_FRAGMENTS[..]), 0..9).prop_map(|fragments| fragments.concat());
+    check_random_texts(Format::Json, &prop_oneof![objects, arbitrary_texts]);
 }
 
 #[test]
-fn texts_that_people_write_are_merged() {
-    let table = [
+fn adds_the_interval_to_typical_files() {
+    let cases = [
         (Format::Yaml, "", "reconcileinterval: 1s\n"),
         (Format::Yaml, "# only this", "# only this\nreconcileinterval: 1s\n"),
         (Format::Yaml, "--- &a\nserver: true\n", "--- &a\nreconcileinterval: 1s\nserver: true\n"),
@@ -300,15 +328,15 @@ fn texts_that_people_write_are_merged() {
         (Format::Toml, "[tags]\na = 1\n", "reconcileinterval = \"1s\"\n[tags]\na = 1\n"),
         (Format::Toml, "\u{feff}a = 1\n", "\u{feff}reconcileinterval = \"1s\"\na = 1\n"),
     ];
-    for (format, text, expected) in table {
+    for (format, text, expected) in cases {
         assert_eq!(merge(format, text), Merged::Text(expected.to_owned()), "{text}");
-        judge(format, text);
+        check_against_parser(format, text);
     }
 }
 
 #[test]
-fn what_cannot_be_merged_safely_is_refused_with_a_reason() {
-    let table = [
+fn gives_a_reason_when_a_file_cannot_be_merged_safely() {
+    let cases = [
         (Format::Yaml, "- server\n"),
         (Format::Yaml, "a: b: c\n"),
         (Format::Json, "[]"),
@@ -316,7 +344,7 @@ fn what_cannot_be_merged_safely_is_refused_with_a_reason() {
         (Format::Toml, "a\nreconcileinterval = 1\n"),
         (Format::Foreign, "server = true\n"),
     ];
-    for (format, text) in table {
-        assert!(matches!(merge(format, text), Merged::Refused(why) if !why.is_empty()), "{text}");
+    for (format, text) in cases {
+        assert!(matches!(merge(format, text), Merged::Refused(reason) if !reason.is_empty()), "{text}");
     }
 }

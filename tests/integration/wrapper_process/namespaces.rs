@@ -1,28 +1,32 @@
-//! Namespaces, where this machine and user may have them.
+//! Finds an `unshare` command that the current user may run.
+//!
+//! Each function returns a command prefix. If namespaces are not available, it prints why and returns `None`, and the
+//! caller skips its test.
 
 use std::process::Command;
 
-/// Words that start a program as PID 1 of a PID namespace of its own; `None`, with a word why, where that is not allowed.
-pub fn pid_namespace() -> Option<Vec<&'static str>> {
-    first_able(&[
+/// Returns a prefix that runs a program as PID 1 of a new PID namespace.
+pub fn unshare_pid() -> Option<Vec<&'static str>> {
+    first_working_prefix(&[
         &["unshare", "--pid", "--fork", "--kill-child", "--mount-proc"],
         &["unshare", "--user", "--map-root-user", "--pid", "--fork", "--kill-child", "--mount-proc"],
     ])
 }
 
-/// Words that start a program in a mount namespace of its own.
-pub fn mount_namespace() -> Option<Vec<&'static str>> {
-    first_able(&[&["unshare", "--mount"], &["unshare", "--user", "--map-root-user", "--mount"]])
+/// Returns a prefix that runs a program in a new mount namespace.
+pub fn unshare_mount() -> Option<Vec<&'static str>> {
+    first_working_prefix(&[&["unshare", "--mount"], &["unshare", "--user", "--map-root-user", "--mount"]])
 }
 
-fn first_able(ways: &[&[&'static str]]) -> Option<Vec<&'static str>> {
-    let able = |way: &&&[&str]| {
-        let tried = Command::new(way[0]).args(&way[1..]).arg("true").output();
-        tried.is_ok_and(|out| out.status.success())
-    };
-    let way = ways.iter().find(able).map(|way| way.to_vec());
-    if way.is_none() {
-        println!("skipped: no namespaces for this user ({})", ways[0].join(" "));
+fn first_working_prefix(candidates: &[&[&'static str]]) -> Option<Vec<&'static str>> {
+    let prefix = candidates.iter().find(|prefix| can_run_with(prefix)).map(|prefix| prefix.to_vec());
+    if prefix.is_none() {
+        println!("skipped: this user cannot create namespaces ({})", candidates[0].join(" "));
     }
-    way
+    prefix
+}
+
+/// Checks whether `true` succeeds when it is run behind this command prefix.
+pub fn can_run_with(prefix: &[&str]) -> bool {
+    Command::new(prefix[0]).args(&prefix[1..]).arg("true").output().is_ok_and(|output| output.status.success())
 }

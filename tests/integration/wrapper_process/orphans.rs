@@ -1,72 +1,75 @@
-//! Orphans: processes whose parent ended, re-parented to the program.
+//! The wrapper reaps orphans: processes that are re-parented to it because their own parent has exited.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 
-use crate::processes::children;
-use crate::wrapped::{Running, Wrapped, until, until_within};
+use crate::fakes::free_port;
+use crate::process_tree::children;
+use crate::test_pod::unresolvable_name;
+use crate::wait::{wait_until, wait_until_with};
+use crate::wrapper::{RunningWrapper, WrapperCommand};
 
-/// As many as a default run makes; `DKRON_HA_ORPHANS` for more.
-const ORPHANS: u32 = 2000;
+const DEFAULT_ORPHAN_COUNT: u32 = 2000;
 
-/// Script that leaves orphans behind, tells, and waits for TERM.
-pub fn script(orphans: u32) -> String {
+/// Returns how many orphans a test creates. Set `DKRON_HA_ORPHANS` to change the number.
+pub fn orphan_count() -> u32 {
+    std::env::var("DKRON_HA_ORPHANS").ok().and_then(|text| text.parse().ok()).unwrap_or(DEFAULT_ORPHAN_COUNT)
+}
+
+/// Returns a script that creates `count` orphans, prints `done`, and exits with code 3 on SIGTERM.
+pub fn orphan_script(count: u32) -> String {
     format!(
         "trap 'exit 3' TERM
-         i=0; while [ $i -lt {orphans} ]; do (: &); i=$((i+1)); done
+         i=0; while [ $i -lt {count} ]; do (: &); i=$((i+1)); done
          echo done; while :; do sleep 0.05; done"
     )
 }
 
-/// Number of orphans to make.
-pub fn number() -> u32 {
-    std::env::var("DKRON_HA_ORPHANS").ok().and_then(|text| text.parse().ok()).unwrap_or(ORPHANS)
+/// Waits until [`orphan_script`] has created all its orphans. A busy machine manages a few hundred per second.
+pub fn wait_for_orphan_script(wrapper: &RunningWrapper) {
+    let timeout = Duration::from_secs(20 + u64::from(orphan_count()) / 200);
+    let is_done = || wrapper.read("stdout").contains("done");
+    wait_until_with(timeout, Duration::from_millis(10), "the script to create all orphans", is_done);
 }
 
-/// Waits until the child has left its orphans behind: a busy machine makes some hundreds in a second.
-pub fn wait_for_all(running: &Running) {
-    let patience = Duration::from_secs(20 + u64::from(number()) / 200);
-    until_within(patience, Duration::from_millis(10), "all orphans", || running.file("stdout").contains("done"));
-}
-
-/// Number of orphans that the program says it reaped.
-pub fn reaped(stderr: &str) -> u32 {
-    let number = stderr.lines().find_map(|line| line.split_once("orphans reaped: "));
-    number.and_then(|(_, number)| number.parse().ok()).expect("a number of orphans")
+/// Extracts the number of reaped orphans from the wrapper's log.
+pub fn parse_reaped_count(log: &str) -> u32 {
+    let parts = log.lines().find_map(|line| line.split_once("orphans reaped: "));
+    parts.and_then(|(_, count)| count.parse().ok()).expect("the number of reaped orphans in the log")
 }
 
 #[test]
-fn every_orphan_is_reaped_while_the_child_runs() {
-    let running = Wrapped::shell(&script(number())).start();
-    wait_for_all(&running);
-    until("the child is alone", || children(running.pid()).len() == 1);
-    running.signal(Signal::TERM);
-    let ended = running.ended();
-    assert_eq!(ended.code, Some(3));
-    println!("{} orphans reaped", reaped(&ended.stderr));
-    assert_eq!(reaped(&ended.stderr), number());
+fn reaps_every_orphan_while_the_child_runs() {
+    let wrapper = WrapperCommand::run_shell(&orphan_script(orphan_count())).spawn();
+    wait_for_orphan_script(&wrapper);
+    wait_until("all orphans to be reaped", || children(wrapper.pid()).len() == 1);
+    wrapper.signal(Signal::TERM);
+    let output = wrapper.wait();
+    assert_eq!(output.code, Some(3));
+    let reaped = parse_reaped_count(&output.stderr);
+    println!("{reaped} orphans reaped");
+    assert_eq!(reaped, orphan_count());
 }
 
 #[test]
-fn orphans_are_reaped_while_peers_are_waited_for() {
-    // A process that was started in the container from outside (kubectl exec) and left an orphan behind: made by a shell
-    // that becomes the program.
-    let running = Wrapped::script("sleep 0.5 & exec \"$0\" run -- sleep 600")
+fn reaps_orphans_while_waiting_for_peers() {
+    // Imitate an orphan left by `kubectl exec`. The shell starts `sleep`, which the wrapper inherits through `exec`.
+    let wrapper = WrapperCommand::via_script("sleep 0.5 & exec \"$0\" run -- sleep 600")
         .env("DKRON_HA_ROLE", "server")
-        .env("DKRON_HA_PEERS", crate::names::unresolvable("a-9"))
-        .env("DKRON_HA_WRAPPER_PORT", crate::fake_dkron::free_port().to_string())
-        .start();
-    running.wait_for("stderr", "waiting for a leader");
-    until("no child is left", || children(running.pid()).is_empty());
-    running.signal(Signal::TERM);
-    assert_eq!(running.ended().code, Some(143));
+        .env("DKRON_HA_PEERS", unresolvable_name("a-9"))
+        .env("DKRON_HA_WRAPPER_PORT", free_port().to_string())
+        .spawn();
+    wrapper.wait_for_text("stderr", "waiting for a leader");
+    wait_until("the orphan to be reaped", || children(wrapper.pid()).is_empty());
+    wrapper.signal(Signal::TERM);
+    assert_eq!(wrapper.wait().code, Some(143));
 }
 
 #[test]
-fn the_end_of_the_child_is_the_end_whatever_else_runs() {
-    let started = std::time::Instant::now();
-    let ended = Wrapped::shell("sleep 30 & sleep 30 & exit 4").ended();
-    assert_eq!(ended.code, Some(4));
-    assert!(started.elapsed().as_secs() < 20, "waited for somebody else's processes");
+fn exits_with_the_child_even_if_orphans_are_still_running() {
+    let started_at = Instant::now();
+    let output = WrapperCommand::run_shell("sleep 30 & sleep 30 & exit 4").output();
+    assert_eq!(output.code, Some(4));
+    assert!(started_at.elapsed().as_secs() < 20, "the wrapper waited for the orphans");
 }

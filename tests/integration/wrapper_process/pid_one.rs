@@ -1,60 +1,59 @@
-//! The program as a real PID 1.
+//! The wrapper as PID 1 of a PID namespace, as in a container.
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::namespaces::pid_namespace;
-use crate::orphans::{number, reaped, script, wait_for_all};
-use crate::processes::children;
-use crate::wrapped::{Running, Wrapped, until};
+use crate::namespaces::unshare_pid;
+use crate::orphans::{orphan_count, orphan_script, parse_reaped_count, wait_for_orphan_script};
+use crate::process_tree::children;
+use crate::wait::{wait_for_value, wait_until};
+use crate::wrapper::{RunningWrapper, WrapperCommand};
 
-/// The program, seen from outside: the one child of `unshare`.
-pub fn pid_one(running: &Running) -> Pid {
-    let mut found = None;
-    until("PID 1", || {
-        found = children(running.pid()).first().map(|(pid, _)| *pid);
-        found.is_some()
-    });
-    found.expect("PID 1")
+/// Returns the PID that the wrapper has outside its namespace. The wrapper is the only child of `unshare`.
+pub fn host_pid(wrapper: &RunningWrapper) -> Pid {
+    wait_for_value("unshare to start the wrapper", || children(wrapper.pid()).first().map(|child| child.pid))
 }
 
 #[test]
-fn it_is_pid_1_and_passes_the_childs_code_on() {
-    let Some(namespace) = pid_namespace() else { return };
+fn exits_with_the_childs_exit_code() {
+    let Some(unshare) = unshare_pid() else { return };
     for (script, code) in [("echo parent $PPID; exit 42", 42), ("kill -KILL $$", 137), ("exit 0", 0)] {
-        let ended = Wrapped::shell(script).under(&namespace).ended();
-        assert_eq!(ended.code, Some(code), "{script}: {}", ended.stderr);
-        assert!(code != 42 || ended.stdout == "parent 1\n", "{}", ended.stdout);
+        let output = WrapperCommand::run_shell(script).prefix(&unshare).output();
+        assert_eq!(output.code, Some(code), "{script}: {}", output.stderr);
+        if code == 42 {
+            assert_eq!(output.stdout, "parent 1\n", "the wrapper must be PID 1");
+        }
     }
 }
 
 #[test]
-fn as_pid_1_it_reaps_orphans_and_passes_term_on() {
-    let Some(namespace) = pid_namespace() else { return };
-    let running = Wrapped::shell(&script(number())).under(&namespace).start();
-    let init = pid_one(&running);
-    wait_for_all(&running);
-    until("the child is alone", || children(init).len() == 1);
-    kill_process(init, Signal::TERM).expect("PID 1 lives");
-    let ended = running.ended();
-    assert_eq!(ended.code, Some(3), "{}", ended.stderr);
-    println!("{} orphans reaped as PID 1", reaped(&ended.stderr));
-    assert_eq!(reaped(&ended.stderr), number());
+fn reaps_orphans_and_forwards_sigterm() {
+    let Some(unshare) = unshare_pid() else { return };
+    let wrapper = WrapperCommand::run_shell(&orphan_script(orphan_count())).prefix(&unshare).spawn();
+    let pid = host_pid(&wrapper);
+    wait_for_orphan_script(&wrapper);
+    wait_until("all orphans to be reaped", || children(pid).len() == 1);
+    kill_process(pid, Signal::TERM).expect("signal the wrapper");
+    let output = wrapper.wait();
+    assert_eq!(output.code, Some(3), "{}", output.stderr);
+    let reaped = parse_reaped_count(&output.stderr);
+    println!("{reaped} orphans reaped as PID 1");
+    assert_eq!(reaped, orphan_count());
 }
 
 #[test]
-fn as_pid_1_it_ends_with_its_child_and_takes_the_rest_along() {
-    let Some(namespace) = pid_namespace() else { return };
-    let ended = Wrapped::shell("sleep 600 & exit 8").under(&namespace).ended();
-    assert_eq!(ended.code, Some(8));
+fn exits_with_the_child_even_if_orphans_are_still_running() {
+    let Some(unshare) = unshare_pid() else { return };
+    let output = WrapperCommand::run_shell("sleep 600 & exit 8").prefix(&unshare).output();
+    assert_eq!(output.code, Some(8));
 }
 
 #[test]
-fn a_child_that_dies_of_a_signal_as_any_process_would() {
-    // PID 1 itself is spared signals without a handler; its child must not be.
-    let Some(namespace) = pid_namespace() else { return };
-    let running = Wrapped::run(&["sleep", "600"]).under(&namespace).start();
-    let init = pid_one(&running);
-    until("the child runs", || !children(init).is_empty());
-    kill_process(init, Signal::USR1).expect("PID 1 lives");
-    assert_eq!(running.ended().code, Some(128 + Signal::USR1.as_raw()));
+fn child_is_killed_by_a_signal_that_it_does_not_handle() {
+    // The kernel protects PID 1 from signals for which it has no handler. That must not extend to the child.
+    let Some(unshare) = unshare_pid() else { return };
+    let wrapper = WrapperCommand::run(&["sleep", "600"]).prefix(&unshare).spawn();
+    let pid = host_pid(&wrapper);
+    wait_until("the child to start", || !children(pid).is_empty());
+    kill_process(pid, Signal::USR1).expect("signal the wrapper");
+    assert_eq!(wrapper.wait().code, Some(128 + Signal::USR1.as_raw()));
 }

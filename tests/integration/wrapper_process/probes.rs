@@ -1,210 +1,245 @@
-//! The port of the wrapper of a server: probes, state, metrics.
+//! The wrapper's HTTP server: probes, state, notices and metrics.
 
+use std::fs;
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::fake_dkron::{FALSE_LEADER, Fake, NOBODY, free_port};
-use crate::server::{Server, ip};
-use crate::wrapped::{Running, Wrapped, until};
+use crate::fakes::{FALSE_LEADER, FakeServer, LeaderResponse, NO_LEADER, free_port};
+use crate::test_pod::{TestPod, pod_ip};
+use crate::wait::wait_until;
+use crate::wrapper::{RunningWrapper, WrapperCommand};
 
-/// dkron's answer to `/v1/leader`: this server itself.
-const LEADER: (u16, &str) =
-    (200, r#"{"Name":"a-0","Addr":"127.0.0.10","Tags":{"rpc_addr":"127.0.0.10:6868"},"Status":1}"#);
+/// dkron's response to `/v1/leader` when the server under test is the leader.
+const LOCAL_LEADER: LeaderResponse = LeaderResponse {
+    status: 200,
+    body: r#"{"Name":"a-0","Addr":"127.0.0.10","Tags":{"rpc_addr":"127.0.0.10:6868"},"Status":1}"#,
+};
 
-/// A server that is alone and has run before, whose dkron has started.
-fn server() -> (Server, Running) {
-    let server = Server::alone(&["--server"]).with_data_dir();
-    server.has_run();
-    server.desired(1, &[0]);
-    let running = server.wrapped(&[0]).start();
-    until("dkron is started", || server.is_started());
-    (server, running)
+/// Starts a single server that has Raft state, and waits for its dkron to start.
+fn start_single_server() -> (TestPod, RunningWrapper) {
+    let pod = TestPod::standalone(&["--server"]).with_data_dir();
+    pod.create_raft_state();
+    pod.set_desired_state(1, &[0]);
+    let wrapper = pod.wrapper_command(&[0]).spawn();
+    pod.wait_for_dkron_start();
+    (pod, wrapper)
 }
 
-/// Something that is no server, at this port.
-fn other(role: &str) -> (Running, u16) {
+/// Starts a wrapper with this role around a command that is not dkron. Also returns the wrapper's port.
+fn start_with_role(role: &str) -> (RunningWrapper, u16) {
     let port = free_port();
-    let wrapped = Wrapped::shell("echo up; exec sleep 600").env("DKRON_HA_ROLE", role);
-    let running = wrapped.env("DKRON_HA_WRAPPER_PORT", port.to_string()).start();
-    running.wait_for("stdout", "up");
-    (running, port)
+    let wrapper = WrapperCommand::run_shell("echo up; exec sleep 600")
+        .env("DKRON_HA_ROLE", role)
+        .env("DKRON_HA_WRAPPER_PORT", port.to_string())
+        .spawn();
+    wrapper.wait_for_text("stdout", "up");
+    (wrapper, port)
 }
 
 fn connect(port: u16) -> TcpStream {
-    let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).expect("the probe port");
-    stream.set_read_timeout(Some(Duration::from_secs(20))).expect("a timeout");
+    let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).expect("connect to the wrapper");
+    stream.set_read_timeout(Some(Duration::from_secs(20))).expect("set the read timeout");
     stream
 }
 
+/// Sends raw bytes, and returns whatever the wrapper sends back before it closes the connection.
 fn send(port: u16, request: &[u8]) -> String {
     let mut stream = connect(port);
     let _ = stream.write_all(request);
-    let mut answer = Vec::new();
-    let _ = stream.read_to_end(&mut answer);
-    String::from_utf8_lossy(&answer).into_owned()
+    let mut response = Vec::new();
+    let _ = stream.read_to_end(&mut response);
+    String::from_utf8_lossy(&response).into_owned()
 }
 
+/// Sends a request as the kubelet would, and returns the whole response.
 fn get(port: u16, path: &str) -> String {
-    send(
-        port,
-        format!("GET {path} HTTP/1.1\r\nHost: x\r\nUser-Agent: kube-probe/1.34\r\nConnection: close\r\n\r\n")
-            .as_bytes(),
-    )
+    let request = format!("GET {path} HTTP/1.1\r\nHost: x\r\nUser-Agent: kube-probe/1.34\r\nConnection: close\r\n\r\n");
+    send(port, request.as_bytes())
 }
 
-fn status(port: u16, path: &str) -> u16 {
+/// Returns the status code, or 0 if there is no response.
+fn get_status(port: u16, path: &str) -> u16 {
     get(port, path).split(' ').nth(1).and_then(|code| code.parse().ok()).unwrap_or(0)
 }
 
-fn body(port: u16, path: &str) -> String {
-    get(port, path).split_once("\r\n\r\n").expect("a head and a body").1.to_owned()
+fn get_body(port: u16, path: &str) -> String {
+    get(port, path).split_once("\r\n\r\n").expect("a complete HTTP response").1.to_owned()
 }
 
-/// Waits until the readiness probe answers so, with these words.
-fn until_ready_is(port: u16, code: u16, words: &str) {
-    until(&format!("{code} {words}"), || {
-        let answer = get(port, "/probe/ready");
-        answer.starts_with(&format!("HTTP/1.1 {code} ")) && answer.contains(words)
+fn get_json(port: u16, path: &str) -> Value {
+    serde_json::from_str(&get_body(port, path)).expect("a JSON body")
+}
+
+/// Waits until the readiness probe returns this status, with a body that contains `message`.
+fn wait_for_readiness(port: u16, status: u16, message: &str) {
+    wait_until(&format!("the readiness probe to return {status} with {message:?}"), || {
+        let response = get(port, "/probe/ready");
+        response.starts_with(&format!("HTTP/1.1 {status} ")) && response.contains(message)
     });
 }
 
 #[test]
-fn ready_is_a_voter_whose_dkron_strictly_names_a_leader_and_live_does_not_ask_it() {
-    let (server, _running) = server();
-    let port = server.wrapper_port;
-    assert_eq!(status(port, "/probe/ready"), 503, "no dkron answers");
-    let dkron = Fake::dkron(Ipv4Addr::LOCALHOST, server.dkron_port, LEADER);
-    until_ready_is(port, 503, "a-0 leads, and does not list this server yet");
-    assert!(!server.path("data/dkron-ha.json").exists());
-    server.raft(&[0, 2]);
-    until_ready_is(port, 200, "leader: a-0");
-    assert!(server.asked().contains("raft list-peers --rpc-addr 127.0.0.10:6868"), "{}", server.asked());
-    // What is decided is shown before it is done.
-    until("a marker", || server.path("data/dkron-ha.json").exists());
-    let marker = std::fs::read(server.path("data/dkron-ha.json")).expect("a marker");
-    let marker: Value = serde_json::from_slice(&marker).expect("JSON");
-    assert_eq!((&marker["setUid"], marker["members"].as_array().map(Vec::len)), (&json!("s"), Some(2)));
-    for answer in [NOBODY, FALSE_LEADER] {
-        dkron.shows(answer);
-        until_ready_is(port, 503, "dkron knows no leader");
-        dkron.shows(LEADER);
-        until_ready_is(port, 200, "leader: a-0");
+fn is_ready_only_as_a_voter_with_a_valid_leader() {
+    let (pod, _wrapper) = start_single_server();
+    let port = pod.wrapper_port;
+    let marker_path = pod.path("data/dkron-ha.json");
+    assert_eq!(get_status(port, "/probe/ready"), 503, "dkron's API is not up yet");
+
+    let dkron = FakeServer::dkron(Ipv4Addr::LOCALHOST, pod.dkron_port, LOCAL_LEADER);
+    wait_for_readiness(port, 503, "a-0 is the leader, but has not added this server to Raft yet");
+    assert!(!marker_path.exists());
+
+    pod.set_raft_voters(&[0, 2]);
+    wait_for_readiness(port, 200, "leader: a-0");
+    assert!(pod.raft_calls().contains("raft list-peers --rpc-addr 127.0.0.10:6868"), "{}", pod.raft_calls());
+    // The wrapper publishes its status before it carries out its actions, so the marker file can appear a little later.
+    wait_until("the marker file", || marker_path.exists());
+    let marker = fs::read(&marker_path).expect("read the marker file");
+    let marker: Value = serde_json::from_slice(&marker).expect("valid JSON");
+    assert_eq!(marker["setUid"], "s");
+    assert_eq!(marker["members"].as_array().map(Vec::len), Some(2));
+
+    for response in [NO_LEADER, FALSE_LEADER] {
+        dkron.set_leader(response);
+        wait_for_readiness(port, 503, "dkron knows no leader");
+        dkron.set_leader(LOCAL_LEADER);
+        wait_for_readiness(port, 200, "leader: a-0");
     }
-    assert_eq!((status(port, "/probe/live"), status(port, "/probe/start")), (200, 200));
-    assert_eq!(status(port, "/v1/leader"), 404);
+    assert_eq!(get_status(port, "/probe/live"), 200);
+    assert_eq!(get_status(port, "/probe/start"), 200);
+    assert_eq!(get_status(port, "/v1/leader"), 404);
 }
 
 #[test]
-fn a_dkron_that_hangs_makes_the_server_unready_and_no_probe_wait() {
-    let (server, _running) = server();
-    let port = server.wrapper_port;
-    let dkron = Fake::dkron(Ipv4Addr::LOCALHOST, server.dkron_port, LEADER);
-    server.raft(&[0]);
-    until_ready_is(port, 200, "leader: a-0");
-    dkron.hangs();
-    let mut longest = Duration::ZERO;
-    until("the server is unready", || {
-        let asked = Instant::now();
-        let (ready, live) = (status(port, "/probe/ready"), status(port, "/probe/live"));
-        longest = longest.max(asked.elapsed());
-        assert_eq!(live, 200);
-        ready == 503
+fn becomes_unready_and_still_answers_quickly_when_dkron_hangs() {
+    let (pod, _wrapper) = start_single_server();
+    let port = pod.wrapper_port;
+    let dkron = FakeServer::dkron(Ipv4Addr::LOCALHOST, pod.dkron_port, LOCAL_LEADER);
+    pod.set_raft_voters(&[0]);
+    wait_for_readiness(port, 200, "leader: a-0");
+    dkron.hang();
+    let mut slowest = Duration::ZERO;
+    wait_until("the server to become unready", || {
+        let started_at = Instant::now();
+        let readiness = get_status(port, "/probe/ready");
+        let liveness = get_status(port, "/probe/live");
+        slowest = slowest.max(started_at.elapsed());
+        assert_eq!(liveness, 200);
+        readiness == 503
     });
-    // A kubelet waits for one second.
-    assert!(longest < Duration::from_secs(1), "{longest:?}");
+    // The kubelet's default probe timeout is one second.
+    assert!(slowest < Duration::from_secs(1), "the probes took {slowest:?}");
 }
 
 #[test]
-fn a_server_that_waits_for_its_peers_is_alive_and_not_ready() {
-    let server = Server::alone(&["--server"]).with_data_dir();
-    let running = server.wrapped(&[0, 1]).start();
-    running.wait_for("stderr", "waiting for a leader");
-    let probes = ["/probe/live", "/probe/start", "/probe/ready"];
-    assert_eq!(probes.map(|path| status(server.wrapper_port, path)), [200, 200, 503]);
-    let state: Value = serde_json::from_str(&body(server.wrapper_port, "/v1/state")).expect("JSON");
-    let told = ["namespace", "cluster", "pod", "ip", "phase", "disk", "up"].map(|field| &state[field]);
-    let expected = [json!("n"), json!("a"), json!("a-0"), json!(ip(0)), json!("waiting"), json!("empty"), json!(false)];
-    assert_eq!(told, expected.each_ref());
-    let metrics = body(server.wrapper_port, "/metrics");
+fn is_alive_but_not_ready_while_waiting_for_peers() {
+    let pod = TestPod::standalone(&["--server"]).with_data_dir();
+    let wrapper = pod.wrapper_command(&[0, 1]).spawn();
+    wrapper.wait_for_text("stderr", "waiting for a leader");
+    let port = pod.wrapper_port;
+    assert_eq!(get_status(port, "/probe/live"), 200);
+    assert_eq!(get_status(port, "/probe/start"), 200);
+    assert_eq!(get_status(port, "/probe/ready"), 503);
+
+    let state = get_json(port, "/v1/state");
+    let expected = json!({
+        "namespace": "n", "cluster": "a", "pod": "a-0", "ip": pod_ip(0),
+        "phase": "waiting", "disk": "empty", "up": false,
+    });
+    for (field, value) in expected.as_object().expect("a JSON object") {
+        assert_eq!(&state[field], value, "{field} in {state}");
+    }
+
+    let metrics = get_body(port, "/metrics");
     for sample in ["live 1", "ready 0", "dkron_starts_total 0", "phase{phase=\"waiting\"} 1"] {
         assert!(metrics.contains(&format!("\ndkron_ha_wrapper_{sample}\n")), "{sample}: {metrics}");
     }
 }
 
 #[test]
-fn what_a_person_must_know_is_told_to_the_label_updater() {
-    let server = Server::alone(&["--server"]).with_data_dir();
-    server.has_run();
-    let marker = json!({"namespace": "n", "cluster": "old", "setUid": null, "former": [], "members": [{"id": "a-0", "address": "10.0.0.1:6868", "voter": true}]});
-    std::fs::write(server.path("data/dkron-ha.json"), marker.to_string()).expect("a marker");
-    let running = server.wrapped(&[0, 1]).start();
-    running.wait_for("stderr", "DKHA-301");
-    until("the notice", || body(server.wrapper_port, "/v1/notices").contains("DiskOfAnotherCluster"));
-    let told: Value = serde_json::from_str(&body(server.wrapper_port, "/v1/notices")).expect("JSON");
-    let [notice] = told["notices"].as_array().expect("a list").as_slice() else { panic!("{told}") };
+fn serves_a_notice_for_a_problem_that_needs_an_operator() {
+    let pod = TestPod::standalone(&["--server"]).with_data_dir();
+    pod.create_raft_state();
+    let marker_of_another_cluster = json!({
+        "namespace": "n", "cluster": "old", "setUid": null, "former": [],
+        "members": [{"id": "a-0", "address": "10.0.0.1:6868", "voter": true}],
+    });
+    fs::write(pod.path("data/dkron-ha.json"), marker_of_another_cluster.to_string()).expect("write the marker file");
+    let wrapper = pod.wrapper_command(&[0, 1]).spawn();
+    wrapper.wait_for_text("stderr", "DKHA-301");
+    wait_until("the notice", || get_body(pod.wrapper_port, "/v1/notices").contains("DiskOfAnotherCluster"));
+
+    let response = get_json(pod.wrapper_port, "/v1/notices");
+    let [notice] = response["notices"].as_array().expect("a list of notices").as_slice() else {
+        panic!("expected exactly one notice: {response}")
+    };
     assert_eq!(notice["warning"], true);
-    let text = notice["text"].as_str().expect("a text");
+    let text = notice["text"].as_str().expect("the notice's text");
     assert!(text.starts_with("DKHA-301: ") && text.contains("n/old"), "{text}");
-    assert!(notice["at"].as_u64() >= told["began"].as_u64() && notice["count"].as_u64() >= Some(1), "{told}");
+    assert!(notice["at"].as_u64() >= response["began"].as_u64(), "{response}");
+    assert!(notice["count"].as_u64() >= Some(1), "{response}");
+}
+
+/// With `OrderedReady`, Kubernetes only creates the next pod once this one is ready.
+#[test]
+fn is_ready_without_a_leader_if_the_next_pod_depends_on_it() {
+    let pod = TestPod::standalone(&["--server"]).with_data_dir();
+    pod.set_ordered_ready_state(2, &[0]);
+    let wrapper = pod.wrapper_command(&[0, 1]).spawn();
+    wrapper.wait_for_text("stderr", "waiting for a leader");
+    wait_for_readiness(pod.wrapper_port, 200, "waiting for a leader");
 }
 
 #[test]
-fn a_server_on_which_the_next_pod_waits_is_ready_although_nobody_leads() {
-    let server = Server::alone(&["--server"]).with_data_dir();
-    server.ordered(2, &[0]);
-    let running = server.wrapped(&[0, 1]).start();
-    running.wait_for("stderr", "waiting for a leader");
-    until_ready_is(server.wrapper_port, 200, "waiting for a leader");
+fn reaches_a_dkron_that_listens_only_on_the_pod_ip() {
+    let (pod, _wrapper) = start_single_server();
+    let _dkron = FakeServer::dkron(pod_ip(0), pod.dkron_port, LOCAL_LEADER);
+    pod.set_raft_voters(&[0]);
+    wait_for_readiness(pod.wrapper_port, 200, "leader: a-0");
 }
 
 #[test]
-fn a_dkron_that_listens_only_at_the_pods_address_is_asked_there() {
-    let (server, _running) = server();
-    let _dkron = Fake::dkron(ip(0), server.dkron_port, LEADER);
-    server.raft(&[0]);
-    until_ready_is(server.wrapper_port, 200, "leader: a-0");
-}
+fn limits_the_size_duration_and_number_of_requests() {
+    let (pod, _wrapper) = start_single_server();
+    let port = pod.wrapper_port;
+    let oversized_request = [b"GET /probe/live HTTP/1.1\r\nX: ".as_slice(), &vec![b'x'; 1 << 20]].concat();
+    let response = send(port, &oversized_request);
+    assert!(!response.contains("200 OK"), "{response}");
+    let tls_handshake = b"\x16\x03\x01\x02\x00\x01\x00\r\n\r\n";
+    assert!(send(port, tls_handshake).contains("400 Bad Request"));
 
-#[test]
-fn requests_are_bounded_in_size_time_and_number() {
-    let (server, _running) = server();
-    let port = server.wrapper_port;
-    let endless = [b"GET /probe/live HTTP/1.1\r\nX: ".as_slice(), &vec![b'x'; 1 << 20]].concat();
-    let answer = send(port, &endless);
-    assert!(!answer.contains("200 OK"), "{answer}");
-    assert!(send(port, b"\x16\x03\x01\x02\x00\x01\x00\r\n\r\n").contains("400 Bad Request"));
-
-    // Sixteen who say nothing fill the house; the next is sent away, and after two seconds all of them are.
-    let opened = Instant::now();
-    let mut idle: Vec<_> = (0..16).map(|_| connect(port)).collect();
-    if opened.elapsed() < Duration::from_secs(1) {
-        assert_eq!(get(port, "/probe/live"), "", "no place for the seventeenth");
+    // Sixteen idle connections reach the limit, so the next one is closed. The idle ones time out after two seconds.
+    let opened_at = Instant::now();
+    let mut idle_streams: Vec<_> = (0..16).map(|_| connect(port)).collect();
+    if opened_at.elapsed() < Duration::from_secs(1) {
+        assert_eq!(get(port, "/probe/live"), "", "the seventeenth connection must be closed without a response");
     }
-    for stream in &mut idle {
+    for stream in &mut idle_streams {
         assert_eq!(stream.read(&mut [0; 1]).unwrap_or(0), 0);
     }
-    until("there is room again", || status(port, "/probe/live") == 200);
+    wait_until("the wrapper to accept requests again", || get_status(port, "/probe/live") == 200);
 }
 
 #[test]
-fn a_port_that_is_taken_costs_the_probes_and_not_dkron() {
-    let server = Server::among_peers(0, &["--server"]).with_data_dir();
-    let (_, said) = server.told(server.wrapped(&[0]).start());
-    assert!(said.contains(&format!("no state and no probes on port {}", server.wrapper_port)), "{said}");
+fn starts_dkron_even_if_the_wrappers_port_is_in_use() {
+    let pod = TestPod::with_peers(0, &["--server"]).with_data_dir();
+    let log = pod.capture_launch(pod.wrapper_command(&[0]).spawn()).wrapper_log;
+    assert!(log.contains(&format!("cannot serve state and probes on port {}", pod.wrapper_port)), "{log}");
 }
 
 #[test]
-fn an_agent_serves_no_probes() {
-    let (_running, port) = other("agent");
+fn serves_no_probes_for_an_agent() {
+    let (_wrapper, port) = start_with_role("agent");
     assert!(TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_err());
 }
 
+/// With the role `auto`, a configuration file may make dkron a server, so the pod can have probes.
 #[test]
-fn a_role_that_only_a_file_tells_may_be_a_servers() {
-    let (_running, port) = other("auto");
-    assert_eq!(status(port, "/probe/live"), 200);
-    assert_eq!(status(port, "/v1/state"), 404);
+fn serves_probes_but_no_state_if_the_role_is_unknown() {
+    let (_wrapper, port) = start_with_role("auto");
+    assert_eq!(get_status(port, "/probe/live"), 200);
+    assert_eq!(get_status(port, "/v1/state"), 404);
 }

@@ -1,14 +1,19 @@
-//! Signals reach the child, all of them, and the child alone.
+//! The wrapper forwards signals to its child, and to no other process.
 
+use std::fs;
+use std::process::Command;
+use std::thread;
 use std::time::{Duration, Instant};
 
 use rustix::process::{Signal, kill_process};
 
-use crate::processes::{children, descendants};
-use crate::wrapped::{Wrapped, until, until_within};
+use crate::process_tree::{children, descendants};
+use crate::wait::{wait_until, wait_until_with};
+use crate::wrapper::{WrapperCommand, wrapper_path};
 
-/// Every signal that can be caught, but those that tell of a fault of the program itself (ILL, BUS, FPE, SEGV) and CHLD.
-const PASSED_ON: [Signal; 24] = [
+/// Every signal that can be caught, except SIGCHLD and those that report a fault in the wrapper itself (SIGILL, SIGBUS,
+/// SIGFPE and SIGSEGV).
+const FORWARDED_SIGNALS: [Signal; 24] = [
     Signal::HUP,
     Signal::INT,
     Signal::QUIT,
@@ -35,105 +40,105 @@ const PASSED_ON: [Signal; 24] = [
     Signal::SYS,
 ];
 
+const DEFAULT_SIGNAL_COUNT: usize = 400;
+
+/// Returns how many signals a stress test sends. Set `DKRON_HA_SIGNALS` to change the number.
+pub fn signal_count() -> usize {
+    std::env::var("DKRON_HA_SIGNALS").ok().and_then(|text| text.parse().ok()).unwrap_or(DEFAULT_SIGNAL_COUNT)
+}
+
 #[test]
-fn every_signal_reaches_the_child_and_only_the_child() {
-    let numbers = PASSED_ON.map(|signal| signal.as_raw().to_string()).join(" ");
-    // The grandchild is in the same group, as dkron's plugins and jobs are.
+fn forwards_every_signal_to_the_child_only() {
+    let numbers = FORWARDED_SIGNALS.map(|signal| signal.as_raw().to_string()).join(" ");
+    // The grandchild is in the same process group, like dkron's plugins and jobs.
     let script = format!(
-        "listen() {{ for s in {numbers}; do trap \"echo $1 $s >> heard\" $s; done; echo $1 >> ready; }}
+        "listen() {{ for s in {numbers}; do trap \"echo $1 $s >> received\" $s; done; echo $1 >> ready; }}
          (listen grandchild; while :; do sleep 0.02; done) &
          listen child; while :; do sleep 0.02; done"
     );
-    let running = Wrapped::shell(&script).start();
-    until("both listen", || running.file("ready").lines().count() == 2);
-    for signal in PASSED_ON {
-        running.signal(signal);
-        running.wait_for("heard", &format!("child {}\n", signal.as_raw()));
+    let wrapper = WrapperCommand::run_shell(&script).spawn();
+    wait_until("both shells to set their traps", || wrapper.read("ready").lines().count() == 2);
+    for signal in FORWARDED_SIGNALS {
+        wrapper.signal(signal);
+        wrapper.wait_for_text("received", &format!("child {}\n", signal.as_raw()));
     }
-    let heard = running.file("heard");
-    let expected = PASSED_ON.map(|signal| format!("child {}", signal.as_raw()));
-    assert_eq!(heard.lines().collect::<Vec<_>>(), expected);
-    println!("{} signals passed on", expected.len());
+    let received = wrapper.read("received");
+    let expected = FORWARDED_SIGNALS.map(|signal| format!("child {}", signal.as_raw()));
+    assert_eq!(received.lines().collect::<Vec<_>>(), expected);
+    println!("{} signals forwarded", expected.len());
 
-    for pid in descendants(running.pid()) {
+    for pid in descendants(wrapper.pid()) {
         let _ = kill_process(pid, Signal::KILL);
     }
-    assert_eq!(running.ended().code, Some(137));
-}
-
-/// As many as a default run sends; `DKRON_HA_SIGNALS` for more.
-const SIGNALS: usize = 400;
-
-/// Number of signals to send.
-pub fn number() -> usize {
-    std::env::var("DKRON_HA_SIGNALS").ok().and_then(|text| text.parse().ok()).unwrap_or(SIGNALS)
+    assert_eq!(wrapper.wait().code, Some(137));
 }
 
 #[test]
-fn of_many_signals_each_arrives_once_and_in_order() {
-    let traps = PASSED_ON.map(|signal| format!("trap 'printf %2d {0} >> heard' {0}", signal.as_raw())).join("\n");
-    // A shell that waits hears a signal at once.
-    let running = Wrapped::shell(&format!("{traps}\n: > heard; sleep 600 & while :; do wait; done")).start();
-    until("the child listens", || running.path("heard").exists());
-    let heard = || std::fs::metadata(running.path("heard")).expect("a file").len();
-    let sent: Vec<_> = PASSED_ON.into_iter().cycle().take(number()).collect();
-    let started = Instant::now();
-    for (number, signal) in sent.iter().enumerate() {
-        running.signal(*signal);
-        // Two of a kind that nobody has taken yet are one, for any process.
-        let arrived = || heard() > 2 * number as u64;
-        until_within(
-            Duration::from_secs(10),
-            Duration::from_micros(200),
-            &format!("signal {number}, {signal:?}"),
-            arrived,
-        );
+fn forwards_many_signals_exactly_once_and_in_order() {
+    // Each trap appends the signal's number, padded to two bytes.
+    let traps = FORWARDED_SIGNALS.map(|signal| format!("trap 'printf %2d {0} >> received' {0}", signal.as_raw()));
+    // A shell that is blocked in `wait` runs a trap immediately.
+    let script = format!("{}\n: > received; sleep 600 & while :; do wait; done", traps.join("\n"));
+    let wrapper = WrapperCommand::run_shell(&script).spawn();
+    wait_until("the child to set its traps", || wrapper.path("received").exists());
+    let received_bytes = || fs::metadata(wrapper.path("received")).expect("read the metadata").len();
+    let signals: Vec<_> = FORWARDED_SIGNALS.into_iter().cycle().take(signal_count()).collect();
+    let started_at = Instant::now();
+    for (index, signal) in signals.iter().enumerate() {
+        wrapper.signal(*signal);
+        // Wait for each signal to arrive, because the kernel merges pending signals of the same kind.
+        let has_arrived = || received_bytes() > 2 * index as u64;
+        let description = format!("signal {index} ({signal:?}) to arrive");
+        wait_until_with(Duration::from_secs(10), Duration::from_micros(200), &description, has_arrived);
     }
-    println!("{} signals passed on in {:?}", sent.len(), started.elapsed());
-    let expected: String = sent.iter().map(|signal| format!("{:2}", signal.as_raw())).collect();
-    assert_eq!(running.file("heard"), expected);
+    println!("{} signals forwarded in {:?}", signals.len(), started_at.elapsed());
+    let expected: String = signals.iter().map(|signal| format!("{:2}", signal.as_raw())).collect();
+    assert_eq!(wrapper.read("received"), expected);
 }
 
 #[test]
-fn a_signal_right_after_the_start_is_not_lost() {
-    // However early it comes: before the child runs it ends the program itself, later the child.
+fn does_not_lose_a_signal_that_arrives_during_startup() {
+    // Before the child has started, SIGTERM must stop the wrapper itself. Afterwards it must stop the child.
     for batch in 0..60 {
-        let started = (0..20).map(|nth| {
-            let running = Wrapped::run(&["sleep", "600"]).start();
-            std::thread::sleep(std::time::Duration::from_micros(100 * nth + batch));
-            running.signal(Signal::TERM);
-            running
-        });
-        for running in started.collect::<Vec<_>>() {
-            let code = running.ended().code;
-            // `None`: killed before it could catch anything, as any program.
-            assert!(matches!(code, Some(143) | None), "{code:?}");
+        let start_and_signal = |index: u64| {
+            let wrapper = WrapperCommand::run(&["sleep", "600"]).spawn();
+            thread::sleep(Duration::from_micros(100 * index + batch));
+            wrapper.signal(Signal::TERM);
+            wrapper
+        };
+        let wrappers: Vec<_> = (0..20).map(start_and_signal).collect();
+        for wrapper in wrappers {
+            let code = wrapper.wait().code;
+            // `None` means that the signal killed the wrapper before it had installed its handlers.
+            assert!(matches!(code, Some(143) | None), "unexpected exit code {code:?}");
         }
     }
 }
 
 #[test]
-fn a_broken_stderr_ends_neither_program_nor_child() {
-    // Writing its own lines raises PIPE in the program itself; the child must not hear of it.
-    let script = "exec 2>/dev/null; trap 'echo pipe >> heard' PIPE; echo ready; sleep 0.3; exit 9";
-    let program = crate::wrapped::program();
-    let pipeline = format!("{{ '{program}' run -- sh -c \"$SCRIPT\" 2>&1 >&3; echo $? > code; }} | true");
-    let directory = tempfile::tempdir().expect("a directory");
-    let status = std::process::Command::new("sh")
+fn broken_stderr_stops_neither_the_wrapper_nor_the_child() {
+    // Logging to the closed pipe raises SIGPIPE in the wrapper, which must not forward it to the child.
+    let script = "exec 2>/dev/null; trap 'echo pipe >> received' PIPE; echo ready; sleep 0.3; exit 9";
+    let wrapper = wrapper_path();
+    let pipeline = format!("{{ '{wrapper}' run -- sh -c \"$SCRIPT\" 2>&1 >&3; echo $? > code; }} | true");
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let status = Command::new("sh")
         .args(["-c", &format!("exec 3>out; {pipeline}")])
         .env("SCRIPT", script)
         .current_dir(directory.path())
         .status()
-        .expect("a shell");
+        .expect("run sh");
     assert!(status.success());
-    let read = |name: &str| std::fs::read_to_string(directory.path().join(name)).unwrap_or_default();
-    assert_eq!((read("out").as_str(), read("code").as_str(), read("heard").as_str()), ("ready\n", "9\n", ""));
+    let read = |name: &str| fs::read_to_string(directory.path().join(name)).unwrap_or_default();
+    assert_eq!(read("out"), "ready\n");
+    assert_eq!(read("code"), "9\n");
+    assert_eq!(read("received"), "");
 }
 
 #[test]
-fn a_stopped_child_is_no_ended_child() {
-    let running = Wrapped::shell("kill -STOP $$; exit 5").start();
-    until("the child stopped", || children(running.pid()).iter().any(|(_, state)| *state == 'T'));
-    running.signal(Signal::CONT);
-    assert_eq!(running.ended().code, Some(5));
+fn does_not_mistake_a_stopped_child_for_an_exited_one() {
+    let wrapper = WrapperCommand::run_shell("kill -STOP $$; exit 5").spawn();
+    wait_until("the child to stop", || children(wrapper.pid()).iter().any(|child| child.state == 'T'));
+    wrapper.signal(Signal::CONT);
+    assert_eq!(wrapper.wait().code, Some(5));
 }

@@ -1,26 +1,31 @@
-//! A terminal in front of the program, as `kubectl run -it` gives.
+//! The wrapper on a terminal, as with `kubectl run -it`.
 
 use std::process::Command;
 
-use crate::wrapped::{Wrapped, program};
+use crate::wrapper::{WrapperCommand, wrapper_path};
 
+/// The terminal sends SIGINT to both the wrapper and the child. If the wrapper forwarded it, the child would get two.
 #[test]
 fn control_c_reaches_the_child_once() {
     if Command::new("script").arg("--version").output().is_err() {
-        println!("skipped: no `script` to make a terminal");
+        println!("skipped: the program `script` is needed to create a terminal");
         return;
     }
-    // The terminal itself signals program and child; passing the signal on would make it two.
-    let child =
-        "trap 'echo heard INT | tee -a heard' INT; trap 'exit 6' TERM; echo up > up; while :; do sleep 0.02; done";
-    let there = |file: &str| format!("until [ -s {file} ]; do sleep 0.02; done");
-    let hands = format!("{}; printf '\\003'; {}; sleep 0.3; kill -TERM $(cat pid)", there("up"), there("heard"));
+    let child = "trap 'echo received INT | tee -a received' INT; trap 'exit 6' TERM; \
+                 echo up > up; while :; do sleep 0.02; done";
+    let wait_for_file = |file: &str| format!("until [ -s {file} ]; do sleep 0.02; done");
+    // Types Ctrl-C, leaves time for a second SIGINT to arrive, and then stops the wrapper.
+    let user_input = format!(
+        "{}; printf '\\003'; {}; sleep 0.3; kill -TERM $(cat pid)",
+        wait_for_file("up"),
+        wait_for_file("received")
+    );
     let terminal = "script -qec 'echo $$ > pid; exec \"$PROGRAM\" run -- sh -c \"$CHILD\"' /dev/null";
-    let ended = Wrapped::script(&format!("{{ {hands}; }} | {terminal}"))
-        .env("PROGRAM", program())
+    let output = WrapperCommand::via_script(&format!("{{ {user_input}; }} | {terminal}"))
+        .env("PROGRAM", wrapper_path())
         .env("CHILD", child)
         .env("SHELL", "/bin/sh")
-        .ended();
-    assert_eq!(ended.code, Some(6), "{}{}", ended.stdout, ended.stderr);
-    assert_eq!(ended.stdout.matches("heard INT").count(), 1, "{}", ended.stdout);
+        .output();
+    assert_eq!(output.code, Some(6), "{}{}", output.stdout, output.stderr);
+    assert_eq!(output.stdout.matches("received INT").count(), 1, "{}", output.stdout);
 }

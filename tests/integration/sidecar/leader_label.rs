@@ -1,0 +1,127 @@
+//! The sidecar keeps its pod's leader label in line with dkron's response to `/v1/isleader`.
+
+use std::net::Ipv4Addr;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use tokio::net::TcpSocket;
+use tokio::time::sleep;
+
+use crate::mock_server::{ACCEPT_PATCH, Behaviour, FOLLOWER, LEADER, MockServer};
+use crate::sidecar::{TestSidecar, fast_timing};
+
+#[tokio::test]
+async fn labels_a_follower_only_once() {
+    let dkron = MockServer::start(FOLLOWER).await;
+    let api_server = MockServer::start(ACCEPT_PATCH).await;
+    let sidecar = TestSidecar::start(dkron.address, dkron.address, api_server.address, fast_timing()).await;
+    dkron.wait_for_requests(10).await;
+    assert_eq!(api_server.patched_labels(), ["false"]);
+    sidecar.stop().await;
+}
+
+#[tokio::test]
+async fn sends_a_merge_patch_of_one_label_to_its_own_pod() {
+    let dkron = MockServer::start(LEADER).await;
+    let api_server = MockServer::start(ACCEPT_PATCH).await;
+    let sidecar = TestSidecar::start(dkron.address, dkron.address, api_server.address, fast_timing()).await;
+    api_server.wait_for_requests(1).await;
+    let request = &api_server.requests()[0];
+    assert_eq!(request.method, "PATCH");
+    assert_eq!(request.content_type, "application/merge-patch+json");
+    let (path, query) = request.uri.split_once('?').expect("a query string");
+    assert_eq!(path, "/api/v1/namespaces/jobs/pods/dkron-0");
+    assert!(query.contains("fieldManager=dkron-ha-label-updater"), "{query}");
+    let body: Value = serde_json::from_slice(&request.body).expect("a JSON patch body");
+    assert_eq!(body, json!({ "metadata": { "labels": { "dkron-ha.io/leader": "true" } } }));
+    assert_eq!(dkron.requests()[0].uri, "/v1/isleader");
+    sidecar.stop().await;
+}
+
+#[tokio::test]
+async fn labels_a_new_leader_within_two_polls() {
+    let dkron = MockServer::start(FOLLOWER).await;
+    let api_server = MockServer::start(ACCEPT_PATCH).await;
+    let sidecar = TestSidecar::start(dkron.address, dkron.address, api_server.address, fast_timing()).await;
+    api_server.wait_for_requests(1).await;
+    let polls_before = dkron.request_count();
+    dkron.set_behaviour(LEADER);
+    api_server.wait_for_requests(2).await;
+    assert_eq!(api_server.patched_labels(), ["false", "true"]);
+    let labelled_at = api_server.requests()[1].handled_at;
+    let polls = dkron.requests().iter().skip(polls_before).filter(|poll| poll.handled_at < labelled_at).count();
+    // One poll may already have been in flight when dkron became the leader.
+    assert!(polls <= 2, "the label was set after {polls} polls");
+    sidecar.stop().await;
+}
+
+#[tokio::test]
+async fn resets_the_label_on_any_response_but_ok() {
+    let behaviours = [
+        FOLLOWER,
+        Behaviour::Respond(500, "null"),
+        Behaviour::Respond(204, ""),
+        Behaviour::Respond(401, "unauthorized"),
+        Behaviour::Hang,
+    ];
+    for behaviour in behaviours {
+        let dkron = MockServer::start(LEADER).await;
+        let api_server = MockServer::start(ACCEPT_PATCH).await;
+        let sidecar = TestSidecar::start(dkron.address, dkron.address, api_server.address, fast_timing()).await;
+        api_server.wait_for_requests(1).await;
+        dkron.set_behaviour(behaviour);
+        api_server.wait_for_requests(2).await;
+        assert_eq!(api_server.patched_labels(), ["true", "false"]);
+        sidecar.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn treats_a_dkron_that_is_not_listening_as_a_follower() {
+    let api_server = MockServer::start(ACCEPT_PATCH).await;
+    // Bind the port so that no other process can take it, but do not listen on it.
+    let socket = TcpSocket::new_v4().expect("create a socket");
+    socket.bind((Ipv4Addr::LOCALHOST, 0).into()).expect("bind a port");
+    let closed_address = socket.local_addr().expect("a local address");
+    let sidecar = TestSidecar::start(closed_address, closed_address, api_server.address, fast_timing()).await;
+    api_server.wait_for_requests(1).await;
+    assert_eq!(api_server.patched_labels(), ["false"]);
+    sidecar.stop().await;
+}
+
+#[tokio::test]
+async fn retries_a_failed_patch_after_a_delay() {
+    let dkron = MockServer::start(LEADER).await;
+    let api_server = MockServer::start(Behaviour::Respond(503, "")).await;
+    let sidecar = TestSidecar::start(dkron.address, dkron.address, api_server.address, fast_timing()).await;
+    api_server.wait_for_requests(4).await;
+    api_server.set_behaviour(ACCEPT_PATCH);
+    api_server.wait_for_requests(5).await;
+    let attempts: Vec<_> = api_server.requests().iter().map(|patch| patch.handled_at).collect();
+    assert!(attempts.windows(2).all(|pair| pair[1] - pair[0] >= fast_timing().retry), "{attempts:?}");
+    dkron.wait_for_requests(dkron.request_count() + 5).await;
+    assert_eq!(api_server.patched_labels(), ["true"; 5], "no patch may follow the one that was accepted");
+    sidecar.stop().await;
+}
+
+#[tokio::test]
+async fn retries_a_patch_that_times_out() {
+    let dkron = MockServer::start(LEADER).await;
+    let api_server = MockServer::start(Behaviour::Hang).await;
+    let sidecar = TestSidecar::start(dkron.address, dkron.address, api_server.address, fast_timing()).await;
+    api_server.wait_for_requests(2).await;
+    api_server.set_behaviour(ACCEPT_PATCH);
+    api_server.wait_for_requests(3).await;
+    assert_eq!(api_server.patched_labels(), ["true"; 3]);
+    sidecar.stop().await;
+}
+
+#[tokio::test]
+async fn polls_dkron_once_per_interval() {
+    let dkron = MockServer::start(FOLLOWER).await;
+    let api_server = MockServer::start(ACCEPT_PATCH).await;
+    let sidecar = TestSidecar::start(dkron.address, dkron.address, api_server.address, fast_timing()).await;
+    sleep(Duration::from_millis(500)).await;
+    assert!(dkron.request_count() <= 12, "{} polls in ten intervals", dkron.request_count());
+    sidecar.stop().await;
+}

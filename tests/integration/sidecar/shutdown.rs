@@ -1,0 +1,100 @@
+//! The sidecar's graceful shutdown. Its last patch must set the leader label to `"false"`.
+
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use crate::mock_server::{ACCEPT_PATCH, Behaviour, FOLLOWER, LEADER, MockServer};
+use crate::sidecar::{TestSidecar, fast_timing};
+
+#[tokio::test]
+async fn resets_the_leader_label_immediately() {
+    let dkron = MockServer::start(LEADER).await;
+    let api_server = MockServer::start(ACCEPT_PATCH).await;
+    let sidecar = TestSidecar::start(dkron.address, dkron.address, api_server.address, fast_timing()).await;
+    api_server.wait_for_requests(1).await;
+    let elapsed = sidecar.stop().await;
+    assert_eq!(api_server.patched_labels(), ["true", "false"]);
+    assert!(elapsed < Duration::from_secs(1), "the shutdown took {elapsed:?}");
+}
+
+#[tokio::test]
+async fn retries_the_final_patch() {
+    let dkron = MockServer::start(LEADER).await;
+    let api_server = MockServer::start(ACCEPT_PATCH).await;
+    let sidecar = TestSidecar::start(dkron.address, dkron.address, api_server.address, fast_timing()).await;
+    api_server.wait_for_requests(1).await;
+    api_server.set_behaviour(Behaviour::Respond(500, ""));
+    let (elapsed, ()) = tokio::join!(sidecar.stop(), async {
+        api_server.wait_for_requests(2).await;
+        api_server.set_behaviour(ACCEPT_PATCH);
+    });
+    let labels = api_server.patched_labels();
+    assert_eq!(labels[0], "true");
+    assert!(labels.len() >= 3 && labels[1..].iter().all(|label| label == "false"), "{labels:?}");
+    assert!(elapsed < Duration::from_secs(3), "the shutdown took {elapsed:?}");
+}
+
+#[tokio::test]
+async fn gives_up_on_an_unresponsive_api_server() {
+    let reset_timeout = Duration::from_millis(700);
+    let mut timing = fast_timing();
+    timing.farewell = reset_timeout;
+    let dkron = MockServer::start(LEADER).await;
+    let api_server = MockServer::start(ACCEPT_PATCH).await;
+    let sidecar = TestSidecar::start(dkron.address, dkron.address, api_server.address, timing).await;
+    api_server.wait_for_requests(1).await;
+    api_server.set_behaviour(Behaviour::Hang);
+    let elapsed = sidecar.stop().await;
+    let expected = reset_timeout..reset_timeout + Duration::from_secs(1);
+    assert!(expected.contains(&elapsed), "the shutdown took {elapsed:?}");
+}
+
+#[tokio::test]
+async fn final_patch_does_not_overtake_a_patch_in_flight() {
+    let mut timing = fast_timing();
+    timing.api = Duration::from_secs(5);
+    let dkron = MockServer::start(LEADER).await;
+    let api_server = MockServer::start(Behaviour::RespondAfter(Duration::from_secs(1), 200)).await;
+    let sidecar = TestSidecar::start(dkron.address, dkron.address, api_server.address, timing).await;
+    // Once dkron has responded, the patch to "true" is in flight or about to be sent.
+    dkron.wait_for_requests(1).await;
+    sleep(Duration::from_millis(300)).await;
+    assert!(api_server.patched_labels().is_empty(), "the first patch should still be in flight");
+    sidecar.stop().await;
+    assert_eq!(api_server.patched_labels(), ["true", "false"]);
+}
+
+#[tokio::test]
+async fn does_not_wait_for_a_dkron_that_hangs() {
+    let mut timing = fast_timing();
+    timing.ask = Duration::from_secs(5);
+    let dkron = MockServer::start(Behaviour::Hang).await;
+    let api_server = MockServer::start(ACCEPT_PATCH).await;
+    let sidecar = TestSidecar::start(dkron.address, dkron.address, api_server.address, timing).await;
+    dkron.wait_for_requests(1).await;
+    let elapsed = sidecar.stop().await;
+    assert_eq!(api_server.patched_labels(), ["false"]);
+    assert!(elapsed < Duration::from_secs(1), "the shutdown took {elapsed:?}");
+}
+
+/// If the sidecar is a regular container, it gets SIGTERM together with the wrapper, whose shutdown can take a while.
+#[tokio::test]
+async fn keeps_updating_the_label_until_the_wrapper_exits() {
+    let mut timing = fast_timing();
+    timing.outlive = Duration::from_secs(60);
+    let dkron = MockServer::start(LEADER).await;
+    let api_server = MockServer::start(ACCEPT_PATCH).await;
+    let wrapper = MockServer::start(Behaviour::Respond(200, "alive")).await;
+    let sidecar = TestSidecar::start(dkron.address, wrapper.address, api_server.address, timing).await;
+    api_server.wait_for_requests(1).await;
+    let (elapsed, ()) = tokio::join!(sidecar.stop(), async {
+        sleep(Duration::from_millis(1500)).await;
+        assert_eq!(api_server.patched_labels(), ["true"], "dkron is still the leader");
+        dkron.set_behaviour(FOLLOWER);
+        api_server.wait_for_requests(2).await;
+        drop(wrapper);
+    });
+    assert_eq!(api_server.patched_labels(), ["true", "false", "false"]);
+    assert!(elapsed >= Duration::from_millis(1500), "the shutdown took only {elapsed:?}");
+}

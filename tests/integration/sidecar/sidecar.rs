@@ -1,0 +1,91 @@
+//! Runs the sidecar of pod `dkron-0` in namespace `jobs` as a Tokio task.
+
+use std::net::SocketAddr;
+use std::path::Path;
+use std::time::Duration;
+
+use dkron_ha::sidecar::{DkronApi, LabelConfig, LabelError, Pace, run};
+use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, timeout};
+
+use crate::net::free_port;
+use crate::wait::DEFAULT_TIMEOUT;
+
+/// Returns much shorter intervals and timeouts than the defaults. Those that a test waits for, or that must not expire
+/// during a test, are shortened less or not at all.
+pub fn fast_timing() -> Pace {
+    Pace {
+        poll: Duration::from_millis(50),
+        ask: Duration::from_millis(300),
+        api: Duration::from_millis(500),
+        retry: Duration::from_millis(100),
+        confirm: Duration::from_secs(2),
+        reign: Duration::from_millis(200),
+        notices: Duration::from_millis(20),
+        settle: Duration::from_millis(100),
+        jobs: Duration::from_millis(50),
+        copy: Duration::from_millis(300),
+        // A fake wrapper never exits, so the sidecar must not wait for that.
+        outlive: Duration::ZERO,
+        farewell: Pace::default().farewell,
+    }
+}
+
+/// Returns a configuration with [`fast_timing`] and a free port, for a dkron that needs neither TLS nor credentials.
+/// The sidecar creates `desired.json` and its socket in `directory`.
+pub async fn test_config(dkron_port: u16, wrapper_port: u16, api_server: SocketAddr, directory: &Path) -> LabelConfig {
+    LabelConfig {
+        pod: "dkron-0".into(),
+        namespace: "jobs".into(),
+        dkron: DkronApi::plain(dkron_port),
+        wrapper_port,
+        port: free_port().await,
+        desired: directory.join("desired.json"),
+        door: directory.join("dkron.sock"),
+        api: kube::Config::new(format!("http://{api_server}").parse().expect("a valid URL")),
+        pace: fast_timing(),
+    }
+}
+
+/// Like [`test_config`], for tests that do not use the sidecar's files. The directory for those files does not exist.
+pub async fn config_without_files(dkron: SocketAddr, wrapper: SocketAddr, api_server: SocketAddr) -> LabelConfig {
+    let missing_directory = std::env::temp_dir().join("dkron-ha-sidecar-tests/missing");
+    test_config(dkron.port(), wrapper.port(), api_server, &missing_directory).await
+}
+
+/// A running sidecar. Dropping it makes it shut down.
+pub struct TestSidecar {
+    /// The port for the readiness probe and metrics.
+    pub port: u16,
+    stop_sender: oneshot::Sender<()>,
+    task: JoinHandle<Result<(), LabelError>>,
+}
+
+impl TestSidecar {
+    /// Starts a sidecar with [`config_without_files`] and the given timing.
+    pub async fn start(dkron: SocketAddr, wrapper: SocketAddr, api_server: SocketAddr, timing: Pace) -> Self {
+        let mut config = config_without_files(dkron, wrapper, api_server).await;
+        config.pace = timing;
+        Self::with_config(config)
+    }
+
+    pub fn with_config(config: LabelConfig) -> Self {
+        let port = config.port;
+        let (stop_sender, stop_receiver) = oneshot::channel();
+        let task = tokio::spawn(run(config, async {
+            // An error means that the test ended early and dropped the sender, which also stops the sidecar.
+            let _ = stop_receiver.await;
+        }));
+        Self { port, stop_sender, task }
+    }
+
+    /// Stops the sidecar as SIGTERM would, and returns how long its shutdown took.
+    pub async fn stop(self) -> Duration {
+        let requested_at = Instant::now();
+        self.stop_sender.send(()).expect("the sidecar is still running");
+        let joined = timeout(DEFAULT_TIMEOUT, self.task).await.expect("the sidecar stops before the timeout");
+        joined.expect("the sidecar does not panic").expect("the sidecar returns no error");
+        requested_at.elapsed()
+    }
+}

@@ -1,0 +1,76 @@
+//! Runs the real wrapper, `dkron-ha-init`, as the only server of cluster `dkron` in namespace `jobs`.
+
+use std::fs;
+use std::net::Ipv4Addr;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+
+use rustix::process::{Pid, Signal, kill_process};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+
+/// Writes `dkron_script` into `directory` as the dkron executable, and returns a command that runs it under the wrapper
+/// of pod `dkron-0`. Arguments that are added to the command go to dkron.
+///
+/// The wrapper reads `desired.json` from `directory`, and the data directory is `data` below it.
+pub fn wrapper_command(directory: &Path, dkron_script: &str, wrapper_port: u16, dkron_port: u16) -> Command {
+    let run_dir = directory.join("run");
+    fs::create_dir(&run_dir).expect("create the run directory");
+    let dkron = directory.join("dkron");
+    fs::write(&dkron, dkron_script).expect("write the fake dkron");
+    fs::set_permissions(&dkron, fs::Permissions::from_mode(0o755)).expect("make the fake dkron executable");
+
+    let mut command = Command::new(env!("CARGO_BIN_EXE_dkron-ha-init"));
+    command
+        .args(["run", "--"])
+        .arg(dkron)
+        .args(["agent", "--server"])
+        .arg(format!("--data-dir={}", directory.join("data").display()))
+        .env_clear()
+        .env("PATH", std::env::var_os("PATH").unwrap_or_default())
+        .env("DKRON_HA_ROLE", "server")
+        .env("DKRON_HA_CLUSTER", "dkron")
+        .env("STATEFULSET_NAMESPACE", "jobs")
+        .env("INITIAL_CLUSTER_SIZE", "1")
+        .env("POD_NAME", "dkron-0")
+        .env("POD_IP", "127.0.0.1")
+        .env("DKRON_HA_RUN", run_dir)
+        .env("DKRON_HA_DESIRED", directory.join("desired.json"))
+        .env("DKRON_HA_DKRON_PORT", dkron_port.to_string())
+        .env("DKRON_HA_WRAPPER_PORT", wrapper_port.to_string())
+        .stdin(Stdio::null())
+        .stdout(Stdio::null())
+        .stderr(Stdio::null());
+    command
+}
+
+/// A running wrapper. Dropping it sends it `stop_signal` and waits for it to exit.
+pub struct WrapperProcess {
+    child: Child,
+    stop_signal: Signal,
+}
+
+impl WrapperProcess {
+    pub fn spawn(mut command: Command, stop_signal: Signal) -> Self {
+        Self { child: command.spawn().expect("start the wrapper"), stop_signal }
+    }
+}
+
+impl Drop for WrapperProcess {
+    fn drop(&mut self) {
+        // An error means that the wrapper has already exited.
+        let _ = kill_process(Pid::from_child(&self.child), self.stop_signal);
+        let _ = self.child.wait();
+    }
+}
+
+/// Returns the wrapper's whole response to a GET request, or an empty string if the wrapper is not listening yet.
+pub async fn try_get(wrapper_port: u16, path: &str) -> String {
+    let mut response = String::new();
+    if let Ok(mut stream) = TcpStream::connect((Ipv4Addr::LOCALHOST, wrapper_port)).await {
+        let _ = stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes()).await;
+        let _ = stream.read_to_string(&mut response).await;
+    }
+    response
+}

@@ -1,0 +1,56 @@
+//! The wrapper restarts a dkron server that crashes, and exits if it crashes too often.
+
+use std::fs;
+use std::time::Instant;
+
+use rustix::process::{Signal, kill_process};
+
+use crate::fakes::write_fake_dkron;
+use crate::process_tree::descendants;
+use crate::test_pod::TestPod;
+
+#[test]
+fn restarts_dkron_immediately_after_a_single_crash() {
+    let pod = TestPod::standalone(&["--server"]).with_data_dir();
+    pod.set_desired_state(1, &[0]);
+    let wrapper = pod.wrapper_command(&[0]).spawn();
+    pod.wait_for_dkron_start();
+    pod.clear_launch_record();
+
+    let killed_at = Instant::now();
+    // Some kills may fail, because the fake dkron's short-lived commands exit by themselves.
+    let killed = descendants(wrapper.pid()).into_iter().filter(|pid| kill_process(*pid, Signal::KILL).is_ok()).count();
+    assert!(killed > 0, "dkron was not running");
+    pod.wait_for_dkron_start();
+    println!("dkron was restarted {:?} after it was killed", killed_at.elapsed());
+
+    let launch = pod.capture_launch(wrapper);
+    let log = &launch.wrapper_log;
+    // The semicolon shows that no delay follows "restarting it".
+    assert!(log.contains("dkron exited unexpectedly with code 137: restarting it;"), "{log}");
+    assert!(
+        !launch.args_and_env.iter().any(|arg| arg.starts_with("--bootstrap-expect")),
+        "dkron must not bootstrap again, because its disk now counts as having Raft state: {:?}",
+        launch.args_and_env
+    );
+}
+
+#[test]
+fn exits_with_dkrons_code_after_five_crashes_within_a_minute() {
+    // Start both cases first, so that their restart delays overlap.
+    let cases = [("exit 7", 7), ("kill -KILL $$", 137)].map(|(crash, code)| {
+        let pod = TestPod::standalone(&["--server"]).with_data_dir();
+        pod.set_desired_state(1, &[0]);
+        let script = format!("[ $1 = agent ] || exit 0\necho start >> '{}'\n{crash}", pod.path("starts").display());
+        write_fake_dkron(&pod.path(""), &script);
+        let wrapper = pod.wrapper_command(&[0]).spawn();
+        (pod, wrapper, code)
+    });
+    for (pod, wrapper, code) in cases {
+        let output = wrapper.wait();
+        assert_eq!(output.code, Some(code), "{}", output.stderr);
+        assert!(output.stderr.contains(&format!("with code {code}, its fifth crash")), "{}", output.stderr);
+        let starts = fs::read_to_string(pod.path("starts")).expect("read the list of starts");
+        assert_eq!(starts.lines().count(), 5);
+    }
+}

@@ -1,0 +1,233 @@
+//! The files, ports and environment of a pod in StatefulSet `a` of namespace `n`, with a fake dkron that records how it
+//! is started.
+
+use std::fs;
+use std::net::{Ipv4Addr, TcpListener};
+use std::path::PathBuf;
+
+use dkron_ha::common::clock;
+use dkron_ha::common::protocol::desired::{Desired, DesiredPod};
+use dkron_ha::common::protocol::desired_file::{boot_id, to_json};
+use dkron_ha::common::protocol::state::PROTOCOL;
+use rustix::process::Signal;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use crate::fakes::{FakeServer, free_port, write_recording_dkron};
+use crate::wait::wait_until;
+use crate::wrapper::{RunningWrapper, WrapperCommand};
+
+pub fn pod_ip(ordinal: u8) -> Ipv4Addr {
+    Ipv4Addr::new(127, 0, 0, 10 + ordinal)
+}
+
+/// Returns a name for `pod` that never causes a DNS query, because one label is longer than DNS allows.
+pub fn unresolvable_name(pod: &str) -> String {
+    format!("{pod}.{}.n.svc.cluster.local.", "a".repeat(64))
+}
+
+/// Returns the `/v1/state` of a waiting server with an empty disk, with the fields of `overrides` replaced.
+pub fn peer_state(ordinal: u8, overrides: Value) -> Value {
+    let pod = format!("a-{ordinal}");
+    let mut state = json!({
+        "protocol": PROTOCOL, "version": "0.0.0", "namespace": "n", "cluster": "a", "pod": pod, "node": pod,
+        "ip": pod_ip(ordinal), "phase": "waiting", "disk": "empty", "formed": false, "up": false,
+    });
+    let (Value::Object(fields), Value::Object(overrides)) = (&mut state, overrides) else {
+        panic!("the overrides must be a JSON object")
+    };
+    fields.extend(overrides);
+    state
+}
+
+/// Returns the `/v1/state` of a server that is the leader and the only voter.
+pub fn leader_state(ordinal: u8) -> Value {
+    let node = format!("a-{ordinal}");
+    let address = format!("{}:6868", pod_ip(ordinal));
+    let overrides = json!({
+        "phase": "serving", "disk": "state", "formed": true, "up": true, "leads": true,
+        "leader": {"name": node, "rpcAddr": address}, "raft": [{"id": node, "address": address, "voter": true}],
+        "members": [{"name": node, "ip": pod_ip(ordinal), "status": "alive"}],
+    });
+    peer_state(ordinal, overrides)
+}
+
+/// How the wrapper started dkron.
+pub struct RecordedLaunch {
+    /// dkron's arguments, followed by its `DKRON_` variables as `NAME=VALUE`. `DKRON_HA_` variables are left out.
+    pub args_and_env: Vec<String>,
+    pub wrapper_log: String,
+}
+
+impl RecordedLaunch {
+    pub fn has_arg(&self, expected: &str) -> bool {
+        self.args_and_env.iter().any(|arg| arg == expected)
+    }
+}
+
+/// A pod whose wrapper has not been started yet. All its files are in one temporary directory.
+pub struct TestPod {
+    directory: TempDir,
+    /// The wrapper's port in this pod and in its peers.
+    pub wrapper_port: u16,
+    /// The port of dkron's HTTP API in this pod and in its peers.
+    pub dkron_port: u16,
+    /// The command that the wrapper is asked to run.
+    pub dkron_command: Vec<String>,
+    ordinal: u8,
+    /// Keeps the wrapper from binding its port. See [`Self::with_peers`].
+    port_blocker: Option<TcpListener>,
+}
+
+impl TestPod {
+    /// Creates pod `a-0`, which runs `dkron agent FLAGS` and cannot have fake peers.
+    pub fn standalone(flags: &[&str]) -> Self {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        fs::create_dir(directory.path().join("run")).expect("create the run directory");
+        let dkron = write_recording_dkron(directory.path());
+        let dkron = dkron.to_str().expect("a UTF-8 path");
+        let dkron_command = [&[dkron, "agent"], flags].concat().into_iter().map(str::to_owned).collect();
+        let wrapper_port = free_port();
+        let dkron_port = free_port();
+        let pod = Self { directory, wrapper_port, dkron_port, dkron_command, ordinal: 0, port_blocker: None };
+        pod.set_raft_voters(&[]);
+        pod
+    }
+
+    /// Creates pod `a-<ordinal>`, which runs `dkron agent FLAGS` and can have fake peers.
+    ///
+    /// All wrappers of a cluster use the same port. The wrapper under test would bind it on every address, which leaves
+    /// none for the peers. So the port is bound first at an address that no pod uses. The wrapper's own bind then
+    /// fails, and it runs without its HTTP server.
+    pub fn with_peers(ordinal: u8, flags: &[&str]) -> Self {
+        let mut pod = Self::standalone(flags);
+        let port_blocker = TcpListener::bind((Ipv4Addr::new(127, 0, 0, 99), 0)).expect("bind a port");
+        pod.wrapper_port = port_blocker.local_addr().expect("a local address").port();
+        pod.ordinal = ordinal;
+        pod.port_blocker = Some(port_blocker);
+        pod
+    }
+
+    /// Appends `--data-dir` to dkron's command.
+    pub fn with_data_dir(mut self) -> Self {
+        let flag = self.data_dir_flag();
+        self.dkron_command.push(flag);
+        self
+    }
+
+    pub fn data_dir_flag(&self) -> String {
+        format!("--data-dir={}", self.path("data").display())
+    }
+
+    /// Returns the flag that points dkron at the configuration file that the wrapper writes.
+    pub fn config_flag(&self) -> String {
+        format!("--config={}", self.path("run/dkron.yaml").display())
+    }
+
+    /// Returns a path in the pod's directory.
+    pub fn path(&self, name: &str) -> PathBuf {
+        self.directory.path().join(name)
+    }
+
+    /// Makes the data directory look as if dkron had run here before.
+    pub fn create_raft_state(&self) {
+        fs::create_dir_all(self.path("data/raft")).expect("create the Raft directory");
+        fs::write(self.path("data/raft/raft.db"), "").expect("write raft.db");
+    }
+
+    /// Sets the ordinals of the servers that `dkron raft list-peers` prints.
+    pub fn set_raft_voters(&self, voters: &[u8]) {
+        let row = |ordinal: &u8| format!("a-{ordinal}  a-{ordinal}  {}:6868  follower  true\n", pod_ip(*ordinal));
+        let table = format!("Node  ID  Address  State  Voter\n{}", voters.iter().map(row).collect::<String>());
+        fs::write(self.path("raft"), table).expect("write the Raft configuration");
+    }
+
+    /// Writes `desired.json` as the sidecar would. `ordinals` are the pods that exist.
+    pub fn set_desired_state(&self, replicas: u32, ordinals: &[u8]) {
+        self.write_desired_file(replicas, ordinals, false);
+    }
+
+    /// Like [`Self::set_desired_state`], for a StatefulSet with the pod management policy `OrderedReady`.
+    pub fn set_ordered_ready_state(&self, replicas: u32, ordinals: &[u8]) {
+        self.write_desired_file(replicas, ordinals, true);
+    }
+
+    fn write_desired_file(&self, replicas: u32, ordinals: &[u8], ordered_ready: bool) {
+        let desired_pod = |ordinal: &u8| DesiredPod {
+            name: format!("a-{ordinal}").into(),
+            uid: "u".into(),
+            ip: Some(pod_ip(*ordinal).into()),
+            deleting: false,
+            formed: false,
+        };
+        let desired = Desired {
+            replicas,
+            ordinals_start: 0,
+            set_uid: "s".into(),
+            set_deleting: false,
+            ordered_ready,
+            grace_seconds: None,
+            pods: ordinals.iter().map(desired_pod).collect(),
+        };
+        let text = to_json(&desired, &boot_id().expect("the boot ID"), clock::now().at).expect("serializable state");
+        let temp_path = self.path("desired.json.new");
+        fs::write(&temp_path, text).expect("write desired.json.new");
+        fs::rename(temp_path, self.path("desired.json")).expect("replace desired.json");
+    }
+
+    /// Starts a fake wrapper at the IP of the peer with this ordinal.
+    pub fn start_peer(&self, ordinal: u8, state: &Value) -> FakeServer {
+        assert!(self.port_blocker.is_some(), "use `TestPod::with_peers`, or the wrapper will need the peer's port");
+        FakeServer::wrapper(pod_ip(ordinal), self.wrapper_port, state)
+    }
+
+    /// Returns the wrapper's command for a server in a cluster that starts with these ordinals.
+    ///
+    /// The peers' names do not resolve, so the wrapper only learns their IPs from [`Self::set_desired_state`].
+    pub fn wrapper_command(&self, ordinals: &[u8]) -> WrapperCommand {
+        let peers: Vec<_> = ordinals.iter().map(|ordinal| unresolvable_name(&format!("a-{ordinal}"))).collect();
+        let dkron_command: Vec<&str> = self.dkron_command.iter().map(String::as_str).collect();
+        WrapperCommand::run(&dkron_command)
+            .env("DKRON_HA_ROLE", "server")
+            .env("DKRON_HA_CLUSTER", "a")
+            .env("STATEFULSET_NAMESPACE", "n")
+            .env("DKRON_HA_PEERS", peers.join(","))
+            .env("INITIAL_CLUSTER_SIZE", peers.len().to_string())
+            .env("POD_NAME", format!("a-{}", self.ordinal))
+            .env("POD_IP", pod_ip(self.ordinal).to_string())
+            .env("DKRON_HA_RUN", self.path("run"))
+            .env("DKRON_HA_DESIRED", self.path("desired.json"))
+            .env("DKRON_HA_DKRON_PORT", self.dkron_port.to_string())
+            .env("DKRON_HA_WRAPPER_PORT", self.wrapper_port.to_string())
+    }
+
+    pub fn has_dkron_started(&self) -> bool {
+        self.path("launch").exists()
+    }
+
+    pub fn wait_for_dkron_start(&self) {
+        wait_until("dkron to start", || self.has_dkron_started());
+    }
+
+    /// Deletes the record of dkron's last start, so that the next start can be detected.
+    pub fn clear_launch_record(&self) {
+        fs::remove_file(self.path("launch")).expect("remove the launch record");
+    }
+
+    /// Waits for dkron to start, stops the wrapper with SIGTERM, and returns how dkron was started.
+    pub fn capture_launch(&self, wrapper: RunningWrapper) -> RecordedLaunch {
+        self.wait_for_dkron_start();
+        wrapper.signal(Signal::TERM);
+        let output = wrapper.wait();
+        assert_eq!(output.code, Some(0), "{}", output.stderr);
+        let record = fs::read_to_string(self.path("launch")).expect("read the launch record");
+        let args_and_env = record.lines().filter(|line| !line.starts_with("DKRON_HA_")).map(str::to_owned).collect();
+        self.clear_launch_record();
+        RecordedLaunch { args_and_env, wrapper_log: output.stderr }
+    }
+
+    /// Returns the arguments of every `dkron raft` call so far, one call per line.
+    pub fn raft_calls(&self) -> String {
+        fs::read_to_string(self.path("raft-calls")).unwrap_or_default()
+    }
+}

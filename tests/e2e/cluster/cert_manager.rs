@@ -1,4 +1,5 @@
-//! cert-manager on the node: the definitions of its kinds, and one process with its controllers and its injector.
+//! Installs cert-manager's custom resource definitions, and runs its controllers and CA injector in one process next to
+//! the control plane.
 
 use std::fs;
 use std::path::Path;
@@ -10,62 +11,63 @@ use base64::engine::general_purpose::STANDARD;
 use dkron_ha::common::names::object::INSTALLATION;
 use serde_json::{Value, json};
 
-use crate::control_plane::LOGS;
-use crate::installed::Cluster;
+use crate::assets::Assets;
+use crate::cluster::Cluster;
+use crate::control_plane::LOG_DIR;
 use crate::kubernetes::process::Process;
 use crate::kubernetes::wait::wait_until;
-use crate::parts::Parts;
 
-/// As its own documentation calls it.
 const PROGRAM: &str = "cert-manager";
 
-/// Versions before 1.19 replace `caBundle`; later ones add to it, unless they are told this.
-const REPLACES: &str = "CAInjectorMerging=false";
+/// This feature gate makes the CA injector replace `caBundle` instead of adding to it, as versions before 1.19 do.
+const DISABLE_MERGING: &str = "CAInjectorMerging=false";
 
-/// Longest until it has signed something.
-const ISSUED_WITHIN: Duration = Duration::from_secs(30);
+const ISSUE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How its injector treats authorities that are in a `caBundle` already.
+/// What the CA injector does with the CAs that are already in a `caBundle`.
 #[derive(Clone, Copy)]
-pub enum Injector {
-    Adds,
-    Replaces,
+pub enum InjectorMode {
+    Merge,
+    Replace,
 }
 
-/// What it lacks here, if anything.
-pub fn lacking(parts: &Parts) -> Option<&'static str> {
-    (!parts.kubernetes(PROGRAM).is_file()).then_some("no cert-manager could be built")
+/// Returns why cert-manager cannot run on this machine, or `None` if it can.
+pub fn skip_reason(assets: &Assets) -> Option<&'static str> {
+    (!assets.tool(PROGRAM).is_file()).then_some("cert-manager could not be built")
 }
 
-/// Runs while it lives.
+/// Dropping this kills cert-manager, but leaves its custom resource definitions installed.
 pub struct CertManager<'c> {
     cluster: &'c Cluster,
     process: Process,
 }
 
 impl<'c> CertManager<'c> {
-    /// Installs the kinds and starts the process.
     pub fn install(cluster: &'c Cluster) -> Result<Self> {
         let kubectl = cluster.kubectl();
-        // Too long for what client-side apply notes of them.
-        kubectl.apply(&kinds(cluster)?, &["--server-side"])?.ok()?;
+        // The definitions are too large for the annotation in which client-side apply stores them.
+        kubectl.apply(&read_crds(cluster)?, &["--server-side"])?.ok()?;
         kubectl.run(&["wait", "--for=condition=Established", "customresourcedefinitions", "--all"], None)?.ok()?;
-        Ok(Self { cluster, process: start(cluster, Injector::Adds)? })
+        Ok(Self { cluster, process: start_process(cluster, InjectorMode::Merge)? })
     }
 
-    /// Ends the process and starts it with another injector.
-    pub fn restart(&mut self, injector: Injector) -> Result<()> {
-        self.process = start(self.cluster, injector)?;
+    pub fn restart(&mut self, mode: InjectorMode) -> Result<()> {
+        self.process = start_process(self.cluster, mode)?;
         Ok(())
     }
 
-    /// Has a Certificate of dkron-ha issued again, as if it were due, and waits until its Secret holds the new one: what `cmctl renew`
-    /// does.
+    /// Triggers the renewal of a Certificate in dkron-ha's namespace, as `cmctl renew` does, and waits until `secret`
+    /// contains the new certificate.
     pub fn renew(&self, certificate: &str, secret: &str) -> Result<()> {
-        let before = content(self.cluster, secret, "tls.crt")?;
-        let issuing = json!({"type": "Issuing", "status": "True", "reason": "ManuallyTriggered", "message": "renewed by a scenario"});
+        let old_certificate = read_secret(self.cluster, secret, "tls.crt")?;
+        let issuing = json!({
+            "type": "Issuing",
+            "status": "True",
+            "reason": "ManuallyTriggered",
+            "message": "renewed by a scenario",
+        });
         let patch = json!([{"op": "add", "path": "/status/conditions/-", "value": issuing}]).to_string();
-        let patch = [
+        let arguments = [
             "patch",
             "certificate",
             certificate,
@@ -76,39 +78,38 @@ impl<'c> CertManager<'c> {
             "-p",
             &patch,
         ];
-        self.cluster.kubectl().run(&patch, None)?.ok()?;
-        wait_until(&format!("another certificate in {secret}"), ISSUED_WITHIN, || {
-            Ok((content(self.cluster, secret, "tls.crt")? != before).then_some(()))
+        self.cluster.kubectl().run(&arguments, None)?.ok()?;
+        wait_until(&format!("a new certificate in {secret}"), ISSUE_TIMEOUT, || {
+            Ok((read_secret(self.cluster, secret, "tls.crt")? != old_certificate).then_some(()))
         })
     }
 
-    /// Takes away the kinds, and with them whatever is left of them.
+    /// Deletes the custom resource definitions, and with them all remaining cert-manager objects.
     pub fn uninstall(self) -> Result<()> {
-        self.cluster.kubectl().run(&["delete", "-f", "-"], Some(&kinds(self.cluster)?))?.ok()?;
+        self.cluster.kubectl().run(&["delete", "-f", "-"], Some(&read_crds(self.cluster)?))?.ok()?;
         Ok(())
     }
 }
 
-/// What a file of a Secret of dkron-ha's namespace holds.
-pub fn content(cluster: &Cluster, secret: &str, file: &str) -> Result<Vec<u8>> {
-    let secret = cluster.kubectl().get_json("secret", INSTALLATION, secret)?;
-    decoded(&secret["data"][file]).with_context(|| format!("{file} of a Secret"))
+/// Returns the decoded value of one key of a Secret in dkron-ha's namespace.
+pub fn read_secret(cluster: &Cluster, name: &str, key: &str) -> Result<Vec<u8>> {
+    let secret = cluster.kubectl().get_json("secret", INSTALLATION, name)?;
+    decode_base64(&secret["data"][key]).with_context(|| format!("reading {key} from the Secret {name}"))
 }
 
-/// What is base64 in Kubernetes' JSON.
-pub fn decoded(value: &Value) -> Result<Vec<u8>> {
-    Ok(STANDARD.decode(value.as_str().context("nothing there")?)?)
+pub fn decode_base64(value: &Value) -> Result<Vec<u8>> {
+    Ok(STANDARD.decode(value.as_str().context("the value is missing")?)?)
 }
 
-/// As `tests/support/kubernetes/tools/build` found them beside the program.
-fn kinds(cluster: &Cluster) -> Result<String> {
-    fs::read_to_string(cluster.parts.kubernetes("cert-manager.yaml")).context("reading the kinds of cert-manager")
+/// Reads the custom resource definitions, which `tests/support/kubernetes/tools/build` puts next to the program.
+fn read_crds(cluster: &Cluster) -> Result<String> {
+    fs::read_to_string(cluster.assets.tool("cert-manager.yaml")).context("reading cert-manager's CRDs")
 }
 
-fn start(cluster: &Cluster, injector: Injector) -> Result<Process> {
+fn start_process(cluster: &Cluster, mode: InjectorMode) -> Result<Process> {
     let mut arguments = vec![cluster.kubectl().kubeconfig.to_string_lossy().into_owned()];
-    if let Injector::Replaces = injector {
-        arguments.push(REPLACES.to_owned());
+    if let InjectorMode::Replace = mode {
+        arguments.push(DISABLE_MERGING.to_owned());
     }
-    Process::start(PROGRAM, &cluster.parts.kubernetes(PROGRAM), &arguments, &[], Path::new(LOGS))
+    Process::start(PROGRAM, &cluster.assets.tool(PROGRAM), &arguments, &[], Path::new(LOG_DIR))
 }

@@ -1,54 +1,52 @@
-//! What the scenarios showed: a table of all at the end.
+//! This suite's columns and common measurements for the table that is printed at the end of a run.
 
 #[path = "../../support/report/mod.rs"]
-mod shared;
+mod report;
 
 use std::time::Duration;
 
 use anyhow::Result;
 
-use crate::installed::Cluster;
+use crate::cluster::Cluster;
+use crate::leader_watcher::LeaderStats;
 use crate::pod_client::jobs::Ticks;
-use crate::watcher::Seen;
 
-pub use shared::{Row, Times};
+pub use report::{Row, Times};
 
 impl Row {
-    /// What this scenario must show.
-    pub fn new(cluster: &Cluster, scenario: &str, must: &str) -> Self {
-        Self::of(vec![scenario.to_owned(), must.to_owned()], cluster.parts.real)
+    /// Starts the row of a scenario. `expected` describes in words what the scenario checks.
+    pub fn new(cluster: &Cluster, scenario: &str, expected: &str) -> Self {
+        Self::of(vec![scenario.to_owned(), expected.to_owned()], cluster.assets.is_real_dkron)
     }
 
-    /// A time.
     #[must_use]
-    pub fn took(self, what: &str, time: Duration) -> Self {
-        self.shows(what, Times(vec![time]))
+    pub fn measure_time(self, name: &str, time: Duration) -> Self {
+        self.shows(name, Times(vec![time]))
     }
 
-    /// For how long nobody who leads answered.
+    /// Adds the longest time in which no leader responded, and checks that it is at most 3 s.
     #[must_use]
-    pub fn never_long_without_a_leader(self, seen: &Seen) -> Self {
-        self.took("longest without an answer of the leader", seen.longest_gap).at_most(
-            seen.longest_gap,
-            Duration::from_secs(3),
-            "a time without answer of a leader",
-        )
+    pub fn check_leader_gap(self, stats: &LeaderStats) -> Self {
+        let limit = Duration::from_secs(3);
+        let row = self.measure_time("longest leader gap", stats.longest_gap);
+        row.at_most(stats.longest_gap, limit, "the longest gap between responses from a leader")
     }
 
-    /// What became of a job of each second.
+    /// Adds how many ticks, which are the runs of a job that is due every second, were missed or duplicated.
     #[must_use]
-    pub fn ticks(self, ticks: &Ticks) -> Self {
-        self.shows("ticks missed", format!("{} of {}", ticks.missed, ticks.expected)).shows("run twice", ticks.doubled)
+    pub fn measure_ticks(self, ticks: &Ticks) -> Self {
+        self.shows("ticks missed", format!("{} of {}", ticks.missed, ticks.expected))
+            .shows("ticks duplicated", ticks.doubled)
     }
 
-    /// Prints it and keeps it for the table; an error names what does not hold.
+    /// Prints the row and adds it to the table. Returns an error that lists the failed checks, if there are any.
     pub fn finish(self) -> Result<()> {
         println!("    {} | {} | {}", self.cells[0], self.shown.join("; "), self.verdict());
         self.keep()
     }
 }
 
-/// Prints all rows as a table in Markdown, and writes it to the file that `DKRON_HA_TABLE` names.
+/// Prints all rows as a Markdown table, and writes it to the file that `DKRON_HA_TABLE` names.
 pub fn print_table() -> Result<()> {
-    shared::print_table_of(&["scenario", "must show"])
+    report::print_table_of(&["scenario", "expected"])
 }

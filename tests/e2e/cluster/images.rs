@@ -1,4 +1,4 @@
-//! Images without a registry: what the tier makes itself, as files that containerd imports.
+//! Builds the images that pods need, as archives that each node's containerd imports. The cluster has no registry.
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
@@ -8,121 +8,133 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
-use crate::parts::{BUSYBOX, Parts};
+use crate::assets::{Assets, BUSYBOX};
 
-/// What pods name: dkron's own name, and a version of it.
+/// The suite's dkron image. It has the name of an official image, so that plain manifests work unchanged.
 pub const DKRON: &str = "dkron/dkron:4.1.2";
 
-/// The same of dkron Pro.
+/// The suite's simulated Dkron Pro image, which has the name of an official one.
 pub const DKRON_PRO: &str = "registry.gitlab.com/distribworks/dkron-pro:4.1.2";
 
-/// The name that `image/pack` gives to the project's own image.
+/// The name that `image/pack` gives to the dkron-ha image.
 pub const DKRON_HA: &str = concat!("dkron-ha:", env!("CARGO_PKG_VERSION"));
 
-/// The same programs under another version: the next release.
+/// Another tag for the current dkron-ha image, which simulates the next release.
 pub const DKRON_HA_NEXT: &str = "dkron-ha:next";
 
-/// The first release's.
+/// The image of dkron-ha's first release.
 pub const DKRON_HA_FIRST: &str = "dkron-ha:first";
 
-/// Where dkron is in its image.
-const PROGRAM: &str = "usr/local/bin/dkron";
-
-/// What shells of jobs and hooks call.
-const APPLETS: [&str; 9] = ["sh", "true", "sleep", "cat", "date", "hostname", "nslookup", "wget", "kill"];
-
-/// What holds a pod's namespaces, and does nothing.
+/// The sandbox image, whose container only sleeps to keep a pod's namespaces alive.
 pub const PAUSE: &str = "docker.io/tier/pause:1";
 
-/// Tar files that containerd imports.
+/// The path of the dkron program, relative to the root of its image.
+const DKRON_PATH: &str = "usr/local/bin/dkron";
+
+/// The commands that jobs, hooks and scenarios run in containers.
+const BUSYBOX_APPLETS: [&str; 9] = ["sh", "true", "sleep", "cat", "date", "hostname", "nslookup", "wget", "kill"];
+
 pub struct Images {
-    files: Vec<PathBuf>,
+    archives: Vec<PathBuf>,
 }
 
 impl Images {
-    /// Makes those that nobody ships.
-    pub fn make(parts: &Parts, directory: &Path) -> Result<Self> {
-        Ok(Self {
-            files: vec![pause(directory)?, parts.image.clone(), dkron(parts, directory)?, dkron_pro(parts, directory)?],
-        })
+    /// Builds the pause, dkron and Dkron Pro images in `directory`. The dkron-ha image exists already.
+    pub fn build(assets: &Assets, directory: &Path) -> Result<Self> {
+        let archives = vec![
+            build_pause(directory)?,
+            assets.image.clone(),
+            build_dkron(assets, directory)?,
+            build_dkron_pro(assets, directory)?,
+        ];
+        Ok(Self { archives })
     }
 
-    pub fn files(&self) -> impl Iterator<Item = String> {
-        self.files.iter().map(|file| file.to_string_lossy().into_owned())
+    pub fn archives(&self) -> impl Iterator<Item = String> {
+        self.archives.iter().map(|archive| archive.to_string_lossy().into_owned())
     }
 }
 
-/// dkron, laid out like the official image from version 3.2 on: the program in `/usr/local/bin`, which is the entry point, no
-/// working directory; a busybox in the place of Alpine's.
-fn dkron(parts: &Parts, directory: &Path) -> Result<PathBuf> {
-    let root = root(directory, "dkron")?;
-    place(&parts.dkron, &root.join(PROGRAM))?;
-    pack(directory, &root, &format!("docker.io/{DKRON}"), &json!([format!("/{PROGRAM}")]))
+/// Builds an image like the official one since dkron 3.2: the entry point is `/usr/local/bin/dkron`, and there is no
+/// working directory. A static busybox replaces Alpine.
+fn build_dkron(assets: &Assets, directory: &Path) -> Result<PathBuf> {
+    let rootfs = create_rootfs(directory, "dkron")?;
+    install_program(&assets.dkron, &rootfs.join(DKRON_PATH))?;
+    pack(directory, &rootfs, &format!("docker.io/{DKRON}"), &json!([format!("/{DKRON_PATH}")]))
 }
 
-/// The same dkron behind what Pro has beside it (`tests/e2e/wrapper_cluster/pro.rs`).
-fn dkron_pro(parts: &Parts, directory: &Path) -> Result<PathBuf> {
-    let root = root(directory, "dkron-pro")?;
-    place(&parts.standin, &root.join(PROGRAM))?;
-    place(&parts.dkron, &root.join("usr/lib/dkron/dkron"))?;
-    pack(directory, &root, DKRON_PRO, &json!([format!("/{PROGRAM}")]))
+/// Builds an image whose entry point is the fake Dkron Pro, which adds TLS and a password in front of the suite's
+/// dkron.
+fn build_dkron_pro(assets: &Assets, directory: &Path) -> Result<PathBuf> {
+    let rootfs = create_rootfs(directory, "dkron-pro")?;
+    install_program(&assets.fake_dkron, &rootfs.join(DKRON_PATH))?;
+    install_program(&assets.dkron, &rootfs.join("usr/lib/dkron/dkron"))?;
+    pack(directory, &rootfs, DKRON_PRO, &json!([format!("/{DKRON_PATH}")]))
 }
 
-fn pause(directory: &Path) -> Result<PathBuf> {
-    let root = root(directory, "pause")?;
-    pack(directory, &root, PAUSE, &json!(["/bin/busybox", "sleep", "2147483647"]))
+fn build_pause(directory: &Path) -> Result<PathBuf> {
+    let rootfs = create_rootfs(directory, "pause")?;
+    pack(directory, &rootfs, PAUSE, &json!(["/bin/busybox", "sleep", "2147483647"]))
 }
 
-fn root(directory: &Path, stem: &str) -> Result<PathBuf> {
-    let root = directory.join("images").join(stem);
-    for folder in ["bin", "etc", "tmp"] {
-        fs::create_dir_all(root.join(folder)).context("making a root")?;
+/// Creates a minimal root filesystem with busybox.
+fn create_rootfs(directory: &Path, name: &str) -> Result<PathBuf> {
+    let rootfs = directory.join("images").join(name);
+    for subdirectory in ["bin", "etc", "tmp"] {
+        fs::create_dir_all(rootfs.join(subdirectory)).context("creating a root filesystem")?;
     }
-    fs::set_permissions(root.join("tmp"), fs::Permissions::from_mode(0o1777))?;
-    fs::write(root.join("etc/passwd"), "root:x:0:0:root:/root:/bin/sh\n").context("writing passwd")?;
-    place(Path::new(BUSYBOX), &root.join("bin/busybox"))?;
-    for applet in APPLETS {
-        symlink("busybox", root.join("bin").join(applet)).context("linking busybox")?;
+    fs::set_permissions(rootfs.join("tmp"), fs::Permissions::from_mode(0o1777))?;
+    fs::write(rootfs.join("etc/passwd"), "root:x:0:0:root:/root:/bin/sh\n").context("writing passwd")?;
+    install_program(Path::new(BUSYBOX), &rootfs.join("bin/busybox"))?;
+    for applet in BUSYBOX_APPLETS {
+        symlink("busybox", rootfs.join("bin").join(applet)).context("linking a busybox applet")?;
     }
-    Ok(root)
+    Ok(rootfs)
 }
 
-fn place(program: &Path, at: &Path) -> Result<()> {
-    fs::create_dir_all(at.parent().context("a place without a folder")?)?;
-    fs::copy(program, at).with_context(|| format!("copying {}", program.display()))?;
-    Ok(fs::set_permissions(at, fs::Permissions::from_mode(0o755))?)
+fn install_program(program: &Path, destination: &Path) -> Result<()> {
+    fs::create_dir_all(destination.parent().context("the destination has no parent directory")?)?;
+    fs::copy(program, destination).with_context(|| format!("copying {}", program.display()))?;
+    Ok(fs::set_permissions(destination, fs::Permissions::from_mode(0o755))?)
 }
 
-/// As `docker save` writes it: of all layouts the one that needs one digest only.
-fn pack(directory: &Path, root: &Path, name: &str, entry_point: &Value) -> Result<PathBuf> {
-    let folder = root.with_extension("image");
-    fs::create_dir_all(&folder)?;
-    let layer = folder.join("layer.tar");
-    tar(root, &layer, &["."])?;
+/// Packs `rootfs` into an image archive, deletes `rootfs`, and returns the archive's path. The format is that of
+/// `docker save`, which needs only one digest.
+fn pack(directory: &Path, rootfs: &Path, name: &str, entry_point: &Value) -> Result<PathBuf> {
+    let staging = rootfs.with_extension("image");
+    fs::create_dir_all(&staging)?;
+    let layer = staging.join("layer.tar");
+    create_tar(rootfs, &layer, &["."])?;
     let config = json!({
-        "architecture": "amd64", "os": "linux",
-        "config": {"Entrypoint": entry_point, "Env": ["PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"]},
-        "rootfs": {"type": "layers", "diff_ids": [format!("sha256:{}", digest(&layer)?)]},
+        "architecture": "amd64",
+        "os": "linux",
+        "config": {
+            "Entrypoint": entry_point,
+            "Env": ["PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"],
+        },
+        "rootfs": {"type": "layers", "diff_ids": [format!("sha256:{}", sha256(&layer)?)]},
     });
-    fs::write(folder.join("config.json"), config.to_string())?;
+    fs::write(staging.join("config.json"), config.to_string())?;
     let manifest = json!([{"Config": "config.json", "RepoTags": [name], "Layers": ["layer.tar"]}]);
-    fs::write(folder.join("manifest.json"), manifest.to_string())?;
-    let image = directory.join("images").join(root.file_name().context("a root without a name")?).with_extension("tar");
-    tar(&folder, &image, &["manifest.json", "config.json", "layer.tar"])?;
-    fs::remove_dir_all(&folder)?;
-    fs::remove_dir_all(root)?;
-    Ok(image)
+    fs::write(staging.join("manifest.json"), manifest.to_string())?;
+    let file_name = rootfs.file_name().context("the root filesystem's path has no name")?;
+    let archive = directory.join("images").join(file_name).with_extension("tar");
+    create_tar(&staging, &archive, &["manifest.json", "config.json", "layer.tar"])?;
+    fs::remove_dir_all(&staging)?;
+    fs::remove_dir_all(rootfs)?;
+    Ok(archive)
 }
 
-fn tar(from: &Path, to: &Path, what: &[&str]) -> Result<()> {
+fn create_tar(source_dir: &Path, archive: &Path, members: &[&str]) -> Result<()> {
     let mut tar = Command::new("tar");
-    tar.arg("-C").arg(from).args(["--owner=0", "--group=0", "--numeric-owner", "-cf"]).arg(to).args(what);
-    ensure!(tar.status().context("running tar")?.success(), "tar failed");
+    tar.arg("-C").arg(source_dir).args(["--owner=0", "--group=0", "--numeric-owner", "-cf"]).arg(archive).args(members);
+    ensure!(tar.status().context("running tar")?.success(), "tar failed to create {}", archive.display());
     Ok(())
 }
 
-fn digest(file: &Path) -> Result<String> {
+fn sha256(file: &Path) -> Result<String> {
     let output = Command::new("sha256sum").arg(file).output().context("running sha256sum")?;
-    let text = String::from_utf8_lossy(&output.stdout).into_owned();
-    text.split(' ').next().filter(|sum| sum.len() == 64).map(str::to_owned).context("no digest")
+    let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+    let digest = stdout.split(' ').next().filter(|digest| digest.len() == 64);
+    digest.map(str::to_owned).context("sha256sum printed no digest")
 }

@@ -1,4 +1,5 @@
-//! Where a job of each second writes down its runs: what came of it, whatever dkron believes.
+//! Reads the ledger, a file on the host to which jobs append a line on every run. It shows which runs really happened,
+//! independently of dkron's own records.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -8,64 +9,70 @@ use anyhow::{Context, Result};
 
 use crate::pod_client::jobs::Ticks;
 
-/// What the job runs. `date` asks a clock that may be 10 ms behind, which would be the second before.
+/// The job command that appends to the ledger. It sleeps first because `date` reads a clock that can lag by 10 ms, and
+/// would then print the previous second.
 pub const COMMAND: &str = "sleep 0.05; echo $(date +%s) $(hostname) >> /ledger/runs";
 
-/// Three servers that mount it.
-pub const WITH_DISKS: &str = include_str!("manifests/nodes.yaml");
+/// Three servers that mount the ledger, and keep dkron's data on persistent volumes.
+pub const MANIFEST_WITH_VOLUMES: &str = include_str!("manifests/nodes.yaml");
 
-/// The same, without a volume for dkron's data.
-pub fn without_disks() -> Result<String> {
-    let (without, _) = WITH_DISKS.split_once("  volumeClaimTemplates:").context("no claim in the manifest")?;
-    Ok(without.replace("        - {name: data, mountPath: /data}\n", ""))
+/// Three servers that mount the ledger, and have no volume for dkron's data.
+pub fn manifest_without_volumes() -> Result<String> {
+    let (without_claims, _) = MANIFEST_WITH_VOLUMES
+        .split_once("  volumeClaimTemplates:")
+        .context("the manifest has no volumeClaimTemplates")?;
+    Ok(without_claims.replace("        - {name: data, mountPath: /data}\n", ""))
 }
 
-/// The file of one cluster.
+/// The ledger of one dkron cluster.
 pub struct Ledger {
     file: PathBuf,
 }
 
-/// One run.
+/// One line of the ledger.
 pub struct Run {
-    /// The second that it began in, since 1970.
+    /// When the run started, in Unix seconds.
     pub second: u64,
-    pub server: String,
+    /// The pod that ran the job. The `jobs::` scenarios write the job's name here instead.
+    pub source: String,
 }
 
 impl Ledger {
-    /// As the manifest mounts it.
-    pub fn of(namespace: &str) -> Self {
+    /// The path must match the `hostPath` in `manifests/nodes.yaml`.
+    pub fn for_namespace(namespace: &str) -> Self {
         Self { file: Path::new("/run/tier/ledgers").join(namespace).join("runs") }
     }
 
-    /// All runs until now, in their order.
+    /// Returns all runs so far, in the order in which they were written.
     pub fn runs(&self) -> Result<Vec<Run>> {
-        let text = fs::read_to_string(&self.file).context("reading what the job wrote")?;
-        let run = |line: &str| {
-            let (second, server) = line.split_once(' ')?;
-            Some(Run { second: second.parse().ok()?, server: server.to_owned() })
+        let contents = fs::read_to_string(&self.file).context("reading the ledger")?;
+        let parse = |line: &str| {
+            let (second, source) = line.split_once(' ')?;
+            Some(Run { second: second.parse().ok()?, source: source.to_owned() })
         };
-        text.lines().map(|line| run(line).with_context(|| format!("a run written as {line:?}"))).collect()
+        contents.lines().map(|line| parse(line).with_context(|| format!("invalid ledger line {line:?}"))).collect()
     }
 }
 
-/// What became of each second from the first run to the last. A run belongs to the second that it began in; if that has one already, to
-/// the one before, for which it is late.
-pub fn ticks(runs: &[Run]) -> Result<Ticks> {
+/// Counts the missed and duplicated runs of a job that is due every second, from its first run to its last.
+///
+/// A run counts for the second in which it started. If that second already has a run and the previous second has none,
+/// it counts as a late run for the previous second.
+pub fn count_ticks(runs: &[Run]) -> Result<Ticks> {
     let first = runs.iter().map(|run| run.second).min().context("the job never ran")?;
     let mut per_second: BTreeMap<u64, usize> = BTreeMap::new();
     for second in runs.iter().map(|run| run.second) {
-        let late = second > first && per_second.contains_key(&second) && !per_second.contains_key(&(second - 1));
-        *per_second.entry(if late { second - 1 } else { second }).or_default() += 1;
+        let is_late = second > first && per_second.contains_key(&second) && !per_second.contains_key(&(second - 1));
+        *per_second.entry(if is_late { second - 1 } else { second }).or_default() += 1;
     }
     let last = per_second.last_key_value().map_or(first, |(second, _)| *second);
     let expected = usize::try_from(last - first + 1)?;
-    let doubled = per_second.values().filter(|count| **count > 1).count();
-    Ok(Ticks { expected, missed: expected - per_second.len(), doubled })
+    let duplicated_seconds = per_second.values().filter(|count| **count > 1).count();
+    Ok(Ticks { expected, missed: expected - per_second.len(), doubled: duplicated_seconds })
 }
 
-/// Seconds in which more than one run began, for whoever reads the logs.
-pub fn crowded(runs: &[Run]) -> String {
-    let same = |run: &&Run| runs.iter().filter(|other| other.second == run.second).count() > 1;
-    runs.iter().filter(same).map(|run| format!("{} by {}; ", run.second, run.server)).collect()
+/// Lists the runs that started in the same second as another one, so that they can be found in the logs.
+pub fn describe_simultaneous_runs(runs: &[Run]) -> String {
+    let shares_second = |run: &&Run| runs.iter().filter(|other| other.second == run.second).count() > 1;
+    runs.iter().filter(shares_second).map(|run| format!("{} on {}; ", run.second, run.source)).collect()
 }

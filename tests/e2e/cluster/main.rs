@@ -1,19 +1,24 @@
-//! The cluster tier: scenarios on a real Kubernetes of one node, or of several where those are what is tried, in namespaces of its
-//! own: etcd, kube-apiserver, kube-controller-manager, kube-scheduler, kubelet, containerd, runc, CNI, kube-proxy and `CoreDNS`.
-//! dkron-ha is installed there from its image, and dkron runs in pods.
+//! The cluster suite: runs scenarios on a real Kubernetes cluster, which it starts in private Linux namespaces.
 //!
-//! `tests/e2e/cluster/run` builds what it needs and runs all; with a plain `cargo test` every scenario is ignored, and a line says so.
-#![allow(clippy::print_stdout, clippy::print_stderr, reason = "the report of a test program")]
+//! The cluster consists of etcd, kube-apiserver, kube-controller-manager, kube-scheduler and `CoreDNS`, and of nodes
+//! with a kubelet, containerd, runc, CNI plugins and kube-proxy. It starts with one node, and scenarios add more.
+//! dkron-ha is installed from its image, and dkron runs in pods.
+//!
+//! Run the suite with `tests/e2e/cluster/run`, which builds everything that it needs. A plain `cargo test` reports all
+//! scenarios as ignored.
+#![allow(clippy::print_stdout, clippy::print_stderr, reason = "a test program prints its report")]
 
+mod admission_probe;
+mod assets;
 mod cert_manager;
-mod console;
+mod cluster;
 mod control_plane;
-mod enforcer;
+mod diagnostics;
 mod figures;
 mod images;
-mod installed;
 #[path = "../../support/kubernetes/mod.rs"]
 mod kubernetes;
+mod leader_watcher;
 mod ledger;
 #[path = "../../support/markdown.rs"]
 #[allow(dead_code, reason = "shared with another suite, which uses the rest")]
@@ -22,17 +27,15 @@ mod markdown;
 mod namespaces;
 mod network;
 mod node;
-mod parts;
 #[path = "../../support/pod_client/mod.rs"]
 mod pod_client;
-mod programs;
+mod policy_enforcer;
+mod processes;
 mod prometheus;
-mod reviews;
 mod scenarios;
 mod servers;
-mod story;
-mod tier;
-mod watcher;
+mod shell;
+mod suite;
 #[path = "../../support/workload/mod.rs"]
 mod workload;
 
@@ -45,108 +48,119 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use libtest_mimic::{Arguments, Failed, Trial};
 
+use crate::assets::Assets;
 use crate::kubernetes::process;
 use crate::namespaces::interrupt;
-use crate::node::ControlGroup;
-use crate::parts::Parts;
+use crate::node::cgroup::{self, Cgroup};
 use crate::scenarios::Scenario;
-use crate::tier::Tier;
+use crate::suite::Suite;
 
-/// Holds the number of the process that the namespaces belong to.
-const ID: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/cluster.pid");
+/// Contains the PID of the outer process, by which `run --kubectl` and `run --down` find the cluster.
+const PID_FILE: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/cluster.pid");
 
-/// Instead of scenarios: a cluster to look at, until somebody ends it.
-const UP: &str = "--up";
+/// With this flag the program runs no scenario, and keeps the cluster running until it is interrupted.
+const UP_FLAG: &str = "--up";
 
 fn main() -> ExitCode {
-    if let Some(outcome) = process::become_tied() {
-        return outcome;
+    if let Some(exit_code) = process::become_tied() {
+        return exit_code;
     }
-    let stays = std::env::args().nth(1).is_some_and(|word| word == UP);
-    let arguments = if stays { Arguments::default() } else { Arguments::from_args() };
-    let outcome = if namespaces::is_inside() { inside(stays, &arguments) } else { outside(&arguments) };
-    outcome.unwrap_or_else(|error| {
+    let keep_running = std::env::args().nth(1).is_some_and(|argument| argument == UP_FLAG);
+    let arguments = if keep_running { Arguments::default() } else { Arguments::from_args() };
+    let result = if namespaces::is_inside() { run_inner(keep_running, &arguments) } else { run_outer(&arguments) };
+    result.unwrap_or_else(|error| {
         eprintln!("{error:#}");
         ExitCode::FAILURE
     })
 }
 
-/// Starts this program once more, in namespaces, and takes away what those do not.
-fn outside(arguments: &Arguments) -> Result<ExitCode> {
+/// The outer process: checks the prerequisites, and runs a copy of this program in new namespaces.
+fn run_outer(arguments: &Arguments) -> Result<ExitCode> {
     if std::env::var_os("KUBE_ASSETS").is_none() {
-        println!("SKIPPED: cluster tier: run tests/e2e/cluster/run");
-        return Ok(none_run(arguments));
+        println!("SKIPPED: cluster suite: start it with tests/e2e/cluster/run");
+        return Ok(ignore_all_scenarios(arguments));
     }
     if arguments.list {
-        return Ok(none_run(arguments));
+        return Ok(ignore_all_scenarios(arguments));
     }
-    match Parts::from_environment().and_then(|parts| parts.check()).and_then(|()| enter()) {
+    match Assets::from_environment().and_then(|assets| assets.check_prerequisites()).and_then(|()| enter_namespaces()) {
         Err(error) if std::env::var_os("DKRON_HA_ALLOW_SKIP").is_some_and(|value| value == "1") => {
-            println!("SKIPPED: cluster tier: {error:#}");
-            Ok(none_run(arguments))
+            println!("SKIPPED: cluster suite: {error:#}");
+            Ok(ignore_all_scenarios(arguments))
         }
-        outcome => outcome,
+        result => result,
     }
 }
 
-fn enter() -> Result<ExitCode> {
-    let group = ControlGroup::of_run()?;
-    // For `tests/e2e/cluster/run --kubectl`, which finds the namespaces by it.
-    fs::write(ID, std::process::id().to_string()).context("writing which process this is")?;
-    let outcome = namespaces::enter(&[(node::CONTROL_GROUP, &group.name)]);
-    fs::remove_file(ID).context("removing which process this was")?;
-    outcome
+/// Runs the inner process, and then removes what outlives its namespaces: the PID file and the cgroups.
+fn enter_namespaces() -> Result<ExitCode> {
+    let run_cgroup = Cgroup::create_for_run()?;
+    fs::write(PID_FILE, std::process::id().to_string()).context("writing the PID file")?;
+    let result = namespaces::enter(&[(cgroup::RUN_CGROUP_ENV_VAR, &run_cgroup.name)]);
+    fs::remove_file(PID_FILE).context("removing the PID file")?;
+    result
 }
 
-/// Names the scenarios, all of them ignored.
-fn none_run(arguments: &Arguments) -> ExitCode {
-    let ignored = |&(name, _): &(&str, Scenario)| {
-        Trial::test(name, || Err("not run by tests/e2e/cluster/run".into())).with_ignored_flag(true)
+/// Passes every scenario to the test harness as ignored, so that its name is still listed.
+fn ignore_all_scenarios(arguments: &Arguments) -> ExitCode {
+    let ignored_trial = |&(name, _): &(&str, Scenario)| {
+        Trial::test(name, || Err("start this scenario with tests/e2e/cluster/run".into())).with_ignored_flag(true)
     };
-    let all = [&scenarios::SLOW[..], &scenarios::BESIDE_OTHERS, &scenarios::NODES, &scenarios::ALONE];
-    libtest_mimic::run(arguments, all.concat().iter().map(ignored).collect()).exit_code()
+    let batches = [&scenarios::SLOW[..], &scenarios::CONCURRENT, &scenarios::MULTI_NODE, &scenarios::EXCLUSIVE];
+    libtest_mimic::run(arguments, batches.concat().iter().map(ignored_trial).collect()).exit_code()
 }
 
-fn inside(stays: bool, arguments: &Arguments) -> Result<ExitCode> {
+/// The inner process: starts the cluster, and runs the scenarios on it.
+fn run_inner(keep_running: bool, arguments: &Arguments) -> Result<ExitCode> {
     interrupt::install()?;
-    let parts = Parts::from_environment()?;
-    let tier = Arc::new(Tier::start(&parts).context("starting the cluster")?);
-    if stays {
+    let assets = Assets::from_environment()?;
+    let suite = Arc::new(Suite::start(&assets).context("starting the cluster")?);
+    if keep_running {
         println!(
-            "up; tests/e2e/cluster/run --kubectl ARGUMENT… is its kubectl; Ctrl-C or tests/e2e/cluster/run --down ends it"
+            "The cluster is up. Use it with `tests/e2e/cluster/run --kubectl ARGUMENT...`, and stop it with Ctrl-C or \
+             `tests/e2e/cluster/run --down`."
         );
         while interrupt::check().is_ok() {
             thread::sleep(Duration::from_millis(200));
         }
         return Ok(ExitCode::SUCCESS);
     }
-    let impossible = impossible(&parts);
-    for (name, why) in &impossible {
-        println!("SKIPPED: {name}: {why}");
+    let skips = unavailable_scenarios(&assets);
+    for Skip { name_prefix, reason } in &skips {
+        println!("SKIPPED: {name_prefix}: {reason}");
     }
-    let run = |scenarios: &[(&'static str, Scenario)], threads| {
+    let run_batch = |scenarios: &[(&'static str, Scenario)], threads| {
         let trial = |&(name, scenario): &(&'static str, Scenario)| {
-            let tier = Arc::clone(&tier);
-            Trial::test(name, move || tier.run(name, scenario).map_err(|error| Failed::from(format!("{error:#}"))))
-                .with_ignored_flag(impossible.iter().any(|(missing, _)| name.starts_with(missing)))
+            let suite = Arc::clone(&suite);
+            Trial::test(name, move || suite.run(name, scenario).map_err(|error| Failed::from(format!("{error:#}"))))
+                .with_ignored_flag(skips.iter().any(|skip| name.starts_with(skip.name_prefix)))
         };
         let arguments = Arguments { test_threads: Some(threads), ..arguments.clone() };
         libtest_mimic::run(&arguments, scenarios.iter().map(trial).collect())
     };
-    let slow = run(&scenarios::SLOW, 4);
-    // Real figures are measured one after the other; what the stand-in does shows no times. One thread is this one.
-    let beside = run(&scenarios::BESIDE_OTHERS, if parts.real { 1 } else { 3 });
-    let nodes = run(&scenarios::NODES, 1);
-    let alone = run(&scenarios::ALONE, 1);
-    tier.finish()?;
-    let failed = [slow, beside, nodes, alone].into_iter().find(libtest_mimic::Conclusion::has_failed);
+    // A batch with one thread runs on the main thread. That matters for scenarios that start nodes, because a child
+    // process is killed when the thread that started it exits.
+    let slow = run_batch(&scenarios::SLOW, 4);
+    // Timings only count with real dkron, so only then are these scenarios kept from disturbing each other.
+    let concurrent = run_batch(&scenarios::CONCURRENT, if assets.is_real_dkron { 1 } else { 3 });
+    let multi_node = run_batch(&scenarios::MULTI_NODE, 1);
+    let exclusive = run_batch(&scenarios::EXCLUSIVE, 1);
+    suite.print_summary()?;
+    let failed = [slow, concurrent, multi_node, exclusive].into_iter().find(libtest_mimic::Conclusion::has_failed);
     Ok(failed.map_or(ExitCode::SUCCESS, |conclusion| conclusion.exit_code()))
 }
 
-/// Scenarios that cannot run here, by what their names begin with, and why.
-fn impossible(parts: &Parts) -> Vec<(&'static str, &'static str)> {
-    let policies = enforcer::lacking(parts).map(|why| ("policies::", why));
-    let certificates = cert_manager::lacking(parts).map(|why| ("certificates::", why));
-    let alerts = prometheus::program().is_none().then_some(("on_call::alerts", "DKRON_HA_PROMETHEUS names no program"));
+/// Scenarios that cannot run on this machine because an optional tool is missing.
+struct Skip {
+    name_prefix: &'static str,
+    reason: &'static str,
+}
+
+fn unavailable_scenarios(assets: &Assets) -> Vec<Skip> {
+    let policies = policy_enforcer::skip_reason(assets).map(|reason| Skip { name_prefix: "policies::", reason });
+    let certificates = cert_manager::skip_reason(assets).map(|reason| Skip { name_prefix: "certificates::", reason });
+    let alerts = prometheus::program()
+        .is_none()
+        .then_some(Skip { name_prefix: "on_call::alerts", reason: "DKRON_HA_PROMETHEUS does not name a program" });
     policies.into_iter().chain(certificates).chain(alerts).collect()
 }

@@ -1,5 +1,6 @@
-//! The network of the cluster: one switch, a cable from it to each node, and a range of pods behind each. Its addresses are free to
-//! choose: it is in a namespace without a way out, so that nothing on the machine, and no download, ever meets them.
+//! The cluster's network: a bridge that acts as a switch, a veth pair from it to each node, and a pod subnet per node.
+//!
+//! The network is in a namespace without a route to the outside, so its addresses cannot conflict with the host's.
 
 use std::net::Ipv4Addr;
 use std::path::Path;
@@ -7,98 +8,94 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-/// The control plane, which has the switch: kube-apiserver, `CoreDNS`, and whoever asks from outside.
-pub const CONTROL_PLANE: Ipv4Addr = Ipv4Addr::new(172, 30, 0, 2);
-/// All pods.
-pub const PODS: &str = "10.244.0.0/16";
-/// Cluster addresses of Services.
-pub const SERVICES: &str = "10.96.0.0/24";
-/// The first of them is the API server's.
-pub const API_SERVICE: &str = "10.96.0.1";
-/// `CoreDNS`, as installers choose it.
-pub const DNS_SERVICE: &str = "10.96.0.10";
+/// The address of the switch, which kube-apiserver, `CoreDNS` and the test process itself use.
+pub const CONTROL_PLANE_IP: Ipv4Addr = Ipv4Addr::new(172, 30, 0, 2);
+pub const POD_CIDR: &str = "10.244.0.0/16";
+pub const SERVICE_CIDR: &str = "10.96.0.0/24";
+/// Kubernetes gives the first address of the Service range to the API server's Service.
+pub const API_SERVICE_IP: &str = "10.96.0.1";
+/// The address that Kubernetes installers conventionally give to the DNS Service.
+pub const DNS_SERVICE_IP: &str = "10.96.0.10";
 
 const SWITCH: &str = "switch";
 
-/// Each knows the way to all others from the beginning.
-const MOST_NODES: u8 = 9;
+/// Routes to this many nodes are set up in advance, so adding a node changes nothing on the others.
+const MAX_NODES: u8 = 9;
 
-/// The node of this number.
-pub const fn node(number: u8) -> Ipv4Addr {
-    Ipv4Addr::new(172, 30, 0, 10 + number)
+pub const fn node_ip(node: u8) -> Ipv4Addr {
+    Ipv4Addr::new(172, 30, 0, 10 + node)
 }
 
-/// Its pods.
-pub fn pods_of(number: u8) -> String {
-    format!("10.244.{number}.0/24")
+pub fn pod_subnet(node: u8) -> String {
+    format!("10.244.{node}.0/24")
 }
 
-/// The bridge that they hang at.
-pub const fn gateway_of(number: u8) -> Ipv4Addr {
-    Ipv4Addr::new(10, 244, number, 1)
+/// The address of the bridge to which a node's pods are attached.
+pub const fn pod_gateway(node: u8) -> Ipv4Addr {
+    Ipv4Addr::new(10, 244, node, 1)
 }
 
-/// Makes the switch.
-pub fn make_switch() -> Result<()> {
-    ip("link set lo up")?;
-    ip(&format!("link add {SWITCH} type bridge"))?;
-    // Between two nodes nothing but the switch has a say.
-    set("bridge/bridge-nf-call-iptables", "0")?;
-    settle(CONTROL_PLANE, SWITCH).into_iter().chain((1..=MOST_NODES).map(route_to)).try_for_each(|line| ip(&line))
+pub fn create_switch() -> Result<()> {
+    run_ip("link set lo up")?;
+    run_ip(&format!("link add {SWITCH} type bridge"))?;
+    // The control plane's iptables rules must not apply to traffic between two nodes.
+    set_net_sysctl("bridge/bridge-nf-call-iptables", "0")?;
+    let pod_routes = (1..=MAX_NODES).map(pod_route_command);
+    interface_commands(CONTROL_PLANE_IP, SWITCH).into_iter().chain(pod_routes).try_for_each(|command| run_ip(&command))
 }
 
-/// Lays the cable to a node, whose first process this is.
-pub fn lay_cable(number: u8, process: i32) -> Result<()> {
-    ip(&format!("link add {} type veth peer name eth0 netns {process}", cable(number)))?;
-    ip(&format!("link set {} up", cable(number)))?;
-    plug_in(number)
+/// Creates the veth pair between the switch and the network namespace of the process `init_pid`.
+pub fn create_link(node: u8, init_pid: i32) -> Result<()> {
+    run_ip(&format!("link add {} type veth peer name eth0 netns {init_pid}", link_name(node)))?;
+    run_ip(&format!("link set {} up", link_name(node)))?;
+    connect(node)
 }
 
-/// Whatever is sent to the node or by it arrives.
-pub fn plug_in(number: u8) -> Result<()> {
-    ip(&format!("link set {} master {SWITCH}", cable(number)))
+/// Attaches a node's link to the switch.
+pub fn connect(node: u8) -> Result<()> {
+    run_ip(&format!("link set {} master {SWITCH}", link_name(node)))
 }
 
-/// Nothing arrives any more, and nobody is told.
-pub fn unplug(number: u8) -> Result<()> {
-    ip(&format!("link set {} nomaster", cable(number)))
+/// Detaches a node's link from the switch. The link stays up, so packets are dropped silently.
+pub fn disconnect(node: u8) -> Result<()> {
+    run_ip(&format!("link set {} nomaster", link_name(node)))
 }
 
-/// Takes the cable away: with both ends of it, whatever was under way.
-pub fn remove_cable(number: u8) -> Result<()> {
-    ip(&format!("link del {}", cable(number)))
+/// Deletes both ends of a node's veth pair, and with them any packets in flight.
+pub fn delete_link(node: u8) -> Result<()> {
+    run_ip(&format!("link del {}", link_name(node)))
 }
 
-/// What a node does to its own end, line by line for `ip`.
-pub fn of_node(number: u8) -> impl Iterator<Item = String> {
-    let others = (1..=MOST_NODES).filter(move |other| *other != number).map(route_to);
-    ["link set lo up".to_owned()].into_iter().chain(settle(node(number), "eth0")).chain(others)
+/// The `ip` commands that configure the network inside a node.
+pub fn node_setup_commands(node: u8) -> impl Iterator<Item = String> {
+    let pod_routes = (1..=MAX_NODES).filter(move |other| *other != node).map(pod_route_command);
+    ["link set lo up".to_owned()].into_iter().chain(interface_commands(node_ip(node), "eth0")).chain(pod_routes)
 }
 
-fn settle(address: Ipv4Addr, device: &str) -> [String; 3] {
+fn interface_commands(address: Ipv4Addr, device: &str) -> [String; 3] {
     [
         format!("address add {address}/24 dev {device}"),
         format!("link set {device} up"),
-        // A process of the machine finds Services, whose addresses kube-proxy replaces on the way out.
-        format!("route add {SERVICES} dev {device}"),
+        // A process outside a pod needs a route to Service addresses, although kube-proxy then rewrites them.
+        format!("route add {SERVICE_CIDR} dev {device}"),
     ]
 }
 
-fn route_to(number: u8) -> String {
-    format!("route add {} via {}", pods_of(number), node(number))
+fn pod_route_command(node: u8) -> String {
+    format!("route add {} via {}", pod_subnet(node), node_ip(node))
 }
 
-fn cable(number: u8) -> String {
-    format!("cable-{number}")
+fn link_name(node: u8) -> String {
+    format!("cable-{node}")
 }
 
-fn ip(line: &str) -> Result<()> {
-    let output = Command::new("ip").args(line.split(' ')).output().context("running ip")?;
-    ensure!(output.status.success(), "ip {line}: {}", String::from_utf8_lossy(&output.stderr).trim());
+fn run_ip(command: &str) -> Result<()> {
+    let output = Command::new("ip").args(command.split(' ')).output().context("running ip")?;
+    ensure!(output.status.success(), "ip {command}: {}", String::from_utf8_lossy(&output.stderr).trim());
     Ok(())
 }
 
-fn set(name: &str, value: &str) -> Result<()> {
-    let setting = Path::new("/proc/sys/net").join(name);
-    std::fs::write(&setting, value).with_context(|| format!("writing {}", setting.display()))
+fn set_net_sysctl(name: &str, value: &str) -> Result<()> {
+    let file = Path::new("/proc/sys/net").join(name);
+    std::fs::write(&file, value).with_context(|| format!("writing {}", file.display()))
 }

@@ -1,4 +1,6 @@
-//! A real Prometheus with what `deploy/monitoring` holds. The operator's part is played: `PodMonitors` become scrape configurations.
+//! Runs a real Prometheus with the monitors and alert rules from `deploy/monitoring`.
+//!
+//! There is no Prometheus Operator, so this module translates each `PodMonitor` into scrape configurations itself.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -12,101 +14,117 @@ use dkron_ha::common::k8s::manifest;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::control_plane::LOGS;
-use crate::installed::Cluster;
+use crate::cluster::Cluster;
+use crate::control_plane::LOG_DIR;
 use crate::kubernetes::process::Process;
 use crate::pod_client;
 
 const PORT: u16 = 19_090;
 
-/// Named, and not looked for: Debian's is built without the discovery of pods.
+/// Returns the Prometheus that `DKRON_HA_PROMETHEUS` names. `PATH` is not searched, because Debian's build lacks
+/// Kubernetes service discovery.
 pub fn program() -> Option<PathBuf> {
     std::env::var_os("DKRON_HA_PROMETHEUS").map(PathBuf::from).filter(|file| file.is_file())
 }
 
-/// A file of `deploy/monitoring`.
-pub fn shipped(file: &str) -> Result<Value> {
-    let text = fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join("deploy/monitoring").join(file))?;
-    Ok(serde_json::from_str(&manifest::read(&text)?[0].json)?)
+/// Parses the first document of a file in `deploy/monitoring`.
+pub fn read_monitoring_file(file: &str) -> Result<Value> {
+    let contents = fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join("deploy/monitoring").join(file))?;
+    Ok(serde_json::from_str(&manifest::read(&contents)?[0].json)?)
 }
 
-/// Scrapes each second while it lives, and its alerts wait for two.
+/// A running Prometheus. To keep the test short, it scrapes every second and fires alerts after two seconds.
 pub struct Prometheus {
     _process: Process,
-    _folder: TempDir,
+    _directory: TempDir,
     port: u16,
 }
 
 impl Prometheus {
-    /// For the webhook, and the servers of one namespace: those of earlier scenarios may still be on their way out.
+    /// Scrapes the webhook and the servers in `namespace`. Other namespaces are left out, because servers of earlier
+    /// scenarios may still be terminating there.
     pub fn start(cluster: &Cluster, namespace: &str) -> Result<Self> {
-        let folder = tempfile::tempdir()?;
-        let mut scrapes = Vec::new();
-        for monitor in [shipped("podmonitor-webhook.yaml")?, shipped("podmonitor-servers.yaml")?] {
-            let (spec, own) = (&monitor["spec"], text(&monitor["metadata"]["namespace"]));
-            let discovery = json!([{
-                "role": "pod", "kubeconfig_file": cluster.control.credentials.kubeconfig("admin"),
-                "namespaces": {"names": [if spec["namespaceSelector"]["any"] == true { namespace } else { own }]},
-            }]);
-            for endpoint in each(&spec["podMetricsEndpoints"]) {
-                let (name, rules) = (scrapes.len().to_string(), relabelings(&spec["selector"], endpoint)?);
-                scrapes.push(json!({"job_name": name, "kubernetes_sd_configs": discovery, "relabel_configs": rules}));
-            }
+        let directory = tempfile::tempdir()?;
+        let scrape_configs = scrape_configs(cluster, namespace)?;
+        let mut rules = read_monitoring_file("rules.yaml")?["spec"].take();
+        for rule in rules["groups"][0]["rules"].as_array_mut().context("rules.yaml has no rules")? {
+            rule["for"] = "2s".into();
         }
-        let mut rules = shipped("rules.yaml")?["spec"].take();
-        rules["groups"][0]["rules"]
-            .as_array_mut()
-            .context("no rules")?
-            .iter_mut()
-            .for_each(|rule| rule["for"] = "2s".into());
-        fs::write(folder.path().join("rules"), rules.to_string())?;
-        let global = json!({"scrape_interval": "1s", "evaluation_interval": "1s"});
-        fs::write(
-            folder.path().join("config"),
-            json!({"global": global, "rule_files": ["rules"], "scrape_configs": scrapes}).to_string(),
-        )?;
-        let at = folder.path().display();
+        fs::write(directory.path().join("rules"), rules.to_string())?;
+        let config = json!({
+            "global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
+            "rule_files": ["rules"],
+            "scrape_configs": scrape_configs,
+        });
+        fs::write(directory.path().join("config"), config.to_string())?;
+        let path = directory.path().display();
         let flags = [
-            format!("--config.file={at}/config"),
-            format!("--storage.tsdb.path={at}/data"),
+            format!("--config.file={path}/config"),
+            format!("--storage.tsdb.path={path}/data"),
             format!("--web.listen-address=127.0.0.1:{PORT}"),
         ];
-        let process = Process::start("prometheus", &program().context("no prometheus")?, &flags, &[], Path::new(LOGS))?;
-        Ok(Self { _process: process, _folder: folder, port: PORT })
+        let program = program().context("DKRON_HA_PROMETHEUS does not name a program")?;
+        let process = Process::start("prometheus", &program, &flags, &[], Path::new(LOG_DIR))?;
+        Ok(Self { _process: process, _directory: directory, port: PORT })
     }
 
-    /// The series of a query that have a number.
+    /// Runs an instant query, and returns the series whose value is not `NaN`.
     pub fn query(&self, query: &str) -> Result<Vec<Value>> {
-        let query: String = query.bytes().map(|byte| format!("%{byte:02x}")).collect();
-        let answer = pod_client::get(
-            (Ipv4Addr::LOCALHOST, self.port),
-            &format!("/api/v1/query?query={query}"),
-            Duration::from_secs(20),
-        )?;
-        Ok(each(&answer.json()?["data"]["result"]).filter(|series| series["value"][1] != "NaN").cloned().collect())
+        let percent_encoded: String = query.bytes().map(|byte| format!("%{byte:02x}")).collect();
+        let path = format!("/api/v1/query?query={percent_encoded}");
+        let response = pod_client::get((Ipv4Addr::LOCALHOST, self.port), &path, Duration::from_secs(20))?;
+        Ok(each(&response.json()?["data"]["result"]).filter(|series| series["value"][1] != "NaN").cloned().collect())
     }
 
-    /// Names of the alerts in this state, a regular expression.
-    pub fn alerts(&self, state: &str) -> Result<BTreeSet<String>> {
-        let alerts = self.query(&format!("ALERTS{{alertstate=~'{state}'}}"))?;
+    /// Returns the names of the alerts whose state matches a regular expression.
+    pub fn alerts(&self, state_regex: &str) -> Result<BTreeSet<String>> {
+        let alerts = self.query(&format!("ALERTS{{alertstate=~'{state_regex}'}}"))?;
         Ok(alerts.iter().map(|alert| text(&alert["metric"]["alertname"]).to_owned()).collect())
     }
 }
 
-fn relabelings(selector: &Value, endpoint: &Value) -> Result<Value> {
-    let meta = |name: &str| [format!("__meta_kubernetes_{}", name.replace(['.', '/', '-'], "_"))];
-    let keep = |name: &str, value: &str| json!({"action": "keep", "sourceLabels": meta(name), "regex": value});
-    let labels = selector["matchLabels"].as_object().into_iter().flatten();
-    let mut all: Vec<_> = labels.map(|(key, value)| keep(&format!("pod_label_{key}"), text(value))).collect();
-    all.extend(
-        each(&selector["matchExpressions"])
-            .map(|exists| keep(&format!("pod_labelpresent_{}", text(&exists["key"])), "true")),
-    );
-    all.extend(endpoint["port"].as_str().map(|port| keep("pod_container_port_name", port)));
-    all.extend(
-        [("namespace", "namespace"), ("pod_name", "pod")]
-            .map(|(from, to)| json!({"sourceLabels": meta(from), "targetLabel": to})),
-    );
-    all.extend(each(&endpoint["relabelings"]).cloned());
-    Ok(serde_json::from_str(&json!(all).to_string().replace("Label", "_label"))?)
+/// Returns one scrape configuration per endpoint of each `PodMonitor`. A monitor that selects all namespaces is limited
+/// to `dkron_namespace`.
+fn scrape_configs(cluster: &Cluster, dkron_namespace: &str) -> Result<Vec<Value>> {
+    let mut configs = Vec::new();
+    for monitor in [read_monitoring_file("podmonitor-webhook.yaml")?, read_monitoring_file("podmonitor-servers.yaml")?]
+    {
+        let spec = &monitor["spec"];
+        let selects_all_namespaces = spec["namespaceSelector"]["any"] == true;
+        let namespace = if selects_all_namespaces { dkron_namespace } else { text(&monitor["metadata"]["namespace"]) };
+        let discovery = json!([{
+            "role": "pod",
+            "kubeconfig_file": cluster.control_plane.credentials.kubeconfig("admin"),
+            "namespaces": {"names": [namespace]},
+        }]);
+        for endpoint in each(&spec["podMetricsEndpoints"]) {
+            let name = configs.len().to_string();
+            let rules = relabel_configs(&spec["selector"], endpoint)?;
+            configs.push(json!({"job_name": name, "kubernetes_sd_configs": discovery, "relabel_configs": rules}));
+        }
+    }
+    Ok(configs)
+}
+
+/// Translates a `PodMonitor`'s selector and one of its endpoints into relabeling rules. Every match expression is
+/// assumed to use the operator `Exists`.
+fn relabel_configs(selector: &Value, endpoint: &Value) -> Result<Value> {
+    let meta_label = |name: &str| [format!("__meta_kubernetes_{}", name.replace(['.', '/', '-'], "_"))];
+    let keep = |name: &str, value: &str| json!({"action": "keep", "sourceLabels": meta_label(name), "regex": value});
+    let mut rules = Vec::new();
+    for (key, value) in selector["matchLabels"].as_object().into_iter().flatten() {
+        rules.push(keep(&format!("pod_label_{key}"), text(value)));
+    }
+    for expression in each(&selector["matchExpressions"]) {
+        rules.push(keep(&format!("pod_labelpresent_{}", text(&expression["key"])), "true"));
+    }
+    if let Some(port) = endpoint["port"].as_str() {
+        rules.push(keep("pod_container_port_name", port));
+    }
+    for (source, target) in [("namespace", "namespace"), ("pod_name", "pod")] {
+        rules.push(json!({"sourceLabels": meta_label(source), "targetLabel": target}));
+    }
+    rules.extend(each(&endpoint["relabelings"]).cloned());
+    // The operator's keys `sourceLabels` and `targetLabel` are `source_labels` and `target_label` in Prometheus.
+    Ok(serde_json::from_str(&json!(rules).to_string().replace("Label", "_label"))?)
 }

@@ -1,4 +1,4 @@
-//! The servers of a dkron cluster in a namespace: what is done to them, and what is seen of them.
+//! Deploys a dkron cluster in a namespace, and lets scenarios inspect, disrupt and wait for its servers.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -7,354 +7,416 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use dkron_ha::common::names::label::{INJECTION, INJECTION_ENABLED, LEADER, SERVER_OF};
+use dkron_ha::common::names::label::{INJECTED, INJECTION, INJECTION_ENABLED, LEADER, SERVER_OF};
 use dkron_ha::common::names::path;
 use dkron_ha::common::names::port::{DKRON_HTTP, WRAPPER};
 use serde_json::{Value, json};
 
+use crate::cluster::{Cluster, EXAMPLE_NAMESPACE, is_terminating};
 use crate::images::DKRON;
-use crate::installed::{BILLING, Cluster};
 use crate::kubernetes::command::Output;
 use crate::kubernetes::kubectl::Kubectl;
 use crate::kubernetes::wait::{Overdue, wait_until};
-use crate::network::CONTROL_PLANE;
+use crate::network::CONTROL_PLANE_IP;
 use crate::pod_client::jobs::{self, EACH_SECOND, Executions, Ticks};
 use crate::pod_client::{self, raft};
+use crate::shell;
 use crate::workload::jobs::{Job, Tag};
 use crate::workload::{self, Workload};
 
-/// For one answer of dkron.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// For one HTTP request to dkron or its wrapper.
+pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// When waiting for a leader is given up.
-const LED_WITHIN: Duration = Duration::from_secs(15);
+const LEADER_LABEL_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Images that manifests of the corpus name; the nodes have [`DKRON`] alone.
-const OLDER: [&str; 2] = ["dkron/dkron:3.2.1", "dkron/dkron:4.0.9"];
+/// Images that the fixture manifests name. They are replaced with [`DKRON`], the only version that the nodes have.
+const OLDER_DKRON_IMAGES: [&str; 2] = ["dkron/dkron:3.2.1", "dkron/dkron:4.0.9"];
 
-/// A server's pod at one moment.
+/// A snapshot of a server's pod.
 #[derive(Clone, Debug)]
 pub struct Server {
     pub name: String,
     pub uid: String,
     pub address: Option<Ipv4Addr>,
-    pub ready: bool,
-    pub leads: bool,
-    pub terminating: bool,
-    /// Restarts of dkron's container.
+    pub is_ready: bool,
+    pub has_leader_label: bool,
+    pub is_terminating: bool,
+    /// How often the dkron container has restarted.
     pub restarts: u64,
-    /// As stored.
     pub pod: Value,
 }
 
 impl Server {
-    /// What its wrapper says, or else what its container waits for: the end of a log may be all that is left of a run.
-    fn why(&self) -> String {
-        let state = self.address.and_then(|at| pod_client::get((at, WRAPPER), path::STATE, PATIENCE).ok()?.json().ok());
+    fn from_pod(pod: Value) -> Self {
+        let metadata = &pod["metadata"];
+        let string = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+        let mut conditions = pod["status"]["conditions"].as_array().into_iter().flatten();
+        let containers = pod["status"]["containerStatuses"].as_array().into_iter().flatten();
+        Self {
+            name: string(&metadata["name"]),
+            uid: string(&metadata["uid"]),
+            address: pod["status"]["podIP"].as_str().and_then(|address| address.parse().ok()),
+            is_ready: conditions.any(|condition| condition["type"] == "Ready" && condition["status"] == "True"),
+            has_leader_label: metadata["labels"][LEADER] == "true",
+            is_terminating: is_terminating(&pod),
+            restarts: containers.filter_map(|container| container["restartCount"].as_u64()).sum(),
+            pod,
+        }
+    }
+
+    pub fn is_injected(&self) -> bool {
+        self.pod["metadata"]["labels"][INJECTED] == "true"
+    }
+
+    /// Returns the reason that the wrapper gives for its state, or else the reason why its container is waiting. Error
+    /// messages include it, because they may be all that is left of a failed CI run.
+    fn state_reason(&self) -> String {
+        let fetch_state = |address| pod_client::get((address, WRAPPER), path::STATE, REQUEST_TIMEOUT).ok()?.json().ok();
+        let wrapper_state = self.address.and_then(fetch_state);
         let waiting = &self.pod["status"]["containerStatuses"][0]["state"]["waiting"];
-        state.as_ref().unwrap_or(waiting)["reason"].as_str().unwrap_or("silent").to_owned()
+        wrapper_state.as_ref().unwrap_or(waiting)["reason"].as_str().unwrap_or("no reason reported").to_owned()
     }
 }
 
-/// All servers of one set, or of bare pods of one name.
+/// The servers of one dkron cluster, which are the pods of a StatefulSet or a group of bare pods.
 pub struct Servers<'c> {
     pub cluster: &'c Cluster,
-    /// An administrator's whose default namespace this is.
+    /// An administrator's `kubectl`, whose default namespace is that of the servers.
     pub kubectl: Kubectl,
     pub namespace: String,
-    /// The set, and the dkron cluster.
-    pub set: String,
-    /// When it was applied.
-    pub applied: Instant,
+    /// The name of the StatefulSet, which is also the name of the dkron cluster.
+    pub set_name: String,
+    pub applied_at: Instant,
 }
 
 impl<'c> Servers<'c> {
-    /// Applies a namespace that is opted in together with a manifest, as one file: nothing is waited for.
-    pub fn apply(cluster: &'c Cluster, stem: &str, manifest: &str) -> Result<Self> {
-        Self::apply_labelled(cluster, stem, manifest, &[])
+    /// Applies a new, opted-in namespace and `manifest` in a single `kubectl apply`. Does not wait for the pods.
+    pub fn apply(cluster: &'c Cluster, namespace_prefix: &str, manifest: &str) -> Result<Self> {
+        Self::apply_with_labels(cluster, namespace_prefix, manifest, &[])
     }
 
-    /// The same, the namespace with more labels.
-    pub fn apply_labelled(cluster: &'c Cluster, stem: &str, manifest: &str, labels: &[(&str, &str)]) -> Result<Self> {
-        Self::apply_in(cluster, stem, manifest, &[&[(INJECTION, INJECTION_ENABLED)], labels].concat())
+    /// Like [`Self::apply`], with additional labels on the namespace.
+    pub fn apply_with_labels(
+        cluster: &'c Cluster,
+        namespace_prefix: &str,
+        manifest: &str,
+        labels: &[(&str, &str)],
+    ) -> Result<Self> {
+        let labels = [&[(INJECTION, INJECTION_ENABLED)], labels].concat();
+        Self::apply_in_new_namespace(cluster, namespace_prefix, manifest, &labels)
     }
 
-    /// In a namespace that nobody has opted in.
-    pub fn apply_plain(cluster: &'c Cluster, stem: &str, manifest: &str) -> Result<Self> {
-        Self::apply_in(cluster, stem, manifest, &[])
+    /// Like [`Self::apply`], but the namespace is not opted in.
+    pub fn apply_uninjected(cluster: &'c Cluster, namespace_prefix: &str, manifest: &str) -> Result<Self> {
+        Self::apply_in_new_namespace(cluster, namespace_prefix, manifest, &[])
     }
 
-    fn apply_in(cluster: &'c Cluster, stem: &str, manifest: &str, labels: &[(&str, &str)]) -> Result<Self> {
-        let namespace = cluster.name(stem);
+    fn apply_in_new_namespace(
+        cluster: &'c Cluster,
+        namespace_prefix: &str,
+        manifest: &str,
+        labels: &[(&str, &str)],
+    ) -> Result<Self> {
+        let namespace = cluster.new_namespace_name(namespace_prefix);
         let kubectl = cluster.kubectl().in_namespace(&namespace)?;
-        let manifest = OLDER.iter().fold(manifest.replace(BILLING, &namespace), |text, old| text.replace(old, DKRON));
-        let all = format!("{}\n---\n{manifest}", Cluster::namespace(&namespace, labels));
-        let applied = Instant::now();
-        kubectl.apply(&all, &[])?.ok()?;
-        Ok(Self { cluster, kubectl, namespace, set: "dkron".to_owned(), applied })
+        let mut manifest = manifest.replace(EXAMPLE_NAMESPACE, &namespace);
+        for image in OLDER_DKRON_IMAGES {
+            manifest = manifest.replace(image, DKRON);
+        }
+        let documents = format!("{}\n---\n{manifest}", Cluster::namespace_manifest(&namespace, labels));
+        let applied_at = Instant::now();
+        kubectl.apply(&documents, &[])?.ok()?;
+        Ok(Self { cluster, kubectl, namespace, set_name: "dkron".to_owned(), applied_at })
     }
 
-    /// Servers called `dkron` of a namespace that somebody else makes.
-    pub fn of(cluster: &'c Cluster, namespace: &str) -> Result<Self> {
-        let kubectl = cluster.kubectl().in_namespace(namespace)?;
-        let (namespace, set) = (namespace.to_owned(), "dkron".to_owned());
-        Ok(Self { cluster, kubectl, namespace, set, applied: Instant::now() })
-    }
-
-    /// The same servers, called otherwise than `dkron`.
-    pub fn called(self, set: &str) -> Self {
-        Self { set: set.to_owned(), ..self }
-    }
-
-    /// `kubectl` with these arguments, which has to end with 0.
-    pub fn run(&self, arguments: &[&str]) -> Result<Output> {
-        self.kubectl.run(arguments, None)?.ok()
-    }
-
-    /// Types a line into a shell whose `kubectl` has this namespace.
-    pub fn type_in(&self, line: &str) -> Result<Output> {
-        crate::console::type_in(self.cluster, &self.kubectl, line)
-    }
-
-    /// Every pod of the cluster's servers: those of the set, injected or not, and bare ones by their label.
-    pub fn all(&self) -> Result<Vec<Server>> {
-        let ours = |pod: &Value| {
-            let metadata = &pod["metadata"];
-            let owner = &metadata["ownerReferences"][0];
-            metadata["labels"][SERVER_OF] == *self.set || owner["kind"] == "StatefulSet" && owner["name"] == *self.set
-        };
-        let pods = self.kubectl.list_json("pods", &self.namespace)?;
-        Ok(pods.into_iter().filter(ours).map(server).collect())
-    }
-
-    /// The one of this name.
-    pub fn server(&self, name: &str) -> Result<Server> {
-        self.all()?.into_iter().find(|server| server.name == name).with_context(|| format!("no pod {name}"))
-    }
-
-    /// The one that has the label, once one has: a machine that is busy may elect another one at any moment, whose label comes a moment
-    /// later. How long nobody answered as the leader is what [`Watcher`](crate::watcher::Watcher) tells.
-    pub fn leader(&self) -> Result<Server> {
-        wait_until("a pod with the label of the leader", LED_WITHIN, || {
-            Ok(self.all()?.into_iter().find(|server| server.leads))
+    /// Refers to the StatefulSet `dkron` in a namespace that the caller creates. Nothing is applied.
+    pub fn in_namespace(cluster: &'c Cluster, namespace: &str) -> Result<Self> {
+        Ok(Self {
+            cluster,
+            kubectl: cluster.kubectl().in_namespace(namespace)?,
+            namespace: namespace.to_owned(),
+            set_name: "dkron".to_owned(),
+            applied_at: Instant::now(),
         })
     }
 
-    /// Any that does not.
-    pub fn follower(&self) -> Result<Server> {
-        self.all()?.into_iter().find(|server| !server.leads).context("no pod without the label of the leader")
+    /// For a manifest whose StatefulSet is not named `dkron`.
+    pub fn with_set_name(self, set_name: &str) -> Self {
+        Self { set_name: set_name.to_owned(), ..self }
     }
 
-    /// Waits until exactly this many servers are ready, one leads, and raft has these as voters, at their addresses, and nobody else.
-    pub fn until_whole(&self, count: usize, within: Duration) -> Result<()> {
-        let mut lacking = String::new();
-        let waited = wait_until(&format!("{count} servers in {}", self.namespace), within, || {
-            let lacks = self.lacks(count)?;
-            lacking = lacks.clone().unwrap_or_default();
-            Ok(lacks.is_none().then_some(()))
-        });
-        match waited {
-            Err(error) if error.is::<Overdue>() => {
-                bail!("{error}: {lacking}; {:?}", self.all()?.iter().map(Server::why).collect::<Vec<_>>())
-            }
-            waited => waited,
-        }
+    /// Runs `kubectl` in the servers' namespace, and fails unless it succeeds.
+    pub fn run_kubectl(&self, arguments: &[&str]) -> Result<Output> {
+        self.kubectl.run(arguments, None)?.ok()
     }
 
-    /// What keeps it from being whole.
-    fn lacks(&self, count: usize) -> Result<Option<String>> {
-        let all = self.all()?;
-        if all.len() != count || !all.iter().all(|server| server.ready && !server.terminating) {
-            let seen = |server: &Server| (server.name.clone(), server.ready, server.terminating);
-            return Ok(Some(format!("(name, ready, terminating): {:?}", all.iter().map(seen).collect::<Vec<_>>())));
-        }
-        let [leader] = all.iter().filter(|server| server.leads).collect::<Vec<_>>()[..] else {
-            return Ok(Some("not one leader is labelled".to_owned()));
+    /// Runs a shell script whose default namespace is that of the servers, and fails unless it succeeds.
+    pub fn run_shell(&self, script: &str) -> Result<Output> {
+        shell::run(self.cluster, &self.kubectl, script)
+    }
+
+    /// Lists the server pods: those that the StatefulSet owns, whether injected or not, and those with the cluster's
+    /// `server-of` label.
+    pub fn list(&self) -> Result<Vec<Server>> {
+        let is_server = |pod: &Value| {
+            let metadata = &pod["metadata"];
+            let owner = &metadata["ownerReferences"][0];
+            let is_owned_by_set = owner["kind"] == "StatefulSet" && owner["name"] == *self.set_name;
+            metadata["labels"][SERVER_OF] == *self.set_name || is_owned_by_set
         };
-        Ok(self.raft_lacks(&all, leader.address.context("a leader without an address")?))
+        let pods = self.kubectl.list_json("pods", &self.namespace)?;
+        Ok(pods.into_iter().filter(is_server).map(Server::from_pod).collect())
     }
 
-    /// What keeps raft, as the server at this address has it, from consisting of all these as voters, at their addresses.
-    fn raft_lacks(&self, all: &[Server], at: Ipv4Addr) -> Option<String> {
-        let expected: BTreeMap<_, _> =
-            all.iter().filter_map(|server| Some((server.name.clone(), format!("{}:6868", server.address?)))).collect();
-        match raft::list(&self.cluster.parts.dkron, at) {
-            Ok(list) if list.iter().all(|server| server.voter) && list.len() == all.len() => {
-                let found: BTreeMap<_, _> = list.into_iter().map(|server| (server.id, server.address)).collect();
-                (found != expected).then(|| format!("raft: {found:?}"))
+    pub fn get(&self, name: &str) -> Result<Server> {
+        let server = self.list()?.into_iter().find(|server| server.name == name);
+        server.with_context(|| format!("the pod {name} does not exist"))
+    }
+
+    /// Returns the server with the leader label. It waits for one, because a busy machine can cause an election at any
+    /// time, and the label follows a moment later. Use `LeaderWatcher` to measure the time without a leader.
+    pub fn leader(&self) -> Result<Server> {
+        wait_until("a pod with the leader label", LEADER_LABEL_TIMEOUT, || {
+            Ok(self.list()?.into_iter().find(|server| server.has_leader_label))
+        })
+    }
+
+    /// Returns the pod IP of the server with the leader label.
+    pub fn leader_address(&self) -> Result<Ipv4Addr> {
+        self.leader()?.address.context("the leader has no IP address")
+    }
+
+    /// Returns any server without the leader label.
+    pub fn follower(&self) -> Result<Server> {
+        self.list()?.into_iter().find(|server| !server.has_leader_label).context("no pod without the leader label")
+    }
+
+    /// Waits until the cluster is healthy: there are exactly `count` servers, all are ready, one has the leader label,
+    /// and the Raft configuration consists of these servers, as voters and at their current addresses.
+    pub fn wait_until_healthy(&self, count: usize, timeout: Duration) -> Result<()> {
+        let mut last_problem = String::new();
+        let result = wait_until(&format!("{count} healthy servers in {}", self.namespace), timeout, || {
+            let problem = self.find_health_problem(count)?;
+            last_problem = problem.clone().unwrap_or_default();
+            Ok(problem.is_none().then_some(()))
+        });
+        match result {
+            Err(error) if error.is::<Overdue>() => {
+                let reasons: Vec<_> = self.list()?.iter().map(Server::state_reason).collect();
+                bail!("{error}: {last_problem}; the servers report {reasons:?}")
             }
-            Ok(list) => Some(format!("raft: {list:?}")),
+            result => result,
+        }
+    }
+
+    /// Describes why the cluster is not healthy, or returns `None` if it is.
+    fn find_health_problem(&self, count: usize) -> Result<Option<String>> {
+        let servers = self.list()?;
+        if servers.len() != count || !servers.iter().all(|server| server.is_ready && !server.is_terminating) {
+            let pods: Vec<_> =
+                servers.iter().map(|server| (&server.name, server.is_ready, server.is_terminating)).collect();
+            return Ok(Some(format!("the pods (name, ready, terminating) are {pods:?}")));
+        }
+        let [leader] = servers.iter().filter(|server| server.has_leader_label).collect::<Vec<_>>()[..] else {
+            return Ok(Some("expected exactly one pod with the leader label".to_owned()));
+        };
+        Ok(self.find_raft_mismatch(&servers, leader.address.context("the leader has no IP address")?))
+    }
+
+    /// Reads the Raft configuration from `leader`. Returns `None` if it consists of exactly these servers, as voters
+    /// and at their addresses, and otherwise describes it.
+    fn find_raft_mismatch(&self, servers: &[Server], leader: Ipv4Addr) -> Option<String> {
+        let expected: BTreeMap<_, _> = servers
+            .iter()
+            .filter_map(|server| Some((server.name.clone(), format!("{}:6868", server.address?))))
+            .collect();
+        match raft::list(&self.cluster.assets.dkron, leader) {
+            Ok(peers) if peers.iter().all(|peer| peer.voter) && peers.len() == servers.len() => {
+                let actual: BTreeMap<_, _> = peers.into_iter().map(|peer| (peer.id, peer.address)).collect();
+                (actual != expected).then(|| format!("the Raft configuration is {actual:?}"))
+            }
+            Ok(peers) => Some(format!("the Raft configuration is {peers:?}")),
             Err(error) => Some(format!("{error:#}")),
         }
     }
 
-    /// Waits until these lead and vote at the addresses that they have had, whether or not Kubernetes can be asked.
-    pub fn until_voting(&self, all: &[Server], within: Duration) -> Result<()> {
-        wait_until("voters where they were", within, || {
-            let leader = all.iter().filter_map(|server| server.address).find(|at| says_yes(*at, "/v1/isleader"));
-            Ok(leader.filter(|at| self.raft_lacks(all, *at).is_none()).map(drop))
+    /// Waits until one of `servers` is the leader, and they are the Raft voters at the addresses in this snapshot. It
+    /// only queries dkron, so it works while the API server is down.
+    pub fn wait_for_voters(&self, servers: &[Server], timeout: Duration) -> Result<()> {
+        wait_until("all servers to be voters at their known addresses", timeout, || {
+            let leader = servers.iter().filter_map(|server| server.address).find(|address| is_leader(*address));
+            Ok(leader.filter(|leader| self.find_raft_mismatch(servers, *leader).is_none()).map(drop))
         })
     }
 
-    /// `kubectl delete pod` with these flags, until there is another one of its name, and all three servers are a cluster again.
-    pub fn replace(&self, before: &Server, flags: &[&str], within: Duration) -> Result<Duration> {
-        let begun = Instant::now();
-        self.delete(before, flags)?;
-        wait_until(&format!("another {} to be ready", before.name), within, || {
-            let back = self.all()?.into_iter().any(|now| now.name == before.name && now.uid != before.uid && now.ready);
-            Ok(back.then_some(()))
+    /// Runs `kubectl delete pod` with these flags, and waits until the pod has been recreated and all three servers are
+    /// healthy. Returns how long that took.
+    pub fn replace(&self, old: &Server, flags: &[&str], timeout: Duration) -> Result<Duration> {
+        let started_at = Instant::now();
+        self.delete(old, flags)?;
+        wait_until(&format!("the replacement of {} to be ready", old.name), timeout, || {
+            let is_ready_replacement = |new: &Server| new.name == old.name && new.uid != old.uid && new.is_ready;
+            Ok(self.list()?.iter().any(is_ready_replacement).then_some(()))
         })?;
-        self.until_whole(3, within)?;
-        Ok(begun.elapsed())
+        self.wait_until_healthy(3, timeout)?;
+        Ok(started_at.elapsed())
     }
 
-    /// Waits until each pod is of the newest template.
-    pub fn until_rolled_out(&self, within: Duration) -> Result<()> {
-        wait_until("all pods to be of the newest template", within, || {
-            let set = self.kubectl.get_json("statefulset", &self.namespace, &self.set)?;
-            let status = &set["status"];
-            let seen = status["observedGeneration"] == set["metadata"]["generation"];
-            let newest = &status["updateRevision"];
-            let all = self.all()?;
-            let rolled =
-                all.iter().all(|server| server.pod["metadata"]["labels"]["controller-revision-hash"] == *newest);
-            Ok((seen && rolled && !all.is_empty()).then_some(()))
+    /// Waits until all server pods have the StatefulSet's latest revision. They may not be ready yet.
+    pub fn wait_for_rollout(&self, timeout: Duration) -> Result<()> {
+        wait_until("all pods to have the latest revision", timeout, || {
+            let set = self.kubectl.get_json("statefulset", &self.namespace, &self.set_name)?;
+            let is_status_current = set["status"]["observedGeneration"] == set["metadata"]["generation"];
+            let revision = &set["status"]["updateRevision"];
+            let servers = self.list()?;
+            let all_updated =
+                servers.iter().all(|server| server.pod["metadata"]["labels"]["controller-revision-hash"] == *revision);
+            Ok((is_status_current && all_updated && !servers.is_empty()).then_some(()))
         })
     }
 
-    /// `kubectl delete pod` with these flags; nothing is waited for.
+    /// Runs `kubectl delete pod` with these flags, without waiting for the pod to be gone.
     pub fn delete(&self, server: &Server, flags: &[&str]) -> Result<()> {
-        self.run(&[&["delete", "pod", &server.name, "--wait=false"], flags].concat())?;
+        self.run_kubectl(&[&["delete", "pod", &server.name, "--wait=false"], flags].concat())?;
         Ok(())
     }
 
-    /// The process of a pod whose command line holds these words.
-    pub fn process(&self, pod: &str, words: &str) -> Result<String> {
-        let holds = |id: &str, file, text: &str| {
-            fs::read_to_string(format!("/proc/{id}/{file}")).is_ok_and(|all| all.contains(text))
-        };
+    /// Returns the PID of a process in an injected pod whose command line contains `command`. Arguments in `command`
+    /// are separated by NUL.
+    pub fn find_process(&self, pod: &str, command: &str) -> Result<String> {
         let variables = [format!("POD_NAME={pod}\0"), format!("STATEFULSET_NAMESPACE={}\0", self.namespace)];
-        let mut all = fs::read_dir("/proc")?.flatten().flat_map(|entry| entry.file_name().into_string());
-        all.find(|id| holds(id, "cmdline", words) && variables.iter().all(|variable| holds(id, "environ", variable)))
-            .with_context(|| format!("no {words:?} in {pod}"))
+        let is_in_pod = |pid: &str| variables.iter().all(|variable| read_proc_file(pid, "environ").contains(variable));
+        list_proc_entries()?
+            .find(|pid| read_proc_file(pid, "cmdline").contains(command) && is_in_pod(pid))
+            .with_context(|| format!("no process in {pod} matches {command:?}"))
     }
 
-    /// The process ID of a server's dkron, whether or not its pod is injected.
-    pub fn dkron_process(&self, server: &Server) -> Result<String> {
-        let read = |id: &str, file| fs::read_to_string(format!("/proc/{id}/{file}")).unwrap_or_default();
-        let is_dkron = |id: &str| read(id, "cmdline").split('\0').nth(1) == Some("agent");
-        let mut all = fs::read_dir("/proc")?.flatten().flat_map(|entry| entry.file_name().into_string());
-        all.find(|id| is_dkron(id) && read(id, "mountinfo").contains(&server.uid))
-            .with_context(|| format!("no dkron in {} of {}", server.name, self.namespace))
+    /// Returns the PID of a server's dkron, whether or not its pod is injected.
+    pub fn find_dkron_process(&self, server: &Server) -> Result<String> {
+        let is_dkron = |pid: &str| read_proc_file(pid, "cmdline").split('\0').nth(1) == Some("agent");
+        list_proc_entries()?
+            .find(|pid| is_dkron(pid) && read_proc_file(pid, "mountinfo").contains(&server.uid))
+            .with_context(|| format!("no dkron process in {}/{}", self.namespace, server.name))
     }
 
-    /// Ends pods without a farewell, in which they would leave, or wait for each other.
+    /// Deletes pods without a graceful shutdown. Their wrappers are frozen first, so that the servers neither leave the
+    /// cluster nor wait for each other.
     pub fn kill(&self, pods: &[&str]) -> Result<()> {
         for pod in pods {
-            self.type_in(&format!("kill -STOP {}", self.process(pod, "dkron-ha-init\0run")?))?;
+            self.run_shell(&format!("kill -STOP {}", self.find_process(pod, "dkron-ha-init\0run")?))?;
         }
         self.delete_and_wait(&[&["--grace-period=1"], pods].concat())
     }
 
-    /// Until the pods are gone. kubectl itself waits for a name, and for ever where the set has just made its next pod.
-    pub fn delete_and_wait(&self, words: &[&str]) -> Result<()> {
-        self.run(&[&["delete", "pods", "--wait=false"], words].concat())?;
-        let are_gone = || Ok(self.all()?.iter().all(|server| !server.terminating).then_some(()));
-        wait_until("the end of deleted pods", Duration::from_secs(60), are_gone)
+    /// Runs `kubectl delete pods`, and waits until no server is terminating. kubectl's own `--wait` goes by the pod's
+    /// name, and hangs if the StatefulSet has already recreated the pod.
+    pub fn delete_and_wait(&self, arguments: &[&str]) -> Result<()> {
+        self.run_kubectl(&[&["delete", "pods", "--wait=false"], arguments].concat())?;
+        wait_until("the deleted pods to be gone", Duration::from_secs(60), || {
+            Ok(self.list()?.iter().all(|server| !server.is_terminating).then_some(()))
+        })
     }
 
     /// Starts the job workload with these jobs.
-    pub fn workload(&self, jobs: Vec<Job>) -> Result<Workload> {
-        let (kubectl, namespace) = (self.kubectl.clone(), self.namespace.clone());
-        let known = Mutex::new(Vec::new());
-        Workload::start(CONTROL_PLANE, jobs, move || {
-            let mut known = known.lock().unwrap_or_else(PoisonError::into_inner);
+    pub fn start_workload(&self, jobs: Vec<Job>) -> Result<Workload> {
+        let kubectl = self.kubectl.clone();
+        let namespace = self.namespace.clone();
+        let addresses = Mutex::new(Vec::new());
+        Workload::start(CONTROL_PLANE_IP, jobs, move || {
+            let mut addresses = addresses.lock().unwrap_or_else(PoisonError::into_inner);
             // While the API server is down, the last known addresses are used.
             if let Ok(pods) = kubectl.list_json("pods", &namespace) {
-                *known = pods.into_iter().filter_map(|pod| server(pod).address).collect();
+                *addresses = pods.into_iter().filter_map(|pod| Server::from_pod(pod).address).collect();
             }
-            known.clone()
+            addresses.clone()
         })
     }
 
     /// Starts the short workload with all jobs on the servers, for scenarios that have no agents of their own.
-    pub fn short_workload(&self) -> Result<Workload> {
-        self.workload(workload::jobs::short(&Tag::server()))
+    pub fn start_short_workload(&self) -> Result<Workload> {
+        self.start_workload(workload::jobs::short(&Tag::server()))
     }
 
-    /// Creates a job that runs on any one server each second.
-    pub fn job_each_second(&self, name: &str) -> Result<()> {
+    /// Creates a job that runs every second, on any one server.
+    pub fn create_tick_job(&self, name: &str) -> Result<()> {
         jobs::create(self.leader_service()?, name, EACH_SECOND, "true", &json!({"server": "true:1"}))
     }
 
-    /// Adds what the leader has recorded of a job.
-    pub fn executions(&self, name: &str, known: &mut Executions) -> Result<()> {
-        jobs::executions(self.leader_service()?, name, known)
-    }
-
-    /// What became of a job of each second.
-    pub fn ticks(&self, name: &str) -> Result<Ticks> {
+    /// Counts the missed and duplicated runs of a job that is due every second, according to the leader's records.
+    pub fn count_ticks(&self, job: &str) -> Result<Ticks> {
         let mut executions = Executions::new();
-        self.executions(name, &mut executions)?;
+        jobs::executions(self.leader_service()?, job, &mut executions)?;
         Ticks::of(&executions)
     }
 
-    /// Address of the Service that leads to the leader, once it does.
+    /// Waits until the leader Service accepts connections, and returns its cluster IP.
     pub fn leader_service(&self) -> Result<Ipv4Addr> {
-        let name = format!("{}-leader", self.set);
-        let service = wait_until("the leader's Service", Duration::from_secs(30), || {
+        let name = format!("{}-leader", self.set_name);
+        let service = wait_until("the leader Service", Duration::from_secs(30), || {
             self.kubectl.find("service", &self.namespace, &name)
         })?;
         let address: Ipv4Addr =
-            service["spec"]["clusterIP"].as_str().context("a Service without an address")?.parse()?;
-        // kube-proxy hears of the leader up to a second after its label is written.
-        wait_until("the leader's Service to lead somewhere", Duration::from_secs(30), || {
+            service["spec"]["clusterIP"].as_str().context("the leader Service has no cluster IP")?.parse()?;
+        // kube-proxy learns of the leader up to a second after its label is written.
+        wait_until("the leader Service to accept connections", Duration::from_secs(30), || {
             Ok(TcpStream::connect_timeout(&(address, DKRON_HTTP).into(), Duration::from_secs(1)).ok())
         })?;
         Ok(address)
     }
 
-    /// Waits until so many servers and agents are alive for the leader.
-    pub fn until_members(&self, count: usize, within: Duration) -> Result<()> {
-        self.until_members_at(self.leader_service()?, count, within)
+    /// Waits until the leader sees this many live servers and agents.
+    pub fn wait_for_members(&self, count: usize, timeout: Duration) -> Result<()> {
+        self.wait_for_members_at(self.leader_service()?, count, timeout)
     }
 
     /// Waits until the server at `leader` sees this many live servers and agents.
-    pub fn until_members_at(&self, leader: Ipv4Addr, count: usize, within: Duration) -> Result<()> {
-        wait_until(&format!("{count} members that are alive in {}", self.namespace), within, || {
-            let Ok(answer) = pod_client::get((leader, DKRON_HTTP), "/v1/members", PATIENCE) else { return Ok(None) };
-            let members = answer.json()?;
+    pub fn wait_for_members_at(&self, leader: Ipv4Addr, count: usize, timeout: Duration) -> Result<()> {
+        wait_until(&format!("{count} live Serf members in {}", self.namespace), timeout, || {
+            let Ok(response) = pod_client::get((leader, DKRON_HTTP), "/v1/members", REQUEST_TIMEOUT) else {
+                return Ok(None);
+            };
+            let members = response.json()?;
             let alive = members.as_array().into_iter().flatten().filter(|member| member["Status"] == 1).count();
             Ok((alive == count).then_some(()))
         })
     }
-}
 
-/// Whether the dkron at this address answers a question so.
-pub fn says_yes(at: Ipv4Addr, path: &str) -> bool {
-    pod_client::get((at, DKRON_HTTP), path, PATIENCE).is_ok_and(|answer| answer.status == 200)
-}
-
-/// Names of all jobs, as the server at this address has them.
-pub fn names_of_jobs(at: Ipv4Addr) -> Result<Vec<String>> {
-    let jobs = pod_client::get((at, DKRON_HTTP), "/v1/jobs", PATIENCE)?.json()?;
-    let names = jobs.as_array().context("no list of jobs")?.iter();
-    Ok(names.filter_map(|job| job["name"].as_str().map(str::to_owned)).collect())
-}
-
-fn server(pod: Value) -> Server {
-    let metadata = &pod["metadata"];
-    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let conditions = pod["status"]["conditions"].as_array().into_iter().flatten();
-    let statuses = pod["status"]["containerStatuses"].as_array().into_iter().flatten();
-    Server {
-        name: text(&metadata["name"]),
-        uid: text(&metadata["uid"]),
-        address: pod["status"]["podIP"].as_str().and_then(|address| address.parse().ok()),
-        ready: conditions.into_iter().any(|one| one["type"] == "Ready" && one["status"] == "True"),
-        leads: metadata["labels"][LEADER] == "true",
-        terminating: !metadata["deletionTimestamp"].is_null(),
-        restarts: statuses.filter_map(|one| one["restartCount"].as_u64()).sum(),
-        pod,
+    /// Returns the name of any pod with the label `role=agent`.
+    pub fn find_agent(&self) -> Result<String> {
+        let pods = self.kubectl.list_json("pods", &self.namespace)?;
+        let agent = pods.iter().find(|pod| pod["metadata"]["labels"]["role"] == "agent").context("no agent pod")?;
+        Ok(agent["metadata"]["name"].as_str().context("the agent pod has no name")?.to_owned())
     }
+}
+
+/// Whether the dkron at this address reports that it is the leader.
+pub fn is_leader(address: Ipv4Addr) -> bool {
+    responds_ok(address, "/v1/isleader")
+}
+
+/// Whether the dkron at this address passes its health check.
+pub fn is_serving(address: Ipv4Addr) -> bool {
+    responds_ok(address, "/health")
+}
+
+fn responds_ok(address: Ipv4Addr, path: &str) -> bool {
+    pod_client::get((address, DKRON_HTTP), path, REQUEST_TIMEOUT).is_ok_and(|response| response.status == 200)
+}
+
+/// Returns the names of all jobs that the server at this address has.
+pub fn job_names(address: Ipv4Addr) -> Result<Vec<String>> {
+    let response = pod_client::get((address, DKRON_HTTP), "/v1/jobs", REQUEST_TIMEOUT)?.json()?;
+    let jobs = response.as_array().context("/v1/jobs did not return a list")?;
+    Ok(jobs.iter().filter_map(|job| job["name"].as_str().map(str::to_owned)).collect())
+}
+
+/// Lists the entries of `/proc`. They include the PIDs of all containers, because the nodes' PID namespaces are nested
+/// in that of the suite.
+fn list_proc_entries() -> Result<impl Iterator<Item = String>> {
+    Ok(fs::read_dir("/proc")?.flatten().flat_map(|entry| entry.file_name().into_string()))
+}
+
+/// Returns an empty string if the file cannot be read, for example because the process has exited.
+fn read_proc_file(pid: &str, file: &str) -> String {
+    fs::read_to_string(format!("/proc/{pid}/{file}")).unwrap_or_default()
 }

@@ -1,4 +1,4 @@
-//! Who is who in the cluster: certificates, the key of service accounts, and a kubeconfig for each component.
+//! Creates the cluster's credentials: a CA, certificates, the key for ServiceAccount tokens, and kubeconfigs.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,72 +8,82 @@ use rcgen::KeyPair;
 
 use crate::kubernetes::authority::{Authority, PairFiles};
 use crate::kubernetes::kubectl::kubeconfig;
-use crate::network::{API_SERVICE, CONTROL_PLANE};
+use crate::network::{API_SERVICE_IP, CONTROL_PLANE_IP};
 
-/// Components with a kubeconfig: file, user, group.
-const USERS: [(&str, &str, &[&str]); 5] = [
-    ("admin", "admin", &["system:masters"]),
-    ("controller-manager", "system:kube-controller-manager", &[]),
-    ("scheduler", "system:kube-scheduler", &[]),
-    ("proxy", "system:kube-proxy", &[]),
-    // Which rights it needs is not what is tried here.
-    ("coredns", "coredns", &["system:masters"]),
+/// A client of the API server that gets its own kubeconfig.
+struct Client {
+    /// Determines the names of the client's files.
+    component: &'static str,
+    user: &'static str,
+    groups: &'static [&'static str],
+}
+
+const CLIENTS: [Client; 5] = [
+    Client { component: "admin", user: "admin", groups: &["system:masters"] },
+    Client { component: "controller-manager", user: "system:kube-controller-manager", groups: &[] },
+    Client { component: "scheduler", user: "system:kube-scheduler", groups: &[] },
+    Client { component: "proxy", user: "system:kube-proxy", groups: &[] },
+    // CoreDNS's permissions are not under test, so it gets all of them.
+    Client { component: "coredns", user: "coredns", groups: &["system:masters"] },
 ];
 
-/// Files, and who signs more of them.
+/// The paths of the credential files, and the CA that issues further certificates.
 pub struct Credentials {
     directory: PathBuf,
-    issuer: Authority,
-    pub authority: PathBuf,
+    ca: Authority,
+    pub ca_file: PathBuf,
     pub api_server: PairFiles,
-    /// The API server as a client of kubelets.
+    /// The client certificate with which the API server calls kubelets.
     pub kubelet_client: PairFiles,
-    pub account_key: PathBuf,
-    pub account_public_key: PathBuf,
+    pub service_account_key: PathBuf,
+    pub service_account_public_key: PathBuf,
 }
 
 impl Credentials {
     pub fn write(directory: &Path) -> Result<Self> {
-        let issuer = Authority::new("the cluster tier")?;
-        let authority = directory.join("ca.crt");
-        fs::write(&authority, issuer.certificate()).context("writing the authority")?;
-        let own = CONTROL_PLANE.to_string();
-        let names = ["kubernetes.default.svc", "kubernetes.default.svc.cluster.local", &own, API_SERVICE, "127.0.0.1"];
-        let accounts = KeyPair::generate()?;
-        let (account_key, account_public_key) = (directory.join("accounts.key"), directory.join("accounts.pub"));
-        fs::write(&account_key, accounts.serialize_pem()).context("writing the key of service accounts")?;
-        fs::write(&account_public_key, accounts.public_key_pem()).context("writing the key of service accounts")?;
+        let ca = Authority::new("cluster suite CA")?;
+        let ca_file = directory.join("ca.crt");
+        fs::write(&ca_file, ca.certificate()).context("writing the CA certificate")?;
+        let address = CONTROL_PLANE_IP.to_string();
+        let hosts =
+            ["kubernetes.default.svc", "kubernetes.default.svc.cluster.local", &address, API_SERVICE_IP, "127.0.0.1"];
+        let token_key = KeyPair::generate()?;
+        let service_account_key = directory.join("accounts.key");
+        let service_account_public_key = directory.join("accounts.pub");
+        fs::write(&service_account_key, token_key.serialize_pem()).context("writing the ServiceAccount private key")?;
+        fs::write(&service_account_public_key, token_key.public_key_pem())
+            .context("writing the ServiceAccount public key")?;
         let credentials = Self {
             directory: directory.to_owned(),
-            api_server: issuer.server("kube-apiserver", &names)?.write(directory, "api-server")?,
-            kubelet_client: issuer.client("kube-apiserver", &["system:masters"])?.write(directory, "kubelet-client")?,
-            issuer,
-            authority,
-            account_key,
-            account_public_key,
+            api_server: ca.server("kube-apiserver", &hosts)?.write(directory, "api-server")?,
+            kubelet_client: ca.client("kube-apiserver", &["system:masters"])?.write(directory, "kubelet-client")?,
+            ca,
+            ca_file,
+            service_account_key,
+            service_account_public_key,
         };
-        for (file, user, groups) in USERS {
-            credentials.user(file, user, groups, directory)?;
+        for Client { component, user, groups } in CLIENTS {
+            credentials.write_kubeconfig(component, user, groups, directory)?;
         }
         Ok(credentials)
     }
 
-    /// The kubeconfig of a component of the control plane.
+    /// Returns the path of the kubeconfig for one of the components in [`CLIENTS`].
     pub fn kubeconfig(&self, component: &str) -> PathBuf {
         self.directory.join(format!("{component}.kubeconfig"))
     }
 
-    /// Writes the kubeconfig of one more user.
-    pub fn user(&self, file: &str, user: &str, groups: &[&str], directory: &Path) -> Result<PathBuf> {
-        let pair = self.issuer.client(user, groups)?.write(directory, file)?;
-        let path = directory.join(format!("{file}.kubeconfig"));
-        let text = kubeconfig(&format!("https://{CONTROL_PLANE}:6443"), &self.authority, user, &pair);
-        fs::write(&path, text).context("writing a kubeconfig")?;
+    /// Issues a client certificate for `user`, writes a kubeconfig that uses it, and returns the kubeconfig's path.
+    pub fn write_kubeconfig(&self, component: &str, user: &str, groups: &[&str], directory: &Path) -> Result<PathBuf> {
+        let cert_files = self.ca.client(user, groups)?.write(directory, component)?;
+        let path = directory.join(format!("{component}.kubeconfig"));
+        let contents = kubeconfig(&format!("https://{CONTROL_PLANE_IP}:6443"), &self.ca_file, user, &cert_files);
+        fs::write(&path, contents).context("writing a kubeconfig")?;
         Ok(path)
     }
 
-    /// Writes the certificate of one more server.
-    pub fn server(&self, name: &str, reached_as: &[&str], directory: &Path) -> Result<PairFiles> {
-        self.issuer.server(name, reached_as)?.write(directory, &format!("{name}-server"))
+    /// Issues and writes a server certificate that is valid for `hosts`.
+    pub fn write_server_cert(&self, name: &str, hosts: &[&str], directory: &Path) -> Result<PairFiles> {
+        self.ca.server(name, hosts)?.write(directory, &format!("{name}-server"))
     }
 }

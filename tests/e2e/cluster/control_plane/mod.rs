@@ -1,5 +1,7 @@
-//! What makes nodes a cluster: etcd, kube-apiserver, controllers, scheduler, the name service, and who leads requests from outside
-//! to Services. Scenarios ask from here.
+//! Runs the control plane: etcd, kube-apiserver, kube-controller-manager, kube-scheduler and `CoreDNS`.
+//!
+//! The scenarios share the control plane's network namespace. A kube-proxy also runs there, so that they can reach
+//! Services.
 
 mod components;
 pub mod credentials;
@@ -13,153 +15,176 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Value, json};
 
+use crate::assets::Assets;
 use crate::kubernetes::kubectl::Kubectl;
-use crate::network::{self, CONTROL_PLANE, DNS_SERVICE};
-use crate::node;
-use crate::parts::Parts;
-use crate::programs::Programs;
+use crate::network::{self, CONTROL_PLANE_IP, DNS_SERVICE_IP};
+use crate::node::config::write_kube_proxy_config;
+use crate::node::{ZONE_LABEL, node_name};
+use crate::processes::Processes;
 
 use credentials::Credentials;
 
-/// Storage of pods: directories, made beforehand.
+/// The default storage class. Its volumes are local directories that are created in advance.
 const STORAGE_CLASS: &str = "local";
 
-/// In memory, and unseen from outside: what would be in the machine's `/run`, and everything that the cluster stores.
-const RUN: &str = "/run";
+/// A tmpfs is mounted here in the suite's mount namespace, which keeps the cluster's files in memory and off the host.
+const RUN_DIR: &str = "/run";
 
-/// Everything of the cluster.
-const STATE: &str = "/run/tier";
+/// Contains all files of the cluster, including the disks of its nodes.
+const STATE_DIR: &str = "/run/tier";
 
-/// Logs stay there after a run, until the next one.
-pub const LOGS: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/cluster-logs");
+/// The logs of a run stay here until the next run starts.
+pub const LOG_DIR: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/cluster-logs");
 
-/// Runs while it lives.
+/// Dropping this kills all components.
 pub struct ControlPlane {
-    programs: Programs,
-    parts: Parts,
-    pub state: PathBuf,
+    processes: Processes,
+    assets: Assets,
+    pub state_dir: PathBuf,
     pub credentials: Credentials,
     kubectl: Kubectl,
 }
 
 impl ControlPlane {
-    /// Begins to start it; nothing is waited for.
-    pub fn start(parts: &Parts) -> Result<Self> {
-        empty_logs()?;
-        let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", "mode=0755,size=12G", "tmpfs", RUN]).status();
-        ensure!(mounted.context("running mount")?.success(), "no memory for the cluster's state");
-        let state = PathBuf::from(STATE);
-        // The last two are for what each machine mounts there.
+    /// Starts etcd and the API server, without waiting for them. [`Self::finish_startup`] starts the other components.
+    pub fn start(assets: &Assets) -> Result<Self> {
+        clear_log_dir()?;
+        let mount = Command::new("mount").args(["-t", "tmpfs", "-o", "mode=0755,size=12G", "tmpfs", RUN_DIR]).status();
+        ensure!(mount.context("running mount")?.success(), "could not mount a tmpfs for the cluster's state");
+        let state_dir = PathBuf::from(STATE_DIR);
+        // The last two directories are mount points, on which each node mounts its own tmpfs.
         for directory in ["files", "home", "../containerd", "../netns"] {
-            fs::create_dir_all(state.join(directory)).with_context(|| format!("making {directory}"))?;
+            fs::create_dir_all(state_dir.join(directory)).with_context(|| format!("creating {directory}"))?;
         }
-        network::make_switch()?;
-        let credentials = Credentials::write(&state.join("files"))?;
-        let kubectl = Kubectl::new(parts.kubernetes("kubectl"), credentials.kubeconfig("admin"), state.join("home"));
-        let programs = Programs::new(LOGS.into());
-        let control = Self { programs, parts: parts.clone(), state, credentials, kubectl };
-        control.start_component("etcd")?;
-        control.start_component("kube-apiserver")?;
-        Ok(control)
+        network::create_switch()?;
+        let credentials = Credentials::write(&state_dir.join("files"))?;
+        let kubectl = Kubectl::new(assets.tool("kubectl"), credentials.kubeconfig("admin"), state_dir.join("home"));
+        let processes = Processes::new(LOG_DIR.into());
+        let control_plane = Self { processes, assets: assets.clone(), state_dir, credentials, kubectl };
+        control_plane.start_component("etcd")?;
+        control_plane.start_component("kube-apiserver")?;
+        Ok(control_plane)
     }
 
-    /// Waits for the API server, and starts all others.
-    pub fn complete(&self) -> Result<()> {
+    /// Waits for the API server, starts the remaining components, and waits until the cluster can run pods.
+    pub fn finish_startup(&self) -> Result<()> {
         self.wait_for_api_server()?;
         for component in ["kube-controller-manager", "kube-scheduler", "kube-proxy", "coredns"] {
             self.start_component(component)?;
         }
-        self.kubectl.apply(&objects().to_string(), &[])?.ok()?;
-        self.programs.wait("the default service account", || {
+        self.kubectl.apply(&dns_and_storage_objects().to_string(), &[])?.ok()?;
+        self.processes.wait_for("the default ServiceAccount", || {
             Ok(self.kubectl.find("serviceaccount", "default", "default")?.is_some())
         })?;
-        self.programs.wait("CoreDNS to be ready", || Ok(listens((Ipv4Addr::LOCALHOST, 8181))))
+        self.processes.wait_for("CoreDNS to be ready", || Ok(is_listening((Ipv4Addr::LOCALHOST, 8181))))
     }
 
-    /// An administrator's, in the namespace `default`.
+    /// Returns an administrator's `kubectl`, whose default namespace is `default`.
     pub fn kubectl(&self) -> &Kubectl {
         &self.kubectl
     }
 
-    /// Makes disks of a zone: whichever node of it a pod is on has them.
-    pub fn add_disks(&self, zone: &str, count: usize) -> Result<()> {
-        let here = json!([{"key": node::ZONE, "operator": "In", "values": [zone]}]);
+    /// Creates `count` persistent volumes that any node in `zone` can mount.
+    pub fn add_volumes(&self, zone: &str, count: usize) -> Result<()> {
+        let in_zone = json!([{"key": ZONE_LABEL, "operator": "In", "values": [zone]}]);
         let mut items = Vec::new();
         for number in 0..count {
             let name = format!("disk-{zone}-{number}");
-            let path = self.state.join("disks").join(&name);
-            fs::create_dir_all(&path).context("making a disk")?;
-            items.push(json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": name},
-                "spec": {"capacity": {"storage": "1Gi"}, "accessModes": ["ReadWriteOnce"], "storageClassName": STORAGE_CLASS,
-                    "local": {"path": path}, "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": here}]}}}}));
+            let path = self.state_dir.join("disks").join(&name);
+            fs::create_dir_all(&path).context("creating a volume's directory")?;
+            items.push(json!({
+                "apiVersion": "v1",
+                "kind": "PersistentVolume",
+                "metadata": {"name": name},
+                "spec": {
+                    "capacity": {"storage": "1Gi"},
+                    "accessModes": ["ReadWriteOnce"],
+                    "storageClassName": STORAGE_CLASS,
+                    "local": {"path": path},
+                    "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": in_zone}]}},
+                },
+            }));
         }
         let list = json!({"apiVersion": "v1", "kind": "List", "items": items});
         self.kubectl.apply(&list.to_string(), &["--server-side"])?.ok().map(drop)
     }
 
-    /// Whether a node of this name is ready for pods.
-    pub fn has_ready(&self, node: &str) -> Result<bool> {
-        let Some(node) = self.kubectl.find("node", "", node)? else { return Ok(false) };
-        let conditions = node["status"]["conditions"].as_array().into_iter().flatten();
-        let ready = conditions.into_iter().any(|one| one["type"] == "Ready" && one["status"] == "True");
-        Ok(ready && node["spec"]["taints"].is_null())
+    /// Whether the node exists, is ready, and has no taints.
+    pub fn is_node_ready(&self, name: &str) -> Result<bool> {
+        let Some(node) = self.kubectl.find("node", "", name)? else { return Ok(false) };
+        let mut conditions = node["status"]["conditions"].as_array().into_iter().flatten();
+        let is_ready = conditions.any(|condition| condition["type"] == "Ready" && condition["status"] == "True");
+        Ok(is_ready && node["spec"]["taints"].is_null())
     }
 
-    /// Starts a component by name.
     pub fn start_component(&self, name: &'static str) -> Result<()> {
         let arguments = match name {
-            "etcd" => components::etcd(&self.state),
+            "etcd" => components::etcd(&self.state_dir),
             "kube-apiserver" => components::api_server(&self.credentials),
-            "kube-controller-manager" => components::controller_manager(&self.state, &self.credentials),
+            "kube-controller-manager" => components::controller_manager(&self.state_dir, &self.credentials),
             "kube-scheduler" => components::scheduler(&self.credentials),
             "kube-proxy" => {
-                // It wants to know a node, and this machine is none: as if it were on the first.
-                let settings = node::proxy(&node::name(1), &self.credentials, &self.state)?;
-                vec![format!("--config={}", settings.display())]
+                // kube-proxy needs a Node object. The control plane has none, so it uses that of the first node.
+                let config = write_kube_proxy_config(&node_name(1), &self.credentials, &self.state_dir)?;
+                vec![format!("--config={}", config.display())]
             }
-            "coredns" => components::coredns(&self.state, &self.credentials)?,
-            other => bail!("no component {other}"),
+            "coredns" => components::coredns(&self.state_dir, &self.credentials)?,
+            other => bail!("unknown control plane component {other}"),
         };
-        self.programs.start(name, &self.parts.kubernetes(name), &arguments)
+        self.processes.start(name, &self.assets.tool(name), &arguments)
     }
 
-    /// Ends one at once.
     pub fn kill_component(&self, name: &str) -> Result<()> {
-        self.programs.kill(name)
+        self.processes.kill(name)
     }
 
-    /// Waits until the API server answers again.
     pub fn wait_for_api_server(&self) -> Result<()> {
-        self.programs.wait("kube-apiserver to be ready", || {
+        self.processes.wait_for("kube-apiserver to be ready", || {
             Ok(self.kubectl.run(&["get", "--raw=/readyz"], None)?.status.success())
         })
     }
 }
 
-/// Name service, storage.
-fn objects() -> Value {
+/// The DNS Service, its endpoint on the control plane, and the default storage class.
+fn dns_and_storage_objects() -> Value {
     let ports =
         json!([{"name": "dns", "port": 53, "protocol": "UDP"}, {"name": "dns-tcp", "port": 53, "protocol": "TCP"}]);
-    json!({"apiVersion": "v1", "kind": "List", "items": [
-        {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "kube-dns", "namespace": "kube-system"},
-            "spec": {"clusterIP": DNS_SERVICE, "ports": ports}},
-        {"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "addressType": "IPv4", "ports": ports,
-            "metadata": {"name": "kube-dns", "namespace": "kube-system", "labels": {"kubernetes.io/service-name": "kube-dns"}},
-            "endpoints": [{"addresses": [CONTROL_PLANE], "conditions": {"ready": true}}]},
-        {"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "provisioner": "kubernetes.io/no-provisioner",
-            "volumeBindingMode": "WaitForFirstConsumer",
-            "metadata": {"name": STORAGE_CLASS, "annotations": {"storageclass.kubernetes.io/is-default-class": "true"}}},
-    ]})
+    let service = json!({
+        "apiVersion": "v1",
+        "kind": "Service",
+        "metadata": {"name": "kube-dns", "namespace": "kube-system"},
+        "spec": {"clusterIP": DNS_SERVICE_IP, "ports": ports},
+    });
+    let endpoint_slice = json!({
+        "apiVersion": "discovery.k8s.io/v1",
+        "kind": "EndpointSlice",
+        "addressType": "IPv4",
+        "ports": ports,
+        "metadata": {
+            "name": "kube-dns",
+            "namespace": "kube-system",
+            "labels": {"kubernetes.io/service-name": "kube-dns"},
+        },
+        "endpoints": [{"addresses": [CONTROL_PLANE_IP], "conditions": {"ready": true}}],
+    });
+    let storage_class = json!({
+        "apiVersion": "storage.k8s.io/v1",
+        "kind": "StorageClass",
+        "provisioner": "kubernetes.io/no-provisioner",
+        "volumeBindingMode": "WaitForFirstConsumer",
+        "metadata": {"name": STORAGE_CLASS, "annotations": {"storageclass.kubernetes.io/is-default-class": "true"}},
+    });
+    json!({"apiVersion": "v1", "kind": "List", "items": [service, endpoint_slice, storage_class]})
 }
 
-fn empty_logs() -> Result<()> {
-    match fs::remove_dir_all(LOGS) {
+fn clear_log_dir() -> Result<()> {
+    match fs::remove_dir_all(LOG_DIR) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error),
-        _ => fs::create_dir_all(LOGS),
+        _ => fs::create_dir_all(LOG_DIR),
     }
-    .with_context(|| format!("emptying {LOGS}"))
+    .with_context(|| format!("clearing {LOG_DIR}"))
 }
 
-fn listens(at: impl Into<SocketAddr>) -> bool {
-    TcpStream::connect_timeout(&at.into(), Duration::from_secs(1)).is_ok()
+fn is_listening(address: impl Into<SocketAddr>) -> bool {
+    TcpStream::connect_timeout(&address.into(), Duration::from_secs(1)).is_ok()
 }

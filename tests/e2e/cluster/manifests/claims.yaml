@@ -1,4 +1,4 @@
-# Storage of three bare pods.
+# The PersistentVolumeClaims of three bare pods, which have no StatefulSet to create them.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata: {name: dkron-0}

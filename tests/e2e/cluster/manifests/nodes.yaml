@@ -1,4 +1,4 @@
-# Three plain servers, and a place outside them where a job writes down when it ran.
+# Three plain servers that mount the ledger, a directory on the host in which jobs record their runs.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata: {name: dkron}

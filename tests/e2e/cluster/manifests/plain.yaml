@@ -1,4 +1,4 @@
-# A plain dkron cluster, as its users write it: nothing here knows of dkron-ha.
+# A typical plain dkron cluster of three servers and two agents, with nothing specific to dkron-ha.
 apiVersion: v1
 kind: Service
 metadata:

@@ -1,4 +1,4 @@
-# dkron Pro, as its own documentation starts it: nothing here knows of dkron-ha.
+# Dkron Pro, configured as its documentation describes, with nothing specific to dkron-ha.
 apiVersion: v1
 kind: Secret
 metadata:

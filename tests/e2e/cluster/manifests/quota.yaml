@@ -1,4 +1,4 @@
-# A namespace whose pods must say what they need, and get a default where they do not.
+# A quota that requires every container to declare its resources, and a LimitRange that supplies the defaults.
 apiVersion: v1
 kind: ResourceQuota
 metadata: {name: team}

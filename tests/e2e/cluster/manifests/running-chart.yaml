@@ -1,5 +1,5 @@
-# A plain cluster from a chart that people wrote for themselves: the Service that the set names is not headless, so that no server has a
-# name; the rest is said in a configuration file, and a hook leaves.
+# A plain cluster in the style of a custom Helm chart. The StatefulSet's Service is not headless, so the servers have no
+# DNS names. dkron's settings are in a configuration file, and a preStop hook runs `dkron leave`.
 apiVersion: v1
 kind: Service
 metadata: {name: dkron}

@@ -1,4 +1,4 @@
-# A plain cluster as it runs before anybody thinks of dkron-ha: three servers that look for each other by their names.
+# A plain cluster that works without dkron-ha: three servers that join each other by their DNS names.
 apiVersion: v1
 kind: Service
 metadata: {name: dkron}

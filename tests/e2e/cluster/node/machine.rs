@@ -1,5 +1,4 @@
-//! A computer for one node: a network, processes and mounts of its own, in namespaces, and a cable to the switch. Without power
-//! nothing of it is left but what lies on its disk.
+//! Simulates the computer of one node with network, PID and mount namespaces, and a link to the cluster's switch.
 
 use std::fs;
 use std::path::Path;
@@ -14,16 +13,18 @@ use crate::kubernetes::process::Process;
 use crate::kubernetes::wait::wait_until;
 use crate::namespaces::only_child;
 use crate::network;
-use crate::programs::{Programs, path};
+use crate::processes::{Processes, search_path};
 
-/// Moments of the kernel.
-const SETTLES_WITHIN: Duration = Duration::from_secs(10);
+const NSENTER: &str = "nsenter";
 
-/// In memory: where containerd and the network of pods keep what a restart of the machine ends.
-const VOLATILE: [&str; 2] = ["/run/containerd", "/run/netns"];
+const NAMESPACE_SETUP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Settings of the whole kernel that the kubelet wants so and would change: it is shown files instead.
-const WANTED: [(&str, &str); 5] = [
+/// The runtime state of containerd and of pod networking. Each gets a new tmpfs, so that a reboot empties it.
+const TMPFS_DIRS: [&str; 2] = ["/run/containerd", "/run/netns"];
+
+/// Sysctls that the kubelet sets unless they already have these values. They would affect the whole host, so regular
+/// files with the expected values are mounted over them.
+const FAKE_SYSCTLS: [(&str, &str); 5] = [
     ("vm/overcommit_memory", "1"),
     ("kernel/panic", "10"),
     ("kernel/panic_on_oops", "1"),
@@ -31,87 +32,89 @@ const WANTED: [(&str, &str); 5] = [
     ("kernel/keys/root_maxbytes", "25000000"),
 ];
 
-/// Of its own network.
-const SETTINGS: [(&str, &str); 3] =
+/// Sysctls under `/proc/sys/net`, which only affect the machine's own network namespace.
+const NET_SYSCTLS: [(&str, &str); 3] =
     [("ipv4/ip_forward", "1"), ("bridge/bridge-nf-call-iptables", "1"), ("ipv4/conf/all/rp_filter", "0")];
 
-/// On while it lives.
+/// A running machine. Dropping it simulates a power failure, which only the files on its disk survive.
 pub struct Machine {
     number: u8,
-    /// Its first process, which all others end with.
+    /// PID 1 of the machine. When it exits, the kernel kills all other processes on the machine.
     init: Pid,
-    _power: Process,
+    /// The parent of `init`. Killing it kills `init`.
+    _unshare: Process,
 }
 
 impl Machine {
-    /// Switches it on; `disk` is all that it keeps.
-    pub fn start(number: u8, disk: &Path, logs: &Path) -> Result<Self> {
-        let namespaces = ["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", "--"];
-        // The shell takes in whoever has lost a parent.
-        let words = namespaces.into_iter().chain(["sh", "-c", "sleep infinity & wait"]).map(str::to_owned);
-        let power =
-            Process::start("machine", Path::new("unshare"), &words.collect::<Vec<_>>(), &[("PATH", &path())], logs)?;
-        let unshare = Pid::from_raw(power.id().try_into()?).context("no process")?;
-        let init = wait_until("a machine", SETTLES_WITHIN, || Ok(only_child(unshare)))?;
-        let machine = Self { number, init, _power: power };
-        // Until then it is a copy of the process before it.
-        wait_until("a machine's own processes", SETTLES_WITHIN, || {
+    /// Boots a machine. `disk` is the directory that represents its persistent storage.
+    pub fn start(number: u8, disk: &Path, log_dir: &Path) -> Result<Self> {
+        let unshare_flags = ["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", "--"];
+        // The shell is PID 1, and reaps orphaned processes.
+        let init_command = ["sh", "-c", "sleep infinity & wait"];
+        let arguments: Vec<_> = unshare_flags.into_iter().chain(init_command).map(str::to_owned).collect();
+        let unshare =
+            Process::start("machine", Path::new("unshare"), &arguments, &[("PATH", &search_path())], log_dir)?;
+        let unshare_pid = Pid::from_raw(unshare.id().try_into()?).context("unshare has an invalid PID")?;
+        let init = wait_until("the machine's init process", NAMESPACE_SETUP_TIMEOUT, || Ok(only_child(unshare_pid)))?;
+        let machine = Self { number, init, _unshare: unshare };
+        // Until the init process has executed the shell, it is a fork of `unshare` that may not have mounted `/proc`.
+        wait_until("the machine's init process to start the shell", NAMESPACE_SETUP_TIMEOUT, || {
             Ok(machine.run("sh", &["-c", "test $(cat /proc/1/comm) = sh"]).is_ok().then_some(()))
         })?;
-        network::lay_cable(number, init.as_raw_nonzero().get())?;
-        machine.settle(disk)?;
+        network::create_link(number, init.as_raw_nonzero().get())?;
+        machine.configure(disk)?;
         Ok(machine)
     }
 
-    fn settle(&self, disk: &Path) -> Result<()> {
-        for directory in VOLATILE {
+    fn configure(&self, disk: &Path) -> Result<()> {
+        for directory in TMPFS_DIRS {
             self.run("mount", &["-t", "tmpfs", "-o", "mode=0755", "tmpfs", directory])?;
         }
-        for (name, value) in WANTED {
+        for (name, value) in FAKE_SYSCTLS {
             let file = disk.join(name.replace('/', "."));
-            fs::write(&file, value).context("writing what stands for a setting of the kernel")?;
+            fs::write(&file, value).context("writing a fake sysctl file")?;
             self.run("mount", &["--bind", &file.to_string_lossy(), &format!("/proc/sys/{name}")])?;
         }
-        for line in network::of_node(self.number) {
-            self.run("ip", &line.split(' ').collect::<Vec<_>>())?;
+        for command in network::node_setup_commands(self.number) {
+            self.run("ip", &command.split(' ').collect::<Vec<_>>())?;
         }
-        for (name, value) in SETTINGS {
+        for (name, value) in NET_SYSCTLS {
             self.run("sh", &["-c", &format!("echo {value} > /proc/sys/net/{name}")])?;
         }
         Ok(())
     }
 
-    /// Starts a program there that goes on; it ends with the machine, not with its place among `programs`.
+    /// Starts a background program on the machine. `processes` only tracks its parent, `nsenter`, so killing that entry
+    /// leaves the program running until the machine stops.
     pub fn start_program(
         &self,
-        programs: &Programs,
+        processes: &Processes,
         name: &'static str,
         program: &Path,
         flags: Vec<String>,
     ) -> Result<()> {
-        let (nsenter, words) = self.enter(program, flags);
-        programs.start(name, nsenter, &words)
+        processes.start(name, Path::new(NSENTER), &self.nsenter_arguments(program, flags))
     }
 
-    fn enter(&self, program: &Path, arguments: Vec<String>) -> (&'static Path, Vec<String>) {
+    fn nsenter_arguments(&self, program: &Path, arguments: Vec<String>) -> Vec<String> {
         let init = self.init.as_raw_nonzero().to_string();
-        let words =
+        let prefix =
             ["--target", &init, "--net", "--mount", "--pid", "--", &program.to_string_lossy()].map(str::to_owned);
-        (Path::new("nsenter"), words.into_iter().chain(arguments).collect())
+        prefix.into_iter().chain(arguments).collect()
     }
 
-    /// Runs a program there to its end, and gives what it printed.
+    /// Runs a program on the machine, fails unless it succeeds, and returns its standard output.
     pub fn run(&self, program: &str, arguments: &[&str]) -> Result<String> {
-        let (nsenter, words) = self.enter(Path::new(program), arguments.iter().map(ToString::to_string).collect());
+        let mut nsenter = Command::new(NSENTER);
+        nsenter.args(self.nsenter_arguments(Path::new(program), arguments.iter().map(ToString::to_string).collect()));
         let title = format!("node-{}: {program} {}", self.number, arguments.join(" "));
-        let mut command = Command::new(nsenter);
-        Ok(command::run(command.args(words).env("PATH", path()), "", title)?.ok()?.stdout)
+        Ok(command::run(nsenter.env("PATH", search_path()), "", title)?.ok()?.stdout)
     }
 }
 
 impl Drop for Machine {
     fn drop(&mut self) {
-        // First, so that no connection of a process that ends is closed in good order.
-        let _ = network::remove_cable(self.number);
+        // Delete the link before the processes are killed, so that no peer sees their connections close.
+        let _ = network::delete_link(self.number);
     }
 }

@@ -1,14 +1,9 @@
-//! One node: a machine with containerd, a kubelet and kube-proxy, in a zone with disks.
-//!
-//! | module | what it is |
-//! | --- | --- |
-//! | `machine` | the computer that it is on |
-//! | `control_group` | what it leaves outside the namespaces, and who removes that |
-//! | `settings` | configuration files |
+//! A Kubernetes node: a simulated machine that runs containerd, a kubelet and kube-proxy. Scenarios can cut its power,
+//! disconnect it from the network, or destroy it.
 
-mod control_group;
+pub mod cgroup;
+pub mod config;
 mod machine;
-mod settings;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,176 +11,180 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use anyhow::{Context, Result};
 
-use crate::control_plane::{ControlPlane, LOGS};
+use crate::assets::{Assets, BUSYBOX};
+use crate::control_plane::{ControlPlane, LOG_DIR};
 use crate::images::{DKRON_HA, DKRON_HA_FIRST, DKRON_HA_NEXT, Images};
 use crate::network;
-use crate::parts::{BUSYBOX, Parts};
-use crate::programs::Programs;
+use crate::processes::Processes;
 
-pub use control_group::{ControlGroup, VARIABLE as CONTROL_GROUP};
-pub use settings::proxy;
-
+use cgroup::Cgroup;
+use config::NodeConfig;
 use machine::Machine;
-use settings::Settings;
 
-/// Zones, each with disks that any of its nodes can have.
-pub const ZONES: u8 = 3;
+/// Nodes are assigned to zones in rotation. Each zone has persistent volumes that any node in it can mount.
+pub const ZONE_COUNT: u8 = 3;
 
-/// The label that tells a node's zone.
-pub const ZONE: &str = "topology.kubernetes.io/zone";
+pub const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 
-/// Fields are dropped in this order: without the machine its programs are gone too, whoever started them.
+/// The order of the fields matters. Dropping the machine kills all programs on it, so it comes before `processes`.
 pub struct Node {
     number: u8,
     pub name: String,
-    parts: Parts,
-    /// All that outlives a power cut.
+    assets: Assets,
+    /// The directory with everything that survives a power failure.
     disk: PathBuf,
-    settings: Settings,
-    /// While it has power.
-    machine: Mutex<Option<(Machine, ControlGroup)>>,
-    programs: Programs,
+    config: NodeConfig,
+    /// `None` while the node is powered off.
+    powered: Mutex<Option<PoweredMachine>>,
+    processes: Processes,
+}
+
+/// The machine is dropped first, because its cgroup can only be removed once its processes have exited.
+struct PoweredMachine {
+    machine: Machine,
+    _cgroup: Cgroup,
 }
 
 impl Node {
-    /// With power, containerd and images; it asks nobody yet.
-    pub fn start(number: u8, control: &ControlPlane, parts: &Parts, images: &Images) -> Result<Self> {
-        let name = name(number);
-        let (disk, logs) = (control.state.join(&name), Path::new(LOGS).join(&name));
-        for directory in [&disk, &logs] {
-            fs::create_dir_all(directory).with_context(|| format!("making {}", directory.display()))?;
+    /// Boots the machine, starts containerd, and imports the images. [`Self::join`] then adds the node to the cluster.
+    pub fn start(number: u8, control_plane: &ControlPlane, assets: &Assets, images: &Images) -> Result<Self> {
+        let name = node_name(number);
+        let disk = control_plane.state_dir.join(&name);
+        let log_dir = Path::new(LOG_DIR).join(&name);
+        for directory in [&disk, &log_dir] {
+            fs::create_dir_all(directory).with_context(|| format!("creating {}", directory.display()))?;
         }
         let node = Self {
             number,
-            parts: parts.clone(),
-            settings: Settings::write(number, &name, &disk, &control.credentials)?,
-            machine: Mutex::default(),
-            programs: Programs::new(logs),
+            assets: assets.clone(),
+            config: NodeConfig::write(number, &name, &disk, &control_plane.credentials)?,
+            powered: Mutex::default(),
+            processes: Processes::new(log_dir),
             name,
             disk,
         };
-        node.switch_on()?;
-        if let Some(first) = &parts.first_image {
-            // It has the name of the present one, which takes its place.
-            node.ctr(&["images", "import", &first.to_string_lossy()])?;
-            node.tag(DKRON_HA, DKRON_HA_FIRST)?;
+        node.power_on()?;
+        if let Some(archive) = &assets.first_release_image {
+            // This image has the same name as the current one, so tag it before importing the current one.
+            node.ctr(&["images", "import", &archive.to_string_lossy()])?;
+            node.tag_image(DKRON_HA, DKRON_HA_FIRST)?;
         }
-        for image in images.files() {
-            node.ctr(&["images", "import", &image])?;
+        for archive in images.archives() {
+            node.ctr(&["images", "import", &archive])?;
         }
-        node.tag(DKRON_HA, DKRON_HA_NEXT)?;
+        node.tag_image(DKRON_HA, DKRON_HA_NEXT)?;
         Ok(node)
     }
 
-    /// Becomes a node of the cluster, and waits until that one says so.
-    pub fn join(&self, control: &ControlPlane) -> Result<()> {
-        self.start_program("kubelet", &self.parts.kubernetes("kubelet"), self.settings.kubelet_flags(&self.disk))?;
-        self.start_program("kube-proxy", &self.parts.kubernetes("kube-proxy"), self.settings.proxy_flags())?;
-        self.programs.wait(&format!("{} to be ready", self.name), || control.has_ready(&self.name))
+    /// Starts the kubelet and kube-proxy, and waits until Kubernetes reports the node as ready.
+    pub fn join(&self, control_plane: &ControlPlane) -> Result<()> {
+        self.start_program("kubelet", &self.assets.tool("kubelet"), self.config.kubelet_flags(&self.disk))?;
+        self.start_program("kube-proxy", &self.assets.tool("kube-proxy"), self.config.kube_proxy_flags())?;
+        self.processes.wait_for(&format!("{} to be ready", self.name), || control_plane.is_node_ready(&self.name))
     }
 
-    /// Starts one more program there.
+    /// Starts a background program on the node.
     pub fn start_program(&self, name: &'static str, program: &Path, flags: Vec<String>) -> Result<()> {
-        self.powered(|machine| machine.start_program(&self.programs, name, program, flags))
+        self.with_machine(|machine| machine.start_program(&self.processes, name, program, flags))
     }
 
-    /// Ends a program; its name is one only there.
-    pub fn end_program(&self, name: &str) -> Result<()> {
-        self.programs.kill(name)?;
+    /// Stops a background program. `killall` runs in the node's PID namespace, so it cannot affect other nodes.
+    pub fn stop_program(&self, name: &str) -> Result<()> {
+        self.processes.kill(name)?;
         self.run(BUSYBOX, &["killall", name]).map(drop)
     }
 
-    /// Runs a command there to its end, and gives what it printed.
+    /// Runs a program on the node, fails unless it succeeds, and returns its standard output.
     pub fn run(&self, program: &str, arguments: &[&str]) -> Result<String> {
-        self.powered(|machine| machine.run(program, arguments))
+        self.with_machine(|machine| machine.run(program, arguments))
     }
 
-    /// The power fails: processes, addresses and connections are gone at once, and nobody is told.
+    /// Simulates a power failure. The node's processes, addresses and connections vanish without notice to any peer.
     pub fn cut_power(&self) {
-        drop(self.machine().take());
-        self.programs.kill_all();
+        drop(self.powered().take());
+        self.processes.kill_all();
     }
 
-    /// It is back, and has what was on its disk.
-    pub fn restore_power(&self, control: &ControlPlane) -> Result<()> {
-        self.switch_on()?;
-        self.join(control)
+    /// Boots the node with its existing disk, and waits until it is ready.
+    pub fn restore_power(&self, control_plane: &ControlPlane) -> Result<()> {
+        self.power_on()?;
+        self.join(control_plane)
     }
 
-    /// Neither machine nor disk is there any more.
-    pub fn scrap(&self) -> Result<()> {
+    /// Cuts the power, and deletes the node's disk.
+    pub fn destroy(&self) -> Result<()> {
         self.cut_power();
         fs::remove_dir_all(&self.disk).with_context(|| format!("removing {}", self.disk.display()))
     }
 
-    /// Undoes what a scenario that failed may have left.
-    pub fn mend(&self, control: &ControlPlane) -> Result<()> {
-        let has_power = self.machine().is_some();
-        if has_power { self.plug_in() } else { self.restore_power(control) }
+    /// Restores the node's power or its network link, which a failed scenario may have left cut.
+    pub fn recover(&self, control_plane: &ControlPlane) -> Result<()> {
+        let has_power = self.powered().is_some();
+        if has_power { self.reconnect() } else { self.restore_power(control_plane) }
     }
 
-    /// Cuts it off from everybody else.
-    pub fn unplug(&self) -> Result<()> {
-        network::unplug(self.number)
+    /// Partitions the node from the other nodes and the control plane.
+    pub fn disconnect(&self) -> Result<()> {
+        network::disconnect(self.number)
     }
 
-    /// Connects it again.
-    pub fn plug_in(&self) -> Result<()> {
-        network::plug_in(self.number)
+    pub fn reconnect(&self) -> Result<()> {
+        network::connect(self.number)
     }
 
-    /// Kills every container of a namespace, at once.
+    /// Sends SIGKILL to all of the node's containers that belong to a Kubernetes namespace.
     pub fn kill_pods(&self, namespace: &str) -> Result<()> {
-        let of_namespace = format!("labels.\"io.kubernetes.pod.namespace\"=={namespace}");
-        for container in self.ctr(&["containers", "ls", "--quiet", &of_namespace])?.split_whitespace() {
-            // It may have ended by itself.
+        let filter = format!("labels.\"io.kubernetes.pod.namespace\"=={namespace}");
+        for container in self.ctr(&["containers", "ls", "--quiet", &filter])?.split_whitespace() {
+            // The container may have exited already.
             let _ = self.ctr(&["tasks", "kill", "--all", "--signal=SIGKILL", container]);
         }
         Ok(())
     }
 
-    /// Tells a container of a pod to end; the kubelet starts it again.
-    pub fn end_container(&self, pod: &str, name: &str) -> Result<()> {
-        let which = format!("labels.\"io.kubernetes.pod.uid\"=={pod},labels.\"io.kubernetes.container.name\"=={name}");
-        let found = self.ctr(&["containers", "ls", "--quiet", &which])?;
-        found.split_whitespace().try_for_each(|id| self.ctr(&["tasks", "kill", "--signal=SIGTERM", id]).map(drop))
+    /// Sends SIGTERM to one container of a pod. The kubelet restarts the container after it has exited.
+    pub fn terminate_container(&self, pod_uid: &str, container: &str) -> Result<()> {
+        let filter =
+            format!("labels.\"io.kubernetes.pod.uid\"=={pod_uid},labels.\"io.kubernetes.container.name\"=={container}");
+        let ids = self.ctr(&["containers", "ls", "--quiet", &filter])?;
+        ids.split_whitespace().try_for_each(|id| self.ctr(&["tasks", "kill", "--signal=SIGTERM", id]).map(drop))
     }
 
-    /// Gives an image another name beside its own.
-    pub fn tag(&self, image: &str, other: &str) -> Result<()> {
-        // Of a registry, or of Docker's own.
-        let full = |name: &str| if name.contains('/') { name.to_owned() } else { format!("docker.io/library/{name}") };
-        self.ctr(&["images", "tag", "--force", &full(image), &full(other)]).map(drop)
+    /// Gives an image an additional name.
+    pub fn tag_image(&self, image: &str, alias: &str) -> Result<()> {
+        // Unlike the kubelet, `ctr` does not expand short Docker Hub names.
+        let qualify =
+            |name: &str| if name.contains('/') { name.to_owned() } else { format!("docker.io/library/{name}") };
+        self.ctr(&["images", "tag", "--force", &qualify(image), &qualify(alias)]).map(drop)
     }
 
-    /// containerd's own client, in the namespace of the kubelet's containers.
+    /// Runs containerd's CLI in the containerd namespace that the kubelet uses.
     fn ctr(&self, arguments: &[&str]) -> Result<String> {
         self.run("ctr", &[&["--namespace", "k8s.io"], arguments].concat())
     }
 
-    fn switch_on(&self) -> Result<()> {
-        let group = ControlGroup::of_node(&self.name)?;
-        *self.machine() = Some((Machine::start(self.number, &self.disk, &Path::new(LOGS).join(&self.name))?, group));
-        self.start_program("containerd", Path::new("containerd"), self.settings.containerd_flags())?;
-        self.programs.wait("containerd to answer", || Ok(self.ctr(&["version"]).is_ok()))
+    fn power_on(&self) -> Result<()> {
+        let cgroup = Cgroup::create_for_node(&self.name)?;
+        let machine = Machine::start(self.number, &self.disk, &Path::new(LOG_DIR).join(&self.name))?;
+        *self.powered() = Some(PoweredMachine { machine, _cgroup: cgroup });
+        self.start_program("containerd", Path::new("containerd"), self.config.containerd_flags())?;
+        self.processes.wait_for("containerd to respond", || Ok(self.ctr(&["version"]).is_ok()))
     }
 
-    fn powered<T>(&self, what: impl FnOnce(&Machine) -> Result<T>) -> Result<T> {
-        let machine = self.machine();
-        what(&machine.as_ref().with_context(|| format!("{} has no power", self.name))?.0)
+    fn with_machine<T>(&self, action: impl FnOnce(&Machine) -> Result<T>) -> Result<T> {
+        let powered = self.powered();
+        action(&powered.as_ref().with_context(|| format!("{} is powered off", self.name))?.machine)
     }
 
-    fn machine(&self) -> MutexGuard<'_, Option<(Machine, ControlGroup)>> {
-        self.machine.lock().unwrap_or_else(PoisonError::into_inner)
+    fn powered(&self) -> MutexGuard<'_, Option<PoweredMachine>> {
+        self.powered.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// What the node of this number is called.
-pub fn name(number: u8) -> String {
+pub fn node_name(number: u8) -> String {
     format!("node-{number}")
 }
 
-/// The zone that it is in.
-pub fn zone_of(number: u8) -> String {
-    format!("zone-{}", (number - 1) % ZONES + 1)
+pub fn zone_of(node: u8) -> String {
+    format!("zone-{}", (node - 1) % ZONE_COUNT + 1)
 }

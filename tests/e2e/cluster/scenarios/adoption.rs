@@ -1,4 +1,5 @@
-//! A cluster that already runs is opted in: a label, `kubectl rollout restart`, and no job is lost. And back.
+//! Opts a running plain cluster in to injection, and an injected cluster out again, with the commands from
+//! docs/operations.md. No job may be lost in either direction.
 
 use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -6,26 +7,26 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use dkron_ha::common::names::label::INJECTED;
 use serde_json::json;
 
-use crate::console;
+use crate::cluster::{Cluster, EXAMPLE_NAMESPACE};
 use crate::figures::Row;
-use crate::installed::Cluster;
-use crate::kubernetes::wait::wait_until;
+use crate::kubernetes::wait::{Overdue, wait_until};
+use crate::leader_watcher::LeaderWatcher;
 use crate::markdown;
 use crate::pod_client::{self, jobs};
-use crate::servers::{Servers, names_of_jobs, says_yes};
-use crate::watcher::Watcher;
+use crate::servers::{REQUEST_TIMEOUT, Server, Servers, is_leader, is_serving, job_names};
 
-use super::{FORMED_WITHIN, seconds};
+use super::{IDLE_SCHEDULE, STARTUP_TIMEOUT, seconds};
 
-const PAGE: &str = include_str!("../../../../docs/operations.md");
-pub const RUNNING: &str = include_str!("../manifests/running.yaml");
-const CHART: &str = include_str!("../manifests/running-chart.yaml");
+const OPERATIONS_PAGE: &str = include_str!("../../../../docs/operations.md");
 
-/// What is added to the manifest of a set whose disks are kept.
-pub const MOUNT: &str = "        volumeMounts:
+/// Three servers that form a cluster without dkron-ha. They have no volumes.
+pub const RUNNING_MANIFEST: &str = include_str!("../manifests/running.yaml");
+const CHART_MANIFEST: &str = include_str!("../manifests/running-chart.yaml");
+
+/// Appending this to [`RUNNING_MANIFEST`] gives each server a persistent volume.
+pub const DATA_VOLUME: &str = "        volumeMounts:
         - {name: data, mountPath: /data}
   volumeClaimTemplates:
   - metadata: {name: data}
@@ -35,8 +36,8 @@ pub const MOUNT: &str = "        volumeMounts:
         requests: {storage: 1Gi}
 ";
 
-/// What lets the account that every pod has ask for servers.
-const MAY_LIST_PODS: &str = "apiVersion: rbac.authorization.k8s.io/v1
+/// Lets the default ServiceAccount list pods, which dkron's Kubernetes discovery needs.
+const DISCOVERY_RBAC: &str = "apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata: {name: dkron-discovery}
 rules:
@@ -50,243 +51,248 @@ subjects:
 - {kind: ServiceAccount, name: default, namespace: billing}
 ";
 
-/// As many as a small company has.
-pub const JOBS: usize = 50;
+/// About as many jobs as a small company has.
+pub const IDLE_JOB_COUNT: usize = 50;
 
-/// Plain starts of which one should stall: seven in ten do on a quiet machine.
-const STARTS: usize = 12;
+/// How often a plain cluster is started in the hope that its bootstrap stalls.
+const MAX_STALL_ATTEMPTS: usize = 12;
 
-const PATIENCE: Duration = Duration::from_secs(2);
+/// The time limit for replacing three servers when plain ones are involved. A plain server that stops without leaving
+/// blocks its name for up to a minute, and a plain leader adds servers to the Raft configuration only once a minute.
+const ROLLOUT_LIMIT: Duration = seconds(300);
 
-/// For three plain servers: one that went without a word blocks its name for up to a minute, and a plain leader takes others up once a
-/// minute.
-const WITHIN: Duration = seconds(300);
-
-pub fn without_volumes(cluster: &Cluster) -> Result<()> {
-    opt_in(cluster, RUNNING, "without volumes, OrderedReady")
+pub fn opts_in_without_volumes(cluster: &Cluster) -> Result<()> {
+    test_opt_in(cluster, RUNNING_MANIFEST, "without volumes, OrderedReady")
 }
 
-pub fn with_disks(cluster: &Cluster) -> Result<()> {
-    opt_in(cluster, &format!("{RUNNING}{MOUNT}"), "disks kept, OrderedReady")
+pub fn opts_in_with_volumes(cluster: &Cluster) -> Result<()> {
+    test_opt_in(cluster, &format!("{RUNNING_MANIFEST}{DATA_VOLUME}"), "with volumes, OrderedReady")
 }
 
-pub fn parallel(cluster: &Cluster) -> Result<()> {
-    opt_in(cluster, &in_parallel(RUNNING), "without volumes, Parallel")
+pub fn opts_in_parallel_without_volumes(cluster: &Cluster) -> Result<()> {
+    test_opt_in(cluster, &with_parallel_policy(RUNNING_MANIFEST), "without volumes, Parallel")
 }
 
-pub fn parallel_with_disks(cluster: &Cluster) -> Result<()> {
-    opt_in(cluster, &in_parallel(&format!("{RUNNING}{MOUNT}")), "disks kept, Parallel")
+pub fn opts_in_parallel_with_volumes(cluster: &Cluster) -> Result<()> {
+    test_opt_in(cluster, &with_parallel_policy(&format!("{RUNNING_MANIFEST}{DATA_VOLUME}")), "with volumes, Parallel")
 }
 
-pub fn chart(cluster: &Cluster) -> Result<()> {
-    opt_in(cluster, CHART, "a chart: a Service that is not headless, a hook that leaves, a configuration file")
+pub fn opts_in_a_custom_chart(cluster: &Cluster) -> Result<()> {
+    test_opt_in(cluster, CHART_MANIFEST, "a chart with a non-headless Service, a leave hook and a configuration file")
 }
 
-pub fn in_parallel(manifest: &str) -> String {
+/// Changes a manifest's `podManagementPolicy` to `Parallel`.
+pub fn with_parallel_policy(manifest: &str) -> String {
     manifest.replace("OrderedReady", "Parallel")
 }
 
-fn opt_in(cluster: &Cluster, manifest: &str, shape: &str) -> Result<()> {
-    let servers = plain(cluster, manifest)?;
-    let leader = until_led(&servers, seconds(120))?;
-    keep_jobs(leader)?;
-    let mut workload = servers.short_workload()?;
-    let watcher = Watcher::of_pods(&servers);
-    let took = label_and_restart(&servers)?;
-    let seen = watcher.seen()?;
-    let kept = names_of_jobs(until_led(&servers, seconds(30))?)?.len().saturating_sub(workload.job_count());
-    Row::new(
-        cluster,
-        &format!("a running cluster is opted in: {shape}"),
-        "three injected servers and all jobs <= 300 s; <= 5 s without a leader",
-    )
-    .took("three injected voters", took)
-    .took("longest without a leader", seen.longest_gap)
-    .shows("changes of leaders", seen.changes())
-    .shows("jobs", format!("{kept} of {JOBS}"))
-    .at_most(took, WITHIN, "the rollout")
-    .at_most(seen.longest_gap, seconds(5), "a time without a leader")
-    .claim(kept == JOBS, "jobs are gone")
-    // The pods that stop are still plain, so they lose runs as plain dkron does.
-    .no_run_duplicated(&workload.report()?)
-    .finish()
+/// Starts a plain cluster, and opts it in under the job workload. It must keep all its jobs, duplicate no run, and
+/// never be without a leader for more than 5 s.
+fn test_opt_in(cluster: &Cluster, manifest: &str, variant: &str) -> Result<()> {
+    let servers = start_uninjected(cluster, manifest)?;
+    let leader = wait_for_leader(&servers, seconds(120))?;
+    create_idle_jobs(leader)?;
+    let mut workload = servers.start_short_workload()?;
+    let watcher = LeaderWatcher::via_pods(&servers);
+    let rollout_time = opt_in(&servers)?;
+    let stats = watcher.finish()?;
+    let jobs_kept = job_names(wait_for_leader(&servers, seconds(30))?)?.len().saturating_sub(workload.job_count());
+    let expected = "three injected servers and all jobs <= 300 s; <= 5 s without a leader";
+    Row::new(cluster, &format!("a running cluster is opted in: {variant}"), expected)
+        .measure_time("three injected voters after", rollout_time)
+        .measure_time("longest leader gap", stats.longest_gap)
+        .shows("leader changes", stats.leader_changes())
+        .shows("jobs", format!("{jobs_kept} of {IDLE_JOB_COUNT}"))
+        .at_most(rollout_time, ROLLOUT_LIMIT, "the rollout")
+        .at_most(stats.longest_gap, seconds(5), "the longest gap without a leader")
+        .claim(jobs_kept == IDLE_JOB_COUNT, "jobs were lost")
+        // The pods that stop are still plain, so they lose runs as plain dkron does.
+        .no_run_duplicated(&workload.report()?)
+        .finish()
 }
 
-/// As the documentation says it.
-fn type_in(servers: &Servers<'_>, marker: &str) -> Result<()> {
-    for command in markdown::commands(PAGE, marker)? {
-        console::type_in(servers.cluster, &servers.kubectl, &command.replace("billing", &servers.namespace))?;
+/// Runs the commands that follow `marker` in docs/operations.md, in the servers' namespace.
+fn run_documented_commands(servers: &Servers<'_>, marker: &str) -> Result<()> {
+    for command in markdown::commands(OPERATIONS_PAGE, marker)? {
+        servers.run_shell(&command.replace(EXAMPLE_NAMESPACE, &servers.namespace))?;
     }
     Ok(())
 }
 
-fn label_and_restart(servers: &Servers<'_>) -> Result<Duration> {
-    let begun = Instant::now();
-    type_in(servers, "opt-in")?;
-    servers.until_rolled_out(WITHIN * 2)?;
-    servers.until_whole(3, WITHIN)?;
-    let took = begun.elapsed();
-    for server in servers.all()? {
-        ensure!(server.pod["metadata"]["labels"][INJECTED] == "true", "{} is plain", server.name);
+/// Opts the servers in, and returns how long it took until all were injected and healthy.
+fn opt_in(servers: &Servers<'_>) -> Result<Duration> {
+    let started_at = Instant::now();
+    run_documented_commands(servers, "opt-in")?;
+    servers.wait_for_rollout(ROLLOUT_LIMIT * 2)?;
+    servers.wait_until_healthy(3, ROLLOUT_LIMIT)?;
+    let elapsed = started_at.elapsed();
+    for server in servers.list()? {
+        ensure!(server.is_injected(), "{} is not injected", server.name);
     }
-    Ok(took)
+    Ok(elapsed)
 }
 
-/// Applies it where nobody has opted in. Those of a Parallel set that start at the same moment may never find a leader, so that people
-/// who have one have started them one after another.
-pub fn plain<'c>(cluster: &'c Cluster, manifest: &str) -> Result<Servers<'c>> {
-    let servers = Servers::apply_plain(cluster, "running", &manifest.replace("replicas: 3", "replicas: 1"))?;
+/// Starts three servers in a namespace that is not opted in. They are started one after another, because plain servers
+/// that start at the same moment may never elect a leader.
+pub fn start_uninjected<'c>(cluster: &'c Cluster, manifest: &str) -> Result<Servers<'c>> {
+    let servers = Servers::apply_uninjected(cluster, "running", &manifest.replace("replicas: 3", "replicas: 1"))?;
     for replicas in 1..=3 {
-        servers.run(&["scale", "statefulset/dkron", &format!("--replicas={replicas}")])?;
-        wait_until("plain servers to serve", seconds(60), || {
-            let serving = servers.all()?.iter().filter(|server| server.address.is_some_and(serves)).count();
+        servers.run_kubectl(&["scale", "statefulset/dkron", &format!("--replicas={replicas}")])?;
+        wait_until("the plain servers to pass their health check", seconds(60), || {
+            let serving = servers.list()?.iter().filter(|server| server.address.is_some_and(is_serving)).count();
             Ok((serving == replicas).then_some(()))
         })?;
     }
     Ok(servers)
 }
 
-fn serves(address: Ipv4Addr) -> bool {
-    says_yes(address, "/health")
-}
-
-fn leads(address: Ipv4Addr) -> bool {
-    says_yes(address, "/v1/isleader")
-}
-
-/// The address of the server that leads, injected or not, which all others know.
-pub fn until_led(servers: &Servers<'_>, within: Duration) -> Result<Ipv4Addr> {
-    wait_until("a leader of plain servers", within, || {
-        let addresses: Vec<Ipv4Addr> = servers.all()?.iter().filter_map(|server| server.address).collect();
-        let all_know = addresses.len() == 3 && addresses.iter().all(|at| pod_client::leader(*at, PATIENCE).is_some());
-        Ok(addresses.into_iter().find(|at| leads(*at)).filter(|_| all_know))
+/// Waits until all three servers know a leader, and returns the leader's address. It queries dkron instead of reading
+/// the leader label, so it also works for uninjected servers.
+pub fn wait_for_leader(servers: &Servers<'_>, timeout: Duration) -> Result<Ipv4Addr> {
+    wait_until("all three servers to know a leader", timeout, || {
+        let addresses: Vec<Ipv4Addr> = servers.list()?.iter().filter_map(|server| server.address).collect();
+        let knows_leader = |address: &Ipv4Addr| pod_client::leader(*address, REQUEST_TIMEOUT).is_some();
+        let all_know_leader = addresses.len() == 3 && addresses.iter().all(knows_leader);
+        Ok(addresses.into_iter().find(|address| is_leader(*address)).filter(|_| all_know_leader))
     })
 }
 
-/// Not before next year.
-pub fn keep_jobs(leader: Ipv4Addr) -> Result<()> {
-    (0..JOBS)
-        .try_for_each(|number| jobs::create(leader, &format!("invoices-{number}"), "0 0 0 1 1 *", "true", &json!({})))
+/// Creates [`IDLE_JOB_COUNT`] jobs that do not run, so that a scenario can check that none is lost.
+pub fn create_idle_jobs(leader: Ipv4Addr) -> Result<()> {
+    (0..IDLE_JOB_COUNT)
+        .try_for_each(|number| jobs::create(leader, &format!("invoices-{number}"), IDLE_SCHEDULE, "true", &json!({})))
 }
 
-/// An injected cluster becomes a plain one, by the command that the documentation gives.
-pub fn and_back(cluster: &Cluster) -> Result<()> {
-    opt_out(cluster, RUNNING, "without volumes")
+/// `dkron-ha uninject` turns an injected cluster into a plain one that has a leader and all jobs.
+pub fn opts_out(cluster: &Cluster) -> Result<()> {
+    test_opt_out(cluster, RUNNING_MANIFEST, "without volumes")
 }
 
-/// The same where dkron asks Kubernetes for its servers, and needs the account and the token for it that it had before.
-pub fn and_back_by_provider(cluster: &Cluster) -> Result<()> {
-    let shape = "dkron finds its servers by `provider=k8s`";
-    if !cluster.parts.real {
-        return Row::new(cluster, &back(shape), "the same")
-            .shows("not tried:", "the stand-in does not ask Kubernetes")
-            .finish();
+/// Opting out also works if dkron finds its servers through the Kubernetes API, for which the pods must get their
+/// original ServiceAccount and token back.
+pub fn opts_out_with_kubernetes_discovery(cluster: &Cluster) -> Result<()> {
+    let variant = "dkron discovers its servers with `provider=k8s`";
+    if !cluster.assets.is_real_dkron {
+        return opt_out_row(cluster, variant).shows("skipped:", "the fake dkron has no Kubernetes discovery").finish();
     }
-    let names = "        - --retry-join=dkron-0.dkron\n        - --retry-join=dkron-1.dkron\n        - --retry-join=dkron-2.dkron\n";
-    let provider =
+    let join_by_name = concat!(
+        "        - --retry-join=dkron-0.dkron\n",
+        "        - --retry-join=dkron-1.dkron\n",
+        "        - --retry-join=dkron-2.dkron\n",
+    );
+    let join_by_discovery =
         "        - '--retry-join=\"provider=k8s namespace=\"\"billing\"\" label_selector=\"\"app=dkron\"\"\"'\n";
-    opt_out(cluster, &format!("{MAY_LIST_PODS}---\n{}", RUNNING.replace(names, provider)), shape)
+    let manifest = RUNNING_MANIFEST.replace(join_by_name, join_by_discovery);
+    test_opt_out(cluster, &format!("{DISCOVERY_RBAC}---\n{manifest}"), variant)
 }
 
-fn back(shape: &str) -> String {
-    format!("an injected cluster is opted out: {shape}")
+fn opt_out_row(cluster: &Cluster, variant: &str) -> Row {
+    let expected = "three plain servers that all know the leader, and all jobs, <= 300 s";
+    Row::new(cluster, &format!("an injected cluster is opted out: {variant}"), expected)
 }
 
-fn opt_out(cluster: &Cluster, manifest: &str, shape: &str) -> Result<()> {
+fn test_opt_out(cluster: &Cluster, manifest: &str, variant: &str) -> Result<()> {
     let servers = Servers::apply(cluster, "back", manifest)?;
-    servers.until_whole(3, FORMED_WITHIN)?;
-    let leader = servers.leader()?.address.context("a leader without an address")?;
-    keep_jobs(leader)?;
-    let watcher = Watcher::of_pods(&servers);
-    let begun = Instant::now();
-    type_in(&servers, "opt-out")?;
-    servers.until_rolled_out(WITHIN * 2)?;
-    until_led(&servers, WITHIN)?;
-    let took = begun.elapsed();
-    let seen = watcher.seen()?;
-    for server in servers.all()? {
-        let containers = server.pod["spec"]["containers"].as_array().map_or(0, Vec::len);
-        ensure!(containers == 1 && server.pod["spec"]["initContainers"].is_null(), "{} is injected", server.name);
+    servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
+    create_idle_jobs(servers.leader_address()?)?;
+    let watcher = LeaderWatcher::via_pods(&servers);
+    let started_at = Instant::now();
+    run_documented_commands(&servers, "opt-out")?;
+    servers.wait_for_rollout(ROLLOUT_LIMIT * 2)?;
+    wait_for_leader(&servers, ROLLOUT_LIMIT)?;
+    let rollout_time = started_at.elapsed();
+    let stats = watcher.finish()?;
+    for server in servers.list()? {
+        let spec = &server.pod["spec"];
+        let container_count = spec["containers"].as_array().map_or(0, Vec::len);
+        ensure!(container_count == 1 && spec["initContainers"].is_null(), "{} is still injected", server.name);
     }
-    let kept = names_of_jobs(until_led(&servers, seconds(30))?)?.len();
-    Row::new(cluster, &back(shape), "three plain servers, a leader that all know, and all jobs <= 300 s")
-        .took("that", took)
-        .took("longest without a leader", seen.longest_gap)
-        .shows("jobs", format!("{kept} of {JOBS}"))
-        .at_most(took, WITHIN, "the rollout")
-        .claim(kept == JOBS, "jobs are gone")
+    let jobs_kept = job_names(wait_for_leader(&servers, seconds(30))?)?.len();
+    opt_out_row(cluster, variant)
+        .measure_time("three plain servers after", rollout_time)
+        .measure_time("longest leader gap", stats.longest_gap)
+        .shows("jobs", format!("{jobs_kept} of {IDLE_JOB_COUNT}"))
+        .at_most(rollout_time, ROLLOUT_LIMIT, "the rollout")
+        .claim(jobs_kept == IDLE_JOB_COUNT, "jobs were lost")
         .finish()
 }
 
-/// Three servers that started at the same moment, each waiting for another one to bootstrap.
-pub fn stalled(cluster: &Cluster) -> Result<()> {
-    // At the same hundredth of a second: of ten such starts of real dkron seven stall.
-    let (head, rest) = RUNNING.split_once("        args:\n").context("no arguments")?;
-    let (arguments, tail) = rest.split_once("        ports:").context("no ports")?;
-    let arguments = arguments.replace("        - ", "").replace('\n', " ");
-    let together = format!("until [ $(($(date +%s) % 4)) = 0 ]; do sleep 0.01; done; exec dkron {arguments}");
-    let manifest = in_parallel(&format!("{head}        command: [sh, -c, '{together}']\n        ports:{tail}"));
-    let servers = Servers::apply_plain(cluster, "stalled", &manifest)?;
+/// Three plain servers that start at the same moment can stall, each waiting for another to bootstrap the cluster.
+/// Opting in must give them a leader within 120 s of the first injected pod.
+pub fn opts_in_a_stalled_cluster(cluster: &Cluster) -> Result<()> {
+    let servers = Servers::apply_uninjected(cluster, "stalled", &simultaneous_start_manifest()?)?;
     let row = Row::new(
         cluster,
-        "a cluster that stalled at its own bootstrap is opted in",
-        "a leader <= 120 s after the first injected pod, three injected servers <= 300 s",
+        "a cluster whose bootstrap has stalled is opted in",
+        "a leader <= 120 s after the first injected pod; three injected servers <= 300 s",
     );
-    let Some(tries) = starts_until_one_stalls(&servers)? else {
-        return row.shows("not tried:", format!("of {STARTS} plain starts none stalled")).finish();
+    let Some(attempts) = restart_until_stalled(&servers)? else {
+        return row.shows("skipped:", format!("none of {MAX_STALL_ATTEMPTS} plain starts stalled")).finish();
     };
-    let begun = Instant::now();
-    type_in(&servers, "opt-in")?;
-    wait_until("the first injected server", WITHIN, || {
-        Ok(servers.all()?.iter().any(|server| server.pod["metadata"]["labels"][INJECTED] == "true").then_some(()))
+    let started_at = Instant::now();
+    run_documented_commands(&servers, "opt-in")?;
+    wait_until("the first injected server", ROLLOUT_LIMIT, || {
+        Ok(servers.list()?.iter().any(Server::is_injected).then_some(()))
     })?;
-    let first = Instant::now();
-    wait_until("a leader", WITHIN, || {
-        Ok(servers.all()?.iter().any(|server| server.address.is_some_and(leads)).then_some(()))
+    let first_injected_at = Instant::now();
+    wait_until("a leader", ROLLOUT_LIMIT, || {
+        Ok(servers.list()?.iter().any(|server| server.address.is_some_and(is_leader)).then_some(()))
     })?;
-    let led = first.elapsed();
-    servers.until_rolled_out(WITHIN)?;
-    servers.until_whole(3, WITHIN)?;
-    let took = begun.elapsed();
-    row.shows("starts until one stalled", tries)
-        .took("a leader after the first injected pod", led)
-        .took("three injected voters", took)
-        .at_most(led, seconds(120), "the first leader")
-        .at_most(took, WITHIN, "the rollout")
+    let election_time = first_injected_at.elapsed();
+    servers.wait_for_rollout(ROLLOUT_LIMIT)?;
+    servers.wait_until_healthy(3, ROLLOUT_LIMIT)?;
+    let rollout_time = started_at.elapsed();
+    row.shows("starts until one stalled", attempts)
+        .measure_time("from the first injected pod to a leader", election_time)
+        .measure_time("three injected voters after", rollout_time)
+        .at_most(election_time, seconds(120), "electing the first leader")
+        .at_most(rollout_time, ROLLOUT_LIMIT, "the rollout")
         .finish()
 }
 
-/// The processors are kept busy meanwhile, as by other pods of a node: on an idle one dkron is quick enough not to stall.
-fn starts_until_one_stalls(servers: &Servers<'_>) -> Result<Option<usize>> {
-    let over = AtomicBool::new(false);
+/// Returns a manifest whose servers wait until the Unix time is a multiple of four, and so start dkron within 10 ms of
+/// each other. With real dkron, seven in ten such starts stall.
+fn simultaneous_start_manifest() -> Result<String> {
+    let (head, rest) = RUNNING_MANIFEST.split_once("        args:\n").context("the manifest has no args")?;
+    let (arguments, tail) = rest.split_once("        ports:").context("the manifest has no ports")?;
+    let arguments = arguments.replace("        - ", "").replace('\n', " ");
+    let script = format!("until [ $(($(date +%s) % 4)) = 0 ]; do sleep 0.01; done; exec dkron {arguments}");
+    Ok(with_parallel_policy(&format!("{head}        command: [sh, -c, '{script}']\n        ports:{tail}")))
+}
+
+/// Restarts all servers until their bootstrap stalls. Returns the number of starts, or `None` if none stalled.
+///
+/// Busy threads simulate the load of other pods, because on an idle machine dkron starts too quickly to stall.
+fn restart_until_stalled(servers: &Servers<'_>) -> Result<Option<usize>> {
+    let is_done = AtomicBool::new(false);
     thread::scope(|scope| {
         for _ in 0..4 {
             scope.spawn(|| {
-                while !over.load(Ordering::Relaxed) {
+                while !is_done.load(Ordering::Relaxed) {
                     std::hint::spin_loop();
                 }
             });
         }
-        let stalled = (1..=STARTS).find_map(|tries| match is_stalled(servers) {
-            Ok(true) => Some(Ok(tries)),
+        let result = (1..=MAX_STALL_ATTEMPTS).find_map(|attempt| match is_stalled(servers) {
+            Ok(true) => Some(Ok(attempt)),
             Ok(false) => servers.delete_and_wait(&["--all", "--force", "--grace-period=0"]).err().map(Err),
             Err(error) => Some(Err(error)),
         });
-        over.store(true, Ordering::Relaxed);
-        stalled.transpose()
+        is_done.store(true, Ordering::Relaxed);
+        result.transpose()
     })
 }
 
-/// All serve, and nobody leads for a while.
+/// Waits until all three servers pass their health check, and returns whether they then stay leaderless for 12 s.
 fn is_stalled(servers: &Servers<'_>) -> Result<bool> {
-    wait_until("plain servers to serve", seconds(60), || {
-        let all = servers.all()?;
-        let serving = all.iter().filter(|server| !server.terminating && server.address.is_some_and(serves)).count();
-        Ok((serving == 3 && all.len() == 3).then_some(()))
+    wait_until("the plain servers to pass their health check", seconds(60), || {
+        let pods = servers.list()?;
+        let serving = pods.iter().filter(|pod| !pod.is_terminating && pod.address.is_some_and(is_serving)).count();
+        Ok((serving == 3 && pods.len() == 3).then_some(()))
     })?;
-    match until_led(servers, seconds(12)) {
+    match wait_for_leader(servers, seconds(12)) {
         Ok(_) => Ok(false),
-        Err(error) if error.is::<crate::kubernetes::wait::Overdue>() => Ok(true),
+        Err(error) if error.is::<Overdue>() => Ok(true),
         Err(error) => bail!(error),
     }
 }

@@ -1,4 +1,4 @@
-//! Certificates of cert-manager instead of the webhook's own, and back, by the commands of docs/certificates.md.
+//! Switches the webhook from its built-in CA to cert-manager and back, with the commands from docs/certificates.md.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -9,111 +9,122 @@ use dkron_ha::common::names::port::ADMIN;
 use dkron_ha::pki::Pair;
 use serde_json::Value;
 
-use crate::cert_manager::{CertManager, Injector, content, decoded};
-use crate::console;
+use crate::admission_probe::{self, AdmissionProbe};
+use crate::cert_manager::{CertManager, InjectorMode, decode_base64, read_secret};
+use crate::cluster::{Cluster, is_terminating};
 use crate::figures::Row;
-use crate::images;
-use crate::installed::Cluster;
 use crate::kubernetes::wait::wait_until;
-use crate::markdown;
-use crate::pod_client;
-use crate::reviews::{self, Reviews};
+use crate::{images, markdown, pod_client, shell};
 
 use super::seconds;
 
-const PAGE: &str = include_str!("../../../../docs/certificates.md");
+const CERTIFICATES_PAGE: &str = include_str!("../../../../docs/certificates.md");
 
-/// Where that page has the image.
-const IMAGE: &str = "registry.example/dkron-ha:0.1.0";
+/// The image name in the commands of docs/certificates.md.
+const DOCUMENTED_IMAGE: &str = "registry.example/dkron-ha:0.1.0";
 
-/// What cert-manager keeps: the authority, and the webhook's certificate.
-const AUTHORITY: &str = "dkron-ha-cert-manager-ca";
-const SERVED: &str = "dkron-ha-tls";
+/// The name of both the Certificate and the Secret of the CA that cert-manager manages.
+const CA_NAME: &str = "dkron-ha-cert-manager-ca";
 
-/// Kubelets show pods a changed Secret when they next look after the pod: each minute or so, and a half more.
-const SHOWN_WITHIN: u64 = 150;
+/// The Secret with the webhook's serving certificate.
+const SERVING_SECRET: &str = "dkron-ha-tls";
 
-/// Issued, replaced by another authority, and renewed with the authority, while somebody asks for reviews.
-pub fn of_cert_manager(cluster: &Cluster) -> Result<()> {
-    cluster.tag(images::DKRON_HA, IMAGE)?;
-    let place = reviews::place(cluster)?;
-    let asking = Reviews::begin(cluster, &place)?;
-    let mut manager = CertManager::install(cluster)?;
-    let outcome = tried(cluster, &mut manager);
-    let answers = asking.answers();
-    // For whoever comes next, whatever became of it.
-    let asking = Reviews::begin(cluster, &place);
-    let back = type_all(cluster, "from-cert-manager");
-    let on_the_way_back = asking.and_then(Reviews::answers);
-    let gone = manager.uninstall();
-    cluster.install_instead(images::DKRON_HA)?;
-    let (issued, renewed) = outcome?;
-    let (answers, on_the_way_back) = (answers?, on_the_way_back?);
-    back.and(gone)?;
+/// A kubelet updates a mounted Secret when it next syncs the pod, which it does every 60 to 90 seconds.
+const SECRET_PROPAGATION_TIMEOUT: Duration = seconds(150);
+
+/// Switches to cert-manager, replaces its CA, and renews both certificates, while no admission request may fail. During
+/// the switch back to the built-in CA, requests may fail for at most 10 s.
+pub fn cert_manager_and_back(cluster: &Cluster) -> Result<()> {
+    cluster.tag_image(images::DKRON_HA, DOCUMENTED_IMAGE)?;
+    let namespace = admission_probe::create_namespace(cluster)?;
+    let probe = AdmissionProbe::start(cluster, &namespace)?;
+    let mut cert_manager = CertManager::install(cluster)?;
+    let times = switch_and_rotate(cluster, &mut cert_manager);
+    let stats = probe.finish();
+
+    // Errors are only returned after the original installation has been restored for later scenarios.
+    let probe = AdmissionProbe::start(cluster, &namespace);
+    let switched_back = run_documented_commands(cluster, "from-cert-manager");
+    let switch_back_stats = probe.and_then(AdmissionProbe::finish);
+    let uninstalled = cert_manager.uninstall();
+    cluster.switch_image(images::DKRON_HA)?;
+    let times = times?;
+    let stats = stats?;
+    let switch_back_stats = switch_back_stats?;
+    switched_back.and(uninstalled)?;
+
+    let failure = format!("admission requests failed for {:?}: {}", stats.rejection_period, stats.last_rejection);
     Row::new(
         cluster,
-        "cert-manager instead of its own certificates; another authority; authority and certificate renewed; and back",
-        "no review refused; on the way back <= 10 s",
+        "switch to cert-manager, replace the CA, renew the CA and the certificate, and switch back",
+        "no admission request fails, except for <= 10 s during the switch back",
     )
-    .took("both replicas serve its certificate", issued)
-    .took("the renewed one", renewed)
-    .shows("reviews refused", &answers)
-    .shows("on the way back", &on_the_way_back)
-    .claim(answers.refused == 0, &format!("for {:?} reviews were refused: {}", answers.refused_for, answers.reason))
-    .at_most(on_the_way_back.refused_for, seconds(10), "the way back")
+    .measure_time("first certificate served after", times.first_certificate)
+    .measure_time("renewed certificate served after", times.renewed_certificate)
+    .shows("requests rejected", &stats)
+    .shows("during the switch back", &switch_back_stats)
+    .claim(stats.rejected == 0, &failure)
+    .at_most(switch_back_stats.rejection_period, seconds(10), "the outage during the switch back")
     .finish()
 }
 
-/// How long it took until the first certificate was served, and the last one.
-fn tried(cluster: &Cluster, manager: &mut CertManager<'_>) -> Result<(Duration, Duration)> {
-    let begun = Instant::now();
-    type_all(cluster, "to-cert-manager")?;
-    until_served(cluster).context("the first certificate")?;
-    let issued = begun.elapsed();
-
-    let old = content(cluster, SERVED, "ca.crt")?;
-    type_all(cluster, "new-ca-key")?;
-    until_served(cluster).context("the certificate of another authority")?;
-    ensure!(content(cluster, SERVED, "ca.crt")? != old, "the authority is the old one");
-    ensure!(trusted(cluster)? == BTreeSet::from([content(cluster, SERVED, "ca.crt")?]), "others are trusted too");
-
-    // What happens by itself, at the worst moment: both are due, and `caBundle` forgets the old authority at once.
-    manager.restart(Injector::Replaces)?;
-    manager.renew(AUTHORITY, AUTHORITY)?;
-    let begun = Instant::now();
-    manager.renew(INSTALLATION, SERVED)?;
-    until_served(cluster).context("the renewed certificate")?;
-    Ok((issued, begun.elapsed()))
+/// How long it took until both replicas served a new certificate.
+struct ServingTimes {
+    first_certificate: Duration,
+    renewed_certificate: Duration,
 }
 
-/// Types every command of the marked block.
-fn type_all(cluster: &Cluster, marker: &str) -> Result<()> {
-    markdown::commands(PAGE, marker)?
+fn switch_and_rotate(cluster: &Cluster, cert_manager: &mut CertManager<'_>) -> Result<ServingTimes> {
+    let started_at = Instant::now();
+    run_documented_commands(cluster, "to-cert-manager")?;
+    wait_until_served(cluster).context("switching to cert-manager")?;
+    let first_certificate = started_at.elapsed();
+
+    let read_ca = || read_secret(cluster, SERVING_SECRET, "ca.crt");
+    let old_ca = read_ca()?;
+    run_documented_commands(cluster, "new-ca-key")?;
+    wait_until_served(cluster).context("replacing the CA")?;
+    ensure!(read_ca()? != old_ca, "the CA was not replaced");
+    ensure!(ca_bundles(cluster)? == BTreeSet::from([read_ca()?]), "a caBundle does not consist of only the new CA");
+
+    // This is the worst case of an automatic renewal: the CA and the serving certificate are due at the same time, and
+    // the injector drops the old CA certificate from `caBundle` at once.
+    cert_manager.restart(InjectorMode::Replace)?;
+    cert_manager.renew(CA_NAME, CA_NAME)?;
+    let started_at = Instant::now();
+    cert_manager.renew(INSTALLATION, SERVING_SECRET)?;
+    wait_until_served(cluster).context("renewing the certificates")?;
+    Ok(ServingTimes { first_certificate, renewed_certificate: started_at.elapsed() })
+}
+
+/// Runs the commands that follow `marker` in docs/certificates.md.
+fn run_documented_commands(cluster: &Cluster, marker: &str) -> Result<()> {
+    markdown::commands(CERTIFICATES_PAGE, marker)?
         .iter()
-        .try_for_each(|command| console::type_in(cluster, cluster.kubectl(), command).map(drop))
+        .try_for_each(|command| shell::run(cluster, cluster.kubectl(), command).map(drop))
 }
 
-/// Waits until each replica serves what the Secret holds.
-fn until_served(cluster: &Cluster) -> Result<()> {
-    let pair = Pair::from_pem(&content(cluster, SERVED, "tls.crt")?, &content(cluster, SERVED, "tls.key")?)?;
-    let expected = format!("dkron_ha_certificate_expiry_seconds {}", pair.validity().not_after);
-    wait_until("all replicas to serve the certificate of the Secret", seconds(SHOWN_WITHIN), || {
+/// Waits until both replicas serve the certificate in the Secret, according to the expiry time in their metrics.
+fn wait_until_served(cluster: &Cluster) -> Result<()> {
+    let read = |key| read_secret(cluster, SERVING_SECRET, key);
+    let certificate = Pair::from_pem(&read("tls.crt")?, &read("tls.key")?)?;
+    let expected = format!("dkron_ha_certificate_expiry_seconds {}", certificate.validity().not_after);
+    wait_until("both replicas to serve the certificate in the Secret", SECRET_PROPAGATION_TIMEOUT, || {
         let pods = cluster.kubectl().list_json("pods", INSTALLATION)?;
-        let staying = pods.iter().filter(|pod| pod["metadata"]["deletionTimestamp"].is_null());
-        let told: Vec<_> = staying.filter_map(metrics).collect();
-        Ok((told.len() == 2 && told.iter().all(|metrics| metrics.contains(&expected))).then_some(()))
+        let scrapes: Vec<_> = pods.iter().filter(|pod| !is_terminating(pod)).filter_map(scrape_metrics).collect();
+        Ok((scrapes.len() == 2 && scrapes.iter().all(|metrics| metrics.contains(&expected))).then_some(()))
     })
 }
 
-/// What `caBundle` holds, in whichever webhook of the registration.
-fn trusted(cluster: &Cluster) -> Result<BTreeSet<Vec<u8>>> {
-    let registration = cluster.kubectl().get_json("mutatingwebhookconfiguration", "", INSTALLATION)?;
-    let webhooks = registration["webhooks"].as_array().into_iter().flatten();
-    webhooks.map(|webhook| decoded(&webhook["clientConfig"]["caBundle"])).collect()
+/// Returns the distinct `caBundle` values of all webhooks in the webhook configuration.
+fn ca_bundles(cluster: &Cluster) -> Result<BTreeSet<Vec<u8>>> {
+    let configuration = cluster.kubectl().get_json("mutatingwebhookconfiguration", "", INSTALLATION)?;
+    let webhooks = configuration["webhooks"].as_array().into_iter().flatten();
+    webhooks.map(|webhook| decode_base64(&webhook["clientConfig"]["caBundle"])).collect()
 }
 
-fn metrics(pod: &Value) -> Option<String> {
+fn scrape_metrics(pod: &Value) -> Option<String> {
     let address = pod["status"]["podIP"].as_str()?.parse().ok()?;
-    let answer = pod_client::get((address, ADMIN), "/metrics", seconds(1)).ok()?;
-    String::from_utf8(answer.body).ok()
+    let response = pod_client::get((address, ADMIN), "/metrics", seconds(1)).ok()?;
+    String::from_utf8(response.body).ok()
 }

@@ -1,123 +1,305 @@
-//! `dkron-ha check` names what was broken on purpose, with its mend, and nothing in a good cluster.
+//! Breaks a healthy cluster in many ways, and verifies that `dkron-ha check` reports each fault.
 
 use anyhow::{Context, Result, ensure};
 use dkron_ha::cli::check::{each, text};
+use serde_json::Value;
 
+use crate::cluster::Cluster;
 use crate::figures::Row;
 use crate::images::{self, DKRON};
-use crate::installed::Cluster;
 use crate::kubernetes::wait::wait_until;
 use crate::servers::Servers;
 
-use super::{FORMED_WITHIN, PLAIN, seconds};
+use super::{PLAIN_MANIFEST, STARTUP_TIMEOUT, seconds};
 
-pub const NO_WEBHOOK: &str = "kubectl -n dkron-ha scale deployment dkron-ha --replicas=0";
+pub const STOP_WEBHOOK: &str = "kubectl -n dkron-ha scale deployment dkron-ha --replicas=0";
 
-/// Installs with files that hold for a day.
-pub const SHORT_CERTIFICATE: &str = r#"cd "$(mktemp -d -p "$HOME")"
-    openssl req -x509 -days 1 -nodes -newkey rsa:2048 -keyout tls.key -out tls.crt -subj /CN=short -addext subjectAltName=DNS:dkron-ha.dkron-ha.svc
+/// Installs dkron-ha again, with certificate files that expire in one day.
+pub const INSTALL_EXPIRING_CERTIFICATE: &str = r#"cd "$(mktemp -d -p "$HOME")"
+    openssl req -x509 -days 1 -nodes -newkey rsa:2048 -keyout tls.key -out tls.crt -subj /CN=short \
+        -addext subjectAltName=DNS:dkron-ha.dkron-ha.svc
     cp tls.crt ca.crt
     image=$(kubectl -n dkron-ha get deployment dkron-ha -o jsonpath='{.spec..image}')
     dkron-ha manifests --cert-dir . --image "$image" | kubectl apply -f -"#;
 
-/// The code and some words of what is found, what breaks it, and what undoes that.
-type Case = (u16, &'static str, &'static str, &'static str);
-
-/// The mend that `check` names is typed.
-const AS_TOLD: &str = "";
-
-/// It stays broken.
-const LATER: &str = "true";
-
-#[rustfmt::skip]
-const WITH_THE_WEBHOOK: &[Case] = &[
-    (506, "lacks the label", "kubectl label namespace $NS dkron-ha.io/injection-", AS_TOLD),
-    (506, "says \"true\"", "kubectl label --overwrite namespace $NS dkron-ha.io/injection=true", AS_TOLD),
-    (508, "publishNotReadyAddresses", "kubectl patch service dkron -p 'spec: {publishNotReadyAddresses: false}'",
-        "kubectl patch service dkron -p 'spec: {publishNotReadyAddresses: true}'"),
-    (508, "app=other", "kubectl set selector service dkron app=other", "kubectl set selector service dkron role=server"),
-    (509, "must specify limits.memory", "kubectl create quota q --hard=limits.memory=9Gi", "kubectl delete quota q"),
-    (509, "exceeded quota", "kubectl create quota q --hard=pods=1; sleep 2; kubectl scale sts dkron --replicas=4",
-        "kubectl scale sts dkron --replicas=3; kubectl delete quota q"),
-    (509, "minimum cpu usage", "make v1 LimitRange l '{limits: [{type: Container, min: {cpu: 50m}}]}'", "kubectl delete limits l"),
-    (511, "violates PodSecurity", "kubectl label namespace $NS pod-security.kubernetes.io/enforce=restricted",
-        "kubectl label namespace $NS pod-security.kubernetes.io/enforce-"),
-    (511, "ValidatingAdmissionPolicy 'p'", r#"make $ADMISSION ValidatingAdmissionPolicy p '{validations: [{expression: "!has(object.spec.initContainers)"}],
-        matchConstraints: {resourceRules: [{apiGroups: [""], apiVersions: [v1], resources: [pods], operations: [CREATE]}]}}'
-        make $ADMISSION ValidatingAdmissionPolicyBinding p '{policyName: p, validationActions: [Deny]}'"#,
-        "kubectl delete validatingadmissionpolicy,validatingadmissionpolicybinding p"),
-    (510, "absent:1 is not pulled", "kubectl run x --image $DKRON --annotations dkron-ha.io/image=absent:1 --annotations dkron-ha.io/image-pull-policy=Never -- agent",
-        "kubectl delete pod x --force"),
-    (404, "the token of own", r#"kubectl create sa own; kubectl run y --image $DKRON --overrides '{"spec": {"serviceAccountName": "own"}}' -- agent --server"#,
-        "kubectl delete pod y --force"),
-    (108, "older than the opt-in", "servers old '[agent, --server]' ', labels: {dkron-ha.io/inject: \"false\"}'; kubectl label sts old dkron-ha.io/inject-",
-        "kubectl delete sts old"),
-    (108, "DKHA-122", "servers odd '[agent --server]' ''", "kubectl delete sts odd"),
-    (507, "lacks the role dkron-ha-agent", "kubectl patch rolebinding dkron-ha-agent -p 'metadata: {labels: null}\nsubjects: null'", AS_TOLD),
-];
-
-/// Nobody mends these meanwhile, and each comes on top of those before.
-#[rustfmt::skip]
-const WITHOUT_IT: &[Case] = &[
-    (505, "scaled to 0", LATER, LATER),
-    (505, "0 of 1 are ready", "kubectl -n dkron-ha create quota q --hard=pods=0; sleep 2; kubectl -n dkron-ha scale deployment dkron-ha --replicas=1", LATER),
-    (505, "service \"dkron-ha\" not found", "kubectl -n dkron-ha delete service dkron-ha", LATER),
-    (507, "no ServiceAccount dkron-ha-agent", "kubectl delete serviceaccount dkron-ha-agent", AS_TOLD),
-    (507, "lacks the role dkron-ha-server", "kubectl delete rolebinding dkron-ha-server", AS_TOLD),
-    (507, "lacks the role dkron-ha-jobs", "kubectl delete rolebinding dkron-ha-jobs", AS_TOLD),
-    (508, "dkron-leader: it is missing", "kubectl delete service dkron-leader", LATER),
-    (508, "not headless", "kubectl delete service dkron; kubectl create service clusterip dkron --tcp=8080", LATER),
-    (503, "list statefulsets", "remove clusterrole /rules/0", LATER),
-    (503, "create leases", "kubectl -n dkron-ha delete rolebinding dkron-ha", LATER),
-    (502, "ClusterRole dkron-ha-server", "kubectl delete clusterrole dkron-ha-server", LATER),
-    (502, "ValidatingAdmissionPolicy dkron-ha-jobs", "kubectl delete validatingadmissionpolicy dkron-ha-jobs", LATER),
-    (504, "there is no certificate", "remove mutatingwebhookconfiguration /webhooks/1/clientConfig/caBundle", LATER),
-    (502, "webhook pods.injection", "remove mutatingwebhookconfiguration /webhooks/0", LATER),
-    (502, "MutatingWebhookConfiguration", "kubectl delete mutatingwebhookconfiguration dkron-ha", LATER),
-    (504, "expires in 23 hours", SHORT_CERTIFICATE, LATER),
-];
-
-const WORDS: &str = r#"ADMISSION=admissionregistration.k8s.io/v1
-    make() { printf 'apiVersion: %s\nkind: %s\nmetadata: {name: %s}\nspec: %s\n' "$@" | kubectl create -f -; }
-    remove() { kubectl patch $1 dkron-ha --type=json -p "[{op: remove, path: $2}]"; }
-    servers() { make apps/v1 StatefulSet "$1$3" "{replicas: 0, selector: {matchLabels: {a: b}},
+/// Definitions that the scripts of all cases can use, in addition to `$NS` (the namespace) and `$DKRON` (the image):
+///
+/// - `create API_VERSION KIND NAME SPEC` creates an object.
+/// - `remove_field KIND JSON_POINTER` removes a field from the object named `dkron-ha`.
+/// - `create_set NAME ARGS MORE_METADATA` creates a dkron StatefulSet with no replicas.
+const SHELL_PRELUDE: &str = r#"ADMISSION=admissionregistration.k8s.io/v1
+    create() { printf 'apiVersion: %s\nkind: %s\nmetadata: {name: %s}\nspec: %s\n' "$@" | kubectl create -f -; }
+    remove_field() { kubectl patch $1 dkron-ha --type=json -p "[{op: remove, path: $2}]"; }
+    create_set() { create apps/v1 StatefulSet "$1$3" "{replicas: 0, selector: {matchLabels: {a: b}},
         template: {metadata: {labels: {a: b}}, spec: {containers: [{name: d, image: '$DKRON', args: $2}]}}}"; }"#;
 
-pub fn broken_on_purpose(cluster: &Cluster) -> Result<()> {
-    let servers = Servers::apply(cluster, "check", PLAIN)?;
-    servers.until_whole(3, FORMED_WITHIN)?;
-    println!("\n{}", servers.type_in("dkron-ha check --pre; dkron-ha check")?.stdout);
-    WITH_THE_WEBHOOK.iter().try_for_each(|case| names(&servers, case))?;
-    type_in(&servers, "dkron-ha check -n $NS")?;
-    servers.type_in(NO_WEBHOOK)?;
-    let outcome = cluster.end_replicas().and_then(|()| WITHOUT_IT.iter().try_for_each(|case| names(&servers, case)));
-    servers.type_in("kubectl -n dkron-ha delete quota --all")?;
-    cluster.install_anew(images::DKRON_HA)?;
-    outcome?;
-    let row = Row::new(cluster, "`dkron-ha check`", "names what was broken, and nothing before");
-    row.shows("named", WITH_THE_WEBHOOK.len() + WITHOUT_IT.len()).finish()
+/// One fault that `dkron-ha check` must report.
+struct Case {
+    /// The number of the fault's `DKHA-` code.
+    code: u16,
+    /// A part of the fault's description.
+    message: &'static str,
+    /// The shell script that causes the fault, or `None` if the fault is already present.
+    cause: Option<&'static str>,
+    repair: Repair,
 }
 
-fn type_in(servers: &Servers<'_>, line: &str) -> Result<String> {
-    Ok(servers.type_in(&format!("NS={} DKRON={DKRON}\n{WORDS}\n{line}", servers.namespace))?.stdout)
+#[derive(Clone, Copy)]
+enum Repair {
+    /// Run the fix that `dkron-ha check` suggests.
+    Suggested,
+    Script(&'static str),
+    /// Leave the fault in place until dkron-ha is reinstalled at the end of the scenario.
+    Skip,
 }
 
-fn names(servers: &Servers<'_>, &(code, words, breaks, undoes): &Case) -> Result<()> {
-    let mend = || {
-        let told = type_in(servers, "dkron-ha check -n $NS -o json || [ $? != 2 ]")?;
-        let told: serde_json::Value = serde_json::from_str(&told)?;
-        let mut faults = each(&told["checks"]).flat_map(|line| each(&line["faults"]));
-        let fault =
-            faults.find(|fault| fault["code"] == format!("DKHA-{code}") && text(&fault["found"]).contains(words));
-        anyhow::Ok(fault.map(|fault| text(&fault["mend"]).to_owned()))
+/// Faults that are caused while dkron-ha is running. Each is repaired before the next one.
+const CASES_WITH_WEBHOOK: &[Case] = &[
+    Case {
+        code: 506,
+        message: "lacks the label",
+        cause: Some("kubectl label namespace $NS dkron-ha.io/injection-"),
+        repair: Repair::Suggested,
+    },
+    Case {
+        code: 506,
+        message: r#"is "true", not "enabled""#,
+        cause: Some("kubectl label --overwrite namespace $NS dkron-ha.io/injection=true"),
+        repair: Repair::Suggested,
+    },
+    Case {
+        code: 508,
+        message: "publishNotReadyAddresses",
+        cause: Some("kubectl patch service dkron -p 'spec: {publishNotReadyAddresses: false}'"),
+        repair: Repair::Script("kubectl patch service dkron -p 'spec: {publishNotReadyAddresses: true}'"),
+    },
+    Case {
+        code: 508,
+        message: "app=other",
+        cause: Some("kubectl set selector service dkron app=other"),
+        repair: Repair::Script("kubectl set selector service dkron role=server"),
+    },
+    Case {
+        code: 509,
+        message: "must specify limits.memory",
+        cause: Some("kubectl create quota q --hard=limits.memory=9Gi"),
+        repair: Repair::Script("kubectl delete quota q"),
+    },
+    Case {
+        code: 509,
+        message: "exceeded quota",
+        cause: Some("kubectl create quota q --hard=pods=1; sleep 2; kubectl scale sts dkron --replicas=4"),
+        repair: Repair::Script("kubectl scale sts dkron --replicas=3; kubectl delete quota q"),
+    },
+    Case {
+        code: 509,
+        message: "minimum cpu usage",
+        cause: Some("create v1 LimitRange l '{limits: [{type: Container, min: {cpu: 50m}}]}'"),
+        repair: Repair::Script("kubectl delete limits l"),
+    },
+    Case {
+        code: 511,
+        message: "violates PodSecurity",
+        cause: Some("kubectl label namespace $NS pod-security.kubernetes.io/enforce=restricted"),
+        repair: Repair::Script("kubectl label namespace $NS pod-security.kubernetes.io/enforce-"),
+    },
+    Case {
+        code: 511,
+        message: "ValidatingAdmissionPolicy 'p'",
+        cause: Some(
+            r#"create $ADMISSION ValidatingAdmissionPolicy p '{
+                validations: [{expression: "!has(object.spec.initContainers)"}],
+                matchConstraints: {
+                    resourceRules: [{apiGroups: [""], apiVersions: [v1], resources: [pods], operations: [CREATE]}]}}'
+            create $ADMISSION ValidatingAdmissionPolicyBinding p '{policyName: p, validationActions: [Deny]}'"#,
+        ),
+        repair: Repair::Script("kubectl delete validatingadmissionpolicy,validatingadmissionpolicybinding p"),
+    },
+    Case {
+        code: 510,
+        message: "absent:1 (pull secrets:",
+        cause: Some(
+            "kubectl run x --image $DKRON --annotations dkron-ha.io/image=absent:1 \
+             --annotations dkron-ha.io/image-pull-policy=Never -- agent",
+        ),
+        repair: Repair::Script("kubectl delete pod x --force"),
+    },
+    Case {
+        code: 404,
+        message: "the token of ServiceAccount own",
+        cause: Some(
+            r#"kubectl create sa own
+            kubectl run y --image $DKRON --overrides '{"spec": {"serviceAccountName": "own"}}' -- agent --server"#,
+        ),
+        repair: Repair::Script("kubectl delete pod y --force"),
+    },
+    Case {
+        code: 108,
+        message: "created before the namespace was opted in",
+        cause: Some(
+            r#"create_set old '[agent, --server]' ', labels: {dkron-ha.io/inject: "false"}'
+            kubectl label sts old dkron-ha.io/inject-"#,
+        ),
+        repair: Repair::Script("kubectl delete sts old"),
+    },
+    Case {
+        code: 108,
+        message: "DKHA-122",
+        cause: Some("create_set odd '[agent --server]' ''"),
+        repair: Repair::Script("kubectl delete sts odd"),
+    },
+    Case {
+        code: 507,
+        message: "lacks the role dkron-ha-agent",
+        cause: Some("kubectl patch rolebinding dkron-ha-agent -p 'metadata: {labels: null}\nsubjects: null'"),
+        repair: Repair::Suggested,
+    },
+];
+
+/// Faults that are caused while dkron-ha is stopped, so that its controller cannot repair them. Most are left in place,
+/// so each case adds to the earlier ones.
+const CASES_WITHOUT_WEBHOOK: &[Case] = &[
+    Case { code: 505, message: "scaled to 0", cause: None, repair: Repair::Skip },
+    Case {
+        code: 505,
+        message: "0 of 1 replicas are ready",
+        cause: Some(
+            "kubectl -n dkron-ha create quota q --hard=pods=0; sleep 2; \
+             kubectl -n dkron-ha scale deployment dkron-ha --replicas=1",
+        ),
+        repair: Repair::Skip,
+    },
+    Case {
+        code: 505,
+        message: r#"service "dkron-ha" not found"#,
+        cause: Some("kubectl -n dkron-ha delete service dkron-ha"),
+        repair: Repair::Skip,
+    },
+    Case {
+        code: 507,
+        message: "ServiceAccount dkron-ha-agent does not exist",
+        cause: Some("kubectl delete serviceaccount dkron-ha-agent"),
+        repair: Repair::Suggested,
+    },
+    Case {
+        code: 507,
+        message: "lacks the role dkron-ha-server",
+        cause: Some("kubectl delete rolebinding dkron-ha-server"),
+        repair: Repair::Suggested,
+    },
+    Case {
+        code: 507,
+        message: "lacks the role dkron-ha-jobs",
+        cause: Some("kubectl delete rolebinding dkron-ha-jobs"),
+        repair: Repair::Suggested,
+    },
+    Case {
+        code: 508,
+        message: "Service dkron-leader does not exist",
+        cause: Some("kubectl delete service dkron-leader"),
+        repair: Repair::Skip,
+    },
+    Case {
+        code: 508,
+        message: "not headless",
+        cause: Some("kubectl delete service dkron; kubectl create service clusterip dkron --tcp=8080"),
+        repair: Repair::Skip,
+    },
+    Case {
+        code: 503,
+        message: "list statefulsets",
+        cause: Some("remove_field clusterrole /rules/0"),
+        repair: Repair::Skip,
+    },
+    Case {
+        code: 503,
+        message: "create leases",
+        cause: Some("kubectl -n dkron-ha delete rolebinding dkron-ha"),
+        repair: Repair::Skip,
+    },
+    Case {
+        code: 502,
+        message: "ClusterRole dkron-ha-server",
+        cause: Some("kubectl delete clusterrole dkron-ha-server"),
+        repair: Repair::Skip,
+    },
+    Case {
+        code: 502,
+        message: "ValidatingAdmissionPolicy dkron-ha-jobs",
+        cause: Some("kubectl delete validatingadmissionpolicy dkron-ha-jobs"),
+        repair: Repair::Skip,
+    },
+    Case {
+        code: 504,
+        message: "there is no certificate",
+        cause: Some("remove_field mutatingwebhookconfiguration /webhooks/1/clientConfig/caBundle"),
+        repair: Repair::Skip,
+    },
+    Case {
+        code: 502,
+        message: "webhook pods.injection",
+        cause: Some("remove_field mutatingwebhookconfiguration /webhooks/0"),
+        repair: Repair::Skip,
+    },
+    Case {
+        code: 502,
+        message: "MutatingWebhookConfiguration",
+        cause: Some("kubectl delete mutatingwebhookconfiguration dkron-ha"),
+        repair: Repair::Skip,
+    },
+    Case { code: 504, message: "expires in 23 hours", cause: Some(INSTALL_EXPIRING_CERTIFICATE), repair: Repair::Skip },
+];
+
+/// `dkron-ha check` must pass on a healthy cluster, and report each fault only while it is present.
+pub fn reports_each_fault(cluster: &Cluster) -> Result<()> {
+    let servers = Servers::apply(cluster, "check", PLAIN_MANIFEST)?;
+    servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
+    println!("\n{}", servers.run_shell("dkron-ha check --pre; dkron-ha check")?.stdout);
+    let run_cases = |cases: &[Case]| cases.iter().try_for_each(|case| run_case(&servers, case));
+    run_cases(CASES_WITH_WEBHOOK)?;
+    // All faults have been repaired, so the checks must pass again.
+    run_script(&servers, "dkron-ha check -n $NS")?;
+    servers.run_shell(STOP_WEBHOOK)?;
+    let result = cluster.kill_webhook_pods().and_then(|()| run_cases(CASES_WITHOUT_WEBHOOK));
+    servers.run_shell("kubectl -n dkron-ha delete quota --all")?;
+    cluster.reinstall(images::DKRON_HA)?;
+    result?;
+    Row::new(cluster, "`dkron-ha check`", "reports each fault, but not before it is caused")
+        .shows("faults reported", CASES_WITH_WEBHOOK.len() + CASES_WITHOUT_WEBHOOK.len())
+        .finish()
+}
+
+/// Runs a script after [`SHELL_PRELUDE`], and returns its standard output.
+fn run_script(servers: &Servers<'_>, script: &str) -> Result<String> {
+    Ok(servers.run_shell(&format!("NS={} DKRON={DKRON}\n{SHELL_PRELUDE}\n{script}", servers.namespace))?.stdout)
+}
+
+fn run_case(servers: &Servers<'_>, case: &Case) -> Result<()> {
+    let Case { code, message, cause, repair } = *case;
+    if let Some(script) = cause {
+        ensure!(find_fix(servers, case)?.is_none(), "{message:?} is reported before the fault was caused");
+        run_script(servers, script)?;
+    }
+    let fix = wait_until(&format!("{message:?} to be reported"), seconds(45), || find_fix(servers, case))
+        .with_context(|| run_script(servers, "dkron-ha check -n $NS || true").unwrap_or_default())?;
+    println!("    DKHA-{code} | {message} | {fix}");
+    let repair_script = match repair {
+        Repair::Suggested => fix.as_str(),
+        Repair::Script(script) => script,
+        Repair::Skip => return Ok(()),
     };
-    ensure!(breaks == LATER || mend()?.is_none(), "{words} is told before it is so");
-    type_in(servers, breaks)?;
-    let told = wait_until(words, seconds(45), mend)
-        .with_context(|| type_in(servers, "dkron-ha check -n $NS || true").unwrap_or_default())?;
-    println!("    DKHA-{code} | {words} | {told}");
-    type_in(servers, if undoes == AS_TOLD { &told } else { undoes })?;
-    wait_until(&format!("{words} to be mended"), seconds(45), || {
-        Ok((undoes == LATER || mend()?.is_none()).then_some(()))
+    run_script(servers, repair_script)?;
+    wait_until(&format!("{message:?} to be no longer reported"), seconds(45), || {
+        Ok(find_fix(servers, case)?.is_none().then_some(()))
     })
+}
+
+/// Runs `dkron-ha check`. If it reports the case's fault, returns the fix that it suggests.
+fn find_fix(servers: &Servers<'_>, case: &Case) -> Result<Option<String>> {
+    // Failed and inconclusive checks are expected here. Only exit code 2 is an error.
+    let report: Value = serde_json::from_str(&run_script(servers, "dkron-ha check -n $NS -o json || [ $? != 2 ]")?)?;
+    let code = format!("DKHA-{}", case.code);
+    let mut faults = each(&report["checks"]).flat_map(|check| each(&check["faults"]));
+    let fault = faults.find(|fault| fault["code"] == code && text(&fault["found"]).contains(case.message));
+    Ok(fault.map(|fault| text(&fault["mend"]).to_owned()))
 }

@@ -5,23 +5,23 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow};
 
+use crate::cluster::Cluster;
 use crate::figures::Row;
-use crate::installed::Cluster;
 use crate::kubernetes::wait::Overdue;
 use crate::servers::{Server, Servers};
 use crate::workload::jobs::{self, Tag};
 
-use super::adoption::{self, MOUNT, RUNNING};
-use super::job_runs::AGENTS;
-use super::{FORMED_WITHIN, seconds};
+use super::adoption::{self, DATA_VOLUME, RUNNING_MANIFEST};
+use super::job_runs::AGENTS_MANIFEST;
+use super::{STARTUP_TIMEOUT, seconds};
 
-/// With these, Kubernetes waits for each plain server to rejoin during a roll, and restarts one that hangs.
+/// With these probes, Kubernetes waits for each plain server to rejoin during a rollout, and restarts one that hangs.
 const PROBES: &str = "        readinessProbe: {httpGet: {path: /v1/leader, port: http}}
         livenessProbe: {httpGet: {path: /health, port: http}}
 ";
 
 /// Both clusters are observed for this long after a restart begins, so that the same number of runs is due in each.
-const OBSERVATION: Duration = seconds(180);
+const OBSERVATION_PERIOD: Duration = seconds(180);
 
 /// One cell of the table. Lower is better.
 struct Measurement {
@@ -40,24 +40,25 @@ const DISRUPTIONS: [Disruption; 3] = [
     Disruption { name: "leader frozen", measure: leader_frozen },
 ];
 
+/// No measurement may be worse with dkron-ha than with plain dkron.
 pub fn plain_and_injected(cluster: &Cluster) -> Result<()> {
-    let manifest = format!("{}{PROBES}{MOUNT}", adoption::in_parallel(RUNNING));
+    let manifest = format!("{}{PROBES}{DATA_VOLUME}", adoption::with_parallel_policy(RUNNING_MANIFEST));
     let mut table = vec!["| disruption | measurement | plain dkron | dkron-ha |\n| --- | --- | --- | --- |".to_owned()];
     let mut row = Row::new(cluster, "plain and injected dkron side by side", "no row is worse with dkron-ha");
     for Disruption { name, measure } in DISRUPTIONS {
         // Fresh clusters, because a job that one disruption has blocked stays blocked.
-        cluster.clear();
-        let plain = adoption::plain(cluster, &manifest)?;
+        cluster.delete_scenario_namespaces();
+        let plain = adoption::start_uninjected(cluster, &manifest)?;
         let injected = Servers::apply(cluster, "injected", &manifest)?;
-        injected.until_whole(3, FORMED_WITHIN)?;
-        adoption::until_led(&plain, FORMED_WITHIN)?;
+        injected.wait_until_healthy(3, STARTUP_TIMEOUT)?;
+        adoption::wait_for_leader(&plain, STARTUP_TIMEOUT)?;
         let [plain, injected] = thread::scope(|scope| {
             let threads = [&plain, &injected].map(|servers| scope.spawn(move || measure(servers)));
             threads.map(|thread| thread.join().map_err(|_| anyhow!("a measurement panicked"))?)
         });
         for (plain, injected) in plain.context("plain dkron")?.iter().zip(injected.context("injected dkron")?) {
             let line = format!("| {name} | {} | {} | {} |", plain.name, plain.value, injected.value);
-            row = row.claim(injected.value <= plain.value, &format!("worse: {line}"));
+            row = row.claim(injected.value <= plain.value, &format!("worse with dkron-ha: {line}"));
             table.push(line);
         }
     }
@@ -66,21 +67,21 @@ pub fn plain_and_injected(cluster: &Cluster) -> Result<()> {
 }
 
 fn rolling_restart(servers: &Servers<'_>) -> Result<Vec<Measurement>> {
-    under_workload(servers, || servers.run(&["rollout", "restart", "statefulset/dkron"]).map(drop))
+    under_workload(servers, || servers.run_kubectl(&["rollout", "restart", "statefulset/dkron"]).map(drop))
 }
 
 fn leader_deleted(servers: &Servers<'_>) -> Result<Vec<Measurement>> {
-    under_workload(servers, || servers.delete(&leader(servers)?, &[]))
+    under_workload(servers, || servers.delete(&find_leader(servers)?, &[]))
 }
 
 fn under_workload(servers: &Servers<'_>, disrupt: impl FnOnce() -> Result<()>) -> Result<Vec<Measurement>> {
-    servers.kubectl.apply(AGENTS, &[])?.ok()?;
-    servers.until_members_at(adoption::until_led(servers, FORMED_WITHIN)?, 5, FORMED_WITHIN)?;
-    let mut workload = servers.workload(jobs::full(&Tag::agent()))?;
+    servers.kubectl.apply(AGENTS_MANIFEST, &[])?.ok()?;
+    servers.wait_for_members_at(adoption::wait_for_leader(servers, STARTUP_TIMEOUT)?, 5, STARTUP_TIMEOUT)?;
+    let mut workload = servers.start_workload(jobs::full(&Tag::agent()))?;
     disrupt()?;
-    thread::sleep(OBSERVATION);
+    thread::sleep(OBSERVATION_PERIOD);
     let recovered =
-        servers.until_rolled_out(seconds(2)).and_then(|()| servers.until_voting(&servers.all()?, seconds(2)));
+        servers.wait_for_rollout(seconds(2)).and_then(|()| servers.wait_for_voters(&servers.list()?, seconds(2)));
     let unfinished = match recovered {
         Err(error) if !error.is::<Overdue>() => return Err(error),
         recovered => recovered.is_err(),
@@ -99,18 +100,19 @@ fn under_workload(servers: &Servers<'_>, disrupt: impl FnOnce() -> Result<()>) -
     ])
 }
 
-/// Measures the recovery only. A frozen leader loses the results of the runs that it dispatched, with or without injection.
+/// Measures the recovery only. A frozen leader loses the results of the runs that it dispatched, with or without
+/// injection.
 fn leader_frozen(servers: &Servers<'_>) -> Result<Vec<Measurement>> {
-    let dkron = servers.dkron_process(&leader(servers)?)?;
-    let frozen = Instant::now();
-    servers.type_in(&format!("kill -STOP {dkron}"))?;
-    adoption::until_led(servers, seconds(300))?;
-    servers.until_voting(&servers.all()?, seconds(120))?;
-    Ok(vec![Measurement { name: "seconds until it is a voter again", value: frozen.elapsed().as_secs() }])
+    let pid = servers.find_dkron_process(&find_leader(servers)?)?;
+    let frozen_at = Instant::now();
+    servers.run_shell(&format!("kill -STOP {pid}"))?;
+    adoption::wait_for_leader(servers, seconds(300))?;
+    servers.wait_for_voters(&servers.list()?, seconds(120))?;
+    Ok(vec![Measurement { name: "seconds until it is a voter again", value: frozen_at.elapsed().as_secs() }])
 }
 
-/// Asks dkron, because plain pods have no leader label.
-fn leader(servers: &Servers<'_>) -> Result<Server> {
-    let address = adoption::until_led(servers, FORMED_WITHIN)?;
-    servers.all()?.into_iter().find(|server| server.address == Some(address)).context("the leader has no pod")
+/// Asks dkron for the leader, because plain pods have no leader label.
+fn find_leader(servers: &Servers<'_>) -> Result<Server> {
+    let address = adoption::wait_for_leader(servers, STARTUP_TIMEOUT)?;
+    servers.list()?.into_iter().find(|server| server.address == Some(address)).context("the leader has no pod")
 }

@@ -4,119 +4,126 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
+use crate::cluster::Cluster;
 use crate::figures::{Row, Times};
-use crate::installed::Cluster;
 use crate::kubernetes::wait::wait_until;
 use crate::servers::Servers;
 use crate::workload::Workload;
 use crate::workload::jobs::{self, Job, Tag};
 
-use super::{FORMED_WITHIN, nodes, quick_start, scale, seconds, times};
+use super::{STARTUP_TIMEOUT, nodes, quick_start, repetitions, scale, seconds};
 
-const SERVERS: &str = include_str!("../../../../deploy/example/dkron.yaml");
-pub const AGENTS: &str = include_str!("../manifests/agents.yaml");
+const EXAMPLE_MANIFEST: &str = include_str!("../../../../deploy/example/dkron.yaml");
+pub const AGENTS_MANIFEST: &str = include_str!("../manifests/agents.yaml");
 
-const LEADER_LAST: &str = r#"{"spec":{"template":{"metadata":{"annotations":{"dkron-ha.io/rollout":"leader-last"}}}}}"#;
+const LEADER_LAST_PATCH: &str =
+    r#"{"spec":{"template":{"metadata":{"annotations":{"dkron-ha.io/rollout":"leader-last"}}}}}"#;
 
 /// Each of three servers may use its whole grace period.
-const ROLL_TIMEOUT: Duration = seconds(1000);
+const ROLLOUT_TIMEOUT: Duration = seconds(1000);
 
 /// Runs the README's quick start on three nodes, and then each routine operation in turn.
 pub fn routine_operations(cluster: &Cluster) -> Result<()> {
-    nodes::have_three_nodes(cluster)?;
+    nodes::ensure_three_nodes(cluster)?;
     quick_start::with_servers(cluster, |servers, _| {
-        let mut subject = Subject::new(servers)?;
-        let rolls = times(1, 10);
+        let mut loaded = LoadedCluster::start(servers)?;
+        let restarts = repetitions(1, 10);
         let results = [
-            subject.measure(&format!("{rolls} rolling restarts of the servers"), 0..rolls, |_| roll(servers)),
-            subject.measure("a leader-last rollout", [LEADER_LAST], |patch| {
-                servers.run(&["patch", "statefulset/dkron", "--patch", patch])?;
-                servers.until_rolled_out(ROLL_TIMEOUT)?;
-                servers.until_whole(3, FORMED_WITHIN)
+            loaded.measure(&format!("{restarts} rolling restarts of the servers"), 0..restarts, |_| {
+                restart_servers(servers)
             }),
-            subject.measure("a rolling restart of the agents", [servers], roll_agents),
-            subject.measure("a drain of each node", nodes::numbers(cluster), |node| {
+            loaded.measure("a leader-last rollout", [LEADER_LAST_PATCH], |patch| {
+                servers.run_kubectl(&["patch", "statefulset/dkron", "--patch", patch])?;
+                servers.wait_for_rollout(ROLLOUT_TIMEOUT)?;
+                servers.wait_until_healthy(3, STARTUP_TIMEOUT)
+            }),
+            loaded.measure("a rolling restart of the agents", [servers], restart_agents),
+            loaded.measure("a drain of each node", nodes::node_numbers(cluster), |node| {
                 nodes::drain_and_uncordon(cluster, node)?;
-                servers.until_whole(3, FORMED_WITHIN)
+                servers.wait_until_healthy(3, STARTUP_TIMEOUT)
             }),
-            subject.measure("scaling from 3 to 5 to 3", [5, 3], |replicas| scale::scale(servers, replicas).map(drop)),
+            loaded.measure("scaling from 3 to 5 to 3", [5, 3], |replicas| scale::scale_to(servers, replicas).map(drop)),
         ];
         results.into_iter().collect()
     })
 }
 
+/// Restarts the leader and then a follower, while that follower executes a 100 s run. The run must end and be recorded.
 pub fn long_run_on_a_follower(cluster: &Cluster) -> Result<()> {
-    let servers = tagged_servers(cluster)?;
-    let mut subject = Subject::new(&servers)?;
-    let (leader, follower) = (servers.leader()?, servers.follower()?);
-    subject.workload.run_once(|schedule| Job::new("once", schedule, 100, &Tag::new("pod", &follower.name)))?;
-    subject.measure("a 100 s run on a follower; the leader restarts, then the follower", [leader, follower], |server| {
-        servers.replace(&server, &[], ROLL_TIMEOUT).map(drop)
+    let servers = start_tagged_servers(cluster)?;
+    let mut loaded = LoadedCluster::start(&servers)?;
+    let leader = servers.leader()?;
+    let follower = servers.follower()?;
+    loaded.workload.run_once(|schedule| Job::new("once", schedule, 100, &Tag::new("pod", &follower.name)))?;
+    loaded.measure("a 100 s run on a follower; the leader restarts, then the follower", [leader, follower], |server| {
+        servers.replace(&server, &[], ROLLOUT_TIMEOUT).map(drop)
     })
 }
 
+/// Restarts all servers during a run on an agent that outlasts their grace period. The run must end and be recorded.
 pub fn run_longer_than_the_grace_period(cluster: &Cluster) -> Result<()> {
-    let servers = tagged_servers(cluster)?;
-    let mut subject = Subject::new(&servers)?;
-    subject.workload.run_once(|schedule| Job::new("once", schedule, 360, &Tag::agent()))?;
-    subject.measure("a rolling restart of the servers during a 360 s run on an agent", [&servers], roll)
+    let servers = start_tagged_servers(cluster)?;
+    let mut loaded = LoadedCluster::start(&servers)?;
+    loaded.workload.run_once(|schedule| Job::new("once", schedule, 360, &Tag::agent()))?;
+    loaded.measure("a rolling restart of the servers during a 360 s run on an agent", [&servers], restart_servers)
 }
 
 /// A run on a terminating server cannot outlast the grace period. The operator must learn that it was killed.
 pub fn kill_is_reported(cluster: &Cluster) -> Result<()> {
-    let servers = tagged_servers(cluster)?;
+    let servers = start_tagged_servers(cluster)?;
     let follower = servers.follower()?;
-    let mut workload = servers.workload(Vec::new())?;
+    let mut workload = servers.start_workload(Vec::new())?;
     workload.run_once(|schedule| Job::new("once", schedule, 600, &Tag::new("pod", &follower.name)))?;
-    let deleted = Instant::now();
+    let deleted_at = Instant::now();
     servers.delete(&follower, &["--grace-period=25"])?;
     wait_until("the Event DkronKilled", seconds(90), || {
         let events = servers.kubectl.list_json("events", &servers.namespace)?;
         Ok(events.iter().any(|event| event["reason"] == "DkronKilled").then_some(()))
     })?;
-    let took = deleted.elapsed();
-    Row::new(cluster, "a run outlasts its server's grace period of 25 s", "killed at the end of it, with an Event")
-        .took("Event after", took)
-        .claim(took >= seconds(20), "dkron was killed too early")
+    let elapsed = deleted_at.elapsed();
+    Row::new(cluster, "a run outlasts its server's grace period of 25 s", "dkron is killed when it ends, with an Event")
+        .measure_time("Event after", elapsed)
+        .claim(elapsed >= seconds(20), "dkron was killed too early")
         .finish()
 }
 
-/// The example's servers, each with its pod name in the tag `pod`.
-fn tagged_servers(cluster: &Cluster) -> Result<Servers<'_>> {
+/// Starts the example's servers, each with its pod name in the tag `pod`.
+fn start_tagged_servers(cluster: &Cluster) -> Result<Servers<'_>> {
     let tag =
         "/data, '--tag=pod=$(NAME)']\n        env: [{name: NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}]";
-    let servers = Servers::apply(cluster, "runs", &SERVERS.replace("/data]", tag))?;
-    servers.until_whole(3, FORMED_WITHIN)?;
+    let servers = Servers::apply(cluster, "runs", &EXAMPLE_MANIFEST.replace("/data]", tag))?;
+    servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
     Ok(servers)
 }
 
-fn roll(servers: &Servers<'_>) -> Result<()> {
-    servers.run(&["rollout", "restart", "statefulset/dkron"])?;
-    servers.until_rolled_out(ROLL_TIMEOUT)?;
-    servers.until_whole(3, FORMED_WITHIN)
+fn restart_servers(servers: &Servers<'_>) -> Result<()> {
+    servers.run_kubectl(&["rollout", "restart", "statefulset/dkron"])?;
+    servers.wait_for_rollout(ROLLOUT_TIMEOUT)?;
+    servers.wait_until_healthy(3, STARTUP_TIMEOUT)
 }
 
-fn roll_agents(servers: &Servers<'_>) -> Result<()> {
-    let pods = || servers.run(&["get", "pods", "--selector=app=dkron-agent", "--output=name"]).map(|list| list.stdout);
-    let old = pods()?;
-    servers.run(&["rollout", "restart", "deployment/dkron-agent"])?;
-    wait_until("the old agents to be gone", ROLL_TIMEOUT, || {
-        Ok(pods()?.lines().all(|pod| !old.contains(pod)).then_some(()))
+fn restart_agents(servers: &Servers<'_>) -> Result<()> {
+    let list_pods =
+        || servers.run_kubectl(&["get", "pods", "--selector=app=dkron-agent", "--output=name"]).map(|list| list.stdout);
+    let old_pods = list_pods()?;
+    servers.run_kubectl(&["rollout", "restart", "deployment/dkron-agent"])?;
+    wait_until("the old agents to be gone", ROLLOUT_TIMEOUT, || {
+        Ok(list_pods()?.lines().all(|pod| !old_pods.contains(pod)).then_some(()))
     })?;
-    servers.until_members(5, FORMED_WITHIN)
+    servers.wait_for_members(5, STARTUP_TIMEOUT)
 }
 
 /// Three servers and two agents under the full workload.
-struct Subject<'c> {
+struct LoadedCluster<'c> {
     cluster: &'c Cluster,
     workload: Workload,
 }
 
-impl<'c> Subject<'c> {
-    fn new(servers: &Servers<'c>) -> Result<Self> {
-        servers.kubectl.apply(AGENTS, &[])?.ok()?;
-        servers.until_members(5, FORMED_WITHIN)?;
-        Ok(Self { cluster: servers.cluster, workload: servers.workload(jobs::full(&Tag::agent()))? })
+impl<'c> LoadedCluster<'c> {
+    fn start(servers: &Servers<'c>) -> Result<Self> {
+        servers.kubectl.apply(AGENTS_MANIFEST, &[])?.ok()?;
+        servers.wait_for_members(5, STARTUP_TIMEOUT)?;
+        Ok(Self { cluster: servers.cluster, workload: servers.start_workload(jobs::full(&Tag::agent()))? })
     }
 
     /// Runs `operation` for each input, and adds a row with what happened to the runs in the meantime.
@@ -126,14 +133,14 @@ impl<'c> Subject<'c> {
         inputs: impl IntoIterator<Item = T>,
         operation: impl Fn(T) -> Result<()>,
     ) -> Result<()> {
-        let mut took = Times::default();
+        let mut durations = Times::default();
         for input in inputs {
             let started = Instant::now();
             operation(input)?;
-            took.push(started.elapsed());
+            durations.push(started.elapsed());
         }
         Row::new(self.cluster, name, "no run killed, duplicated or unrecorded; no job blocked; gap <= 2 s")
-            .shows("took", took)
+            .shows("took", durations)
             .jobs_undisturbed(&self.workload.report()?)
             .finish()
     }

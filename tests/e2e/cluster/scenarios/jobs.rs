@@ -1,4 +1,4 @@
-//! Jobs outlive their disks.
+//! Tests the job backup: job definitions must survive the loss of the servers' storage, and no job may run twice.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -11,243 +11,303 @@ use dkron_ha::common::names::port::DKRON_HTTP;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
 
+use crate::cluster::Cluster;
 use crate::figures::Row;
-use crate::installed::Cluster;
 use crate::kubernetes::wait::wait_until;
 use crate::ledger::{self, Ledger};
 use crate::pod_client::{self, jobs};
-use crate::servers::{Servers, says_yes};
+use crate::servers::{Servers, is_leader};
 
-use super::{FORMED_WITHIN, seconds};
+use super::{STARTUP_TIMEOUT, seconds};
 
-const MUST: &str = "all jobs, equal but for counters, <= 30 s after there is a leader; none run twice";
+const EXPECTED: &str =
+    "all jobs unchanged except for their counters <= 30 s after there is a leader; no run duplicated";
 
-/// How each job's password begins.
-const PASSWORD: &str = "hunter2";
+/// Every job's definition contains a password that starts with this.
+const PASSWORD_PREFIX: &str = "hunter2";
 
-pub fn all_pods_at_once(cluster: &Cluster) -> Result<()> {
-    let subject = Subject::with_jobs(cluster, &ledger::without_disks()?, 200)?;
-    subject.lose_all()?;
-    let row = subject.comes_back(Row::new(cluster, "200 jobs, no volumes, all pods deleted at once", MUST))?;
-    subject.until_told("JobsRestored", "200 jobs are back")?;
-    let told =
-        subject.servers.type_in("kubectl get events; kubectl logs -l app=dkron -c dkron-ha-label-updater --tail=-1")?;
-    row.claim(!told.stdout.contains(PASSWORD), "a password is told").finish()
-}
-
-/// The third disk has them, and the copy is not needed.
-pub fn two_disks_lost(cluster: &Cluster) -> Result<()> {
-    let subject = Subject::with_jobs(cluster, ledger::WITH_DISKS, 200)?;
-    let stays = subject.servers.follower()?.name;
-    let lost: Vec<_> = subject.servers.all()?.into_iter().filter(|server| server.name != stays).collect();
-    for server in &lost {
-        subject.servers.run(&["delete", "pvc", &format!("data-{}", server.name), "--wait=false"])?;
-    }
-    subject.servers.kill(&[&lost[0].name, &lost[1].name])?;
-    subject.servers.until_whole(3, seconds(300))?;
-    let row = subject.comes_back(Row::new(cluster, "200 jobs, two of three disks gone for good", MUST))?;
-    row.claim(subject.told("JobsRestored")?.is_empty(), "restored into a cluster that has jobs").finish()
-}
-
-pub fn restore_fails(cluster: &Cluster) -> Result<()> {
-    let subject = Subject::with_jobs(cluster, &ledger::without_disks()?, 200)?;
-    let ours_no_more = "{metadata: {labels: {app.kubernetes.io/managed-by: null}}, subjects: null}";
-    subject.servers.run(&["patch", "rolebinding", "dkron-ha-jobs", "-p", &format!("---\n{ours_no_more}")])?;
-    subject.lose_all()?;
-    let led = Instant::now();
-    subject.until_told("JobsCopyFailed", "DKHA-407")?;
-    wait_until("five minutes", seconds(310), || Ok((led.elapsed() > seconds(300)).then_some(())))?;
-    ensure!(as_set(&subject.servers)?.is_empty(), "the restore has not failed");
-    subject.servers.run(&["delete", "rolebinding", "dkron-ha-jobs"])?;
-    // Only what is the controller's own is watched.
-    subject.servers.run(&["annotate", "statefulset", "dkron", "example.com/look=again"])?;
-    subject.comes_back(Row::new(cluster, "200 jobs, and the restore fails for five minutes", MUST))?.finish()
-}
-
-/// So many that a leader can go in the middle of their restore.
-pub fn ten_thousand(cluster: &Cluster) -> Result<()> {
-    let count = if cluster.parts.real { 10_000 } else { 2_000 };
-    let subject = Subject::with_jobs(cluster, &ledger::without_disks()?, count)?;
-    let servers = &subject.servers;
-    let bytes = servers.type_in(
-        r"kubectl get secret dkron-ha-jobs -o jsonpath='{.data.dkron_latest\.json\.gz}' | base64 -d | wc -c",
-    )?;
-    let (before, _) = cost(servers)?;
-    thread::sleep(seconds(62));
-    let (after, copying) = cost(servers)?;
-    subject.lose_all()?;
-    let led = Instant::now();
-    let begun =
-        wait_until("the first jobs", seconds(60), || Ok(Some(as_set(servers)?.len()).filter(|jobs| *jobs > 0)))?;
-    let first = servers.leader()?;
-    servers.delete(&first, &[])?;
-    subject.until_told("JobsRestored", &format!("{count} jobs are back"))?;
-    let (took, (work, restoring)) = (led.elapsed(), cost(servers)?);
-    let by = servers
-        .type_in("kubectl get events --field-selector=reason=JobsRestored -o jsonpath='{..reportingInstance}'")?;
+/// Deletes all pods of a cluster without volumes. The sidecar must restore all jobs, and no job's password may appear
+/// in its log or in an Event.
+pub fn restores_after_losing_all_pods(cluster: &Cluster) -> Result<()> {
+    let fixture = BackedUpCluster::start(cluster, &ledger::manifest_without_volumes()?, 200)?;
+    fixture.delete_all_pods()?;
     let row =
-        Row::new(cluster, "many jobs, and the leader goes in the middle of their restore", "all are back; < 24 MiB")
-            .shows("bytes of the copy", bytes.stdout.trim())
-            .took("processor a minute", after.saturating_sub(before))
-            .took("for the restore", work)
-            .shows("most KiB resident", format!("{copying} copying, {restoring} restoring"))
-            .shows("the leader was deleted at", begun)
-            .took("restored after", took)
-            .claim(by.stdout != first.name, "the first leader has finished it")
-            .claim(copying.max(restoring) < 24 << 10, "too much memory");
-    subject.comes_back(row)?.finish()
+        fixture.check_jobs_return(Row::new(cluster, "200 jobs, no volumes, all pods deleted at once", EXPECTED))?;
+    fixture.wait_for_event("JobsRestored", "restored 200 jobs")?;
+    let events_and_logs = fixture
+        .servers
+        .run_shell("kubectl get events; kubectl logs -l app=dkron -c dkron-ha-label-updater --tail=-1")?;
+    row.claim(!events_and_logs.stdout.contains(PASSWORD_PREFIX), "an Event or a log contains a password").finish()
 }
 
-/// Into another namespace, by `dkron-ha jobs`; and with real dkron by its own API.
-pub fn by_hand(cluster: &Cluster) -> Result<()> {
-    let from = Subject::with_jobs(cluster, &ledger::without_disks()?.replace('3', "1"), 20)?;
-    let export = format!("dkron-ha jobs export -n {}", from.servers.namespace);
-    let (to, restore) =
-        (start(cluster, &ledger::without_disks()?.replace('3', "1"))?, "dkron-ha jobs restore dkron -f -");
-    ensure!(to.type_in(&format!("{export} | {restore}"))?.stdout == "20 jobs created, 0 were there\n");
-    ensure!(to.type_in(&format!("! {export} | {restore}"))?.stderr.contains("DKHA-405"));
-    let again = to.type_in(&format!("{export} --copy | {restore} --missing"))?;
-    ensure!(again.stdout == "0 jobs created, 20 were there\n" && as_set(&to)? == from.jobs, "{again}");
-    if cluster.parts.real {
-        let to = start(cluster, &ledger::without_disks()?.replace('3', "1"))?;
-        to.type_in(&format!("{export} | curl -sf -F file=@- http://{}:8080/v1/restore", leader(&to)?))?;
-        ensure!(as_set(&to)? == from.jobs, "dkron has made other jobs of the file");
+/// Destroys two of three volumes. The remaining volume still has the jobs, so the backup must not be restored.
+pub fn survives_losing_two_volumes(cluster: &Cluster) -> Result<()> {
+    let fixture = BackedUpCluster::start(cluster, ledger::MANIFEST_WITH_VOLUMES, 200)?;
+    let servers = &fixture.servers;
+    let survivor = servers.follower()?.name;
+    let lost: Vec<_> = servers.list()?.into_iter().filter(|server| server.name != survivor).collect();
+    for server in &lost {
+        servers.run_kubectl(&["delete", "pvc", &format!("data-{}", server.name), "--wait=false"])?;
     }
-    Row::new(cluster, "jobs moved by hand", "equal; not into a cluster that has jobs")
-        .shows("jobs", from.jobs.len())
+    servers.kill(&[&lost[0].name, &lost[1].name])?;
+    servers.wait_until_healthy(3, seconds(300))?;
+    let row = fixture.check_jobs_return(Row::new(cluster, "200 jobs, two of three volumes lost", EXPECTED))?;
+    row.claim(fixture.events("JobsRestored")?.is_empty(), "the backup was restored although the cluster had jobs")
         .finish()
 }
 
-/// A cluster whose jobs are copied.
-struct Subject<'c> {
-    servers: Servers<'c>,
-    jobs: Vec<Value>,
+/// Denies the sidecar access to the backup for five minutes after all pods were lost. It must report the failure, and
+/// restore all jobs once it has access again.
+pub fn retries_a_failing_restore(cluster: &Cluster) -> Result<()> {
+    let fixture = BackedUpCluster::start(cluster, &ledger::manifest_without_volumes()?, 200)?;
+    let servers = &fixture.servers;
+    // Without its `managed-by` label the binding no longer belongs to the controller, which then does not repair it.
+    let revoke_access = "---\n{metadata: {labels: {app.kubernetes.io/managed-by: null}}, subjects: null}";
+    servers.run_kubectl(&["patch", "rolebinding", "dkron-ha-jobs", "-p", revoke_access])?;
+    fixture.delete_all_pods()?;
+    let elected_at = Instant::now();
+    fixture.wait_for_event("JobsCopyFailed", "DKHA-407")?;
+    wait_until("five minutes to pass", seconds(310), || Ok((elected_at.elapsed() > seconds(300)).then_some(())))?;
+    ensure!(job_definitions(servers)?.is_empty(), "jobs were restored although access to the backup was revoked");
+    servers.run_kubectl(&["delete", "rolebinding", "dkron-ha-jobs"])?;
+    // The controller only watches its own bindings, so it misses that deletion. Trigger a reconcile.
+    servers.run_kubectl(&["annotate", "statefulset", "dkron", "example.com/reconcile=again"])?;
+    fixture.check_jobs_return(Row::new(cluster, "200 jobs, and the restore fails for five minutes", EXPECTED))?.finish()
 }
 
-fn start<'c>(cluster: &'c Cluster, manifest: &str) -> Result<Servers<'c>> {
+/// Deletes the leader while it is restoring thousands of jobs. The next leader must finish the restore, and the sidecar
+/// must stay below 24 MiB while backing up and while restoring.
+pub fn resumes_a_large_restore(cluster: &Cluster) -> Result<()> {
+    let job_count = if cluster.assets.is_real_dkron { 10_000 } else { 2_000 };
+    let fixture = BackedUpCluster::start(cluster, &ledger::manifest_without_volumes()?, job_count)?;
+    let servers = &fixture.servers;
+    let backup_size = servers.run_shell(
+        r"kubectl get secret dkron-ha-jobs -o jsonpath='{.data.dkron_latest\.json\.gz}' | base64 -d | wc -c",
+    )?;
+    let initial_usage = leader_sidecar_usage(servers)?;
+    thread::sleep(seconds(62));
+    let backup_usage = leader_sidecar_usage(servers)?;
+
+    fixture.delete_all_pods()?;
+    let elected_at = Instant::now();
+    let restored_by_first_leader = wait_until("the first restored jobs", seconds(60), || {
+        Ok(Some(job_definitions(servers)?.len()).filter(|count| *count > 0))
+    })?;
+    let first_leader = servers.leader()?;
+    servers.delete(&first_leader, &[])?;
+    fixture.wait_for_event("JobsRestored", &format!("restored {job_count} jobs"))?;
+    let restore_time = elected_at.elapsed();
+    let restore_usage = leader_sidecar_usage(servers)?;
+    let finished_by = servers
+        .run_shell("kubectl get events --field-selector=reason=JobsRestored -o jsonpath='{..reportingInstance}'")?;
+
+    let row = Row::new(cluster, "many jobs, and the leader is deleted during the restore", "all restored; < 24 MiB")
+        .shows("backup size in bytes", backup_size.stdout.trim())
+        .measure_time("CPU time per minute of backups", backup_usage.cpu_time.saturating_sub(initial_usage.cpu_time))
+        .measure_time("CPU time for the restore", restore_usage.cpu_time)
+        .shows("peak RSS in KiB during backups", backup_usage.peak_rss_kib)
+        .shows("during the restore", restore_usage.peak_rss_kib)
+        .shows("jobs restored when the leader was deleted", restored_by_first_leader)
+        .measure_time("restored after", restore_time)
+        .claim(finished_by.stdout != first_leader.name, "the first leader finished the restore before it stopped")
+        .claim(
+            backup_usage.peak_rss_kib.max(restore_usage.peak_rss_kib) < 24 << 10,
+            "the sidecar used too much memory",
+        );
+    fixture.check_jobs_return(row)?.finish()
+}
+
+/// Moves jobs to another namespace with `dkron-ha jobs export` and `restore`. Restoring into a cluster that has jobs
+/// must require `--missing`. Real dkron's `/v1/restore` must also accept the exported file.
+pub fn exports_and_restores_manually(cluster: &Cluster) -> Result<()> {
+    // This changes both `replicas` and `--bootstrap-expect`.
+    let single_server = ledger::manifest_without_volumes()?.replace('3', "1");
+    let source = BackedUpCluster::start(cluster, &single_server, 20)?;
+    let target = start_servers(cluster, &single_server)?;
+    let export = format!("dkron-ha jobs export -n {}", source.servers.namespace);
+    let restore = "dkron-ha jobs restore dkron -f -";
+
+    let output = target.run_shell(&format!("{export} | {restore}"))?;
+    ensure!(output.stdout == "20 jobs created, 0 already existed\n", "{output}");
+    let output = target.run_shell(&format!("! {export} | {restore}"))?;
+    ensure!(output.stderr.contains("DKHA-405"), "{output}");
+    let output = target.run_shell(&format!("{export} --copy | {restore} --missing"))?;
+    ensure!(output.stdout == "0 jobs created, 20 already existed\n", "{output}");
+    ensure!(job_definitions(&target)? == source.jobs, "the restored jobs differ from the exported ones");
+
+    if cluster.assets.is_real_dkron {
+        let target = start_servers(cluster, &single_server)?;
+        let leader = wait_for_leader(&target)?;
+        target.run_shell(&format!("{export} | curl -sf -F file=@- http://{leader}:8080/v1/restore"))?;
+        ensure!(job_definitions(&target)? == source.jobs, "dkron's /v1/restore created different jobs from the file");
+    }
+    Row::new(cluster, "jobs exported and restored manually", "jobs unchanged; refused if the cluster has jobs")
+        .shows("jobs", source.jobs.len())
+        .finish()
+}
+
+/// Applies a manifest with one or three servers, and waits until they are healthy.
+fn start_servers<'c>(cluster: &'c Cluster, manifest: &str) -> Result<Servers<'c>> {
     let servers = Servers::apply(cluster, "jobs", manifest)?;
-    servers.until_whole(if manifest.contains("replicas: 3") { 3 } else { 1 }, FORMED_WITHIN)?;
+    servers.wait_until_healthy(if manifest.contains("replicas: 3") { 3 } else { 1 }, STARTUP_TIMEOUT)?;
     Ok(servers)
 }
 
-impl<'c> Subject<'c> {
-    fn with_jobs(cluster: &'c Cluster, manifest: &str, count: usize) -> Result<Self> {
-        let servers = start(cluster, manifest)?;
-        let at = leader(&servers)?;
-        (0..count).try_for_each(|number| jobs::send(at, &job(number)))?;
-        wait_until("a copy of all jobs", seconds(240), || {
+/// A dkron cluster whose jobs have all been backed up.
+struct BackedUpCluster<'c> {
+    servers: Servers<'c>,
+    /// The job definitions before any disruption.
+    jobs: Vec<Value>,
+}
+
+impl<'c> BackedUpCluster<'c> {
+    /// Starts the servers, creates the jobs, and waits until all are in the backup and the one-off job has run.
+    fn start(cluster: &'c Cluster, manifest: &str, job_count: usize) -> Result<Self> {
+        let servers = start_servers(cluster, manifest)?;
+        let leader = wait_for_leader(&servers)?;
+        (0..job_count).try_for_each(|number| jobs::send(leader, &generate_job(number)))?;
+        wait_until("a backup of all jobs", seconds(240), || {
             thread::sleep(seconds(2));
-            let copy = servers.type_in("dkron-ha jobs export --copy").and_then(|copy| copy.json()).unwrap_or_default();
-            Ok((copy.as_array().map(Vec::len) == Some(count)).then_some(()))
+            let export = servers.run_shell("dkron-ha jobs export --copy");
+            let backup = export.and_then(|output| output.json()).unwrap_or_default();
+            Ok((backup.as_array().map(Vec::len) == Some(job_count)).then_some(()))
         })?;
-        let subject = Self { jobs: as_set(&servers)?, servers };
-        wait_until("the one-off job", seconds(60), || Ok(subject.runs(ONCE).pop()))?;
-        Ok(subject)
+        let fixture = Self { jobs: job_definitions(&servers)?, servers };
+        wait_until("the one-off job to run", seconds(60), || Ok(fixture.run_times(ONE_OFF_JOB).pop()))?;
+        Ok(fixture)
     }
 
-    /// Until another cluster has a leader.
-    fn lose_all(&self) -> Result<()> {
+    /// Deletes all pods, and waits until their replacements have elected a leader.
+    fn delete_all_pods(&self) -> Result<()> {
         self.servers.delete_and_wait(&["--all"])?;
-        leader(&self.servers).map(drop)
+        wait_for_leader(&self.servers).map(drop)
     }
 
-    fn comes_back(&self, row: Row) -> Result<Row> {
-        let begun = Instant::now();
-        wait_until("all jobs as they were", seconds(150), || {
+    /// Waits until the cluster has the original jobs and runs them again. Adds checks to `row` that the jobs were back
+    /// within 30 s, that none ran twice, and that the disabled job never ran.
+    fn check_jobs_return(&self, row: Row) -> Result<Row> {
+        let started_at = Instant::now();
+        wait_until("the cluster to have the original jobs", seconds(150), || {
             thread::sleep(seconds(1));
-            Ok(as_set(&self.servers).ok().filter(|jobs| *jobs == self.jobs))
+            Ok(job_definitions(&self.servers).ok().filter(|jobs| *jobs == self.jobs))
         })?;
-        let (took, before) = (begun.elapsed(), self.runs(CHILD).len());
-        wait_until("two more runs of a child", seconds(90), || Ok(self.runs(CHILD).get(before + 1).copied()))?;
-        let (children, ticks) = (self.runs(CHILD), self.runs(CRON));
-        let twice = ticks.len() - ticks.iter().collect::<BTreeSet<_>>().len()
-            + children.len().saturating_sub(ticks.len())
-            + (self.runs(ONCE).len() - 1);
+        let elapsed = started_at.elapsed();
+        let earlier_child_runs = self.run_times(CHILD_JOB).len();
+        wait_until("two more runs of the child job", seconds(90), || {
+            Ok(self.run_times(CHILD_JOB).get(earlier_child_runs + 1).copied())
+        })?;
+        // Read the child's runs first, so that each of them has its parent's run in the second read.
+        let child_runs = self.run_times(CHILD_JOB);
+        let cron_runs = self.run_times(CRON_JOB);
+        let extra_cron_runs = cron_runs.len() - cron_runs.iter().collect::<BTreeSet<_>>().len();
+        let extra_child_runs = child_runs.len().saturating_sub(cron_runs.len());
+        let extra_one_off_runs = self.run_times(ONE_OFF_JOB).len() - 1;
+        let duplicated = extra_cron_runs + extra_child_runs + extra_one_off_runs;
         Ok(row
-            .took(&format!("{} equal jobs after", self.jobs.len()), took)
-            .shows("run twice", twice)
-            .at_most(took, seconds(30), "the way back")
-            .claim(twice == 0, "a job ran twice")
-            .claim(self.runs(DISABLED).is_empty(), "a disabled job ran"))
+            .measure_time(&format!("{} unchanged jobs after", self.jobs.len()), elapsed)
+            .shows("runs duplicated", duplicated)
+            .at_most(elapsed, seconds(30), "getting the jobs back")
+            .claim(duplicated == 0, "a job ran twice")
+            .claim(self.run_times(DISABLED_JOB).is_empty(), "a disabled job ran"))
     }
 
-    /// The seconds in which the job of this number ran.
-    fn runs(&self, number: usize) -> Vec<u64> {
-        let runs = Ledger::of(&self.servers.namespace).runs().unwrap_or_default();
-        runs.iter().filter(|run| run.server == name(number)).map(|run| run.second).collect()
+    /// Returns the Unix times at which the job with this number ran.
+    fn run_times(&self, number: usize) -> Vec<u64> {
+        let runs = Ledger::for_namespace(&self.servers.namespace).runs().unwrap_or_default();
+        runs.iter().filter(|run| run.source == job_name(number)).map(|run| run.second).collect()
     }
 
-    fn told(&self, reason: &str) -> Result<String> {
-        Ok(self.servers.run(&["get", "events", &format!("--field-selector=reason={reason}")])?.stdout)
+    /// Returns kubectl's table of the Events with this reason, which is empty if there are none.
+    fn events(&self, reason: &str) -> Result<String> {
+        Ok(self.servers.run_kubectl(&["get", "events", &format!("--field-selector=reason={reason}")])?.stdout)
     }
 
-    fn until_told(&self, reason: &str, note: &str) -> Result<()> {
-        wait_until(note, seconds(300), || {
+    fn wait_for_event(&self, reason: &str, message: &str) -> Result<()> {
+        wait_until(&format!("a {reason} Event that contains {message:?}"), seconds(300), || {
             thread::sleep(seconds(1));
-            Ok(self.told(reason)?.contains(note).then_some(()))
+            Ok(self.events(reason)?.contains(message).then_some(()))
         })
     }
 }
 
-/// The kinds of jobs, in turn. The first of each kind is due while the scenario runs.
-const CRON: usize = 0;
-const CHILD: usize = 1;
-const ONCE: usize = 2;
-const DISABLED: usize = 3;
+// A job's number modulo 5 selects its kind. Each of these constants is both a kind and the number of the first job of
+// that kind, which is due while the scenario runs. The fifth kind is a job with `concurrency: forbid`.
+const CRON_JOB: usize = 0;
+const CHILD_JOB: usize = 1;
+const ONE_OFF_JOB: usize = 2;
+const DISABLED_JOB: usize = 3;
 
-/// Descending, so that dkron lists a child before its parent.
-fn name(number: usize) -> String {
+/// The names descend, so that dkron lists a child job before its parent and a restore has to reorder them.
+fn job_name(number: usize) -> String {
     format!("invoice-{}", 99_999 - number)
 }
 
-fn job(number: usize) -> Value {
+/// Returns the definition of a job that writes its name to the ledger. By default it is only due on 29 February.
+fn generate_job(number: usize) -> Value {
     let mut random = fastrand::Rng::with_seed(number as u64);
     let mut job = json!({
-        "name": name(number), "schedule": format!("0 {} {} 29 2 *", random.u8(..60), random.u8(..24)), "timezone": "UTC",
-        "owner": "billing", "retries": random.u8(..3), "tags": {"server": "true:1"}, "executor": "shell",
+        "name": job_name(number),
+        "schedule": format!("0 {} {} 29 2 *", random.u8(..60), random.u8(..24)),
+        "timezone": "UTC",
+        "owner": "billing",
+        "retries": random.u8(..3),
+        "tags": {"server": "true:1"},
+        "executor": "shell",
         "executor_config": {
-            "shell": "true", "command": ledger::COMMAND.replace("$(hostname)", &name(number)),
-            "env": format!("PASSWORD={PASSWORD}{:032x}", random.u128(..)),
+            "shell": "true",
+            "command": ledger::COMMAND.replace("$(hostname)", &job_name(number)),
+            "env": format!("PASSWORD={PASSWORD_PREFIX}{:032x}", random.u128(..)),
         },
     });
-    let at = |after| json!({"schedule": format!("@at {:.0}", Timestamp::now() + seconds(after))});
-    let kind = match (number % 5, number) {
-        (_, CRON) => json!({"schedule": "*/5 * * * * *", "retries": 0}),
-        (_, ONCE) => at(10),
-        (ONCE, _) => at(86_400),
-        (CHILD, _) => json!({"schedule": "", "parent_job": name(number - 1), "retries": 0}),
-        (DISABLED, _) => json!({"schedule": jobs::EACH_SECOND, "disabled": true}),
-        (CRON, _) => json!({}),
+    let once_after = |delay| json!({"schedule": format!("@at {:.0}", Timestamp::now() + seconds(delay))});
+    let kind = number % 5;
+    let overrides = match kind {
+        CRON_JOB if number == CRON_JOB => json!({"schedule": "*/5 * * * * *", "retries": 0}),
+        CRON_JOB => json!({}),
+        CHILD_JOB => json!({"schedule": "", "parent_job": job_name(number - 1), "retries": 0}),
+        ONE_OFF_JOB if number == ONE_OFF_JOB => once_after(10),
+        ONE_OFF_JOB => once_after(86_400),
+        DISABLED_JOB => json!({"schedule": jobs::EACH_SECOND, "disabled": true}),
         _ => json!({"concurrency": "forbid"}),
     };
-    json_patch::merge(&mut job, &kind);
+    json_patch::merge(&mut job, &overrides);
     job
 }
 
-fn leader(servers: &Servers<'_>) -> Result<Ipv4Addr> {
-    wait_until("a leader", FORMED_WITHIN, || {
-        Ok(servers.all()?.iter().filter_map(|server| server.address).find(|at| says_yes(*at, "/v1/isleader")))
+/// Waits until any server reports that it is the leader, and returns its address.
+fn wait_for_leader(servers: &Servers<'_>) -> Result<Ipv4Addr> {
+    wait_until("a leader", STARTUP_TIMEOUT, || {
+        Ok(servers.list()?.iter().filter_map(|server| server.address).find(|address| is_leader(*address)))
     })
 }
 
-/// All jobs as dkron tells them, but for what it counts.
-fn as_set(servers: &Servers<'_>) -> Result<Vec<Value>> {
-    let answer = pod_client::get((leader(servers)?, DKRON_HTTP), "/v1/jobs", seconds(20))?;
-    let mut jobs: Vec<Value> = serde_json::from_value(answer.json()?)?;
+/// Fetches all jobs from the leader, and clears the fields that change when a job runs.
+fn job_definitions(servers: &Servers<'_>) -> Result<Vec<Value>> {
+    let response = pod_client::get((wait_for_leader(servers)?, DKRON_HTTP), "/v1/jobs", seconds(20))?;
+    let mut jobs: Vec<Value> = serde_json::from_value(response.json()?)?;
     for job in &mut jobs {
-        for counted in ["success_count", "error_count", "last_success", "last_error", "status", "next"] {
-            job[counted].take();
+        for field in ["success_count", "error_count", "last_success", "last_error", "status", "next"] {
+            job[field].take();
         }
     }
     Ok(jobs)
 }
 
-/// Processor time of the leader's label updater, and the most KiB that it ever had resident.
-fn cost(servers: &Servers<'_>) -> Result<(Duration, u64)> {
-    let id = servers.process(&servers.leader()?.name, "dkron-ha\0label")?;
-    let number = |file: &str, after: &str| -> Result<u64> {
-        let text = fs::read_to_string(format!("/proc/{id}/{file}"))?;
-        Ok(text.split_once(after).and_then(|(_, rest)| rest.split_whitespace().next()).context("no figure")?.parse()?)
+/// What a process has used since it started.
+struct ResourceUsage {
+    cpu_time: Duration,
+    peak_rss_kib: u64,
+}
+
+fn leader_sidecar_usage(servers: &Servers<'_>) -> Result<ResourceUsage> {
+    let pid = servers.find_process(&servers.leader()?.name, "dkron-ha\0label")?;
+    let number_after = |file: &str, prefix: &str| -> Result<u64> {
+        let contents = fs::read_to_string(format!("/proc/{pid}/{file}"))?;
+        let number = contents.split_once(prefix).and_then(|(_, rest)| rest.split_whitespace().next());
+        Ok(number.with_context(|| format!("unexpected contents of /proc/{pid}/{file}"))?.parse()?)
     };
-    Ok((Duration::from_nanos(number("schedstat", "")?), number("status", "VmHWM:")?))
+    Ok(ResourceUsage {
+        cpu_time: Duration::from_nanos(number_after("schedstat", "")?),
+        peak_rss_kib: number_after("status", "VmHWM:")?,
+    })
 }

@@ -1,4 +1,7 @@
-//! What is shown on a real cluster.
+//! The scenarios, in four batches that run one after another: [`SLOW`], [`CONCURRENT`], [`MULTI_NODE`] and
+//! [`EXCLUSIVE`].
+//!
+//! The time limits in the scenarios' comments are those for real dkron. `Row::at_most` extends them for the fake dkron.
 
 mod adoption;
 mod certificates;
@@ -23,18 +26,33 @@ use std::time::Duration;
 
 use anyhow::Result;
 
-use crate::installed::Cluster;
+use crate::cluster::Cluster;
 
-/// Measures, and says whether what it must show was shown.
 pub type Scenario = fn(&Cluster) -> Result<()>;
 
-/// Name and body of those that mind nobody.
-pub const BESIDE_OTHERS: [(&str, Scenario); 19] = [
-    ("restart::forced", restart::forced),
-    ("jobs::all_pods_at_once", jobs::all_pods_at_once),
-    ("on_call::status", on_call::status),
-    ("plain::apply", plain::apply),
-    ("plain::tokens", plain::tokens),
+/// Scenarios that spend minutes waiting for dkron's own timers. Load hardly affects them, so several run at a time even
+/// with real dkron.
+pub const SLOW: [(&str, Scenario); 11] = [
+    ("adoption::opts_in_without_volumes", adoption::opts_in_without_volumes),
+    ("adoption::opts_in_with_volumes", adoption::opts_in_with_volumes),
+    ("adoption::opts_in_parallel_without_volumes", adoption::opts_in_parallel_without_volumes),
+    ("adoption::opts_in_parallel_with_volumes", adoption::opts_in_parallel_with_volumes),
+    ("adoption::opts_in_a_custom_chart", adoption::opts_in_a_custom_chart),
+    ("adoption::opts_in_a_stalled_cluster", adoption::opts_in_a_stalled_cluster),
+    ("adoption::opts_out", adoption::opts_out),
+    ("adoption::opts_out_with_kubernetes_discovery", adoption::opts_out_with_kubernetes_discovery),
+    ("jobs::retries_a_failing_restore", jobs::retries_a_failing_restore),
+    ("jobs::survives_losing_two_volumes", jobs::survives_losing_two_volumes),
+    ("jobs::exports_and_restores_manually", jobs::exports_and_restores_manually),
+];
+
+/// Scenarios that only use their own namespaces, and so can run at the same time.
+pub const CONCURRENT: [(&str, Scenario); 19] = [
+    ("restart::recovers_from_forced_deletion", restart::recovers_from_forced_deletion),
+    ("jobs::restores_after_losing_all_pods", jobs::restores_after_losing_all_pods),
+    ("on_call::status_shows_each_state", on_call::status_shows_each_state),
+    ("plain::forms_a_cluster", plain::forms_a_cluster),
+    ("plain::limits_service_account_tokens", plain::limits_service_account_tokens),
     ("job_runs::kill_is_reported", job_runs::kill_is_reported),
     ("scale::to_zero_and_back", scale::to_zero_and_back),
     ("scale::deleted_and_applied_again", scale::deleted_and_applied_again),
@@ -42,77 +60,70 @@ pub const BESIDE_OTHERS: [(&str, Scenario); 19] = [
     ("shapes::shell_script", shapes::shell_script),
     ("shapes::bare_pods", shapes::bare_pods),
     ("shapes::ordered_ready", shapes::ordered_ready),
-    ("shapes::restricted", shapes::restricted),
-    ("shapes::quota", shapes::quota),
-    ("shapes::account_of_the_user", shapes::account_of_the_user),
-    ("shapes::automount_off", shapes::automount_off),
-    ("shapes::gossip_at_another_port", shapes::gossip_at_another_port),
-    ("shapes::opted_out", shapes::opted_out),
-    ("pro::as_documented", pro::as_documented),
+    ("shapes::restricted_pod_security", shapes::restricted_pod_security),
+    ("shapes::resource_quota", shapes::resource_quota),
+    ("shapes::custom_service_account", shapes::custom_service_account),
+    ("shapes::automount_disabled", shapes::automount_disabled),
+    ("shapes::custom_serf_port", shapes::custom_serf_port),
+    ("shapes::namespace_opted_out", shapes::namespace_opted_out),
+    ("pro::starts_and_restarts", pro::starts_and_restarts),
 ];
 
-/// Those whose minutes are dkron's own timers, and no figure: several at a time, whatever dkron it is.
-pub const SLOW: [(&str, Scenario); 11] = [
-    ("adoption::without_volumes", adoption::without_volumes),
-    ("adoption::with_disks", adoption::with_disks),
-    ("adoption::parallel", adoption::parallel),
-    ("adoption::parallel_with_disks", adoption::parallel_with_disks),
-    ("adoption::chart", adoption::chart),
-    ("adoption::stalled", adoption::stalled),
-    ("adoption::and_back", adoption::and_back),
-    ("adoption::and_back_by_provider", adoption::and_back_by_provider),
-    ("jobs::restore_fails", jobs::restore_fails),
-    ("jobs::two_disks_lost", jobs::two_disks_lost),
-    ("jobs::by_hand", jobs::by_hand),
+/// Scenarios that need several nodes. They run one at a time, and leave the cluster with three nodes.
+pub const MULTI_NODE: [(&str, Scenario); 8] = [
+    ("nodes::spreads_servers", nodes::spreads_servers),
+    ("nodes::drain", nodes::drain),
+    ("nodes::failure_and_recovery", nodes::failure_and_recovery),
+    ("nodes::permanent_loss", nodes::permanent_loss),
+    ("nodes::network_partition", nodes::network_partition),
+    ("nodes::api_server_outage", nodes::api_server_outage),
+    ("nodes::power_outage", nodes::power_outage),
+    ("nodes::pool_replacement", nodes::pool_replacement),
 ];
 
-/// Those that have the cluster for themselves, since they count moments or stop what others need, in this order: the last one takes
-/// dkron-ha away.
-pub const ALONE: [(&str, Scenario); 19] = [
-    ("quick_start::as_written", quick_start::as_written),
-    ("restart::deleted", restart::deleted),
-    ("rollout::restarted", rollout::restarted),
+/// Scenarios that run one at a time, because they have tight time limits or disrupt what other scenarios need. The
+/// order matters: the last one uninstalls dkron-ha.
+pub const EXCLUSIVE: [(&str, Scenario); 19] = [
+    ("quick_start::works_as_written", quick_start::works_as_written),
+    ("restart::recovers_from_pod_deletion", restart::recovers_from_pod_deletion),
+    ("rollout::rolling_restart", rollout::rolling_restart),
     ("rollout::leader_last", rollout::leader_last),
     ("scale::up_and_down", scale::up_and_down),
     ("job_runs::long_run_on_a_follower", job_runs::long_run_on_a_follower),
     ("job_runs::run_longer_than_the_grace_period", job_runs::run_longer_than_the_grace_period),
     ("comparison::plain_and_injected", comparison::plain_and_injected),
     ("job_runs::routine_operations", job_runs::routine_operations),
-    ("jobs::ten_thousand", jobs::ten_thousand),
-    ("policies::enforced", policies::enforced),
-    ("outage::of_the_webhook", outage::of_the_webhook),
-    ("check::broken_on_purpose", check::broken_on_purpose),
-    ("on_call::alerts", on_call::alerts),
-    ("certificates::of_cert_manager", certificates::of_cert_manager),
+    ("jobs::resumes_a_large_restore", jobs::resumes_a_large_restore),
+    ("policies::default_deny", policies::default_deny),
+    ("outage::webhook_down", outage::webhook_down),
+    ("check::reports_each_fault", check::reports_each_fault),
+    ("on_call::alerts_fire", on_call::alerts_fire),
+    ("certificates::cert_manager_and_back", certificates::cert_manager_and_back),
     ("upgrade::two_releases_in_one_set", upgrade::two_releases_in_one_set),
     ("upgrade::from_the_first_release", upgrade::from_the_first_release),
-    ("upgrade::all_four_pairs", upgrade::all_four_pairs),
-    ("upgrade::uninstalled", upgrade::uninstalled),
+    ("upgrade::mixed_wrappers_and_sidecars", upgrade::mixed_wrappers_and_sidecars),
+    ("upgrade::uninstall_leaves_nothing", upgrade::uninstall_leaves_nothing),
 ];
 
-/// Those for which one node is not enough; they leave three.
-pub const NODES: [(&str, Scenario); 8] = [
-    ("nodes::spread", nodes::spread),
-    ("nodes::drained", nodes::drained),
-    ("nodes::dies_and_is_back", nodes::dies_and_is_back),
-    ("nodes::given_up", nodes::given_up),
-    ("nodes::cut_off", nodes::cut_off),
-    ("nodes::api_server_away", nodes::api_server_away),
-    ("nodes::all_at_once", nodes::all_at_once),
-    ("nodes::replaced", nodes::replaced),
-];
+/// A typical plain dkron cluster of three servers and two agents.
+const PLAIN_MANIFEST: &str = include_str!("../manifests/plain.yaml");
 
-/// A plain cluster of three servers and two agents, as its users write it.
-const PLAIN: &str = include_str!("../manifests/plain.yaml");
+/// How long scenarios wait for a cluster to form. A scenario that measures this time checks a tighter limit itself.
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// When waiting for a first start is given up; how long it may take is a claim of the scenario.
-const FORMED_WITHIN: Duration = Duration::from_secs(90);
+/// A cron schedule that fires only on 1 January, for jobs that should exist but not run.
+const IDLE_SCHEDULE: &str = "0 0 0 1 1 *";
 
-const fn seconds(number: u64) -> Duration {
-    Duration::from_secs(number)
+const fn seconds(count: u64) -> Duration {
+    Duration::from_secs(count)
 }
 
-/// How often something is done: once or so in CI, more often with `DKRON_HA_REPEAT=full`.
-fn times(few: usize, full: usize) -> usize {
-    if std::env::var_os("DKRON_HA_REPEAT").is_some_and(|value| value == "full") { full } else { few }
+/// Whether `DKRON_HA_REPEAT=full` asks for the long variants of the scenarios.
+fn is_full_run() -> bool {
+    std::env::var_os("DKRON_HA_REPEAT").is_some_and(|value| value == "full")
+}
+
+/// Returns how often to repeat an operation, depending on [`is_full_run`].
+fn repetitions(default: usize, full: usize) -> usize {
+    if is_full_run() { full } else { default }
 }

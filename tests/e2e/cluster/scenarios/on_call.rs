@@ -1,108 +1,135 @@
-//! What somebody sees who is called at night: alerts, the dashboard, and `dkron-ha status`.
+//! Tests the tools of an on-call engineer: `dkron-ha status`, the alerts and the dashboard.
 
 use std::collections::BTreeSet;
 
 use anyhow::{Context, Result, ensure};
 use dkron_ha::cli::check::{each, text};
 
+use crate::cluster::{Cluster, collapse_whitespace};
 use crate::figures::Row;
 use crate::images::{self, DKRON};
-use crate::installed::Cluster;
 use crate::kubernetes::wait::wait_until;
-use crate::prometheus::{Prometheus, shipped};
+use crate::prometheus::{Prometheus, read_monitoring_file};
 use crate::servers::Servers;
 
-use super::check::{NO_WEBHOOK, SHORT_CERTIFICATE};
-use super::{FORMED_WITHIN, PLAIN, seconds};
+use super::check::{INSTALL_EXPIRING_CERTIFICATE, STOP_WEBHOOK};
+use super::{PLAIN_MANIFEST, STARTUP_TIMEOUT, seconds};
 
-/// A server that waits, all well, a roll, and no quorum.
-pub fn status(cluster: &Cluster) -> Result<()> {
+/// Runs `dkron-ha status` as a kubectl plugin, and prints its exit code.
+const STATUS_SCRIPT: &str = concat!(
+    r#"ln -sf "$(command -v dkron-ha)" "$HOME/kubectl-dkron_ha"; "#,
+    "set +e; PATH=$PATH:$HOME kubectl dkron_ha status; echo exit $?",
+);
+
+/// `dkron-ha status` must describe a cluster that is waiting to bootstrap, a healthy one, a rollout and a lost quorum,
+/// each with the right exit code.
+pub fn status_shows_each_state(cluster: &Cluster) -> Result<()> {
+    // This quota prevents the third server from being created.
     let quota =
         "{apiVersion: v1, kind: ResourceQuota, metadata: {name: few}, spec: {hard: {persistentvolumeclaims: 2}}}";
-    let servers = Servers::apply(cluster, "status", &format!("{quota}\n---\n{PLAIN}"))?;
-    shows(&servers, &["NO LEADER", "  waiting  ", "  missing  ", "until all servers are there and empty", "exit 1"])?;
-    servers.type_in("kubectl delete quota few; kubectl annotate statefulset dkron example.com/try=again")?;
-    let agents = if cluster.parts.real { "Agents: 2 joined" } else { "Agents: 0 joined" };
-    shows(&servers, &["leads; 3 of 3 voters answer", "persistent  4.", agents, "Rollout: all have", "exit 0"])?;
-    servers.run(&["rollout", "restart", "statefulset/dkron"])?;
-    shows(&servers, &["Rollout: 1 of 3 have"])?;
-    servers.until_rolled_out(seconds(240))?;
-    servers.until_whole(3, FORMED_WITHIN)?;
-    lose_the_quorum(&servers)?;
-    shows(&servers, &["NO LEADER, so no job runs; 1 of 3 voters answer, a quorum is 2", "  electing  ", "exit 1"])
+    let servers = Servers::apply(cluster, "status", &format!("{quota}\n---\n{PLAIN_MANIFEST}"))?;
+    let waiting_reason = "for all servers to be up with empty disks";
+    wait_for_status(&servers, &["NO LEADER", "  waiting  ", "  missing  ", waiting_reason, "exit 1"])?;
+
+    // The annotation makes the StatefulSet controller retry at once.
+    servers.run_shell("kubectl delete quota few; kubectl annotate statefulset dkron example.com/try=again")?;
+    let headline = "is the leader; 3 of 3 voters are up";
+    let agents = if cluster.assets.is_real_dkron { "Agents: 2 joined" } else { "Agents: 0 joined" };
+    wait_for_status(&servers, &[headline, "persistent  4.", agents, "Rollout: all pods are at revision", "exit 0"])?;
+
+    servers.run_kubectl(&["rollout", "restart", "statefulset/dkron"])?;
+    wait_for_status(&servers, &["Rollout: 1 of 3 pods are at revision"])?;
+    servers.wait_for_rollout(seconds(240))?;
+    servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
+
+    break_quorum(&servers)?;
+    let headline = "NO LEADER, so no jobs are scheduled; 1 of 3 voters are up (quorum is 2)";
+    wait_for_status(&servers, &[headline, "  electing  ", "exit 1"])
 }
 
-/// As the plugin of kubectl.
-fn shows(servers: &Servers<'_>, parts: &[&str]) -> Result<()> {
-    let typed = r#"ln -sf "$(command -v dkron-ha)" "$HOME/kubectl-dkron_ha"; set +e; PATH=$PATH:$HOME kubectl dkron_ha status; echo exit $?"#;
-    let mut table = String::new();
-    wait_until(&format!("a status with {parts:?}"), FORMED_WITHIN, || {
-        table = servers.type_in(typed)?.stdout;
-        ensure!(table.lines().all(|line| line.len() <= 80), "too wide");
-        Ok(parts.iter().all(|part| table.contains(part)).then_some(()))
+/// Waits until the output of `dkron-ha status` contains all `expected` strings. No line may exceed 80 columns.
+///
+/// A sentence also matches if it is wrapped over several lines. A string with two consecutive spaces only matches the
+/// columns of the table.
+fn wait_for_status(servers: &Servers<'_>, expected: &[&str]) -> Result<()> {
+    let mut status = String::new();
+    wait_until(&format!("a status that contains {expected:?}"), STARTUP_TIMEOUT, || {
+        status = servers.run_shell(STATUS_SCRIPT)?.stdout;
+        ensure!(status.lines().all(|line| line.len() <= 80), "a line is wider than 80 columns");
+        let unwrapped = collapse_whitespace(&status);
+        Ok(expected.iter().all(|part| status.contains(part) || unwrapped.contains(part)).then_some(()))
     })
-    .with_context(|| table.clone())?;
-    println!("\n{table}");
+    .with_context(|| status.clone())?;
+    println!("\n{status}");
     Ok(())
 }
 
-fn lose_the_quorum(servers: &Servers<'_>) -> Result<()> {
-    servers.run(&["create", "quota", "none", "--hard=pods=0"])?;
+/// Kills two of the three servers, and prevents them from being recreated.
+fn break_quorum(servers: &Servers<'_>) -> Result<()> {
+    servers.run_kubectl(&["create", "quota", "none", "--hard=pods=0"])?;
     servers.kill(&["dkron-1", "dkron-2"])
 }
 
-/// Each alert is silent in a good cluster, and fires when its thing is broken.
-pub fn alerts(cluster: &Cluster) -> Result<()> {
-    let servers = Servers::apply(cluster, "alerts", PLAIN)?;
-    servers.until_whole(3, FORMED_WITHIN)?;
+/// In a healthy cluster, every dashboard query must return data and no alert may be active. Each alert must then fire
+/// when its condition is caused.
+pub fn alerts_fire(cluster: &Cluster) -> Result<()> {
+    let servers = Servers::apply(cluster, "alerts", PLAIN_MANIFEST)?;
+    servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
     let prometheus = Prometheus::start(cluster, &servers.namespace)?;
-    let dashboard = shipped("dkron-ha.json")?;
-    for query in
-        each(&dashboard["panels"]).flat_map(|panel| each(&panel["targets"])).map(|target| text(&target["expr"]))
-    {
-        wait_until(&format!("data of {query}"), FORMED_WITHIN, || {
+    let dashboard = read_monitoring_file("dkron-ha.json")?;
+    let targets = each(&dashboard["panels"]).flat_map(|panel| each(&panel["targets"]));
+    for query in targets.map(|target| text(&target["expr"])) {
+        wait_until(&format!("data for the query {query}"), STARTUP_TIMEOUT, || {
+            // The webhook's panels only have data while it receives admission requests.
             servers.kubectl.run(&["run", "review", "--image", DKRON, "--dry-run=server", "--", "agent"], None)?;
             Ok(prometheus.query(query).unwrap_or_default().pop())
         })?;
     }
-    wait_until("all eight targets, and no alert", FORMED_WITHIN, || {
+    wait_until("all eight targets to be up, with no active alert", STARTUP_TIMEOUT, || {
         Ok((prometheus.query("up == 1")?.len() >= 8 && prometheus.alerts(".+")?.is_empty()).then_some(()))
     })?;
-    let fired = break_all(&servers, &prometheus);
-    cluster.install_anew(images::DKRON_HA)?;
-    let (fired, rules) = (fired?, shipped("rules.yaml")?);
-    let all: BTreeSet<_> = each(&rules["spec"]["groups"][0]["rules"]).map(|rule| text(&rule["alert"])).collect();
-    Row::new(cluster, "a real Prometheus", "each panel has data; each alert is silent, and then fires")
+    let fired = trigger_each_alert(&servers, &prometheus);
+    cluster.reinstall(images::DKRON_HA)?;
+    let fired = fired?;
+    let rules = read_monitoring_file("rules.yaml")?;
+    let defined: BTreeSet<_> = each(&rules["spec"]["groups"][0]["rules"]).map(|rule| text(&rule["alert"])).collect();
+    Row::new(cluster, "a real Prometheus", "each panel has data; each alert is inactive at first, and then fires")
         .shows("panels", each(&dashboard["panels"]).count())
         .shows("alerts", fired.len())
-        .claim(fired == all, "an alert was not tried")
+        .claim(fired == defined, "rules.yaml has an alert that this scenario does not trigger")
         .finish()
 }
 
-fn break_all(servers: &Servers<'_>, prometheus: &Prometheus) -> Result<BTreeSet<&'static str>> {
+/// Causes the condition of each alert, waits for the alert to fire, and returns the alerts' names. This leaves the
+/// installation broken.
+fn trigger_each_alert(servers: &Servers<'_>, prometheus: &Prometheus) -> Result<BTreeSet<&'static str>> {
     let mut fired = BTreeSet::new();
-    let mut fires = |alert: &'static str| {
+    let mut wait_for_alert = |alert: &'static str| {
         fired.insert(alert);
-        wait_until(alert, FORMED_WITHIN, || Ok(prometheus.alerts("firing")?.take(alert)))
+        wait_until(&format!("{alert} to fire"), STARTUP_TIMEOUT, || Ok(prometheus.alerts("firing")?.take(alert)))
     };
-    let damage = "kubectl patch secret dkron-ha-jobs -p 'stringData: {dkron_record.json: damaged}'";
-    servers.type_in(&format!("{damage}; kubectl run other --image {DKRON} -- agent --server"))?;
-    servers.job_each_second("news")?;
-    fires("DkronJobsNotCopied")?;
-    // It has bootstrapped a cluster of its own.
-    servers.run(&["label", "--overwrite", "pod", "other", "dkron-ha.io/server-of=dkron"])?;
-    fires("DkronTwoLeaders")?;
+    let corrupt_backup = "kubectl patch secret dkron-ha-jobs -p 'stringData: {dkron_record.json: damaged}'";
+    servers.run_shell(&format!("{corrupt_backup}; kubectl run other --image {DKRON} -- agent --server"))?;
+    servers.create_tick_job("news")?;
+    wait_for_alert("DkronJobsNotCopied")?;
+
+    // The pod `other` has bootstrapped its own cluster. With this label it counts as a second leader of `dkron`.
+    servers.run_kubectl(&["label", "--overwrite", "pod", "other", "dkron-ha.io/server-of=dkron"])?;
+    wait_for_alert("DkronTwoLeaders")?;
     servers.kill(&["other"])?;
-    servers.type_in(&format!("kill -KILL {}", servers.process("dkron-0", "--bind-addr")?))?;
-    fires("DkronDied")?;
-    servers.until_whole(3, FORMED_WITHIN)?;
-    lose_the_quorum(servers)?;
-    ["DkronNoLeader", "DkronVoterMissing", "DkronServerNotReady"]
-        .into_iter()
-        .try_for_each(|alert| fires(alert).map(drop))?;
-    servers.type_in(NO_WEBHOOK)?;
-    fires("DkronHaWebhookDown")?;
-    servers.type_in(SHORT_CERTIFICATE)?;
-    fires("DkronHaCertificateExpires")?;
+
+    servers.run_shell(&format!("kill -KILL {}", servers.find_process("dkron-0", "--bind-addr")?))?;
+    wait_for_alert("DkronDied")?;
+    servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
+
+    break_quorum(servers)?;
+    for alert in ["DkronNoLeader", "DkronVoterMissing", "DkronServerNotReady"] {
+        wait_for_alert(alert)?;
+    }
+
+    servers.run_shell(STOP_WEBHOOK)?;
+    wait_for_alert("DkronHaWebhookDown")?;
+    servers.run_shell(INSTALL_EXPIRING_CERTIFICATE)?;
+    wait_for_alert("DkronHaCertificateExpires")?;
     Ok(fired)
 }

@@ -1,4 +1,4 @@
-//! Nobody admits pods for a while.
+//! Tests what happens to a dkron cluster while the webhook is down.
 
 use std::thread;
 use std::time::Instant;
@@ -6,45 +6,40 @@ use std::time::Instant;
 use anyhow::{Result, ensure};
 use dkron_ha::common::names::object::INSTALLATION;
 
+use crate::cluster::Cluster;
 use crate::figures::Row;
-use crate::installed::Cluster;
+use crate::leader_watcher::LeaderWatcher;
 use crate::servers::Servers;
-use crate::watcher::Watcher;
 
-use super::{FORMED_WITHIN, PLAIN, seconds};
+use super::{PLAIN_MANIFEST, STARTUP_TIMEOUT, seconds};
 
-/// No replica of the webhook while a pod is to come back.
-pub fn of_the_webhook(cluster: &Cluster) -> Result<()> {
-    let servers = Servers::apply(cluster, "webhook-down", PLAIN)?;
-    servers.until_whole(3, FORMED_WITHIN)?;
-    let watcher = Watcher::of(&servers)?;
-    let scale = |replicas: &str| {
+/// Deletes a follower while the webhook has no replicas. The pod must not be recreated until the webhook is back, and
+/// the leader must not change.
+pub fn webhook_down(cluster: &Cluster) -> Result<()> {
+    let servers = Servers::apply(cluster, "webhook-down", PLAIN_MANIFEST)?;
+    servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
+    let watcher = LeaderWatcher::via_service(&servers)?;
+    let scale_webhook = |replicas: &str| {
         cluster.kubectl().run(&["scale", "deployment", INSTALLATION, "-n", INSTALLATION, replicas], None)?.ok()
     };
-    scale("--replicas=0")?;
-    cluster.end_replicas()?;
+    scale_webhook("--replicas=0")?;
+    cluster.kill_webhook_pods()?;
     let follower = servers.follower()?;
     servers.delete(&follower, &[])?;
     thread::sleep(seconds(20));
-    let meanwhile = servers.all()?;
-    ensure!(
-        !meanwhile.iter().any(|server| server.name == follower.name && server.uid != follower.uid),
-        "the pod came without the webhook"
-    );
-    scale("--replicas=2")?;
-    cluster.until_rolled_out()?;
-    let begun = Instant::now();
-    servers.until_whole(3, seconds(300))?;
-    let took = begun.elapsed();
-    let seen = watcher.seen()?;
-    Row::new(
-        cluster,
-        "a follower deleted while no webhook runs",
-        "no plain pod comes; it is back <= 60 s after the webhook; a leader all the time",
-    )
-    .took("three voters after the webhook is back", took)
-    .never_long_without_a_leader(&seen)
-    .at_most(took, seconds(60), "coming back")
-    .claim(seen.changes() == 0, "the leader changed")
-    .finish()
+    let was_recreated = servers.list()?.iter().any(|server| server.name == follower.name && server.uid != follower.uid);
+    ensure!(!was_recreated, "the pod was recreated while the webhook was down");
+    scale_webhook("--replicas=2")?;
+    cluster.wait_for_webhook()?;
+    let webhook_back_at = Instant::now();
+    servers.wait_until_healthy(3, seconds(300))?;
+    let recovery_time = webhook_back_at.elapsed();
+    let stats = watcher.finish()?;
+    let expected = "no uninjected pod is created; the server is back <= 60 s after the webhook; the leader stays";
+    Row::new(cluster, "a follower is deleted while the webhook is down", expected)
+        .measure_time("from the webhook's return to three voters", recovery_time)
+        .check_leader_gap(&stats)
+        .at_most(recovery_time, seconds(60), "replacing the follower")
+        .claim(stats.leader_changes() == 0, "the leader changed")
+        .finish()
 }

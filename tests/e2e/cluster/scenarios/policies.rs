@@ -1,4 +1,4 @@
-//! A namespace that denies what nobody allows, on a network that enforces it.
+//! Tests the network policies that dkron-ha generates, in a default-deny namespace on a network that enforces them.
 
 use std::net::Ipv4Addr;
 use std::thread;
@@ -10,180 +10,187 @@ use dkron_ha::common::names::object::INSTALLATION;
 use dkron_ha::common::names::port::{ADMIN, DKRON_HTTP, DKRON_RPC, DKRON_SERF, WRAPPER};
 use serde_json::{Value, json};
 
-use crate::console;
-use crate::enforcer::Enforcer;
+use crate::cluster::{Cluster, EXAMPLE_NAMESPACE, is_terminating};
 use crate::figures::Row;
 use crate::images::DKRON;
-use crate::installed::{BILLING, Cluster};
 use crate::kubernetes::wait::wait_until;
 use crate::markdown;
-use crate::network::{API_SERVICE, CONTROL_PLANE};
+use crate::network::{API_SERVICE_IP, CONTROL_PLANE_IP};
 use crate::pod_client::{self, jobs};
+use crate::policy_enforcer::PolicyEnforcer;
 use crate::servers::Servers;
 
-use super::{FORMED_WITHIN, PLAIN, seconds};
+use super::{PLAIN_MANIFEST, STARTUP_TIMEOUT, seconds};
 
-const PAGE: &str = include_str!("../../../../docs/install.md");
+const INSTALL_PAGE: &str = include_str!("../../../../docs/install.md");
 
-/// Of a server.
-const PORTS: [u16; 4] = [DKRON_RPC, DKRON_HTTP, DKRON_SERF, WRAPPER];
+const SERVER_PORTS: [u16; 4] = [DKRON_RPC, DKRON_HTTP, DKRON_SERF, WRAPPER];
 
-/// A pod that is nothing of dkron's, and may call whom it likes.
-const STRANGER: &str = "stranger";
+/// The name of a pod that is not part of the dkron cluster, and whose egress is unrestricted.
+const UNRELATED_POD: &str = "stranger";
 
-/// Nothing works before what dkron-ha prints is applied, and everything afterwards.
-pub fn enforced(cluster: &Cluster) -> Result<()> {
-    let _enforcer = Enforcer::start(cluster)?;
-    // New replicas have to become ready behind the policy of the installation.
+/// The cluster must not form until the generated policies are applied. Afterwards it must work normally, while
+/// unrelated pods cannot reach the servers and jobs cannot reach arbitrary addresses.
+pub fn default_deny(cluster: &Cluster) -> Result<()> {
+    let _enforcer = PolicyEnforcer::start(cluster)?;
+    // New webhook replicas must be able to become ready under the installation's own policy.
     cluster.kubectl().run(&["rollout", "restart", "deployment", INSTALLATION, "-n", INSTALLATION], None)?.ok()?;
-    cluster.until_rolled_out()?;
+    cluster.wait_for_webhook()?;
 
-    let deny = policy("default-deny", &json!({"podSelector": {}, "policyTypes": ["Ingress", "Egress"]}));
-    // Whoever looks at the servers here is no pod, and on no node of theirs.
-    let here = json!([{"ipBlock": {"cidr": format!("{CONTROL_PLANE}/32")}}]);
-    let seen = policy("seen-from-here", &json!({"podSelector": {}, "ingress": [{"from": here}]}));
-    let servers = Servers::apply(cluster, "closed", &format!("{deny}\n---\n{seen}\n---\n{PLAIN}"))?;
-    let address = until_wrappers_answer(&servers)?;
-    let agent = an_agent(&servers)?;
-    // Half of it is enough for a cluster where nothing is denied.
+    let servers = apply_with_default_deny(cluster)?;
+    let server = wait_for_wrappers(&servers)?;
+    let agent = servers.find_agent()?;
+    // This is twice the time in which a cluster forms when nothing is denied.
     thread::sleep(seconds(15));
-    let ready_too_early = servers.all()?.iter().filter(|server| server.ready || server.leads).count();
-    let open_too_early = reached(&servers, &agent, address)?;
+    let ready_while_denied = servers.list()?.iter().filter(|server| server.is_ready || server.has_leader_label).count();
+    let open_while_denied = reachable_ports(&servers, &agent, server)?;
 
-    let allowed = Instant::now();
-    allow(&servers)?;
-    servers.until_whole(3, FORMED_WITHIN)?;
-    let formed = allowed.elapsed();
+    let allowed_at = Instant::now();
+    apply_generated_policies(&servers)?;
+    servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
+    let startup_time = allowed_at.elapsed();
+    let recovery_time = servers.replace(&servers.leader()?, &[], seconds(90))?;
+    run_job(&servers)?;
 
-    let back = servers.replace(&servers.leader()?, &[], seconds(90))?;
-    let tags = if cluster.parts.real {
-        servers.until_members(5, seconds(60))?;
-        json!({"worker": "cron:1"})
-    } else {
-        json!({"server": "true:1"}) // the stand-in's agents do not ask Kubernetes for servers
-    };
-    run_a_job(&servers, &tags)?;
-
-    let address = servers.leader()?.address.context("a leader without an address")?;
-    let webhook = webhook(cluster)?;
-    start_a_stranger(&servers, webhook)?;
-    let of_dkron = reached(&servers, &agent, address)?;
-    let of_a_stranger = reached(&servers, STRANGER, address)?;
-    // What few wrappers and no stand-in need, and not at once: names where Kubernetes is silent, Kubernetes for agents.
-    let name = format!("dkron.{}.svc.cluster.local", servers.namespace);
-    let names = servers.kubectl.run(&["exec", &agent, "-c=dkron", "--", "nslookup", &name], None)?;
-    let kubernetes = connects(&servers, &agent, API_SERVICE.parse()?, 443)?;
-    let called_by_jobs = connects(&servers, &agent, webhook, ADMIN)?;
-    let_in(&servers)?;
-    wait_until("the API to be open to who may make jobs", seconds(30), || {
-        Ok((reached(&servers, STRANGER, address)? == [DKRON_HTTP]).then_some(()))
+    let leader = servers.leader_address()?;
+    let webhook = webhook_address(cluster)?;
+    start_unrelated_pod(&servers, webhook)?;
+    let open_to_agent = reachable_ports(&servers, &agent, leader)?;
+    let open_to_unrelated_pod = reachable_ports(&servers, UNRELATED_POD, leader)?;
+    // A healthy cluster does not prove that DNS and the Kubernetes API are reachable, so test both directly. Wrappers
+    // only need DNS when the Kubernetes API is unavailable, and the fake dkron has no Kubernetes discovery.
+    let peer_service = format!("dkron.{}.svc.cluster.local", servers.namespace);
+    let dns_lookup = servers.kubectl.run(&["exec", &agent, "-c=dkron", "--", "nslookup", &peer_service], None)?;
+    let reaches_api_server = can_connect(&servers, &agent, API_SERVICE_IP.parse()?, 443)?;
+    let reaches_other_address = can_connect(&servers, &agent, webhook, ADMIN)?;
+    allow_api_access(&servers)?;
+    wait_until("the example policy to open dkron's API, and no other port", seconds(30), || {
+        Ok((reachable_ports(&servers, UNRELATED_POD, leader)? == [DKRON_HTTP]).then_some(()))
     })?;
-    Row::new(
-        cluster,
-        "policies enforced, ingress and egress denied by default",
-        "no cluster before the policies that `manifests --for-namespace` prints; a leader and 3 voters <= 20 s after them; \
-         a deleted leader is a voter again <= 30 s; other pods reach no port of a server",
-    )
-    .took("leader and 3 voters", formed)
-    .took("a ready voter again", back)
-    .shows("ports open to agents", format!("{of_dkron:?}"))
-    .shows("to others", format!("{of_a_stranger:?}"))
-    .at_most(formed, seconds(20), "the first start")
-    .at_most(back, seconds(30), "coming back")
-    .claim(ready_too_early == 0 && open_too_early.is_empty(), "nothing was denied")
-    .claim(of_dkron == PORTS, "an agent cannot reach a server")
-    .claim(of_a_stranger.is_empty(), "a stranger can reach a server")
-    .claim(names.status.success(), "names are not resolved")
-    .claim(kubernetes, "an agent cannot ask Kubernetes")
-    .claim(!called_by_jobs, "jobs may call whom they like")
-    .finish()
+
+    let expected = "no cluster without the policies from `manifests --for-namespace`; with them, a leader and 3 voters \
+                    <= 20 s; a deleted leader is a voter again <= 30 s; other pods reach no port of a server";
+    Row::new(cluster, "network policies enforced, ingress and egress denied by default", expected)
+        .measure_time("healthy after", startup_time)
+        .measure_time("leader back after", recovery_time)
+        .shows("ports open to agents", format!("{open_to_agent:?}"))
+        .shows("ports open to other pods", format!("{open_to_unrelated_pod:?}"))
+        .at_most(startup_time, seconds(20), "the first start")
+        .at_most(recovery_time, seconds(30), "replacing the leader")
+        .claim(ready_while_denied == 0 && open_while_denied.is_empty(), "the default-deny policy was not enforced")
+        .claim(open_to_agent == SERVER_PORTS, "an agent cannot reach all ports of a server")
+        .claim(open_to_unrelated_pod.is_empty(), "an unrelated pod can reach a server")
+        .claim(dns_lookup.status.success(), "an agent cannot resolve DNS names")
+        .claim(reaches_api_server, "an agent cannot reach the Kubernetes API")
+        .claim(!reaches_other_address, "jobs can reach an address that no policy allows")
+        .finish()
 }
 
-/// As the page says it, and as narrow as can be: without an address the same ports are open to all.
-fn allow(servers: &Servers<'_>) -> Result<()> {
-    for command in markdown::commands(PAGE, "default-deny")? {
-        let narrow = command
-            .replace(BILLING, &servers.namespace)
-            .replace("both", &format!("both --api-server-address {CONTROL_PLANE}"));
-        console::type_in(servers.cluster, &servers.kubectl, &narrow)?;
+/// Applies the plain manifest in a namespace that denies all traffic, except for requests from the test process.
+fn apply_with_default_deny(cluster: &Cluster) -> Result<Servers<'_>> {
+    let deny_all = network_policy("default-deny", &json!({"podSelector": {}, "policyTypes": ["Ingress", "Egress"]}));
+    // The test process is neither a pod nor on the servers' nodes, so it has to be allowed by its address.
+    let test_process = json!([{"ipBlock": {"cidr": format!("{CONTROL_PLANE_IP}/32")}}]);
+    let allow_tests =
+        network_policy("seen-from-here", &json!({"podSelector": {}, "ingress": [{"from": test_process}]}));
+    Servers::apply(cluster, "closed", &format!("{deny_all}\n---\n{allow_tests}\n---\n{PLAIN_MANIFEST}"))
+}
+
+/// Runs the command from docs/install.md, with `--api-server-address` added to get the strictest policies. Without
+/// that flag, the API server's ports are allowed for every address.
+fn apply_generated_policies(servers: &Servers<'_>) -> Result<()> {
+    for command in markdown::commands(INSTALL_PAGE, "default-deny")? {
+        let command = command
+            .replace(EXAMPLE_NAMESPACE, &servers.namespace)
+            .replace("both", &format!("both --api-server-address {CONTROL_PLANE_IP}"));
+        servers.run_shell(&command)?;
     }
     Ok(())
 }
 
-/// The page's own example of a policy for dkron's API, with the stranger among those whom it lets in.
-fn let_in(servers: &Servers<'_>) -> Result<()> {
-    let examples = PAGE.split("```").filter_map(|block| block.strip_prefix("yaml\n"));
+/// Applies the example policy for dkron's API from docs/install.md, and labels the unrelated pod to match it.
+fn allow_api_access(servers: &Servers<'_>) -> Result<()> {
+    let mut examples = INSTALL_PAGE.split("```").filter_map(|block| block.strip_prefix("yaml\n"));
     let policy =
-        examples.into_iter().find(|yaml| yaml.contains("name: dkron-api")).context("no example of a policy")?;
-    servers.run(&["label", "pod", STRANGER, "may-make-jobs=yes"])?;
+        examples.find(|yaml| yaml.contains("name: dkron-api")).context("docs/install.md has no example policy")?;
+    servers.run_kubectl(&["label", "pod", UNRELATED_POD, "may-make-jobs=yes"])?;
     servers.kubectl.apply(policy, &[])?.ok().map(drop)
 }
 
-/// Waits until each server has one, and gives an address of a server.
-fn until_wrappers_answer(servers: &Servers<'_>) -> Result<Ipv4Addr> {
-    wait_until("three wrappers that answer", FORMED_WITHIN, || {
-        let addresses: Vec<_> = servers.all()?.iter().filter_map(|server| server.address).collect();
-        let answers = |address: &Ipv4Addr| pod_client::get((*address, WRAPPER), "/v1/state", seconds(2)).is_ok();
-        Ok(addresses.first().copied().filter(|_| addresses.len() == 3 && addresses.iter().all(answers)))
+/// Waits until the wrappers of all three servers respond, and returns the address of one of them.
+fn wait_for_wrappers(servers: &Servers<'_>) -> Result<Ipv4Addr> {
+    wait_until("three wrappers to respond", STARTUP_TIMEOUT, || {
+        let addresses: Vec<_> = servers.list()?.iter().filter_map(|server| server.address).collect();
+        let responds = |address: &Ipv4Addr| pod_client::get((*address, WRAPPER), "/v1/state", seconds(2)).is_ok();
+        Ok(addresses.first().copied().filter(|_| addresses.len() == 3 && addresses.iter().all(responds)))
     })
 }
 
-fn an_agent(servers: &Servers<'_>) -> Result<String> {
-    let pods = servers.kubectl.list_json("pods", &servers.namespace)?;
-    let agent = pods.iter().find(|pod| pod["metadata"]["labels"]["role"] == "agent").context("no agent")?;
-    Ok(agent["metadata"]["name"].as_str().context("an agent without a name")?.to_owned())
-}
-
-/// Waits until it is let out: its own rules come a moment after it.
-fn start_a_stranger(servers: &Servers<'_>, webhook: Ipv4Addr) -> Result<()> {
-    let labels = json!({"app": STRANGER, INJECT: "false"});
-    let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": STRANGER, "labels": labels},
-        "spec": {"containers": [{"name": "dkron", "image": DKRON, "command": ["sleep", "3600"]}]}});
-    let calls = json!({"podSelector": {"matchLabels": {"app": STRANGER}}, "policyTypes": ["Egress"], "egress": [{}]});
-    servers.kubectl.apply(&format!("{pod}\n---\n{}", policy(STRANGER, &calls)), &[])?.ok()?;
-    servers.run(&["wait", "--for=condition=Ready", "--timeout=60s", "pod", STRANGER])?;
-    wait_until("the stranger to be let out", seconds(30), || {
-        Ok(connects(servers, STRANGER, webhook, ADMIN)?.then_some(()))
+/// Starts the unrelated pod, and waits until it can reach the webhook. A pod's rules take effect a moment after it
+/// starts.
+fn start_unrelated_pod(servers: &Servers<'_>, webhook: Ipv4Addr) -> Result<()> {
+    let pod = json!({
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {"name": UNRELATED_POD, "labels": {"app": UNRELATED_POD, INJECT: "false"}},
+        "spec": {"containers": [{"name": "dkron", "image": DKRON, "command": ["sleep", "3600"]}]},
+    });
+    let allow_egress =
+        json!({"podSelector": {"matchLabels": {"app": UNRELATED_POD}}, "policyTypes": ["Egress"], "egress": [{}]});
+    servers.kubectl.apply(&format!("{pod}\n---\n{}", network_policy(UNRELATED_POD, &allow_egress)), &[])?.ok()?;
+    servers.run_kubectl(&["wait", "--for=condition=Ready", "--timeout=60s", "pod", UNRELATED_POD])?;
+    wait_until("the unrelated pod's egress to be allowed", seconds(30), || {
+        Ok(can_connect(servers, UNRELATED_POD, webhook, ADMIN)?.then_some(()))
     })
 }
 
-fn webhook(cluster: &Cluster) -> Result<Ipv4Addr> {
+/// Returns the IP address of a webhook pod that is not terminating.
+fn webhook_address(cluster: &Cluster) -> Result<Ipv4Addr> {
     let pods = cluster.kubectl().list_json("pods", INSTALLATION)?;
-    let runs = |pod: &&Value| pod["metadata"]["deletionTimestamp"].is_null();
-    let pod = pods.iter().find(runs).context("no replica")?;
-    Ok(pod["status"]["podIP"].as_str().context("a replica without an address")?.parse()?)
+    let pod = pods.iter().find(|pod| !is_terminating(pod)).context("no webhook pod is running")?;
+    Ok(pod["status"]["podIP"].as_str().context("the webhook pod has no IP address")?.parse()?)
 }
 
-fn run_a_job(servers: &Servers<'_>, tags: &Value) -> Result<()> {
+/// Runs a job once, and waits until its success is recorded. The job runs on an agent with real dkron, and otherwise on
+/// a server, because the fake dkron's agents cannot discover their servers.
+fn run_job(servers: &Servers<'_>) -> Result<()> {
+    let tags = if servers.cluster.assets.is_real_dkron {
+        servers.wait_for_members(5, seconds(60))?;
+        json!({"worker": "cron:1"})
+    } else {
+        json!({"server": "true:1"})
+    };
     let leader = servers.leader_service()?;
-    jobs::create(leader, "behind-policies", &jobs::soon()?, "true", tags)?;
-    wait_until("a job to be recorded", seconds(30), || {
+    jobs::create(leader, "behind-policies", &jobs::soon()?, "true", &tags)?;
+    wait_until("the job's run to be recorded", seconds(30), || {
         let mut executions = jobs::Executions::new();
         jobs::executions(leader, "behind-policies", &mut executions)?;
         Ok(jobs::are_one_success(&executions).then_some(()))
     })
 }
 
-/// Ports of a server that a shell in this pod can connect to.
-fn reached(servers: &Servers<'_>, pod: &str, server: Ipv4Addr) -> Result<Vec<u16>> {
-    let mut reached = Vec::new();
-    for port in PORTS {
-        if connects(servers, pod, server, port)? {
-            reached.push(port);
+/// Returns the ports of `server` to which a process in `pod` can connect.
+fn reachable_ports(servers: &Servers<'_>, pod: &str, server: Ipv4Addr) -> Result<Vec<u16>> {
+    let mut reachable = Vec::new();
+    for port in SERVER_PORTS {
+        if can_connect(servers, pod, server, port)? {
+            reachable.push(port);
         }
     }
-    Ok(reached)
+    Ok(reachable)
 }
 
-fn connects(servers: &Servers<'_>, pod: &str, to: Ipv4Addr, port: u16) -> Result<bool> {
-    let (to, port) = (to.to_string(), port.to_string());
-    let tried = servers.kubectl.run(&["exec", pod, "-c=dkron", "--", "busybox", "nc", "-w", "2", &to, &port], None)?;
-    // What is denied is refused, or vanishes.
-    let refused = ["can't connect", "timed out"].iter().any(|words| tried.stderr.contains(words));
-    ensure!(tried.status.success() || refused, "{tried}");
-    Ok(!refused)
+fn can_connect(servers: &Servers<'_>, pod: &str, address: Ipv4Addr, port: u16) -> Result<bool> {
+    let address = address.to_string();
+    let port = port.to_string();
+    let arguments = ["exec", pod, "-c=dkron", "--", "busybox", "nc", "-w", "2", &address, &port];
+    let output = servers.kubectl.run(&arguments, None)?;
+    // A denied connection is either rejected or dropped. Any other failure is an error in the test.
+    let is_denied = ["can't connect", "timed out"].iter().any(|message| output.stderr.contains(message));
+    ensure!(output.status.success() || is_denied, "{output}");
+    Ok(!is_denied)
 }
 
-fn policy(name: &str, spec: &Value) -> Value {
+fn network_policy(name: &str, spec: &Value) -> Value {
     json!({"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"name": name}, "spec": spec})
 }

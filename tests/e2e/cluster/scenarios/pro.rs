@@ -1,53 +1,56 @@
-//! dkron Pro, whose API speaks TLS and wants a password.
+//! Tests injection with a simulated Dkron Pro, whose API uses TLS and requires a password.
 
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
 
+use crate::cluster::Cluster;
 use crate::figures::Row;
-use crate::installed::Cluster;
 use crate::kubernetes::wait::wait_until;
 use crate::servers::Servers;
 
-use super::{FORMED_WITHIN, seconds};
+use super::{STARTUP_TIMEOUT, seconds};
 
-const PRO: &str = include_str!("../manifests/pro.yaml");
+const PRO_MANIFEST: &str = include_str!("../manifests/pro.yaml");
 
+/// The password in the manifest's Secret.
 const PASSWORD: &str = "a-secret-of-ops";
 
-/// Everything that a plain dkron does: a first start, agents, a roll with its hand-over. No log has the password.
-pub fn as_documented(cluster: &Cluster) -> Result<()> {
-    let servers = Servers::apply(cluster, "pro", PRO)?;
-    servers.until_whole(3, FORMED_WITHIN)?;
-    let first = servers.applied.elapsed();
-    let logs = |role: &str| servers.run(&["logs", "--selector", role, "--all-containers", "--tail=-1"]);
-    // The stand-in does not ask Kubernetes for servers.
-    if cluster.parts.real {
-        wait_until("both agents to be seen by the servers", seconds(60), || {
-            let seen = logs("role=agent")?.stdout.matches("the servers see this agent").count();
-            Ok((seen >= 2).then_some(()))
+/// The cluster must form, accept its agents, and survive a rolling restart. No log may contain the password.
+pub fn starts_and_restarts(cluster: &Cluster) -> Result<()> {
+    let servers = Servers::apply(cluster, "pro", PRO_MANIFEST)?;
+    servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
+    let startup_time = servers.applied_at.elapsed();
+    let logs = |selector: &str| servers.run_kubectl(&["logs", "--selector", selector, "--all-containers", "--tail=-1"]);
+    // The agents find their servers through Kubernetes discovery, which the fake dkron does not have.
+    if cluster.assets.is_real_dkron {
+        wait_until("both agents to join the servers", seconds(60), || {
+            let joined = logs("role=agent")?.stdout.lines().filter(|line| reports_agent_joined(line)).count();
+            Ok((joined >= 2).then_some(()))
         })?;
     }
 
-    let leader = servers.leader()?;
-    let began = Instant::now();
-    servers.run(&["rollout", "restart", "statefulset/dkron"])?;
-    servers.until_rolled_out(seconds(180))?;
-    servers.until_whole(3, seconds(60))?;
-    let rolled = began.elapsed();
-    for role in ["role=server", "role=agent"] {
-        ensure!(!logs(role)?.stdout.contains(PASSWORD), "the password is in a log");
+    let old_leader = servers.leader()?;
+    let started_at = Instant::now();
+    servers.run_kubectl(&["rollout", "restart", "statefulset/dkron"])?;
+    servers.wait_for_rollout(seconds(180))?;
+    servers.wait_until_healthy(3, seconds(60))?;
+    let rollout_time = started_at.elapsed();
+    for selector in ["role=server", "role=agent"] {
+        ensure!(!logs(selector)?.stdout.contains(PASSWORD), "the log of a pod with {selector} contains the password");
     }
-    let handed = servers.server(&leader.name)?.uid != leader.uid;
-    ensure!(handed, "the leader was not restarted");
-    Row::new(
-        cluster,
-        "dkron Pro with its own certificate and a password",
-        "a leader and 3 voters <= 20 s, rolled <= 90 s",
-    )
-    .took("leader and 3 voters", first)
-    .took("rolled", rolled)
-    .at_most(first, seconds(20), "the first start")
-    .at_most(rolled, seconds(90), "the roll")
-    .finish()
+    ensure!(servers.get(&old_leader.name)?.uid != old_leader.uid, "the leader was not restarted");
+    let expected = "a leader and 3 voters <= 20 s; a rolling restart <= 90 s";
+    Row::new(cluster, "Dkron Pro with a self-signed certificate and a password", expected)
+        .measure_time("healthy after", startup_time)
+        .measure_time("rolling restart", rollout_time)
+        .at_most(startup_time, seconds(20), "the first start")
+        .at_most(rollout_time, seconds(90), "the rolling restart")
+        .finish()
+}
+
+/// Whether a line of a wrapper's log says that the servers list its agent as a live member. The wrapper uses the same
+/// words when it reports that it cannot check this.
+fn reports_agent_joined(line: &str) -> bool {
+    line.contains("the servers see this agent") && !line.contains("cannot check whether")
 }

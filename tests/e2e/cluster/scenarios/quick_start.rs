@@ -1,62 +1,59 @@
-//! The README's quick start, line by line as it is written there.
+//! Runs the commands of the README's quick start exactly as they are written.
 
 use anyhow::{Context, Result};
 
-use crate::console;
+use crate::cluster::{Cluster, EXAMPLE_NAMESPACE};
 use crate::figures::Row;
-use crate::images;
-use crate::installed::{BILLING, Cluster};
 use crate::kubernetes::wait::wait_until;
-use crate::markdown;
 use crate::servers::Servers;
+use crate::{images, markdown, shell};
 
 use super::seconds;
 
 const README: &str = include_str!("../../../../README.md");
 
-/// Where the README has the image.
-const IMAGE: &str = "registry.example/dkron-ha:0.1.0";
+/// The image name in the README's commands.
+const DOCUMENTED_IMAGE: &str = "registry.example/dkron-ha:0.1.0";
 
 /// Follows the quick start, and calls `body` with its servers and the output of its last command.
 pub fn with_servers<T>(cluster: &Cluster, body: impl FnOnce(&Servers<'_>, String) -> Result<T>) -> Result<T> {
-    cluster.tag(images::DKRON_HA, IMAGE)?;
-    cluster.will_be_made(BILLING);
-    let servers = Servers::of(cluster, BILLING)?;
-    let outcome = follow(cluster).and_then(|shown| {
-        servers.until_whole(3, seconds(5))?;
-        body(&servers, shown)
+    cluster.tag_image(images::DKRON_HA, DOCUMENTED_IMAGE)?;
+    cluster.track_namespace(EXAMPLE_NAMESPACE);
+    let servers = Servers::in_namespace(cluster, EXAMPLE_NAMESPACE)?;
+    let result = run_commands(cluster).and_then(|status| {
+        servers.wait_until_healthy(3, seconds(5))?;
+        body(&servers, status)
     });
     // Later scenarios expect the usual image.
-    cluster.install_instead(images::DKRON_HA)?;
-    outcome
+    cluster.switch_image(images::DKRON_HA)?;
+    result
 }
 
-pub fn as_written(cluster: &Cluster) -> Result<()> {
-    let (shown, took) = with_servers(cluster, |servers, shown| Ok((shown, servers.applied.elapsed())))?;
-    let must = "its last command shows three servers, one of them the leader; <= 120 s";
-    Row::new(cluster, "the README's quick start, as it is written", must)
-        .took("all of it", took)
-        .at_most(took, seconds(120), "the quick start")
-        .claim(
-            shown.lines().filter(|line| line.starts_with("dkron-")).count() == 3,
-            &format!("not three servers:\n{shown}"),
-        )
+/// The quick start must take at most 120 s, and its last command must show three servers with one leader.
+pub fn works_as_written(cluster: &Cluster) -> Result<()> {
+    let (status, elapsed) = with_servers(cluster, |servers, status| Ok((status, servers.applied_at.elapsed())))?;
+    let server_count = status.lines().filter(|line| line.starts_with("dkron-")).count();
+    Row::new(cluster, "the README's quick start", "the last command shows three servers and one leader; <= 120 s")
+        .measure_time("all commands", elapsed)
+        .at_most(elapsed, seconds(120), "the quick start")
+        .claim(server_count == 3, &format!("the status does not show three servers:\n{status}"))
         .finish()
 }
 
-/// Types every command, and gives what the last one printed. That is typed again until it shows the leader.
-fn follow(cluster: &Cluster) -> Result<String> {
+/// Runs all commands, and returns the output of the last one, `dkron-ha status`, which is repeated until it shows a
+/// leader.
+fn run_commands(cluster: &Cluster) -> Result<String> {
     let mut commands = markdown::commands(README, "quick-start")?;
-    let last = commands.pop().context("no commands")?;
+    let status_command = commands.pop().context("the quick start has no commands")?;
     for command in commands {
-        console::type_in(cluster, cluster.kubectl(), &command)?;
+        shell::run(cluster, cluster.kubectl(), &command)?;
     }
-    let mut shown = String::new();
-    let leads = wait_until("the leader to be shown", seconds(5), || {
-        shown = console::type_in(cluster, cluster.kubectl(), &last)
-            .map_or_else(|error| error.to_string(), |shown| shown.stdout);
-        Ok((shown.lines().filter(|line| line.contains("  leader  ")).count() == 1).then_some(()))
+    let mut status = String::new();
+    let result = wait_until("the status to show a leader", seconds(5), || {
+        status = shell::run(cluster, cluster.kubectl(), &status_command)
+            .map_or_else(|error| error.to_string(), |output| output.stdout);
+        Ok((status.lines().filter(|line| line.contains("  leader  ")).count() == 1).then_some(()))
     });
-    leads.with_context(|| format!("shown at the end:\n{shown}"))?;
-    Ok(shown)
+    result.with_context(|| format!("the last output was:\n{status}"))?;
+    Ok(status)
 }

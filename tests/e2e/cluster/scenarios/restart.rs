@@ -1,86 +1,89 @@
-//! One server's pod goes, and comes back with another address.
+//! Deletes a follower's pod and then the leader's. Each must rejoin the cluster as a voter at its new IP address.
 
 use anyhow::Result;
 
+use crate::cluster::Cluster;
 use crate::figures::{Row, Times};
-use crate::installed::Cluster;
+use crate::leader_watcher::LeaderWatcher;
 use crate::servers::Servers;
-use crate::watcher::Watcher;
 
-use super::{FORMED_WITHIN, PLAIN, seconds, times};
+use super::{PLAIN_MANIFEST, STARTUP_TIMEOUT, repetitions, seconds};
 
-pub fn deleted(cluster: &Cluster) -> Result<()> {
-    let servers = start(cluster)?;
+/// After a graceful deletion, the server must be back within 15 s, the leader Service must be unavailable for at most
+/// 3 s, and the job workload must be undisturbed.
+pub fn recovers_from_pod_deletion(cluster: &Cluster) -> Result<()> {
+    let servers = start_servers(cluster)?;
     // The time limits are for idle servers. Under the workload, a stop also waits for runs.
-    let seen = each(&servers, &[], times(1, 10))?;
-    let mut workload = servers.short_workload()?;
-    each(&servers, &[], times(1, 10))?;
-    let must = "a ready voter again <= 15 s; the leader's Service answers from another <= 3 s, one change";
-    seen.row(Row::new(cluster, "`kubectl delete pod`, a follower and the leader", must))
-        .at_most(seen.follower.longest(), seconds(15), "the follower")
-        .at_most(seen.leader.longest(), seconds(15), "the leader")
-        .at_most(seen.gap.longest(), seconds(3), "a time without an answer of a leader")
-        .claim(seen.changes.iter().all(|changes| *changes == 1), "not one change of leaders")
+    let stats = replace_follower_and_leader(&servers, &[], repetitions(1, 10))?;
+    let mut workload = servers.start_short_workload()?;
+    replace_follower_and_leader(&servers, &[], repetitions(1, 10))?;
+    let expected = "a ready voter again <= 15 s; the leader Service is unavailable <= 3 s; one leader change";
+    stats
+        .add_to(Row::new(cluster, "`kubectl delete pod` of a follower and of the leader", expected))
+        .at_most(stats.follower_recovery.longest(), seconds(15), "replacing the follower")
+        .at_most(stats.leader_recovery.longest(), seconds(15), "replacing the leader")
+        .at_most(stats.leader_gaps.longest(), seconds(3), "the longest gap between responses from a leader")
+        .claim(stats.leader_changes.iter().all(|changes| *changes == 1), "the leader did not change exactly once")
         .jobs_undisturbed(&workload.report()?)
         .finish()
 }
 
-/// dkron is killed after 2 s, so that the others have to find out that it has gone.
-pub fn forced(cluster: &Cluster) -> Result<()> {
-    let servers = start(cluster)?;
-    let mut workload = servers.short_workload()?;
-    let seen = each(&servers, &["--force", "--grace-period=0"], times(1, 5))?;
-    seen.row(Row::new(
-        cluster,
-        "`kubectl delete pod --force`, a follower and the leader",
-        "a ready voter again <= 75 s",
-    ))
-    .at_most(seen.follower.longest(), seconds(75), "the follower")
-    .at_most(seen.leader.longest(), seconds(75), "the leader")
-    .at_most(seen.gap.longest(), seconds(15), "a time without an answer of a leader")
-    .no_run_duplicated(&workload.report()?)
-    .finish()
+/// A forced deletion kills dkron after 2 s, so the other servers have to detect that it is gone. The server must be
+/// back within 75 s, and no run may be duplicated.
+pub fn recovers_from_forced_deletion(cluster: &Cluster) -> Result<()> {
+    let servers = start_servers(cluster)?;
+    let mut workload = servers.start_short_workload()?;
+    let stats = replace_follower_and_leader(&servers, &["--force", "--grace-period=0"], repetitions(1, 5))?;
+    let expected = "a ready voter again <= 75 s";
+    stats
+        .add_to(Row::new(cluster, "`kubectl delete pod --force` of a follower and of the leader", expected))
+        .at_most(stats.follower_recovery.longest(), seconds(75), "replacing the follower")
+        .at_most(stats.leader_recovery.longest(), seconds(75), "replacing the leader")
+        .at_most(stats.leader_gaps.longest(), seconds(15), "the longest gap between responses from a leader")
+        .no_run_duplicated(&workload.report()?)
+        .finish()
 }
 
-/// Of all runs.
+/// The measurements of all rounds. Each round replaces a follower and then the leader.
 #[derive(Default)]
-struct Restarts {
-    follower: Times,
-    leader: Times,
-    gap: Times,
-    changes: Vec<usize>,
-    of_followers: u32,
-    asked: u32,
+struct RestartStats {
+    follower_recovery: Times,
+    leader_recovery: Times,
+    /// The longest time without a response from a leader, per round.
+    leader_gaps: Times,
+    /// How often the leader changed, per round.
+    leader_changes: Vec<usize>,
+    follower_responses: u32,
+    requests: u32,
 }
 
-impl Restarts {
-    fn row(&self, row: Row) -> Row {
-        row.shows("follower is a ready voter again", &self.follower)
-            .shows("leader is", &self.leader)
-            .shows("longest without an answer of the leader", &self.gap)
-            .shows("changes of leaders", format!("{:?}", self.changes))
-            .shows("answers of followers", format!("{} of {}", self.of_followers, self.asked))
+impl RestartStats {
+    fn add_to(&self, row: Row) -> Row {
+        row.shows("follower back after", &self.follower_recovery)
+            .shows("leader back after", &self.leader_recovery)
+            .shows("longest leader gap", &self.leader_gaps)
+            .shows("leader changes", format!("{:?}", self.leader_changes))
+            .shows("responses from followers", format!("{} of {}", self.follower_responses, self.requests))
     }
 }
 
-fn start(cluster: &Cluster) -> Result<Servers<'_>> {
-    let servers = Servers::apply(cluster, "restart", PLAIN)?;
-    servers.until_whole(3, FORMED_WITHIN)?;
+fn start_servers(cluster: &Cluster) -> Result<Servers<'_>> {
+    let servers = Servers::apply(cluster, "restart", PLAIN_MANIFEST)?;
+    servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
     Ok(servers)
 }
 
-/// Replaces a follower and then the leader, `runs` times.
-fn each(servers: &Servers<'_>, flags: &[&str], runs: usize) -> Result<Restarts> {
-    let mut all = Restarts::default();
-    for _ in 0..runs {
-        let watcher = Watcher::of(servers)?;
-        all.follower.push(servers.replace(&servers.follower()?, flags, seconds(150))?);
-        all.leader.push(servers.replace(&servers.leader()?, flags, seconds(150))?);
-        let seen = watcher.seen()?;
-        all.gap.push(seen.longest_gap);
-        all.changes.push(seen.changes());
-        all.of_followers += seen.of_followers;
-        all.asked += seen.asked;
+fn replace_follower_and_leader(servers: &Servers<'_>, delete_flags: &[&str], rounds: usize) -> Result<RestartStats> {
+    let mut total = RestartStats::default();
+    for _ in 0..rounds {
+        let watcher = LeaderWatcher::via_service(servers)?;
+        total.follower_recovery.push(servers.replace(&servers.follower()?, delete_flags, seconds(150))?);
+        total.leader_recovery.push(servers.replace(&servers.leader()?, delete_flags, seconds(150))?);
+        let round = watcher.finish()?;
+        total.leader_gaps.push(round.longest_gap);
+        total.leader_changes.push(round.leader_changes());
+        total.follower_responses += round.follower_responses;
+        total.requests += round.requests;
     }
-    Ok(all)
+    Ok(total)
 }

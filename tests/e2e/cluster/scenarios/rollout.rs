@@ -1,82 +1,89 @@
-//! Every server is replaced, while a job runs each second.
+//! Replaces all servers with `kubectl rollout restart`, under the short workload and a job that runs every second.
+//!
+//! The leader Service may be unavailable for at most 3 s. At most 3% of that job's runs, called ticks, may be missed,
+//! and none may be duplicated.
 
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
+use crate::cluster::Cluster;
 use crate::figures::Row;
-use crate::installed::Cluster;
+use crate::leader_watcher::{LeaderStats, LeaderWatcher};
 use crate::pod_client::jobs::Ticks;
 use crate::servers::Servers;
-use crate::watcher::{Seen, Watcher};
 use crate::workload::Report;
 
-use super::{FORMED_WITHIN, PLAIN, seconds};
+use super::{PLAIN_MANIFEST, STARTUP_TIMEOUT, seconds};
 
-/// The set of the plain manifest, with one annotation on its template.
-const ANNOTATION: &str =
+/// The metadata of the servers' pod template in [`PLAIN_MANIFEST`].
+const TEMPLATE_METADATA: &str = "    metadata:\n      labels: {app: dkron, role: server}";
+const LEADER_LAST_METADATA: &str =
     "    metadata:\n      annotations: {dkron-ha.io/rollout: leader-last}\n      labels: {app: dkron, role: server}";
-const LABELS: &str = "    metadata:\n      labels: {app: dkron, role: server}";
 
-/// `kubectl rollout restart`, in the order of Kubernetes: by ordinals, whoever leads.
-pub fn restarted(cluster: &Cluster) -> Result<()> {
-    let rollout = Rollout::of(cluster, PLAIN)?;
-    let must = "the leader's Service answers <= 3 s; at most 3 in 100 ticks missed, none run twice; at most 3 changes of leaders";
+/// Kubernetes replaces the pods by ordinal, regardless of which is the leader, so the leader may change up to three
+/// times.
+pub fn rolling_restart(cluster: &Cluster) -> Result<()> {
+    let rollout = Rollout::run(cluster, PLAIN_MANIFEST)?;
+    let expected = "the leader Service is unavailable <= 3 s; <= 3% of ticks missed, none duplicated; \
+                    <= 3 leader changes";
     rollout
-        .row(Row::new(cluster, "`kubectl rollout restart` under a job each second", must))
-        .claim(rollout.seen.changes() <= 3, "too many changes of leaders")
+        .add_to(Row::new(cluster, "`kubectl rollout restart` while a job runs every second", expected))
+        .claim(rollout.leader_stats.leader_changes() <= 3, "the leader changed more than three times")
         .finish()
 }
 
-/// The same where the controller chooses the order.
+/// With `rollout: leader-last`, the controller replaces the leader's pod last, so the leader must change exactly once.
 pub fn leader_last(cluster: &Cluster) -> Result<()> {
-    let annotated = PLAIN.replacen(LABELS, ANNOTATION, 1);
-    let rollout = Rollout::of(cluster, &annotated)?;
+    let rollout = Rollout::run(cluster, &PLAIN_MANIFEST.replacen(TEMPLATE_METADATA, LEADER_LAST_METADATA, 1))?;
+    let expected = "exactly 1 leader change; <= 60 s; <= 3% of ticks missed, none duplicated";
     rollout
-        .row(Row::new(
-            cluster,
-            "the same with `rollout: leader-last`",
-            "exactly 1 change of leaders, <= 60 s; ticks as above",
-        ))
-        .at_most(rollout.took, seconds(60), "the rollout")
-        .claim(rollout.seen.changes() == 1, "not one change of leaders")
+        .add_to(Row::new(cluster, "`kubectl rollout restart` with `rollout: leader-last`", expected))
+        .at_most(rollout.duration, seconds(60), "the rollout")
+        .claim(rollout.leader_stats.leader_changes() == 1, "the leader did not change exactly once")
         .finish()
 }
 
-/// What was seen of one.
+/// The measurements of one rollout.
 struct Rollout {
-    took: Duration,
-    seen: Seen,
+    duration: Duration,
+    leader_stats: LeaderStats,
     ticks: Ticks,
-    runs: Report,
+    workload: Report,
 }
 
 impl Rollout {
-    fn of(cluster: &Cluster, manifest: &str) -> Result<Self> {
+    fn run(cluster: &Cluster, manifest: &str) -> Result<Self> {
         let servers = Servers::apply(cluster, "rollout", manifest)?;
-        servers.until_whole(3, FORMED_WITHIN)?;
-        servers.job_each_second("tick")?;
-        let mut workload = servers.short_workload()?;
-        let watcher = Watcher::of(&servers)?;
-        let begun = Instant::now();
-        servers.run(&["rollout", "restart", "statefulset/dkron"])?;
-        servers.until_rolled_out(seconds(180))?;
-        servers.until_whole(3, seconds(60))?;
-        let took = begun.elapsed();
+        servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
+        servers.create_tick_job("tick")?;
+        let mut workload = servers.start_short_workload()?;
+        let watcher = LeaderWatcher::via_service(&servers)?;
+        let started_at = Instant::now();
+        servers.run_kubectl(&["rollout", "restart", "statefulset/dkron"])?;
+        servers.wait_for_rollout(seconds(180))?;
+        servers.wait_until_healthy(3, seconds(60))?;
+        let duration = started_at.elapsed();
         thread::sleep(seconds(2));
-        Ok(Self { took, seen: watcher.seen()?, ticks: servers.ticks("tick")?, runs: workload.report()? })
+        Ok(Self {
+            duration,
+            leader_stats: watcher.finish()?,
+            ticks: servers.count_ticks("tick")?,
+            workload: workload.report()?,
+        })
     }
 
-    fn row(&self, row: Row) -> Row {
-        let (seen, ticks) = (&self.seen, &self.ticks);
-        row.took("rollout", self.took)
-            .shows("changes of leaders", seen.changes())
-            .never_long_without_a_leader(seen)
-            .shows("answers of followers", format!("{} of {}", seen.of_followers, seen.asked))
-            .ticks(ticks)
-            .jobs_undisturbed(&self.runs)
-            .claim(ticks.missed_at_most(3), "too many ticks were missed")
-            .claim(ticks.doubled == 0, "a tick was run twice")
+    /// Adds the measurements, and the checks that apply to every rollout.
+    fn add_to(&self, row: Row) -> Row {
+        let stats = &self.leader_stats;
+        row.measure_time("rollout", self.duration)
+            .shows("leader changes", stats.leader_changes())
+            .check_leader_gap(stats)
+            .shows("responses from followers", format!("{} of {}", stats.follower_responses, stats.requests))
+            .measure_ticks(&self.ticks)
+            .jobs_undisturbed(&self.workload)
+            .claim(self.ticks.missed_at_most(3), "too many ticks were missed")
+            .claim(self.ticks.doubled == 0, "a tick ran twice")
     }
 }

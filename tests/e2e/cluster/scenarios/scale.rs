@@ -1,4 +1,4 @@
-//! `kubectl scale`, and a set that goes and comes again.
+//! Scales the StatefulSet up, down and to zero, and deletes and recreates it.
 
 use std::time::{Duration, Instant};
 
@@ -6,101 +6,104 @@ use anyhow::Result;
 use dkron_ha::common::names::port::DKRON_HTTP;
 use serde_json::json;
 
+use crate::cluster::Cluster;
 use crate::figures::Row;
-use crate::installed::Cluster;
 use crate::kubernetes::wait::wait_until;
 use crate::pod_client::{self, jobs};
-use crate::servers::Servers;
+use crate::servers::{REQUEST_TIMEOUT, Servers};
 
-use super::{FORMED_WITHIN, PLAIN, seconds};
+use super::{IDLE_SCHEDULE, PLAIN_MANIFEST, STARTUP_TIMEOUT, seconds};
 
-const PATIENCE: Duration = Duration::from_secs(2);
+/// The name of a job that must survive while no server is running.
+const IDLE_JOB: &str = "kept";
 
-/// Kept on the disks of the servers.
-const JOB: &str = "kept";
-
+/// Scales from three servers to five and back. Each step must take at most 30 s, and leave the workload undisturbed.
 pub fn up_and_down(cluster: &Cluster) -> Result<()> {
-    let servers = Servers::apply(cluster, "scale", PLAIN)?;
-    servers.until_whole(3, FORMED_WITHIN)?;
-    let mut workload = servers.short_workload()?;
-    let up = scale(&servers, 5)?;
-    let down = scale(&servers, 3)?;
-    Row::new(cluster, "`kubectl scale` 3 to 5 to 3", "raft has the wanted servers, all ready, <= 30 s")
-        .took("up", up)
-        .took("down", down)
-        .at_most(up, seconds(30), "scaling up")
-        .at_most(down, seconds(30), "scaling down")
+    let servers = Servers::apply(cluster, "scale", PLAIN_MANIFEST)?;
+    servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
+    let mut workload = servers.start_short_workload()?;
+    let scale_up_time = scale_to(&servers, 5)?;
+    let scale_down_time = scale_to(&servers, 3)?;
+    Row::new(cluster, "`kubectl scale` from 3 to 5 to 3", "the desired servers are ready Raft voters <= 30 s")
+        .measure_time("scaling up", scale_up_time)
+        .measure_time("scaling down", scale_down_time)
+        .at_most(scale_up_time, seconds(30), "scaling up")
+        .at_most(scale_down_time, seconds(30), "scaling down")
         .jobs_undisturbed(&workload.report()?)
         .finish()
 }
 
+/// After scaling to zero and back, the cluster must still have its job, and real dkron's agents must rejoin.
 pub fn to_zero_and_back(cluster: &Cluster) -> Result<()> {
-    let servers = Servers::apply(cluster, "zero", PLAIN)?;
-    servers.until_whole(3, FORMED_WITHIN)?;
-    keep_a_job(&servers)?;
-    servers.run(&["scale", "statefulset/dkron", "--replicas=0"])?;
-    let stopped = Instant::now();
-    none_left(&servers)?;
-    let stopped = stopped.elapsed();
-    let back = scale(&servers, 3)?;
-    let kept = has_the_job(&servers)?;
-    let row = Row::new(
-        cluster,
-        "`kubectl scale` to 0 and back",
-        "a leader and 3 voters <= 20 s, with all jobs; agents again <= 90 s",
-    )
-    .took("stop of all", stopped)
-    .took("start of all", back)
-    .claim(kept, "the job is gone")
-    .at_most(back, seconds(20), "the start");
-    if !cluster.parts.real {
+    let servers = Servers::apply(cluster, "zero", PLAIN_MANIFEST)?;
+    servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
+    create_idle_job(&servers)?;
+    servers.run_kubectl(&["scale", "statefulset/dkron", "--replicas=0"])?;
+    let scaled_down_at = Instant::now();
+    wait_until_gone(&servers)?;
+    let shutdown_time = scaled_down_at.elapsed();
+    let startup_time = scale_to(&servers, 3)?;
+    let has_job = has_idle_job(&servers)?;
+    let expected = "a leader and 3 voters <= 20 s, with all jobs; the agents rejoin <= 90 s";
+    let row = Row::new(cluster, "`kubectl scale` to 0 and back", expected)
+        .measure_time("all stopped after", shutdown_time)
+        .measure_time("healthy again after", startup_time)
+        .claim(has_job, "the job was lost")
+        .at_most(startup_time, seconds(20), "scaling up");
+    if !cluster.assets.is_real_dkron {
         return row.finish();
     }
-    let begun = Instant::now();
-    servers.until_members(5, seconds(180))?;
-    let agents = begun.elapsed();
-    row.took("agents are members after that", agents).at_most(agents, seconds(90), "the agents").finish()
-}
-
-/// The set is deleted, its claims stay; the same manifest is applied again.
-pub fn deleted_and_applied_again(cluster: &Cluster) -> Result<()> {
-    let servers = Servers::apply(cluster, "again", PLAIN)?;
-    servers.until_whole(3, FORMED_WITHIN)?;
-    keep_a_job(&servers)?;
-    servers.run(&["delete", "statefulset/dkron", "--wait=false"])?;
-    none_left(&servers)?;
-    let begun = Instant::now();
-    servers.kubectl.apply(PLAIN, &[])?.ok()?;
-    servers.until_whole(3, seconds(90))?;
-    let took = begun.elapsed();
-    Row::new(cluster, "the set deleted and applied again, volumes kept", "a leader and 3 voters <= 20 s, with all jobs")
-        .took("leader and 3 voters", took)
-        .claim(has_the_job(&servers)?, "the job is gone")
-        .at_most(took, seconds(20), "the start")
+    let healthy_at = Instant::now();
+    servers.wait_for_members(5, seconds(180))?;
+    let rejoin_time = healthy_at.elapsed();
+    row.measure_time("agents rejoined after another", rejoin_time)
+        .at_most(rejoin_time, seconds(90), "the agents' rejoin")
         .finish()
 }
 
-pub fn scale(servers: &Servers<'_>, replicas: usize) -> Result<Duration> {
-    let begun = Instant::now();
-    servers.run(&["scale", "statefulset/dkron", &format!("--replicas={replicas}")])?;
-    servers.until_whole(replicas, seconds(90))?;
-    Ok(begun.elapsed())
+/// Deletes the StatefulSet, which keeps its volumes, and applies it again. The cluster must still have its job.
+pub fn deleted_and_applied_again(cluster: &Cluster) -> Result<()> {
+    let servers = Servers::apply(cluster, "again", PLAIN_MANIFEST)?;
+    servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
+    create_idle_job(&servers)?;
+    servers.run_kubectl(&["delete", "statefulset/dkron", "--wait=false"])?;
+    wait_until_gone(&servers)?;
+    let started_at = Instant::now();
+    servers.kubectl.apply(PLAIN_MANIFEST, &[])?.ok()?;
+    servers.wait_until_healthy(3, seconds(90))?;
+    let startup_time = started_at.elapsed();
+    let expected = "a leader and 3 voters <= 20 s, with all jobs";
+    Row::new(cluster, "the StatefulSet is deleted and applied again with the same volumes", expected)
+        .measure_time("healthy after", startup_time)
+        .claim(has_idle_job(&servers)?, "the job was lost")
+        .at_most(startup_time, seconds(20), "the start")
+        .finish()
 }
 
-fn none_left(servers: &Servers<'_>) -> Result<()> {
-    wait_until("all servers to be gone", seconds(120), || Ok(servers.all()?.is_empty().then_some(())))
+/// Scales the StatefulSet, and returns how long it took until the cluster was healthy at its new size.
+pub fn scale_to(servers: &Servers<'_>, replicas: usize) -> Result<Duration> {
+    let started_at = Instant::now();
+    servers.run_kubectl(&["scale", "statefulset/dkron", &format!("--replicas={replicas}")])?;
+    servers.wait_until_healthy(replicas, seconds(90))?;
+    Ok(started_at.elapsed())
 }
 
-fn keep_a_job(servers: &Servers<'_>) -> Result<()> {
-    // Not before next year.
-    jobs::create(servers.leader_service()?, JOB, "0 0 0 1 1 *", "true", &json!({}))
+fn wait_until_gone(servers: &Servers<'_>) -> Result<()> {
+    wait_until("all servers to be gone", seconds(120), || Ok(servers.list()?.is_empty().then_some(())))
 }
 
-fn has_the_job(servers: &Servers<'_>) -> Result<bool> {
+fn create_idle_job(servers: &Servers<'_>) -> Result<()> {
+    jobs::create(servers.leader_service()?, IDLE_JOB, IDLE_SCHEDULE, "true", &json!({}))
+}
+
+fn has_idle_job(servers: &Servers<'_>) -> Result<bool> {
     let leader = servers.leader_service()?;
-    let path = format!("/v1/jobs/{JOB}");
-    wait_until("a server to say whether it has the job", seconds(30), || {
-        let answer = pod_client::get((leader, DKRON_HTTP), &path, PATIENCE).ok();
-        Ok(answer.and_then(|answer| [200, 404].contains(&answer.status).then_some(answer.status == 200)))
+    let path = format!("/v1/jobs/{IDLE_JOB}");
+    wait_until("the leader to report whether it has the job", seconds(30), || {
+        match pod_client::get((leader, DKRON_HTTP), &path, REQUEST_TIMEOUT).map(|response| response.status) {
+            Ok(200) => Ok(Some(true)),
+            Ok(404) => Ok(Some(false)),
+            _ => Ok(None),
+        }
     })
 }

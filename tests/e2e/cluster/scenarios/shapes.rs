@@ -1,127 +1,123 @@
-//! Manifests of other shapes than the plain one, as they are met.
+//! Applies the different kinds of dkron manifest that users write. Each must form a healthy cluster within 20 s.
 
 use anyhow::{Context, Result, ensure};
-use dkron_ha::common::names::label::{INJECTED, INJECTION};
+use dkron_ha::common::names::label::INJECTION;
 
+use crate::cluster::Cluster;
 use crate::figures::Row;
 use crate::images::{DKRON, PAUSE};
-use crate::installed::Cluster;
 use crate::kubernetes::wait::wait_until;
 use crate::servers::Servers;
 
-use super::{FORMED_WITHIN, PLAIN, seconds};
+use super::{PLAIN_MANIFEST, STARTUP_TIMEOUT, seconds};
 
 const OFFICIAL_CHART: &str = include_str!("../../../fixtures/manifests/server-official-chart.yaml");
 const SHELL_SCRIPT: &str = include_str!("../../../fixtures/manifests/server-shell-script.yaml");
 const BARE_PODS: &str = include_str!("../../../fixtures/manifests/server-bare-pods.yaml");
 const ORDERED_READY: &str = include_str!("../../../fixtures/manifests/server-ordered-ready.yaml");
 const RESTRICTED: &str = include_str!("../../../fixtures/manifests/server-restricted.yaml");
-const USER_ACCOUNT: &str = include_str!("../../../fixtures/manifests/server-user-account.yaml");
-const AUTOMOUNT_OFF: &str = include_str!("../../../fixtures/manifests/server-automount-false.yaml");
-const QUOTA: &str = include_str!("../manifests/quota.yaml");
-
-/// The storage of bare pods is claimed beside them.
-const CLAIMS: &str = include_str!("../manifests/claims.yaml");
-
-const ACCOUNT: &str = "apiVersion: v1\nkind: ServiceAccount\nmetadata: {name: nightly-jobs}\n---\n";
+const CUSTOM_SERVICE_ACCOUNT: &str = include_str!("../../../fixtures/manifests/server-user-account.yaml");
+const AUTOMOUNT_DISABLED: &str = include_str!("../../../fixtures/manifests/server-automount-false.yaml");
+const RESOURCE_QUOTA: &str = include_str!("../manifests/quota.yaml");
+const BARE_POD_CLAIMS: &str = include_str!("../manifests/claims.yaml");
 
 pub fn official_chart(cluster: &Cluster) -> Result<()> {
-    // The file that it names is in no image; with `--config` dkron needs it.
+    // The image does not contain this file, and dkron requires a file that `--config` names to exist.
     let manifest = OFFICIAL_CHART.replace("            - --config=/etc/dkron/dkron.yaml\n", "");
-    let servers = Servers::apply(cluster, "chart", &manifest)?.called("scheduler-dkron-server");
-    comes_up(&servers, "shaped like the official chart")
+    let servers = Servers::apply(cluster, "chart", &manifest)?.with_set_name("scheduler-dkron-server");
+    check_startup(&servers, "a manifest like that of the official chart")
 }
 
 pub fn shell_script(cluster: &Cluster) -> Result<()> {
-    // The foreign image is not here; nobody waits two minutes for the first look.
+    // Use the images and the shell that the nodes have, and do not wait two minutes for the first probe.
     let manifest = SHELL_SCRIPT
         .replace("bitnami/kubectl:1.17", PAUSE)
         .replace("/bin/bash", "/bin/sh")
         .replace("image: dkron/dkron\n", &format!("image: {DKRON}\n"))
         .replace("initialDelaySeconds: 120", "initialDelaySeconds: 2")
         .replace("periodSeconds: 30", "periodSeconds: 2");
-    let account = ACCOUNT.replace("nightly-jobs", "dkron-server");
-    let servers = Servers::apply(cluster, "script", &format!("{account}{manifest}"))?.called("dkron-server");
-    comes_up(&servers, "a start script with a label updater of its own")
+    let manifest = with_service_account("dkron-server", &manifest);
+    let servers = Servers::apply(cluster, "script", &manifest)?.with_set_name("dkron-server");
+    check_startup(&servers, "a start script, and the user's own sidecar for the leader label")
 }
 
+/// Bare pods must also get a PodDisruptionBudget that allows one of the three to be evicted.
 pub fn bare_pods(cluster: &Cluster) -> Result<()> {
-    let servers = Servers::apply(cluster, "bare", &format!("{CLAIMS}---\n{BARE_PODS}"))?;
-    comes_up(&servers, "bare pods, in one file with their namespace")?;
-    wait_until("Kubernetes to allow one eviction of three", seconds(30), || {
+    let servers = Servers::apply(cluster, "bare", &format!("{BARE_POD_CLAIMS}---\n{BARE_PODS}"))?;
+    check_startup(&servers, "bare pods, in one file with their namespace")?;
+    wait_until("the PodDisruptionBudget to allow one eviction", seconds(30), || {
         let budget = servers.kubectl.get_json("poddisruptionbudget", &servers.namespace, "dkron")?;
         Ok((budget["status"]["disruptionsAllowed"] == 1).then_some(()))
     })
 }
 
 pub fn ordered_ready(cluster: &Cluster) -> Result<()> {
-    comes_up(&Servers::apply(cluster, "ordered", ORDERED_READY)?, "a set that says OrderedReady, without a Service")
+    check_startup(&Servers::apply(cluster, "ordered", ORDERED_READY)?, "an OrderedReady StatefulSet without a Service")
 }
 
-pub fn restricted(cluster: &Cluster) -> Result<()> {
+pub fn restricted_pod_security(cluster: &Cluster) -> Result<()> {
     // Not every kernel has AppArmor.
     let manifest = RESTRICTED.replace("            appArmorProfile: {type: RuntimeDefault}\n", "");
     let labels = [("pod-security.kubernetes.io/enforce", "restricted")];
-    comes_up(
-        &Servers::apply_labelled(cluster, "restricted", &manifest, &labels)?,
-        "a namespace that enforces `restricted`",
-    )
+    let servers = Servers::apply_with_labels(cluster, "restricted", &manifest, &labels)?;
+    check_startup(&servers, "a namespace that enforces the Pod Security level `restricted`")
 }
 
-pub fn quota(cluster: &Cluster) -> Result<()> {
-    let servers = Servers::apply(cluster, "quota", &format!("{QUOTA}---\n{PLAIN}"))?;
-    comes_up(&servers, "a namespace with ResourceQuota and LimitRange")
+pub fn resource_quota(cluster: &Cluster) -> Result<()> {
+    let servers = Servers::apply(cluster, "quota", &format!("{RESOURCE_QUOTA}---\n{PLAIN_MANIFEST}"))?;
+    check_startup(&servers, "a namespace with a ResourceQuota and a LimitRange")
 }
 
-pub fn account_of_the_user(cluster: &Cluster) -> Result<()> {
-    let servers = Servers::apply(cluster, "account", &format!("{ACCOUNT}{USER_ACCOUNT}"))?;
-    comes_up(&servers, "an account of the user")?;
+/// Injection must keep the user's ServiceAccount, and its token must still be mounted in dkron's container.
+pub fn custom_service_account(cluster: &Cluster) -> Result<()> {
+    let servers = Servers::apply(cluster, "account", &with_service_account("nightly-jobs", CUSTOM_SERVICE_ACCOUNT))?;
+    check_startup(&servers, "a custom ServiceAccount")?;
     let server = servers.leader()?;
-    ensure!(server.pod["spec"]["serviceAccountName"] == "nightly-jobs", "the account was replaced");
-    servers.run(&[
-        "exec",
-        &server.name,
-        "-c=dkron",
-        "--",
-        "cat",
-        "/var/run/secrets/kubernetes.io/serviceaccount/token",
-    ])?;
+    ensure!(server.pod["spec"]["serviceAccountName"] == "nightly-jobs", "the ServiceAccount was replaced");
+    let token_file = "/var/run/secrets/kubernetes.io/serviceaccount/token";
+    servers.run_kubectl(&["exec", &server.name, "-c=dkron", "--", "cat", token_file])?;
     Ok(())
 }
 
-pub fn automount_off(cluster: &Cluster) -> Result<()> {
-    comes_up(&Servers::apply(cluster, "automount", AUTOMOUNT_OFF)?, "no token asked for")
+pub fn automount_disabled(cluster: &Cluster) -> Result<()> {
+    check_startup(&Servers::apply(cluster, "automount", AUTOMOUNT_DISABLED)?, "`automountServiceAccountToken: false`")
 }
 
-/// Agents hear from Kubernetes at which port servers gossip.
-pub fn gossip_at_another_port(cluster: &Cluster) -> Result<()> {
-    let manifest = PLAIN.replace("        - --server\n", "        - --server\n        - --bind-addr=0.0.0.0:7946\n");
+/// The servers use a non-default Serf port, which the agents must learn through Kubernetes discovery.
+pub fn custom_serf_port(cluster: &Cluster) -> Result<()> {
+    let manifest =
+        PLAIN_MANIFEST.replace("        - --server\n", "        - --server\n        - --bind-addr=0.0.0.0:7946\n");
     let servers = Servers::apply(cluster, "port", &manifest)?;
-    comes_up(&servers, "gossip at another port")?;
-    // The stand-in does not ask Kubernetes for servers.
-    servers.until_members(if cluster.parts.real { 5 } else { 3 }, seconds(60))
+    check_startup(&servers, "a custom Serf port")?;
+    // The fake dkron has no Kubernetes discovery, so its agents never join.
+    servers.wait_for_members(if cluster.assets.is_real_dkron { 5 } else { 3 }, seconds(60))
 }
 
-/// A set that was injected stays so when its namespace is no longer labelled.
-pub fn opted_out(cluster: &Cluster) -> Result<()> {
-    let servers = Servers::apply(cluster, "opted-out", PLAIN)?;
-    servers.until_whole(3, FORMED_WITHIN)?;
-    servers.run(&["label", "namespace", &servers.namespace, &format!("{INJECTION}-")])?;
+/// The pods of an injected StatefulSet must still be injected after the namespace's opt-in label is removed.
+pub fn namespace_opted_out(cluster: &Cluster) -> Result<()> {
+    let servers = Servers::apply(cluster, "opted-out", PLAIN_MANIFEST)?;
+    servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
+    servers.run_kubectl(&["label", "namespace", &servers.namespace, &format!("{INJECTION}-")])?;
     let follower = servers.follower()?;
-    let took = servers.replace(&follower, &[], seconds(90))?;
-    let back = servers.server(&follower.name)?;
-    ensure!(back.pod["metadata"]["labels"][INJECTED] == "true", "the pod came back plain");
-    Row::new(cluster, "the namespace opted out, then a follower deleted", "it comes back injected, a voter <= 15 s")
-        .took("a ready voter again", took)
-        .at_most(took, seconds(15), "coming back")
+    let recovery_time = servers.replace(&follower, &[], seconds(90))?;
+    ensure!(servers.get(&follower.name)?.is_injected(), "the new pod is not injected");
+    let expected = "the new pod is injected, and a ready voter <= 15 s";
+    Row::new(cluster, "the namespace is opted out, then a follower is deleted", expected)
+        .measure_time("follower back after", recovery_time)
+        .at_most(recovery_time, seconds(15), "replacing the follower")
         .finish()
 }
 
-fn comes_up(servers: &Servers<'_>, shape: &str) -> Result<()> {
-    servers.until_whole(3, FORMED_WITHIN).context("the first start")?;
-    let took = servers.applied.elapsed();
-    Row::new(servers.cluster, shape, "a leader and 3 voters <= 20 s")
-        .took("leader and 3 voters", took)
-        .at_most(took, seconds(20), "the first start")
+/// Prepends a ServiceAccount to a manifest.
+fn with_service_account(name: &str, manifest: &str) -> String {
+    format!("apiVersion: v1\nkind: ServiceAccount\nmetadata: {{name: {name}}}\n---\n{manifest}")
+}
+
+fn check_startup(servers: &Servers<'_>, description: &str) -> Result<()> {
+    servers.wait_until_healthy(3, STARTUP_TIMEOUT).context("the first start")?;
+    let startup_time = servers.applied_at.elapsed();
+    Row::new(servers.cluster, description, "a leader and 3 voters <= 20 s")
+        .measure_time("healthy after", startup_time)
+        .at_most(startup_time, seconds(20), "the first start")
         .finish()
 }

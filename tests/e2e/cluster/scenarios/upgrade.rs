@@ -1,4 +1,4 @@
-//! Another release of dkron-ha, and its end.
+//! Upgrades, downgrades and uninstalls dkron-ha while a dkron cluster is running.
 
 use std::collections::BTreeSet;
 use std::time::Instant;
@@ -6,169 +6,184 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 use dkron_ha::common::names::injected::LABEL_UPDATER;
 use dkron_ha::common::names::object::INSTALLATION;
-use serde_json::json;
+use serde_json::{Value, json};
 
+use crate::cluster::Cluster;
 use crate::figures::{Row, Times};
 use crate::images;
-use crate::installed::Cluster;
 use crate::kubernetes::wait::wait_until;
-use crate::servers::{Servers, names_of_jobs};
-use crate::watcher::Watcher;
+use crate::leader_watcher::LeaderWatcher;
+use crate::servers::{Server, Servers, job_names};
 
-use super::adoption::{JOBS, keep_jobs};
-use super::{FORMED_WITHIN, PLAIN, seconds};
+use super::adoption::{IDLE_JOB_COUNT, create_idle_jobs};
+use super::{PLAIN_MANIFEST, STARTUP_TIMEOUT, seconds};
 
-/// Upgrading rolls no cluster; pods that come later are of the new release, beside old ones.
+/// Upgrading dkron-ha must not replace any dkron pod. A pod that is created afterwards gets the new release, and must
+/// join the servers of the old one.
 pub fn two_releases_in_one_set(cluster: &Cluster) -> Result<()> {
-    let servers = Servers::apply(cluster, "upgrade", PLAIN)?;
-    servers.until_whole(3, FORMED_WITHIN)?;
-    let before = uids(&servers)?;
-    let watcher = Watcher::of(&servers)?;
-    let outcome = with_next(cluster, || {
-        ensure!(uids(&servers)? == before, "the upgrade replaced pods");
-        let took = servers.replace(&servers.follower()?, &[], seconds(90))?;
-        let images: BTreeSet<String> =
-            servers.all()?.iter().map(|server| server.pod["spec"]["initContainers"][0]["image"].to_string()).collect();
-        ensure!(images.len() == 2, "the installers are of {images:?}");
-        Ok(took)
+    let servers = Servers::apply(cluster, "upgrade", PLAIN_MANIFEST)?;
+    servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
+    let original_uids = pod_uids(&servers)?;
+    let watcher = LeaderWatcher::via_service(&servers)?;
+    let recovery_time = with_next_release(cluster, || {
+        ensure!(pod_uids(&servers)? == original_uids, "the upgrade replaced pods");
+        let recovery_time = servers.replace(&servers.follower()?, &[], seconds(90))?;
+        let images: BTreeSet<String> = servers.list()?.iter().map(|server| wrapper_image(server).to_string()).collect();
+        ensure!(images.len() == 2, "expected wrappers from two images, but found {images:?}");
+        Ok(recovery_time)
     })?;
-    let seen = watcher.seen()?;
+    let stats = watcher.finish()?;
     Row::new(
         cluster,
-        "dkron-ha upgraded, then a follower deleted: two releases in one set",
-        "no pod replaced by the upgrade; a voter again <= 15 s; the leader stays",
+        "dkron-ha is upgraded, then a follower is deleted: two releases in one StatefulSet",
+        "the upgrade replaces no pod; a ready voter again <= 15 s; the leader stays",
     )
-    .took("a ready voter again", outcome)
-    .shows("changes of leaders", seen.changes())
-    .at_most(outcome, seconds(15), "coming back")
-    .claim(seen.changes() == 0, "the leader changed")
+    .measure_time("follower back after", recovery_time)
+    .shows("leader changes", stats.leader_changes())
+    .at_most(recovery_time, seconds(15), "replacing the follower")
+    .claim(stats.leader_changes() == 0, "the leader changed")
     .finish()
 }
 
-/// Servers of the first release become present ones, and the way back. For each roll both live in one set.
+/// Rolls the servers from the first release to the current one and back, so that both releases run side by side during
+/// each rollout. No job may be lost.
 pub fn from_the_first_release(cluster: &Cluster) -> Result<()> {
     let row = Row::new(
         cluster,
-        "servers of the first release rolled to this one, and back",
-        "all jobs kept; <= 3 s without a leader; each <= 120 s",
+        "servers are rolled from the first release to the current one, and back",
+        "all jobs kept; <= 3 s without a leader; each rollout <= 120 s",
     );
-    if cluster.parts.first_image.is_none() {
-        return row.shows("not tried:", "DKRON_HA_FIRST_IMAGE_TAR is not set").finish();
+    if cluster.assets.first_release_image.is_none() {
+        return row.shows("skipped:", "DKRON_HA_FIRST_IMAGE_TAR is not set").finish();
     }
-    let servers = of_the_first_release(cluster)?;
-    servers.job_each_second("tick")?;
-    let watcher = Watcher::of(&servers)?;
-    let mut times = Times::default();
-    for next in [images::DKRON_HA, images::DKRON_HA_FIRST] {
-        let begun = Instant::now();
-        use_image(&servers, next)?;
-        servers.until_rolled_out(seconds(240))?;
-        servers.until_whole(3, seconds(60))?;
-        times.push(begun.elapsed());
+    let servers = start_on_first_release(cluster)?;
+    servers.create_tick_job("tick")?;
+    let job_count = IDLE_JOB_COUNT + 1;
+    let watcher = LeaderWatcher::via_service(&servers)?;
+    let mut rollout_times = Times::default();
+    for image in [images::DKRON_HA, images::DKRON_HA_FIRST] {
+        let started_at = Instant::now();
+        set_injected_image(&servers, image)?;
+        servers.wait_for_rollout(seconds(240))?;
+        servers.wait_until_healthy(3, seconds(60))?;
+        rollout_times.push(started_at.elapsed());
     }
-    let seen = watcher.seen()?;
-    let kept = names_of_jobs(servers.leader()?.address.context("a leader without an address")?)?.len();
-    row.shows("each roll", &times)
-        .took("longest without a leader", seen.longest_gap)
-        .shows("jobs", format!("{kept} of {}", JOBS + 1))
-        .at_most(times.longest(), seconds(120), "a roll")
-        .at_most(seen.longest_gap, seconds(3), "a time without a leader")
-        .claim(kept == JOBS + 1, "jobs are gone")
+    let stats = watcher.finish()?;
+    let jobs_kept = job_names(servers.leader_address()?)?.len();
+    row.shows("each rollout", &rollout_times)
+        .measure_time("longest leader gap", stats.longest_gap)
+        .shows("jobs", format!("{jobs_kept} of {job_count}"))
+        .at_most(rollout_times.longest(), seconds(120), "a rollout")
+        .at_most(stats.longest_gap, seconds(3), "the longest gap without a leader")
+        .claim(jobs_kept == job_count, "jobs were lost")
         .finish()
 }
 
-/// Old and new wrappers, each beside an old and a new label updater.
-pub fn all_four_pairs(cluster: &Cluster) -> Result<()> {
+/// Runs four servers, one for each combination of an old or new wrapper with an old or new sidecar. The cluster must be
+/// healthy after each of them restarts, and keep its jobs.
+pub fn mixed_wrappers_and_sidecars(cluster: &Cluster) -> Result<()> {
     let row = Row::new(
         cluster,
-        "wrappers and label updaters of the first release and of this one, in all four pairs",
-        "four ready voters, one labelled as the leader, after a restart of each; all jobs kept",
+        "all four combinations of wrappers and sidecars from the first and the current release",
+        "four ready voters and one leader label after each server restarts; all jobs kept",
     );
-    if cluster.parts.first_image.is_none() {
-        return row.shows("not tried:", "DKRON_HA_FIRST_IMAGE_TAR is not set").finish();
+    if cluster.assets.first_release_image.is_none() {
+        return row.shows("skipped:", "DKRON_HA_FIRST_IMAGE_TAR is not set").finish();
     }
-    let servers = of_the_first_release(cluster)?;
-    servers.run(&["patch", "statefulset", "dkron", "-p", "spec: {updateStrategy: {rollingUpdate: {partition: 2}}}"])?;
-    use_image(&servers, images::DKRON_HA)?;
-    servers.run(&["scale", "statefulset/dkron", "--replicas=4"])?;
-    wait_until("two servers of this release", seconds(120), || {
-        let new =
-            servers.all()?.into_iter().filter(|new| new.pod["spec"]["initContainers"][0]["image"] == images::DKRON_HA);
-        Ok((new.filter(|server| server.ready).count() == 2).then_some(()))
+    let servers = start_on_first_release(cluster)?;
+    // The partition keeps dkron-0 and dkron-1 on the first release, while dkron-2 and dkron-3 get the current one.
+    let partition = "spec: {updateStrategy: {rollingUpdate: {partition: 2}}}";
+    servers.run_kubectl(&["patch", "statefulset", "dkron", "-p", partition])?;
+    set_injected_image(&servers, images::DKRON_HA)?;
+    servers.run_kubectl(&["scale", "statefulset/dkron", "--replicas=4"])?;
+    wait_until("two ready servers of the current release", seconds(120), || {
+        let is_upgraded = |server: &&Server| *wrapper_image(server) == images::DKRON_HA && server.is_ready;
+        Ok((servers.list()?.iter().filter(is_upgraded).count() == 2).then_some(()))
     })?;
+    // Give one server of each release the sidecar of the other release.
     for (pod, image) in [("dkron-1", images::DKRON_HA), ("dkron-3", images::DKRON_HA_FIRST)] {
-        servers.run(&["set", "image", "pod", pod, &format!("{LABEL_UPDATER}={image}")])?;
+        servers.run_kubectl(&["set", "image", "pod", pod, &format!("{LABEL_UPDATER}={image}")])?;
     }
     for name in ["dkron-0", "dkron-1", "dkron-2", "dkron-3"] {
-        let before = servers.server(name)?;
+        let before = servers.get(name)?;
         let node = cluster.nodes().values().find(|node| before.pod["spec"]["nodeName"] == *node.name).cloned();
-        let node = node.context("a pod on no node")?;
-        // A label updater that is told to stop waits for its wrapper.
-        node.end_container(&before.uid, "dkron")?;
-        wait_until("the wrapper to be back, beside the label updater that is wanted", seconds(360), || {
-            let now = servers.server(name)?;
-            let wanted = now.pod["spec"]["initContainers"][1]["image"].as_str().unwrap_or_default();
-            let runs = now.pod["status"]["initContainerStatuses"][1]["restartCount"] != 0;
-            let is_same = now.pod["spec"]["initContainers"][0]["image"] == wanted;
-            Ok((now.restarts > before.restarts && now.ready && (is_same || runs)).then_some(()))
+        let node = node.context("the pod is not on any node")?;
+        // A terminating sidecar waits for its wrapper, so its new image only starts after the wrapper has stopped.
+        node.terminate_container(&before.uid, "dkron")?;
+        wait_until("the wrapper to restart next to the desired sidecar", seconds(360), || {
+            let current = servers.get(name)?;
+            let sidecar_image = current.pod["spec"]["initContainers"][1]["image"].as_str().unwrap_or_default();
+            let has_sidecar_restarted = current.pod["status"]["initContainerStatuses"][1]["restartCount"] != 0;
+            let has_desired_sidecar = *wrapper_image(&current) == sidecar_image || has_sidecar_restarted;
+            Ok((current.restarts > before.restarts && current.is_ready && has_desired_sidecar).then_some(()))
         })?;
-        servers.until_whole(4, seconds(120))?;
+        servers.wait_until_healthy(4, seconds(120))?;
     }
-    let kept = names_of_jobs(servers.leader()?.address.context("a leader without an address")?)?.len();
-    row.shows("jobs", format!("{kept} of {JOBS}")).claim(kept == JOBS, "jobs are gone").finish()
+    let jobs_kept = job_names(servers.leader_address()?)?.len();
+    row.shows("jobs", format!("{jobs_kept} of {IDLE_JOB_COUNT}"))
+        .claim(jobs_kept == IDLE_JOB_COUNT, "jobs were lost")
+        .finish()
 }
 
-/// Three servers with jobs.
-fn of_the_first_release(cluster: &Cluster) -> Result<Servers<'_>> {
+/// Starts three servers that are injected with the first release's image, and creates idle jobs on them.
+fn start_on_first_release(cluster: &Cluster) -> Result<Servers<'_>> {
     let labels = "      labels: {app: dkron, role: server}";
     let annotated = format!("      annotations: {{dkron-ha.io/image: '{}'}}\n{labels}", images::DKRON_HA_FIRST);
-    let servers = Servers::apply(cluster, "first", &PLAIN.replacen(labels, &annotated, 1))?;
-    servers.until_whole(3, FORMED_WITHIN)?;
-    keep_jobs(servers.leader()?.address.context("a leader without an address")?)?;
+    let servers = Servers::apply(cluster, "first", &PLAIN_MANIFEST.replacen(labels, &annotated, 1))?;
+    servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
+    create_idle_jobs(servers.leader_address()?)?;
     Ok(servers)
 }
 
-fn use_image(servers: &Servers<'_>, image: &str) -> Result<()> {
+/// Selects the dkron-ha image in the pod template, which starts a rollout.
+fn set_injected_image(servers: &Servers<'_>, image: &str) -> Result<()> {
     let patch = json!({"spec": {"template": {"metadata": {"annotations": {"dkron-ha.io/image": image}}}}});
-    servers.run(&["patch", "statefulset", "dkron", "-p", &patch.to_string()]).map(drop)
+    servers.run_kubectl(&["patch", "statefulset", "dkron", "-p", &patch.to_string()]).map(drop)
 }
 
-/// While the next release is installed; afterwards the tested one is again.
-fn with_next<T>(cluster: &Cluster, scenario: impl FnOnce() -> Result<T>) -> Result<T> {
-    let outcome = cluster.install_instead(images::DKRON_HA_NEXT).and_then(|()| scenario());
-    cluster.install_instead(images::DKRON_HA)?;
-    outcome
+/// Returns the image of the init container that copies the wrapper into the pod.
+fn wrapper_image(server: &Server) -> &Value {
+    &server.pod["spec"]["initContainers"][0]["image"]
 }
 
-/// The last of all: as docs/install.md tells it.
-pub fn uninstalled(cluster: &Cluster) -> Result<()> {
-    let servers = Servers::apply(cluster, "uninstall", PLAIN)?;
-    servers.until_whole(3, FORMED_WITHIN)?;
-    let before = uids(&servers)?;
-    let watcher = Watcher::of(&servers)?;
-    let began = Instant::now();
+/// Calls `body` while the simulated next release is installed, and then installs the current release again.
+fn with_next_release<T>(cluster: &Cluster, body: impl FnOnce() -> Result<T>) -> Result<T> {
+    let result = cluster.switch_image(images::DKRON_HA_NEXT).and_then(|()| body());
+    cluster.switch_image(images::DKRON_HA)?;
+    result
+}
+
+/// Uninstalls dkron-ha by deleting its webhook configuration and then its manifests. No object may be left behind, and
+/// running dkron pods must be unaffected. This must be the last scenario.
+pub fn uninstall_leaves_nothing(cluster: &Cluster) -> Result<()> {
+    let servers = Servers::apply(cluster, "uninstall", PLAIN_MANIFEST)?;
+    servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
+    let original_uids = pod_uids(&servers)?;
+    let watcher = LeaderWatcher::via_service(&servers)?;
+    let started_at = Instant::now();
     let kubectl = cluster.kubectl();
     kubectl.run(&["delete", "mutatingwebhookconfiguration", INSTALLATION], None)?.ok()?;
     let manifests = cluster.manifests(images::DKRON_HA)?;
     kubectl.run(&["delete", "--ignore-not-found", "--wait=false", "-f", "-"], Some(&manifests))?.ok()?;
-    cluster.end_replicas()?;
-    wait_until("the installation to be gone", seconds(180), || {
+    cluster.kill_webhook_pods()?;
+    wait_until("dkron-ha's namespace to be gone", seconds(180), || {
         Ok(kubectl.find("namespace", "", INSTALLATION)?.is_none().then_some(()))
     })?;
-    let took = began.elapsed();
-    let left: Vec<String> = cluster.objects()?.difference(cluster.found()).cloned().collect();
-    servers.until_whole(3, seconds(30))?;
-    let seen = watcher.seen()?;
-    Row::new(cluster, "uninstalled", "nothing left behind; running pods of dkron go on")
-        .took("gone", took)
-        .shows("objects before and after", cluster.found().len())
-        .shows("left behind", left.len())
-        .never_long_without_a_leader(&seen)
-        .claim(left.is_empty(), &format!("left behind: {left:?}"))
-        .claim(uids(&servers)? == before, "pods were replaced")
+    let uninstall_time = started_at.elapsed();
+    let leftovers: Vec<String> =
+        cluster.list_objects()?.difference(cluster.objects_before_install()).cloned().collect();
+    servers.wait_until_healthy(3, seconds(30))?;
+    let stats = watcher.finish()?;
+    Row::new(cluster, "dkron-ha is uninstalled", "no object is left behind; the dkron pods keep running")
+        .measure_time("uninstalled after", uninstall_time)
+        .shows("objects before the installation", cluster.objects_before_install().len())
+        .shows("objects left behind", leftovers.len())
+        .check_leader_gap(&stats)
+        .claim(leftovers.is_empty(), &format!("these objects were left behind: {leftovers:?}"))
+        .claim(pod_uids(&servers)? == original_uids, "pods were replaced")
         .finish()
 }
 
-fn uids(servers: &Servers<'_>) -> Result<BTreeSet<String>> {
-    Ok(servers.all()?.into_iter().map(|server| server.uid).collect())
+fn pod_uids(servers: &Servers<'_>) -> Result<BTreeSet<String>> {
+    Ok(servers.list()?.into_iter().map(|server| server.uid).collect())
 }

@@ -1,319 +1,322 @@
-//! Nodes come and go: what operators do to them, and what happens to them. Each scenario has one cluster with disks, which any node of
-//! their zone can have, and one without.
+//! Node maintenance and node failures.
+//!
+//! Each disruption is applied to two dkron clusters at once: one with persistent volumes, which any node in their zone
+//! can mount, and one without. No run may be duplicated, and no job may be lost unless all storage is.
 
-mod subject;
+mod monitored_cluster;
 
 use std::collections::BTreeSet;
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, ensure};
 
-use crate::console;
+use crate::cluster::{Cluster, EXAMPLE_NAMESPACE};
 use crate::figures::Row;
-use crate::installed::Cluster;
 use crate::kubernetes::wait::wait_until;
 use crate::ledger::Run;
 use crate::markdown;
+use crate::node::node_name;
 use crate::servers::{Server, Servers};
 
-use super::{FORMED_WITHIN, PLAIN, seconds, times};
+use super::{PLAIN_MANIFEST, STARTUP_TIMEOUT, is_full_run, repetitions, seconds};
 
-pub use subject::have_three_nodes;
-use subject::{Disruption, GIVEN_UP, Subject, both, must, node_of, server_on};
+pub use monitored_cluster::ensure_three_nodes;
+use monitored_cluster::{Disruption, Expectation, MonitoredCluster, RECOVERY_TIMEOUT, node_of, server_on, start_pair};
 
-const RECOVERY: &str = include_str!("../../../../../docs/recovery.md");
+const RECOVERY_PAGE: &str = include_str!("../../../../../docs/recovery.md");
 
-/// Long enough for Kubernetes to notice.
-const CUT_OFF_FOR: Duration = seconds(60);
+/// Long enough for Kubernetes to notice that the node is unreachable.
+const PARTITION_DURATION: Duration = seconds(60);
 
-/// Three nodes have one server each; two have all three.
-pub fn spread(cluster: &Cluster) -> Result<()> {
-    have_three_nodes(cluster)?;
-    let servers = Servers::apply(cluster, "spread", PLAIN)?;
-    servers.until_whole(3, FORMED_WITHIN)?;
-    let on_three = nodes_of(&servers)?;
+/// With three nodes, each must get one server. With only two schedulable nodes, all three servers must still start.
+pub fn spreads_servers(cluster: &Cluster) -> Result<()> {
+    ensure_three_nodes(cluster)?;
+    let on_three_nodes = Servers::apply(cluster, "spread", PLAIN_MANIFEST)?;
+    on_three_nodes.wait_until_healthy(3, STARTUP_TIMEOUT)?;
+    let used_of_three = nodes_used_by(&on_three_nodes)?;
     cluster.kubectl().run(&["cordon", "node-3"], None)?.ok()?;
-    let two = Servers::apply(cluster, "spread", PLAIN)?;
-    let formed = two.until_whole(3, FORMED_WITHIN);
-    let took = two.applied.elapsed();
+    let on_two_nodes = Servers::apply(cluster, "spread", PLAIN_MANIFEST)?;
+    let startup = on_two_nodes.wait_until_healthy(3, STARTUP_TIMEOUT);
+    let startup_time = on_two_nodes.applied_at.elapsed();
     cluster.kubectl().run(&["uncordon", "node-3"], None)?.ok()?;
-    formed?;
-    let on_two = nodes_of(&two)?;
-    Row::new(
-        cluster,
-        "three servers and three nodes in zones of their own; then two nodes",
-        "one on each; all three start",
-    )
-    .shows("nodes with a server: of three", on_three.len())
-    .shows("of two", on_two.len())
-    .took("leader and 3 voters on two", took)
-    .claim(on_three.len() == 3, "two servers share a node")
-    .finish()
+    startup?;
+    let used_of_two = nodes_used_by(&on_two_nodes)?;
+    let expected = "one server on each node; with two nodes, all three start";
+    Row::new(cluster, "three servers on three nodes in separate zones, then on two nodes", expected)
+        .shows("nodes used out of three", used_of_three.len())
+        .shows("out of two", used_of_two.len())
+        .measure_time("healthy on two nodes after", startup_time)
+        .claim(used_of_three.len() == 3, "two servers share a node")
+        .finish()
 }
 
-fn nodes_of(servers: &Servers<'_>) -> Result<BTreeSet<u8>> {
-    servers.all()?.iter().map(node_of).collect()
+fn nodes_used_by(servers: &Servers<'_>) -> Result<BTreeSet<u8>> {
+    servers.list()?.iter().map(node_of).collect()
 }
 
-/// `kubectl drain`, maintenance, `kubectl uncordon`, one node after the other.
-pub fn drained(cluster: &Cluster) -> Result<()> {
-    let subjects = both(cluster, "drain")?;
-    let mut longest = [Duration::ZERO; 2];
-    // The short run drains only the first node, so that is the one with the leaders.
-    let (mut order, leaders) = (numbers(cluster), node_of(&subjects[0].servers.leader()?)?);
-    order.sort_by_key(|number| *number != leaders);
-    for number in order.into_iter().take(times(1, 3)) {
+/// Drains and uncordons one node after another. The job workload must be undisturbed.
+pub fn drain(cluster: &Cluster) -> Result<()> {
+    let pair = start_pair(cluster, "drain")?;
+    let mut longest_recovery = [Duration::ZERO; 2];
+    // The default run drains only one node, so start with the node that has the leaders.
+    let mut nodes = node_numbers(cluster);
+    let leader_node = node_of(&pair[0].servers.leader()?)?;
+    nodes.sort_by_key(|number| *number != leader_node);
+    for number in nodes.into_iter().take(repetitions(1, 3)) {
         drain_and_uncordon(cluster, number)?;
-        let since = Instant::now();
-        for (subject, longest) in subjects.iter().zip(&mut longest) {
-            *longest = subject.until_whole(since, GIVEN_UP)?.max(*longest);
-        }
+        track_longest_recovery(&pair, &mut longest_recovery)?;
     }
-    let limits = "<= 1 s without a leader; whole <= 60 s after the pod may run";
-    report(
-        cluster,
-        "`kubectl drain` of each node in turn",
-        limits,
-        subjects,
-        &longest,
-        Disruption::Graceful,
-        seconds(60),
-    )
+    let expectation = Expectation {
+        scenario: "`kubectl drain` of each node in turn",
+        limits: "<= 1 s without a leader; healthy <= 60 s after the node is uncordoned",
+        disruption: Disruption::Graceful,
+        recovery_limit: seconds(60),
+    };
+    report(cluster, &expectation, pair, longest_recovery)
 }
 
-/// The node of a leader dies without a word, and comes back.
-pub fn dies_and_is_back(cluster: &Cluster) -> Result<()> {
-    let subjects = both(cluster, "death")?;
-    let node = cluster.node(node_of(&subjects[0].servers.leader()?)?)?;
+/// The leaders' node loses power, and later boots again with its disk. The other servers must elect a leader within 5
+/// s.
+pub fn failure_and_recovery(cluster: &Cluster) -> Result<()> {
+    let pair = start_pair(cluster, "death")?;
+    let node = cluster.ensure_node(node_of(&pair[0].servers.leader()?)?)?;
     node.cut_power();
-    thread::sleep(away());
-    node.restore_power(&cluster.control)?;
-    let since = Instant::now();
-    let took = whole(&subjects, since)?;
-    let what = format!("the node of a leader dies, and is back after {} s", away().as_secs());
-    report(
-        cluster,
-        &what,
-        "<= 5 s without a leader; whole <= 120 s after it is back",
-        subjects,
-        &took,
-        Disruption::NodeFailure,
-        seconds(120),
-    )
+    thread::sleep(outage_duration());
+    node.restore_power(&cluster.control_plane)?;
+    let recovery_times = wait_for_recovery(&pair, Instant::now())?;
+    let expectation = Expectation {
+        scenario: &format!("the leader's node fails, and is back after {} s", outage_duration().as_secs()),
+        limits: "<= 5 s without a leader; healthy <= 120 s after the node is back",
+        disruption: Disruption::NodeFailure,
+        recovery_limit: seconds(120),
+    };
+    report(cluster, &expectation, pair, recovery_times)
 }
 
-/// The node of a leader dies for good: a person says so to Kubernetes, and lets the server come back without its disk.
-pub fn given_up(cluster: &Cluster) -> Result<()> {
-    let subjects = both(cluster, "given-up")?;
-    // The one with disks has lost one of them, and is told so; the other knows no better.
-    let servers = &subjects[0].servers;
-    let lost = servers.leader()?;
-    let number = node_of(&lost)?;
-    cluster.node(number)?.cut_power();
+/// The leaders' node fails permanently. After the commands in docs/recovery.md, which delete the node and the volume
+/// claim, the server must rejoin from another node with an empty disk.
+pub fn permanent_loss(cluster: &Cluster) -> Result<()> {
+    let pair = start_pair(cluster, "given-up")?;
+    // Only the cluster with volumes has a claim to delete. For the other one, deleting the Node object is enough.
+    let servers = &pair[0].servers;
+    let lost_server = servers.leader()?;
+    let number = node_of(&lost_server)?;
+    cluster.ensure_node(number)?.cut_power();
     thread::sleep(seconds(60));
-    cluster.scrap_node(number)?;
-    let since = Instant::now();
-    for command in markdown::commands(RECOVERY, "lost-node")? {
-        let command = command.replace("worker-1", &crate::node::name(number));
-        let command = command.replace("billing", &servers.namespace).replace("dkron-1", &lost.name);
-        console::type_in(cluster, &servers.kubectl, &command)?;
+    cluster.destroy_node(number)?;
+    let started_at = Instant::now();
+    for command in markdown::commands(RECOVERY_PAGE, "lost-node")? {
+        let command = command
+            .replace("worker-1", &node_name(number))
+            .replace(EXAMPLE_NAMESPACE, &servers.namespace)
+            .replace("dkron-1", &lost_server.name);
+        servers.run_shell(&command)?;
     }
-    let took = whole(&subjects, since);
-    cluster.node(number)?;
-    report(
-        cluster,
-        "the node of a leader dies, and a person gives it up after 60 s",
-        "<= 5 s without a leader; whole <= 120 s after that",
-        subjects,
-        &took?,
-        Disruption::NodeFailure,
-        seconds(120),
-    )
+    let recovery_times = wait_for_recovery(&pair, started_at);
+    // Later scenarios need three nodes, even if the recovery has failed.
+    cluster.ensure_node(number)?;
+    let expectation = Expectation {
+        scenario: "the leader's node fails, and an operator deletes it after 60 s",
+        limits: "<= 5 s without a leader; healthy <= 120 s after the deletion",
+        disruption: Disruption::NodeFailure,
+        recovery_limit: seconds(120),
+    };
+    report(cluster, &expectation, pair, recovery_times?)
 }
 
-/// In seconds since 1970.
-fn now() -> Result<u64> {
+fn unix_seconds() -> Result<u64> {
     Ok(SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs())
 }
 
-/// The node of a leader hears nobody and is heard by nobody for a while, and runs on.
-pub fn cut_off(cluster: &Cluster) -> Result<()> {
-    let subjects = both(cluster, "cut-off")?;
-    let number = node_of(&subjects[0].servers.leader()?)?;
-    let alone: Vec<Option<Server>> =
-        subjects.iter().map(|subject| server_on(&subject.servers, number)).collect::<Result<_>>()?;
-    let node = cluster.node(number)?;
-    let cut = now()?;
-    node.unplug()?;
-    thread::sleep(CUT_OFF_FOR);
-    let healed = now()?;
-    node.plug_in()?;
-    let took = whole(&subjects, Instant::now())?;
-    let what = format!("the node of a leader is cut off for {} s", CUT_OFF_FOR.as_secs());
-    let limits =
-        "<= 5 s without a leader for the majority; the other side runs no job; whole <= 120 s after it is healed";
-    let rows = subjects.into_iter().zip(took).zip(alone).map(|((subject, took), alone)| {
-        let kind = subject.kind;
-        let noticed = subject.noticed()?;
-        // A leader that nobody follows any more finds out within two seconds.
-        let there = |run: &&Run| {
-            alone.as_ref().is_some_and(|server| server.name == run.server) && (cut + 3..healed).contains(&run.second)
+/// The leaders' node is partitioned from the network, but keeps running. The majority must elect a new leader, and the
+/// isolated server must stop running jobs.
+pub fn network_partition(cluster: &Cluster) -> Result<()> {
+    let pair = start_pair(cluster, "cut-off")?;
+    let number = node_of(&pair[0].servers.leader()?)?;
+    let isolated_servers: Vec<Option<Server>> =
+        pair.iter().map(|monitored| server_on(&monitored.servers, number)).collect::<Result<_>>()?;
+    let node = cluster.ensure_node(number)?;
+    let partitioned_at = unix_seconds()?;
+    node.disconnect()?;
+    thread::sleep(PARTITION_DURATION);
+    let healed_at = unix_seconds()?;
+    node.reconnect()?;
+    let recovery_times = wait_for_recovery(&pair, Instant::now())?;
+    let expectation = Expectation {
+        scenario: &format!("the leader's node is partitioned for {} s", PARTITION_DURATION.as_secs()),
+        limits: "the majority is <= 5 s without a leader; the isolated server runs no job; \
+                 healthy <= 120 s after the partition ends",
+        disruption: Disruption::NodeFailure,
+        recovery_limit: seconds(120),
+    };
+    // An isolated leader takes up to two seconds to notice that it has lost its followers.
+    let forbidden_period = partitioned_at + 3..healed_at;
+    let results = pair.into_iter().zip(recovery_times).zip(isolated_servers).map(|((monitored, time), isolated)| {
+        let observations = monitored.finish()?;
+        let ran_while_isolated = |run: &&Run| {
+            isolated.as_ref().is_some_and(|server| server.name == run.source) && forbidden_period.contains(&run.second)
         };
-        let runs = noticed.runs.iter().filter(there).count();
-        noticed
-            .row(
-                Row::new(cluster, &format!("{what}; {kind}"), &must(limits)),
-                Disruption::NodeFailure,
-                (took, seconds(120)),
-            )
-            .shows("runs on the other side", runs)
-            .claim(alone.is_some_and(|server| server.leads), "the node that was cut off did not have the leader")
-            .claim(noticed.seen.changes() >= 1, "the leader did not change")
-            .claim(runs == 0, "the other side ran jobs")
+        let isolated_runs = observations.runs.iter().filter(ran_while_isolated).count();
+        observations
+            .to_row(cluster, &expectation, time)
+            .shows("runs on the isolated server", isolated_runs)
+            .claim(isolated.is_some_and(|server| server.has_leader_label), "the isolated server was not the leader")
+            .claim(observations.leader_stats.leader_changes() >= 1, "the leader did not change")
+            .claim(isolated_runs == 0, "the isolated server ran jobs")
             .finish()
     });
-    all_of(rows)
+    run_all(results)
 }
 
-/// Nobody can ask Kubernetes, and meanwhile the container of a leader ends and is started again.
-pub fn api_server_away(cluster: &Cluster) -> Result<()> {
-    let subjects = both(cluster, "api-away")?;
-    let before = subjects.iter().map(|subject| subject.servers.all()).collect::<Result<Vec<_>>>()?;
-    cluster.control.kill_component("kube-apiserver")?;
-    thread::sleep(away() / 2);
-    for leader in before.iter().flatten().filter(|server| server.leads) {
-        cluster.node(node_of(leader)?)?.end_container(&leader.uid, "dkron")?;
+/// Each leader's container restarts while the API server is down. The servers must recover without the API server, and
+/// the webhook must admit pods within 10 s of its return.
+pub fn api_server_outage(cluster: &Cluster) -> Result<()> {
+    let pair = start_pair(cluster, "api-away")?;
+    let snapshots = pair.iter().map(|monitored| monitored.servers.list()).collect::<Result<Vec<_>>>()?;
+    cluster.control_plane.kill_component("kube-apiserver")?;
+    thread::sleep(outage_duration() / 2);
+    for leader in snapshots.iter().flatten().filter(|server| server.has_leader_label) {
+        cluster.ensure_node(node_of(leader)?)?.terminate_container(&leader.uid, "dkron")?;
     }
-    thread::sleep(away() / 2);
-    let since = Instant::now();
-    let voting = subjects.iter().zip(&before).map(|(subject, before)| {
-        subject.servers.until_voting(before, GIVEN_UP)?;
-        Ok(since.elapsed())
-    });
-    let took: Vec<Duration> = voting.collect::<Result<_>>()?;
-    cluster.control.start_component("kube-apiserver")?;
-    cluster.control.wait_for_api_server()?;
-    // That a pod is admitted in a new namespace is ours.
-    let asked = Instant::now();
-    cluster.installer()?;
-    let admitted = asked.elapsed();
-    let what = format!("no API server for {} s, and each leader's container restarted meanwhile", away().as_secs());
-    let limits = "<= 1 s without a leader; whole when it is back";
-    let reported = report(cluster, &what, limits, subjects, &pair(took)?, Disruption::Graceful, seconds(5));
-    // Controllers and kubelets look for the API server again up to a minute and a half later: whoever comes next finds them awake.
-    Servers::apply(cluster, "awake", PLAIN)?.until_whole(3, seconds(240))?;
-    Row::new(cluster, "after that, a server in a new namespace", "admitted <= 10 s")
-        .took("admitted", admitted)
-        .at_most(admitted, seconds(10), "admitting pods")
+    thread::sleep(outage_duration() / 2);
+    let outage_ended_at = Instant::now();
+    let mut recovery_times = [Duration::ZERO; 2];
+    for ((monitored, snapshot), time) in pair.iter().zip(&snapshots).zip(&mut recovery_times) {
+        monitored.servers.wait_for_voters(snapshot, RECOVERY_TIMEOUT)?;
+        *time = outage_ended_at.elapsed();
+    }
+    cluster.control_plane.start_component("kube-apiserver")?;
+    cluster.control_plane.wait_for_api_server()?;
+    // Only admission is timed, because that is the part of starting a new cluster that depends on dkron-ha.
+    let api_server_ready_at = Instant::now();
+    cluster.wait_for_admission()?;
+    let admission_time = api_server_ready_at.elapsed();
+    let outage_seconds = outage_duration().as_secs();
+    let expectation = Expectation {
+        scenario: &format!("the API server is down for {outage_seconds} s, and the leader's container restarts"),
+        limits: "<= 1 s without a leader; healthy before the API server is back",
+        disruption: Disruption::Graceful,
+        recovery_limit: seconds(5),
+    };
+    let outage_result = report(cluster, &expectation, pair, recovery_times);
+    // Controllers and kubelets take up to 90 s to reconnect. Starting a cluster ensures that they work again before the
+    // next scenario begins.
+    Servers::apply(cluster, "awake", PLAIN_MANIFEST)?.wait_until_healthy(3, seconds(240))?;
+    Row::new(cluster, "a server pod in a new namespace, after an API server outage", "admitted <= 10 s")
+        .measure_time("admitted after", admission_time)
+        .at_most(admission_time, seconds(10), "admitting a pod")
         .finish()
-        .and(reported)
+        .and(outage_result)
 }
 
-/// The power fails everywhere, and whoever comes next finds a webhook that answers.
-pub fn all_at_once(cluster: &Cluster) -> Result<()> {
-    let subjects = both(cluster, "blackout")?;
+/// All nodes lose power at once. Both clusters must be healthy within 60 s after the nodes are back, and the one with
+/// volumes must still have its jobs.
+pub fn power_outage(cluster: &Cluster) -> Result<()> {
+    let [with_volumes, without_volumes] = start_pair(cluster, "blackout")?;
     let nodes: Vec<_> = cluster.nodes().values().cloned().collect();
     for node in &nodes {
         node.cut_power();
     }
     thread::sleep(seconds(5));
-    nodes.iter().try_for_each(|node| node.restore_power(&cluster.control))?;
-    let since = Instant::now();
-    let [with, without] = subjects;
-    let took = with.until_whole(since, GIVEN_UP)?;
-    let formed = without.until_whole(since, GIVEN_UP)?;
-    have_three_nodes(cluster)?;
-    let what = "the power of all nodes fails";
-    // Where each disk was a container's own, there is nothing to come back to.
-    let empty = Row::new(cluster, &format!("{what}; {}", without.kind), "an empty cluster <= 60 s after the kubelets")
-        .took("whole", formed)
-        .at_most(formed, seconds(60), "being whole")
+    nodes.iter().try_for_each(|node| node.restore_power(&cluster.control_plane))?;
+    let restored_at = Instant::now();
+    let recovery_time = with_volumes.wait_until_healthy(restored_at)?;
+    let bootstrap_time = without_volumes.wait_until_healthy(restored_at)?;
+    // Leave a working webhook for the next scenario.
+    ensure_three_nodes(cluster)?;
+    let scenario = "all nodes lose power";
+    // Without volumes, dkron's data was lost with its containers, so the servers bootstrap a new cluster.
+    let expected = "a new cluster <= 60 s after the nodes are ready";
+    let bootstrap_result = Row::new(cluster, &format!("{scenario}; {}", without_volumes.storage), expected)
+        .measure_time("healthy after", bootstrap_time)
+        .at_most(bootstrap_time, seconds(60), "becoming healthy")
         .finish();
-    let row = Row::new(cluster, &format!("{what}; {}", with.kind), &must("whole <= 60 s after the kubelets"));
-    with.noticed()?.row(row, Disruption::Blackout, (took, seconds(60))).finish().and(empty)
+    let expectation = Expectation {
+        scenario,
+        limits: "healthy <= 60 s after the nodes are ready",
+        disruption: Disruption::PowerOutage,
+        recovery_limit: seconds(60),
+    };
+    with_volumes.finish()?.to_row(cluster, &expectation, recovery_time).finish().and(bootstrap_result)
 }
 
-/// A new pool of nodes takes the place of the old one, node by node.
-pub fn replaced(cluster: &Cluster) -> Result<()> {
-    let subjects = both(cluster, "pool")?;
-    let old = numbers(cluster);
-    let newest = old.last().context("no node")?;
-    (1..=3).try_for_each(|more| cluster.node(newest + more).map(drop))?;
-    for number in &old {
-        cluster.kubectl().run(&["cordon", &crate::node::name(*number)], None)?.ok()?;
+/// Adds three new nodes, and drains and deletes the old ones one by one. The job workload must be undisturbed.
+pub fn pool_replacement(cluster: &Cluster) -> Result<()> {
+    let pair = start_pair(cluster, "pool")?;
+    let old_nodes = node_numbers(cluster);
+    let highest = old_nodes.last().context("the cluster has no nodes")?;
+    (1..=3).try_for_each(|offset| cluster.ensure_node(highest + offset).map(drop))?;
+    for number in &old_nodes {
+        cluster.kubectl().run(&["cordon", &node_name(*number)], None)?.ok()?;
     }
-    let mut longest = [Duration::ZERO; 2];
-    for number in old {
-        drain(cluster, number)?;
-        cluster.scrap_node(number)?;
-        cluster.kubectl().run(&["delete", "node", &crate::node::name(number)], None)?.ok()?;
-        let since = Instant::now();
-        for (subject, longest) in subjects.iter().zip(&mut longest) {
-            *longest = subject.until_whole(since, GIVEN_UP)?.max(*longest);
-        }
+    let mut longest_recovery = [Duration::ZERO; 2];
+    for number in old_nodes {
+        drain_node(cluster, number)?;
+        cluster.destroy_node(number)?;
+        cluster.kubectl().run(&["delete", "node", &node_name(number)], None)?.ok()?;
+        track_longest_recovery(&pair, &mut longest_recovery)?;
     }
-    let limits = "<= 1 s without a leader; whole <= 60 s after each";
-    report(
-        cluster,
-        "three new nodes take the place of the old ones",
-        limits,
-        subjects,
-        &longest,
-        Disruption::Graceful,
-        seconds(60),
-    )
+    let expectation = Expectation {
+        scenario: "three new nodes replace the old ones",
+        limits: "<= 1 s without a leader; healthy <= 60 s after each node is deleted",
+        disruption: Disruption::Graceful,
+        recovery_limit: seconds(60),
+    };
+    report(cluster, &expectation, pair, longest_recovery)
 }
 
-pub fn numbers(cluster: &Cluster) -> Vec<u8> {
+pub fn node_numbers(cluster: &Cluster) -> Vec<u8> {
     cluster.nodes().keys().copied().collect()
 }
 
-/// As long as an operator needs to notice and to act; less where there is no time for figures.
-fn away() -> Duration {
-    seconds(if times(0, 1) == 1 { 300 } else { 60 })
+/// A full run uses five minutes, which is about how long an operator needs to notice an outage and act.
+fn outage_duration() -> Duration {
+    seconds(if is_full_run() { 300 } else { 60 })
 }
 
 pub fn drain_and_uncordon(cluster: &Cluster, number: u8) -> Result<()> {
-    drain(cluster, number)?;
-    cluster.kubectl().run(&["uncordon", &crate::node::name(number)], None)?.ok().map(drop)
+    drain_node(cluster, number)?;
+    cluster.kubectl().run(&["uncordon", &node_name(number)], None)?.ok().map(drop)
 }
 
-/// As operators do it, until it ends: the replicas of the webhook need a minute and a half.
-fn drain(cluster: &Cluster, number: u8) -> Result<()> {
-    let name = crate::node::name(number);
-    let words = ["drain", &name, "--ignore-daemonsets", "--delete-emptydir-data"];
-    let mut drain = cluster.kubectl().stream(&words)?;
-    let ended = wait_until(&format!("the drain of {name}"), GIVEN_UP, || Ok(drain.try_wait()?));
-    let _ = drain.kill();
-    ensure!(ended?.success(), "the drain of {name} failed");
+/// Runs `kubectl drain` to completion. Evicting a webhook replica takes 90 s, which exceeds the timeout of
+/// `Kubectl::run`.
+fn drain_node(cluster: &Cluster, number: u8) -> Result<()> {
+    let name = node_name(number);
+    let mut process = cluster.kubectl().stream(&["drain", &name, "--ignore-daemonsets", "--delete-emptydir-data"])?;
+    let status = wait_until(&format!("{name} to be drained"), RECOVERY_TIMEOUT, || Ok(process.try_wait()?));
+    let _ = process.kill();
+    ensure!(status?.success(), "kubectl drain {name} failed");
     Ok(())
 }
 
-fn whole(subjects: &[Subject<'_>], since: Instant) -> Result<[Duration; 2]> {
-    pair(subjects.iter().map(|subject| subject.until_whole(since, GIVEN_UP)).collect::<Result<_>>()?)
+/// Waits until both clusters are healthy, and returns for each how long after `since` that was.
+fn wait_for_recovery(pair: &[MonitoredCluster<'_>; 2], since: Instant) -> Result<[Duration; 2]> {
+    let [with_volumes, without_volumes] = pair;
+    Ok([with_volumes.wait_until_healthy(since)?, without_volumes.wait_until_healthy(since)?])
 }
 
-fn pair(of_both: Vec<Duration>) -> Result<[Duration; 2]> {
-    of_both.try_into().map_err(|_| anyhow!("not two clusters"))
+/// Waits until both clusters are healthy, and updates the longest time that each has needed so far.
+fn track_longest_recovery(pair: &[MonitoredCluster<'_>; 2], longest: &mut [Duration; 2]) -> Result<()> {
+    for (time, longest) in wait_for_recovery(pair, Instant::now())?.into_iter().zip(longest) {
+        *longest = time.max(*longest);
+    }
+    Ok(())
 }
 
+/// Stops monitoring both clusters, and adds a row for each.
 fn report(
     cluster: &Cluster,
-    what: &str,
-    limits: &str,
-    subjects: [Subject<'_>; 2],
-    took: &[Duration; 2],
-    disruption: Disruption,
-    whole: Duration,
+    expectation: &Expectation<'_>,
+    pair: [MonitoredCluster<'_>; 2],
+    recovery_times: [Duration; 2],
 ) -> Result<()> {
-    all_of(subjects.into_iter().zip(took).map(|(subject, took)| {
-        let row = Row::new(cluster, &format!("{what}; {}", subject.kind), &must(limits));
-        subject.noticed()?.row(row, disruption, (*took, whole)).finish()
-    }))
+    let clusters = pair.into_iter().zip(recovery_times);
+    run_all(clusters.map(|(monitored, time)| monitored.finish()?.to_row(cluster, expectation, time).finish()))
 }
 
-/// The first fault, when all were reported.
-fn all_of(rows: impl Iterator<Item = Result<()>>) -> Result<()> {
-    rows.collect::<Vec<_>>().into_iter().collect()
+/// Runs the iterator to its end, so that every row is reported, and then returns the first error.
+fn run_all(results: impl Iterator<Item = Result<()>>) -> Result<()> {
+    results.collect::<Vec<_>>().into_iter().collect()
 }

@@ -1,0 +1,116 @@
+//! Tests whether the webhook is working by creating a dkron server pod as a dry run, either once or continuously.
+
+use std::fmt;
+use std::net::Ipv4Addr;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, anyhow};
+use dkron_ha::common::names::label::{INJECTION, INJECTION_ENABLED};
+use serde_json::{Value, json};
+
+use crate::cluster::Cluster;
+use crate::control_plane::LOG_DIR;
+use crate::kubernetes::command::Output;
+use crate::kubernetes::kubectl::Kubectl;
+use crate::kubernetes::process::Process;
+use crate::kubernetes::wait::wait_until;
+use crate::{images, pod_client};
+
+const PROBE_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Well above the 3 s for which the API server waits for the webhook.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// A fixed port cannot conflict with other programs, because the suite has its own network namespace.
+const PROXY_PORT: u16 = 8001;
+const PROXY_ADDRESS: (Ipv4Addr, u16) = (Ipv4Addr::LOCALHOST, PROXY_PORT);
+
+/// Creates an opted-in namespace for dry runs, and returns its name.
+pub fn create_namespace(cluster: &Cluster) -> Result<String> {
+    let namespace = cluster.new_namespace_name("probe");
+    // A pod needs the default ServiceAccount, which Kubernetes can take over a minute to create after an outage.
+    // Normally it does so at once, and server-side apply tolerates that race.
+    let service_account =
+        json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "default", "namespace": namespace}});
+    let namespace_manifest = Cluster::namespace_manifest(&namespace, &[(INJECTION, INJECTION_ENABLED)]);
+    cluster.kubectl().apply(&format!("{namespace_manifest}\n---\n{service_account}"), &["--server-side"])?.ok()?;
+    Ok(namespace)
+}
+
+/// If this pod is admitted, it has been injected, because the guard policy rejects uninjected servers.
+fn server_pod() -> Value {
+    let container = json!({"name": "dkron", "image": images::DKRON, "args": ["agent", "--server"]});
+    json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "probe"}, "spec": {"containers": [container]}})
+}
+
+/// Creates a server pod as a dry run. The returned output has a failure status if the pod was rejected.
+pub fn dry_run_server(kubectl: &Kubectl) -> Result<Output> {
+    kubectl.run(&["create", "--dry-run=server", "-o=json", "-f=-"], Some(&server_pod().to_string()))
+}
+
+/// Displays as `REJECTED of REQUESTS`.
+#[derive(Debug, Default)]
+pub struct AdmissionStats {
+    pub requests: usize,
+    pub rejected: usize,
+    /// The time from the first rejection to the last.
+    pub rejection_period: Duration,
+    /// The API server's response to the last rejected request.
+    pub last_rejection: String,
+}
+
+impl fmt::Display for AdmissionStats {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} of {}", self.rejected, self.requests)
+    }
+}
+
+/// Sends dry runs in the background until it is stopped.
+pub struct AdmissionProbe {
+    stop: Arc<AtomicBool>,
+    thread: JoinHandle<Result<AdmissionStats>>,
+    /// Requests go through `kubectl proxy`, because starting `kubectl` for each one would be slow and use much CPU.
+    _proxy: Process,
+}
+
+impl AdmissionProbe {
+    pub fn start(cluster: &Cluster, namespace: &str) -> Result<Self> {
+        let kubectl = cluster.assets.tool("kubectl");
+        let kubeconfig = cluster.kubectl().kubeconfig.display();
+        let arguments = ["proxy".to_owned(), format!("--port={PROXY_PORT}"), format!("--kubeconfig={kubeconfig}")];
+        let proxy = Process::start("kubectl-proxy", &kubectl, &arguments, &[], Path::new(LOG_DIR))?;
+        wait_until("kubectl proxy to respond", REQUEST_TIMEOUT, || {
+            Ok(pod_client::get(PROXY_ADDRESS, "/readyz", REQUEST_TIMEOUT).ok())
+        })?;
+        let stop = Arc::new(AtomicBool::new(false));
+        let thread_stop = Arc::clone(&stop);
+        let path = format!("/api/v1/namespaces/{namespace}/pods?dryRun=All");
+        Ok(Self { stop, thread: thread::spawn(move || probe_until_stopped(&thread_stop, &path)), _proxy: proxy })
+    }
+
+    /// Stops the probe, and returns its results.
+    pub fn finish(self) -> Result<AdmissionStats> {
+        self.stop.store(true, Ordering::Relaxed);
+        self.thread.join().map_err(|_| anyhow!("the admission probe panicked"))?.context("sending dry runs")
+    }
+}
+
+fn probe_until_stopped(stop: &AtomicBool, path: &str) -> Result<AdmissionStats> {
+    let mut stats = AdmissionStats::default();
+    let mut first_rejected_at = None;
+    while !stop.load(Ordering::Relaxed) {
+        stats.requests += 1;
+        let response = pod_client::post(PROXY_ADDRESS, path, &server_pod(), REQUEST_TIMEOUT)?;
+        if response.status != 201 {
+            stats.rejected += 1;
+            stats.rejection_period = first_rejected_at.get_or_insert_with(Instant::now).elapsed();
+            stats.last_rejection = String::from_utf8_lossy(&response.body).into_owned();
+        }
+        thread::sleep(PROBE_INTERVAL);
+    }
+    Ok(stats)
+}

@@ -1,0 +1,105 @@
+//! Locates the programs and images that the suite needs. `tests/e2e/cluster/run` builds them, and passes their paths in
+//! environment variables.
+
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use anyhow::{Context, Result, ensure};
+use rustix::process::getuid;
+
+/// The host's programs that nodes need, each with an argument that makes it exit successfully.
+const REQUIRED_PROGRAMS: [(&str, &str); 6] = [
+    ("containerd", "--version"),
+    ("ctr", "--version"),
+    ("runc", "--version"),
+    ("iptables", "--version"),
+    ("ip", "-V"),
+    ("tar", "--version"),
+];
+
+/// Where Debian installs the CNI plugins.
+pub const CNI_PLUGIN_DIR: &str = "/usr/lib/cni";
+
+/// Where Debian installs the static busybox.
+pub const BUSYBOX: &str = "/bin/busybox";
+
+#[derive(Clone)]
+pub struct Assets {
+    /// The output directory of `tests/support/kubernetes/tools/build`.
+    tool_dir: PathBuf,
+    /// The release build of `dkron-ha`, for running CLI commands outside the cluster.
+    pub dkron_ha: PathBuf,
+    /// The dkron-ha image, as an OCI archive.
+    pub image: PathBuf,
+    /// The image of dkron-ha's first release, if it has been built.
+    pub first_release_image: Option<PathBuf>,
+    /// The dkron that pods run: the real one if `DKRON_BIN` is set, and otherwise the fake one.
+    pub dkron: PathBuf,
+    pub is_real_dkron: bool,
+    /// The fake dkron. It is also needed with real dkron, because it simulates Dkron Pro in front of another dkron.
+    pub fake_dkron: PathBuf,
+}
+
+impl Assets {
+    pub fn from_environment() -> Result<Self> {
+        let optional = |name: &str| std::env::var_os(name).map(PathBuf::from);
+        let required = |name| optional(name).with_context(|| format!("{name} is not set; use tests/e2e/cluster/run"));
+        let real_dkron = optional("DKRON_BIN");
+        Ok(Self {
+            tool_dir: required("KUBE_ASSETS")?,
+            dkron_ha: required("DKRON_HA_PROGRAM")?,
+            image: required("DKRON_HA_IMAGE_TAR")?,
+            first_release_image: optional("DKRON_HA_FIRST_IMAGE_TAR"),
+            is_real_dkron: real_dkron.is_some(),
+            fake_dkron: required("DKRON_STANDIN")?,
+            dkron: real_dkron.map_or_else(|| required("DKRON_STANDIN"), Ok)?,
+        })
+    }
+
+    /// Fails unless this machine has everything that is needed to run a node.
+    pub fn check_prerequisites(&self) -> Result<()> {
+        ensure!(getuid().is_root(), "running containers requires root");
+        for (program, argument) in REQUIRED_PROGRAMS {
+            let status = Command::new(program).arg(argument).stdout(Stdio::null()).stderr(Stdio::null()).status();
+            ensure!(status.is_ok_and(|status| status.success()), "the program `{program}` is missing");
+        }
+        let bridge_plugin = Path::new(CNI_PLUGIN_DIR).join("bridge");
+        for file in [&self.dkron_ha, &self.image, &self.dkron, Path::new(BUSYBOX), &bridge_plugin] {
+            ensure!(file.is_file(), "{} is missing", file.display());
+        }
+        Ok(())
+    }
+
+    /// Returns the path of a tool that was built for the suite, such as `kubelet`, `etcd` or `coredns`.
+    pub fn tool(&self, name: &str) -> PathBuf {
+        self.tool_dir.join(name)
+    }
+
+    /// Returns one line per program, with the version that the program reports.
+    pub fn versions(&self) -> Vec<String> {
+        let kubernetes =
+            ["kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubelet", "kube-proxy", "etcd"];
+        let commands = kubernetes.iter().map(|name| (self.tool(name), "--version")).chain([
+            (self.tool("coredns"), "-version"),
+            (self.tool("cert-manager"), "--version"),
+            (PathBuf::from("containerd"), "--version"),
+            (PathBuf::from("runc"), "--version"),
+            (self.dkron_ha.clone(), "--version"),
+            (self.dkron.clone(), "version"),
+        ]);
+        commands.map(|(program, argument)| version_line(&program, argument)).collect()
+    }
+}
+
+fn version_line(program: &Path, argument: &str) -> String {
+    let name = program.file_name().unwrap_or_default().to_string_lossy().into_owned();
+    match Command::new(program).arg(argument).output() {
+        Ok(output) => {
+            let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+            let line =
+                stdout.lines().find(|line| line.to_lowercase().contains("version")).or_else(|| stdout.lines().next());
+            format!("{name}: {}", line.unwrap_or_default())
+        }
+        Err(error) => format!("{name}: {error}"),
+    }
+}

@@ -1,0 +1,105 @@
+//! Creates and removes the nodes' cgroups, which would otherwise outlive the suite's namespaces.
+//!
+//! Each cgroup hierarchy gets one directory for the run, which contains one directory per node.
+
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::process;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+
+const CGROUP_ROOT: &str = "/sys/fs/cgroup";
+
+/// Passes the name of the run's cgroup from the outer process to the inner one.
+pub const RUN_CGROUP_ENV_VAR: &str = "DKRON_HA_TIER_CGROUP";
+
+/// The name of a run's cgroup is this prefix followed by the PID of the outer process.
+const RUN_CGROUP_PREFIX: &str = "dkron-ha-cluster-tier-";
+
+/// Only an empty cgroup can be removed, and killed processes take a moment to exit.
+const REMOVE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Dropping this removes the cgroup and all its descendants.
+pub struct Cgroup {
+    /// The path relative to the root of each hierarchy.
+    pub name: String,
+    directories: Vec<PathBuf>,
+}
+
+impl Cgroup {
+    /// Creates the cgroup for this run, after removing those that killed runs have left behind.
+    pub fn create_for_run() -> Result<Self> {
+        for stale in hierarchies()?.iter().flat_map(|hierarchy| find_stale(hierarchy)) {
+            remove_tree(&stale);
+        }
+        Self::create(format!("{RUN_CGROUP_PREFIX}{}", process::id()))
+    }
+
+    /// Creates a node's cgroup. Only the inner process can call this.
+    pub fn create_for_node(node: &str) -> Result<Self> {
+        Self::create(name_for_node(node)?)
+    }
+
+    fn create(name: String) -> Result<Self> {
+        let directories: Vec<_> = hierarchies()?.iter().map(|hierarchy| hierarchy.join(&name)).collect();
+        for directory in &directories {
+            fs::create_dir(directory).with_context(|| format!("creating {}", directory.display()))?;
+        }
+        Ok(Self { name, directories })
+    }
+}
+
+pub fn name_for_node(node: &str) -> Result<String> {
+    let run = std::env::var(RUN_CGROUP_ENV_VAR).context("the outer process has not created a cgroup for this run")?;
+    Ok(format!("{run}/{node}"))
+}
+
+impl Drop for Cgroup {
+    fn drop(&mut self) {
+        let started_at = Instant::now();
+        self.directories.retain(|directory| !remove_tree(directory));
+        while !self.directories.is_empty() && started_at.elapsed() < REMOVE_TIMEOUT {
+            thread::sleep(Duration::from_millis(50));
+            self.directories.retain(|directory| !remove_tree(directory));
+        }
+        for directory in &self.directories {
+            eprintln!("could not remove the cgroup {}", directory.display());
+        }
+    }
+}
+
+/// Returns the root of each hierarchy. cgroup v2 has only one. cgroup v1 has one per controller, and also symbolic
+/// links to them, which are skipped.
+fn hierarchies() -> Result<Vec<PathBuf>> {
+    let root = PathBuf::from(CGROUP_ROOT);
+    if root.join("cgroup.controllers").is_file() {
+        return Ok(vec![root]);
+    }
+    let entries = fs::read_dir(&root).and_then(Iterator::collect::<io::Result<Vec<_>>>);
+    let entries = entries.context("listing the cgroup hierarchies")?;
+    let is_hierarchy = |path: &PathBuf| path.is_dir() && !path.is_symlink() && path.join("cgroup.procs").is_file();
+    Ok(entries.into_iter().map(|entry| entry.path()).filter(is_hierarchy).collect())
+}
+
+/// Returns the cgroups of runs whose outer process no longer exists.
+fn find_stale(hierarchy: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(hierarchy).into_iter().flatten().flatten();
+    let is_stale = |path: &PathBuf| {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        name.strip_prefix(RUN_CGROUP_PREFIX).is_some_and(|pid| !Path::new("/proc").join(pid).exists())
+    };
+    entries.map(|entry| entry.path()).filter(is_stale).collect()
+}
+
+/// Tries to remove a cgroup and its descendants, and returns whether the cgroup is gone.
+fn remove_tree(directory: &Path) -> bool {
+    for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
+        if entry.path().is_dir() {
+            remove_tree(&entry.path());
+        }
+    }
+    fs::remove_dir(directory).is_ok() || !directory.exists()
+}

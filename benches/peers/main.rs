@@ -1,23 +1,27 @@
-//! CPU time of the webhook beside its peers, which answer the same reviews with the same additions: `cargo bench --bench peers`.
+//! Compares the webhook's CPU time with that of other webhooks, its peers, which make the same additions to the same
+//! pod. Run it with `cargo bench --bench peers`.
 //!
-//! | server | what it is |
+//! | server | implementation |
 //! | --- | --- |
-//! | floor | the same TLS and HTTP, reads the body and says the same each time |
+//! | baseline | the same TLS and HTTP stack as dkron-ha; reads the body and returns a fixed response |
 //! | dkron-ha | `dkron-ha serve` |
-//! | kube-rs | axum, a typed Pod, and the difference of two documents |
-//! | Go | controller-runtime, a typed Pod, and its own difference; needs `go` |
+//! | kube-rs | axum and a typed Pod; the patch is a diff of two JSON documents |
+//! | Go | controller-runtime and a typed Pod, with its built-in diff; needs `go` |
 //!
-//! Each round asks every server once more, in turn, over one connection. What counts is the clock of the server's process, and the ratio
-//! to the floor of the same round, so that a busy machine slows all of them alike. `--rounds N`, `--requests N` (of 20 KB) make it short.
-//! Servers have one processor, and the client another. `DKRON_HA_PROGRAM` names another build: the shipped one, or an older one.
+//! Each round sends a batch of requests to one server after another, over one connection each. The benchmark reads the
+//! CPU clock of each server's process. It also divides that time by the baseline's in the same round, because a busy
+//! machine slows all servers alike. The servers share one CPU, and the client runs on another.
+//!
+//! `--rounds N` and `--requests N` (per batch of 20 KB requests) shorten the run. `DKRON_HA_PROGRAM` selects another
+//! build of dkron-ha, such as the released one or an older one.
 
-mod floor;
+mod baseline;
+mod kube_rs;
 mod measure;
-mod reviews;
+mod requests;
 mod server;
-mod typed;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use tokio::runtime::Runtime;
@@ -25,47 +29,49 @@ use tokio::runtime::Runtime;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// The number behind a word of the command line.
-fn number(name: &str, otherwise: usize) -> usize {
-    let mut words = std::env::args().skip_while(|word| word != name);
-    words.nth(1).and_then(|number| number.parse().ok()).unwrap_or(otherwise)
+/// Returns the number that follows `flag` on the command line.
+fn numeric_flag(flag: &str, default: usize) -> usize {
+    let mut args = std::env::args().skip_while(|arg| arg != flag);
+    args.nth(1).and_then(|value| value.parse().ok()).unwrap_or(default)
 }
 
 fn main() -> anyhow::Result<()> {
-    let words: Vec<String> = std::env::args().collect();
-    match words.get(1).map(String::as_str) {
-        // On the runtime that the webhook has.
-        Some("floor") => Runtime::new()?.block_on(floor::serve(&words[2..])),
-        Some("typed") => Runtime::new()?.block_on(typed::serve(&words[2..])),
-        _ => client(),
+    let args: Vec<String> = std::env::args().collect();
+    match args.get(1).map(String::as_str) {
+        // The benchmark starts copies of itself as servers. Like the webhook, they use the multi-threaded runtime.
+        Some("baseline") => Runtime::new()?.block_on(baseline::serve(&args[2..])),
+        Some("kube-rs") => Runtime::new()?.block_on(kube_rs::serve(&args[2..])),
+        _ => run_benchmark(),
     }
 }
 
 #[tokio::main(flavor = "current_thread")]
-async fn client() -> anyhow::Result<()> {
+async fn run_benchmark() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
-    let go = controller_runtime(directory.path());
-    if go.is_none() {
-        println!("skipped: Go controller-runtime: no go");
+    let go_program = build_go_webhook(directory.path());
+    if go_program.is_none() {
+        println!("skipped: Go controller-runtime: go is not installed, or the build failed");
     }
-    measure::table(directory.path(), go.as_deref(), number("--rounds", 15), number("--requests", 500)).await?;
+    let rounds = numeric_flag("--rounds", 15);
+    let requests = numeric_flag("--requests", 500);
+    measure::print_cpu_times(directory.path(), go_program.as_deref(), rounds, requests).await?;
     if cfg!(debug_assertions) || Command::new("valgrind").arg("--version").output().is_err() {
-        println!("skipped: instructions: no valgrind, or not optimised");
+        println!("skipped: instruction counts: they need valgrind and an optimized build");
         return Ok(());
     }
-    measure::instructions(tempfile::tempdir()?.path()).await
+    measure::print_instruction_counts(tempfile::tempdir()?.path()).await
 }
 
-/// The peer in Go, built where nobody finds it.
-fn controller_runtime(directory: &Path) -> Option<std::path::PathBuf> {
+/// Builds the Go webhook into `directory`, outside the source tree. Returns `None` if that fails.
+fn build_go_webhook(directory: &Path) -> Option<PathBuf> {
     let program = directory.join("controller-runtime");
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("benches/peers/go");
-    let built = Command::new("go")
+    let build_result = Command::new("go")
         .args(["build", "-trimpath", "-o"])
         .arg(&program)
         .arg(".")
         .env("CGO_ENABLED", "0")
         .current_dir(source)
         .status();
-    built.is_ok_and(|status| status.success()).then_some(program)
+    build_result.is_ok_and(|status| status.success()).then_some(program)
 }

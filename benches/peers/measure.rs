@@ -1,4 +1,4 @@
-//! Rounds in which every server answers the same, and the table of what it took them.
+//! Sends the same admission requests to every server, and prints the CPU time, memory and instructions that each used.
 
 use std::path::Path;
 use std::process::Command;
@@ -7,119 +7,148 @@ use anyhow::{Context as _, Result, ensure};
 use hyper::body::Bytes;
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
-use super::reviews::{content, review};
-use super::server::Server;
+use crate::requests::{extract_additions, request_of_size};
+use crate::server::Server;
 
-/// Sizes of the reviews, and how many of them take as long as one of 20 KB.
-const SIZES: [(&str, usize, f64); 4] =
-    [("2 KB", 2_000, 2.0), ("20 KB", 20_000, 1.0), ("200 KB", 200_000, 0.12), ("2 MB", 2_000_000, 0.015)];
+struct RequestSize {
+    name: &'static str,
+    bytes: usize,
+    /// How many requests of this size take as long as one request of 20 KB.
+    batch_factor: f64,
+}
 
-/// Measures all peers, and prints the table.
-pub async fn table(directory: &Path, go: Option<&Path>, rounds: usize, requests: usize) -> Result<()> {
-    let allowed = sched_getaffinity(None)?;
-    let processors: Vec<usize> = (0..CpuSet::MAX_CPU).filter(|number| allowed.is_set(*number)).collect();
-    // Servers inherit it.
-    run_on(processors[0])?;
-    let mut servers = start(directory, go, &[]).await?;
-    run_on(processors[processors.len() - 1])?;
+const SIZES: [RequestSize; 4] = [
+    RequestSize { name: "2 KB", bytes: 2_000, batch_factor: 2.0 },
+    RequestSize { name: "20 KB", bytes: 20_000, batch_factor: 1.0 },
+    RequestSize { name: "200 KB", bytes: 200_000, batch_factor: 0.12 },
+    RequestSize { name: "2 MB", bytes: 2_000_000, batch_factor: 0.015 },
+];
+
+/// Measures the CPU time and memory of every server, and prints them as a Markdown table.
+pub async fn print_cpu_times(
+    directory: &Path,
+    go_program: Option<&Path>,
+    rounds: usize,
+    requests: usize,
+) -> Result<()> {
+    let affinity = sched_getaffinity(None)?;
+    let cpus: Vec<usize> = (0..CpuSet::MAX_CPU).filter(|cpu| affinity.is_set(*cpu)).collect();
+    // The servers inherit the first CPU. The client then moves to the last one.
+    pin_to_cpu(cpus[0])?;
+    let mut servers = start_servers(directory, go_program, &[]).await?;
+    pin_to_cpu(cpus[cpus.len() - 1])?;
     println!(
-        "µs of processor time for a review, median of {rounds} rounds, how often the floor's, and resident memory (not of files)\n"
+        "Each cell: µs of CPU time per request (multiple of the baseline), resident memory (anonymous memory). \
+         Times are the median of {rounds} rounds.\n"
     );
-    println!("| review | {} |", servers.iter().map(|server| server.name).collect::<Vec<_>>().join(" | "));
+    println!("| request | {} |", servers.iter().map(|server| server.name).collect::<Vec<_>>().join(" | "));
     println!("| --- |{}", " --- |".repeat(servers.len()));
-    for (name, size, share) in SIZES {
-        let body = Bytes::from(review(size));
+    for size in SIZES {
+        let body = Bytes::from(request_of_size(size.bytes));
         #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, clippy::cast_precision_loss)]
-        let count = (requests as f64 * share).ceil() as usize;
-        let mut took = vec![Vec::new(); servers.len()];
-        // The first round warms.
+        let batch_size = (requests as f64 * size.batch_factor).ceil() as usize;
+        // For each server, the CPU time per request in each round.
+        let mut times_by_server = vec![Vec::new(); servers.len()];
+        // Round 0 is a warm-up, and is not recorded.
         for round in 0..=rounds {
-            for (server, took) in servers.iter_mut().zip(&mut took) {
-                let before = server.time()?;
-                for _ in 0..count {
-                    server.ask(&body).await?;
+            for (server, times) in servers.iter_mut().zip(&mut times_by_server) {
+                let micros_before = server.cpu_micros()?;
+                for _ in 0..batch_size {
+                    server.send_request(&body).await?;
                 }
                 #[allow(clippy::cast_precision_loss)]
-                took.extend((round > 0).then_some((server.time()? - before) / count as f64));
+                times.extend((round > 0).then_some((server.cpu_micros()? - micros_before) / batch_size as f64));
             }
         }
-        let floor = took[0].clone();
-        let cells = took.iter().zip(&servers).map(|(took, server)| {
-            let ratio = median(took.iter().zip(&floor).map(|(took, floor)| took / floor).collect());
-            let (resident, own) = (server.memory("VmRSS:")?, server.memory("RssAnon:")?);
-            Ok(format!("{:.1} ({ratio:.1} x), {resident:.1} MiB ({own:.1})", median(took.clone())))
+        let baseline_times = &times_by_server[0];
+        let cells = times_by_server.iter().zip(&servers).map(|(times, server)| {
+            let ratio = median(times.iter().zip(baseline_times).map(|(time, baseline)| time / baseline).collect());
+            let resident = server.memory_mib("VmRSS:")?;
+            let anonymous = server.memory_mib("RssAnon:")?;
+            Ok(format!("{:.1} ({ratio:.1} x), {resident:.1} MiB ({anonymous:.1})", median(times.clone())))
         });
-        println!("| {name} | {} |", cells.collect::<Result<Vec<_>>>()?.join(" | "));
+        println!("| {} | {} |", size.name, cells.collect::<Result<Vec<_>>>()?.join(" | "));
     }
     Ok(())
 }
 
-fn run_on(processor: usize) -> Result<()> {
-    let mut only = CpuSet::new();
-    only.set(processor);
-    Ok(sched_setaffinity(None, &only)?)
+fn pin_to_cpu(cpu: usize) -> Result<()> {
+    let mut affinity = CpuSet::new();
+    affinity.set(cpu);
+    Ok(sched_setaffinity(None, &affinity)?)
 }
 
-/// Instructions for a review of the two usual sizes, by callgrind: the same on a busy machine. Go's runtime does not run under it.
-pub async fn instructions(directory: &Path) -> Result<()> {
-    const REVIEWS: u64 = 100;
-    let file = format!("--callgrind-out-file={}/%p", directory.display());
-    for mut server in start(directory, None, &["valgrind".into(), "--tool=callgrind".into(), file]).await? {
-        let id = server.process.id().to_string();
-        for (dump, (name, size, _)) in (1..).zip(&SIZES[..2]) {
-            let body = Bytes::from(review(*size));
-            for then in ["--zero", "--dump"] {
-                for _ in 0..REVIEWS {
-                    server.ask(&body).await?;
+/// Uses callgrind to count the instructions per request for the two common sizes. Unlike CPU time, the counts do not
+/// depend on the machine's load. The Go webhook is left out, because Go's runtime does not work under callgrind.
+pub async fn print_instruction_counts(directory: &Path) -> Result<()> {
+    const BATCH_SIZE: u64 = 100;
+    let output_flag = format!("--callgrind-out-file={}/%p", directory.display());
+    let callgrind = ["valgrind".into(), "--tool=callgrind".into(), output_flag];
+    for mut server in start_servers(directory, None, &callgrind).await? {
+        let pid = server.process.id().to_string();
+        for (dump_number, size) in (1..).zip(&SIZES[..2]) {
+            let body = Bytes::from(request_of_size(size.bytes));
+            // The counters are reset after a warm-up batch, and dumped after the measured batch.
+            for action in ["--zero", "--dump"] {
+                for _ in 0..BATCH_SIZE {
+                    server.send_request(&body).await?;
                 }
-                Command::new("callgrind_control").args([then, &id]).output()?;
+                Command::new("callgrind_control").args([action, &pid]).output()?;
             }
-            let counted = std::fs::read_to_string(directory.join(format!("{id}.{dump}")))?;
-            let total: u64 =
-                counted.lines().find_map(|line| line.strip_prefix("totals: ")).context("no total")?.parse()?;
-            println!("{}, {name}: {} instructions", server.name, total / REVIEWS);
+            let dump = std::fs::read_to_string(directory.join(format!("{pid}.{dump_number}")))?;
+            let total = dump.lines().find_map(|line| line.strip_prefix("totals: "));
+            let total: u64 = total.context("the callgrind dump has no totals")?.parse()?;
+            println!("{}, {}: {} instructions", server.name, size.name, total / BATCH_SIZE);
         }
     }
     Ok(())
 }
 
-/// The floor, the project, and the peers, which add what the project adds.
-async fn start(directory: &Path, go: Option<&Path>, under: &[String]) -> Result<Vec<Server>> {
-    let at = |name: &str| directory.join(name).to_string_lossy().into_owned();
-    let project = &std::env::var("DKRON_HA_PROGRAM").unwrap_or_else(|_| env!("CARGO_BIN_EXE_dkron-ha").into());
-    ensure!(Command::new(project).args(["certs", &at("certs")]).output()?.status.success(), "no certificates");
-    let authority = std::fs::read_to_string(directory.join("certs/ca.crt")).context("the authority")?;
-    let port = || Ok::<_, std::io::Error>(std::net::TcpListener::bind("127.0.0.1:0")?.local_addr()?.port());
+/// Starts all servers, and returns them in the order of the table's columns, with the baseline first. `launcher` is put
+/// in front of each command line.
+async fn start_servers(directory: &Path, go_program: Option<&Path>, launcher: &[String]) -> Result<Vec<Server>> {
+    let path_of = |name: &str| directory.join(name).to_string_lossy().into_owned();
+    let cert_dir = path_of("certs");
+    let program = std::env::var("DKRON_HA_PROGRAM").unwrap_or_else(|_| env!("CARGO_BIN_EXE_dkron-ha").into());
+    let certs_status = Command::new(&program).args(["certs", &cert_dir]).output()?.status;
+    ensure!(certs_status.success(), "`{program} certs` failed with {certs_status}");
+    let ca_pem = std::fs::read_to_string(directory.join("certs/ca.crt")).context("reading the CA certificate")?;
 
-    let (own, admin) = (port()?, port()?);
-    let serve = format!(
-        "{project} serve --listen=127.0.0.1 --webhook-port={own} --admin-port={admin} --cert-dir={} --watch=never --controller=never \
-         --drain=0",
-        at("certs")
+    let webhook_port = free_port()?;
+    let admin_port = free_port()?;
+    let command_line = format!(
+        "{program} serve --listen=127.0.0.1 --webhook-port={webhook_port} --admin-port={admin_port} \
+         --cert-dir={cert_dir} --watch=never --controller=never --drain=0"
     );
-    let words: Vec<String> = serve.split(' ').map(str::to_owned).collect();
-    let mut project = Server::start("dkron-ha", &[under, &words].concat(), own, &authority).await?;
-    let answer = project.ask(&review(20_000).into()).await?;
-    std::fs::write(directory.join("content"), content(&answer)?.to_string())?;
-    std::fs::write(directory.join("answer"), &answer)?;
+    let args: Vec<String> = command_line.split(' ').map(str::to_owned).collect();
+    let mut dkron_ha = Server::start("dkron-ha", &[launcher, &args].concat(), webhook_port, &ca_pem).await?;
 
-    let this = std::env::current_exe()?.to_string_lossy().into_owned();
+    // The baseline returns a copy of this response, and the other webhooks make the additions of its patch.
+    let response = dkron_ha.send_request(&request_of_size(20_000).into()).await?;
+    std::fs::write(directory.join("additions"), extract_additions(&response)?.to_string())?;
+    std::fs::write(directory.join("response"), &response)?;
+
+    let benchmark_program = std::env::current_exe()?.to_string_lossy().into_owned();
     let mut peers = vec![
-        ("floor", vec![this.clone(), "floor".into()], "answer"),
-        ("kube-rs", vec![this, "typed".into()], "content"),
+        ("baseline", vec![benchmark_program.clone(), "baseline".into()], "response"),
+        ("kube-rs", vec![benchmark_program, "kube-rs".into()], "additions"),
     ];
-    peers.extend(go.map(|go| ("Go", vec![go.to_string_lossy().into_owned()], "content")));
+    peers.extend(go_program.map(|path| ("Go", vec![path.to_string_lossy().into_owned()], "additions")));
     let mut servers = Vec::new();
-    for (name, mut words, file) in peers {
-        let port = port()?;
-        words.extend([port.to_string(), at("certs"), at(file)]);
-        servers.push(Server::start(name, &[under, &words].concat(), port, &authority).await?);
+    for (name, mut args, input_file) in peers {
+        let port = free_port()?;
+        args.extend([port.to_string(), cert_dir.clone(), path_of(input_file)]);
+        servers.push(Server::start(name, &[launcher, &args].concat(), port, &ca_pem).await?);
     }
-    servers.insert(1, project);
+    servers.insert(1, dkron_ha);
     Ok(servers)
 }
 
-fn median(mut numbers: Vec<f64>) -> f64 {
-    numbers.sort_by(f64::total_cmp);
-    numbers[numbers.len() / 2]
+fn free_port() -> std::io::Result<u16> {
+    Ok(std::net::TcpListener::bind("127.0.0.1:0")?.local_addr()?.port())
+}
+
+fn median(mut values: Vec<f64>) -> f64 {
+    values.sort_by(f64::total_cmp);
+    values[values.len() / 2]
 }

@@ -1,4 +1,4 @@
-//! A server in a process of its own.
+//! Runs one server as a child process, sends requests to it, and reads its CPU time and memory use.
 
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -13,7 +13,7 @@ use nix::unistd::Pid;
 use rustls::crypto::ring::cipher_suite::TLS13_AES_128_GCM_SHA256;
 use rustls::crypto::{CryptoProvider, ring};
 
-/// It ends with this value.
+/// A server process and a connection to it. The process is killed when this value is dropped.
 pub struct Server {
     pub name: &'static str,
     pub process: Child,
@@ -21,51 +21,58 @@ pub struct Server {
 }
 
 impl Server {
-    /// Starts a command line, and waits until it answers on `port`.
-    pub async fn start(name: &'static str, words: &[String], port: u16, authority: &str) -> Result<Self> {
-        let mut command = Command::new(&words[0]);
-        let mut process = command.args(&words[1..]).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
-        // What Go's clients choose.
+    /// Runs `command_line`, and waits up to a minute for the server to accept a connection on `port`.
+    pub async fn start(name: &'static str, command_line: &[String], port: u16, ca_pem: &str) -> Result<Self> {
+        let mut command = Command::new(&command_line[0]);
+        let mut process = command.args(&command_line[1..]).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
+        // Use the cipher suite that Go clients, such as the API server, choose.
         let cipher_suites = vec![TLS13_AES_128_GCM_SHA256];
         let provider = Arc::new(CryptoProvider { cipher_suites, ..ring::default_provider() });
         for _ in 0..600 {
-            ensure!(process.try_wait()?.is_none(), "{name} has ended: {words:?}");
+            ensure!(process.try_wait()?.is_none(), "{name} exited during startup: {command_line:?}");
             let address = ([127, 0, 0, 1], port).into();
-            if let Ok(client) = Client::connect(address, "localhost", authority, Arc::clone(&provider)).await {
+            if let Ok(client) = Client::connect(address, "localhost", ca_pem, Arc::clone(&provider)).await {
                 return Ok(Self { name, process, client });
             }
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
-        anyhow::bail!("{name} does not answer")
+        anyhow::bail!("{name} does not accept connections on port {port}")
     }
 
-    /// Its answer, which has to allow with a patch.
-    pub async fn ask(&mut self, body: &Bytes) -> Result<Bytes> {
-        let (status, answer) = self.client.post(body.clone()).await?;
-        let says = |what: &str| answer.windows(what.len()).any(|part| part == what.as_bytes());
-        // kube-rs writes the bytes as a list of numbers, which Go reads as well.
-        let good = status == 200 && says(r#""allowed":true"#) && (says(r#""patch":""#) || says(r#""patch":["#));
-        ensure!(good, "{}: {status}: {}", self.name, String::from_utf8_lossy(&answer[..answer.len().min(300)]));
-        Ok(answer)
+    /// Sends an admission request and returns the response body, which must allow the pod and contain a patch.
+    pub async fn send_request(&mut self, body: &Bytes) -> Result<Bytes> {
+        let (status, response) = self.client.post(body.clone()).await?;
+        let contains = |text: &str| response.windows(text.len()).any(|window| window == text.as_bytes());
+        // kube-rs encodes the patch as an array of numbers instead of base64. Go accepts both.
+        let is_patched =
+            status == 200 && contains(r#""allowed":true"#) && (contains(r#""patch":""#) || contains(r#""patch":["#));
+        ensure!(
+            is_patched,
+            "{} did not return a patch (status {status}): {}",
+            self.name,
+            String::from_utf8_lossy(&response[..response.len().min(300)])
+        );
+        Ok(response)
     }
 
-    /// Processor time of all its threads so far, in µs.
-    pub fn time(&self) -> Result<f64> {
+    /// Returns the CPU time that all threads of the server have used so far.
+    pub fn cpu_micros(&self) -> Result<f64> {
         let clock: ClockId = clock_getcpuclockid(Pid::from_raw(i32::try_from(self.process.id())?))?;
         Ok(Duration::from(clock.now()?).as_secs_f64() * 1e6)
     }
 
-    /// A kind of its memory, such as `VmRSS:`, in MiB.
-    pub fn memory(&self, kind: &str) -> Result<f64> {
+    /// Reads a memory field, such as `VmRSS:`, from the server's `/proc/<pid>/status`.
+    pub fn memory_mib(&self, field: &str) -> Result<f64> {
         let status = std::fs::read_to_string(Path::new("/proc").join(self.process.id().to_string()).join("status"))?;
-        let line = status.lines().find_map(|line| line.strip_prefix(kind)).context("no such memory")?;
-        Ok(line.trim_end_matches("kB").trim().parse::<f64>()? / 1024.0)
+        let value = status.lines().find_map(|line| line.strip_prefix(field));
+        let value = value.with_context(|| format!("the process status has no field {field}"))?;
+        Ok(value.trim_end_matches("kB").trim().parse::<f64>()? / 1024.0)
     }
 }
 
 impl Drop for Server {
     fn drop(&mut self) {
-        // Failing means that it is gone.
+        // An error means that the process has already exited.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }

@@ -1,5 +1,7 @@
-// A webhook as controller-runtime's examples write it: a typed Pod, and the difference of two documents as the patch.
-// Words: port, directory of certificates, file with what to add.
+// A webhook in the style of the controller-runtime examples. It uses a typed Pod, and computes its patch as the diff of
+// two JSON documents.
+//
+// The arguments are the port, the certificate directory, and the file that contains the additions.
 package main
 
 import (
@@ -18,8 +20,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/webhook/admission"
 )
 
-// What the project adds to the same pod, read once.
-type content struct {
+// additions is what dkron-ha adds to the benchmark's pod. It is read once, at startup.
+type additions struct {
 	Volumes        []corev1.Volume                   `json:"volumes"`
 	InitContainers []corev1.Container                `json:"initContainers"`
 	Mounts         []corev1.VolumeMount              `json:"volumeMounts"`
@@ -31,8 +33,8 @@ type content struct {
 }
 
 type mutator struct {
-	decoder admission.Decoder
-	add     content
+	decoder   admission.Decoder
+	additions additions
 }
 
 func (m *mutator) Handle(_ context.Context, req admission.Request) admission.Response {
@@ -40,26 +42,26 @@ func (m *mutator) Handle(_ context.Context, req admission.Request) admission.Res
 	if err := m.decoder.Decode(req, pod); err != nil {
 		return admission.Errored(http.StatusBadRequest, err)
 	}
-	for at := range pod.Spec.Containers {
-		container := &pod.Spec.Containers[at]
+	for i := range pod.Spec.Containers {
+		container := &pod.Spec.Containers[i]
 		if container.Name != "dkron" {
 			continue
 		}
-		container.Command = m.add.Command
-		container.Env = append(container.Env, m.add.Env...)
-		container.VolumeMounts = append(container.VolumeMounts, m.add.Mounts...)
+		container.Command = m.additions.Command
+		container.Env = append(container.Env, m.additions.Env...)
+		container.VolumeMounts = append(container.VolumeMounts, m.additions.Mounts...)
 		if container.ReadinessProbe != nil {
-			probe := m.add.Probe
+			probe := m.additions.Probe
 			container.ReadinessProbe.HTTPGet = &probe
 		}
 	}
-	pod.Spec.Volumes = append(pod.Spec.Volumes, m.add.Volumes...)
-	pod.Spec.InitContainers = append(pod.Spec.InitContainers, m.add.InitContainers...)
-	pod.Spec.TopologySpreadConstraints = append(pod.Spec.TopologySpreadConstraints, m.add.Spread...)
+	pod.Spec.Volumes = append(pod.Spec.Volumes, m.additions.Volumes...)
+	pod.Spec.InitContainers = append(pod.Spec.InitContainers, m.additions.InitContainers...)
+	pod.Spec.TopologySpreadConstraints = append(pod.Spec.TopologySpreadConstraints, m.additions.Spread...)
 	if pod.Annotations == nil {
 		pod.Annotations = map[string]string{}
 	}
-	pod.Annotations["dkron-ha.io/status"] = m.add.Status
+	pod.Annotations["dkron-ha.io/status"] = m.additions.Status
 	marshaled, err := json.Marshal(pod)
 	if err != nil {
 		return admission.Errored(http.StatusInternalServerError, err)
@@ -80,7 +82,7 @@ func main() {
 	m := &mutator{}
 	text, err := os.ReadFile(os.Args[3])
 	must(err)
-	must(json.Unmarshal(text, &m.add))
+	must(json.Unmarshal(text, &m.additions))
 	scheme := runtime.NewScheme()
 	must(clientgoscheme.AddToScheme(scheme))
 	m.decoder = admission.NewDecoder(scheme)

@@ -1,4 +1,5 @@
-//! An API server as a client: it verifies what it is shown, by its own clock and by the registration as it has learnt of it.
+//! The API server's TLS client. It verifies the webhook's certificate with its own clock and its own copy of the
+//! `caBundle`.
 
 use std::io;
 use std::sync::Arc;
@@ -12,47 +13,49 @@ use rustls::{ClientConfig, RootCertStore};
 use tokio::runtime::Runtime;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-use crate::api::HOST;
+use crate::api_server::HOST;
 
-/// A clock that stands still.
 #[derive(Debug)]
-struct Clock(SystemTime);
+struct FixedClock(SystemTime);
 
-impl TimeProvider for Clock {
+impl TimeProvider for FixedClock {
     fn current_time(&self) -> Option<UnixTime> {
         Some(UnixTime::since_unix_epoch(self.0.duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO)))
     }
 }
 
-/// Real handshakes in memory.
-pub struct Client(Runtime);
+/// Performs real TLS handshakes over an in-memory stream.
+pub struct TlsClient {
+    runtime: Runtime,
+}
 
-impl Client {
+impl TlsClient {
     pub fn new() -> Self {
-        Self(tokio::runtime::Builder::new_current_thread().build().expect("a runtime"))
+        Self { runtime: tokio::runtime::Builder::new_current_thread().build().expect("failed to start a runtime") }
     }
 
-    /// One handshake of somebody who trusts `bundle` (PEM) and whose clock says `now`. As in Go, an authority that does not hold now
-    /// vouches for nobody; rustls alone would not look at its dates.
-    pub fn shake_hands(&self, acceptor: &TlsAcceptor, bundle: &[u8], now: SystemTime) -> io::Result<()> {
+    /// Performs one handshake as a client that trusts `ca_bundle` (PEM) and whose clock shows `now`.
+    pub fn handshake(&self, acceptor: &TlsAcceptor, ca_bundle: &[u8], now: SystemTime) -> io::Result<()> {
+        // Go does not trust a CA outside its validity period. rustls ignores a root's dates, so they are checked here.
         let mut roots = RootCertStore::empty();
-        for certificate in Bundle::read(bundle).certificates() {
-            if Credential::read(certificate).is_ok_and(|read| read.validity.at(now) == Standing::Valid) {
+        for certificate in Bundle::read(ca_bundle).certificates() {
+            if Credential::read(certificate).is_ok_and(|ca| ca.validity.at(now) == Standing::Valid) {
                 roots.add(certificate.clone()).map_err(io::Error::other)?;
             }
         }
-        let config = ClientConfig::builder_with_details(provider(), Arc::new(Clock(now)))
+        let config = ClientConfig::builder_with_details(provider(), Arc::new(FixedClock(now)))
             .with_protocol_versions(&[&rustls::version::TLS13])
             .map_err(io::Error::other)?
             .with_root_certificates(roots)
             .with_no_client_auth();
-        let name = ServerName::try_from(HOST).map_err(io::Error::other)?;
-        self.0.block_on(async {
-            let (near, far) = tokio::io::duplex(16 * 1024);
+        let server_name = ServerName::try_from(HOST).map_err(io::Error::other)?;
+        self.runtime.block_on(async {
+            let (client_end, server_end) = tokio::io::duplex(16 * 1024);
             let connector = TlsConnector::from(Arc::new(config));
-            // What the server thinks of a client that leaves does not matter here.
-            let (client, _server) = tokio::join!(connector.connect(name, near), acceptor.accept(far));
-            client.map(|_| ())
+            // Only the client's result matters.
+            let (client_result, _server_result) =
+                tokio::join!(connector.connect(server_name, client_end), acceptor.accept(server_end));
+            client_result.map(|_| ())
         })
     }
 }

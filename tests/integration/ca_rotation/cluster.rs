@@ -1,4 +1,5 @@
-//! Several replicas, several API servers that learn of the registration each at its own time, and the time that passes for all.
+//! A discrete-event simulation of several webhook replicas and the API servers that call them. Each API server sees a
+//! change to the `caBundle` after a delay of its own.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,303 +10,338 @@ use dkron_ha::pki::ca::rotation::{AUTHORITY_NAME, KEPT_LIFE};
 use dkron_ha::pki::ca::step::{Step, Why};
 use rustls::pki_types::CertificateDer;
 
-use crate::api::Api;
-use crate::client::Client;
+use crate::api_server::MockApiServer;
+use crate::client::TlsClient;
+use crate::counts::Counts;
 use crate::random::Random;
-use crate::replica::{BEGIN, Moment, Replica, wall};
-use crate::tally::Tally;
+use crate::replica::{Effect, Replica, SIMULATION_START, wall_clock};
 
-/// Between two probes of the kubelet.
-const PROBE: Duration = Duration::from_secs(2);
+/// The interval of the kubelet's readiness probes.
+const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Between two looks whether all is well.
-const LOOK: Duration = Duration::from_millis(250);
+const HEALTH_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// One of several API servers: its copy of the registration is a little behind.
+/// An API server in its role as the webhook's client. Its copy of the `caBundle` lags behind the stored one.
 struct Caller {
-    skew: i64,
-    bundle: Vec<u8>,
-    /// What is still on its way here: when it arrives, and the bundle.
-    coming: Vec<(Duration, Vec<u8>)>,
-    /// When it next calls the webhook.
-    next: Duration,
+    skew_seconds: i64,
+    ca_bundle: Vec<u8>,
+    /// The changes that this API server has not seen yet, oldest first.
+    pending_bundles: Vec<PendingBundle>,
+    next_call_at: Duration,
 }
 
-/// How long things take.
+struct PendingBundle {
+    arrives_at: Duration,
+    pem: Vec<u8>,
+}
+
 #[derive(Clone, Copy)]
-pub struct Pace {
-    /// Longest time of one request to the API server.
-    pub slow: Duration,
-    /// Longest time until another API server has learnt of a registration.
-    pub lag: Duration,
-    /// Mean time between two calls of one API server.
-    pub call: Duration,
+pub struct Timing {
+    /// The longest time that a replica's API request takes.
+    pub max_api_latency: Duration,
+    /// The longest time until an API server sees a new `caBundle`.
+    pub max_propagation_delay: Duration,
+    /// The mean time between two webhook calls of one API server.
+    pub mean_call_interval: Duration,
 }
 
-impl Default for Pace {
+impl Default for Timing {
     fn default() -> Self {
-        Self { slow: Duration::from_millis(300), lag: Duration::from_secs(3), call: Duration::from_secs(10) }
+        Self {
+            max_api_latency: Duration::from_millis(300),
+            max_propagation_delay: Duration::from_secs(3),
+            mean_call_interval: Duration::from_secs(10),
+        }
     }
 }
 
 pub struct Cluster {
     pub now: Duration,
-    pub api: Api,
+    pub api: MockApiServer,
     pub replicas: Vec<Replica>,
     pub random: Random,
-    pub pace: Pace,
+    pub timing: Timing,
     callers: Vec<Caller>,
-    client: Client,
-    probe: Duration,
-    pub tally: Tally,
-    pub failed: Vec<String>,
-    /// All that have signed so far.
-    signed: Vec<CertificateDer<'static>>,
-    /// Successors that were made since the authority was due.
-    planned: Vec<CertificateDer<'static>>,
-    /// Who did what, for messages.
-    pub story: Vec<String>,
-    /// Bundles published that took away what somebody served by.
-    pub harm: Vec<String>,
+    client: TlsClient,
+    next_probe_at: Duration,
+    pub counts: Counts,
+    pub failed_handshakes: Vec<String>,
+    /// Every CA that has been the current CA.
+    used_cas: Vec<CertificateDer<'static>>,
+    /// Every CA that was created because the current CA was due for renewal.
+    renewal_cas: Vec<CertificateDer<'static>>,
+    events: Vec<String>,
+    /// One message for each time that a replica published a `caBundle` that dropped trust in a served certificate.
+    pub trust_losses: Vec<String>,
 }
 
 impl Cluster {
-    pub fn new(api: Api, callers: usize, seed: u64) -> Self {
-        let caller = |_| Caller { skew: 0, bundle: api.bundle(), coming: Vec::new(), next: Duration::ZERO };
+    pub fn new(api: MockApiServer, caller_count: usize, seed: u64) -> Self {
+        let new_caller = |_| Caller {
+            skew_seconds: 0,
+            ca_bundle: api.ca_bundle(),
+            pending_bundles: Vec::new(),
+            next_call_at: Duration::ZERO,
+        };
         Self {
             now: Duration::from_secs(10),
-            callers: (0..callers).map(caller).collect(),
+            callers: (0..caller_count).map(new_caller).collect(),
             api,
             replicas: Vec::new(),
             random: Random::new(seed),
-            pace: Pace::default(),
-            client: Client::new(),
-            probe: Duration::ZERO,
-            tally: Tally::default(),
-            failed: Vec::new(),
-            signed: Vec::new(),
-            planned: Vec::new(),
-            story: Vec::new(),
-            harm: Vec::new(),
+            timing: Timing::default(),
+            client: TlsClient::new(),
+            next_probe_at: Duration::ZERO,
+            counts: Counts::default(),
+            failed_handshakes: Vec::new(),
+            used_cas: Vec::new(),
+            renewal_cas: Vec::new(),
+            events: Vec::new(),
+            trust_losses: Vec::new(),
         }
     }
 
-    /// Before any replica starts: the authority was made so many days ago, and this is how many there were before it.
-    pub fn has_grown_old(&mut self, days: u64, predecessors: usize) {
-        let days = i64::try_from(days).expect("few");
-        let made = |days: i64| {
-            let then = wall(Duration::ZERO, -days * 24 * 60 * 60);
-            Authority::create(AUTHORITY_NAME, then, KEPT_LIFE).expect("an authority")
+    /// Writes a Secret with a CA that is `age_days` old, and `previous_count` older CAs. Call this before starting any
+    /// replica.
+    pub fn store_aged_ca(&mut self, age_days: u64, previous_count: usize) {
+        let age_days = i64::try_from(age_days).expect("the age fits into an i64");
+        let create_ca = |age_days: i64| {
+            let created_at = wall_clock(Duration::ZERO, -age_days * 24 * 60 * 60);
+            Authority::create(AUTHORITY_NAME, created_at, KEPT_LIFE).expect("failed to create a CA")
         };
-        let before = (1..).take(predecessors).map(|earlier| made(days + earlier).certificate().clone());
-        let authorities = Authorities::new(Arc::new(made(days)), before);
-        self.edit(|api| api.edit_secret(|stored| authorities.write(&mut stored.data)));
+        let previous =
+            (1..).take(previous_count).map(|extra_days| create_ca(age_days + extra_days).certificate().clone());
+        let cas = Authorities::new(Arc::new(create_ca(age_days)), previous);
+        self.edit(|api| api.edit_secret(|secret| cas.write(&mut secret.data)));
     }
 
-    pub fn start_replica(&mut self, skew: i64) {
-        self.replicas.push(Replica::start(self.now, skew, &mut self.random));
-    }
-
-    /// Another process in the place of one.
-    pub fn restart(&mut self, which: usize) {
-        let skew = self.replicas[which].skew;
-        self.replicas[which] = Replica::start(self.now, skew, &mut self.random);
-    }
-
-    /// Clocks go wrong by up to so many seconds, each by something else.
-    pub fn skew_clocks(&mut self, most: u64) {
-        let mut draw =
-            || i64::try_from(self.random.between(0, 2 * most)).expect("small") - i64::try_from(most).expect("small");
-        self.replicas.iter_mut().for_each(|replica| replica.skew = draw());
-        self.callers.iter_mut().for_each(|caller| caller.skew = draw());
-        let skews: Vec<_> = self.replicas.iter().map(|replica| replica.skew).collect();
-        self.tell(&format!("clocks of the replicas are wrong by {skews:?} s"));
-    }
-
-    /// Something was edited by hand: replicas and API servers learn of it.
-    pub fn edit(&mut self, edit: impl FnOnce(&mut Api)) {
-        let before = self.api.registration.clone();
-        edit(&mut self.api);
-        if self.api.registration != before {
-            self.spread();
+    /// Starts `count` more replicas, with correct clocks.
+    pub fn start_replicas(&mut self, count: usize) {
+        for _ in 0..count {
+            self.replicas.push(Replica::start(self.now, 0, &mut self.random));
         }
     }
 
-    /// Nothing happens until so long before the first leaf is due at the latest, or the authority; then everybody looks again, each at
-    /// its own moment.
-    pub fn skip_until_due(&mut self, before: Duration) {
-        let due = self.replicas.iter().map(Replica::due).min();
-        let due = Duration::from_secs(due.and_then(|due| u64::try_from(due).ok()).expect("a date"));
-        self.now = self.now.max(due.saturating_sub(BEGIN + before));
-        self.probe = self.now;
+    /// Replaces a replica with a new process that has the same clock skew.
+    pub fn restart_replica(&mut self, index: usize) {
+        let skew_seconds = self.replicas[index].skew_seconds;
+        self.replicas[index] = Replica::start(self.now, skew_seconds, &mut self.random);
+    }
+
+    /// Gives every replica and API server its own random clock skew, of up to `max_seconds` in either direction.
+    pub fn skew_clocks(&mut self, max_seconds: u64) {
+        let signed = |seconds: u64| i64::try_from(seconds).expect("the skew fits into an i64");
+        let mut random_skew = || signed(self.random.between(0, 2 * max_seconds)) - signed(max_seconds);
+        self.replicas.iter_mut().for_each(|replica| replica.skew_seconds = random_skew());
+        self.callers.iter_mut().for_each(|caller| caller.skew_seconds = random_skew());
+        let skews: Vec<_> = self.replicas.iter().map(|replica| replica.skew_seconds).collect();
+        self.log(&format!("the replicas' clocks are skewed by {skews:?} s"));
+    }
+
+    /// Makes a manual change. If it affects the webhook configuration, the replicas and API servers are notified.
+    pub fn edit(&mut self, edit: impl FnOnce(&mut MockApiServer)) {
+        let old_config = self.api.webhook_config.clone();
+        edit(&mut self.api);
+        if self.api.webhook_config != old_config {
+            self.propagate_webhook_config();
+        }
+    }
+
+    pub fn delete_secret(&mut self) {
+        self.edit(|api| api.secret = None);
+    }
+
+    /// Jumps to `lead_time` before the next renewal of a leaf certificate or the CA, without simulating the time in
+    /// between. Each replica then reconciles at a random time within 20 s.
+    pub fn skip_to_next_renewal(&mut self, lead_time: Duration) {
+        let renewal = self.replicas.iter().map(Replica::next_renewal_time).min();
+        let renewal = renewal.and_then(|seconds| u64::try_from(seconds).ok()).expect("no replica has a renewal time");
+        self.now = self.now.max(Duration::from_secs(renewal).saturating_sub(SIMULATION_START + lead_time));
+        self.next_probe_at = self.now;
         for replica in &mut self.replicas {
-            replica.next = self.now + Duration::from_millis(self.random.between(0, 20_000));
+            replica.wakes_at = self.now + Duration::from_millis(self.random.between(0, 20_000));
         }
         for caller in &mut self.callers {
-            caller.next = self.now;
-            if let Some((_, bundle)) = caller.coming.pop() {
-                caller.bundle = bundle;
+            caller.next_call_at = self.now;
+            if let Some(latest) = caller.pending_bundles.pop() {
+                caller.ca_bundle = latest.pem;
             }
-            caller.coming.clear();
+            caller.pending_bundles.clear();
         }
     }
 
-    pub fn run_for(&mut self, time: Duration) {
-        let end = self.now + time;
-        while self.step(end) {}
+    pub fn run_for(&mut self, duration: Duration) {
+        let end = self.now + duration;
+        while self.run_next_event(end) {}
         self.now = end;
     }
 
-    /// Runs until all is well; how long that took, unless it took longer.
-    pub fn until_well(&mut self, limit: Duration) -> Option<Duration> {
-        let begun = self.now;
-        while !self.is_well() {
-            if self.now > begun + limit {
+    /// Runs until the cluster is healthy, and returns how long that took. Returns `None` after `timeout`.
+    pub fn run_until_healthy(&mut self, timeout: Duration) -> Option<Duration> {
+        let started = self.now;
+        while !self.is_healthy() {
+            if self.now > started + timeout {
                 return None;
             }
-            self.run_for(LOOK);
+            self.run_for(HEALTH_CHECK_INTERVAL);
         }
-        Some(self.now.saturating_sub(begun))
+        Some(self.now.saturating_sub(started))
     }
 
-    /// Every webhook has the bundle of the Secret, every replica is ready as it sees the observed and as it is, and a client that has the
-    /// bundle shakes hands with each.
-    pub fn is_well(&self) -> bool {
-        let (registration, now) = (self.api.registration(), wall(self.now, 0));
-        let (Some(authorities), Some(live)) = (self.api.authorities(), registration.live()) else { return false };
-        let bundle = authorities.bundle().pem();
-        live.carries(&bundle)
+    /// Whether every webhook has the Secret's bundle, and every replica is ready, is trusted by the stored webhook
+    /// configuration, and completes a handshake with a client that uses the bundle.
+    pub fn is_healthy(&self) -> bool {
+        let config_state = self.api.read_webhook_config();
+        let true_time = wall_clock(self.now, 0);
+        let (Some(cas), Some(config)) = (self.api.stored_cas(), config_state.live()) else { return false };
+        let ca_bundle = cas.bundle().pem();
+        config.carries(&ca_bundle)
             && self.replicas.iter().all(|replica| {
-                let trusted = replica.is_ready(self.now) && live.vouch(&replica.pair(), now).is_ok();
-                trusted && self.client.shake_hands(&replica.acceptor, bundle.as_bytes(), now).is_ok()
+                replica.is_ready(self.now)
+                    && config.vouch(&replica.certificate(), true_time).is_ok()
+                    && self.client.handshake(&replica.acceptor, ca_bundle.as_bytes(), true_time).is_ok()
             })
     }
 
-    /// Versions of the Secret and of the registration: they change with each write.
-    pub fn versions(&self) -> (Option<String>, Option<String>) {
-        let secret = self.api.secret.as_ref().map(|stored| stored.version.clone());
-        (secret, self.api.registration.as_ref().map(|live| live.version.clone()))
+    /// Returns the `resourceVersion` of the Secret and of the webhook configuration. Every write changes one of them.
+    pub fn resource_versions(&self) -> (Option<String>, Option<String>) {
+        let secret_version = self.api.secret.as_ref().map(|secret| secret.version.clone());
+        let config_version = self.api.webhook_config.as_ref().map(|config| config.version.clone());
+        (secret_version, config_version)
     }
 
-    /// The next thing that happens, unless it is later than `end`.
-    fn step(&mut self, end: Duration) -> bool {
-        let replica = (0..self.replicas.len()).min_by_key(|at| self.replicas[*at].next);
-        let caller = (0..self.callers.len()).min_by_key(|at| self.callers[*at].next);
-        let of_replica = replica.map_or(Duration::MAX, |at| self.replicas[at].next);
-        let of_caller = caller.map_or(Duration::MAX, |at| self.callers[at].next);
-        let next = of_replica.min(of_caller).min(self.probe);
-        if next > end {
+    /// Adds a line to the event log.
+    pub fn log(&mut self, event: &str) {
+        self.events.push(format!("{:>8.3} {event}: {}", self.now.as_secs_f64(), self.api.describe()));
+    }
+
+    /// Returns everything that has happened so far, for a failure message.
+    pub fn event_log(&self) -> String {
+        self.events.join("\n")
+    }
+
+    /// Runs the earliest probe, reconcile stage or webhook call. Returns `false` if none is due by `end`.
+    fn run_next_event(&mut self, end: Duration) -> bool {
+        let next_replica = (0..self.replicas.len()).min_by_key(|index| self.replicas[*index].wakes_at);
+        let next_caller = (0..self.callers.len()).min_by_key(|index| self.callers[*index].next_call_at);
+        let replica_time = next_replica.map_or(Duration::MAX, |index| self.replicas[index].wakes_at);
+        let caller_time = next_caller.map_or(Duration::MAX, |index| self.callers[index].next_call_at);
+        let event_time = replica_time.min(caller_time).min(self.next_probe_at);
+        if event_time > end {
             return false;
         }
-        self.now = self.now.max(next);
-        if next == self.probe {
-            self.replicas.iter_mut().for_each(|replica| replica.probe(next));
-            self.probe = next + PROBE;
-        } else if let (Some(at), true) = (replica, of_replica <= of_caller) {
-            self.live(at);
-        } else if let Some(at) = caller {
-            self.call(at);
+        self.now = self.now.max(event_time);
+        if event_time == self.next_probe_at {
+            self.replicas.iter_mut().for_each(|replica| replica.probe(event_time));
+            self.next_probe_at = event_time + PROBE_INTERVAL;
+        } else if let Some(index) = next_replica.filter(|_| replica_time <= caller_time) {
+            self.run_replica(index);
+        } else if let Some(index) = next_caller {
+            self.call_endpoints(index);
         }
         true
     }
 
-    fn live(&mut self, at: usize) {
-        let before = self.api.clone();
-        let moment = self.replicas[at].live(self.now, &mut self.api, &mut self.random, self.pace.slow);
-        let step = match moment {
-            Moment::Nothing => return,
-            Moment::Served(leaf) => {
-                self.tally.count(leaf);
-                return self.tell(&format!("replica {at} serves another leaf: {leaf:?}"));
+    fn run_replica(&mut self, index: usize) {
+        let api_before = self.api.clone();
+        let max_latency = self.timing.max_api_latency;
+        let step = match self.replicas[index].run_stage(self.now, &mut self.api, &mut self.random, max_latency) {
+            Effect::None => return,
+            Effect::SwitchedLeaf(change) => {
+                self.counts.record_leaf_change(change);
+                return self.log(&format!("replica {index} serves a new certificate ({change:?})"));
             }
-            Moment::Done(step) => step,
+            Effect::Wrote(step) => step,
         };
-        let what = match &step {
-            Step::Create { .. } => "makes the Secret".to_owned(),
-            Step::Replace { why, .. } => format!("replaces the Secret: {why}"),
-            Step::Discard { why, .. } => format!("deletes the Secret: {why}"),
-            Step::Publish { .. } => "publishes".to_owned(),
+        let action = match &step {
+            Step::Create { .. } => "creates the Secret".to_owned(),
+            Step::Replace { why: cause, .. } => format!("replaces the Secret: {cause}"),
+            Step::Discard { why: cause, .. } => format!("deletes the Secret: {cause}"),
+            Step::Publish { .. } => "publishes the caBundle".to_owned(),
             Step::Serve(_) | Step::Wait(_) => return,
         };
-        self.tell(&format!("replica {at} {what}"));
-        self.count_authority(&step);
+        self.log(&format!("replica {index} {action}"));
+        self.count_ca_rotation(&step);
         if let Step::Publish { .. } = step {
-            self.watch_harm(at, &before);
-            self.spread();
+            self.record_trust_losses(index, &api_before);
+            self.propagate_webhook_config();
         }
     }
 
-    /// Counts an authority that signs for the first time, unless it is the first of all.
-    fn count_authority(&mut self, step: &Step) {
-        let Some(authorities) = self.api.authorities() else { return };
-        if let (Step::Replace { why: Why::Due, .. }, Some(next)) = (step, authorities.next()) {
-            self.planned.push(next.certificate().clone());
+    /// Counts a rotation if `step` made a CA current for the first time. The cluster's first CA is not a rotation.
+    fn count_ca_rotation(&mut self, step: &Step) {
+        let Some(cas) = self.api.stored_cas() else { return };
+        if let (Step::Replace { why: Why::Due, .. }, Some(next_ca)) = (step, cas.next()) {
+            self.renewal_cas.push(next_ca.certificate().clone());
         }
-        let authority = authorities.authority().certificate();
-        if self.signed.contains(authority) {
+        let current_ca = cas.authority().certificate();
+        if self.used_cas.contains(current_ca) {
             return;
         }
-        let is_planned = self.planned.contains(authority);
-        self.tally.aged_authorities += usize::from(is_planned);
-        self.tally.forced_authorities += usize::from(!is_planned && !self.signed.is_empty());
-        self.signed.push(authority.clone());
+        let is_renewal = self.renewal_cas.contains(current_ca);
+        self.counts.renewed_cas += usize::from(is_renewal);
+        self.counts.forced_cas += usize::from(!is_renewal && !self.used_cas.is_empty());
+        self.used_cas.push(current_ca.clone());
     }
 
-    /// Adds a line to the story.
-    pub fn tell(&mut self, what: &str) {
-        self.story.push(format!("{:>8.3} {what}: {}", self.now.as_secs_f64(), self.api.shown()));
-    }
-
-    /// A bundle that was published must not take away what the one before it gave.
-    fn watch_harm(&mut self, by: usize, before: &Api) {
-        let now = wall(self.now, 0);
-        for (at, replica) in self.replicas.iter().enumerate() {
-            let trusted = |api: &Api| api.registration().vouch(&replica.pair(), now).is_ok();
-            if trusted(before) && !trusted(&self.api) {
-                self.harm.push(format!(
-                    "at {:?} replica {by} took the trust in {at} away: {}",
+    /// Records every served certificate that was trusted before `publisher` wrote the `caBundle`, and is not now.
+    fn record_trust_losses(&mut self, publisher: usize, api_before: &MockApiServer) {
+        let true_time = wall_clock(self.now, 0);
+        for (index, replica) in self.replicas.iter().enumerate() {
+            let is_trusted =
+                |api: &MockApiServer| api.read_webhook_config().vouch(&replica.certificate(), true_time).is_ok();
+            if is_trusted(api_before) && !is_trusted(&self.api) {
+                self.trust_losses.push(format!(
+                    "at {:?}, replica {publisher} published a caBundle that no longer trusts replica {index}: {}",
                     self.now,
-                    self.api.shown()
+                    self.api.describe()
                 ));
             }
         }
     }
 
-    fn spread(&mut self) {
-        let (now, bundle) = (self.now, self.api.bundle());
-        let most = u64::try_from(self.pace.lag.as_millis()).expect("short");
+    /// Sends the stored `caBundle` to every API server, and a watch event to every replica, each with a random delay.
+    fn propagate_webhook_config(&mut self) {
+        let now = self.now;
+        let ca_bundle = self.api.ca_bundle();
+        let max_delay_millis = millis(self.timing.max_propagation_delay);
         for caller in &mut self.callers {
-            let earliest = caller.coming.last().map_or(now, |(when, _)| *when);
-            let arrives = earliest.max(now + Duration::from_millis(self.random.below(most + 1)));
-            caller.coming.push((arrives, bundle.clone()));
+            // Changes arrive in the order in which they were made.
+            let earliest = caller.pending_bundles.last().map_or(now, |pending| pending.arrives_at);
+            let arrives_at = earliest.max(now + Duration::from_millis(self.random.below(max_delay_millis + 1)));
+            caller.pending_bundles.push(PendingBundle { arrives_at, pem: ca_bundle.clone() });
         }
         for replica in &mut self.replicas {
-            replica.ring(now + Duration::from_millis(self.random.between(1, 500)));
+            replica.notify_config_changed(now + Duration::from_millis(self.random.between(1, 500)));
         }
     }
 
-    /// One call of an API server to each endpoint of the Service.
-    fn call(&mut self, at: usize) {
-        let caller = &mut self.callers[at];
-        while caller.coming.first().is_some_and(|(when, _)| *when <= self.now) {
-            caller.bundle = caller.coming.remove(0).1;
+    /// Lets one API server perform a handshake with every endpoint of the Service.
+    fn call_endpoints(&mut self, caller_index: usize) {
+        let caller = &mut self.callers[caller_index];
+        while caller.pending_bundles.first().is_some_and(|pending| pending.arrives_at <= self.now) {
+            caller.ca_bundle = caller.pending_bundles.remove(0).pem;
         }
-        let mean = u64::try_from(self.pace.call.as_millis()).expect("short");
-        caller.next = self.now + Duration::from_millis(self.random.between(1, 2 * mean));
-        // One that has not learnt of the first bundle yet can trust nobody, whatever is served.
-        if self.callers[at].bundle.is_empty() {
+        let mean_interval_millis = millis(self.timing.mean_call_interval);
+        caller.next_call_at = self.now + Duration::from_millis(self.random.between(1, 2 * mean_interval_millis));
+        // An API server that has not seen the first `caBundle` yet rejects every certificate, whatever the replicas do.
+        if caller.ca_bundle.is_empty() {
             return;
         }
-        let (now, caller) = (wall(self.now, self.callers[at].skew), &self.callers[at]);
-        for (which, replica) in self.replicas.iter().enumerate().filter(|(_, replica)| replica.is_endpoint()) {
-            self.tally.handshakes += 1;
-            if let Err(error) = self.client.shake_hands(&replica.acceptor, &caller.bundle, now) {
-                let (skew, own) = (caller.skew, replica.skew);
-                self.failed.push(format!(
-                    "at {:?} API server {at} (clock {skew} s) and replica {which} (clock {own} s): {error}",
-                    self.now
+        let caller_time = wall_clock(self.now, caller.skew_seconds);
+        for (replica_index, replica) in self.replicas.iter().enumerate().filter(|(_, replica)| replica.is_endpoint()) {
+            self.counts.handshakes += 1;
+            if let Err(error) = self.client.handshake(&replica.acceptor, &caller.ca_bundle, caller_time) {
+                self.failed_handshakes.push(format!(
+                    "at {:?}, the handshake of API server {caller_index} (clock skew {} s) with replica \
+                     {replica_index} (clock skew {} s) failed: {error}",
+                    self.now, caller.skew_seconds, replica.skew_seconds
                 ));
             }
         }
     }
+}
+
+fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).expect("the duration fits into a u64")
 }

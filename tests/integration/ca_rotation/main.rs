@@ -1,26 +1,29 @@
-//! The authority that the webhook keeps by itself, driven through what may befall it: the real decision, the real TLS acceptor and
-//! verifying clients, with a played API server and a played time.
+//! Tests the webhook's built-in CA through rotations, races and damage. The rotation logic, the TLS acceptor and the
+//! verifying clients are real. The API server and the time are simulated.
 //!
-//! | | |
+//! For a longer run, set these variables for `cargo test --release --test ca_rotation -- --nocapture`:
+//!
+//! | variable | meaning |
 //! | --- | --- |
-//! | `DKRON_HA_ROTATIONS=10000 cargo test --release --test ca_rotation -- --nocapture` | as many rotations of leaves as that, and a tenth as many of authorities |
-//! | `DKRON_HA_RACES=100000 cargo test --release --test ca_rotation races -- --nocapture` | as many schedules of races |
-#![allow(clippy::expect_used, clippy::print_stdout, reason = "a test")]
+//! | `DKRON_HA_ROTATIONS=10000` | `rotations` rotates this many leaf certificates, and a tenth as many CAs |
+//! | `DKRON_HA_RACES=100000` | `races` runs this many random schedules |
+//! | `DKRON_HA_FIRST=17` | both start with this seed, for example to repeat a failure |
+#![allow(clippy::expect_used, clippy::print_stdout, reason = "test code")]
 
-mod api;
+mod api_server;
+mod broken_states;
 mod client;
 mod cluster;
+mod counts;
 mod overlap;
 mod races;
 #[path = "../../simulation/random.rs"]
-#[allow(dead_code, clippy::cast_possible_truncation, reason = "shared")]
+#[allow(dead_code, clippy::cast_possible_truncation, reason = "shared with the simulation")]
 mod random;
 mod replica;
 mod rotations;
-mod start_states;
-mod tally;
 
-/// How many, by a variable; else as many as a plain `cargo test` has time for.
-fn count(variable: &str, usual: usize) -> usize {
-    std::env::var(variable).map_or(usual, |text| text.parse().expect("a number"))
+/// Reads a number from an environment variable. The defaults are small, to keep a plain `cargo test` fast.
+fn number_from_env(variable: &str, default: usize) -> usize {
+    std::env::var(variable).map_or(default, |text| text.parse().expect("the variable must be a number"))
 }

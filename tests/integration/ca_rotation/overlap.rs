@@ -1,4 +1,4 @@
-//! What the overlap of an old bundle and a new one rests on, one case each.
+//! During a rotation, the old and the new CA must both be trusted. Each test covers one rule that this depends on.
 
 use std::time::Duration;
 
@@ -7,70 +7,74 @@ use dkron_ha::pki::ca::authorities::MOST_PREVIOUS;
 use dkron_ha::pki::ca::step::{Observed, Secret, Step, Stored};
 use dkron_ha::pki::ca::{RegistrationState, Rotation};
 
-use crate::api::{Api, NAMESPACE, SERVICE};
+use crate::api_server::{MockApiServer, NAMESPACE, SERVICE};
 use crate::cluster::Cluster;
-use crate::replica::{clocks, wall};
+use crate::replica::{read_clocks, wall_clock};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
-/// With an authority before which there were as many as a bundle holds.
-fn full(replicas: usize) -> Cluster {
-    let mut cluster = Cluster::new(Api::installed(), 3, 1);
-    cluster.has_grown_old(1, MOST_PREVIOUS);
-    (0..replicas).for_each(|_| cluster.start_replica(0));
-    cluster.until_well(MINUTE).expect("a good start");
+/// Starts a healthy cluster whose bundle already has the maximum number of previous CAs.
+fn start_with_full_bundle(replicas: usize) -> Cluster {
+    let mut cluster = Cluster::new(MockApiServer::freshly_installed(), 3, 1);
+    cluster.store_aged_ca(1, MOST_PREVIOUS);
+    cluster.start_replicas(replicas);
+    cluster.run_until_healthy(MINUTE).expect("the cluster did not become healthy at startup");
     cluster
 }
 
-fn delete_secret(cluster: &mut Cluster) {
-    cluster.tell("the Secret is deleted");
-    cluster.edit(|api| api.secret = None);
+fn force_rotation(cluster: &mut Cluster) {
+    cluster.log("the Secret is deleted");
+    cluster.delete_secret();
 }
 
 #[test]
-fn who_has_missed_an_authority_leaves_it_trusted() {
-    let mut cluster = full(2);
-    cluster.replicas[0].cut_off = true;
-    delete_secret(&mut cluster);
+fn a_replica_that_missed_a_ca_keeps_it_in_the_bundle() {
+    let mut cluster = start_with_full_bundle(2);
+    cluster.replicas[0].is_partitioned = true;
+    force_rotation(&mut cluster);
     cluster.run_for(4 * MINUTE);
-    assert_eq!(cluster.tally.followed_leaves, 1, "{}", cluster.story.join("\n"));
-    // Who has missed that is the only one to make the Secret anew.
-    cluster.replicas[0].cut_off = false;
-    cluster.replicas[1].cut_off = true;
-    delete_secret(&mut cluster);
+    assert_eq!(cluster.counts.reissued_leaves, 1, "{}", cluster.event_log());
+    // Replica 0 missed the first rotation, and is now the only replica that can recreate the Secret.
+    cluster.replicas[0].is_partitioned = false;
+    cluster.replicas[1].is_partitioned = true;
+    force_rotation(&mut cluster);
     cluster.run_for(4 * MINUTE);
-    assert_eq!(cluster.tally.forced_authorities, 2, "{}", cluster.story.join("\n"));
-    assert!(cluster.harm.is_empty(), "{:#?}\n{}", cluster.harm, cluster.story.join("\n"));
-    assert!(cluster.failed.is_empty(), "{:#?}\n{}", cluster.failed, cluster.story.join("\n"));
+    assert_eq!(cluster.counts.forced_cas, 2, "{}", cluster.event_log());
+    assert!(cluster.trust_losses.is_empty(), "{:#?}\n{}", cluster.trust_losses, cluster.event_log());
+    assert!(cluster.failed_handshakes.is_empty(), "{:#?}\n{}", cluster.failed_handshakes, cluster.event_log());
 }
 
 #[test]
-fn a_clock_that_is_set_ripens_no_successor() {
-    let mut cluster = full(2);
-    delete_secret(&mut cluster);
-    while !cluster.api.publishes_a_successor() {
+fn a_wall_clock_jump_does_not_promote_the_next_ca_early() {
+    let mut cluster = start_with_full_bundle(2);
+    force_rotation(&mut cluster);
+    while !cluster.api.has_published_next_ca() {
         cluster.run_for(Duration::from_millis(100));
     }
     cluster.run_for(Duration::from_secs(5));
-    cluster.replicas.iter_mut().for_each(|replica| replica.skew += 3_600);
-    // Somebody touches the registration, so that all look.
-    cluster.edit(|api| api.edit_bundles(|_, _| ()));
+    cluster.replicas.iter_mut().for_each(|replica| replica.skew_seconds += 3_600);
+    // Touch the webhook configuration, so that every replica reconciles.
+    cluster.edit(|api| api.edit_ca_bundles(|_, _| ()));
     cluster.run_for(Duration::from_secs(15));
-    let signs = |cluster: &Cluster| cluster.api.authorities().is_some_and(|authorities| authorities.next().is_none());
-    assert!(!signs(&cluster), "20 s are no 30 s\n{}", cluster.story.join("\n"));
+    let is_promoted = |cluster: &Cluster| cluster.api.stored_cas().is_some_and(|cas| cas.next().is_none());
+    assert!(!is_promoted(&cluster), "the next CA was promoted within 20 s, not after 30 s\n{}", cluster.event_log());
     cluster.run_for(2 * MINUTE);
-    assert!(signs(&cluster), "{}", cluster.story.join("\n"));
+    assert!(is_promoted(&cluster), "the next CA was not promoted\n{}", cluster.event_log());
 }
 
 #[test]
-fn who_has_not_seen_the_registration_writes_no_secret() {
+fn does_not_write_the_secret_before_reading_the_webhook_configuration() {
     for secret in [Secret::Absent, Secret::Present(Stored::default())] {
         let now = Duration::ZERO;
-        let mut rotation = Rotation::new(SERVICE, NAMESPACE, wall(now, 0), Jitter::NONE).expect("randomness");
-        let mut next = |registration| {
-            rotation.next(&Observed { registration, secret: secret.clone() }, clocks(now, 0)).expect("a step")
+        let mut rotation = Rotation::new(SERVICE, NAMESPACE, wall_clock(now, 0), Jitter::NONE)
+            .expect("failed to generate the initial certificate");
+        let mut choose_step = |config| {
+            let observed = Observed { registration: config, secret: secret.clone() };
+            rotation.next(&observed, read_clocks(now, 0)).expect("the rotation failed to choose a step")
         };
-        assert!(matches!(next(RegistrationState::Unread("away".into())), Step::Wait(_)));
-        assert!(matches!(next(Api::installed().registration()), Step::Create { .. } | Step::Replace { .. }));
+        let unread = RegistrationState::Unread("the API server is down".into());
+        assert!(matches!(choose_step(unread), Step::Wait(_)));
+        let installed = MockApiServer::freshly_installed().read_webhook_config();
+        assert!(matches!(choose_step(installed), Step::Create { .. } | Step::Replace { .. }));
     }
 }

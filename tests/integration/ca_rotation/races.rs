@@ -1,66 +1,89 @@
-//! Replicas that start at once, on API servers of any slowness, while somebody deletes and corrupts: no replica takes from another what
-//! it is trusted by, and all end with one authority.
+//! Replicas start at the same time, with random API latency, while the Secret is deleted or corrupted. No replica may
+//! remove the trust in another replica's certificate, and all must end up with the same CA.
 
 use std::time::{Duration, Instant};
 
 use dkron_ha::pki::ca::authorities::KEY;
 
-use crate::api::Api;
-use crate::cluster::{Cluster, Pace};
-use crate::count;
+use crate::api_server::MockApiServer;
+use crate::cluster::{Cluster, Timing};
+use crate::number_from_env;
 
-/// Longest until all is well after the last disturbance: pauses for what somebody else kept changing, and slow requests.
-const WELL_WITHIN: Duration = Duration::from_secs(400);
+/// The time allowed for recovery after the last fault. It covers slow requests, and the replicas' backoff after
+/// repeated repairs.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(400);
 
 #[test]
-fn replicas_race_and_none_is_harmed() {
-    let begun = Instant::now();
-    let schedules = count("DKRON_HA_RACES", 30);
-    let (mut handshakes, mut longest, mut authorities) = (0, Duration::ZERO, 0);
-    let first = count("DKRON_HA_FIRST", 0);
-    for seed in first..first + schedules {
-        let cluster = race(seed as u64, &mut longest);
-        handshakes += cluster.tally.handshakes;
-        authorities += cluster.tally.authorities();
+fn racing_replicas_never_break_each_others_certificates() {
+    let started = Instant::now();
+    let schedules = number_from_env("DKRON_HA_RACES", 30);
+    let mut handshakes = 0;
+    let mut ca_rotations = 0;
+    let mut slowest_recovery = Duration::ZERO;
+    let first_seed = number_from_env("DKRON_HA_FIRST", 0);
+    for seed in first_seed..first_seed + schedules {
+        let cluster = run_schedule(seed as u64, &mut slowest_recovery);
+        handshakes += cluster.counts.handshakes;
+        ca_rotations += cluster.counts.ca_rotations();
     }
     println!(
-        "{schedules} schedules of races: {authorities} authorities, {handshakes} handshakes, well again after {:.0} s at most, in {:.0} s",
-        longest.as_secs_f64(),
-        begun.elapsed().as_secs_f64()
+        "ran {schedules} race schedules in {:.0} s: {ca_rotations} CA rotations, {handshakes} handshakes, \
+         slowest recovery {:.0} s",
+        started.elapsed().as_secs_f64(),
+        slowest_recovery.as_secs_f64()
     );
 }
 
-fn race(seed: u64, longest: &mut Duration) -> Cluster {
-    let mut cluster = Cluster::new(Api::installed(), 2, seed);
-    let slow = Duration::from_millis(cluster.random.between(1, 8_000));
-    cluster.pace = Pace { slow, lag: Duration::from_secs(10), call: Duration::from_secs(10) };
+/// Runs and checks the random sequence of faults that `seed` determines.
+fn run_schedule(seed: u64, slowest_recovery: &mut Duration) -> Cluster {
+    let mut cluster = Cluster::new(MockApiServer::freshly_installed(), 2, seed);
+    cluster.timing = Timing {
+        max_api_latency: Duration::from_millis(cluster.random.between(1, 8_000)),
+        max_propagation_delay: Duration::from_secs(10),
+        mean_call_interval: Duration::from_secs(10),
+    };
     for _ in 0..cluster.random.between(2, 4) {
-        cluster.start_replica(0);
+        cluster.start_replicas(1);
     }
     cluster.skew_clocks(3_600);
     for _ in 0..cluster.random.between(0, 4) {
-        let pause = cluster.random.between(0, 90_000);
-        cluster.run_for(Duration::from_millis(pause));
-        let which = cluster.random.index(cluster.replicas.len());
-        let befalls = cluster.random.below(5);
-        cluster.tell(
-            ["Secret deleted", "key overwritten", "restart", "API server goes or comes", "one more"]
-                [usize::try_from(befalls).expect("small")],
-        );
-        match befalls {
-            0 => cluster.edit(|api| api.secret = None),
-            1 => cluster.edit(|api| api.edit_secret(|stored| _ = stored.data.insert(KEY.into(), b"rubbish".to_vec()))),
-            2 => cluster.restart(which),
-            3 => cluster.edit(|api| api.away = !api.away),
-            _ => cluster.start_replica(0),
+        let delay_millis = cluster.random.between(0, 90_000);
+        cluster.run_for(Duration::from_millis(delay_millis));
+        inject_random_fault(&mut cluster);
+    }
+    cluster.edit(|api| api.is_down = false);
+    let recovery_time = cluster
+        .run_until_healthy(RECOVERY_TIMEOUT)
+        .unwrap_or_else(|| panic!("seed {seed}: the cluster is unhealthy: {}", cluster.api.describe()));
+    *slowest_recovery = recovery_time.max(*slowest_recovery);
+    let event_log = cluster.event_log();
+    assert!(cluster.trust_losses.is_empty(), "seed {seed}: {:#?}\n{event_log}", cluster.trust_losses);
+    assert!(cluster.failed_handshakes.is_empty(), "seed {seed}: {:#?}\n{event_log}", cluster.failed_handshakes);
+    cluster
+}
+
+fn inject_random_fault(cluster: &mut Cluster) {
+    let victim = cluster.random.index(cluster.replicas.len());
+    match cluster.random.below(5) {
+        0 => {
+            cluster.log("the Secret is deleted");
+            cluster.delete_secret();
+        }
+        1 => {
+            cluster.log("the CA's key is overwritten");
+            cluster.edit(|api| api.edit_secret(|secret| _ = secret.data.insert(KEY.into(), b"garbage".to_vec())));
+        }
+        2 => {
+            cluster.log(&format!("replica {victim} restarts"));
+            cluster.restart_replica(victim);
+        }
+        3 => {
+            cluster.log("the API server goes down or comes back");
+            cluster.edit(|api| api.is_down = !api.is_down);
+        }
+        _ => {
+            cluster.log("another replica starts");
+            cluster.start_replicas(1);
         }
     }
-    cluster.edit(|api| api.away = false);
-    let took = cluster.until_well(WELL_WITHIN);
-    let took = took.unwrap_or_else(|| panic!("schedule {seed}: not well: {}", cluster.api.shown()));
-    *longest = took.max(*longest);
-    let story = cluster.story.join("\n");
-    assert!(cluster.harm.is_empty(), "schedule {seed}: {:#?}\n{story}", cluster.harm);
-    assert!(cluster.failed.is_empty(), "schedule {seed}: {:#?}\n{story}", cluster.failed);
-    cluster
 }

@@ -1,192 +1,205 @@
-//! One replica: the real rotation and the real acceptor, with a clock that may be wrong and an API server that may be slow.
+//! One webhook replica: the real rotation logic and TLS acceptor, driven by a simulated reconcile loop. The replica's
+//! clock can be skewed, and its API requests take time.
+//!
+//! Simulated time is a `Duration` since `SIMULATION_START`.
 
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use dkron_ha::pki::ca::step::{Observed, Step};
-use dkron_ha::pki::ca::{Board, Moment as Clocks, RegistrationState, Rotation};
-use dkron_ha::pki::{Jitter, Served};
+use dkron_ha::pki::ca::step::{Observed, Secret, Step};
+use dkron_ha::pki::ca::{Board, Moment, RegistrationState, Rotation};
+use dkron_ha::pki::{Jitter, Pair, Served};
 use dkron_ha::webhook::server::tls;
 use tokio_rustls::TlsAcceptor;
 
-use crate::api::{Api, NAMESPACE, Refusal, SERVICE};
+use crate::api_server::{MockApiServer, NAMESPACE, SERVICE, WriteError};
+use crate::counts::LeafChange;
 use crate::random::Random;
-use crate::tally::Leaf;
 
-/// Beginning of the played time.
-pub const BEGIN: Duration = Duration::from_secs(1_800_000_000);
+/// The Unix time at which simulated time starts.
+pub const SIMULATION_START: Duration = Duration::from_secs(1_800_000_000);
 
-/// What time it is on a clock that goes wrong by `skew` seconds, so long after the beginning.
-pub fn wall(at: Duration, skew: i64) -> SystemTime {
-    let now = UNIX_EPOCH + BEGIN + at;
-    let by = Duration::from_secs(skew.unsigned_abs());
-    if skew < 0 { now - by } else { now + by }
+/// Returns what a wall clock that is wrong by `skew_seconds` shows at the simulated time `now`.
+pub fn wall_clock(now: Duration, skew_seconds: i64) -> SystemTime {
+    let true_time = UNIX_EPOCH + SIMULATION_START + now;
+    let offset = Duration::from_secs(skew_seconds.unsigned_abs());
+    if skew_seconds < 0 { true_time - offset } else { true_time + offset }
 }
 
-/// The same, and on a clock that nobody sets.
-pub fn clocks(at: Duration, skew: i64) -> Clocks {
-    static BEGUN: LazyLock<Instant> = LazyLock::new(Instant::now);
-    Clocks { wall: wall(at, skew), steady: *BEGUN + at }
+/// Returns the wall clock and the monotonic clock at the simulated time `now`. Skew affects only the wall clock.
+pub fn read_clocks(now: Duration, skew_seconds: i64) -> Moment {
+    static MONOTONIC_START: LazyLock<Instant> = LazyLock::new(Instant::now);
+    Moment { wall: wall_clock(now, skew_seconds), steady: *MONOTONIC_START + now }
 }
 
-/// What it does at its next moment.
+/// The next stage of a reconcile. Other replicas can act between two stages.
 enum Stage {
-    Look,
-    /// It has read the registration, and reads the Secret.
-    Seen(RegistrationState),
-    /// What it has decided reaches the API server.
-    Act(Step),
+    ReadWebhookConfig,
+    /// Read the Secret, and choose a step from it and this earlier read of the webhook configuration.
+    ReadSecret(RegistrationState),
+    /// The chosen write arrives at the API server.
+    Write(Step),
 }
 
 pub struct Replica {
     pub rotation: Rotation,
     pub acceptor: TlsAcceptor,
-    served: Arc<Served>,
-    board: Board,
+    resolver: Arc<Served>,
+    trust_status: Board,
     stage: Stage,
-    /// When its next moment comes.
-    pub next: Duration,
-    pub skew: i64,
-    /// The API server cannot be reached from here.
-    pub cut_off: bool,
+    /// The simulated time at which the next stage runs.
+    pub wakes_at: Duration,
+    pub skew_seconds: i64,
+    /// Whether a network partition separates this replica from the API server.
+    pub is_partitioned: bool,
+    /// The number of failures since the last successful write, which determines the backoff.
     failures: u32,
     jitter: Jitter,
-    /// Probes in a row that were answered with 503; `None` before the first good one.
-    bad_probes: Option<u32>,
+    /// The number of consecutive failed readiness probes. `None` until the first probe succeeds.
+    failed_probes: Option<u32>,
 }
 
-/// What came of a moment.
-pub enum Moment {
-    Nothing,
-    /// This was done.
-    Done(Step),
-    /// It serves another leaf.
-    Served(Leaf),
+/// The result of one stage.
+pub enum Effect {
+    None,
+    /// The API server accepted this write.
+    Wrote(Step),
+    /// The replica now serves a new leaf certificate.
+    SwitchedLeaf(LeafChange),
 }
 
 impl Replica {
-    pub fn start(at: Duration, skew: i64, random: &mut Random) -> Self {
-        let jitter = Jitter::of(u16::try_from(random.below(1_001)).expect("small"));
-        let rotation = Rotation::new(SERVICE, NAMESPACE, wall(at, skew), jitter).expect("randomness");
-        let served = Arc::new(Served::new(Arc::clone(rotation.served())));
-        let acceptor = tls::acceptor(Arc::clone(&served)).expect("an acceptor");
+    pub fn start(now: Duration, skew_seconds: i64, random: &mut Random) -> Self {
+        let jitter = Jitter::of(u16::try_from(random.below(1_001)).expect("the jitter fits into a u16"));
+        let rotation = Rotation::new(SERVICE, NAMESPACE, wall_clock(now, skew_seconds), jitter)
+            .expect("failed to generate the initial certificate");
+        let resolver = Arc::new(Served::new(Arc::clone(rotation.served())));
+        let acceptor = tls::acceptor(Arc::clone(&resolver)).expect("failed to create the TLS acceptor");
         Self {
             rotation,
             acceptor,
-            served,
-            board: Board::new(),
-            stage: Stage::Look,
-            next: at,
-            skew,
-            cut_off: false,
+            resolver,
+            trust_status: Board::new(),
+            stage: Stage::ReadWebhookConfig,
+            wakes_at: now,
+            skew_seconds,
+            is_partitioned: false,
             failures: 0,
             jitter,
-            bad_probes: None,
+            failed_probes: None,
         }
     }
 
-    /// Its next moment; `slow` is the longest that the API server takes for anything.
-    pub fn live(&mut self, at: Duration, api: &mut Api, random: &mut Random, slow: Duration) -> Moment {
-        let travel = |random: &mut Random| Duration::from_micros(random.between(200, micros(slow).max(201)));
-        match std::mem::replace(&mut self.stage, Stage::Look) {
-            Stage::Look => {
-                let registration =
-                    if self.cut_off { RegistrationState::Unread("cut off".into()) } else { api.registration() };
-                self.board.saw(registration);
-                self.stage = Stage::Seen(RegistrationState::clone(&self.board.registration()));
-                self.next = at + travel(random);
+    /// Runs the next stage of the reconcile loop. Each API request takes a random time of up to `max_latency`.
+    pub fn run_stage(
+        &mut self,
+        now: Duration,
+        api: &mut MockApiServer,
+        random: &mut Random,
+        max_latency: Duration,
+    ) -> Effect {
+        let latency = |random: &mut Random| Duration::from_micros(random.between(200, micros(max_latency).max(201)));
+        match std::mem::replace(&mut self.stage, Stage::ReadWebhookConfig) {
+            Stage::ReadWebhookConfig => {
+                let config = if self.is_partitioned {
+                    RegistrationState::Unread("network partition".into())
+                } else {
+                    api.read_webhook_config()
+                };
+                self.trust_status.saw(config);
+                self.stage = Stage::ReadSecret(RegistrationState::clone(&self.trust_status.registration()));
+                self.wakes_at = now + latency(random);
             }
-            Stage::Seen(registration) => {
-                let secret = if self.cut_off { dkron_ha::pki::ca::step::Secret::Unread } else { api.secret() };
-                let away = self.cut_off || api.away;
-                match self.rotation.next(&Observed { registration, secret }, clocks(at, self.skew)).expect("a step") {
-                    Step::Serve(pair) => {
-                        let leaf = self.reason(at);
-                        self.served.replace(pair);
-                        self.next = at;
-                        return Moment::Served(leaf);
+            Stage::ReadSecret(config) => {
+                let secret = if self.is_partitioned { Secret::Unread } else { api.read_secret() };
+                let is_unreachable = self.is_partitioned || api.is_down;
+                let observed = Observed { registration: config, secret };
+                let clocks = read_clocks(now, self.skew_seconds);
+                match self.rotation.next(&observed, clocks).expect("the rotation failed to choose a step") {
+                    Step::Serve(certificate) => {
+                        let change = self.classify_leaf_change(now);
+                        self.resolver.replace(certificate);
+                        self.wakes_at = now;
+                        return Effect::SwitchedLeaf(change);
                     }
-                    Step::Wait(pause) => self.next = at + if away { self.backoff() } else { pause },
+                    Step::Wait(delay) => self.wakes_at = now + if is_unreachable { self.backoff() } else { delay },
                     step => {
-                        self.stage = Stage::Act(step);
-                        self.next = at + travel(random);
+                        self.stage = Stage::Write(step);
+                        self.wakes_at = now + latency(random);
                     }
                 }
             }
-            Stage::Act(step) => {
-                self.next = at + travel(random);
-                let outcome = if self.cut_off { Err(Refusal::Away) } else { api.perform(&step) };
-                match outcome {
+            Stage::Write(step) => {
+                self.wakes_at = now + latency(random);
+                let result = if self.is_partitioned { Err(WriteError::Unavailable) } else { api.apply(&step) };
+                match result {
                     Ok(()) => {
                         self.failures = 0;
-                        return Moment::Done(step);
+                        return Effect::Wrote(step);
                     }
-                    Err(Refusal::Conflict) => {}
-                    Err(Refusal::Invalid) => {
+                    Err(WriteError::Conflict) => {}
+                    Err(WriteError::Invalid) => {
                         if let Step::Replace { version, .. } = step {
                             self.rotation.refused(&version);
                         }
                     }
-                    Err(Refusal::Away) => self.next = at + self.backoff(),
+                    Err(WriteError::Unavailable) => self.wakes_at = now + self.backoff(),
                 }
             }
         }
-        Moment::Nothing
+        Effect::None
     }
 
-    /// Why it is about to serve another leaf.
-    fn reason(&self, at: Duration) -> Leaf {
-        if self.bad_probes.is_none() {
-            return Leaf::First;
+    /// Returns why the replica is switching to a new leaf certificate. Must be called before the switch.
+    fn classify_leaf_change(&self, now: Duration) -> LeafChange {
+        if self.failed_probes.is_none() {
+            return LeafChange::Initial;
         }
-        let is_due = self.pair().validity().is_due(wall(at, self.skew), self.jitter);
-        if is_due { Leaf::Aged } else { Leaf::Followed }
+        let is_due = self.certificate().validity().is_due(wall_clock(now, self.skew_seconds), self.jitter);
+        if is_due { LeafChange::RenewalDue } else { LeafChange::NewCa }
     }
 
-    /// When it next has something to renew, in seconds since 1970: its leaf at the latest, or the authority.
-    pub fn due(&self) -> i64 {
-        let authority = self.rotation.authority().map(|validity| validity.due(self.jitter));
-        let leaf = self.pair().validity().due(Jitter::NONE);
-        authority.map_or(leaf, |authority| authority.min(leaf))
+    /// Returns the Unix time, in seconds, by which this replica will renew either its leaf certificate or the CA.
+    pub fn next_renewal_time(&self) -> i64 {
+        let ca_renewal = self.rotation.authority().map(|validity| validity.due(self.jitter));
+        let leaf_renewal = self.certificate().validity().due(Jitter::NONE);
+        ca_renewal.map_or(leaf_renewal, |ca_renewal| ca_renewal.min(leaf_renewal))
     }
 
+    /// Counts a failure, and returns the delay before the next attempt.
     fn backoff(&mut self) -> Duration {
         self.failures += 1;
         Duration::from_millis(500 << self.failures.min(6)).min(Duration::from_secs(30))
     }
 
-    /// The watch says that the registration has changed.
-    pub fn ring(&mut self, at: Duration) {
-        if matches!(self.stage, Stage::Look) && !self.cut_off {
-            self.next = self.next.min(at);
+    /// Delivers a watch event for the webhook configuration, which wakes a waiting replica at `arrives_at`.
+    pub fn notify_config_changed(&mut self, arrives_at: Duration) {
+        if matches!(self.stage, Stage::ReadWebhookConfig) && !self.is_partitioned {
+            self.wakes_at = self.wakes_at.min(arrives_at);
         }
     }
 
-    /// What the API server was last seen to trust, as readiness tells it.
-    pub fn is_ready(&self, at: Duration) -> bool {
-        self.board.registration().vouch(&self.served.pair(), wall(at, self.skew)).is_ok()
+    /// Whether the webhook configuration, as this replica last read it, trusts the served certificate.
+    pub fn is_ready(&self, now: Duration) -> bool {
+        self.trust_status.registration().vouch(&self.certificate(), wall_clock(now, self.skew_seconds)).is_ok()
     }
 
-    /// A probe of the kubelet.
-    pub fn probe(&mut self, at: Duration) {
-        let good = self.is_ready(at);
-        self.bad_probes = match self.bad_probes {
-            _ if good => Some(0),
-            Some(bad) => Some(bad + 1),
-            None => None,
-        };
+    /// Runs one of the kubelet's readiness probes.
+    pub fn probe(&mut self, now: Duration) {
+        self.failed_probes = if self.is_ready(now) { Some(0) } else { self.failed_probes.map(|count| count + 1) };
     }
 
-    /// Whether the Service leads here: it was ready, and at most one probe in a row was bad.
+    /// Whether the Service routes to this replica: it has been ready, and has not failed two probes in a row.
     pub fn is_endpoint(&self) -> bool {
-        self.bad_probes.is_some_and(|bad| bad < 2)
+        self.failed_probes.is_some_and(|count| count < 2)
     }
 
-    pub fn pair(&self) -> Arc<dkron_ha::pki::Pair> {
-        self.served.pair()
+    /// Returns the certificate that the replica is serving.
+    pub fn certificate(&self) -> Arc<Pair> {
+        self.resolver.pair()
     }
 }
 
 fn micros(duration: Duration) -> u64 {
-    u64::try_from(duration.as_micros()).expect("short")
+    u64::try_from(duration.as_micros()).expect("the duration fits into a u64")
 }

@@ -1,128 +1,135 @@
-//! Rotations of leaves and authorities while API servers call that have the old bundle or the new one, with clocks that are up to an
-//! hour wrong: no handshake fails.
+//! No handshake may fail while leaf certificates and CAs are rotated, although API servers use old and new bundles at
+//! the same time, and clocks are skewed by up to an hour.
 //!
-//! Many installations are played one after another, each of a seed of its own. The authority that each begins with was made so long
-//! ago that it is due after a few leaves, so that some authorities are rotated because of their age and others because somebody has
-//! deleted the Secret. The Secret is deleted once in a round at most, and a replica cut off for one round: nobody makes more
-//! authorities while a replica sees none than a bundle holds ([`MOST_PREVIOUS`]).
+//! The test simulates one installation after another, each with its own seed. Each starts with a CA that becomes due
+//! after a few leaf renewals. Some CAs are therefore rotated because of their age, and others because the Secret is
+//! deleted.
+//!
+//! The Secret is deleted at most once per round, and a partition lasts for one round. A partitioned replica thus never
+//! misses more CAs than the bundle keeps ([`MOST_PREVIOUS`]).
 
 use std::time::{Duration, Instant};
 
 use dkron_ha::pki::ca::authorities::MOST_PREVIOUS;
 
-use crate::api::Api;
-use crate::cluster::{Cluster, Pace};
-use crate::count;
-use crate::tally::Tally;
+use crate::api_server::MockApiServer;
+use crate::cluster::{Cluster, Timing};
+use crate::counts::Counts;
+use crate::number_from_env;
 
-const HOUR: u64 = 3_600;
+const HOUR_SECONDS: u64 = 3_600;
 
-/// Longest until everything has settled after whatever happened: several looks, and the time that a new bundle settles.
-const SETTLED: Duration = Duration::from_secs(150);
+/// The time in which a cluster settles after any disturbance. It covers several reconciles and the propagation delay of
+/// a new `caBundle`.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(150);
 
-/// In each of them something befalls an installation.
-const ROUNDS: usize = 12;
+const ROUNDS_PER_INSTALLATION: usize = 12;
 
-/// What befell them.
+/// How often each disturbance has occurred, over all installations.
 #[derive(Default)]
 struct Disturbances {
     deletions: usize,
     restarts: usize,
-    cut_offs: usize,
+    partitions: usize,
+    /// Installations that started with the maximum number of previous CAs.
     full_bundles: usize,
 }
 
 #[test]
-fn no_handshake_fails_while_leaves_and_authorities_are_rotated() {
-    let leaves = count("DKRON_HA_ROTATIONS", 40);
-    let begun = Instant::now();
-    let (mut all, mut disturbances, mut time) = (Tally::default(), Disturbances::default(), Duration::ZERO);
-    let first = count("DKRON_HA_FIRST", 0);
-    let mut seed = first;
-    while !all.reaches(leaves) {
-        let cluster = play(seed as u64, &mut disturbances);
-        all += cluster.tally;
-        time += cluster.now;
+fn no_handshake_fails_while_leaf_certificates_and_cas_are_rotated() {
+    let target_leaves = number_from_env("DKRON_HA_ROTATIONS", 40);
+    let started = Instant::now();
+    let mut total = Counts::default();
+    let mut disturbances = Disturbances::default();
+    let mut simulated_time = Duration::ZERO;
+    let first_seed = number_from_env("DKRON_HA_FIRST", 0);
+    let mut seed = first_seed;
+    while !total.has_reached(target_leaves) {
+        let cluster = simulate_installation(seed as u64, &mut disturbances);
+        total += cluster.counts;
+        simulated_time += cluster.now;
         seed += 1;
     }
-    let Disturbances { deletions, restarts, cut_offs, full_bundles } = disturbances;
+    let Counts { renewed_leaves, reissued_leaves, renewed_cas, forced_cas, handshakes } = total;
+    let Disturbances { deletions, restarts, partitions, full_bundles } = disturbances;
+    let installations = seed - first_seed;
+    let years = simulated_time.as_secs_f64() / 86_400.0 / 365.0;
     println!(
-        "{} leaves rotated because of their age and {} with their authority; {} authorities because of their age and {} because of \
-         {deletions} deletions of the Secret; in {:.0} years of {} installations with 3 replicas, {full_bundles} of which began with a full \
-         bundle, {restarts} restarts, {cut_offs} times a replica cut off, clocks up to an hour wrong: {} handshakes by 3 API servers, \
-         0 failed, in {:.0} s",
-        all.aged_leaves,
-        all.followed_leaves,
-        all.aged_authorities,
-        all.forced_authorities,
-        time.as_secs_f64() / 86_400.0 / 365.0,
-        seed - first,
-        all.handshakes,
-        begun.elapsed().as_secs_f64()
+        "simulated {years:.0} years in {installations} installations with 3 replicas and 3 API servers, in {:.0} s\n\
+         leaf certificates: {renewed_leaves} renewed, {reissued_leaves} reissued by a new CA\n\
+         CAs: {renewed_cas} renewed, {forced_cas} replaced after {deletions} deletions of the Secret\n\
+         disturbances: {full_bundles} starts with a full bundle, {restarts} restarts, {partitions} partitions, \
+         clock skew of up to an hour\n\
+         handshakes: {handshakes}, of which 0 failed",
+        started.elapsed().as_secs_f64()
     );
 }
 
-/// One installation; its seed tells what befalls it.
-fn play(seed: u64, disturbances: &mut Disturbances) -> Cluster {
-    let mut cluster = Cluster::new(Api::installed(), 3, seed);
-    let days = cluster.random.between(212, 230);
-    let is_full = cluster.random.one_in(2);
-    disturbances.full_bundles += usize::from(is_full);
-    cluster.has_grown_old(days, if is_full { MOST_PREVIOUS } else { 0 });
-    (0..3).for_each(|_| cluster.start_replica(0));
-    cluster.skew_clocks(HOUR);
-    cluster.until_well(SETTLED).expect("a good start");
-    for _ in 0..ROUNDS {
-        disturb(&mut cluster, disturbances);
-        let well = cluster.until_well(SETTLED);
-        let story = || cluster.story.join("\n");
-        assert!(well.is_some(), "installation {seed}: not well: {}\n{}", cluster.api.shown(), story());
-        assert!(cluster.failed.is_empty(), "installation {seed}: {:#?}\n{}", cluster.failed, story());
-        assert!(cluster.harm.is_empty(), "installation {seed}: {:#?}\n{}", cluster.harm, story());
+/// Simulates and checks one installation. The seed determines all of its disturbances.
+fn simulate_installation(seed: u64, disturbances: &mut Disturbances) -> Cluster {
+    let mut cluster = Cluster::new(MockApiServer::freshly_installed(), 3, seed);
+    let ca_age_days = cluster.random.between(212, 230);
+    let has_full_bundle = cluster.random.one_in(2);
+    disturbances.full_bundles += usize::from(has_full_bundle);
+    cluster.store_aged_ca(ca_age_days, if has_full_bundle { MOST_PREVIOUS } else { 0 });
+    cluster.start_replicas(3);
+    cluster.skew_clocks(HOUR_SECONDS);
+    cluster.run_until_healthy(SETTLE_TIMEOUT).expect("the cluster did not become healthy at startup");
+    for _ in 0..ROUNDS_PER_INSTALLATION {
+        run_round(&mut cluster, disturbances);
+        let is_healthy = cluster.run_until_healthy(SETTLE_TIMEOUT).is_some();
+        let Cluster { api, failed_handshakes, trust_losses, .. } = &cluster;
+        assert!(is_healthy, "seed {seed}: the cluster is unhealthy: {}\n{}", api.describe(), cluster.event_log());
+        assert!(failed_handshakes.is_empty(), "seed {seed}: {failed_handshakes:#?}\n{}", cluster.event_log());
+        assert!(trust_losses.is_empty(), "seed {seed}: {trust_losses:#?}\n{}", cluster.event_log());
     }
     cluster
 }
 
-/// Something is rotated, while something else goes wrong.
-fn disturb(cluster: &mut Cluster, disturbances: &mut Disturbances) {
-    // Slow and fast API servers in turn; a registration is learnt of well before a new leaf is served.
-    cluster.pace = if cluster.random.one_in(4) {
-        Pace { slow: Duration::from_secs(6), lag: Duration::from_secs(20), ..Pace::default() }
-    } else {
-        Pace::default()
-    };
-    cluster.skew_clocks(HOUR);
-    let which = cluster.random.index(3);
-    if cluster.random.one_in(6) {
-        cluster.replicas[which].cut_off = true;
-        disturbances.cut_offs += 1;
-        cluster.tell(&format!("replica {which} is cut off"));
-    }
-    if cluster.random.one_in(9) {
-        cluster.edit(|api| api.secret = None);
-        disturbances.deletions += 1;
-        cluster.tell("the Secret is deleted");
-        if cluster.random.one_in(3) {
-            let pause = cluster.random.between(0, 60);
-            cluster.run_for(Duration::from_secs(pause));
-            cluster.skew_clocks(HOUR);
+/// Triggers a rotation, and adds random faults to it.
+fn run_round(cluster: &mut Cluster, disturbances: &mut Disturbances) {
+    // Even slow API servers see a new `caBundle` well before a replica serves a certificate that needs it.
+    cluster.timing = if cluster.random.one_in(4) {
+        Timing {
+            max_api_latency: Duration::from_secs(6),
+            max_propagation_delay: Duration::from_secs(20),
+            ..Timing::default()
         }
     } else {
-        // Within this time the jitter sets replicas apart: some renew now, some later.
-        let before = cluster.random.between(0, 12 * HOUR);
-        cluster.skip_until_due(Duration::from_secs(before));
-        cluster.tell("time has passed");
+        Timing::default()
+    };
+    cluster.skew_clocks(HOUR_SECONDS);
+    let victim = cluster.random.index(3);
+    if cluster.random.one_in(6) {
+        cluster.replicas[victim].is_partitioned = true;
+        disturbances.partitions += 1;
+        cluster.log(&format!("replica {victim} is partitioned from the API server"));
+    }
+    if cluster.random.one_in(9) {
+        cluster.delete_secret();
+        disturbances.deletions += 1;
+        cluster.log("the Secret is deleted");
+        if cluster.random.one_in(3) {
+            let delay_seconds = cluster.random.between(0, 60);
+            cluster.run_for(Duration::from_secs(delay_seconds));
+            cluster.skew_clocks(HOUR_SECONDS);
+        }
+    } else {
+        // Jitter spreads the renewals over these hours, so some replicas renew in this round and others later.
+        let lead_seconds = cluster.random.between(0, 12 * HOUR_SECONDS);
+        cluster.skip_to_next_renewal(Duration::from_secs(lead_seconds));
+        cluster.log("time jumps ahead to the next renewal");
     }
     if cluster.random.one_in(4) {
-        let pause = cluster.random.between(1, 60);
-        cluster.run_for(Duration::from_secs(pause));
-        cluster.restart(which);
+        let delay_seconds = cluster.random.between(1, 60);
+        cluster.run_for(Duration::from_secs(delay_seconds));
+        cluster.restart_replica(victim);
         disturbances.restarts += 1;
-        cluster.tell(&format!("replica {which} is another process"));
+        cluster.log(&format!("replica {victim} restarts"));
     }
-    cluster.run_for(SETTLED);
-    if std::mem::take(&mut cluster.replicas[which].cut_off) {
-        cluster.replicas[which].ring(cluster.now);
-        cluster.tell(&format!("replica {which} sees the API server again"));
+    cluster.run_for(SETTLE_TIMEOUT);
+    if std::mem::take(&mut cluster.replicas[victim].is_partitioned) {
+        cluster.replicas[victim].notify_config_changed(cluster.now);
+        cluster.log(&format!("replica {victim} can reach the API server again"));
     }
 }

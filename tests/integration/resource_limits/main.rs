@@ -1,7 +1,11 @@
-//! What a person's text may cost: steps and memory of whole reviews. They are counted and never timed, so a neighbour on the machine
-//! changes nothing.
+//! Tests that no manifest can make an admission request use excessive CPU time or memory.
+//!
+//! The tests count processing steps and allocated bytes instead of measuring time, so the machine's load cannot affect
+//! the results.
 
-mod fills;
+mod padding;
+
+use std::cmp::Reverse;
 
 use allocation_counter::{AllocationInfo, measure};
 use dkron_ha::common::config::settings::Settings;
@@ -9,140 +13,171 @@ use dkron_ha::injection::json::{MAX_ITEMS, steps};
 use dkron_ha::injection::{Engine, MAX_CONTAINERS, NoClusters};
 use dkron_ha::webhook::admission::{ReviewError, Reviewer as _};
 use dkron_ha::webhook::server::Limits;
-use fills::{FILLS, Fill, review};
+use padding::{PADDINGS, Padding, padded_request};
 use serde_json::{Value, json};
 
-/// The installation allows 256 MiB; the program itself, threads and what an allocator keeps for itself need the rest.
-const MEMORY: u64 = 200 << 20;
+/// The memory that all concurrent requests may use together. The webhook's container is limited to 256 MiB, and the
+/// program, its threads and the allocator need the rest.
+const REQUEST_MEMORY_LIMIT: u64 = 200 << 20;
 
-/// What one review took, and its answer.
+/// The cost and the result of one admission request.
 #[derive(Debug)]
-struct Review {
+struct Measurement {
     steps: u64,
     memory: AllocationInfo,
-    answer: String,
+    /// The response body, or the error message for a malformed request.
+    response: String,
 }
 
-fn reviewed(body: &str) -> Review {
+fn measure_request(body: &str) -> Measurement {
     let engine = Engine::new(Settings::default(), Box::new(NoClusters));
-    let count = || steps().expect("a build with debug assertions");
-    let before = count();
-    let mut answer = Vec::new();
+    let read_step_counter = || steps().expect("steps are only counted in a build with debug assertions");
+    let steps_before = read_step_counter();
+    let mut response = Vec::new();
     let memory = measure(|| match engine.review(body.as_bytes()) {
-        Ok(reviewed) => answer = reviewed.body,
-        Err(ReviewError::Malformed(why)) => answer = why.into_bytes(),
-        Err(ReviewError::Internal(fault)) => panic!("{fault}"),
+        Ok(result) => response = result.body,
+        Err(ReviewError::Malformed(message)) => response = message.into_bytes(),
+        Err(ReviewError::Internal(message)) => panic!("{message}"),
     });
-    Review { steps: count() - before, memory, answer: String::from_utf8(answer).expect("UTF-8") }
+    Measurement {
+        steps: read_step_counter() - steps_before,
+        memory,
+        response: String::from_utf8(response).expect("the response is not UTF-8"),
+    }
 }
 
-/// Eight times the text may take eight times as much, and twice that where a vector or a map has just grown.
+/// A request of eight times the size may cost sixteen times as much. The extra factor of two allows for a vector or a
+/// map that has just doubled its capacity.
 #[test]
-fn no_review_grows_faster_than_its_text() {
-    const SMALL: usize = 16 * 1024;
-    let count = std::env::var("DKRON_HA_OBJECTS").ok().and_then(|n| n.parse().ok()).unwrap_or(FILLS.len());
-    for seed in 0..count {
-        // Every filling once with each distance to another one, in places that may have to do with each other.
-        let (first, distance) = (seed % FILLS.len(), 1 + seed * 7 % FILLS.len());
-        let fills = [FILLS[first], FILLS[(first + distance) % FILLS.len()]];
-        let of = |size: usize| reviewed(&review(&fills.map(|fill| (fill, size / fills.len()))));
-        let (small, large) = (of(SMALL), of(8 * SMALL));
-        let steps = (small.steps, large.steps);
-        let bytes = (small.memory.bytes_total, large.memory.bytes_total);
-        for (what, (small, large)) in [("steps", steps), ("bytes", bytes)] {
-            assert!(large <= 16 * small, "seed {seed}: {small} {what} become {large} with {fills:?}");
+fn cost_grows_linearly_with_the_request_size() {
+    const SMALL_BYTES: usize = 16 * 1024;
+    let seeds = std::env::var("DKRON_HA_OBJECTS").ok().and_then(|value| value.parse().ok()).unwrap_or(PADDINGS.len());
+    for seed in 0..seeds {
+        // Combine each padding with a second one, because two fields may be expensive only together.
+        let first = seed % PADDINGS.len();
+        let distance = 1 + seed * 7 % PADDINGS.len();
+        let pair = [PADDINGS[first], PADDINGS[(first + distance) % PADDINGS.len()]];
+        let measure_size =
+            |bytes: usize| measure_request(&padded_request(&pair.map(|padding| (padding, bytes / pair.len()))));
+        let small = measure_size(SMALL_BYTES);
+        let large = measure_size(8 * SMALL_BYTES);
+        for (unit, small_cost, large_cost) in
+            [("steps", small.steps, large.steps), ("bytes", small.memory.bytes_total, large.memory.bytes_total)]
+        {
+            assert!(
+                large_cost <= 16 * small_cost,
+                "seed {seed}: the cost grew from {small_cost} to {large_cost} {unit} with {pair:?}"
+            );
         }
     }
 }
 
+/// The peak memory use of a request with this padding.
+#[derive(Clone, Copy)]
+struct Peak {
+    bytes: u64,
+    padding: Padding,
+}
+
 #[test]
-fn the_largest_reviews_that_may_run_at_once_fit_into_the_memory() {
+fn the_worst_case_of_concurrent_requests_fits_into_the_memory_limit() {
     let limits = Limits::default();
-    let small = usize::try_from(limits.large_review.min(limits.small_body)).expect("fits");
-    let large = usize::try_from(limits.body).expect("fits") - 4096;
-    let mut peaks: Vec<(u64, Fill)> =
-        FILLS.iter().map(|fill| (reviewed(&review(&[(*fill, small)])).memory.bytes_max, *fill)).collect();
-    peaks.sort_by_key(|(peak, _)| std::cmp::Reverse(*peak));
-    let small_peak = peaks[0].0;
-    // As long a list as is read at all, and beside it what is copied most.
-    let bulk = Fill("container", "x");
-    let largest = peaks.iter().take(4).map(|(_, fill)| {
-        let most = if ["containers", "inits"].contains(&fill.0) { MAX_CONTAINERS } else { MAX_ITEMS };
-        let dense = (most - most / 32) / fill.parts() * fill.1.len();
-        let review = reviewed(&review(&[(*fill, dense.min(large)), (bulk, large.saturating_sub(dense))]));
-        assert!(!review.answer.contains("more than"), "{fill:?} is not read");
-        (review.memory.bytes_max, fill)
+    let small_bytes = usize::try_from(limits.large_review.min(limits.small_body)).expect("the limit fits into a usize");
+    let large_bytes = usize::try_from(limits.body).expect("the limit fits into a usize") - 4096;
+    let measure_small = |&padding: &Padding| {
+        let measurement = measure_request(&padded_request(&[(padding, small_bytes)]));
+        Peak { bytes: measurement.memory.bytes_max, padding }
+    };
+    let mut small_peaks: Vec<Peak> = PADDINGS.iter().map(measure_small).collect();
+    small_peaks.sort_by_key(|peak| Reverse(peak.bytes));
+    let small_peak = small_peaks[0];
+
+    // Scale up the four most expensive paddings to nearly the longest list that the parser accepts. Fill the rest of
+    // the body with the container's name, which is the text that is copied most often.
+    let filler = Padding::new("container", "x");
+    let large_peaks = small_peaks.iter().take(4).map(|&Peak { padding, .. }| {
+        let max_items = if ["containers", "inits"].contains(&padding.slot) { MAX_CONTAINERS } else { MAX_ITEMS };
+        let list_bytes = (max_items - max_items / 32) / padding.items_per_unit() * padding.unit.len();
+        let paddings = [(padding, list_bytes.min(large_bytes)), (filler, large_bytes.saturating_sub(list_bytes))];
+        let measurement = measure_request(&padded_request(&paddings));
+        assert!(!measurement.response.contains("more than"), "the parser rejected {padding:?} as too many items");
+        Peak { bytes: measurement.memory.bytes_max, padding }
     });
-    let (large_peak, worst) = largest.max_by_key(|(peak, _)| *peak).expect("fillings");
-    let bodies = u64::from(limits.body_budget) + u64::from(limits.connections) * u64::from(limits.small_body);
-    let all = bodies + u64::from(limits.reviews) * small_peak + u64::from(limits.large_reviews) * large_peak;
-    println!(
-        "bodies {} MiB, small {small_peak} bytes ({:?}), large {large_peak} bytes ({worst:?})",
-        bodies >> 20,
-        peaks[0].1
-    );
-    assert!(all < MEMORY, "{} MiB", all >> 20);
+    let large_peak = large_peaks.max_by_key(|peak| peak.bytes).expect("there are no paddings");
+
+    let body_bytes = u64::from(limits.body_budget) + u64::from(limits.connections) * u64::from(limits.small_body);
+    let total_bytes =
+        body_bytes + u64::from(limits.reviews) * small_peak.bytes + u64::from(limits.large_reviews) * large_peak.bytes;
+    println!("request bodies: {} MiB", body_bytes >> 20);
+    println!("worst small request: {} bytes ({:?})", small_peak.bytes, small_peak.padding);
+    println!("worst large request: {} bytes ({:?})", large_peak.bytes, large_peak.padding);
+    assert!(total_bytes < REQUEST_MEMORY_LIMIT, "concurrent requests can use {} MiB", total_bytes >> 20);
 }
 
 #[test]
-fn a_long_variable_that_is_referred_to_often_is_not_put_in() {
-    let body = review(&[(Fill("value", "x"), 30_000), (Fill("setting", "$(LONG)"), 32_000)]);
-    let review = reviewed(&body);
-    println!("{} bytes, {} at most at one time", body.len(), review.memory.bytes_max);
-    assert!(review.memory.bytes_max < 2 << 20, "{:?}", review.memory);
-    assert!(review.answer.contains("DKHA-118"), "{}", review.answer);
+fn does_not_expand_many_references_to_a_long_variable() {
+    let body = padded_request(&[(Padding::new("value", "x"), 30_000), (Padding::new("setting", "$(LONG)"), 32_000)]);
+    let measurement = measure_request(&body);
+    println!("a request of {} bytes used at most {} bytes of memory", body.len(), measurement.memory.bytes_max);
+    assert!(measurement.memory.bytes_max < 2 << 20, "{:?}", measurement.memory);
+    assert!(measurement.response.contains("DKHA-118"), "{}", measurement.response);
 }
 
 #[test]
-fn short_references_are_looked_up_and_not_searched_for() {
-    let env = Fill("env", r#",{"name":"N%","value":""}"#);
-    let body = review(&[(env, 100_000), (Fill("setting", "$(N1)"), 100_000)]);
-    let review = reviewed(&body);
-    println!("{} bytes, {} steps", body.len(), review.steps);
-    assert!(review.steps < 20 * body.len() as u64, "{}", review.steps);
+fn resolves_variable_references_without_a_linear_search() {
+    let variables = Padding::new("env", r#",{"name":"N%","value":""}"#);
+    let body = padded_request(&[(variables, 100_000), (Padding::new("setting", "$(N1)"), 100_000)]);
+    let measurement = measure_request(&body);
+    println!("a request of {} bytes took {} steps", body.len(), measurement.steps);
+    assert!(measurement.steps < 20 * body.len() as u64, "{} steps", measurement.steps);
 }
 
-/// The label updater gets dkron Pro's password, and all that it refers to.
+/// The sidecar receives the Dkron Pro password, and every variable that the password refers to, directly or not.
 #[test]
-fn a_chain_of_variables_takes_no_stack() {
-    let link = |number: u32| format!(r#"{{"name":"V{}","value":"$(V{number})"}},"#, number + 1);
+fn a_long_chain_of_variables_does_not_overflow_the_stack() {
+    let link = |index: u32| format!(r#"{{"name":"V{}","value":"$(V{index})"}},"#, index + 1);
     let chain: String = (0..50_000).map(link).collect();
-    let body = review(&[(Fill("args", r#","--username=a","--password=$(V50000)""#), 1)]);
-    let review = reviewed(&body.replace(r#""env":["#, &format!(r#""env":[{chain}"#)));
-    assert!(review.answer.len() > chain.len(), "{}", review.answer);
+    let body = padded_request(&[(Padding::new("args", r#","--username=a","--password=$(V50000)""#), 1)]);
+    let measurement = measure_request(&body.replace(r#""env":["#, &format!(r#""env":[{chain}"#)));
+    assert!(measurement.response.len() > chain.len(), "{}", measurement.response);
 }
 
 #[test]
-fn templates_within_templates_are_refused() {
+fn rejects_deeply_nested_templates() {
     let nested = [r#""template":{"spec":{"#.repeat(20_000), "}}".repeat(20_000)].concat();
-    let review = reviewed(&review(&[]).replace(r#""subdomain":"dkron""#, &nested));
-    assert!(review.answer.contains("recursion limit"), "{}", review.answer);
+    let measurement = measure_request(&padded_request(&[]).replace(r#""subdomain":"dkron""#, &nested));
+    assert!(measurement.response.contains("recursion limit"), "{}", measurement.response);
 }
 
-/// What is read of sets alone, and of dkron Pro.
+/// Covers the fields that are read only for StatefulSets or for Dkron Pro, which the paddings do not reach.
 #[test]
-fn joining_templates_and_passwords_take_little_memory() {
+fn join_addresses_template_updates_and_passwords_use_little_memory() {
     let pod = |args: Vec<String>, env: Value| {
         let command = ["dkron", "agent", "--server"];
         let container = json!({"name": "d", "image": "dkron", "command": command, "args": args, "env": env});
         json!({"metadata": {"name": "d-0"}, "spec": {"containers": [container]}})
     };
     let set = |args, env| json!({"metadata": {"name": "d"}, "spec": {"template": pod(args, env)}});
-    let many = json!(vec![json!({"name": "a"}); 30_000]);
-    let list = json!([{"name": "A", "value": "a,".repeat(7_500)}]);
-    let password = json!([{"name": "DKRON_PASSWORD", "valueFrom": many}]);
-    for (what, object, old) in [
-        ("references", set(vec!["--join=$(A)".into(); 500], list), None),
+    let many_items = json!(vec![json!({"name": "a"}); 30_000]);
+    let address_list_env = json!([{"name": "A", "value": "a,".repeat(7_500)}]);
+    let password_env = json!([{"name": "DKRON_PASSWORD", "valueFrom": many_items}]);
+    for (case, object, old_object) in [
+        ("references", set(vec!["--join=$(A)".into(); 500], address_list_env), None),
         ("commas", set(vec![format!("--join={}", "a,".repeat(50_000)); 4], Value::Null), None),
-        ("templates", set(vec!["--a".into()], many.clone()), Some(set(Vec::new(), many))),
-        ("password", pod(vec!["--username=a".into()], password), None),
+        ("templates", set(vec!["--a".into()], many_items.clone()), Some(set(Vec::new(), many_items))),
+        ("password", pod(vec!["--username=a".into()], password_env), None),
     ] {
-        let (group, kind) = if what == "password" { ("", "Pod") } else { ("apps", "StatefulSet") };
-        let request = json!({"uid": "1", "operation": if old.is_some() { "UPDATE" } else { "CREATE" },
-            "kind": {"group": group, "version": "v1", "kind": kind}, "object": object, "oldObject": old});
+        let (group, kind) = if case == "password" { ("", "Pod") } else { ("apps", "StatefulSet") };
+        let request = json!({
+            "uid": "1",
+            "operation": if old_object.is_some() { "UPDATE" } else { "CREATE" },
+            "kind": {"group": group, "version": "v1", "kind": kind},
+            "object": object,
+            "oldObject": old_object,
+        });
         let body = json!({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "request": request});
-        let review = reviewed(&body.to_string());
-        assert!(review.answer.contains("JSONPatch"), "{what}: {}", review.answer);
-        assert!(review.memory.bytes_max < 6 << 20, "{what}: {:?}", review.memory);
+        let measurement = measure_request(&body.to_string());
+        assert!(measurement.response.contains("JSONPatch"), "{case}: {}", measurement.response);
+        assert!(measurement.memory.bytes_max < 6 << 20, "{case}: {:?}", measurement.memory);
     }
 }

@@ -1,30 +1,31 @@
-//! The admin port.
+//! Tests the probes and metrics on the admin port, and the server's startup.
 
-use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use dkron_ha::pki::{Authority, Source};
-use dkron_ha::webhook::server::{Config, ServeError};
+use dkron_ha::webhook::server::ServeError;
 
-use crate::support::raw;
-use crate::support::reviewer::Script;
-use crate::support::server::{HOST, Server, config, config_of};
+use crate::support::raw::{self, RawResponse};
+use crate::support::reviewer::MockReviewer;
+use crate::support::server::{HOST, TestServer, config_with_certificates, test_config};
+
+const DAY_SECONDS: u64 = 24 * 60 * 60;
 
 #[tokio::test]
-async fn metrics_hold_what_was_counted() {
-    let server = Server::start().await;
-    let mut client = server.client().await;
+async fn metrics_report_requests_and_the_certificate_expiry() {
+    let server = TestServer::start().await;
+    let mut client = server.connect().await;
     for body in ["a", "b", "reject", "malformed"] {
-        client.review(body).await;
+        client.mutate(body).await;
     }
-    let (status, text) = raw::get(server.admin, "/metrics").await.unwrap();
+    let RawResponse { status, text } = raw::get(server.admin_address, "/metrics").await.unwrap();
     assert_eq!(status, 200);
     assert!(text.contains("content-type: application/openmetrics-text; version=1.0.0; charset=utf-8\r\n"), "{text}");
-    let day = 24 * 60 * 60;
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap().as_secs();
     let expiry = text.lines().find_map(|line| line.strip_prefix("dkron_ha_certificate_expiry_seconds ")).unwrap();
-    assert!((now + 3_649 * day..=now + 3_650 * day).contains(&expiry.parse().unwrap()), "{expiry}");
-    for line in [
+    let in_ten_years = now + 3_649 * DAY_SECONDS..=now + 3_650 * DAY_SECONDS;
+    assert!(in_ten_years.contains(&expiry.parse().unwrap()), "{expiry}");
+    for expected in [
         "dkron_ha_admission_requests_total{kind=\"Pod\",operation=\"CREATE\",outcome=\"unchanged\",code=\"\"} 2",
         "dkron_ha_admission_requests_total{kind=\"Pod\",operation=\"CREATE\",outcome=\"rejected\",code=\"DKHA-001\"} 1",
         "dkron_ha_admission_duration_seconds_count 3",
@@ -33,55 +34,54 @@ async fn metrics_hold_what_was_counted() {
         "dkron_ha_connections 1",
         "# EOF",
     ] {
-        assert!(text.lines().any(|have| have == line), "no {line:?} in\n{text}");
+        assert!(text.lines().any(|line| line == expected), "{expected:?} is missing from\n{text}");
     }
 }
 
 #[tokio::test]
-async fn the_admin_port_answers_probes_and_nothing_else() {
-    let server = Server::start().await;
-    assert_eq!(raw::get(server.admin, "/healthz").await.unwrap().0, 200);
-    assert_eq!(raw::get(server.admin, "/readyz").await.unwrap().0, 200);
-    assert_eq!(raw::get(server.admin, "/mutate").await.unwrap().0, 404);
+async fn the_admin_port_serves_probes_but_not_admission_requests() {
+    let server = TestServer::start().await;
+    assert_eq!(raw::get(server.admin_address, "/healthz").await.unwrap().status, 200);
+    assert_eq!(raw::get(server.admin_address, "/readyz").await.unwrap().status, 200);
+    assert_eq!(raw::get(server.admin_address, "/mutate").await.unwrap().status, 404);
 }
 
 #[tokio::test]
-async fn an_expired_certificate_is_unready_but_alive() {
-    let long_ago = SystemTime::now() - Duration::from_secs(100 * 24 * 60 * 60);
-    let authority = Authority::create("an authority", long_ago, Duration::from_secs(60)).unwrap();
-    let leaf = authority.sign(&[HOST.to_owned()], long_ago, Duration::from_secs(60)).unwrap();
+async fn an_expired_certificate_fails_readiness_but_not_liveness() {
+    let long_ago = SystemTime::now() - Duration::from_secs(100 * DAY_SECONDS);
+    let ca = Authority::create("test CA", long_ago, Duration::from_secs(60)).unwrap();
+    let leaf = ca.sign(&[HOST.to_owned()], long_ago, Duration::from_secs(60)).unwrap();
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("tls.crt"), leaf.certificate_pem).unwrap();
     std::fs::write(dir.path().join("tls.key"), leaf.key_pem).unwrap();
-    let server = Server::start_of(config_of(Source::directory(dir.path()).unwrap()), authority.pem().to_owned()).await;
-    let (status, text) = raw::get(server.admin, "/readyz").await.unwrap();
-    assert_eq!(status, 503);
-    assert!(text.contains("expired"), "{text}");
-    assert_eq!(raw::get(server.admin, "/healthz").await.unwrap().0, 200);
+    let config = config_with_certificates(Source::directory(dir.path()).unwrap());
+    let server = TestServer::start_from_config(config, ca.pem().to_owned()).await;
+    let readiness = raw::get(server.admin_address, "/readyz").await.unwrap();
+    assert_eq!(readiness.status, 503);
+    assert!(readiness.text.contains("expired"), "{}", readiness.text);
+    assert_eq!(raw::get(server.admin_address, "/healthz").await.unwrap().status, 200);
 }
 
 #[tokio::test]
-async fn what_cannot_start_says_why() {
-    let fail = async |config: Config| match config.bind(Script::new()).await {
-        Ok(_) => panic!("it started"),
-        Err(error) => error,
+async fn startup_errors_name_the_address_or_the_missing_file() {
+    let server = TestServer::start().await;
+    let (mut config, _) = test_config();
+    config.webhook = server.address;
+    let Err(error) = config.bind(MockReviewer::new()).await else {
+        panic!("the server started on a port that is in use");
     };
-    let server = Server::start().await;
-    let (mut taken, _) = config();
-    taken.webhook = server.address;
-    let error = fail(taken).await;
     assert!(matches!(&error, ServeError::Listen { purpose: "webhook", .. }), "{error}");
     assert!(error.to_string().contains(&server.address.to_string()), "{error}");
 
-    let reason = Source::directory("/nowhere/at/all").err().unwrap().to_string();
-    assert!(reason.contains("/nowhere/at/all/tls.crt") && reason.contains("kubernetes.io/tls"), "{reason}");
+    let message = Source::directory("/nowhere/at/all").err().unwrap().to_string();
+    assert!(message.contains("/nowhere/at/all/tls.crt") && message.contains("kubernetes.io/tls"), "{message}");
 }
 
 #[tokio::test]
-async fn all_addresses_means_ipv4_too() {
-    let (mut config, _) = config();
+async fn the_ipv6_wildcard_address_also_accepts_ipv4() {
+    let (mut config, _) = test_config();
     config.webhook = "[::]:0".parse().unwrap();
-    let bound = config.bind(Arc::<Script>::clone(&Script::new())).await.unwrap();
-    let port = bound.local_addr().unwrap().port();
+    let server = config.bind(MockReviewer::new()).await.unwrap();
+    let port = server.local_addr().unwrap().port();
     tokio::net::TcpStream::connect(("127.0.0.1", port)).await.unwrap();
 }

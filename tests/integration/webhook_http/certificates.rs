@@ -1,111 +1,124 @@
-//! New certificates while the server runs.
+//! Tests that the running server reloads its certificate files.
 
 use std::fs;
+use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use dkron_ha::pki::{Authority, Leaf, Source};
 
-use crate::support::client;
-use crate::support::server::{HOST, Server, config_of};
-use crate::support::until;
+use crate::support::client::{connect_tls, tls_config};
+use crate::support::server::{HOST, TestServer, config_with_certificates};
 
-const LIFE: Duration = Duration::from_secs(24 * 60 * 60);
+const LIFETIME: Duration = Duration::from_secs(24 * 60 * 60);
 
-fn authority() -> Authority {
-    Authority::create("an authority", SystemTime::now(), LIFE).unwrap()
+const ONE_SUCCESSFUL_RELOAD: &str = "dkron_ha_certificate_reloads_total{result=\"swapped\"} 1";
+const ONE_FAILED_RELOAD: &str = "dkron_ha_certificate_reloads_total{result=\"kept\"} 1";
+const NO_FAILED_RELOAD: &str = "dkron_ha_certificate_reloads_total{result=\"kept\"} 0";
+
+fn create_ca() -> Authority {
+    Authority::create("test CA", SystemTime::now(), LIFETIME).unwrap()
 }
 
-fn sign(authority: &Authority) -> Leaf {
-    authority.sign(&[HOST.to_owned()], SystemTime::now(), LIFE).unwrap()
+fn issue_leaf(ca: &Authority) -> Leaf {
+    ca.sign(&[HOST.to_owned()], SystemTime::now(), LIFETIME).unwrap()
 }
 
-fn fill(dir: &Path, leaf: &Leaf) {
+fn write_new_certificate(dir: &Path, ca: &Authority) {
+    let leaf = issue_leaf(ca);
     fs::write(dir.join("tls.crt"), &leaf.certificate_pem).unwrap();
     fs::write(dir.join("tls.key"), &leaf.key_pem).unwrap();
 }
 
-async fn start(dir: &Path, authority: &Authority) -> Server {
-    Server::start_of(config_of(Source::directory(dir).unwrap()), authority.pem().to_owned()).await
+async fn start_server(dir: &Path, ca: &Authority) -> TestServer {
+    let config = config_with_certificates(Source::directory(dir).unwrap());
+    TestServer::start_from_config(config, ca.pem().to_owned()).await
 }
 
 #[tokio::test]
-async fn new_connections_get_the_new_leaf_and_open_ones_live_on() {
-    let (authority, dir) = (authority(), tempfile::tempdir().unwrap());
-    fill(dir.path(), &sign(&authority));
-    let server = start(dir.path(), &authority).await;
-    let mut old = server.client().await;
-    assert_eq!(old.review("a").await.status, 200);
+async fn new_connections_get_the_new_certificate_and_open_connections_keep_working() {
+    let ca = create_ca();
+    let dir = tempfile::tempdir().unwrap();
+    write_new_certificate(dir.path(), &ca);
+    let server = start_server(dir.path(), &ca).await;
+    let mut old_client = server.connect().await;
+    assert_eq!(old_client.mutate("a").await.status, 200);
 
-    fill(dir.path(), &sign(&authority));
-    until("the new pair", || server.counts("dkron_ha_certificate_reloads_total{result=\"swapped\"} 1")).await;
-    let mut new = server.client().await;
-    assert_ne!(old.leaf, new.leaf);
-    assert_eq!(new.review("b").await.status, 200);
-    assert_eq!(old.review("c").await.status, 200, "the connection that was open before");
+    write_new_certificate(dir.path(), &ca);
+    server.wait_for_metric(ONE_SUCCESSFUL_RELOAD).await;
+    let mut new_client = server.connect().await;
+    assert_ne!(old_client.server_certificate, new_client.server_certificate);
+    assert_eq!(new_client.mutate("b").await.status, 200);
+    assert_eq!(old_client.mutate("c").await.status, 200, "the reload broke an open connection");
 }
 
-/// As the kubelet does it: `tls.crt` points into `..data`, and `..data` is exchanged.
+/// The kubelet updates a mounted Secret atomically: each file is a link into `..data`, and `..data` is a link that the
+/// kubelet replaces.
 #[tokio::test]
-async fn a_mounted_secret_is_followed() {
-    let (authority, dir) = (authority(), tempfile::tempdir().unwrap());
-    let version = |name: &str| {
-        let version = dir.path().join(name);
-        fs::create_dir(&version).unwrap();
-        fill(&version, &sign(&authority));
-        std::os::unix::fs::symlink(name, dir.path().join("..data_tmp")).unwrap();
+async fn reloads_a_mounted_secret() {
+    let ca = create_ca();
+    let dir = tempfile::tempdir().unwrap();
+    let mount_version = |name: &str| {
+        let version_dir = dir.path().join(name);
+        fs::create_dir(&version_dir).unwrap();
+        write_new_certificate(&version_dir, &ca);
+        symlink(name, dir.path().join("..data_tmp")).unwrap();
         fs::rename(dir.path().join("..data_tmp"), dir.path().join("..data")).unwrap();
     };
-    version("..1");
+    mount_version("..1");
     for file in ["tls.crt", "tls.key"] {
-        std::os::unix::fs::symlink(Path::new("..data").join(file), dir.path().join(file)).unwrap();
+        symlink(Path::new("..data").join(file), dir.path().join(file)).unwrap();
     }
-    let server = start(dir.path(), &authority).await;
-    let before = server.client().await.leaf;
-    version("..2");
+    let server = start_server(dir.path(), &ca).await;
+    let old_certificate = server.connect().await.server_certificate;
+    mount_version("..2");
     fs::remove_dir_all(dir.path().join("..1")).unwrap();
-    until("the new pair", || server.counts("dkron_ha_certificate_reloads_total{result=\"swapped\"} 1")).await;
-    assert_ne!(server.client().await.leaf, before);
-    assert!(server.counts("dkron_ha_certificate_reloads_total{result=\"kept\"} 0"), "an exchange is never half a pair");
+    server.wait_for_metric(ONE_SUCCESSFUL_RELOAD).await;
+    assert_ne!(server.connect().await.server_certificate, old_certificate);
+    assert!(server.has_metric(NO_FAILED_RELOAD), "a reload failed although the update was atomic");
 }
 
 #[tokio::test]
-async fn half_of_a_pair_changes_nothing() {
-    let (authority, dir) = (authority(), tempfile::tempdir().unwrap());
-    fill(dir.path(), &sign(&authority));
-    let server = start(dir.path(), &authority).await;
-    let before = server.client().await.leaf;
+async fn ignores_a_new_certificate_until_its_key_is_written() {
+    let ca = create_ca();
+    let dir = tempfile::tempdir().unwrap();
+    write_new_certificate(dir.path(), &ca);
+    let server = start_server(dir.path(), &ca).await;
+    let old_certificate = server.connect().await.server_certificate;
 
-    let next = sign(&authority);
-    fs::write(dir.path().join("tls.crt"), &next.certificate_pem).unwrap();
-    until("the half to be refused", || server.counts("dkron_ha_certificate_reloads_total{result=\"kept\"} 1")).await;
-    assert_eq!(server.client().await.leaf, before);
-    // Many looks later it is still one fault, and still the old pair.
+    let new_leaf = issue_leaf(&ca);
+    fs::write(dir.path().join("tls.crt"), &new_leaf.certificate_pem).unwrap();
+    server.wait_for_metric(ONE_FAILED_RELOAD).await;
+    assert_eq!(server.connect().await.server_certificate, old_certificate);
+    // The failure is counted once, and not again at every poll.
     tokio::time::sleep(Duration::from_millis(200)).await;
-    assert!(server.counts("dkron_ha_certificate_reloads_total{result=\"kept\"} 1"));
+    assert!(server.has_metric(ONE_FAILED_RELOAD));
 
-    fs::write(dir.path().join("tls.key"), &next.key_pem).unwrap();
-    until("the whole", || server.counts("dkron_ha_certificate_reloads_total{result=\"swapped\"} 1")).await;
-    assert_ne!(server.client().await.leaf, before);
+    fs::write(dir.path().join("tls.key"), &new_leaf.key_pem).unwrap();
+    server.wait_for_metric(ONE_SUCCESSFUL_RELOAD).await;
+    assert_ne!(server.connect().await.server_certificate, old_certificate);
 }
 
 #[tokio::test]
-async fn files_that_vanish_leave_the_pair_served() {
-    let (authority, dir) = (authority(), tempfile::tempdir().unwrap());
-    fill(dir.path(), &sign(&authority));
-    let server = start(dir.path(), &authority).await;
+async fn keeps_serving_when_the_key_file_is_deleted() {
+    let ca = create_ca();
+    let dir = tempfile::tempdir().unwrap();
+    write_new_certificate(dir.path(), &ca);
+    let server = start_server(dir.path(), &ca).await;
     fs::remove_file(dir.path().join("tls.key")).unwrap();
-    until("the loss to be noticed", || server.counts("dkron_ha_certificate_reloads_total{result=\"kept\"} 1")).await;
-    assert_eq!(server.client().await.review("a").await.status, 200);
+    server.wait_for_metric(ONE_FAILED_RELOAD).await;
+    assert_eq!(server.connect().await.mutate("a").await.status, 200);
 }
 
 #[tokio::test]
-async fn another_authority_is_another_trust() {
-    let (one, other, dir) = (authority(), authority(), tempfile::tempdir().unwrap());
-    fill(dir.path(), &sign(&one));
-    let server = start(dir.path(), &one).await;
-    fill(dir.path(), &sign(&other));
-    until("the new pair", || server.counts("dkron_ha_certificate_reloads_total{result=\"swapped\"} 1")).await;
-    assert!(client::stream(server.address, client::config(one.pem()), HOST).await.is_err());
-    assert!(client::stream(server.address, client::config(other.pem()), HOST).await.is_ok());
+async fn reloads_a_certificate_from_a_different_ca() {
+    let old_ca = create_ca();
+    let new_ca = create_ca();
+    let dir = tempfile::tempdir().unwrap();
+    write_new_certificate(dir.path(), &old_ca);
+    let server = start_server(dir.path(), &old_ca).await;
+    write_new_certificate(dir.path(), &new_ca);
+    server.wait_for_metric(ONE_SUCCESSFUL_RELOAD).await;
+    assert!(connect_tls(server.address, tls_config(old_ca.pem()), HOST).await.is_err());
+    assert!(connect_tls(server.address, tls_config(new_ca.pem()), HOST).await.is_ok());
 }

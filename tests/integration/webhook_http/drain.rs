@@ -1,151 +1,167 @@
-//! The way out.
+//! Tests the phases of a graceful shutdown.
 
-use std::time::Duration;
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
 
 use dkron_ha::webhook::server::{Drain, Ended};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use crate::support::raw;
-use crate::support::server::Server;
-use crate::support::{soon, until};
+use crate::support::server::TestServer;
+use crate::support::{poll_until, raw, wait_for};
 
-async fn start(delay: Duration, idle: Duration, finish: Duration) -> Server {
-    Server::start_with(|config| {
-        config.drain = Drain { delay, idle, finish };
+/// A duration that no test waits for.
+const LONG: Duration = Duration::from_secs(20);
+
+/// A shutdown that waits only for in-flight requests.
+const IMMEDIATE: Drain = Drain { delay: Duration::ZERO, idle: Duration::ZERO, finish: LONG };
+
+const ONE_IN_FLIGHT: &str = "dkron_ha_admission_in_flight 1";
+
+async fn start_server(drain: Drain) -> TestServer {
+    TestServer::start_with(|config| {
+        config.drain = drain;
+        // Run every review on a blocking thread, so that a blocked review does not block the test's runtime.
         config.limits.large_review = 0;
     })
     .await
 }
 
-const LONG: Duration = Duration::from_secs(20);
+async fn wait_for_listener_to_close(address: SocketAddr) {
+    wait_for("the listener to close", async { while TcpStream::connect(address).await.is_ok() {} }).await;
+}
 
 #[tokio::test]
-async fn while_draining_all_is_served_but_readiness_and_connections_end() {
-    let server = start(Duration::from_secs(2), Duration::ZERO, LONG).await;
-    let mut old = server.client().await;
-    assert!(!old.review("a").await.closes);
-    assert_eq!(raw::get(server.admin, "/readyz").await.unwrap().0, 200);
+async fn a_draining_server_is_unready_and_closes_each_connection_after_responding() {
+    let server = start_server(Drain { delay: Duration::from_secs(2), ..IMMEDIATE }).await;
+    let mut old_client = server.connect().await;
+    assert!(!old_client.mutate("a").await.closes_connection);
+    assert_eq!(raw::get(server.admin_address, "/readyz").await.unwrap().status, 200);
 
     server.trigger.drain();
-    server.unready().await;
-    let (status, text) = raw::get(server.admin, "/readyz").await.unwrap();
-    assert_eq!(status, 503);
-    assert!(text.contains("shutting down"), "{text}");
-    assert_eq!(raw::get(server.admin, "/healthz").await.unwrap().0, 200);
+    server.wait_until_unready().await;
+    let readiness = raw::get(server.admin_address, "/readyz").await.unwrap();
+    assert_eq!(readiness.status, 503);
+    assert!(readiness.text.contains("shutting down"), "{}", readiness.text);
+    assert_eq!(raw::get(server.admin_address, "/healthz").await.unwrap().status, 200);
 
-    let mut new = server.client().await;
-    for client in [&mut old, &mut new] {
-        let answer = client.review("b").await;
-        assert_eq!(answer.status, 200);
-        assert!(answer.closes);
-        client.closed().await;
+    let mut new_client = server.connect().await;
+    for client in [&mut old_client, &mut new_client] {
+        let response = client.mutate("b").await;
+        assert_eq!(response.status, 200);
+        assert!(response.closes_connection);
+        client.wait_until_closed().await;
     }
 
     let address = server.address;
-    assert_eq!(soon("the end", server.task).await.unwrap().unwrap(), Ended::Drained);
-    assert!(TcpStream::connect(address).await.is_err(), "nobody listens any more");
+    assert_eq!(server.wait_for_exit().await, Ended::Drained);
+    assert!(TcpStream::connect(address).await.is_err(), "the port is still open after the shutdown");
 }
 
 #[tokio::test]
-async fn what_is_under_way_is_finished() {
-    let server = start(Duration::ZERO, Duration::ZERO, LONG).await;
-    let mut client = server.client().await;
-    let address = server.address;
-    let answer = async {
-        let answer = client.review("wait").await;
-        assert_eq!(answer.status, 200);
-        assert!(answer.closes);
+async fn finishes_an_in_flight_request() {
+    let server = start_server(IMMEDIATE).await;
+    let mut client = server.connect().await;
+    let request = async {
+        let response = client.mutate("wait").await;
+        assert_eq!(response.status, 200);
+        assert!(response.closes_connection);
     };
-    let ending = async {
-        until("the review to begin", || server.script.is_waiting()).await;
+    let shutdown = async {
+        poll_until("the review to start", || server.reviewer.has_blocked()).await;
         server.trigger.drain();
-        soon("the listener to close", async { while TcpStream::connect(address).await.is_ok() {} }).await;
+        wait_for_listener_to_close(server.address).await;
         assert!(!server.task.is_finished());
-        server.script.open();
+        server.reviewer.release();
     };
-    tokio::join!(answer, ending);
-    assert_eq!(soon("the end", server.task).await.unwrap().unwrap(), Ended::Drained);
+    tokio::join!(request, shutdown);
+    assert_eq!(server.wait_for_exit().await, Ended::Drained);
 }
 
 #[tokio::test]
-async fn half_a_request_may_be_completed_after_the_listener_closed() {
-    let server = start(Duration::ZERO, Duration::ZERO, LONG).await;
-    let mut stream = server.stream().await;
-    stream.write_all(raw::head_of(4).as_bytes()).await.unwrap();
+async fn a_partly_sent_request_can_be_completed_after_the_listener_closes() {
+    let server = start_server(IMMEDIATE).await;
+    let mut stream = server.connect_raw().await;
+    stream.write_all(raw::head_with_length(4).as_bytes()).await.unwrap();
     stream.write_all(b"ab").await.unwrap();
-    until("the request to begin", || server.counts("dkron_ha_admission_in_flight 1")).await;
+    server.wait_for_metric(ONE_IN_FLIGHT).await;
     server.trigger.drain();
-    soon("the listener to close", async { while TcpStream::connect(server.address).await.is_ok() {} }).await;
+    wait_for_listener_to_close(server.address).await;
     stream.write_all(b"cd").await.unwrap();
-    assert_eq!(raw::answer(&mut stream).await, Some((200, "{\"length\":4}".into())));
+    let response = raw::read_response(&mut stream).await.unwrap();
+    assert_eq!((response.status, response.text.as_str()), (200, "{\"length\":4}"));
     drop(stream);
-    assert_eq!(soon("the end", server.task).await.unwrap().unwrap(), Ended::Drained);
+    assert_eq!(server.wait_for_exit().await, Ended::Drained);
 }
 
 #[tokio::test]
-async fn idle_connections_do_not_hold_up_the_end() {
-    let server = start(Duration::ZERO, Duration::ZERO, LONG).await;
-    let mut idle = server.client().await;
-    idle.review("a").await;
-    let mut fresh = server.stream().await;
-    assert_eq!(server.end().await, Ended::Drained);
-    idle.closed().await;
-    let mut end = Vec::new();
-    soon("the goodbye", fresh.read_to_end(&mut end)).await.unwrap();
-    assert!(end.is_empty());
+async fn idle_connections_do_not_delay_a_shutdown_without_an_idle_timeout() {
+    let server = start_server(IMMEDIATE).await;
+    let mut idle_client = server.connect().await;
+    idle_client.mutate("a").await;
+    let mut unused_stream = server.connect_raw().await;
+    assert_eq!(server.shut_down().await, Ended::Drained);
+    idle_client.wait_until_closed().await;
+    let mut received = Vec::new();
+    wait_for("the server to close the TLS session", unused_stream.read_to_end(&mut received)).await.unwrap();
+    assert!(received.is_empty());
 }
 
 #[tokio::test]
-async fn connections_are_left_to_their_clients_until_these_have_surely_given_them_up() {
-    let server = start(Duration::ZERO, LONG, LONG).await;
-    let (mut used, mut unused) = (server.client().await, server.client().await);
-    used.review("a").await;
-    unused.review("a").await;
-    let mut silent = server.stream().await;
+async fn keeps_idle_connections_open_until_their_clients_use_or_close_them() {
+    let server = start_server(Drain { idle: LONG, ..IMMEDIATE }).await;
+    let mut active_client = server.connect().await;
+    let mut idle_client = server.connect().await;
+    active_client.mutate("a").await;
+    idle_client.mutate("a").await;
+    let mut unused_stream = server.connect_raw().await;
     server.trigger.drain();
-    server.unready().await;
-    let answer = used.review("b").await;
-    assert_eq!((answer.status.as_u16(), answer.closes), (200, true));
-    used.closed().await;
-    silent.write_all(raw::head_of(4).as_bytes()).await.unwrap();
-    silent.write_all(b"abcd").await.unwrap();
-    assert_eq!(raw::answer(&mut silent).await, Some((200, "{\"length\":4}".into())));
+    server.wait_until_unready().await;
+
+    let response = active_client.mutate("b").await;
+    assert_eq!((response.status.as_u16(), response.closes_connection), (200, true));
+    active_client.wait_until_closed().await;
+
+    unused_stream.write_all(raw::head_with_length(4).as_bytes()).await.unwrap();
+    unused_stream.write_all(b"abcd").await.unwrap();
+    let response = raw::read_response(&mut unused_stream).await.unwrap();
+    assert_eq!((response.status, response.text.as_str()), (200, "{\"length\":4}"));
+
     assert!(!server.task.is_finished());
-    drop(unused);
-    assert_eq!(soon("the end", server.task).await.unwrap().unwrap(), Ended::Drained);
+    drop(idle_client);
+    assert_eq!(server.wait_for_exit().await, Ended::Drained);
 }
 
 #[tokio::test]
-async fn a_connection_that_nobody_uses_is_closed_when_its_time_is_over() {
-    let server = start(Duration::ZERO, Duration::from_millis(200), LONG).await;
-    let mut idle = server.client().await;
-    idle.review("a").await;
-    assert_eq!(server.end().await, Ended::Drained);
-    idle.closed().await;
+async fn closes_an_idle_connection_after_the_idle_timeout() {
+    let server = start_server(Drain { idle: Duration::from_millis(200), ..IMMEDIATE }).await;
+    let mut idle_client = server.connect().await;
+    idle_client.mutate("a").await;
+    assert_eq!(server.shut_down().await, Ended::Drained);
+    idle_client.wait_until_closed().await;
 }
 
 #[tokio::test]
-async fn what_does_not_finish_in_time_is_dropped_and_counted() {
-    let server = start(Duration::ZERO, Duration::ZERO, Duration::from_millis(200)).await;
-    let mut stream = server.stream().await;
-    stream.write_all(raw::head_of(4).as_bytes()).await.unwrap();
-    until("the request to begin", || server.counts("dkron_ha_admission_in_flight 1")).await;
-    assert_eq!(server.end().await, Ended::Cut { connections: 1 });
-    assert_eq!(raw::answer(&mut stream).await, None);
+async fn aborts_and_counts_connections_that_exceed_the_finish_timeout() {
+    let server = start_server(Drain { finish: Duration::from_millis(200), ..IMMEDIATE }).await;
+    let mut stream = server.connect_raw().await;
+    stream.write_all(raw::head_with_length(4).as_bytes()).await.unwrap();
+    server.wait_for_metric(ONE_IN_FLIGHT).await;
+    assert_eq!(server.shut_down().await, Ended::Cut { connections: 1 });
+    assert!(raw::read_response(&mut stream).await.is_none());
 }
 
 #[tokio::test]
-async fn a_second_request_to_end_waits_for_nothing() {
-    let server = start(LONG, LONG, LONG).await;
-    let mut stream = server.stream().await;
-    stream.write_all(raw::head_of(4).as_bytes()).await.unwrap();
-    until("the request to begin", || server.counts("dkron_ha_admission_in_flight 1")).await;
+async fn a_second_shutdown_request_aborts_at_once() {
+    let server = start_server(Drain { delay: LONG, idle: LONG, finish: LONG }).await;
+    let mut stream = server.connect_raw().await;
+    stream.write_all(raw::head_with_length(4).as_bytes()).await.unwrap();
+    server.wait_for_metric(ONE_IN_FLIGHT).await;
     server.trigger.drain();
-    server.unready().await;
+    server.wait_until_unready().await;
     assert!(!server.task.is_finished());
-    let asked = std::time::Instant::now();
+    let aborted_at = Instant::now();
     server.trigger.end();
-    assert_eq!(soon("the end", server.task).await.unwrap().unwrap(), Ended::Cut { connections: 1 });
-    assert!(asked.elapsed() < LONG / 2, "neither the delay nor the finish was waited for");
+    assert_eq!(server.wait_for_exit().await, Ended::Cut { connections: 1 });
+    assert!(aborted_at.elapsed() < LONG / 2, "the server waited for the drain delay or the finish timeout");
 }

@@ -1,13 +1,14 @@
-//! The HTTPS server seen from outside: real TLS on loopback, a reviewer that does what a body says.
+//! Tests the webhook's HTTPS server from the outside, with real TLS on the loopback interface. A mock reviewer replaces
+//! the injection engine, and the request body selects its behaviour.
 
 mod admin;
 mod certificates;
+mod concurrency;
 mod connections;
-mod descriptors;
 mod drain;
+mod file_descriptors;
 mod limits;
 mod memory;
 mod routes;
 mod signals;
 mod support;
-mod turns;

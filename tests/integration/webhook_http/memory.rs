@@ -1,88 +1,97 @@
-//! Memory while many clients send large bodies slowly: bounded by the budget, whatever they do.
+//! Tests that the body budget bounds the server's memory while many clients send large bodies slowly.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::io::AsyncWriteExt as _;
 use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::support::child::Process;
-use crate::support::server::Server;
-use crate::support::{raw, soon};
+use crate::support::child::ChildTest;
+use crate::support::server::TestServer;
+use crate::support::{raw, wait_for};
 
 const CLIENTS: usize = 48;
-const BODY: usize = 3 * 1024 * 1024;
-const PAUSE: Duration = Duration::from_secs(3);
-const BUDGET: &str = "DKRON_HA_TEST_BUDGET";
+const BODY_BYTES: usize = 3 * 1024 * 1024;
+const LAST_BYTE_DELAY: Duration = Duration::from_secs(3);
+const BUDGET_VARIABLE: &str = "DKRON_HA_TEST_BUDGET";
 const BUDGET_BYTES: usize = 8 * 1024 * 1024;
 
-/// Each client sends all but the end of its body, waits until all have or for [`PAUSE`], and sends the end. Prints how
-/// memory grew.
+/// Each client holds back the last byte of its body until all clients have got that far, or for [`LAST_BYTE_DELAY`].
+/// Prints how much the memory of this process grew.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "the process whose memory the test below looks at"]
-async fn crowd_with_large_bodies() {
-    let budget: u32 = std::env::var(BUDGET).unwrap().parse().unwrap();
-    let server = Server::start_with(|config| {
+#[ignore = "runs as a child process of the other test in this module"]
+async fn send_large_bodies_concurrently() {
+    let budget: u32 = std::env::var(BUDGET_VARIABLE).unwrap().parse().unwrap();
+    let server = TestServer::start_with(|config| {
         config.limits.body_budget = budget;
         config.limits.request = Duration::from_secs(10);
         config.limits.body_read = Duration::from_secs(10);
     })
     .await;
-    // What the first request leaves behind (threads, buffers, the allocator's arenas) is no growth.
-    server.client().await.review("a").await;
-    let body: Arc<[u8]> = vec![b'x'; BODY].into();
-    let before = status("VmRSS");
+    // Warm up, so that threads, buffers and the allocator's arenas do not count as growth.
+    server.connect().await.mutate("a").await;
+    let body: Arc<[u8]> = vec![b'x'; BODY_BYTES].into();
+    let initial_kib = read_memory_kib("VmRSS");
 
-    let arrived = Arc::new(Semaphore::new(0));
-    let mut crowd = tokio::task::JoinSet::new();
+    let almost_done = Arc::new(Semaphore::new(0));
+    let mut clients = JoinSet::new();
     for _ in 0..CLIENTS {
-        let (stream, body, arrived) = (server.stream().await, Arc::clone(&body), Arc::clone(&arrived));
-        crowd.spawn(async move {
+        let stream = server.connect_raw().await;
+        let body = Arc::clone(&body);
+        let almost_done = Arc::clone(&almost_done);
+        clients.spawn(async move {
             let (mut reader, mut writer) = tokio::io::split(stream);
-            let writing = tokio::spawn(async move {
-                writer.write_all(raw::head_of(BODY).as_bytes()).await?;
-                writer.write_all(&body[..BODY - 1]).await?;
-                arrived.add_permits(1);
-                drop(timeout(PAUSE, arrived.acquire_many(u32::try_from(CLIENTS).unwrap())).await);
-                writer.write_all(&body[BODY - 1..]).await
+            let write_task = tokio::spawn(async move {
+                writer.write_all(raw::head_with_length(BODY_BYTES).as_bytes()).await?;
+                writer.write_all(&body[..BODY_BYTES - 1]).await?;
+                almost_done.add_permits(1);
+                drop(timeout(LAST_BYTE_DELAY, almost_done.acquire_many(u32::try_from(CLIENTS).unwrap())).await);
+                writer.write_all(&body[BODY_BYTES - 1..]).await
             });
-            let answer = raw::answer(&mut reader).await;
-            writing.abort();
-            answer.expect("an answer, not a reset").0
+            let response = raw::read_response(&mut reader).await;
+            write_task.abort();
+            response.expect("the connection was closed or reset without a response").status
         });
     }
-    let answers = soon("the crowd", crowd.join_all()).await;
-    let count = |status| answers.iter().filter(|answer| **answer == status).count();
-    let (reviewed, refused) = (count(200), count(503));
-    assert!(reviewed > 0 && reviewed + refused == CLIENTS, "{answers:?}");
-    assert_eq!(server.client().await.review("a").await.status, 200);
-    println!("\ngrowth_kib={} reviewed={reviewed} refused={refused}", status("VmHWM").saturating_sub(before));
+    let statuses = wait_for("all clients to finish", clients.join_all()).await;
+    let count = |expected| statuses.iter().filter(|status| **status == expected).count();
+    let reviewed = count(200);
+    let rejected = count(503);
+    assert!(reviewed > 0 && reviewed + rejected == CLIENTS, "{statuses:?}");
+    assert_eq!(server.connect().await.mutate("a").await.status, 200);
+    let growth_kib = read_memory_kib("VmHWM").saturating_sub(initial_kib);
+    println!("\ngrowth_kib={growth_kib} reviewed={reviewed} rejected={rejected}");
 }
 
-/// A figure of this process in KiB.
-fn status(name: &str) -> usize {
+/// Reads a memory field of this process, such as `VmRSS`.
+fn read_memory_kib(field: &str) -> usize {
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
-    let line = status.lines().find_map(|line| line.strip_prefix(name)).unwrap();
-    line.trim_start_matches(':').trim().trim_end_matches(" kB").parse().unwrap()
+    let value = status.lines().find_map(|line| line.strip_prefix(field)).unwrap();
+    value.trim_start_matches(':').trim().trim_end_matches(" kB").parse().unwrap()
 }
 
-/// By how many KiB the memory of a server with this budget grew.
-fn measure(budget: usize) -> usize {
-    let mut process = Process::start("memory::crowd_with_large_bodies", &[(BUDGET, &budget.to_string())]);
-    let figures = process.says("growth_kib=").expect("the crowd's figures");
-    assert!(process.wait().success());
-    println!("budget {} KiB: growth_kib={figures}", budget / 1024);
-    figures.split(' ').next().unwrap().parse().unwrap()
+/// Runs the clients and a server with this body budget in a child process, and returns how much its memory grew.
+fn measure_growth_kib(budget_bytes: usize) -> usize {
+    let budget = budget_bytes.to_string();
+    let mut child = ChildTest::start("memory::send_large_bodies_concurrently", &[(BUDGET_VARIABLE, &budget)]);
+    let measurements = child.read_line_after("growth_kib=").expect("the child process printed no measurements");
+    assert!(child.wait().success());
+    println!("budget {} KiB: growth_kib={measurements}", budget_bytes / 1024);
+    measurements.split(' ').next().unwrap().parse().unwrap()
 }
 
 #[test]
-fn large_bodies_take_no_more_memory_than_their_budget() {
-    let bounded = measure(BUDGET_BYTES);
-    // The same crowd with room for all shows that it would have taken more.
-    let unbounded = measure(2 * CLIENTS * BODY);
-    // Beside the bodies, each connection may hold its buffers on both sides of this one process.
-    let expected = BUDGET_BYTES / 1024 + CLIENTS * 512;
-    assert!(bounded < expected, "{bounded} KiB grew, {expected} KiB expected at most");
-    assert!(unbounded > 2 * bounded, "{unbounded} KiB with room for all, {bounded} KiB without");
+fn large_bodies_use_no_more_memory_than_the_body_budget() {
+    let bounded = measure_growth_kib(BUDGET_BYTES);
+    // Control run: with a budget that fits all bodies, the same clients must use much more memory.
+    let unbounded = measure_growth_kib(2 * CLIENTS * BODY_BYTES);
+    // Each connection also needs buffers. Both of its ends are in the measured process.
+    let limit = BUDGET_BYTES / 1024 + CLIENTS * 512;
+    assert!(bounded < limit, "memory grew by {bounded} KiB; the limit is {limit} KiB");
+    assert!(
+        unbounded > 2 * bounded,
+        "the budget made too little difference: memory grew by {bounded} KiB with it, and by {unbounded} KiB without"
+    );
 }

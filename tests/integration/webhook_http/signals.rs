@@ -1,54 +1,54 @@
-//! Real signals to a real process.
+//! Sends real signals to a server in a child process.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use dkron_ha::webhook::server::{Drain, Ended, Shutdown};
 use rustix::process::Signal;
 
-use crate::support::child::Process;
-use crate::support::reviewer::Script;
-use crate::support::{server, soon};
+use crate::support::child::ChildTest;
+use crate::support::reviewer::MockReviewer;
+use crate::support::server::test_config;
+use crate::support::wait_for;
 
-const DELAY: &str = "DKRON_HA_TEST_DELAY_SECONDS";
+const DRAIN_DELAY_VARIABLE: &str = "DKRON_HA_TEST_DELAY_SECONDS";
 
 #[tokio::test]
-#[ignore = "the process that the tests below send signals to"]
-async fn serve_until_a_signal() {
-    let delay = std::env::var(DELAY).unwrap().parse().unwrap();
-    let (mut config, _) = server::config();
-    config.drain = Drain { finish: Duration::from_secs(5), ..Drain::of(Duration::from_secs(delay)) };
-    let bound = config.bind(Arc::<Script>::clone(&Script::new())).await.unwrap();
+#[ignore = "runs as a child process of the other tests in this module"]
+async fn serve_until_signalled() {
+    let delay_seconds = std::env::var(DRAIN_DELAY_VARIABLE).unwrap().parse().unwrap();
+    let (mut config, _) = test_config();
+    config.drain = Drain { finish: Duration::from_secs(5), ..Drain::of(Duration::from_secs(delay_seconds)) };
+    let server = config.bind(MockReviewer::new()).await.unwrap();
     let shutdown = Shutdown::on_signals().unwrap();
     println!("\nlistening");
-    let ended = soon("a signal", bound.run(shutdown)).await.unwrap();
-    assert_eq!(ended, Ended::Drained);
-    println!("\nended");
+    let outcome = wait_for("a signal", server.run(shutdown)).await.unwrap();
+    assert_eq!(outcome, Ended::Drained);
+    println!("\nstopped");
 }
 
-fn start(delay: &str) -> Process {
-    let mut process = Process::start("signals::serve_until_a_signal", &[(DELAY, delay)]);
-    process.says("listening").unwrap();
-    process
+fn start_child(drain_delay_seconds: &str) -> ChildTest {
+    let mut child = ChildTest::start("signals::serve_until_signalled", &[(DRAIN_DELAY_VARIABLE, drain_delay_seconds)]);
+    child.read_line_after("listening").unwrap();
+    child
 }
 
 #[test]
-fn term_and_interrupt_both_end_in_order() {
+fn sigterm_and_sigint_both_shut_down_gracefully() {
     for signal in [Signal::TERM, Signal::INT] {
-        let mut process = start("0");
-        process.send(signal);
-        assert!(process.says("ended").is_some(), "{signal:?}");
-        assert!(process.wait().success());
+        let mut child = start_child("0");
+        child.send_signal(signal);
+        assert!(child.read_line_after("stopped").is_some(), "no graceful shutdown after {signal:?}");
+        assert!(child.wait().success());
     }
 }
 
 #[test]
-fn the_second_signal_ends_at_once() {
-    let mut process = start("600");
-    process.send(Signal::TERM);
+fn a_second_signal_stops_the_server_at_once() {
+    let mut child = start_child("600");
+    child.send_signal(Signal::TERM);
     std::thread::sleep(Duration::from_millis(300));
-    assert!(process.ended().is_none(), "the delay is ten minutes");
-    process.send(Signal::TERM);
-    assert!(process.says("ended").is_some());
-    assert!(process.wait().success());
+    assert!(child.exit_status().is_none(), "the server exited during its drain delay of ten minutes");
+    child.send_signal(Signal::TERM);
+    assert!(child.read_line_after("stopped").is_some());
+    assert!(child.wait().success());
 }

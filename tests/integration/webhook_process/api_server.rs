@@ -1,6 +1,7 @@
-//! The API server's client for webhooks, as far as a rollout meets it: HTTP/1.1 over TLS, a pool of connections that are kept for
-//! a while after their last use, the one that was used last first; a POST is sent again only if no byte of it was written to a
-//! connection of the pool.
+//! Simulates the parts of the API server's webhook client that matter during a rollout.
+//!
+//! The client speaks HTTP/1.1 over TLS. It keeps idle connections in a pool, and reuses the most recent one first. It
+//! retries a POST only if the connection came from the pool and no byte of the request was written.
 
 use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -19,156 +20,163 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
-use crate::authority::NAME;
-use crate::corpus::Review;
+use crate::certificates::SERVICE_HOST;
+use crate::fixtures::Fixture;
 use crate::proxy::Proxy;
 
-/// `timeoutSeconds` of the registration.
-const PATIENCE: Duration = Duration::from_secs(3);
+/// The `timeoutSeconds` of the webhook configuration.
+const WEBHOOK_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Unused connections that are kept, at most.
-const POOL: usize = 25;
+const MAX_IDLE_CONNECTIONS: usize = 25;
 
-/// One API server, on the node of its proxy.
 pub struct ApiServer {
+    /// The Service proxy on this API server's node.
     pub proxy: Proxy,
     tls: TlsConnector,
-    /// How long an unused connection is kept.
-    idle: Duration,
+    /// How long an idle connection stays in the pool.
+    idle_timeout: Duration,
     pool: Mutex<Vec<Connection>>,
 }
 
 struct Connection {
     sender: SendRequest<Full<Bytes>>,
-    to: SocketAddr,
-    used: Instant,
+    endpoint: SocketAddr,
+    last_used: Instant,
 }
 
-/// How a review was answered.
+/// A request that got the expected response.
 #[derive(Clone, Copy, Debug)]
-pub struct Answered {
-    /// Over a connection that was made for it.
-    pub dialled: bool,
-    /// The answer ended the connection.
-    pub closes: bool,
+pub struct Success {
+    /// Whether the connection was opened for this request.
+    pub is_new_connection: bool,
+    /// Whether the response had the header `Connection: close`.
+    pub closes_connection: bool,
 }
 
-/// Why a review got no answer, or not the right one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fault {
-    /// The proxy knew no endpoint.
-    Nowhere,
-    /// Nobody listened, or TLS failed.
-    NoConnection,
-    /// The connection ended before the answer.
-    BrokenOff,
-    /// No answer in time.
-    Late,
-    /// Another status than 200.
+pub enum FailureKind {
+    /// The proxy had no endpoint for the Service.
+    NoEndpoint,
+    /// The TCP connection or the TLS handshake failed.
+    ConnectFailed,
+    /// The connection closed before the response was complete.
+    Interrupted,
+    TimedOut,
+    /// The response had a status other than 200.
     Status(StatusCode),
-    /// Another answer than the engine's.
-    Wrong,
+    /// The response body differed from the expected one.
+    WrongResponse,
 }
 
-/// A review that was lost: the user sees an error.
+/// A request that failed. In a real cluster, the user would see an error.
 #[derive(Clone, Copy, Debug)]
-pub struct Lost {
-    pub fault: Fault,
-    /// Whom it was sent to last, or was to be.
-    pub to: Option<SocketAddr>,
-    /// When that was tried.
-    pub at: Instant,
+pub struct Failure {
+    pub kind: FailureKind,
+    /// The endpoint of the last attempt.
+    pub endpoint: Option<SocketAddr>,
+    /// The start of the last attempt.
+    pub attempted_at: Instant,
+}
+
+/// The latest attempt of a request. It is stored outside the request's future, which a timeout drops.
+struct Attempt {
+    endpoint: Option<SocketAddr>,
+    started: Instant,
 }
 
 impl ApiServer {
-    pub fn new(proxy: Proxy, tls: TlsConnector, idle: Duration) -> Self {
-        Self { proxy, tls, idle, pool: Mutex::default() }
+    pub fn new(proxy: Proxy, tls: TlsConnector, idle_timeout: Duration) -> Self {
+        Self { proxy, tls, idle_timeout, pool: Mutex::default() }
     }
 
-    /// Asks the webhook.
-    pub async fn ask(&self, review: &Review) -> Result<Answered, Lost> {
-        let (mut to, mut at) = (None, Instant::now());
-        let outcome = timeout(PATIENCE, self.post(review, &mut to, &mut at)).await;
-        outcome.unwrap_or(Err(Fault::Late)).map_err(|fault| Lost { fault, to, at })
+    /// Sends the fixture's request, and checks the response.
+    pub async fn call_webhook(&self, fixture: &Fixture) -> Result<Success, Failure> {
+        let mut attempt = Attempt { endpoint: None, started: Instant::now() };
+        let result = timeout(WEBHOOK_TIMEOUT, self.post(fixture, &mut attempt)).await;
+        let result = result.unwrap_or(Err(FailureKind::TimedOut));
+        result.map_err(|kind| Failure { kind, endpoint: attempt.endpoint, attempted_at: attempt.started })
     }
 
-    async fn post(&self, review: &Review, to: &mut Option<SocketAddr>, at: &mut Instant) -> Result<Answered, Fault> {
-        let mut request = request(&review.body).map_err(|_| Fault::Wrong)?;
+    async fn post(&self, fixture: &Fixture, attempt: &mut Attempt) -> Result<Success, FailureKind> {
+        let mut request = build_request(&fixture.request).map_err(|_| FailureKind::WrongResponse)?;
         loop {
-            *at = Instant::now();
-            let pooled = self.take();
-            let dialled = pooled.is_none();
+            attempt.started = Instant::now();
+            let pooled = self.take_from_pool();
+            let is_new_connection = pooled.is_none();
             let mut connection = if let Some(connection) = pooled {
                 connection
             } else {
-                *to = self.proxy.choose();
-                self.dial(to.ok_or(Fault::Nowhere)?).await.map_err(|_| Fault::NoConnection)?
+                attempt.endpoint = self.proxy.choose_endpoint();
+                let endpoint = attempt.endpoint.ok_or(FailureKind::NoEndpoint)?;
+                self.connect(endpoint).await.map_err(|_| FailureKind::ConnectFailed)?
             };
-            *to = Some(connection.to);
+            attempt.endpoint = Some(connection.endpoint);
             let response = match connection.sender.try_send_request(request).await {
                 Ok(response) => response,
                 Err(mut error) => match error.take_message() {
-                    Some(unsent) if !dialled => {
+                    Some(unsent) if !is_new_connection => {
                         request = unsent;
                         continue;
                     }
-                    _ => return Err(Fault::BrokenOff),
+                    _ => return Err(FailureKind::Interrupted),
                 },
             };
             let (head, body) = response.into_parts();
-            let answer = body.collect().await.map_err(|_| Fault::BrokenOff)?.to_bytes();
-            let closes = head.headers.get(CONNECTION).is_some_and(|value| value == "close");
-            if !closes {
-                self.put(connection);
+            let body = body.collect().await.map_err(|_| FailureKind::Interrupted)?.to_bytes();
+            let closes_connection = head.headers.get(CONNECTION).is_some_and(|value| value == "close");
+            if !closes_connection {
+                self.return_to_pool(connection);
             }
             return match head.status {
-                StatusCode::OK if answer == review.answer => Ok(Answered { dialled, closes }),
-                StatusCode::OK => Err(Fault::Wrong),
-                status => Err(Fault::Status(status)),
+                StatusCode::OK if body == fixture.expected_response => {
+                    Ok(Success { is_new_connection, closes_connection })
+                }
+                StatusCode::OK => Err(FailureKind::WrongResponse),
+                status => Err(FailureKind::Status(status)),
             };
         }
     }
 
-    async fn dial(&self, to: SocketAddr) -> Result<Connection> {
-        let stream = TcpStream::connect(to).await?;
+    async fn connect(&self, endpoint: SocketAddr) -> Result<Connection> {
+        let stream = TcpStream::connect(endpoint).await?;
         stream.set_nodelay(true)?;
-        let stream = self.tls.connect(ServerName::try_from(NAME)?, stream).await?;
+        let stream = self.tls.connect(ServerName::try_from(SERVICE_HOST)?, stream).await?;
         let (sender, connection) = handshake(TokioIo::new(stream)).await?;
         tokio::spawn(connection);
-        Ok(Connection { sender, to, used: Instant::now() })
+        Ok(Connection { sender, endpoint, last_used: Instant::now() })
     }
 
-    /// The connection that was used last, unless it is known to be closed.
-    fn take(&self) -> Option<Connection> {
-        let mut pool = self.pool();
+    /// Returns the most recently used connection that is neither known to be closed nor idle for too long.
+    fn take_from_pool(&self) -> Option<Connection> {
+        let mut pool = self.lock_pool();
         while let Some(connection) = pool.pop() {
-            if self.keeps(&connection) {
+            if self.is_reusable(&connection) {
                 return Some(connection);
             }
         }
         None
     }
 
-    fn put(&self, connection: Connection) {
-        let mut pool = self.pool();
-        pool.retain(|kept| self.keeps(kept));
-        if pool.len() < POOL {
-            pool.push(Connection { used: Instant::now(), ..connection });
+    fn return_to_pool(&self, connection: Connection) {
+        let mut pool = self.lock_pool();
+        pool.retain(|pooled| self.is_reusable(pooled));
+        if pool.len() < MAX_IDLE_CONNECTIONS {
+            pool.push(Connection { last_used: Instant::now(), ..connection });
         }
     }
 
-    fn keeps(&self, connection: &Connection) -> bool {
-        !connection.sender.is_closed() && connection.used.elapsed() < self.idle
+    fn is_reusable(&self, connection: &Connection) -> bool {
+        !connection.sender.is_closed() && connection.last_used.elapsed() < self.idle_timeout
     }
 
-    fn pool(&self) -> MutexGuard<'_, Vec<Connection>> {
+    fn lock_pool(&self) -> MutexGuard<'_, Vec<Connection>> {
         self.pool.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-fn request(body: &Bytes) -> hyper::http::Result<Request<Full<Bytes>>> {
+fn build_request(body: &Bytes) -> hyper::http::Result<Request<Full<Bytes>>> {
     Request::post(format!("{}?timeout=3s", path::MUTATE))
-        .header(HOST, NAME)
+        .header(HOST, SERVICE_HOST)
         .header(CONTENT_TYPE, "application/json")
         .body(Full::new(body.clone()))
 }

@@ -1,5 +1,5 @@
-//! Two replicas behind a Service, replaced one by one as the Deployment of `deploy/` is: first one more, then one less (`maxSurge: 1`,
-//! `maxUnavailable: 0`).
+//! Simulates the Deployment in `deploy/`: two replicas behind a Service. A rollout starts a new replica before it stops
+//! an old one (`maxSurge: 1`, `maxUnavailable: 0`).
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -12,96 +12,106 @@ use tokio::task::JoinSet;
 use tokio_rustls::TlsConnector;
 
 use crate::api_server::ApiServer;
-use crate::figures::Times;
 use crate::proxy::{Lag, Proxy};
-use crate::replica::{Ground, Replica};
+use crate::replica::{Replica, ReplicaConfig};
+use crate::report::Times;
 
 const REPLICAS: usize = 2;
-/// Of a control plane that is highly available itself.
+/// The number of API servers in a highly available control plane.
 const API_SERVERS: usize = 3;
 
-/// The replicas, and the API servers that reach them.
+/// The webhook's replicas, and the API servers that call them.
 pub struct Deployment<'a> {
-    ground: Ground<'a>,
-    /// The oldest first.
+    config: ReplicaConfig<'a>,
+    /// The Service's endpoints, oldest first.
     replicas: VecDeque<Replica>,
-    /// Those that were told to go.
-    leaving: JoinSet<Result<Duration>>,
+    /// One task for each replica that has received SIGTERM. The task returns how long the shutdown took.
+    terminating: JoinSet<Result<Duration>>,
     pub api_servers: Vec<Arc<ApiServer>>,
-    /// After which times proxies knew of changes.
-    pub lags: Times,
-    /// From TERM to the end of a process.
-    pub stops: Times,
+    /// How long each endpoint change took to reach each proxy.
+    pub proxy_lags: Times,
+    /// The time from SIGTERM to exit, for each replica.
+    pub shutdown_times: Times,
 }
 
 impl<'a> Deployment<'a> {
-    /// Starts it, and waits until all is ready. Every proxy knows from the beginning.
-    pub async fn start(ground: Ground<'a>, lag: Lag, tls: &TlsConnector, idle: Duration) -> Result<Self> {
+    /// Starts the replicas and waits until they are ready. The proxies know these first endpoints without any lag.
+    pub async fn start(
+        config: ReplicaConfig<'a>,
+        proxy_lag: Lag,
+        tls: &TlsConnector,
+        idle_timeout: Duration,
+    ) -> Result<Self> {
         let mut replicas = VecDeque::new();
         for _ in 0..REPLICAS {
-            replicas.push_back(begin(&ground).await?);
+            replicas.push_back(start_ready_replica(&config).await?);
         }
-        let endpoints = addresses(&replicas);
-        let api_server = |_| Arc::new(ApiServer::new(Proxy::new(lag, &endpoints), tls.clone(), idle));
-        let api_servers = (0..API_SERVERS).map(api_server).collect();
-        let (lags, stops, leaving) = (Times::default(), Times::default(), JoinSet::new());
-        Ok(Self { ground, replicas, leaving, api_servers, lags, stops })
+        let endpoints = webhook_addresses(&replicas);
+        let new_api_server = |_| Arc::new(ApiServer::new(Proxy::new(proxy_lag, &endpoints), tls.clone(), idle_timeout));
+        Ok(Self {
+            config,
+            replicas,
+            terminating: JoinSet::new(),
+            api_servers: (0..API_SERVERS).map(new_api_server).collect(),
+            proxy_lags: Times::default(),
+            shutdown_times: Times::default(),
+        })
     }
 
-    /// Replaces every replica. A pod that is being deleted is none of the set any more, so that nothing but the start of the new
-    /// ones is waited for.
+    /// Replaces every replica. Kubernetes does not count terminating pods as replicas, so this waits only for the new
+    /// replicas to become ready, and not for the old ones to exit.
     pub async fn restart(&mut self) -> Result<()> {
         for _ in 0..REPLICAS {
-            let new = begin(&self.ground).await?;
-            self.replicas.push_back(new);
-            self.tell();
-            let old = self.replicas.pop_front().context("a replica")?;
-            old.send(Signal::TERM)?;
-            self.tell();
-            self.leaving.spawn(stop(old, Instant::now()));
+            let new_replica = start_ready_replica(&self.config).await?;
+            self.replicas.push_back(new_replica);
+            self.publish_endpoints();
+            let old_replica = self.replicas.pop_front().context("the Deployment has no replicas")?;
+            old_replica.send_signal(Signal::TERM)?;
+            self.publish_endpoints();
+            self.terminating.spawn(wait_for_shutdown(old_replica, Instant::now()));
         }
         Ok(())
     }
 
-    /// Waits until all that were told to go have ended, each by itself and with 0.
-    pub async fn gone(&mut self) -> Result<()> {
-        while let Some(time) = self.leaving.join_next().await {
-            self.stops.push(time??);
+    /// Waits until every replica that has received SIGTERM has exited with code 0.
+    pub async fn wait_for_terminating_replicas(&mut self) -> Result<()> {
+        while let Some(shutdown_time) = self.terminating.join_next().await {
+            self.shutdown_times.push(shutdown_time??);
         }
         Ok(())
     }
 
-    /// Kills the oldest replica, which then is an endpoint for as long as the proxies have not heard. Gives its address.
-    pub async fn kill(&mut self) -> Result<SocketAddr> {
-        let mut old = self.replicas.pop_front().context("a replica")?;
-        old.send(Signal::KILL)?;
-        self.tell();
-        old.ended().await?;
-        Ok(old.webhook())
+    /// Kills the oldest replica and returns its address. Each proxy keeps routing to it until its lag has passed.
+    pub async fn kill_oldest(&mut self) -> Result<SocketAddr> {
+        let mut replica = self.replicas.pop_front().context("the Deployment has no replicas")?;
+        replica.send_signal(Signal::KILL)?;
+        self.publish_endpoints();
+        replica.wait_for_exit().await?;
+        Ok(replica.webhook_address())
     }
 
-    /// Tells every proxy who is an endpoint now.
-    fn tell(&mut self) {
-        let endpoints = addresses(&self.replicas);
+    /// Sends the current endpoints to every proxy.
+    fn publish_endpoints(&mut self) {
+        let endpoints = webhook_addresses(&self.replicas);
         for api_server in &self.api_servers {
-            self.lags.push(api_server.proxy.hear(&endpoints));
+            self.proxy_lags.push(api_server.proxy.update_endpoints(&endpoints));
         }
     }
 }
 
-fn addresses(replicas: &VecDeque<Replica>) -> Vec<SocketAddr> {
-    replicas.iter().map(Replica::webhook).collect()
+fn webhook_addresses(replicas: &VecDeque<Replica>) -> Vec<SocketAddr> {
+    replicas.iter().map(Replica::webhook_address).collect()
 }
 
-async fn begin(ground: &Ground<'_>) -> Result<Replica> {
-    let mut replica = Replica::start(ground)?;
-    replica.ready().await?;
+async fn start_ready_replica(config: &ReplicaConfig<'_>) -> Result<Replica> {
+    let mut replica = Replica::spawn(config)?;
+    replica.wait_until_ready().await?;
     Ok(replica)
 }
 
-/// Waits for the end of one that was told to. Gives how long that took.
-async fn stop(mut replica: Replica, told: Instant) -> Result<Duration> {
-    let status = replica.ended().await?;
-    ensure!(status.success(), "a replica ended with {status} after TERM:\n{}", replica.story());
-    Ok(told.elapsed())
+/// Waits for a replica to exit successfully, and returns the time since `signalled_at`.
+async fn wait_for_shutdown(mut replica: Replica, signalled_at: Instant) -> Result<Duration> {
+    let status = replica.wait_for_exit().await?;
+    ensure!(status.success(), "a replica exited with {status} after SIGTERM:\n{}", replica.log());
+    Ok(signalled_at.elapsed())
 }

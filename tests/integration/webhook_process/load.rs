@@ -1,5 +1,7 @@
-//! Reviews that go on whatever happens to the replicas: some API servers, most with callers that ask all the time, each with one that
-//! asks now and then, and one that asks for many at once, which fills the pool with connections that are then idle for a while.
+//! Sends admission requests continuously through several API servers, whatever happens to the replicas.
+//!
+//! There are three kinds of caller. Steady callers send requests all the time, on every API server but one. Each API
+//! server also has one occasional caller, and one that sends bursts, which fill the pool with idle connections.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -10,113 +12,134 @@ use futures_util::future::join_all;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use crate::api_server::{ApiServer, Lost};
-use crate::corpus::Review;
+use crate::api_server::{ApiServer, Failure};
+use crate::fixtures::Fixture;
 use crate::random;
 
-/// Callers of one API server that ask again and again. Where they are, each connection is soon used.
-const STEADY: usize = 4;
-/// The API server that has none of them.
-const QUIET: usize = 0;
-/// Reviews at once of the one that asks for many.
-const BURST: usize = 8;
-/// Longer than any number of reviews that is waited for takes.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// The number of steady callers per API server. With these callers, no connection stays idle for long.
+const STEADY_CALLERS: usize = 4;
+const STEADY_PATTERN: CallPattern = CallPattern { concurrency: 1, max_interval: Duration::from_millis(20) };
+/// The index of the API server that has no steady callers.
+const QUIET_API_SERVER: usize = 0;
+const BURST_SIZE: usize = 8;
+/// Longer than any call of `wait_for_requests` should take.
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What became of the reviews until now.
 #[derive(Default)]
-pub struct Tally {
-    pub asked: AtomicUsize,
-    /// Answers that ended their connection.
-    pub farewells: AtomicUsize,
-    /// Those of them whose connection was made for this review: proxies still sent connections to a replica that was going.
-    pub latecomers: AtomicUsize,
-    lost: Mutex<Vec<(usize, Lost)>>,
+pub struct RequestStats {
+    /// The number of requests that have succeeded or failed.
+    pub completed: AtomicUsize,
+    /// The number of responses with `Connection: close`, which a draining replica sends.
+    pub closed_connections: AtomicUsize,
+    /// How many of the `closed_connections` were opened for that same request. Each shows that a proxy still routed new
+    /// connections to a draining replica.
+    pub opened_during_drain: AtomicUsize,
+    failed: Mutex<Vec<FailedRequest>>,
 }
 
-impl Tally {
-    /// Those that were lost, each with the number of its API server.
-    pub fn lost(&self) -> Vec<(usize, Lost)> {
-        self.lost.lock().unwrap_or_else(PoisonError::into_inner).clone()
+#[derive(Clone, Copy, Debug)]
+pub struct FailedRequest {
+    pub api_server_index: usize,
+    pub failure: Failure,
+}
+
+impl RequestStats {
+    pub fn failed_requests(&self) -> Vec<FailedRequest> {
+        self.failed.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
 
-/// Callers that ask until they are told to end.
+/// The running callers.
 pub struct Load {
-    pub tally: Arc<Tally>,
-    ending: Arc<AtomicBool>,
+    stats: Arc<RequestStats>,
+    should_stop: Arc<AtomicBool>,
     callers: JoinSet<()>,
 }
 
+/// A caller sends `concurrency` requests at once, and then pauses for a random time of up to `max_interval`.
+#[derive(Clone, Copy)]
+struct CallPattern {
+    concurrency: usize,
+    max_interval: Duration,
+}
+
 struct Caller {
-    number: usize,
+    api_server_index: usize,
     api_server: Arc<ApiServer>,
-    reviews: Arc<[Review]>,
-    tally: Arc<Tally>,
-    ending: Arc<AtomicBool>,
+    fixtures: Arc<[Fixture]>,
+    stats: Arc<RequestStats>,
+    should_stop: Arc<AtomicBool>,
 }
 
 impl Load {
-    /// Starts all callers. The pause of the last two is up to `rare`: longer than the drain, so that connections are closed unused.
-    pub fn start(api_servers: &[Arc<ApiServer>], reviews: &Arc<[Review]>, rare: Duration) -> Self {
-        let (tally, ending) = (Arc::<Tally>::default(), Arc::<AtomicBool>::default());
+    /// Starts all callers. The occasional and the burst callers pause for up to `max_interval`. If that is longer than
+    /// the drain, some connections stay idle for a whole drain.
+    pub fn start(api_servers: &[Arc<ApiServer>], fixtures: &Arc<[Fixture]>, max_interval: Duration) -> Self {
+        let stats = Arc::<RequestStats>::default();
+        let should_stop = Arc::<AtomicBool>::default();
+        let occasional = CallPattern { concurrency: 1, max_interval };
+        let burst = CallPattern { concurrency: BURST_SIZE, max_interval };
         let mut callers = JoinSet::new();
-        for (number, api_server) in api_servers.iter().enumerate() {
-            let steady = if number == QUIET { 0 } else { STEADY };
-            let often = [(1, Duration::from_millis(20))].repeat(steady);
-            for (at_once, longest) in often.into_iter().chain([(1, rare), (BURST, rare)]) {
+        for (api_server_index, api_server) in api_servers.iter().enumerate() {
+            let steady_callers = if api_server_index == QUIET_API_SERVER { 0 } else { STEADY_CALLERS };
+            for pattern in std::iter::repeat_n(STEADY_PATTERN, steady_callers).chain([occasional, burst]) {
                 let caller = Caller {
-                    number,
+                    api_server_index,
                     api_server: Arc::clone(api_server),
-                    reviews: Arc::clone(reviews),
-                    tally: Arc::clone(&tally),
-                    ending: Arc::clone(&ending),
+                    fixtures: Arc::clone(fixtures),
+                    stats: Arc::clone(&stats),
+                    should_stop: Arc::clone(&should_stop),
                 };
-                callers.spawn(async move { caller.call(at_once, longest).await });
+                callers.spawn(async move { caller.run(pattern).await });
             }
         }
-        Self { tally, ending, callers }
+        Self { stats, should_stop, callers }
     }
 
-    /// Waits until so many more reviews were answered or lost.
-    pub async fn more(&self, reviews: usize) -> Result<()> {
-        let (begun, aim) = (Instant::now(), self.tally.asked.load(Ordering::Relaxed) + reviews);
-        while self.tally.asked.load(Ordering::Relaxed) < aim {
-            ensure!(begun.elapsed() < PATIENCE, "{reviews} reviews take longer than {PATIENCE:?}");
+    /// Waits until `count` more requests have succeeded or failed.
+    pub async fn wait_for_requests(&self, count: usize) -> Result<()> {
+        let started = Instant::now();
+        let target = self.stats.completed.load(Ordering::Relaxed) + count;
+        while self.stats.completed.load(Ordering::Relaxed) < target {
+            ensure!(started.elapsed() < PROGRESS_TIMEOUT, "{count} requests took longer than {PROGRESS_TIMEOUT:?}");
             sleep(Duration::from_millis(5)).await;
         }
         Ok(())
     }
 
-    /// Lets every caller finish, and gives what became of all reviews.
-    pub async fn end(mut self) -> Result<Arc<Tally>> {
-        self.ending.store(true, Ordering::Relaxed);
-        while let Some(ended) = self.callers.join_next().await {
-            ended?;
+    /// Lets every caller finish its current requests, and returns the final statistics.
+    pub async fn stop(mut self) -> Result<Arc<RequestStats>> {
+        self.should_stop.store(true, Ordering::Relaxed);
+        while let Some(result) = self.callers.join_next().await {
+            result?;
         }
-        Ok(self.tally)
+        Ok(self.stats)
     }
 }
 
 impl Caller {
-    async fn call(&self, at_once: usize, longest: Duration) {
-        let mut next = random::below(self.reviews.len());
-        while !self.ending.load(Ordering::Relaxed) {
-            join_all((0..at_once).map(|offset| self.ask(next + offset))).await;
-            next += at_once;
-            sleep(random::between(Duration::ZERO, longest)).await;
+    async fn run(&self, pattern: CallPattern) {
+        let mut next_fixture = random::below(self.fixtures.len());
+        while !self.should_stop.load(Ordering::Relaxed) {
+            join_all((0..pattern.concurrency).map(|offset| self.send(next_fixture + offset))).await;
+            next_fixture += pattern.concurrency;
+            sleep(random::between(Duration::ZERO, pattern.max_interval)).await;
         }
     }
 
-    async fn ask(&self, number: usize) {
-        let outcome = self.api_server.ask(&self.reviews[number % self.reviews.len()]).await;
-        self.tally.asked.fetch_add(1, Ordering::Relaxed);
-        match outcome {
-            Ok(answered) => {
-                self.tally.farewells.fetch_add(usize::from(answered.closes), Ordering::Relaxed);
-                self.tally.latecomers.fetch_add(usize::from(answered.closes && answered.dialled), Ordering::Relaxed);
+    async fn send(&self, fixture_index: usize) {
+        let result = self.api_server.call_webhook(&self.fixtures[fixture_index % self.fixtures.len()]).await;
+        self.stats.completed.fetch_add(1, Ordering::Relaxed);
+        match result {
+            Ok(success) => {
+                let was_opened_during_drain = success.closes_connection && success.is_new_connection;
+                self.stats.closed_connections.fetch_add(usize::from(success.closes_connection), Ordering::Relaxed);
+                self.stats.opened_during_drain.fetch_add(usize::from(was_opened_during_drain), Ordering::Relaxed);
             }
-            Err(lost) => self.tally.lost.lock().unwrap_or_else(PoisonError::into_inner).push((self.number, lost)),
+            Err(failure) => {
+                let request = FailedRequest { api_server_index: self.api_server_index, failure };
+                self.stats.failed.lock().unwrap_or_else(PoisonError::into_inner).push(request);
+            }
         }
     }
 }

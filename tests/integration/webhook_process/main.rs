@@ -1,14 +1,15 @@
-//! The real `dkron-ha serve` as a process, between API servers and proxies that are played: what a rollout, a kill and a wrong
-//! drain lose, and whether anything goes out while reviews are answered.
+//! Runs the real `dkron-ha serve` as a process, behind simulated API servers and Service proxies. The scenarios check
+//! which admission requests fail during a rollout, a SIGKILL or too short a drain, and that the webhook makes no
+//! outbound calls while it handles requests.
 //!
-//! `DKRON_HA_ROLLOUTS=200` restarts it so many times, and five times with the defaults; without it three times.
-#![allow(clippy::print_stdout, clippy::print_stderr, reason = "the report of a test program")]
+//! The rollout scenario restarts the Deployment three times. `DKRON_HA_ROLLOUTS=200` raises that to 200, and also
+//! enables a scenario with five restarts at the default timing.
+#![allow(clippy::print_stdout, clippy::print_stderr, reason = "the test program prints a report")]
 
 mod api_server;
-mod authority;
-mod corpus;
+mod certificates;
 mod deployment;
-mod figures;
+mod fixtures;
 #[path = "../../support/kill_with_parent/mod.rs"]
 mod kill_with_parent;
 mod load;
@@ -16,8 +17,9 @@ mod outbound;
 mod proxy;
 mod random;
 mod replica;
+mod report;
 mod rollout;
-mod sealed;
+mod seccomp;
 
 use std::process::ExitCode;
 
@@ -25,41 +27,52 @@ use anyhow::Result;
 use libtest_mimic::{Arguments, Failed, Trial};
 
 fn main() -> ExitCode {
-    if let Some(outcome) = kill_with_parent::become_tied().or_else(sealed::become_sealed) {
-        return outcome;
+    if let Some(exit_code) = kill_with_parent::become_tied().or_else(seccomp::exec_if_filter_launcher) {
+        return exit_code;
     }
-    // One after the other and in this thread: with the thread that started a process ends the process.
+    // Run the scenarios one at a time on this thread. A child process is killed when the thread that started it ends.
     let arguments = Arguments { test_threads: Some(1), ..Arguments::from_args() };
-    let quiet = arguments.list;
-    let conclusion = libtest_mimic::run(&arguments, trials(quiet));
-    if let Err(error) = figures::print_table() {
+    let conclusion = libtest_mimic::run(&arguments, trials(arguments.list));
+    if let Err(error) = report::print_table() {
         eprintln!("{error:#}");
         return ExitCode::FAILURE;
     }
     conclusion.exit_code()
 }
 
-fn trials(quiet: bool) -> Vec<Trial> {
+fn trials(is_listing: bool) -> Vec<Trial> {
     let trial = |name: &str, scenario: fn() -> Result<()>| {
         Trial::test(name, move || scenario().map_err(|error| Failed::from(format!("{error:#}"))))
     };
-    let unless = |why: Option<String>, name: &'static str, scenario| match why {
+    let optional_trial = |name: &'static str, scenario, skip_reason: Option<String>| match skip_reason {
         None => trial(name, scenario),
-        Some(why) => {
-            if !quiet {
-                println!("SKIPPED: {name}: {why}");
+        Some(reason) => {
+            if !is_listing {
+                println!("SKIPPED: {name}: {reason}");
             }
             trial(name, scenario).with_ignored_flag(true)
         }
     };
-    let no_seal = sealed::forbidden();
+    let seccomp_skip_reason = seccomp::unavailable_reason();
     vec![
-        trial("rolling restarts lose no review", rollout::scaled),
-        unless(rollout::no_full_run(), "rolling restarts with the defaults lose no review", rollout::with_the_defaults),
-        trial("a kill loses what was under way and what was sent to the dead", rollout::killed),
-        trial("planted: without a drain reviews are lost", rollout::without_a_drain),
-        trial("planted: proxies slower than the drain lose reviews", rollout::with_slow_proxies),
-        unless(no_seal.clone(), "no call goes out while reviews are answered", outbound::none_while_answering),
-        unless(no_seal, "the ban on calls bites", outbound::the_ban_bites),
+        trial("rolling restarts fail no request", rollout::with_scaled_timing),
+        optional_trial(
+            "rolling restarts with the default timing fail no request",
+            rollout::with_default_timing,
+            rollout::default_timing_skip_reason(),
+        ),
+        trial("SIGKILL fails only the requests to the killed replica", rollout::with_sigkill),
+        trial("negative control: requests fail without a drain", rollout::without_drain),
+        trial("negative control: requests fail if proxies lag longer than the drain", rollout::with_slow_proxies),
+        optional_trial(
+            "the webhook makes no outbound call while it handles requests",
+            outbound::makes_no_outbound_calls,
+            seccomp_skip_reason.clone(),
+        ),
+        optional_trial(
+            "negative control: the seccomp filter kills a webhook that makes a call",
+            outbound::filter_kills_on_outbound_call,
+            seccomp_skip_reason,
+        ),
     ]
 }

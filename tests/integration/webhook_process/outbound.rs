@@ -1,4 +1,4 @@
-//! Nothing goes out while reviews are answered.
+//! Scenarios that check, with a seccomp filter, that the webhook makes no outbound calls while it handles requests.
 
 use std::fs;
 use std::net::{SocketAddr, TcpListener};
@@ -7,92 +7,96 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use nix::libc::SIGSYS;
 use rustix::process::Signal;
 use tokio::runtime::Runtime;
 use tokio::time::sleep;
 
 use crate::api_server::ApiServer;
-use crate::figures::Row;
 use crate::proxy::{Lag, Proxy};
-use crate::replica::{Ground, PATIENCE, PAUSE, Replica, SERVER};
-use crate::{authority, corpus, kill_with_parent, sealed};
+use crate::replica::{POLL_INTERVAL, PROGRAM, Replica, ReplicaConfig, WAIT_TIMEOUT};
+use crate::report::Row;
+use crate::{certificates, fixtures, kill_with_parent, seccomp};
 
-/// Passes through the whole corpus.
+/// How often each fixture is sent.
 const PASSES: usize = 10;
 
-/// A whole life under the ban: start, thousands of reviews, probes, end.
-pub fn none_while_answering() -> Result<()> {
+/// Runs the webhook under the filter through startup, probes, thousands of requests and shutdown. It must handle every
+/// request and exit successfully.
+pub fn makes_no_outbound_calls() -> Result<()> {
     let directory = tempfile::tempdir()?;
-    let tls = authority::write(directory.path())?;
-    let reviews = corpus::reviews()?;
-    let ground = Ground { directory: directory.path(), drain: Some(0) };
+    let tls = certificates::generate(directory.path())?;
+    let fixtures = fixtures::load_all()?;
+    let config = ReplicaConfig { directory: directory.path(), drain_seconds: Some(0) };
     Runtime::new()?.block_on(async {
-        let mut replica = Replica::start_as(sealed_server()?, &ground, "never")?;
-        replica.ready().await?;
-        let status = fs::read_to_string(format!("/proc/{}/status", replica.id()))?;
-        ensure!(status.contains("Seccomp:\t2\n"), "it runs without a filter:\n{status}");
-        let at_once = Lag { least: Duration::ZERO, most: Duration::ZERO };
-        let api_server = ApiServer::new(Proxy::new(at_once, &[replica.webhook()]), tls, Duration::from_secs(90));
-        for (number, review) in (0..PASSES).flat_map(|_| &reviews).enumerate() {
-            if let Err(lost) = api_server.ask(review).await {
-                let status = replica.status()?;
-                return Err(anyhow!("review {number}: {lost:?}; its process: {status:?}\n{}", replica.story()));
+        let mut replica = Replica::spawn_command(filtered_command()?, &config, "never")?;
+        replica.wait_until_ready().await?;
+        let proc_status = fs::read_to_string(format!("/proc/{}/status", replica.pid()))?;
+        ensure!(proc_status.contains("Seccomp:\t2\n"), "the webhook runs without a seccomp filter:\n{proc_status}");
+        let no_lag = Lag { min: Duration::ZERO, max: Duration::ZERO };
+        let proxy = Proxy::new(no_lag, &[replica.webhook_address()]);
+        let api_server = ApiServer::new(proxy, tls, Duration::from_secs(90));
+        for (index, fixture) in (0..PASSES).flat_map(|_| &fixtures).enumerate() {
+            if let Err(failure) = api_server.call_webhook(fixture).await {
+                let status = replica.exit_status()?;
+                bail!("request {index} failed: {failure:?}; the webhook's exit status: {status:?}\n{}", replica.log());
             }
         }
-        replica.send(Signal::TERM)?;
-        let status = replica.ended().await?;
-        ensure!(status.success(), "it ended with {status}:\n{}", replica.story());
-        Row::new("outbound calls forbidden", "every review answered, and an orderly end")
-            .shows("reviews", PASSES * reviews.len())
+        replica.send_signal(Signal::TERM)?;
+        let status = replica.wait_for_exit().await?;
+        ensure!(status.success(), "the webhook exited with {status}:\n{}", replica.log());
+        Row::new("outbound calls forbidden", "every request succeeds, and the webhook shuts down gracefully")
+            .shows("requests", PASSES * fixtures.len())
             .finish()
     })
 }
 
-/// The same program, told to watch an API server: it calls, and with the ban it dies of that.
-pub fn the_ban_bites() -> Result<()> {
+/// Configures the webhook to watch an API server, which is a local listener. Under the filter, the webhook must be
+/// killed before it connects. Without the filter, it must connect.
+pub fn filter_kills_on_outbound_call() -> Result<()> {
     let directory = tempfile::tempdir()?;
-    authority::write(directory.path())?;
+    certificates::generate(directory.path())?;
     let listener = TcpListener::bind("127.0.0.1:0")?;
     listener.set_nonblocking(true)?;
     let kubeconfig = directory.path().join("kubeconfig");
-    fs::write(&kubeconfig, kubeconfig_of(listener.local_addr()?))?;
-    let ground = Ground { directory: directory.path(), drain: Some(0) };
-    let start = |mut command: Command| {
+    fs::write(&kubeconfig, kubeconfig_for(listener.local_addr()?))?;
+    let config = ReplicaConfig { directory: directory.path(), drain_seconds: Some(0) };
+    let spawn_watching = |mut command: Command| {
         command.env("KUBECONFIG", &kubeconfig);
-        Replica::start_as(command, &ground, "always")
+        Replica::spawn_command(command, &config, "always")
     };
     Runtime::new()?.block_on(async {
-        let mut replica = start(sealed_server()?)?;
-        let status = replica.ended().await?;
-        ensure!(status.signal() == Some(SIGSYS), "it ended with {status}:\n{}", replica.story());
-        ensure!(listener.accept().is_err(), "it called all the same");
+        let mut replica = spawn_watching(filtered_command()?)?;
+        let status = replica.wait_for_exit().await?;
+        let was_killed_by_filter = status.signal() == Some(SIGSYS);
+        ensure!(was_killed_by_filter, "expected SIGSYS, but the webhook exited with {status}:\n{}", replica.log());
+        ensure!(listener.accept().is_err(), "the webhook connected despite the filter");
 
-        let _free = start(kill_with_parent::command(Path::new(SERVER))?)?;
-        let begun = Instant::now();
+        let _unfiltered_replica = spawn_watching(kill_with_parent::command(Path::new(PROGRAM))?)?;
+        let started = Instant::now();
         while listener.accept().is_err() {
-            ensure!(begun.elapsed() < PATIENCE, "without the ban it calls nobody either");
-            sleep(PAUSE).await;
+            ensure!(started.elapsed() < WAIT_TIMEOUT, "the webhook does not connect even without the filter");
+            sleep(POLL_INTERVAL).await;
         }
         Ok(())
     })
 }
 
-/// `dkron-ha` as a program that may call nobody.
-fn sealed_server() -> Result<Command> {
-    let this_program = std::env::current_exe().context("finding the test program")?;
-    Ok(sealed::command(kill_with_parent::command(&this_program)?, Path::new(SERVER)))
+/// Returns a command that runs `dkron-ha` under the seccomp filter.
+fn filtered_command() -> Result<Command> {
+    let test_program = std::env::current_exe().context("finding the test program")?;
+    Ok(seccomp::with_filter(kill_with_parent::command(&test_program)?, Path::new(PROGRAM)))
 }
 
-fn kubeconfig_of(server: SocketAddr) -> String {
+fn kubeconfig_for(server: SocketAddr) -> String {
     format!(
         "apiVersion: v1
 kind: Config
-current-context: it
-clusters: [{{name: it, cluster: {{server: \"http://{server}\"}}}}]
-users: [{{name: it, user: {{}}}}]
-contexts: [{{name: it, context: {{cluster: it, user: it}}}}]
+current-context: test
+clusters: [{{name: test, cluster: {{server: \"http://{server}\"}}}}]
+users: [{{name: test, user: {{}}}}]
+contexts: [{{name: test, context: {{cluster: test, user: test}}}}]
 "
     )
 }

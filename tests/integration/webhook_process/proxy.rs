@@ -1,8 +1,7 @@
-//! What a node's proxy believes of a Service's endpoints.
+//! Simulates the Service proxy of one node.
 //!
-//! As kube-proxy does, it chooses an endpoint when a connection begins and stays out of its way afterwards: a connection that was
-//! made lives on when its endpoint is no longer believed in. It learns of every change after a lag of its own, and of one after the
-//! other.
+//! Like kube-proxy, it chooses an endpoint only when a connection is opened, so an open connection survives the removal
+//! of its endpoint. Changes to the endpoints take effect in order, each after a random lag.
 
 use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -10,58 +9,57 @@ use std::time::{Duration, Instant};
 
 use crate::random;
 
-/// From when on it believes in which endpoints.
-struct Belief {
-    from: Instant,
+struct EndpointUpdate {
+    effective_at: Instant,
     endpoints: Vec<SocketAddr>,
 }
 
-/// How long a change takes to reach a proxy: each time as long as chance will have it.
+/// The range of the random time that a change takes to reach a proxy.
 #[derive(Clone, Copy, Debug)]
 pub struct Lag {
-    pub least: Duration,
-    pub most: Duration,
+    pub min: Duration,
+    pub max: Duration,
 }
 
-/// One node's.
 pub struct Proxy {
     lag: Lag,
-    beliefs: Mutex<Vec<Belief>>,
+    /// All past and pending updates, oldest first.
+    updates: Mutex<Vec<EndpointUpdate>>,
 }
 
 impl Proxy {
-    /// One that believes in these from the beginning.
+    /// Creates a proxy that uses `endpoints` at once.
     pub fn new(lag: Lag, endpoints: &[SocketAddr]) -> Self {
-        let first = Belief { from: Instant::now(), endpoints: endpoints.to_vec() };
-        Self { lag, beliefs: Mutex::new(vec![first]) }
+        let initial = EndpointUpdate { effective_at: Instant::now(), endpoints: endpoints.to_vec() };
+        Self { lag, updates: Mutex::new(vec![initial]) }
     }
 
-    /// The Service has these endpoints now. Gives the lag after which they are believed in.
-    pub fn hear(&self, endpoints: &[SocketAddr]) -> Duration {
+    /// Schedules a change of the endpoints, and returns the lag after which it takes effect.
+    pub fn update_endpoints(&self, endpoints: &[SocketAddr]) -> Duration {
         let now = Instant::now();
-        let mut beliefs = self.beliefs();
-        let earlier = beliefs.last().map_or(now, |last| last.from);
-        let from = earlier.max(now + random::between(self.lag.least, self.lag.most));
-        beliefs.push(Belief { from, endpoints: endpoints.to_vec() });
-        from.saturating_duration_since(now)
+        let mut updates = self.lock_updates();
+        let earliest = updates.last().map_or(now, |previous| previous.effective_at);
+        let effective_at = earliest.max(now + random::between(self.lag.min, self.lag.max));
+        updates.push(EndpointUpdate { effective_at, endpoints: endpoints.to_vec() });
+        effective_at.saturating_duration_since(now)
     }
 
-    /// Where a connection that begins now goes.
-    pub fn choose(&self) -> Option<SocketAddr> {
+    /// Chooses a random endpoint for a new connection.
+    pub fn choose_endpoint(&self) -> Option<SocketAddr> {
         let now = Instant::now();
-        let beliefs = self.beliefs();
-        let endpoints = &beliefs.iter().rev().find(|belief| belief.from <= now)?.endpoints;
+        let updates = self.lock_updates();
+        let endpoints = &updates.iter().rev().find(|update| update.effective_at <= now)?.endpoints;
         (!endpoints.is_empty()).then(|| endpoints[random::below(endpoints.len())])
     }
 
-    /// From when on no connection goes to `endpoint` any more; `None` while no such change is known.
-    pub fn forgets(&self, endpoint: SocketAddr) -> Option<Instant> {
-        let beliefs = self.beliefs();
-        let last = beliefs.iter().rposition(|belief| belief.endpoints.contains(&endpoint))?;
-        beliefs.get(last + 1).map(|belief| belief.from)
+    /// Returns the time from which no new connection goes to `endpoint`, or `None` if no update removes it.
+    pub fn removal_time(&self, endpoint: SocketAddr) -> Option<Instant> {
+        let updates = self.lock_updates();
+        let last_with_endpoint = updates.iter().rposition(|update| update.endpoints.contains(&endpoint))?;
+        updates.get(last_with_endpoint + 1).map(|update| update.effective_at)
     }
 
-    fn beliefs(&self) -> MutexGuard<'_, Vec<Belief>> {
-        self.beliefs.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock_updates(&self) -> MutexGuard<'_, Vec<EndpointUpdate>> {
+        self.updates.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

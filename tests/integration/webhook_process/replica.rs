@@ -1,7 +1,7 @@
-//! One replica: the real `dkron-ha serve`, at an address of its own as a pod has one.
+//! Runs one replica: the real `dkron-ha serve`, with its own IP address like a pod.
 
 use std::fs::{self, File};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -21,133 +21,127 @@ use tokio::time::sleep;
 use crate::kill_with_parent;
 
 /// The program under test.
-pub const SERVER: &str = env!("CARGO_BIN_EXE_dkron-ha");
+pub const PROGRAM: &str = env!("CARGO_BIN_EXE_dkron-ha");
 
-/// Longer than a start, or an end, takes on any machine.
-pub const PATIENCE: Duration = Duration::from_secs(150);
+/// Longer than any startup or shutdown takes, even on a slow machine.
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(150);
 
-/// Between two looks.
-pub const PAUSE: Duration = Duration::from_millis(5);
+pub const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// What every replica of a run has in common.
+/// The settings that all replicas of a scenario share.
 #[derive(Clone, Copy, Debug)]
-pub struct Ground<'a> {
-    /// Where `tls.crt` and `tls.key` are, and logs go.
+pub struct ReplicaConfig<'a> {
+    /// Contains `tls.crt` and `tls.key`, and receives the replicas' logs.
     pub directory: &'a Path,
-    /// Seconds of `--drain`; `None`: its default.
-    pub drain: Option<u64>,
+    /// The value of `--drain`. `None` uses the default.
+    pub drain_seconds: Option<u64>,
 }
 
-/// Killed when dropped; killed by the kernel when this process dies without dropping anything.
+/// A running `dkron-ha serve`. It is killed when dropped, or by the kernel if the test program dies first.
 pub struct Replica {
     ip: Ipv4Addr,
     child: Child,
-    log: PathBuf,
+    log_file: PathBuf,
 }
 
 impl Replica {
-    /// Starts it, from the main thread.
-    pub fn start(ground: &Ground) -> Result<Self> {
-        Self::start_as(kill_with_parent::command(Path::new(SERVER))?, ground, "never")
+    /// Call this only on the main thread. The replica is killed when the thread that spawned it ends.
+    pub fn spawn(config: &ReplicaConfig) -> Result<Self> {
+        Self::spawn_command(kill_with_parent::command(Path::new(PROGRAM))?, config, "never")
     }
 
-    /// Starts `command`, which becomes [`SERVER`]. `watch` says whether it is to look at a cluster.
-    pub fn start_as(mut command: Command, ground: &Ground, watch: &str) -> Result<Self> {
-        let ip = own_address();
-        let log = ground.directory.join(format!("{ip}.log"));
-        let output = File::create(&log).context("a log")?;
+    /// Spawns `command`, which must end up executing [`PROGRAM`]. `watch` is the value of `--watch`.
+    pub fn spawn_command(mut command: Command, config: &ReplicaConfig, watch: &str) -> Result<Self> {
+        let ip = allocate_loopback_address();
+        let log_file = config.directory.join(format!("{ip}.log"));
+        let output = File::create(&log_file).context("creating the log file")?;
         command
             .arg("serve")
             .arg(format!("--listen={ip}"))
-            .arg(format!("--cert-dir={}", ground.directory.display()))
-            .args(ground.drain.map(|seconds| format!("--drain={seconds}")))
+            .arg(format!("--cert-dir={}", config.directory.display()))
+            .args(config.drain_seconds.map(|seconds| format!("--drain={seconds}")))
             .arg(format!("--watch={watch}"))
             .stdin(Stdio::null())
-            .stdout(output.try_clone().context("sharing the log")?)
+            .stdout(output.try_clone().context("duplicating the log file's descriptor")?)
             .stderr(output);
         let child = command.spawn().context("starting dkron-ha serve")?;
-        Ok(Self { ip, child, log })
+        Ok(Self { ip, child, log_file })
     }
 
-    /// Where reviews are answered.
-    pub fn webhook(&self) -> SocketAddr {
+    pub fn webhook_address(&self) -> SocketAddr {
         (self.ip, port::WEBHOOK).into()
     }
 
-    /// As the kernel numbers it.
-    pub fn id(&self) -> u32 {
+    pub fn pid(&self) -> u32 {
         self.child.id()
     }
 
-    /// Waits until `/readyz` says so, as the kubelet does.
-    pub async fn ready(&mut self) -> Result<()> {
-        let begun = Instant::now();
-        while !answers_well((self.ip, port::ADMIN).into()).await {
-            if let Some(status) = self.status()? {
-                bail!("dkron-ha serve ended with {status}:\n{}", self.story());
+    /// Polls `/readyz` until it succeeds, as the kubelet does.
+    pub async fn wait_until_ready(&mut self) -> Result<()> {
+        let started = Instant::now();
+        while !is_ready((self.ip, port::ADMIN).into()).await {
+            if let Some(status) = self.exit_status()? {
+                bail!("dkron-ha serve exited with {status}:\n{}", self.log());
             }
-            if begun.elapsed() > PATIENCE {
-                bail!("dkron-ha serve is not ready after {PATIENCE:?}:\n{}", self.story());
+            if started.elapsed() > WAIT_TIMEOUT {
+                bail!("dkron-ha serve is not ready after {WAIT_TIMEOUT:?}:\n{}", self.log());
             }
-            sleep(PAUSE).await;
+            sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
 
-    /// Sends a signal.
-    pub fn send(&self, signal: Signal) -> Result<()> {
+    pub fn send_signal(&self, signal: Signal) -> Result<()> {
         kill_process(Pid::from_child(&self.child), signal).context("sending a signal")
     }
 
-    /// How it ended, if it did.
-    pub fn status(&mut self) -> Result<Option<ExitStatus>> {
-        self.child.try_wait().context("asking after a replica")
+    /// Returns `None` while the replica is running.
+    pub fn exit_status(&mut self) -> Result<Option<ExitStatus>> {
+        self.child.try_wait().context("checking whether a replica has exited")
     }
 
-    /// Waits for the end.
-    pub async fn ended(&mut self) -> Result<ExitStatus> {
-        let begun = Instant::now();
+    pub async fn wait_for_exit(&mut self) -> Result<ExitStatus> {
+        let started = Instant::now();
         loop {
-            if let Some(status) = self.status()? {
+            if let Some(status) = self.exit_status()? {
                 return Ok(status);
             }
-            if begun.elapsed() > PATIENCE {
-                bail!("dkron-ha serve does not end within {PATIENCE:?}:\n{}", self.story());
+            if started.elapsed() > WAIT_TIMEOUT {
+                bail!("dkron-ha serve did not exit within {WAIT_TIMEOUT:?}:\n{}", self.log());
             }
-            sleep(PAUSE).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// What it logged.
-    pub fn story(&self) -> String {
-        fs::read_to_string(&self.log).unwrap_or_else(|error| error.to_string())
+    /// Returns everything that the replica has written to stdout and stderr.
+    pub fn log(&self) -> String {
+        fs::read_to_string(&self.log_file).unwrap_or_else(|error| error.to_string())
     }
 }
 
 impl Drop for Replica {
     fn drop(&mut self) {
-        // Failing means: gone already.
+        // An error means that the process has already exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
-async fn answers_well(admin: SocketAddr) -> bool {
-    let ask = async {
-        let (mut sender, connection) = handshake(TokioIo::new(TcpStream::connect(admin).await?)).await?;
+async fn is_ready(admin_address: SocketAddr) -> bool {
+    let probe = async {
+        let (mut sender, connection) = handshake(TokioIo::new(TcpStream::connect(admin_address).await?)).await?;
         tokio::spawn(connection);
         let request = Request::get(path::READYZ).header("host", "replica").body(Empty::<Bytes>::new())?;
         anyhow::Ok(sender.send_request(request).await?.status() == StatusCode::OK)
     };
-    ask.await.unwrap_or(false)
+    probe.await.unwrap_or(false)
 }
 
-/// An address of loopback that no other replica of this machine has: each has the usual ports, as in pods.
-fn own_address() -> Ipv4Addr {
-    static GIVEN: AtomicU32 = AtomicU32::new(0);
-    let number = GIVEN.fetch_add(1, Ordering::Relaxed) % 4096;
-    let IpAddr::V4(ip) = IpAddr::from((0x7f80_0000 | (std::process::id() % 2048) << 12 | number).to_be_bytes()) else {
-        return Ipv4Addr::LOCALHOST;
-    };
-    ip
+/// Returns a new address in `127.128.0.0/9`, so that every replica can use the default ports. The address includes part
+/// of the PID, which keeps concurrent test programs apart.
+fn allocate_loopback_address() -> Ipv4Addr {
+    static ALLOCATED: AtomicU32 = AtomicU32::new(0);
+    let replica_bits = ALLOCATED.fetch_add(1, Ordering::Relaxed) % 4096;
+    let process_bits = (std::process::id() % 2048) << 12;
+    Ipv4Addr::from(0x7f80_0000 | process_bits | replica_bits)
 }

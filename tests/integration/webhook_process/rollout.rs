@@ -1,7 +1,7 @@
-//! What restarts of the Deployment lose, and what kills and wrong drains do.
+//! Scenarios that restart or kill replicas under load, and count the admission requests that fail.
 //!
-//! The defaults are a drain of 12 s, proxies that lag up to 10 s behind, and API servers that keep a connection for 90 s after its
-//! last use. Most runs have all three twelve times shorter; what is left between drain and lag is then a sixth of a second.
+//! The default timing is a drain of 12 s, proxies that lag by up to 10 s, and API servers that keep an idle connection
+//! for 90 s. Most scenarios divide all three by twelve, which leaves a sixth of a second between the lag and the drain.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -11,191 +11,198 @@ use anyhow::{Context, Result};
 use tokio::runtime::Runtime;
 use tokio::time::{sleep, sleep_until};
 
-use crate::api_server::{Fault, Lost};
-use crate::authority;
-use crate::corpus::{self, Review};
+use crate::api_server::FailureKind;
+use crate::certificates;
 use crate::deployment::Deployment;
-use crate::figures::{Row, Times};
-use crate::load::{Load, Tally};
+use crate::fixtures::{self, Fixture};
+use crate::load::{FailedRequest, Load, RequestStats};
 use crate::proxy::Lag;
-use crate::replica::Ground;
+use crate::replica::ReplicaConfig;
+use crate::report::{Row, Times};
 
-/// How many restarts a full run has.
-const VARIABLE: &str = "DKRON_HA_ROLLOUTS";
-const FEW: usize = 3;
-const WITH_THE_DEFAULTS: usize = 5;
+/// Sets the number of restarts with the scaled timing, and enables the scenario with the default timing.
+const RESTARTS_VARIABLE: &str = "DKRON_HA_ROLLOUTS";
+const SCALED_TIMING_RESTARTS: usize = 3;
+const DEFAULT_TIMING_RESTARTS: usize = 5;
 
-/// What the Deployment gives a replica from TERM to KILL.
-const GRACE: Duration = Duration::from_secs(110);
+/// The time that the Deployment allows a replica between SIGTERM and SIGKILL.
+const TERMINATION_GRACE_PERIOD: Duration = Duration::from_secs(110);
 
-/// Reviews between two restarts, so that all is as usual again.
-const BETWEEN: usize = 100;
+/// The number of requests to wait for before and after a disruption, so that traffic returns to a steady state.
+const SETTLING_REQUESTS: usize = 100;
 
-/// A drain, and proxies and API servers to it.
-struct Case {
-    drain: Option<u64>,
-    lag: Lag,
-    /// How long API servers keep a connection that they do not use.
-    idle: Duration,
-    /// Between two restarts: until the old replicas take no new connections.
-    pause: Duration,
-    /// The longest pause between uses of a connection: longer than the drain.
-    rare: Duration,
+struct Timing {
+    /// The value of `--drain`. `None` uses the default.
+    drain_seconds: Option<u64>,
+    proxy_lag: Lag,
+    /// How long the API servers keep an idle connection.
+    idle_timeout: Duration,
+    /// The pause after a restart, long enough for the old replicas to stop accepting connections.
+    restart_interval: Duration,
+    /// The longest pause of an occasional caller. In the restart scenarios it is longer than the drain.
+    max_call_interval: Duration,
 }
 
-const fn lag(least: u64, most: u64) -> Lag {
-    Lag { least: Duration::from_millis(least), most: Duration::from_millis(most) }
+const fn lag_millis(min: u64, max: u64) -> Lag {
+    Lag { min: Duration::from_millis(min), max: Duration::from_millis(max) }
 }
 
-const SCALED: Case = Case {
-    drain: Some(1),
-    lag: lag(0, 10_000 / 12),
-    idle: Duration::from_millis(90_000 / 12),
-    pause: Duration::from_secs(1),
-    rare: Duration::from_secs(2),
+const SCALED_TIMING: Timing = Timing {
+    drain_seconds: Some(1),
+    proxy_lag: lag_millis(0, 10_000 / 12),
+    idle_timeout: Duration::from_millis(90_000 / 12),
+    restart_interval: Duration::from_secs(1),
+    max_call_interval: Duration::from_secs(2),
 };
-const DEFAULTS: Case = Case {
-    drain: None,
-    lag: lag(0, 10_000),
-    idle: Duration::from_secs(90),
-    pause: Duration::from_secs(12),
-    rare: Duration::from_secs(24),
+const DEFAULT_TIMING: Timing = Timing {
+    drain_seconds: None,
+    proxy_lag: lag_millis(0, 10_000),
+    idle_timeout: Duration::from_secs(90),
+    restart_interval: Duration::from_secs(12),
+    max_call_interval: Duration::from_secs(24),
 };
 
-/// Why the run with the defaults is left out, if it is.
-pub fn no_full_run() -> Option<String> {
-    std::env::var_os(VARIABLE).is_none().then(|| format!("set {VARIABLE}=200; it takes 3 minutes"))
+/// Returns why the scenario with the default timing is skipped, or `None` if it should run.
+pub fn default_timing_skip_reason() -> Option<String> {
+    let is_skipped = std::env::var_os(RESTARTS_VARIABLE).is_none();
+    is_skipped.then(|| format!("takes 3 minutes; set {RESTARTS_VARIABLE}=200 to run it"))
 }
 
-/// Restarts with both times scaled.
-pub fn scaled() -> Result<()> {
-    let restarts = match std::env::var(VARIABLE) {
-        Ok(number) => number.parse().with_context(|| format!("{VARIABLE}: a number"))?,
-        Err(_) => FEW,
+/// Restarts the Deployment with the scaled timing. No request may fail.
+pub fn with_scaled_timing() -> Result<()> {
+    let restarts = match std::env::var(RESTARTS_VARIABLE) {
+        Ok(value) => value.parse().with_context(|| format!("{RESTARTS_VARIABLE} must be a number"))?,
+        Err(_) => SCALED_TIMING_RESTARTS,
     };
-    must_lose_nothing("rolling restarts, drain 1 s", &SCALED, restarts)
+    expect_no_failures("rolling restarts, drain 1 s", &SCALED_TIMING, restarts)
 }
 
-/// Restarts with what `serve` and the Deployment say by themselves.
-pub fn with_the_defaults() -> Result<()> {
-    must_lose_nothing("rolling restarts, drain 12 s", &DEFAULTS, WITH_THE_DEFAULTS)
+/// Restarts the Deployment with the default timing. No request may fail.
+pub fn with_default_timing() -> Result<()> {
+    expect_no_failures("rolling restarts, drain 12 s", &DEFAULT_TIMING, DEFAULT_TIMING_RESTARTS)
 }
 
-/// A replica that ends at once after TERM. If nothing were lost here, the test could not see a loss.
-pub fn without_a_drain() -> Result<()> {
-    must_lose("planted: drain 0 s", &Case { drain: Some(0), ..SCALED })
+/// Restarts replicas that exit right after SIGTERM. Requests must fail, which shows that the test detects failures.
+pub fn without_drain() -> Result<()> {
+    expect_failures("negative control: drain 0 s", &Timing { drain_seconds: Some(0), ..SCALED_TIMING })
 }
 
-/// Proxies that hear of the end only after it.
+/// Restarts the Deployment with proxies that remove an endpoint only after its drain has ended. Requests must fail.
 pub fn with_slow_proxies() -> Result<()> {
-    must_lose("planted: drain 1 s, lag 2 s", &Case { lag: lag(2_000, 2_000), ..SCALED })
+    let timing = Timing { proxy_lag: lag_millis(2_000, 2_000), ..SCALED_TIMING };
+    expect_failures("negative control: drain 1 s, lag 2 s", &timing)
 }
 
-/// A replica that dies at once, as with its node.
-pub fn killed() -> Result<()> {
-    // Long enough, and with enough callers, that some are surely sent to it.
-    let case = Case { lag: lag(1_000, 1_000), rare: Duration::from_millis(200), ..SCALED };
-    let ((dead, forgotten), outcome) = play(&case, async |deployment, load| {
-        load.more(BETWEEN).await?;
-        let dead = deployment.kill().await?;
-        let mut forgotten = Vec::new();
+/// Kills a replica without warning, as a node failure does. Only the requests that it was handling, and those sent to
+/// it before the proxies removed it, may fail.
+pub fn with_sigkill() -> Result<()> {
+    // The lag is long enough, and the calls frequent enough, that some new connections go to the killed replica.
+    let timing =
+        Timing { proxy_lag: lag_millis(1_000, 1_000), max_call_interval: Duration::from_millis(200), ..SCALED_TIMING };
+    let ((killed, removal_times), outcome) = run_under_load(&timing, async |deployment, load| {
+        load.wait_for_requests(SETTLING_REQUESTS).await?;
+        let killed = deployment.kill_oldest().await?;
+        let mut removal_times = Vec::new();
         for api_server in &deployment.api_servers {
-            forgotten.push(api_server.proxy.forgets(dead).context("nobody told the proxy")?);
+            let removal_time = api_server.proxy.removal_time(killed);
+            removal_times.push(removal_time.context("a proxy was not notified of the killed replica")?);
         }
-        if let Some(last) = forgotten.iter().max() {
-            sleep_until((*last).into()).await;
+        if let Some(latest) = removal_times.iter().max() {
+            sleep_until((*latest).into()).await;
         }
-        load.more(BETWEEN).await?;
-        Ok((dead, forgotten))
+        load.wait_for_requests(SETTLING_REQUESTS).await?;
+        Ok((killed, removal_times))
     })?;
-    let lost = outcome.tally.lost();
-    let of = |fault| lost.iter().filter(|(_, lost)| lost.fault == fault).count();
-    let is_excused = |(number, lost): &(usize, Lost)| {
-        lost.to == Some(dead)
-            && lost.at < forgotten[*number]
-            && [Fault::NoConnection, Fault::BrokenOff].contains(&lost.fault)
+    let failed = outcome.stats.failed_requests();
+    let count = |kind| failed.iter().filter(|request| request.failure.kind == kind).count();
+    let is_expected = |FailedRequest { api_server_index, failure }: &FailedRequest| {
+        failure.endpoint == Some(killed)
+            && failure.attempted_at < removal_times[*api_server_index]
+            && [FailureKind::ConnectFailed, FailureKind::Interrupted].contains(&failure.kind)
     };
-    let row = Row::new("KILL", "nothing lost but what the dead one had, or was sent before proxies knew");
+    let row = Row::new("SIGKILL", "only requests to the killed replica fail, and only until the proxies remove it");
     outcome
-        .figures(row)
-        .shows("cut off", of(Fault::BrokenOff))
-        .shows("sent to the dead", of(Fault::NoConnection))
-        .claim(lost.iter().all(is_excused), &outcome.story())
-        .claim(of(Fault::NoConnection) > 0, "no connection went to the dead")
+        .add_measurements(row)
+        .shows("interrupted", count(FailureKind::Interrupted))
+        .shows("failed to connect", count(FailureKind::ConnectFailed))
+        .claim(failed.iter().all(is_expected), &outcome.describe_failures())
+        .claim(count(FailureKind::ConnectFailed) > 0, "no new connection went to the killed replica")
         .finish()
 }
 
-fn must_lose_nothing(scenario: &str, case: &Case, restarts: usize) -> Result<()> {
-    let outcome = restart(case, restarts)?;
-    let Tally { farewells, latecomers, .. } = &*outcome.tally;
-    let farewells = farewells.load(Ordering::Relaxed);
-    let latecomers = latecomers.load(Ordering::Relaxed);
-    let row = Row::new(scenario, "no review lost; every stop within the grace period").shows("restarts", restarts);
+fn expect_no_failures(scenario: &str, timing: &Timing, restarts: usize) -> Result<()> {
+    let outcome = restart_under_load(timing, restarts)?;
+    let closed_connections = outcome.stats.closed_connections.load(Ordering::Relaxed);
+    let opened_during_drain = outcome.stats.opened_during_drain.load(Ordering::Relaxed);
+    let row =
+        Row::new(scenario, "no request fails; every replica exits within the grace period").shows("restarts", restarts);
     outcome
-        .figures(row)
-        .shows("connections ended by an answer", farewells)
-        .shows("of these begun during a drain", latecomers)
-        .at_most(outcome.stops.longest(), GRACE, "a stop")
-        .claim(outcome.tally.lost().is_empty(), &outcome.story())
-        .claim(latecomers > 0, "no connection came to a replica that drained")
+        .add_measurements(row)
+        .shows("connections closed by a response", closed_connections)
+        .shows("of these opened during a drain", opened_during_drain)
+        .at_most(outcome.shutdown_times.longest(), TERMINATION_GRACE_PERIOD, "a shutdown")
+        .claim(outcome.stats.failed_requests().is_empty(), &outcome.describe_failures())
+        .claim(opened_during_drain > 0, "no new connection went to a draining replica")
         .finish()
 }
 
-fn must_lose(scenario: &str, case: &Case) -> Result<()> {
-    let outcome = restart(case, 1)?;
-    let row = outcome.figures(Row::new(scenario, "reviews lost, and seen to be").shows("restarts", 1));
-    row.claim(!outcome.tally.lost().is_empty(), "no review was lost").finish()
+fn expect_failures(scenario: &str, timing: &Timing) -> Result<()> {
+    let outcome = restart_under_load(timing, 1)?;
+    let row = outcome.add_measurements(Row::new(scenario, "the test detects failed requests").shows("restarts", 1));
+    row.claim(!outcome.stats.failed_requests().is_empty(), "no request failed").finish()
 }
 
-fn restart(case: &Case, restarts: usize) -> Result<Outcome> {
-    let ((), outcome) = play(case, async |deployment, load| {
+fn restart_under_load(timing: &Timing, restarts: usize) -> Result<Outcome> {
+    let ((), outcome) = run_under_load(timing, async |deployment, load| {
         for _ in 0..restarts {
-            load.more(BETWEEN).await?;
+            load.wait_for_requests(SETTLING_REQUESTS).await?;
             deployment.restart().await?;
-            sleep(case.pause).await;
+            sleep(timing.restart_interval).await;
         }
-        load.more(BETWEEN).await?;
-        // Reviews go on until the last has gone.
-        deployment.gone().await
+        load.wait_for_requests(SETTLING_REQUESTS).await?;
+        // The load continues until the last old replica has exited.
+        deployment.wait_for_terminating_replicas().await
     })?;
     Ok(outcome)
 }
 
-/// What came of a scenario.
+/// The measurements of one scenario.
 struct Outcome {
-    tally: Arc<Tally>,
-    lags: Times,
-    stops: Times,
+    stats: Arc<RequestStats>,
+    proxy_lags: Times,
+    shutdown_times: Times,
 }
 
 impl Outcome {
-    fn figures(&self, row: Row) -> Row {
+    fn add_measurements(&self, row: Row) -> Row {
         let row = row
-            .shows("reviews", self.tally.asked.load(Ordering::Relaxed))
-            .shows("lost", self.tally.lost().len())
-            .shows("endpoint lag", &self.lags);
-        if self.stops.0.is_empty() { row } else { row.shows("stop", &self.stops) }
+            .shows("requests", self.stats.completed.load(Ordering::Relaxed))
+            .shows("failed", self.stats.failed_requests().len())
+            .shows("endpoint lag", &self.proxy_lags);
+        if self.shutdown_times.0.is_empty() { row } else { row.shows("shutdown", &self.shutdown_times) }
     }
 
-    /// The first of those that were lost.
-    fn story(&self) -> String {
-        let lost = self.tally.lost();
-        format!("{} reviews were lost, such as {:?}", lost.len(), lost.first())
+    fn describe_failures(&self) -> String {
+        let failed = self.stats.failed_requests();
+        format!("{} requests failed; the first is {:?}", failed.len(), failed.first())
     }
 }
 
-/// Lets `scenario` happen to a deployment under load.
-fn play<T>(case: &Case, scenario: impl AsyncFnOnce(&mut Deployment, &Load) -> Result<T>) -> Result<(T, Outcome)> {
+/// Starts a Deployment, and sends requests to it for as long as `scenario` runs.
+fn run_under_load<T>(
+    timing: &Timing,
+    scenario: impl AsyncFnOnce(&mut Deployment, &Load) -> Result<T>,
+) -> Result<(T, Outcome)> {
     let directory = tempfile::tempdir()?;
-    let tls = authority::write(directory.path())?;
-    let reviews: Arc<[Review]> = corpus::reviews()?.into();
-    let ground = Ground { directory: directory.path(), drain: case.drain };
+    let tls = certificates::generate(directory.path())?;
+    let fixtures: Arc<[Fixture]> = fixtures::load_all()?.into();
+    let config = ReplicaConfig { directory: directory.path(), drain_seconds: timing.drain_seconds };
     Runtime::new()?.block_on(async {
-        let mut deployment = Deployment::start(ground, case.lag, &tls, case.idle).await?;
-        let load = Load::start(&deployment.api_servers, &reviews, case.rare);
-        let seen = scenario(&mut deployment, &load).await?;
-        let tally = load.end().await?;
-        let Deployment { lags, stops, .. } = deployment;
-        Ok((seen, Outcome { tally, lags, stops }))
+        let mut deployment = Deployment::start(config, timing.proxy_lag, &tls, timing.idle_timeout).await?;
+        let load = Load::start(&deployment.api_servers, &fixtures, timing.max_call_interval);
+        let result = scenario(&mut deployment, &load).await?;
+        let stats = load.stop().await?;
+        let Deployment { proxy_lags, shutdown_times, .. } = deployment;
+        Ok((result, Outcome { stats, proxy_lags, shutdown_times }))
     })
 }

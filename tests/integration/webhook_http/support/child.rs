@@ -1,4 +1,4 @@
-//! One test in a process of its own, where its memory, signals and limits are nobody else's.
+//! Runs one test in a child process, so that its memory use, signals and resource limits are isolated from other tests.
 
 use std::io::{BufRead as _, BufReader, Lines};
 use std::process::{Child, ChildStdout, Command, ExitStatus, Stdio};
@@ -6,53 +6,56 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::PATIENCE;
+use super::WAIT_TIMEOUT;
 
-/// A process that runs one ignored test of this very program; ended when dropped.
-pub struct Process {
+/// A copy of this test program that runs one `#[ignore]` test. It is killed when dropped.
+pub struct ChildTest {
     child: Child,
-    lines: Lines<BufReader<ChildStdout>>,
+    stdout_lines: Lines<BufReader<ChildStdout>>,
 }
 
-impl Process {
-    pub fn start(test: &str, environment: &[(&str, &str)]) -> Self {
+impl ChildTest {
+    pub fn start(test_name: &str, environment: &[(&str, &str)]) -> Self {
         let mut child = Command::new(std::env::current_exe().unwrap())
-            .args(["--exact", test, "--ignored", "--nocapture", "--test-threads=1"])
+            .args(["--exact", test_name, "--ignored", "--nocapture", "--test-threads=1"])
             .envs(environment.iter().copied())
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();
-        let lines = BufReader::new(child.stdout.take().unwrap()).lines();
-        Self { child, lines }
+        let stdout_lines = BufReader::new(child.stdout.take().unwrap()).lines();
+        Self { child, stdout_lines }
     }
 
-    /// Reads on to a line that begins with `word`; the rest of it.
-    pub fn says(&mut self, word: &str) -> Option<String> {
-        self.lines.by_ref().map_while(Result::ok).find_map(|line| line.strip_prefix(word).map(str::to_owned))
+    /// Reads stdout up to a line that starts with `prefix`, and returns the rest of that line.
+    ///
+    /// The child must print a newline before the prefix, because the test harness leaves its own line unfinished.
+    pub fn read_line_after(&mut self, prefix: &str) -> Option<String> {
+        self.stdout_lines.by_ref().map_while(Result::ok).find_map(|line| line.strip_prefix(prefix).map(str::to_owned))
     }
 
-    pub fn send(&self, signal: Signal) {
+    pub fn send_signal(&self, signal: Signal) {
         let pid = Pid::from_raw(i32::try_from(self.child.id()).unwrap()).unwrap();
         kill_process(pid, signal).unwrap();
     }
 
-    pub fn ended(&mut self) -> Option<ExitStatus> {
+    /// Returns `None` while the child is running.
+    pub fn exit_status(&mut self) -> Option<ExitStatus> {
         self.child.try_wait().unwrap()
     }
 
     pub fn wait(&mut self) -> ExitStatus {
-        let start = Instant::now();
+        let started = Instant::now();
         loop {
-            if let Some(status) = self.ended() {
+            if let Some(status) = self.exit_status() {
                 return status;
             }
-            assert!(start.elapsed() < PATIENCE, "it never ended");
+            assert!(started.elapsed() < WAIT_TIMEOUT, "the child process did not exit within {WAIT_TIMEOUT:?}");
             std::thread::sleep(Duration::from_millis(5));
         }
     }
 }
 
-impl Drop for Process {
+impl Drop for ChildTest {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();

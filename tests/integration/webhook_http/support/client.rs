@@ -1,8 +1,9 @@
-//! An HTTPS client that verifies what it is shown, as the API server does.
+//! An HTTPS client that verifies the server's certificate, as the API server does.
 
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use dkron_ha::pki::provider;
 use http_body_util::{BodyExt as _, Full};
@@ -17,19 +18,18 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use super::server::HOST;
-use super::soon;
+use super::wait_for;
 
-pub type Stream = tokio_rustls::client::TlsStream<TcpStream>;
+pub type TlsStream = tokio_rustls::client::TlsStream<TcpStream>;
 
-/// Trusts `bundle` only; any version.
-pub fn config(bundle: &str) -> ClientConfig {
-    config_for(bundle, rustls::ALL_VERSIONS)
+/// Returns a configuration that trusts only `ca_bundle`, and allows every TLS version.
+pub fn tls_config(ca_bundle: &str) -> ClientConfig {
+    tls_config_with_versions(ca_bundle, rustls::ALL_VERSIONS)
 }
 
-/// Trusts `bundle` only; these versions.
-pub fn config_for(bundle: &str, versions: &[&'static SupportedProtocolVersion]) -> ClientConfig {
+pub fn tls_config_with_versions(ca_bundle: &str, versions: &[&'static SupportedProtocolVersion]) -> ClientConfig {
     let mut roots = RootCertStore::empty();
-    for certificate in CertificateDer::pem_slice_iter(bundle.as_bytes()) {
+    for certificate in CertificateDer::pem_slice_iter(ca_bundle.as_bytes()) {
         roots.add(certificate.unwrap()).unwrap();
     }
     let mut config = ClientConfig::builder_with_provider(provider())
@@ -41,88 +41,79 @@ pub fn config_for(bundle: &str, versions: &[&'static SupportedProtocolVersion]) 
     config
 }
 
-/// A TLS connection to `address`, which must prove to be `host`.
-pub async fn stream(address: SocketAddr, config: ClientConfig, host: &str) -> io::Result<Stream> {
+/// Opens a TLS connection to `address`. The server's certificate must be valid for `host`.
+pub async fn connect_tls(address: SocketAddr, config: ClientConfig, host: &str) -> io::Result<TlsStream> {
     let tcp = TcpStream::connect(address).await?;
     TlsConnector::from(Arc::new(config)).connect(ServerName::try_from(host.to_owned()).unwrap(), tcp).await
-}
-
-/// The certificate that the other side of `stream` showed.
-pub fn leaf(stream: &Stream) -> CertificateDer<'static> {
-    stream.get_ref().1.peer_certificates().unwrap()[0].clone().into_owned()
 }
 
 /// One keep-alive connection.
 pub struct Client {
     sender: SendRequest<Full<Bytes>>,
-    pub leaf: CertificateDer<'static>,
+    pub server_certificate: CertificateDer<'static>,
 }
 
-/// An answer, read to its end.
+/// A response whose body has been read completely.
 #[derive(Debug)]
-pub struct Answer {
+pub struct TextResponse {
     pub status: StatusCode,
     pub content_type: String,
-    pub closes: bool,
+    /// Whether the response has the header `Connection: close`.
+    pub closes_connection: bool,
     pub text: String,
 }
 
 impl Client {
     pub async fn connect(address: SocketAddr, config: ClientConfig) -> Self {
-        Self::over(stream(address, config, HOST).await.unwrap()).await
+        Self::from_stream(connect_tls(address, config, HOST).await.unwrap()).await
     }
 
-    pub async fn over(stream: Stream) -> Self {
-        let leaf = leaf(&stream);
+    pub async fn from_stream(stream: TlsStream) -> Self {
+        let (_, session) = stream.get_ref();
+        let server_certificate = session.peer_certificates().unwrap()[0].clone().into_owned();
         let (sender, connection) = http1::handshake(TokioIo::new(stream)).await.unwrap();
         tokio::spawn(connection);
-        Self { sender, leaf }
+        Self { sender, server_certificate }
     }
 
-    /// Posts JSON to the webhook.
-    pub async fn review(&mut self, body: impl Into<Bytes>) -> Answer {
+    /// Posts `body` to `/mutate`.
+    pub async fn mutate(&mut self, body: impl Into<Bytes>) -> TextResponse {
         self.post("/mutate", body).await
     }
 
-    /// Posts JSON.
-    pub async fn post(&mut self, target: &str, body: impl Into<Bytes>) -> Answer {
-        let request = Request::post(target).header("content-type", "application/json");
+    /// Posts `body` with the content type `application/json`.
+    pub async fn post(&mut self, uri: &str, body: impl Into<Bytes>) -> TextResponse {
+        let request = Request::post(uri).header("content-type", "application/json");
         self.send(request.header("host", HOST).body(Full::new(body.into())).unwrap()).await
     }
 
-    /// Sends any request.
-    pub async fn send(&mut self, request: Request<Full<Bytes>>) -> Answer {
-        self.try_send(request).await.unwrap()
-    }
-
-    /// Sends any request; the connection may be gone.
-    pub async fn try_send(&mut self, request: Request<Full<Bytes>>) -> hyper::Result<Answer> {
-        soon("an answer", async {
+    pub async fn send(&mut self, request: Request<Full<Bytes>>) -> TextResponse {
+        let response = wait_for("a response", async {
             self.sender.ready().await?;
-            Answer::read(self.sender.send_request(request).await?).await
-        })
-        .await
+            TextResponse::read(self.sender.send_request(request).await?).await
+        });
+        response.await.unwrap()
     }
 
-    /// Waits until the server has closed the connection.
-    pub async fn closed(&mut self) {
-        soon("the server to close", async {
+    pub async fn wait_until_closed(&mut self) {
+        wait_for("the server to close the connection", async {
             while self.sender.ready().await.is_ok() {
-                tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+                tokio::time::sleep(Duration::from_millis(5)).await;
             }
         })
         .await;
     }
 }
 
-impl Answer {
+impl TextResponse {
     async fn read(response: Response<Incoming>) -> hyper::Result<Self> {
         let header = |name: &str| {
             response.headers().get(name).and_then(|value| value.to_str().ok()).unwrap_or_default().to_owned()
         };
-        let (content_type, closes) = (header("content-type"), header("connection").eq_ignore_ascii_case("close"));
+        let content_type = header("content-type");
+        let closes_connection = header("connection").eq_ignore_ascii_case("close");
         let status = response.status();
-        let text = response.into_body().collect().await?.to_bytes();
-        Ok(Self { status, content_type, closes, text: String::from_utf8(text.to_vec()).unwrap() })
+        let body = response.into_body().collect().await?.to_bytes();
+        Ok(Self { status, content_type, closes_connection, text: String::from_utf8(body.to_vec()).unwrap() })
     }
 }

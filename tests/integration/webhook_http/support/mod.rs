@@ -1,4 +1,4 @@
-//! A server to test, a reviewer to steer it, clients to talk to it.
+//! The server under test, its mock reviewer, HTTP clients, and helpers for waiting.
 
 pub mod child;
 pub mod client;
@@ -8,18 +8,18 @@ pub mod server;
 
 use std::time::Duration;
 
-/// Longer than anything here takes, on any machine.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+/// Only detects a test that is stuck. Nothing in this suite takes this long, even on a slow machine.
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Runs `future`, but not for ever.
-pub async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
-    let outcome = tokio::time::timeout(PATIENCE, future).await;
-    outcome.unwrap_or_else(|_| panic!("still waiting after {PATIENCE:?}: {what}"))
+/// Awaits `future`. Panics after [`WAIT_TIMEOUT`], with a message that names what was `expected`.
+pub async fn wait_for<T>(expected: &str, future: impl Future<Output = T>) -> T {
+    let result = tokio::time::timeout(WAIT_TIMEOUT, future).await;
+    result.unwrap_or_else(|_| panic!("timed out after {WAIT_TIMEOUT:?} waiting for {expected}"))
 }
 
-/// Waits until `condition` holds.
-pub async fn until(what: &str, mut condition: impl FnMut() -> bool) {
-    soon(what, async {
+/// Polls until `condition` is true. Panics after [`WAIT_TIMEOUT`].
+pub async fn poll_until(expected: &str, mut condition: impl FnMut() -> bool) {
+    wait_for(expected, async {
         while !condition() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }

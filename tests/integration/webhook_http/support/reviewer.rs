@@ -1,4 +1,4 @@
-//! A reviewer that does what the beginning of the body says, and is no engine.
+//! A mock that replaces the injection engine. The first word of the request body selects its behaviour.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
@@ -6,59 +6,65 @@ use std::sync::{Arc, Condvar, Mutex};
 use dkron_ha::common::diagnostics;
 use dkron_ha::webhook::admission::{Outcome, ReviewError, Reviewed, Reviewer, Tally};
 
-use super::PATIENCE;
+use super::WAIT_TIMEOUT;
 
-/// Answers with the length of the body, unless the body begins with one of the words below.
+/// The message with which the mock panics for the body `panic`.
+pub const PANIC_MESSAGE: &str = "the test asked for this panic";
+
+/// Responds with the length of the body. The bodies `malformed`, `internal` and `panic` cause those failures instead,
+/// `reject` is counted as a rejection, and `wait` blocks until [`MockReviewer::release`] is called.
 #[derive(Default)]
-pub struct Script {
-    gate: Mutex<bool>,
-    opened: Condvar,
-    is_waiting: AtomicBool,
-    seen: AtomicUsize,
+pub struct MockReviewer {
+    is_released: Mutex<bool>,
+    released: Condvar,
+    has_blocked: AtomicBool,
+    review_count: AtomicUsize,
 }
 
-impl Script {
+impl MockReviewer {
     pub fn new() -> Arc<Self> {
         Arc::new(Self::default())
     }
 
-    /// Lets reviews of `wait` go on, now and later.
-    pub fn open(&self) {
-        *self.gate.lock().unwrap() = true;
-        self.opened.notify_all();
+    /// Unblocks all current and future reviews of the body `wait`.
+    pub fn release(&self) {
+        *self.is_released.lock().unwrap() = true;
+        self.released.notify_all();
     }
 
-    /// Whether a review of `wait` began.
-    pub fn is_waiting(&self) -> bool {
-        self.is_waiting.load(Ordering::SeqCst)
+    /// Whether a review of the body `wait` has started.
+    pub fn has_blocked(&self) -> bool {
+        self.has_blocked.load(Ordering::SeqCst)
     }
 
-    /// Reviews that began.
-    pub fn seen(&self) -> usize {
-        self.seen.load(Ordering::SeqCst)
+    /// Returns the number of reviews that have started.
+    pub fn review_count(&self) -> usize {
+        self.review_count.load(Ordering::SeqCst)
     }
 }
 
-impl Reviewer for Script {
+impl Reviewer for MockReviewer {
     fn review(&self, body: &[u8]) -> Result<Reviewed, ReviewError> {
-        self.seen.fetch_add(1, Ordering::SeqCst);
-        let word = body.split(|byte| *byte == b' ').next().unwrap_or_default();
-        let tally = |outcome, code| Tally { kind: "Pod", operation: "CREATE", outcome, code };
-        let tally = match word {
-            b"malformed" => return Err(ReviewError::Malformed("not a review".into())),
-            b"internal" => return Err(ReviewError::Internal("DKHA-201 our fault".into())),
-            b"panic" => panic!("as the body says"),
-            b"reject" => tally(Outcome::Rejected, Some(diagnostics::UNKNOWN_ANNOTATION)),
+        self.review_count.fetch_add(1, Ordering::SeqCst);
+        let command = body.split(|byte| *byte == b' ').next().unwrap_or_default();
+        let pod_labels = |outcome, code| Tally { kind: "Pod", operation: "CREATE", outcome, code };
+        let metric_labels = match command {
+            b"malformed" => return Err(ReviewError::Malformed("not an AdmissionReview".into())),
+            b"internal" => return Err(ReviewError::Internal("DKHA-201 internal error".into())),
+            b"panic" => panic!("{PANIC_MESSAGE}"),
+            b"reject" => pod_labels(Outcome::Rejected, Some(diagnostics::UNKNOWN_ANNOTATION)),
             b"wait" => {
-                self.is_waiting.store(true, Ordering::SeqCst);
-                let gate = self.gate.lock().unwrap();
-                let (gate, timeout) = self.opened.wait_timeout_while(gate, PATIENCE, |open| !*open).unwrap();
-                assert!(!timeout.timed_out(), "nobody opened the gate");
-                drop(gate);
-                tally(Outcome::Patched, None)
+                self.has_blocked.store(true, Ordering::SeqCst);
+                let guard = self.is_released.lock().unwrap();
+                let (guard, wait_result) =
+                    self.released.wait_timeout_while(guard, WAIT_TIMEOUT, |is_released| !*is_released).unwrap();
+                assert!(!wait_result.timed_out(), "the test never released the blocked review");
+                drop(guard);
+                pod_labels(Outcome::Patched, None)
             }
-            _ => tally(Outcome::Unchanged, None),
+            _ => pod_labels(Outcome::Unchanged, None),
         };
-        Ok(Reviewed { body: format!("{{\"length\":{}}}", body.len()).into_bytes(), tally, account: None })
+        let body = format!("{{\"length\":{}}}", body.len()).into_bytes();
+        Ok(Reviewed { body, tally: metric_labels, account: None })
     }
 }

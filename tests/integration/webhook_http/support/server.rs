@@ -1,4 +1,4 @@
-//! A server on loopback with short ways out.
+//! Starts the real HTTPS server on the loopback interface, with the mock reviewer and without a drain delay.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -8,30 +8,31 @@ use dkron_ha::pki::Source;
 use dkron_ha::webhook::server::{Config, Drain, Ended, Metrics, ServeError, Shutdown, Trigger};
 use tokio::task::JoinHandle;
 
-use super::client::{self, Client};
-use super::reviewer::Script;
-use super::{raw, soon};
+use super::client::{self, Client, TlsStream};
+use super::reviewer::MockReviewer;
+use super::{poll_until, raw, wait_for};
 
 pub const HOST: &str = "dkron-ha.test.svc";
 
-pub struct Server {
+pub struct TestServer {
     pub address: SocketAddr,
-    pub admin: SocketAddr,
-    pub bundle: String,
-    pub script: Arc<Script>,
+    pub admin_address: SocketAddr,
+    /// The CA of the server's certificate, as PEM.
+    pub ca_bundle: String,
+    pub reviewer: Arc<MockReviewer>,
     pub metrics: Arc<Metrics>,
     pub trigger: Trigger,
     pub task: JoinHandle<Result<Ended, ServeError>>,
 }
 
-/// A configuration on free ports of loopback, with an ephemeral authority; its certificate comes along.
-pub fn config() -> (Config, String) {
-    let (source, bundle) = Source::ephemeral(&[HOST.into()], SystemTime::now()).unwrap();
-    (config_of(source), bundle)
+/// Returns a configuration with a certificate from a new CA, and that CA as PEM.
+pub fn test_config() -> (Config, String) {
+    let (source, ca_bundle) = Source::ephemeral(&[HOST.into()], SystemTime::now()).unwrap();
+    (config_with_certificates(source), ca_bundle)
 }
 
-/// A configuration on free ports of loopback.
-pub fn config_of(source: Source) -> Config {
+/// Returns a configuration that listens on free loopback ports.
+pub fn config_with_certificates(source: Source) -> Config {
     Config {
         webhook: ([127, 0, 0, 1], 0).into(),
         admin: ([127, 0, 0, 1], 0).into(),
@@ -41,53 +42,64 @@ pub fn config_of(source: Source) -> Config {
     }
 }
 
-impl Server {
-    /// Starts with the usual configuration.
+impl TestServer {
     pub async fn start() -> Self {
         Self::start_with(|_| ()).await
     }
 
-    /// Starts with the usual configuration, changed.
-    pub async fn start_with(change: impl FnOnce(&mut Config)) -> Self {
-        let (mut config, bundle) = config();
-        change(&mut config);
-        Self::start_of(config, bundle).await
+    /// Starts a server after `customize` has changed the configuration from [`test_config`].
+    pub async fn start_with(customize: impl FnOnce(&mut Config)) -> Self {
+        let (mut config, ca_bundle) = test_config();
+        customize(&mut config);
+        Self::start_from_config(config, ca_bundle).await
     }
 
-    /// Starts with this configuration, whose certificates `bundle` vouches for.
-    pub async fn start_of(config: Config, bundle: String) -> Self {
-        let script = Script::new();
-        let bound = config.bind(Arc::<Script>::clone(&script)).await.unwrap();
-        let (address, admin) = (bound.local_addr().unwrap(), bound.admin_addr().unwrap());
-        let metrics = bound.metrics();
+    /// Starts a server whose clients will trust `ca_bundle`.
+    pub async fn start_from_config(config: Config, ca_bundle: String) -> Self {
+        let reviewer = MockReviewer::new();
+        let server = config.bind(Arc::<MockReviewer>::clone(&reviewer)).await.unwrap();
+        let address = server.local_addr().unwrap();
+        let admin_address = server.admin_addr().unwrap();
+        let metrics = server.metrics();
         let (trigger, shutdown) = Shutdown::channel();
-        let task = tokio::spawn(bound.run(shutdown));
-        Self { address, admin, bundle, script, metrics, trigger, task }
+        let task = tokio::spawn(server.run(shutdown));
+        Self { address, admin_address, ca_bundle, reviewer, metrics, trigger, task }
     }
 
-    /// A client that trusts the server's authority.
-    pub async fn client(&self) -> Client {
-        soon("connecting", Client::connect(self.address, client::config(&self.bundle))).await
+    /// Opens a new connection with an HTTP client.
+    pub async fn connect(&self) -> Client {
+        wait_for("a connection", Client::connect(self.address, client::tls_config(&self.ca_bundle))).await
     }
 
-    /// A bare TLS stream.
-    pub async fn stream(&self) -> client::Stream {
-        soon("connecting", client::stream(self.address, client::config(&self.bundle), HOST)).await.unwrap()
+    /// Opens a new TLS connection, for a test that writes the request by hand.
+    pub async fn connect_raw(&self) -> TlsStream {
+        let config = client::tls_config(&self.ca_bundle);
+        wait_for("a connection", client::connect_tls(self.address, config, HOST)).await.unwrap()
     }
 
-    /// Asks for the end and waits for it.
-    pub async fn end(self) -> Ended {
+    /// Starts a graceful shutdown, and waits for the server to exit.
+    pub async fn shut_down(self) -> Ended {
         self.trigger.drain();
-        soon("the end", self.task).await.unwrap().unwrap()
+        self.wait_for_exit().await
     }
 
-    /// Waits until readiness is gone.
-    pub async fn unready(&self) {
-        soon("readiness to go", async { while raw::get(self.admin, "/readyz").await.unwrap().0 != 503 {} }).await;
+    pub async fn wait_for_exit(self) -> Ended {
+        wait_for("the server to exit", self.task).await.unwrap().unwrap()
     }
 
-    /// Whether the metrics have this line.
-    pub fn counts(&self, line: &str) -> bool {
-        self.metrics.text().unwrap().lines().any(|have| have == line)
+    pub async fn wait_until_unready(&self) {
+        wait_for("/readyz to return 503", async {
+            while raw::get(self.admin_address, "/readyz").await.unwrap().status != 503 {}
+        })
+        .await;
+    }
+
+    /// Whether the metrics page contains exactly this line.
+    pub fn has_metric(&self, expected: &str) -> bool {
+        self.metrics.text().unwrap().lines().any(|line| line == expected)
+    }
+
+    pub async fn wait_for_metric(&self, expected: &str) {
+        poll_until(&format!("the metric `{expected}`"), || self.has_metric(expected)).await;
     }
 }

@@ -1,4 +1,4 @@
-//! The certificate that all replicas serve, and a client's trust in it.
+//! Generates the certificate that all replicas serve, and a TLS client configuration that trusts it.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -11,20 +11,20 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::{ClientConfig, RootCertStore};
 use tokio_rustls::TlsConnector;
 
-/// The name that the API server verifies.
-pub const NAME: &str = "dkron-ha.dkron-ha.svc";
+/// The host name that the API server verifies.
+pub const SERVICE_HOST: &str = "dkron-ha.dkron-ha.svc";
 
-/// Writes a certificate for [`NAME`] into `directory`; whoever connects so trusts it, and speaks HTTP/1.1 only, as the API server
-/// does towards webhooks.
-pub fn write(directory: &Path) -> Result<TlsConnector> {
-    let written = development::write(directory, &[NAME.to_owned()], SystemTime::now())?;
+/// Writes a certificate for [`SERVICE_HOST`] into `directory`, and returns a connector that trusts it. Like the API
+/// server's webhook client, the connector offers only HTTP/1.1.
+pub fn generate(directory: &Path) -> Result<TlsConnector> {
+    let files = development::write(directory, &[SERVICE_HOST.to_owned()], SystemTime::now())?;
     let mut roots = RootCertStore::empty();
-    for certificate in CertificateDer::pem_file_iter(&written.authority)? {
+    for certificate in CertificateDer::pem_file_iter(&files.authority)? {
         roots.add(certificate?)?;
     }
     let mut config = ClientConfig::builder_with_provider(pki::provider())
         .with_safe_default_protocol_versions()
-        .context("TLS")?
+        .context("configuring TLS")?
         .with_root_certificates(roots)
         .with_no_client_auth();
     config.alpn_protocols = vec![b"http/1.1".to_vec()];

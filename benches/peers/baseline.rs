@@ -1,4 +1,4 @@
-//! The floor: reads the whole body, and says the same each time.
+//! The baseline server, which reads the whole body and returns a fixed response. It shows the cost of TLS and HTTP.
 
 use std::convert::Infallible;
 use std::path::Path;
@@ -16,17 +16,17 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 
-/// Words: port, directory of certificates, file with the answer.
-pub async fn serve(words: &[String]) -> Result<()> {
-    let answer = Bytes::from(std::fs::read(&words[2])?);
-    listen(words, || {
-        let answer = answer.clone();
+/// `args` are the port, the certificate directory, and the file that contains the response body.
+pub async fn serve(args: &[String]) -> Result<()> {
+    let response_body = Bytes::from(std::fs::read(&args[2])?);
+    listen(args, || {
+        let response_body = response_body.clone();
         service_fn(move |request: Request<Incoming>| {
-            let answer = answer.clone();
+            let response_body = response_body.clone();
             async move {
                 let body = request.into_body().collect().await;
                 std::hint::black_box(body.map(http_body_util::Collected::to_bytes).unwrap_or_default());
-                let mut response = Response::new(Full::new(answer));
+                let mut response = Response::new(Full::new(response_body));
                 response.headers_mut().insert("content-type", "application/json".parse().expect("a header"));
                 Ok::<_, Infallible>(response)
             }
@@ -35,26 +35,28 @@ pub async fn serve(words: &[String]) -> Result<()> {
     .await
 }
 
-/// TLS and HTTP/1.1 as the webhook sets them, with a service for each connection.
-pub async fn listen<S, B>(words: &[String], make: impl Fn() -> S) -> Result<()>
+/// Serves HTTP/1.1 over TLS with the webhook's settings, and calls `make_service` for each connection. `args` start
+/// with the port and the certificate directory.
+pub async fn listen<S, B>(args: &[String], make_service: impl Fn() -> S) -> Result<()>
 where
     S: HttpService<Incoming, ResBody = B> + Send + 'static,
     S::Future: Send,
     S::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
     B: Body<Data: Send, Error: Into<Box<dyn std::error::Error + Send + Sync>>> + Send + 'static,
 {
-    let directory = Path::new(&words[1]);
-    let chain = CertificateDer::pem_file_iter(directory.join("tls.crt"))?.collect::<Result<Vec<_>, _>>()?;
-    let key = PrivateKeyDer::from_pem_file(directory.join("tls.key"))?;
+    let cert_dir = Path::new(&args[1]);
+    let chain = CertificateDer::pem_file_iter(cert_dir.join("tls.crt"))?.collect::<Result<Vec<_>, _>>()?;
+    let key = PrivateKeyDer::from_pem_file(cert_dir.join("tls.key"))?;
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = rustls::ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
     let mut config = config.with_no_client_auth().with_single_cert(chain, key)?;
     config.send_tls13_tickets = 0;
     let acceptor = TlsAcceptor::from(Arc::new(config));
-    let listener = TcpListener::bind(("127.0.0.1", words[0].parse()?)).await?;
+    let listener = TcpListener::bind(("127.0.0.1", args[0].parse()?)).await?;
     loop {
         let (stream, _) = listener.accept().await?;
-        let (acceptor, service) = (acceptor.clone(), make());
+        let acceptor = acceptor.clone();
+        let service = make_service();
         tokio::spawn(async move {
             stream.set_nodelay(true)?;
             let stream = TokioIo::new(acceptor.accept(stream).await?);

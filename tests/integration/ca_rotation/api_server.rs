@@ -1,0 +1,166 @@
+//! A mock API server that stores the CA Secret and the webhook configuration, and enforces the preconditions of writes.
+
+use std::fmt::Write as _;
+
+use dkron_ha::pki::ca::RegistrationState;
+use dkron_ha::pki::ca::authorities::Authorities;
+use dkron_ha::pki::ca::registration::{Registration, Webhook};
+use dkron_ha::pki::ca::step::{Secret, Step, Stored};
+
+pub const SERVICE: &str = "dkron-ha";
+pub const NAMESPACE: &str = "dkron-ha";
+pub const HOST: &str = "dkron-ha.dkron-ha.svc";
+
+const WEBHOOK_NAMES: [&str; 2] = ["pods.example", "sets.example"];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WriteError {
+    Conflict,
+    Invalid,
+    Unavailable,
+}
+
+#[derive(Clone, Default)]
+pub struct MockApiServer {
+    pub secret: Option<Stored>,
+    pub webhook_config: Option<Registration>,
+    revision: u64,
+    /// All reads and writes fail.
+    pub is_down: bool,
+    /// All writes fail.
+    pub is_read_only: bool,
+    /// The existing Secret has a type with required keys, such as `kubernetes.io/tls`, so every update is invalid.
+    pub has_typed_secret: bool,
+}
+
+impl MockApiServer {
+    /// Returns the state right after an installation: no Secret, and a webhook configuration without a `caBundle`.
+    pub fn freshly_installed() -> Self {
+        let mut api = Self::default();
+        api.install_webhook_config();
+        api
+    }
+
+    pub fn install_webhook_config(&mut self) {
+        let webhook = |name: &&str| Webhook { name: (*name).into(), host: HOST.into(), bundle: Vec::new() };
+        let version = self.next_version();
+        self.webhook_config = Some(Registration { version, webhooks: WEBHOOK_NAMES.iter().map(webhook).collect() });
+    }
+
+    /// Returns a new `resourceVersion`.
+    pub fn next_version(&mut self) -> String {
+        self.revision += 1;
+        self.revision.to_string()
+    }
+
+    pub fn read_webhook_config(&self) -> RegistrationState {
+        if self.is_down {
+            return RegistrationState::Unread("the API server is down".into());
+        }
+        self.webhook_config.clone().map_or(RegistrationState::Absent, RegistrationState::Seen)
+    }
+
+    pub fn read_secret(&self) -> Secret {
+        if self.is_down {
+            return Secret::Unread;
+        }
+        self.secret.clone().map_or(Secret::Absent, Secret::Present)
+    }
+
+    /// Returns the CAs in the Secret, or `None` if the Secret is missing or damaged.
+    pub fn stored_cas(&self) -> Option<Authorities> {
+        Authorities::read(&self.secret.as_ref()?.data).ok()
+    }
+
+    /// Whether the Secret has a next CA, and the `caBundle` includes it.
+    pub fn has_published_next_ca(&self) -> bool {
+        let cas = self.stored_cas().filter(|cas| cas.next().is_some());
+        let is_published = |config: &Registration| cas.is_some_and(|cas| config.carries(&cas.bundle().pem()));
+        self.webhook_config.as_ref().is_some_and(is_published)
+    }
+
+    /// Returns the `caBundle` of the first webhook, or an empty bundle if there is no webhook.
+    pub fn ca_bundle(&self) -> Vec<u8> {
+        self.webhook_config
+            .iter()
+            .flat_map(|config| &config.webhooks)
+            .map(|webhook| webhook.bundle.clone())
+            .next()
+            .unwrap_or_default()
+    }
+
+    /// Edits the Secret unconditionally, and creates it first if it is missing.
+    pub fn edit_secret(&mut self, edit: impl FnOnce(&mut Stored)) {
+        let version = self.next_version();
+        let uid = format!("uid-{version}");
+        let secret = self.secret.get_or_insert_with(|| Stored { uid, ..Stored::default() });
+        edit(secret);
+        secret.version = version;
+    }
+
+    /// Calls `edit` with the index and the `caBundle` of each webhook.
+    pub fn edit_ca_bundles(&mut self, mut edit: impl FnMut(usize, &mut Vec<u8>)) {
+        let version = self.next_version();
+        if let Some(config) = &mut self.webhook_config {
+            config.version = version;
+            for (index, webhook) in config.webhooks.iter_mut().enumerate() {
+                edit(index, &mut webhook.bundle);
+            }
+        }
+    }
+
+    /// Applies a replica's write, if its preconditions hold.
+    pub fn apply(&mut self, step: &Step) -> Result<(), WriteError> {
+        if self.is_down || self.is_read_only {
+            return Err(WriteError::Unavailable);
+        }
+        match step {
+            Step::Create { data } => {
+                if self.secret.is_some() {
+                    return Err(WriteError::Conflict);
+                }
+                self.edit_secret(|secret| secret.data.clone_from(data));
+            }
+            Step::Replace { version, data, .. } => {
+                let is_immutable = self.check_preconditions(version, None)?.immutable;
+                if is_immutable || self.has_typed_secret {
+                    return Err(WriteError::Invalid);
+                }
+                self.edit_secret(|secret| secret.data.clone_from(data));
+            }
+            Step::Discard { uid, version, .. } => {
+                self.check_preconditions(version, Some(uid))?;
+                self.secret = None;
+                self.has_typed_secret = false;
+            }
+            Step::Publish { version, webhooks, bundle } => {
+                let config = self.webhook_config.as_ref().ok_or(WriteError::Conflict)?;
+                let names: Vec<_> = config.webhooks.iter().map(|webhook| webhook.name.clone()).collect();
+                if config.version != *version || names != *webhooks {
+                    return Err(WriteError::Conflict);
+                }
+                self.edit_ca_bundles(|_, current| *current = bundle.clone().into_bytes());
+            }
+            Step::Serve(_) | Step::Wait(_) => {}
+        }
+        Ok(())
+    }
+
+    /// Returns the Secret if it has this `resourceVersion` and, if one is given, this UID.
+    fn check_preconditions(&self, version: &str, uid: Option<&str>) -> Result<&Stored, WriteError> {
+        let secret = self.secret.as_ref().ok_or(WriteError::Conflict)?;
+        let is_unchanged = secret.version == version && uid.is_none_or(|uid| secret.uid == uid);
+        if is_unchanged { Ok(secret) } else { Err(WriteError::Conflict) }
+    }
+
+    /// Summarizes the stored objects for a failure message.
+    pub fn describe(&self) -> String {
+        let secret_version = self.secret.as_ref().map(|secret| secret.version.clone());
+        let ca_count = self.stored_cas().map(|cas| cas.bundle().certificates().len());
+        let mut text = format!("Secret version {secret_version:?} with {ca_count:?} CAs");
+        if let Some(config) = &self.webhook_config {
+            let _ = write!(text, ", webhook configuration version {}", config.version);
+        }
+        text
+    }
+}

@@ -1,4 +1,4 @@
-//! Agents, whoever makes their pods.
+//! Checks which cluster an injected dkron agent joins, for agents of a Deployment or a Job and for bare pods.
 
 use anyhow::{Context, Result, ensure};
 use dkron_ha::common::diagnostics;
@@ -6,38 +6,38 @@ use dkron_ha::common::names::object::AGENT_ACCOUNT;
 use dkron_ha::common::names::{annotation, env, injected, label, path};
 use serde_json::{Value, json};
 
-use super::plain::{SERVERS, agent_deployment, agent_pod, agent_template, servers_called};
+use super::samples::{SERVERS, agent_deployment, agent_pod, agent_template, servers_with_name};
 use crate::cluster::{CONTROLLERS_ACT_WITHIN, Cluster};
 use crate::look::{is_injected, named, names, same, variable};
 use crate::namespace::Namespace;
 use crate::wait::wait_until;
 
-/// The annotation names a cluster that need not exist yet.
-pub fn agents_join_the_cluster_that_they_name(cluster: &Cluster) -> Result<()> {
+/// Agents join the cluster that their `dkron-ha.io/cluster` annotation names, even if it does not exist yet. Only their
+/// pods are sent to the webhook, not their Deployment or ReplicaSet.
+pub fn join_the_cluster_in_their_annotation(cluster: &Cluster) -> Result<()> {
     let namespace = cluster.opted_in("agents-named")?;
     let ((), counts) = cluster.webhook().counting(|| {
         namespace.apply(&agent_deployment("{dkron-ha.io/cluster: nightly}"))?;
-        all_join(&namespace, 2, "nightly")
+        ensure_agents_join(&namespace, 2, "nightly")
     })?;
-    ensure!(counts.with(&[("kind", "Pod"), ("outcome", "patched")]) == 2, "{counts}");
-    ensure!(
-        counts.with(&[("kind", "Pod")]) == counts.total(),
-        "Deployment and ReplicaSet are nobody's business: {counts}"
-    );
+    ensure!(counts.with(&[("kind", "Pod"), ("outcome", "patched")]) == 2, "expected 2 patched pods: {counts}");
+    ensure!(counts.with(&[("kind", "Pod")]) == counts.total(), "only pods should reach the webhook: {counts}");
     Ok(())
 }
 
-/// Refused as long as there is no cluster; one, and agents of a Deployment, a Job and a bare pod find it.
-pub fn agents_join_the_only_cluster(cluster: &Cluster) -> Result<()> {
+/// An agent without the annotation is rejected while the namespace has no cluster. Once there is exactly one, agents of
+/// a Deployment, a Job and a bare pod all join it.
+pub fn join_the_only_cluster_in_the_namespace(cluster: &Cluster) -> Result<()> {
     let namespace = cluster.opted_in("agents-one")?;
-    let refused = namespace.kubectl.apply(&agent_pod("alone"), &[])?.refused()?;
-    ensure!(refused.contains(&diagnostics::WHICH_CLUSTER.to_string()), "{refused}");
+    let error = namespace.kubectl.apply(&agent_pod("bare"), &[])?.refused()?;
+    let code = diagnostics::WHICH_CLUSTER.to_string();
+    ensure!(error.contains(&code), "the rejection lacks {code}: {error}");
 
     namespace.apply(SERVERS)?;
     namespace.pods("dkron", 3)?;
-    wait_until("the webhook to know the cluster", CONTROLLERS_ACT_WITHIN, || {
-        let tried = namespace.kubectl.apply(&agent_pod("alone"), &["--dry-run=server"])?;
-        Ok(tried.status.success().then_some(()))
+    wait_until("the webhook to discover the cluster", CONTROLLERS_ACT_WITHIN, || {
+        let dry_run = namespace.kubectl.apply(&agent_pod("bare"), &["--dry-run=server"])?;
+        Ok(dry_run.status.success().then_some(()))
     })?;
     namespace.apply(&agent_deployment("{}"))?;
     let job = format!(
@@ -45,57 +45,61 @@ pub fn agents_join_the_only_cluster(cluster: &Cluster) -> Result<()> {
         agent_template("{}").trim_start_matches(' ')
     );
     namespace.apply(&job)?;
-    namespace.apply(&agent_pod("alone"))?;
-    all_join(&namespace, 4, "dkron")
+    namespace.apply(&agent_pod("bare"))?;
+    ensure_agents_join(&namespace, 4, "dkron")
 }
 
-/// Joining the wrong cluster, or both, would merge them for good.
-pub fn agents_among_several_clusters_are_refused(cluster: &Cluster) -> Result<()> {
+/// In a namespace with several clusters, an agent is rejected unless its annotation names one. The webhook must not
+/// guess, because an agent that joined more than one cluster would merge them permanently.
+pub fn are_rejected_if_the_cluster_is_ambiguous(cluster: &Cluster) -> Result<()> {
     let namespace = cluster.opted_in("agents-several")?;
-    namespace.apply(&format!("{SERVERS}---{}", servers_called("nightly")))?;
+    namespace.apply(&format!("{SERVERS}---{}", servers_with_name("nightly")))?;
     namespace.pods("dkron", 3)?;
     namespace.pods("nightly", 3)?;
-    wait_until("the webhook to know both clusters", CONTROLLERS_ACT_WITHIN, || {
-        let tried = namespace.kubectl.apply(&agent_pod("lost"), &["--dry-run=server"])?;
-        Ok(tried.stderr.contains("several dkron clusters: dkron, nightly").then_some(()))
+    wait_until("the webhook to discover both clusters", CONTROLLERS_ACT_WITHIN, || {
+        let dry_run = namespace.kubectl.apply(&agent_pod("ambiguous"), &["--dry-run=server"])?;
+        Ok(dry_run.stderr.contains("several dkron clusters: dkron, nightly").then_some(()))
     })?;
-    let refused = namespace.kubectl.apply(&agent_pod("lost"), &[])?.refused()?;
-    for part in [
-        &diagnostics::WHICH_CLUSTER.to_string(),
-        "annotation dkron-ha.io/cluster",
-        &diagnostics::WHICH_CLUSTER.anchor(),
-    ] {
-        ensure!(refused.contains(part), "no {part:?} in {refused}");
+    let error = namespace.kubectl.apply(&agent_pod("ambiguous"), &[])?.refused()?;
+    let code = diagnostics::WHICH_CLUSTER;
+    for part in [&code.to_string(), "annotation dkron-ha.io/cluster", &code.anchor()] {
+        ensure!(error.contains(part), "the rejection lacks {part:?}: {error}");
     }
-    ensure!(namespace.kubectl.find("pod", &namespace.name, "lost")?.is_none(), "stored although refused");
+    ensure!(namespace.kubectl.find("pod", &namespace.name, "ambiguous")?.is_none(), "the rejected pod was stored");
 
-    let named = agent_pod("found").replace("labels:", "annotations: {dkron-ha.io/cluster: nightly}\n  labels:");
-    namespace.apply(&named)?;
-    all_join(&namespace, 1, "nightly")
+    let annotated = agent_pod("annotated").replace("labels:", "annotations: {dkron-ha.io/cluster: nightly}\n  labels:");
+    namespace.apply(&annotated)?;
+    ensure_agents_join(&namespace, 1, "nightly")
 }
 
-fn all_join(namespace: &Namespace, count: usize, cluster: &str) -> Result<()> {
+/// Waits for `count` agent pods, and fails unless each is injected to join `dkron_cluster`.
+fn ensure_agents_join(namespace: &Namespace, count: usize, dkron_cluster: &str) -> Result<()> {
     for pod in namespace.pods("agents", count)? {
-        joins(&pod, &namespace.name, cluster).with_context(|| pod.to_string())?;
+        ensure_agent_joins(&pod, &namespace.name, dkron_cluster).with_context(|| pod.to_string())?;
     }
     Ok(())
 }
 
-fn joins(pod: &Value, namespace: &str, cluster: &str) -> Result<()> {
-    let (meta, spec) = (&pod["metadata"], &pod["spec"]);
-    ensure!(is_injected(pod), "not injected");
+fn ensure_agent_joins(pod: &Value, namespace: &str, dkron_cluster: &str) -> Result<()> {
+    let metadata = &pod["metadata"];
+    let spec = &pod["spec"];
+    ensure!(is_injected(pod), "the pod is not injected");
     let container = named(&spec["containers"], "dkron");
-    same("command", &container["command"], json!([path::WRAPPER, "run", "--", "/usr/local/bin/dkron"]))?;
-    let provider = format!("provider=k8s namespace={namespace} label_selector=\"{}={cluster}\"", label::SERVER_OF);
-    same("join", variable(container, env::DKRON_RETRY_JOIN), provider)?;
-    same("cluster", variable(container, env::CLUSTER), cluster)?;
-    same("role", variable(container, env::ROLE), "agent")?;
-    same("account", &spec["serviceAccountName"], AGENT_ACCOUNT)?;
-    same("init containers", &json!(names(&spec["initContainers"])), json!([injected::INSTALL]))?;
-    // Discovery runs inside dkron, so here the token stays.
+    same("the command", &container["command"], json!([path::WRAPPER, "run", "--", "/usr/local/bin/dkron"]))?;
+    let discovery =
+        format!("provider=k8s namespace={namespace} label_selector=\"{}={dkron_cluster}\"", label::SERVER_OF);
+    same("the join address", variable(container, env::DKRON_RETRY_JOIN), discovery)?;
+    same("the cluster name", variable(container, env::CLUSTER), dkron_cluster)?;
+    same("the role", variable(container, env::ROLE), "agent")?;
+    same("the ServiceAccount", &spec["serviceAccountName"], AGENT_ACCOUNT)?;
+    same("the list of init containers", &json!(names(&spec["initContainers"])), json!([injected::INSTALL]))?;
+
+    // An agent's dkron lists the server pods itself, so unlike a server's dkron it keeps the ServiceAccount token.
     let mounts = container["volumeMounts"].as_array().into_iter().flatten();
-    ensure!(mounts.filter(|mount| mount["mountPath"] == path::SERVICE_ACCOUNT).count() == 1, "no token for dkron");
-    // Agents are found by nobody.
-    same("server label", &meta["labels"][label::SERVER_OF], Value::Null)?;
-    same("frozen size", &meta["annotations"][annotation::INITIAL_CLUSTER_SIZE], Value::Null)
+    let token_mounts = mounts.filter(|mount| mount["mountPath"] == path::SERVICE_ACCOUNT).count();
+    ensure!(token_mounts == 1, "dkron has {token_mounts} token mounts, expected 1");
+
+    // An agent must not look like a server, or other pods would discover it as one.
+    same("the server-of label", &metadata["labels"][label::SERVER_OF], Value::Null)?;
+    same("the initial cluster size", &metadata["annotations"][annotation::INITIAL_CLUSTER_SIZE], Value::Null)
 }

@@ -1,4 +1,6 @@
-//! A platform that assigns users by namespace and refuses all others, as `OpenShift` does by its constraint `restricted-v2`.
+//! Checks dkron-ha on a platform that assigns user IDs to each namespace and rejects pods with other IDs.
+//!
+//! An admission policy imitates `restricted-v2`, the security context constraint with which `OpenShift` does this.
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
@@ -8,62 +10,71 @@ use crate::look::is_injected;
 use crate::namespace::Namespace;
 use crate::wait::wait_until;
 
-/// What the platform would have written into the pod.
-const PLAIN: &str = include_str!("../../../fixtures/manifests/server-user-of-the-platform.yaml");
+/// A server pod with the security context that the platform would have assigned.
+const SERVER_POD: &str = include_str!("../../../fixtures/manifests/server-user-of-the-platform.yaml");
 
-/// What `restricted-v2` asks of a pod.
-const ASKS_PODS: [&str; 2] = [
+/// The requirements of `restricted-v2` for a pod, as CEL expressions.
+const POD_RULES: [&str; 2] = [
     "object.spec.?securityContext.?runAsUser.orValue(1000920000) >= 1000920000",
     "object.spec.?securityContext.?fsGroup.orValue(1000920000) == 1000920000",
 ];
 
-/// What it asks of each container.
-const ASKS_CONTAINERS: [&str; 3] = [
+/// The requirements of `restricted-v2` for each container `c`, as CEL expressions.
+const CONTAINER_RULES: [&str; 3] = [
     "c.?securityContext.?runAsUser.orValue(1000920000) >= 1000920000",
     "!c.?securityContext.?allowPrivilegeEscalation.orValue(true)",
     "c.?securityContext.?capabilities.?drop.orValue([]) == ['ALL']",
 ];
 
-/// Injected servers are accepted there, and so are the webhook's own pods.
-pub fn injected_pods_and_the_webhook_are_accepted(cluster: &Cluster) -> Result<()> {
+/// The policy accepts an injected server pod, and a pod made from the webhook Deployment's template.
+pub fn injected_pods_and_webhook_pods_are_accepted(cluster: &Cluster) -> Result<()> {
     let namespace = cluster.opted_in("assigned")?;
     let name = format!("restricted-v2-{}", namespace.name);
-    let containers = "(object.spec.containers + object.spec.?initContainers.orValue([]))";
-    let each = ASKS_CONTAINERS.iter().map(|asks| format!("{containers}.all(c, {asks})"));
-    let asks = ASKS_PODS.iter().map(ToString::to_string).chain(each);
-    let checks: Vec<Value> = asks.map(|asks| json!({"expression": asks, "message": "restricted-v2"})).collect();
-    let rule = json!({"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["pods"]});
+    let all_containers = "(object.spec.containers + object.spec.?initContainers.orValue([]))";
+    let container_rules = CONTAINER_RULES.iter().map(|rule| format!("{all_containers}.all(c, {rule})"));
+    let rules = POD_RULES.iter().map(ToString::to_string).chain(container_rules);
+    let validations: Vec<Value> = rules.map(|rule| json!({"expression": rule, "message": "restricted-v2"})).collect();
+    let new_pods = json!({"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["pods"]});
     let selector = json!({"matchLabels": {"kubernetes.io/metadata.name": namespace.name}});
     let policy = json!({
-        "apiVersion": "admissionregistration.k8s.io/v1", "kind": "ValidatingAdmissionPolicy", "metadata": {"name": name},
-        "spec": {"matchConstraints": {"resourceRules": [rule], "namespaceSelector": selector}, "validations": checks},
+        "apiVersion": "admissionregistration.k8s.io/v1",
+        "kind": "ValidatingAdmissionPolicy",
+        "metadata": {"name": name},
+        "spec": {
+            "matchConstraints": {"resourceRules": [new_pods], "namespaceSelector": selector},
+            "validations": validations,
+        },
     });
     let binding = json!({
-        "apiVersion": "admissionregistration.k8s.io/v1", "kind": "ValidatingAdmissionPolicyBinding", "metadata": {"name": name},
+        "apiVersion": "admissionregistration.k8s.io/v1",
+        "kind": "ValidatingAdmissionPolicyBinding",
+        "metadata": {"name": name},
         "spec": {"policyName": name, "validationActions": ["Deny"]},
     });
     cluster.kubectl().apply(&format!("{policy}\n---\n{binding}"), &[])?.ok()?;
-    let outcome = accepted(cluster, &namespace);
+    let outcome = ensure_pods_are_accepted(cluster, &namespace);
     let kinds = "validatingadmissionpolicies,validatingadmissionpolicybindings";
     cluster.kubectl().run(&["delete", kinds, &name], None)?.ok()?;
     outcome
 }
 
-fn accepted(cluster: &Cluster, namespace: &Namespace) -> Result<()> {
-    let plain = PLAIN.replace("namespace: team, ", "");
-    let root = plain.replace("runAsUser: 1000920000", "runAsUser: 1000");
-    wait_until("the policy to hold", CONTROLLERS_ACT_WITHIN, || {
-        let tried = namespace.kubectl.apply(&root, &["--dry-run=server"])?;
-        Ok((!tried.status.success() && tried.stderr.contains("restricted-v2")).then_some(()))
+fn ensure_pods_are_accepted(cluster: &Cluster, namespace: &Namespace) -> Result<()> {
+    let server_pod = SERVER_POD.replace("namespace: team, ", "");
+    let pod_with_wrong_user = server_pod.replace("runAsUser: 1000920000", "runAsUser: 1000");
+    wait_until("the admission policy to take effect", CONTROLLERS_ACT_WITHIN, || {
+        let dry_run = namespace.kubectl.apply(&pod_with_wrong_user, &["--dry-run=server"])?;
+        Ok((!dry_run.status.success() && dry_run.stderr.contains("restricted-v2")).then_some(()))
     })?;
-    namespace.apply(&plain)?;
-    ensure!(is_injected(&namespace.get("pod", "trial-0")?), "not injected");
+    namespace.apply(&server_pod)?;
+    ensure!(is_injected(&namespace.get("pod", "trial-0")?), "the server pod is not injected");
 
     let deployment = cluster.installation().objects.iter().find(|object| object["kind"] == "Deployment");
-    let deployment = deployment.context("no Deployment in the installation")?;
-    let mut pod = deployment["spec"]["template"].clone();
-    (pod["apiVersion"], pod["kind"], pod["metadata"]["name"]) = (json!("v1"), json!("Pod"), json!("webhook"));
-    pod["spec"]["serviceAccountName"] = json!("default");
-    namespace.apply(&pod.to_string())?;
+    let deployment = deployment.context("the manifests contain no Deployment")?;
+    let mut webhook_pod = deployment["spec"]["template"].clone();
+    webhook_pod["apiVersion"] = json!("v1");
+    webhook_pod["kind"] = json!("Pod");
+    webhook_pod["metadata"]["name"] = json!("webhook");
+    webhook_pod["spec"]["serviceAccountName"] = json!("default");
+    namespace.apply(&webhook_pod.to_string())?;
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! The Helm chart: what it renders is what `dkron-ha manifests` prints.
+//! Checks that the Helm chart renders and installs the same objects as `dkron-ha manifests`.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -6,17 +6,18 @@ use std::fs;
 use anyhow::{Result, ensure};
 use serde_json::Value;
 
-use super::deployment::{let_everybody_pass, stored_objects, take_away};
-use super::rendered::manifests;
+use super::deployment::{disable_admission, stored_installation, uninstall};
+use super::rendered::{manifests_objects, manifests_yaml};
 use crate::cluster::Cluster;
+use crate::corpus;
 use crate::helm::{CHART, Helm};
 use crate::installed::{Objects, by_name, compare, live, normal};
-use crate::program::dkron_ha;
 
+/// The name of the chart, the release and the default namespace.
 const DKRON_HA: &str = "dkron-ha";
 
-/// Namespace, values, and the flags that come to the same.
-const SETTINGS: &[(&str, &[&str], &[&str])] = &[
+/// Each entry has a release namespace, Helm's flags, and the equivalent flags of `dkron-ha manifests`.
+const EQUIVALENT_SETTINGS: &[(&str, &[&str], &[&str])] = &[
     (DKRON_HA, &[], &[]),
     ("platform", &[], &["--namespace=platform"]),
     (DKRON_HA, &["--set=certificates=files"], &["--certificates=files"]),
@@ -54,68 +55,79 @@ const SETTINGS: &[(&str, &[&str], &[&str])] = &[
     ),
     (
         DKRON_HA,
-        &[
-            "--set=settings.webhook-port=10443,settings.admin-port=10090,settings.grace=86400,settings.rollout=leader-last",
-        ],
+        &["--set=settings.webhook-port=10443,settings.admin-port=10090,\
+             settings.grace=86400,settings.rollout=leader-last"],
         &["--webhook-port=10443", "--admin-port=10090", "--grace=86400", "--rollout=leader-last"],
     ),
 ];
 
-/// In every setting, object by object. Only the Namespace is left to Helm, whose releases live in one that is there before.
-pub fn chart_is_what_manifests_prints(cluster: &Cluster) -> Result<()> {
+/// For each of [`EQUIVALENT_SETTINGS`], both render the same objects. The one exception is the Namespace, which the
+/// chart omits because a release's namespace must exist before the release.
+pub fn output_matches_the_manifests_command(cluster: &Cluster) -> Result<()> {
     let helm = cluster.helm()?;
-    for (namespace, values, flags) in SETTINGS {
-        let found = compare(&chart(&helm, namespace, values)?, &printed(flags)?);
-        ensure!(found.is_empty(), "{namespace} {values:?} against manifests {flags:?}:\n{}", found.join("\n"));
+    for (namespace, values, flags) in EQUIVALENT_SETTINGS {
+        let differences = compare(&render_chart(&helm, namespace, values)?, &render_manifests(flags)?);
+        ensure!(
+            differences.is_empty(),
+            "the chart in namespace {namespace} with {values:?} differs from dkron-ha manifests {flags:?}:\n{}",
+            differences.join("\n")
+        );
     }
     Ok(())
 }
 
-/// With the ports of the installation.
-pub fn monitoring_is_that_of_kustomize(cluster: &Cluster) -> Result<()> {
+/// The chart renders every object of `deploy/monitoring`, but with the ports that are set in its values.
+pub fn monitoring_objects_match_kustomize(cluster: &Cluster) -> Result<()> {
     let values =
         "--set=monitoring.podMonitors=true,monitoring.rules=true,monitoring.dashboard=true,settings.wrapper-port=7000";
     let rendered = cluster.helm()?.template(DKRON_HA, &[values])?;
-    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/monitoring");
-    let expected = cluster.kubectl().run(&["kustomize", folder], None)?.ok()?.stdout.replace(":8947", ":7000");
-    let expected = crate::corpus::objects(expected.as_bytes())?;
+    let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/monitoring");
+    let kustomized = cluster.kubectl().run(&["kustomize", directory], None)?.ok()?.stdout;
+    let expected = corpus::objects(kustomized.replace(":8947", ":7000").as_bytes())?;
+    ensure!(expected.len() == 4, "deploy/monitoring has {} objects, expected 4", expected.len());
     let missing: Vec<_> = expected.iter().filter(|object| !rendered.contains(object)).collect();
-    ensure!(expected.len() == 4 && missing.is_empty(), "the chart lacks {missing:?}");
+    ensure!(missing.is_empty(), "the chart lacks these objects: {missing:?}");
     Ok(())
 }
 
-/// Whom the API server is to trust, where the certificate is somebody's own; the Secret itself is no business of a chart.
-pub fn authority_of_files_is_told(cluster: &Cluster) -> Result<()> {
-    let certificates = &cluster.installation().certificates;
-    let authority = format!("--set-file=caBundle={}", certificates.join("ca.crt").display());
-    let chart = chart(&cluster.helm()?, DKRON_HA, &["--set=certificates=files", &authority])?;
-    let mut printed = printed(&["--cert-dir", &certificates.to_string_lossy()])?;
-    printed.remove("Secret dkron-ha-tls");
-    let found = compare(&chart, &printed);
-    ensure!(found.is_empty(), "{}", found.join("\n"));
-    ensure!(fs::read_to_string(certificates.join("ca.crt"))?.starts_with("-----BEGIN"), "no authority");
+/// With the user's own certificates, the `caBundle` value sets the CA that the API server trusts. The result equals
+/// that of `--cert-dir`, except that the chart leaves it to the user to create the TLS Secret.
+pub fn ca_bundle_value_matches_the_cert_dir_flag(cluster: &Cluster) -> Result<()> {
+    let cert_dir = &cluster.installation().certificates;
+    let ca_file = cert_dir.join("ca.crt");
+    let ca_bundle_flag = format!("--set-file=caBundle={}", ca_file.display());
+    let from_chart = render_chart(&cluster.helm()?, DKRON_HA, &["--set=certificates=files", &ca_bundle_flag])?;
+    let mut from_manifests = render_manifests(&["--cert-dir", &cert_dir.to_string_lossy()])?;
+    from_manifests.remove("Secret dkron-ha-tls");
+    let differences = compare(&from_chart, &from_manifests);
+    ensure!(differences.is_empty(), "the chart differs from dkron-ha manifests:\n{}", differences.join("\n"));
+    ensure!(fs::read_to_string(&ca_file)?.starts_with("-----BEGIN"), "{} is not a PEM file", ca_file.display());
     Ok(())
 }
 
-/// A package holds what the chart shares with the rest of `deploy/`.
-pub fn packaged_chart_is_the_same(cluster: &Cluster) -> Result<()> {
-    let (helm, into) = (cluster.helm()?, tempfile::tempdir()?);
-    let folder = into.path().to_string_lossy();
-    helm.run(&["package", CHART, "--destination", &folder])?.ok()?;
-    let package = format!("{folder}/{DKRON_HA}-{}.tgz", env!("CARGO_PKG_VERSION"));
+/// The chart shares files with the rest of `deploy/` through symlinks. A package must contain those files too.
+pub fn packaged_chart_renders_the_same_output(cluster: &Cluster) -> Result<()> {
+    let helm = cluster.helm()?;
+    let temp_dir = tempfile::tempdir()?;
+    let destination = temp_dir.path().to_string_lossy();
+    helm.run(&["package", CHART, "--destination", &destination])?.ok()?;
+    let package = format!("{destination}/{DKRON_HA}-{}.tgz", env!("CARGO_PKG_VERSION"));
     for values in ["certificates=self", "certificates=cert-manager"] {
-        let rendered = |chart: &str| helm.run(&["template", DKRON_HA, chart, "-n", DKRON_HA, "--set", values])?.ok();
-        ensure!(rendered(&package)?.stdout == rendered(CHART)?.stdout, "{values}: the package renders something else");
+        let render = |chart: &str| helm.run(&["template", DKRON_HA, chart, "-n", DKRON_HA, "--set", values])?.ok();
+        ensure!(
+            render(&package)?.stdout == render(CHART)?.stdout,
+            "with {values}, the package and the chart directory render different output"
+        );
     }
     Ok(())
 }
 
-/// Helm finds nothing to say, and what the chart does not know is refused before anything is sent.
-pub fn values_are_checked(cluster: &Cluster) -> Result<()> {
+/// `helm lint --strict` passes, and the chart's schema rejects unknown keys and invalid values.
+pub fn passes_lint_and_rejects_invalid_values(cluster: &Cluster) -> Result<()> {
     let helm = cluster.helm()?;
-    let linted = helm.run(&["lint", "--strict", CHART])?.ok()?;
-    ensure!(linted.stdout.contains("1 chart(s) linted, 0 chart(s) failed"), "{linted}");
-    for wrong in [
+    let lint = helm.run(&["lint", "--strict", CHART])?.ok()?;
+    ensure!(lint.stdout.contains("1 chart(s) linted, 0 chart(s) failed"), "unexpected output: {lint}");
+    for invalid_value in [
         "guard=perhaps",
         "controller=perhaps",
         "certificates=helm",
@@ -127,70 +139,80 @@ pub fn values_are_checked(cluster: &Cluster) -> Result<()> {
         "image.digest=sha256:12",
         "caBundle=LS0tLS1",
     ] {
-        let said = helm.run(&["template", DKRON_HA, CHART, "--set", wrong])?.refused()?;
-        ensure!(said.contains("values don't meet the specifications of the schema"), "{wrong}: {said}");
+        let error = helm.run(&["template", DKRON_HA, CHART, "--set", invalid_value])?.refused()?;
+        ensure!(
+            error.contains("values don't meet the specifications of the schema"),
+            "{invalid_value} was rejected, but not by the schema: {error}"
+        );
     }
     Ok(())
 }
 
-/// What Helm stores is what `kubectl apply` of the manifests stores; an upgrade changes what its values say and leaves alone whom the
-/// API server was told to trust; back again, and away without a trace.
-pub fn release_is_installed_upgraded_and_taken_away(cluster: &Cluster) -> Result<()> {
-    let (helm, kubectl) = (cluster.helm()?, cluster.bare()?.kubectl());
-    kubectl.apply(&dkron_ha(&["manifests"], "")?.ok()?.stdout, &[])?.ok()?;
-    let mut expected = stored_objects(kubectl)?;
-    expected.remove("Namespace dkron-ha");
-    take_away(kubectl)?;
+/// `helm install` stores the same objects as `kubectl apply` of the manifests. An upgrade changes only the fields that
+/// its values affect, and keeps the `caBundle`. A rollback reverts the upgrade, and an uninstall leaves no objects.
+pub fn release_installs_upgrades_rolls_back_and_uninstalls(cluster: &Cluster) -> Result<()> {
+    let helm = cluster.helm()?;
+    let kubectl = cluster.bare()?.kubectl();
+    kubectl.apply(&manifests_yaml(&[])?, &[])?.ok()?;
+    let mut from_kubectl = stored_installation(kubectl)?;
+    from_kubectl.remove("Namespace dkron-ha");
+    uninstall(kubectl)?;
 
-    let release = |verb: &[&str], values: &[&str]| helm.run(&[verb, &["--namespace", DKRON_HA], values].concat())?.ok();
-    let stored = |values: &[&str]| {
-        let found = live(kubectl, &helm.template(DKRON_HA, values)?)?;
-        anyhow::Ok(by_name(&found.into_iter().map(normal).collect::<Vec<_>>()))
+    let run_helm =
+        |command: &[&str], values: &[&str]| helm.run(&[command, &["--namespace", DKRON_HA], values].concat())?.ok();
+    let stored_release = |values: &[&str]| {
+        let stored = live(kubectl, &helm.template(DKRON_HA, values)?)?;
+        anyhow::Ok(by_name(&stored.into_iter().map(normal).collect::<Vec<_>>()))
     };
-    release(&["install", DKRON_HA, CHART, "--create-namespace"], &[])?;
-    let found = compare(&stored(&[])?, &expected);
-    ensure!(found.is_empty(), "helm install against kubectl apply:\n{}", found.join("\n"));
+    run_helm(&["install", DKRON_HA, CHART, "--create-namespace"], &[])?;
+    let differences = compare(&stored_release(&[])?, &from_kubectl);
+    ensure!(differences.is_empty(), "helm install differs from kubectl apply:\n{}", differences.join("\n"));
 
-    // As the webhook does it.
-    let bundle = r#"[{"op": "add", "path": "/webhooks/0/clientConfig/caBundle", "value": "eA=="}]"#;
-    kubectl.run(&["patch", "mutatingwebhookconfiguration", DKRON_HA, "--type=json", "-p", bundle], None)?.ok()?;
-    let trusting = stored(&[])?;
-    release(&["upgrade", DKRON_HA, CHART], &[])?;
-    let found = compare(&stored(&[])?, &trusting);
-    ensure!(found.is_empty(), "an upgrade to the same changed:\n{}", found.join("\n"));
+    // No webhook runs on this control plane, so set a `caBundle` as the built-in CA would.
+    let patch = r#"[{"op": "add", "path": "/webhooks/0/clientConfig/caBundle", "value": "eA=="}]"#;
+    kubectl.run(&["patch", "mutatingwebhookconfiguration", DKRON_HA, "--type=json", "-p", patch], None)?.ok()?;
+    let before_upgrade = stored_release(&[])?;
+    run_helm(&["upgrade", DKRON_HA, CHART], &[])?;
+    let differences = compare(&stored_release(&[])?, &before_upgrade);
+    ensure!(differences.is_empty(), "an upgrade with the same values made changes:\n{}", differences.join("\n"));
 
     let values = ["--set=guard=warn,replicas=3"];
-    release(&["upgrade", DKRON_HA, CHART], &values)?;
-    let places: BTreeSet<String> = compare(&stored(&values)?, &trusting).into_iter().collect();
-    let changed = [
-        "Deployment dkron-ha .spec.replicas: 3 against 2",
-        r#"ValidatingAdmissionPolicyBinding dkron-ha-guard-injected .spec.validationActions: ["Warn","Audit"] against ["Deny"]"#,
-        r#"ValidatingAdmissionPolicyBinding dkron-ha-guard-injection .spec.validationActions: ["Warn","Audit"] against ["Deny"]"#,
+    run_helm(&["upgrade", DKRON_HA, CHART], &values)?;
+    let changes: BTreeSet<String> = compare(&stored_release(&values)?, &before_upgrade).into_iter().collect();
+    let new_actions = r#".spec.validationActions: ["Warn","Audit"] against ["Deny"]"#;
+    let expected_changes = [
+        "Deployment dkron-ha .spec.replicas: 3 against 2".to_owned(),
+        format!("ValidatingAdmissionPolicyBinding dkron-ha-guard-injected {new_actions}"),
+        format!("ValidatingAdmissionPolicyBinding dkron-ha-guard-injection {new_actions}"),
     ];
-    ensure!(places.iter().map(|place| place.replace("\", \"", "\",\"")).eq(changed), "changed: {places:#?}");
-    release(&["rollback", DKRON_HA, "1"], &[])?;
-    let found = compare(&stored(&[])?, &trusting);
-    ensure!(found.is_empty(), "back again, and yet:\n{}", found.join("\n"));
+    let compact_changes = changes.iter().map(|change| change.replace("\", \"", "\",\""));
+    ensure!(compact_changes.eq(expected_changes), "the upgrade made unexpected changes: {changes:#?}");
 
-    let_everybody_pass(kubectl)?;
-    release(&["uninstall", DKRON_HA, "--wait"], &[])?;
-    let left = live(kubectl, &helm.template(DKRON_HA, &[])?)?;
-    ensure!(left.is_empty(), "left: {left:?}");
-    take_away(kubectl) // the namespace
+    run_helm(&["rollback", DKRON_HA, "1"], &[])?;
+    let differences = compare(&stored_release(&[])?, &before_upgrade);
+    ensure!(differences.is_empty(), "the rollback did not revert everything:\n{}", differences.join("\n"));
+
+    disable_admission(kubectl)?;
+    run_helm(&["uninstall", DKRON_HA, "--wait"], &[])?;
+    let remaining = live(kubectl, &helm.template(DKRON_HA, &[])?)?;
+    ensure!(remaining.is_empty(), "helm uninstall left these objects: {remaining:?}");
+    // Helm does not delete the namespace.
+    uninstall(kubectl)
 }
 
-fn chart(helm: &Helm, namespace: &str, values: &[&str]) -> Result<Objects> {
-    Ok(by_name(&sorted(helm.template(namespace, values)?)))
+fn render_chart(helm: &Helm, namespace: &str, values: &[&str]) -> Result<Objects> {
+    Ok(by_name(&sort_container_args(helm.template(namespace, values)?)))
 }
 
-fn printed(flags: &[&str]) -> Result<Objects> {
-    let mut objects = by_name(&sorted(manifests(flags)?));
+/// The objects that `dkron-ha manifests` prints, without the Namespace.
+fn render_manifests(flags: &[&str]) -> Result<Objects> {
+    let mut objects = by_name(&sort_container_args(manifests_objects(flags)?));
     objects.retain(|name, _| !name.starts_with("Namespace "));
     Ok(objects)
 }
 
-/// The order of flags says nothing.
-fn sorted(mut objects: Vec<Value>) -> Vec<Value> {
+/// Sorts the arguments of the Deployment's container, because their order does not matter.
+fn sort_container_args(mut objects: Vec<Value>) -> Vec<Value> {
     for object in objects.iter_mut().filter(|object| object["kind"] == "Deployment") {
         if let Some(args) = object["spec"]["template"]["spec"]["containers"][0]["args"].as_array_mut() {
             args.sort_by_key(Value::to_string);

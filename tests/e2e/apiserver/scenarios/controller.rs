@@ -1,5 +1,7 @@
-//! What the controller makes and keeps around dkron pods, and what it leaves alone.
+//! Checks that the controller creates, repairs and deletes the objects that dkron pods need, and that it does not touch
+//! the user's own objects.
 
+use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -7,211 +9,233 @@ use dkron_ha::common::names::label::{INJECTION, INJECTION_ENABLED, MANAGED_BY};
 use dkron_ha::common::names::object::{AGENT_ACCOUNT, CONTROLLER, INSTALLATION, SERVER_ACCOUNT};
 use serde_json::{Value, json};
 
-use super::plain::{SERVERS, server_pod, servers_called};
+use super::samples::{SERVERS, server_pod, servers_with_name};
 use crate::cluster::{CONTROLLERS_ACT_WITHIN, Cluster};
 use crate::look::is_injected;
 use crate::namespace::Namespace;
 use crate::wait::wait_until;
 use crate::webhook::Webhook;
 
-/// Everything that it makes for the plain set of servers, by kind and name.
-const MADE: [(&str, &str); 7] = [
+/// The kind and name of each object that the controller creates for an opted-in namespace.
+const NAMESPACE_OBJECTS: [(&str, &str); 4] = [
     ("serviceaccount", SERVER_ACCOUNT),
     ("rolebinding", SERVER_ACCOUNT),
     ("serviceaccount", AGENT_ACCOUNT),
     ("rolebinding", AGENT_ACCOUNT),
-    ("service", "dkron-peers"),
-    ("service", "dkron-leader"),
-    ("poddisruptionbudget", "dkron"),
 ];
 
-/// Long enough for what must not happen: the controller acts within less than a second.
-const NOTHING_HAPPENS_FOR: Duration = Duration::from_secs(3);
+/// The kind and name of each object that the controller creates for the StatefulSet in [`SERVERS`].
+const STATEFUL_SET_OBJECTS: [(&str, &str); 3] =
+    [("service", "dkron-peers"), ("service", "dkron-leader"), ("poddisruptionbudget", "dkron")];
 
-/// A namespace with its label and plain servers in it, by one `kubectl apply` and nothing else: pods come, with their account, their
-/// Services and a budget, and what was made is told on the set.
-pub fn one_apply_is_enough(cluster: &Cluster) -> Result<()> {
+/// How long to wait before concluding that the controller will not act. It normally acts in less than a second.
+pub const QUIET_PERIOD: Duration = Duration::from_secs(3);
+
+/// A single `kubectl apply` of a labelled namespace and a plain StatefulSet results in injected pods, their
+/// service accounts, two Services and a PodDisruptionBudget. An Event on the StatefulSet lists the last three.
+pub fn one_apply_creates_a_complete_cluster(cluster: &Cluster) -> Result<()> {
     let name = "controller-one-apply";
-    let begun = Instant::now();
-    let labels = json!({ (INJECTION): INJECTION_ENABLED });
-    let object = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name, "labels": labels}});
+    let started = Instant::now();
     let servers = SERVERS.replace("  name: dkron\n", &format!("  name: dkron\n  namespace: {name}\n"));
-    cluster.kubectl().apply(&format!("{object}\n---{servers}"), &[])?.ok()?;
+    cluster.kubectl().apply(&format!("{}\n---{servers}", labelled_namespace_manifest(name)), &[])?.ok()?;
     let namespace = Namespace { kubectl: cluster.kubectl().in_namespace(name)?, name: name.to_owned() };
     let pods = namespace.pods("dkron", 3)?;
-    let took = begun.elapsed();
-    ensure!(pods.iter().all(is_injected), "not injected: {pods:?}");
+    let elapsed = started.elapsed();
+    ensure!(pods.iter().all(is_injected), "not all pods are injected: {pods:?}");
     for pod in &pods {
-        ensure!(pod["spec"]["serviceAccountName"] == SERVER_ACCOUNT, "{pod}");
+        ensure!(pod["spec"]["serviceAccountName"] == SERVER_ACCOUNT, "the pod has the wrong ServiceAccount: {pod}");
     }
-    all_there(&namespace)?;
-    let uid = &namespace.get("statefulset", "dkron")?["metadata"]["uid"];
-    for (kind, name) in &MADE[4..] {
-        let made = namespace.get(kind, name)?;
-        ensure!(&made["metadata"]["ownerReferences"][0]["uid"] == uid, "goes with the set: {made}");
+    wait_for_all_managed(&namespace)?;
+    let set_uid = &namespace.get("statefulset", "dkron")?["metadata"]["uid"];
+    for (kind, name) in STATEFUL_SET_OBJECTS {
+        let object = namespace.get(kind, name)?;
+        let owner_uid = &object["metadata"]["ownerReferences"][0]["uid"];
+        ensure!(owner_uid == set_uid, "the StatefulSet does not own this object: {object}");
     }
-    wait_until("Events on the set", CONTROLLERS_ACT_WITHIN, || {
-        let described = namespace.run(&["describe", "statefulset", "dkron"])?.stdout;
-        Ok(described
-            .contains("made what was missing: Service dkron-peers, Service dkron-leader, PodDisruptionBudget")
-            .then_some(()))
+    wait_until("an Event that lists the created objects", CONTROLLERS_ACT_WITHIN, || {
+        let description = namespace.run(&["describe", "statefulset", "dkron"])?.stdout;
+        Ok(description.contains("created Service dkron-peers, Service dkron-leader, PodDisruptionBudget").then_some(()))
     })?;
     cluster.note(format!(
-        "one `kubectl apply` of a namespace and plain servers: three injected pods after {:.2} s",
-        took.as_secs_f64()
+        "one `kubectl apply` of a namespace and a plain StatefulSet created three injected pods in {:.2} s",
+        elapsed.as_secs_f64()
     ));
     Ok(())
 }
 
-/// A bare pod in the same `kubectl apply` as its namespace: nobody tries again for it, so its review waits for its account.
-pub fn a_bare_pod_waits_for_its_account(cluster: &Cluster) -> Result<()> {
+/// A bare pod can be applied together with its namespace. No controller would retry a rejected bare pod, so the webhook
+/// must delay its response until the pod's ServiceAccount exists. This is a race, so the scenario tries five times.
+pub fn bare_pod_waits_for_its_service_account(cluster: &Cluster) -> Result<()> {
     for attempt in 0..5 {
         let name = format!("controller-bare-{attempt}");
-        let labels = json!({ (INJECTION): INJECTION_ENABLED });
-        let object = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name, "labels": labels}});
         let pod = server_pod("x-0").replace("  name: x-0\n", &format!("  name: x-0\n  namespace: {name}\n"));
-        let applied = cluster.kubectl().apply(&format!("{object}\n---{pod}"), &[])?;
-        ensure!(applied.status.success(), "{applied}");
-        let pod = cluster.kubectl().get_json("pod", &name, "x-0")?;
-        ensure!(is_injected(&pod), "not injected: {pod}");
+        cluster.kubectl().apply(&format!("{}\n---{pod}", labelled_namespace_manifest(&name)), &[])?.ok()?;
+        let stored = cluster.kubectl().get_json("pod", &name, "x-0")?;
+        ensure!(is_injected(&stored), "the pod is not injected: {stored}");
     }
     Ok(())
 }
 
-/// What somebody deletes comes back; what somebody changes is as it was.
-pub fn what_is_made_is_kept(cluster: &Cluster) -> Result<()> {
-    let namespace = labelled(cluster, "controller-kept")?;
+/// The controller recreates its objects if they are deleted, and reverts changes to them.
+pub fn restores_deleted_and_modified_objects(cluster: &Cluster) -> Result<()> {
+    let namespace = new_controller_managed_namespace(cluster, "controller-restore")?;
     namespace.apply(SERVERS)?;
-    all_there(&namespace)?;
-    for (kind, name) in MADE {
+    wait_for_all_managed(&namespace)?;
+    for (kind, name) in managed_objects() {
         namespace.run(&["delete", kind, name, "--wait=false"])?;
     }
-    all_there(&namespace)?;
+    wait_for_all_managed(&namespace)?;
     let patch = json!({"spec": {"publishNotReadyAddresses": false}}).to_string();
     namespace.run(&["patch", "service", "dkron-peers", "--type=merge", "-p", &patch])?;
-    wait_until("the Service as it was", CONTROLLERS_ACT_WITHIN, || {
+    wait_until("the change to the Service to be reverted", CONTROLLERS_ACT_WITHIN, || {
         let service = namespace.get("service", "dkron-peers")?;
         Ok((service["spec"]["publishNotReadyAddresses"] == true).then_some(()))
     })
 }
 
-/// Services and budgets of people stay as they are; a Service that cannot work is told on the set, with the reason.
-pub fn what_people_made_is_left_alone(cluster: &Cluster) -> Result<()> {
-    let namespace = labelled(cluster, "controller-theirs")?;
+/// A user's Service stays as it is, and a user's PodDisruptionBudget is not duplicated. If the Service cannot give the
+/// servers their DNS names, an Event on the StatefulSet lists the reasons.
+pub fn does_not_modify_user_objects(cluster: &Cluster) -> Result<()> {
+    let namespace = new_controller_managed_namespace(cluster, "controller-user")?;
     namespace.apply(
-        "apiVersion: v1\nkind: Service\nmetadata: {name: dkron-peers}\nspec: {selector: {app: other}, ports: [{port: 80}]}\n---\n\
-         apiVersion: policy/v1\nkind: PodDisruptionBudget\nmetadata: {name: theirs}\nspec: {minAvailable: 2, selector: {matchLabels: {app: dkron}}}\n",
+        "apiVersion: v1\n\
+         kind: Service\n\
+         metadata: {name: dkron-peers}\n\
+         spec: {selector: {app: other}, ports: [{port: 80}]}\n\
+         ---\n\
+         apiVersion: policy/v1\n\
+         kind: PodDisruptionBudget\n\
+         metadata: {name: user-owned}\n\
+         spec: {minAvailable: 2, selector: {matchLabels: {app: dkron}}}\n",
     )?;
-    let before = namespace.get("service", "dkron-peers")?;
+    let service_before = namespace.get("service", "dkron-peers")?;
     namespace.apply(SERVERS)?;
     namespace.pods("dkron", 3)?;
-    there(&namespace, "service", "dkron-leader")?;
-    let told = wait_until("a warning on the set", CONTROLLERS_ACT_WITHIN, || {
-        let described = namespace.run(&["describe", "statefulset", "dkron"])?.stdout;
-        Ok(described.contains("ServiceCannotWork").then_some(described))
+    wait_for_managed(&namespace, "service", "dkron-leader")?;
+    let description = wait_until("a ServiceCannotWork Event", CONTROLLERS_ACT_WITHIN, || {
+        let description = namespace.run(&["describe", "statefulset", "dkron"])?.stdout;
+        Ok(description.contains("ServiceCannotWork").then_some(description))
     })?;
-    for reason in ["not headless", "publishNotReadyAddresses: true", "asks for app=other"] {
-        ensure!(told.contains(reason), "{reason} is not told: {told}");
+    for problem in ["not headless", "publishNotReadyAddresses: true", "selector requires app=other"] {
+        ensure!(description.contains(problem), "the Event does not mention {problem:?}: {description}");
     }
-    ensure!(namespace.get("service", "dkron-peers")? == before, "somebody's Service was changed");
+    ensure!(namespace.get("service", "dkron-peers")? == service_before, "the user's Service was changed");
     ensure!(
         namespace.kubectl.find("poddisruptionbudget", &namespace.name, "dkron")?.is_none(),
-        "two budgets for a pod"
+        "the controller created a second PodDisruptionBudget for the same pods"
     );
     Ok(())
 }
 
-/// Opted out, a namespace keeps everything while dkron lives there, and has nothing of ours afterwards.
-pub fn nothing_is_left_behind(cluster: &Cluster) -> Result<()> {
-    let namespace = labelled(cluster, "controller-left")?;
+/// A namespace that opts out keeps the managed objects for as long as it has injected servers. After that the
+/// controller deletes them, but not the user's objects.
+pub fn cleans_up_after_opt_out(cluster: &Cluster) -> Result<()> {
+    let namespace = new_controller_managed_namespace(cluster, "controller-cleanup")?;
     namespace.apply(SERVERS)?;
-    namespace.apply("apiVersion: v1\nkind: ServiceAccount\nmetadata: {name: theirs}\n")?;
+    namespace.apply("apiVersion: v1\nkind: ServiceAccount\nmetadata: {name: user-owned}\n")?;
     namespace.pods("dkron", 3)?;
-    all_there(&namespace)?;
+    wait_for_all_managed(&namespace)?;
     namespace.opt_out()?;
-    std::thread::sleep(NOTHING_HAPPENS_FOR);
-    for (kind, name) in MADE {
-        namespace.get(kind, name).context("while servers live there")?;
+    thread::sleep(QUIET_PERIOD);
+    for (kind, name) in managed_objects() {
+        namespace.get(kind, name).context("a managed object is missing although the servers still exist")?;
     }
     namespace.run(&["delete", "statefulset", "dkron"])?;
-    let ours = format!("{MANAGED_BY}={CONTROLLER}");
-    wait_until("everything of ours to go", CONTROLLERS_ACT_WITHIN, || {
+    let selector = format!("{MANAGED_BY}={CONTROLLER}");
+    wait_until("all managed objects to be deleted", CONTROLLERS_ACT_WITHIN, || {
         let kinds = "serviceaccounts,rolebindings,services,poddisruptionbudgets";
-        let left = namespace.run(&["get", kinds, "-l", &ours, "-o", "name"])?.stdout;
-        Ok(left.trim().is_empty().then_some(()))
+        let remaining = namespace.run(&["get", kinds, "-l", &selector, "-o", "name"])?.stdout;
+        Ok(remaining.trim().is_empty().then_some(()))
     })?;
-    namespace.get("serviceaccount", "theirs")?;
+    namespace.get("serviceaccount", "user-owned")?;
     Ok(())
 }
 
-/// Once, and until it is injected; nothing of it is touched.
-pub fn a_set_from_before_is_told_how_it_is_injected(cluster: &Cluster) -> Result<()> {
+/// A StatefulSet that is older than its namespace's opt-in gets one Event, which explains how to inject it. Another
+/// reconcile does not repeat the Event, and a StatefulSet that is opted out gets none.
+pub fn warns_once_about_a_set_created_before_opt_in(cluster: &Cluster) -> Result<()> {
     let namespace = cluster.namespace("controller-before", &[])?;
     namespace.apply(SERVERS)?;
-    namespace.apply(
-        &servers_called("opted-out").replace("      labels: {app", "      labels: {dkron-ha.io/inject: 'false', app"),
-    )?;
+    let opted_out =
+        servers_with_name("opted-out").replace("      labels: {app", "      labels: {dkron-ha.io/inject: 'false', app");
+    namespace.apply(&opted_out)?;
     namespace.opt_in()?;
-    let told = wait_until("a warning on the set", CONTROLLERS_ACT_WITHIN, || {
-        let events = namespace.run(&["get", "events", "--field-selector=reason=NotInjected", "-o", "json"])?.json()?;
-        Ok(events["items"].as_array().filter(|events| !events.is_empty()).cloned())
+    let list_events = || namespace.run(&["get", "events", "--field-selector=reason=NotInjected", "-o", "json"])?.json();
+    let events = wait_until("a NotInjected Event", CONTROLLERS_ACT_WITHIN, || {
+        Ok(list_events()?["items"].as_array().filter(|events| !events.is_empty()).cloned())
     })?;
-    namespace.run(&["annotate", "namespace", &namespace.name, "example.com/look=again"])?;
-    std::thread::sleep(NOTHING_HAPPENS_FOR);
-    let again = namespace.run(&["get", "events", "--field-selector=reason=NotInjected", "-o", "json"])?.json()?;
-    ensure!(again["items"] == Value::Array(told.clone()) && told.len() == 1, "not told once: {again}");
+    // Changing the namespace triggers another reconcile.
+    namespace.run(&["annotate", "namespace", &namespace.name, "example.com/reconcile=again"])?;
+    thread::sleep(QUIET_PERIOD);
+    let later = list_events()?;
     ensure!(
-        told[0]["message"].as_str().is_some_and(|note| note.contains("rollout restart statefulset/dkron")),
-        "{told:?}"
+        later["items"] == Value::Array(events.clone()) && events.len() == 1,
+        "expected exactly one Event, without repetitions: {later}"
+    );
+    ensure!(
+        events[0]["message"].as_str().is_some_and(|message| message.contains("rollout restart statefulset/dkron")),
+        "the Event does not explain how to inject the StatefulSet: {events:?}"
     );
     Ok(())
 }
 
-/// Two replicas: one holds the lease; when it goes the other acts at once, since the lease is given back.
-pub fn one_replica_acts_at_a_time(cluster: &Cluster) -> Result<()> {
-    let first = holder(cluster)?;
+/// A second replica does not take the controller's Lease from the first. When the first replica shuts down, it releases
+/// the Lease, and the second takes over.
+pub fn only_one_replica_holds_the_lease(cluster: &Cluster) -> Result<()> {
+    let first_holder = lease_holder(cluster)?;
     let installation = cluster.installation();
-    let second = Webhook::start(&installation.certificates, &installation.kubeconfig)?;
-    std::thread::sleep(NOTHING_HAPPENS_FOR);
-    ensure!(holder(cluster)? == first, "the lease was taken away");
-    let took = cluster.webhook().while_down(|| {
-        let gone = Instant::now();
-        wait_until("the other replica to be the controller", CONTROLLERS_ACT_WITHIN, || {
-            Ok((holder(cluster)? != first).then_some(()))
+    let second_replica = Webhook::start(&installation.certificates, &installation.kubeconfig)?;
+    thread::sleep(QUIET_PERIOD);
+    ensure!(lease_holder(cluster)? == first_holder, "the second replica took the Lease from a running replica");
+    let takeover_time = cluster.webhook().while_down(|| {
+        let stopped_at = Instant::now();
+        wait_until("the second replica to acquire the Lease", CONTROLLERS_ACT_WITHIN, || {
+            Ok((lease_holder(cluster)? != first_holder).then_some(()))
         })?;
         let namespace = cluster.namespace("controller-second", &[(INJECTION, INJECTION_ENABLED)])?;
-        there(&namespace, "serviceaccount", SERVER_ACCOUNT)?;
-        Ok(gone.elapsed())
+        wait_for_managed(&namespace, "serviceaccount", SERVER_ACCOUNT)?;
+        Ok(stopped_at.elapsed())
     })?;
-    drop(second);
-    cluster.note(format!("another replica is the controller {:.2} s after the first has ended", took.as_secs_f64()));
+    drop(second_replica);
+    cluster.note(format!(
+        "a second replica took over as the controller {:.2} s after the first one exited",
+        takeover_time.as_secs_f64()
+    ));
     Ok(())
 }
 
-/// A namespace with its label and nothing else.
-pub fn labelled(cluster: &Cluster, stem: &str) -> Result<Namespace> {
-    let namespace = cluster.namespace(stem, &[(INJECTION, INJECTION_ENABLED)])?;
-    there(&namespace, "serviceaccount", SERVER_ACCOUNT)?;
+/// Creates a namespace that is labelled for injection, and leaves it to the controller to create its service accounts.
+pub fn new_controller_managed_namespace(cluster: &Cluster, prefix: &str) -> Result<Namespace> {
+    let namespace = cluster.namespace(prefix, &[(INJECTION, INJECTION_ENABLED)])?;
+    wait_for_managed(&namespace, "serviceaccount", SERVER_ACCOUNT)?;
     namespace.wait_until_opted_in()?;
     Ok(namespace)
 }
 
-fn all_there(namespace: &Namespace) -> Result<()> {
-    MADE.iter().try_for_each(|(kind, name)| there(namespace, kind, name).map(drop))
+fn labelled_namespace_manifest(name: &str) -> Value {
+    let labels = json!({ (INJECTION): INJECTION_ENABLED });
+    json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name, "labels": labels}})
 }
 
-/// Waits until it is there, made by the controller, and not on its way out.
-fn there(namespace: &Namespace, kind: &str, name: &str) -> Result<Value> {
-    wait_until(&format!("{kind} {name}"), CONTROLLERS_ACT_WITHIN, || {
-        let found = namespace.kubectl.find(kind, &namespace.name, name)?;
-        let stays = |object: &Value| {
-            let meta = &object["metadata"];
-            meta["deletionTimestamp"].is_null() && meta["labels"][MANAGED_BY] == CONTROLLER
-        };
-        Ok(found.filter(stays))
+fn managed_objects() -> impl Iterator<Item = (&'static str, &'static str)> {
+    NAMESPACE_OBJECTS.into_iter().chain(STATEFUL_SET_OBJECTS)
+}
+
+fn wait_for_all_managed(namespace: &Namespace) -> Result<()> {
+    managed_objects().try_for_each(|(kind, name)| wait_for_managed(namespace, kind, name))
+}
+
+/// Waits until the object exists, is labelled as managed by the controller, and is not being deleted.
+fn wait_for_managed(namespace: &Namespace, kind: &str, name: &str) -> Result<()> {
+    let is_live_and_managed = |object: &Value| {
+        let metadata = &object["metadata"];
+        metadata["deletionTimestamp"].is_null() && metadata["labels"][MANAGED_BY] == CONTROLLER
+    };
+    wait_until(&format!("the controller to create {kind} {name}"), CONTROLLERS_ACT_WITHIN, || {
+        Ok(namespace.kubectl.find(kind, &namespace.name, name)?.filter(is_live_and_managed).map(drop))
     })
 }
 
-fn holder(cluster: &Cluster) -> Result<Value> {
+fn lease_holder(cluster: &Cluster) -> Result<Value> {
     Ok(cluster.kubectl().get_json("lease", INSTALLATION, INSTALLATION)?["spec"]["holderIdentity"].clone())
 }

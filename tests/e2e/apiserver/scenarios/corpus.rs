@@ -1,4 +1,6 @@
-//! The corpus through the real API server and through `dkron-ha inject`: both must come to the same.
+//! Checks that the webhook, behind a real API server, gives the same results as the offline `dkron-ha inject` command.
+//!
+//! The input is the corpus: the manifests of the golden tests in `tests/fixtures/manifests`.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -9,68 +11,79 @@ use dkron_ha::cli::offline::pods_of;
 use dkron_ha::common::names::object::{AGENT_ACCOUNT, SERVER_ACCOUNT};
 use serde_json::{Value, json};
 
-use super::same_object::normal;
+use super::normalize::normalize_injected;
 use crate::cluster::Cluster;
 use crate::command::Output;
-use crate::corpus::{self, command_for, files, objects};
+use crate::corpus::{self, command_for};
 use crate::difference::differences;
 use crate::kubectl::Kubectl;
 use crate::namespace::Namespace;
 use crate::program::dkron_ha;
 
-/// Excluded from injection by name, whatever an object's labels say: what is sent there gets the API server's defaults, and
-/// nothing from the webhook.
-const NEVER_INJECTED: &str = "kube-public";
+/// A namespace that is always excluded from injection, whatever an object's labels are. An object that is sent there
+/// gets the API server's defaults, and no changes from the webhook.
+const EXCLUDED_NAMESPACE: &str = "kube-public";
 
-/// How the objects of one file, or the pods of one workload, fared on both ways.
+/// The results for one file, or for the pods of one workload. Both lists have the Pods and StatefulSets that were not
+/// rejected, in input order.
 struct Case {
     title: String,
-    /// What the API server would have stored, in order; without what was refused.
-    served: Vec<Value>,
-    /// What `inject` printed for the same objects, in order; without what was refused.
-    injected: Vec<Value>,
+    /// The objects that the API server would have stored.
+    from_api_server: Vec<Value>,
+    /// The objects that `dkron-ha inject` printed.
+    from_inject: Vec<Value>,
 }
 
-/// Sets and pods of every file, as the API server answers them with the webhook, are what `inject` prints, after the API
-/// server's defaults; and so are the pods that controllers make of every workload in the corpus. Refusals and warnings have
-/// the same codes, and the webhook was asked about everything that `inject` changes: the conditions of the registration
-/// miss nothing.
-pub fn webhook_and_inject_agree_on_the_corpus(cluster: &Cluster) -> Result<()> {
-    let namespace = cluster.opted_in("corpus")?;
-    let files = files()?;
-    for name in corpus::namespaces(&files)? {
-        opt_in(cluster, &name)?;
-    }
-    let sanctuary = cluster.ensure_namespace(NEVER_INJECTED)?;
-    cluster.create_accounts(NEVER_INJECTED)?;
+/// The pods that a controller would create for a StatefulSet, a Deployment or a similar object.
+struct Workload {
+    title: String,
+    pods: Vec<Value>,
+}
 
-    let (mut cases, mut faults) = (Vec::new(), Vec::new());
+/// Sends every file of the corpus, and the pods of every workload in it, to the API server and to `dkron-ha inject`.
+///
+/// The resulting objects must be equal once the API server's defaults are applied, and rejections and warnings must
+/// have the same codes. The webhook must also patch as many objects as `inject` changes, which shows that the webhook
+/// configuration's match conditions filter out nothing that needs injection.
+pub fn webhook_and_inject_command_agree(cluster: &Cluster) -> Result<()> {
+    let namespace = cluster.opted_in("corpus")?;
+    let files = corpus::files()?;
+    for name in corpus::namespaces(&files)? {
+        prepare_namespace(cluster, &name)?;
+    }
+    let excluded_namespace = cluster.ensure_namespace(EXCLUDED_NAMESPACE)?;
+    cluster.create_accounts(EXCLUDED_NAMESPACE)?;
+
+    let mut cases = Vec::new();
+    let mut failures = Vec::new();
     for file in &files {
-        match compare_file(cluster, &namespace, file) {
+        match run_file(cluster, &namespace, file) {
             Ok(case) => cases.push(case),
-            Err(error) => faults.push(format!("{}: {error:#}", name_of(file))),
+            Err(error) => failures.push(format!("{}: {error:#}", file_name(file))),
         }
     }
-    let workloads = workloads(&files, &cases)?;
-    create_accounts_of(cluster, &namespace.name, &workloads)?;
+    let workloads = collect_workloads(&files, &cases)?;
+    create_referenced_service_accounts(cluster, &namespace.name, &workloads)?;
     for Workload { title, pods } in workloads {
-        match compare_pods(cluster, &namespace, &pods, &title) {
+        match run_pods(cluster, &namespace, &pods, &title) {
             Ok(case) => cases.push(case),
-            Err(error) => faults.push(format!("{title}: {error:#}")),
+            Err(error) => failures.push(format!("{title}: {error:#}")),
         }
     }
-    let compared: usize = cases.iter().map(|case| case.served.len()).sum();
-    cluster.note(format!("corpus: {} files and workloads, {compared} stored sets and pods compared", cases.len()));
-    faults.extend(disagreements(&sanctuary.kubectl, cases)?);
-    ensure!(faults.is_empty(), "{} disagreements:\n{}", faults.len(), faults.join("\n"));
+    let object_count: usize = cases.iter().map(|case| case.from_api_server.len()).sum();
+    let case_count = cases.len();
+    cluster.note(format!("corpus: compared {object_count} StatefulSets and pods of {case_count} files and workloads"));
+    failures.extend(compare_objects(&excluded_namespace.kubectl, cases)?);
+    ensure!(failures.is_empty(), "{} mismatches:\n{}", failures.len(), failures.join("\n"));
     Ok(())
 }
 
-fn name_of(file: &Path) -> String {
+fn file_name(file: &Path) -> String {
     file.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
-fn opt_in(cluster: &Cluster, name: &str) -> Result<()> {
+/// Creates a namespace with its service accounts, and opts it in unless it is a system namespace.
+fn prepare_namespace(cluster: &Cluster, name: &str) -> Result<()> {
     let namespace = cluster.ensure_namespace(name)?;
     cluster.create_accounts(name)?;
     if name.starts_with("kube-") {
@@ -79,138 +92,164 @@ fn opt_in(cluster: &Cluster, name: &str) -> Result<()> {
     namespace.opt_in()
 }
 
-/// The file itself, word for word.
-fn compare_file(cluster: &Cluster, namespace: &Namespace, file: &Path) -> Result<Case> {
-    let validate = command_for(file).iter().find(|word| word.starts_with("--validate")).unwrap_or(&"--validate=strict");
-    let path = format!("--filename={}", file.display());
-    let served = || namespace.kubectl.run(&["create", "--dry-run=server", "-o=json", validate, &path], None);
-    let injected = dkron_ha(&["inject", "-n", &namespace.name, &path], "")?;
-    compare(cluster, &objects(&fs::read(file)?)?, served, &injected, name_of(file))
+/// Passes the unmodified file to both kubectl and `dkron-ha inject`.
+fn run_file(cluster: &Cluster, namespace: &Namespace, file: &Path) -> Result<Case> {
+    let custom_validate_flag = command_for(file).iter().find(|argument| argument.starts_with("--validate"));
+    let validate_flag = custom_validate_flag.unwrap_or(&"--validate=strict");
+    let file_flag = format!("--filename={}", file.display());
+    let dry_run = || namespace.kubectl.run(&["create", "--dry-run=server", "-o=json", validate_flag, &file_flag], None);
+    let inject_output = dkron_ha(&["inject", "-n", &namespace.name, &file_flag], "")?;
+    compare_outcomes(cluster, &corpus::objects(&fs::read(file)?)?, dry_run, &inject_output, file_name(file))
 }
 
-fn compare_pods(cluster: &Cluster, namespace: &Namespace, pods: &[Value], title: &str) -> Result<Case> {
+/// Passes the pods, as one List, to both kubectl and `dkron-ha inject`.
+fn run_pods(cluster: &Cluster, namespace: &Namespace, pods: &[Value], title: &str) -> Result<Case> {
     let list = json!({"apiVersion": "v1", "kind": "List", "items": pods}).to_string();
-    let served = || namespace.kubectl.run(&["create", "--dry-run=server", "-o=json", "-f=-"], Some(&list));
-    let injected = dkron_ha(&["inject", "-n", &namespace.name, "-f", "-"], &list)?;
-    compare(cluster, pods, served, &injected, title.to_owned())
+    let dry_run = || namespace.kubectl.run(&["create", "--dry-run=server", "-o=json", "-f=-"], Some(&list));
+    let inject_output = dkron_ha(&["inject", "-n", &namespace.name, "-f", "-"], &list)?;
+    compare_outcomes(cluster, pods, dry_run, &inject_output, title.to_owned())
 }
 
-fn compare(
+/// Calls `dry_run`, and fails unless the API server and `dkron-ha inject` agree on the codes, on success or failure,
+/// and on how many of `inputs` are changed and rejected. [`compare_objects`] compares the objects themselves later.
+fn compare_outcomes(
     cluster: &Cluster,
-    objects: &[Value],
-    served: impl FnOnce() -> Result<Output>,
-    injected: &Output,
+    inputs: &[Value],
+    dry_run: impl FnOnce() -> Result<Output>,
+    inject_output: &Output,
     title: String,
 ) -> Result<Case> {
-    let (served, counts) = cluster.webhook().counting(served)?;
-    let (ours, theirs) = (codes(&injected.stderr), codes(&served.stderr));
-    ensure!(ours == theirs, "inject says {ours:?}, the API server {theirs:?}:\n{injected}\n{served}");
-    ensure!(injected.status.success() == served.status.success(), "{injected}\n{served}");
+    let (kubectl_output, counts) = cluster.webhook().counting(dry_run)?;
+    let inject_codes = find_codes(&inject_output.stderr);
+    let webhook_codes = find_codes(&kubectl_output.stderr);
+    ensure!(
+        inject_codes == webhook_codes,
+        "inject reports {inject_codes:?}, but the webhook reports {webhook_codes:?}:\n{inject_output}\n{kubectl_output}"
+    );
+    ensure!(
+        inject_output.status.success() == kubectl_output.status.success(),
+        "only one of these commands succeeded:\n{inject_output}\n{kubectl_output}"
+    );
 
-    let before: Vec<_> = objects.iter().filter(|object| is_reviewed(object)).collect();
-    let mut after = corpus::objects(injected.stdout.as_bytes())?;
-    after.retain(is_reviewed);
-    let refused = before.len() - after.len();
-    let changed = after.iter().filter(|object| !before.contains(object)).count();
-    let sent = (counts.with(&[("outcome", "patched")]), counts.with(&[("outcome", "rejected")]));
-    ensure!(sent == (changed as u64, refused as u64), "inject changes {changed}, refuses {refused}; sent: {counts}");
+    let inputs: Vec<_> = inputs.iter().filter(|object| is_pod_or_stateful_set(object)).collect();
+    let mut from_inject = corpus::objects(inject_output.stdout.as_bytes())?;
+    from_inject.retain(is_pod_or_stateful_set);
+    let rejected = inputs.len() - from_inject.len();
+    let changed = from_inject.iter().filter(|object| !inputs.contains(object)).count();
+    let patched_by_webhook = counts.with(&[("outcome", "patched")]);
+    let rejected_by_webhook = counts.with(&[("outcome", "rejected")]);
+    ensure!(
+        patched_by_webhook == changed as u64 && rejected_by_webhook == rejected as u64,
+        "inject changed {changed} objects and rejected {rejected}, but the webhook counted: {counts}"
+    );
 
-    let mut served = served.json_stream()?;
-    served.retain(is_reviewed);
-    ensure!(served.len() == after.len(), "{} stored, {} injected", served.len(), after.len());
-    Ok(Case { title, served, injected: after })
+    let mut from_api_server = kubectl_output.json_stream()?;
+    from_api_server.retain(is_pod_or_stateful_set);
+    ensure!(
+        from_api_server.len() == from_inject.len(),
+        "the API server returned {} objects, but inject printed {}",
+        from_api_server.len(),
+        from_inject.len()
+    );
+    Ok(Case { title, from_api_server, from_inject })
 }
 
-/// Sends what `inject` printed where no webhook is asked, all at once, and compares the answers.
-fn disagreements(kubectl: &Kubectl, cases: Vec<Case>) -> Result<Vec<String>> {
-    let items = cases.iter().flat_map(|case| &case.injected).map(|object| {
+/// Returns a message for each object on which the webhook and `dkron-ha inject` disagree.
+///
+/// The output of `inject` lacks the API server's defaults. To add them, all of it is first sent to
+/// [`EXCLUDED_NAMESPACE`] in one dry run.
+fn compare_objects(kubectl: &Kubectl, cases: Vec<Case>) -> Result<Vec<String>> {
+    let items = cases.iter().flat_map(|case| &case.from_inject).map(|object| {
         let mut object = object.clone();
-        object["metadata"]["namespace"] = NEVER_INJECTED.into();
+        object["metadata"]["namespace"] = EXCLUDED_NAMESPACE.into();
         object
     });
     let list = json!({"apiVersion": "v1", "kind": "List", "items": items.collect::<Vec<_>>()}).to_string();
     let command = ["create", "--dry-run=server", "-o=json", "--validate=ignore", "-f=-"];
-    let defaulted = kubectl.run(&command, Some(&list))?.ok().context("what inject prints")?;
-    let mut defaulted = defaulted.json_stream()?.into_iter();
-    let mut faults = Vec::new();
+    let output = kubectl.run(&command, Some(&list))?.ok().context("the API server rejected the output of inject")?;
+    let mut with_defaults = output.json_stream()?.into_iter();
+    let mut failures = Vec::new();
     for case in cases {
-        for served in case.served {
-            let injected = defaulted.next().context("an object is missing")?;
-            let found = differences(&normal(served), &normal(injected));
-            if !found.is_empty() {
-                faults.push(format!("{}: webhook against inject:\n  {}", case.title, found.join("\n  ")));
+        for from_api_server in case.from_api_server {
+            let from_inject = with_defaults.next().context("the dry run returned too few objects")?;
+            let lines = differences(&normalize_injected(from_api_server), &normalize_injected(from_inject));
+            if !lines.is_empty() {
+                failures.push(format!("{}: the webhook differs from inject:\n  {}", case.title, lines.join("\n  ")));
             }
         }
     }
-    Ok(faults)
+    Ok(failures)
 }
 
-/// The only kinds that are ever sent.
-fn is_reviewed(object: &Value) -> bool {
+/// Whether the object has one of the two kinds that the API server sends to the webhook.
+fn is_pod_or_stateful_set(object: &Value) -> bool {
     matches!(
         (object["apiVersion"].as_str(), object["kind"].as_str()),
         (Some("v1"), Some("Pod")) | (Some("apps/v1"), Some("StatefulSet"))
     )
 }
 
-/// Pods that a controller would make.
-struct Workload {
-    title: String,
-    pods: Vec<Value>,
-}
-
-/// The workloads of the corpus: sets as the API server would have stored them, stamped where they were; others as they stand
-/// in the files.
-fn workloads(files: &[PathBuf], cases: &[Case]) -> Result<Vec<Workload>> {
+/// Collects the workloads of the corpus. StatefulSets are taken from the API server's responses, so that their pods are
+/// built from the injected template. Other kinds are taken from the files.
+fn collect_workloads(files: &[PathBuf], cases: &[Case]) -> Result<Vec<Workload>> {
     let mut workloads = Vec::new();
-    let mut add = |title: &str, workload: &Value| {
-        let pods = pods(workload);
+    let mut add = |source: &str, object: &Value| {
+        let pods = first_and_last_pod(object);
         if !pods.is_empty() {
-            let (kind, name) = (&workload["kind"], &workload["metadata"]["name"]);
-            workloads.push(Workload { title: format!("pods of {kind} {name} of {title}"), pods });
+            let kind = &object["kind"];
+            let name = &object["metadata"]["name"];
+            workloads.push(Workload { title: format!("pods of {kind} {name} in {source}"), pods });
         }
     };
     for case in cases {
-        case.served.iter().for_each(|set| add(&case.title, set));
+        for object in &case.from_api_server {
+            add(&case.title, object);
+        }
     }
     for file in files {
-        objects(&fs::read(file)?)?
-            .iter()
-            .filter(|object| !is_reviewed(object))
-            .for_each(|one| add(&name_of(file), one));
+        for object in corpus::objects(&fs::read(file)?)?.iter().filter(|object| !is_pod_or_stateful_set(object)) {
+            add(&file_name(file), object);
+        }
     }
     Ok(workloads)
 }
 
-/// The first and the last pod: those between differ by their number only.
-fn pods(workload: &Value) -> Vec<Value> {
+/// Builds the first and the last pod of a workload. The pods between them differ only in their ordinal.
+fn first_and_last_pod(workload: &Value) -> Vec<Value> {
     let mut pods = pods_of(workload);
     if pods.len() > 2 {
         pods.drain(1..pods.len() - 1);
     }
+    // The API server requires a UID in every owner reference.
     for pod in &mut pods {
         pod["metadata"]["ownerReferences"][0]["uid"] = "00000000-0000-4000-8000-000000000000".into();
     }
     pods
 }
 
-/// The accounts that pods name, where they are sent.
-fn create_accounts_of(cluster: &Cluster, namespace: &str, workloads: &[Workload]) -> Result<()> {
+/// Creates the custom service accounts that the pods refer to, in every namespace to which those pods are sent.
+fn create_referenced_service_accounts(
+    cluster: &Cluster,
+    default_namespace: &str,
+    workloads: &[Workload],
+) -> Result<()> {
     let mut accounts = BTreeSet::new();
     for pod in workloads.iter().flat_map(|workload| &workload.pods) {
         let Some(account) = pod["spec"]["serviceAccountName"].as_str() else { continue };
         if ![SERVER_ACCOUNT, AGENT_ACCOUNT, "default"].contains(&account) {
-            accounts.insert((pod["metadata"]["namespace"].as_str().unwrap_or(namespace), account));
-            accounts.insert((NEVER_INJECTED, account));
+            accounts.insert((pod["metadata"]["namespace"].as_str().unwrap_or(default_namespace), account));
+            accounts.insert((EXCLUDED_NAMESPACE, account));
         }
     }
-    let item = |(namespace, name): &(&str, &str)| json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": name, "namespace": namespace}});
-    let list = json!({"apiVersion": "v1", "kind": "List", "items": accounts.iter().map(item).collect::<Vec<_>>()});
+    let items = accounts.iter().map(|(namespace, name)| {
+        json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": name, "namespace": namespace}})
+    });
+    let list = json!({"apiVersion": "v1", "kind": "List", "items": items.collect::<Vec<_>>()});
     cluster.kubectl().apply(&list.to_string(), &[])?.ok()?;
     Ok(())
 }
 
-/// Every `DKHA-nnn` in a text.
-fn codes(text: &str) -> BTreeSet<&str> {
-    text.match_indices("DKHA-").filter_map(|(at, _)| text.get(at..at + "DKHA-nnn".len())).collect()
+/// Finds every `DKHA-nnn` code in a text.
+fn find_codes(text: &str) -> BTreeSet<&str> {
+    text.match_indices("DKHA-").filter_map(|(start, _)| text.get(start..start + "DKHA-nnn".len())).collect()
 }

@@ -1,116 +1,116 @@
-//! Installing and taking away, on a cluster where nothing was installed. No pod runs there: no replica is ever ready.
+//! Installs and uninstalls dkron-ha on a second, empty control plane. No pods run there, so the webhook never has a
+//! ready replica.
+
+use std::thread;
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use dkron_ha::common::names::label::{INJECTION, INJECTION_ENABLED};
 use dkron_ha::common::names::object::{GUARD, INSTALLATION};
 use serde_json::Value;
 
-use super::plain::{SERVERS, WEB_SET, server_pod, web_pod};
-use super::rendered::{DEPLOY, manifests};
+use super::rendered::{DEPLOY_DIR, manifests_objects, manifests_yaml};
+use super::samples::{SERVERS, WEB_SET, server_pod, web_pod};
 use crate::api::Api;
 use crate::cluster::{CONTROLLERS_ACT_WITHIN, Cluster};
 use crate::command::Output;
 use crate::installed::{Objects, by_name, compare, live, normal};
 use crate::kubectl::Kubectl;
-use crate::program::dkron_ha;
 use crate::snapshot::everything;
 use crate::wait::wait_until;
 
-/// `dkron-ha manifests | kubectl apply -f -` and `kubectl apply -k` store the same objects; again, neither changes anything.
-pub fn manifests_and_kustomize_store_the_same(cluster: &Cluster) -> Result<()> {
+/// `dkron-ha manifests | kubectl apply -f -` and `kubectl apply -k deploy/base` store the same objects, and repeating
+/// either command changes nothing.
+pub fn manifests_and_kustomize_store_the_same_objects(cluster: &Cluster) -> Result<()> {
     let kubectl = cluster.bare()?.kubectl();
-    let base = format!("{DEPLOY}/base");
-    let ways: [(&[&str], Option<&str>); 2] = [(&["-f", "-"], Some(&printed()?)), (&["-k", &base], None)];
-    let mut stored = Vec::new();
-    for (source, stdin) in ways {
-        let run = |verb: &[&str]| kubectl.run(&[verb, source].concat(), stdin);
-        run(&["apply"])?.ok()?;
-        let first = stored_objects(kubectl)?;
-        run(&["apply"])?.ok()?;
-        let changed = compare(&first, &stored_objects(kubectl)?);
-        ensure!(changed.is_empty(), "the second apply {source:?} changed:\n{}", changed.join("\n"));
-        let diff = run(&["diff"])?.ok()?;
-        ensure!(diff.stdout.is_empty(), "{diff}");
-        stored.push(first);
-        take_away(kubectl)?;
-    }
-    let found = compare(&stored[0], &stored[1]);
-    ensure!(found.is_empty(), "manifests against kustomize:\n{}", found.join("\n"));
+    let from_manifests = install_twice_and_uninstall(kubectl, &["-f", "-"], Some(&manifests_yaml(&[])?))?;
+    let from_kustomize = install_twice_and_uninstall(kubectl, &["-k", &format!("{DEPLOY_DIR}/base")], None)?;
+    let differences = compare(&from_manifests, &from_kustomize);
+    ensure!(differences.is_empty(), "dkron-ha manifests differs from Kustomize:\n{}", differences.join("\n"));
     Ok(())
 }
 
-/// Installed with no replica ready, and taken away: the cluster stores what it stored before, to the version of each object.
-/// The guard alone, when the rest is gone, stops nobody.
-pub fn installing_and_removing_leaves_no_trace(cluster: &Cluster) -> Result<()> {
+/// Returns the objects that the first `kubectl apply` stored, and fails if the second one changes them.
+fn install_twice_and_uninstall(kubectl: &Kubectl, source_flags: &[&str], stdin: Option<&str>) -> Result<Objects> {
+    let run = |verb: &str| kubectl.run(&[&[verb], source_flags].concat(), stdin)?.ok();
+    run("apply")?;
+    let stored = stored_installation(kubectl)?;
+    run("apply")?;
+    let changes = compare(&stored, &stored_installation(kubectl)?);
+    ensure!(changes.is_empty(), "a second apply {source_flags:?} made changes:\n{}", changes.join("\n"));
+    let diff = run("diff")?;
+    ensure!(diff.stdout.is_empty(), "expected an empty diff: {diff}");
+    uninstall(kubectl)?;
+    Ok(stored)
+}
+
+/// After dkron-ha is installed and uninstalled, the cluster has exactly the objects that it had before, with the same
+/// `resourceVersion`s. A guard policy that is left over after the webhook's namespace is deleted blocks no pods.
+pub fn install_and_uninstall_leave_no_trace(cluster: &Cluster) -> Result<()> {
     let kubectl = &cluster.bare()?.kubectl().in_namespace("default")?;
     let label = format!("{INJECTION}={INJECTION_ENABLED}");
     kubectl.run(&["label", "namespace", "default", &label], None)?.ok()?;
-    kubectl.apply(&format!("{SERVERS}---{WEB_SET}---{}", web_pod("alone")), &[])?.ok()?;
+    kubectl.apply(&format!("{SERVERS}---{WEB_SET}---{}", web_pod("standalone")), &[])?.ok()?;
     let api = Api::of(kubectl)?;
-    let before = wait_until("the cluster to come to rest", CONTROLLERS_ACT_WITHIN, || {
-        let pods = kubectl.list_json("pods", "default")?.len();
-        let seen = everything(&api)?;
-        std::thread::sleep(std::time::Duration::from_secs(1));
-        Ok((pods == 3 && everything(&api)? == seen).then_some(seen))
+    let before = wait_until("the cluster's objects to stop changing", CONTROLLERS_ACT_WITHIN, || {
+        let pod_count = kubectl.list_json("pods", "default")?.len();
+        let snapshot = everything(&api)?;
+        thread::sleep(Duration::from_secs(1));
+        Ok((pod_count == 3 && everything(&api)? == snapshot).then_some(snapshot))
     })?;
 
-    kubectl.apply(&printed()?, &[])?.ok()?;
-    wait_until("dkron pods to wait for the webhook", CONTROLLERS_ACT_WITHIN, || {
-        let said = dry(kubectl, &server_pod("x-0"))?;
-        Ok(said.stderr.contains("no endpoints available for service").then_some(()))
+    kubectl.apply(&manifests_yaml(&[])?, &[])?.ok()?;
+    wait_until("dkron pods to be blocked by the unavailable webhook", CONTROLLERS_ACT_WITHIN, || {
+        let output = dry_run(kubectl, &server_pod("x-0"))?;
+        Ok(output.stderr.contains("no endpoints available for service").then_some(()))
     })?;
-    for accepted in [web_pod("another"), WEB_SET.replace("name: web}", "name: web-too}")] {
-        dry(kubectl, &accepted)?.ok()?;
+    for unrelated in [web_pod("another"), WEB_SET.replace("name: web}", "name: web-too}")] {
+        dry_run(kubectl, &unrelated)?.ok()?;
     }
 
     kubectl.run(&["delete", "mutatingwebhookconfiguration", INSTALLATION], None)?.ok()?;
-    wait_until("the guard to be all that is left", CONTROLLERS_ACT_WITHIN, || {
-        Ok(dry(kubectl, &server_pod("x-0"))?.stderr.contains(GUARD).then_some(()))
+    wait_until("the guard to reject server pods", CONTROLLERS_ACT_WITHIN, || {
+        Ok(dry_run(kubectl, &server_pod("x-0"))?.stderr.contains(GUARD).then_some(()))
     })?;
     kubectl.run(&["delete", "namespace", INSTALLATION, "--wait"], None)?.ok()?;
-    wait_until("the guard to stop nobody", CONTROLLERS_ACT_WITHIN, || {
-        Ok(dry(kubectl, &server_pod("x-0"))?.status.success().then_some(()))
+    wait_until("the guard to stop rejecting server pods", CONTROLLERS_ACT_WITHIN, || {
+        Ok(dry_run(kubectl, &server_pod("x-0"))?.status.success().then_some(()))
     })?;
-    take_away(kubectl)?;
+    uninstall(kubectl)?;
 
     let after = everything(&api)?;
-    let found = compare(&before, &after);
-    ensure!(found.is_empty(), "traces:\n{}", found.join("\n"));
-    cluster.note(format!("no trace: {} objects the same before and after, to their versions", after.len()));
+    let differences = compare(&before, &after);
+    ensure!(differences.is_empty(), "the uninstall left these changes:\n{}", differences.join("\n"));
+    cluster.note(format!("install and uninstall left all {} objects and their versions unchanged", after.len()));
     Ok(())
 }
 
-fn dry(kubectl: &Kubectl, manifest: &str) -> Result<Output> {
+fn dry_run(kubectl: &Kubectl, manifest: &str) -> Result<Output> {
     kubectl.apply(manifest, &["--dry-run=server"])
 }
 
-fn printed() -> Result<String> {
-    Ok(dkron_ha(&["manifests"], "")?.ok()?.stdout)
+/// Fetches and normalizes every object of a default installation. Fails if one is missing.
+pub fn stored_installation(kubectl: &Kubectl) -> Result<Objects> {
+    let expected = manifests_objects(&[])?;
+    let stored: Vec<Value> = live(kubectl, &expected)?.into_iter().map(normal).collect();
+    ensure!(stored.len() == expected.len(), "found {} of the {} installed objects", stored.len(), expected.len());
+    Ok(by_name(&stored))
 }
 
-/// Everything that `manifests` prints, as it is stored.
-pub fn stored_objects(kubectl: &Kubectl) -> Result<Objects> {
-    let wanted = manifests(&[])?;
-    let found: Vec<Value> = live(kubectl, &wanted)?.into_iter().map(normal).collect();
-    ensure!(found.len() == wanted.len(), "{} of {} objects are there", found.len(), wanted.len());
-    Ok(by_name(&found))
-}
-
-/// What `docs/install.md` has taken away first: nobody waits for the webhook any more.
-pub fn let_everybody_pass(kubectl: &Kubectl) -> Result<()> {
-    let bindings = [format!("{GUARD}-injection"), format!("{GUARD}-injected")];
-    let delete = |what: &[&str]| kubectl.run(&[&["delete", "--ignore-not-found"], what].concat(), None)?.ok();
-    delete(&["validatingadmissionpolicybinding", &bindings[0], &bindings[1]])?;
+/// Deletes the guard's bindings and the webhook configuration, so that neither can reject dkron pods. These are the
+/// first steps of the uninstall in `docs/install.md`.
+pub fn disable_admission(kubectl: &Kubectl) -> Result<()> {
+    let delete = |objects: &[&str]| kubectl.run(&[&["delete", "--ignore-not-found"], objects].concat(), None)?.ok();
+    delete(&["validatingadmissionpolicybinding", &format!("{GUARD}-injection"), &format!("{GUARD}-injected")])?;
     delete(&["mutatingwebhookconfiguration", INSTALLATION])?;
     Ok(())
 }
 
-/// As `docs/install.md` says: guard and registration first, then the rest, and nothing is left.
-pub fn take_away(kubectl: &Kubectl) -> Result<()> {
-    let_everybody_pass(kubectl)?;
-    let printed = printed()?;
-    kubectl.run(&["delete", "--ignore-not-found", "-f", "-"], Some(&printed))?.ok()?;
-    let left = live(kubectl, &manifests(&[])?)?;
-    ensure!(left.is_empty(), "left: {left:?}");
+/// Uninstalls dkron-ha as `docs/install.md` describes, and fails if any of its objects remains.
+pub fn uninstall(kubectl: &Kubectl) -> Result<()> {
+    disable_admission(kubectl)?;
+    kubectl.run(&["delete", "--ignore-not-found", "-f", "-"], Some(&manifests_yaml(&[])?))?.ok()?;
+    let remaining = live(kubectl, &manifests_objects(&[])?)?;
+    ensure!(remaining.is_empty(), "the uninstall left these objects: {remaining:?}");
     Ok(())
 }

@@ -1,87 +1,93 @@
-//! The registration is gone: what the guard does, and what the operator has it do.
+//! Checks the guard, the admission policy that stops dkron servers from starting uninjected while the webhook
+//! configuration is missing.
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use dkron_ha::common::diagnostics::SERVER_WITHOUT_WRAPPER;
 use dkron_ha::common::names::label::INJECT;
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use super::plain::{SERVERS, server_pod};
+use super::rendered::manifests_objects;
+use super::samples::{SERVERS, server_pod};
 use crate::cluster::{CONTROLLERS_ACT_WITHIN, Cluster};
 use crate::look::{is_injected, is_untouched};
-use crate::program::dkron_ha;
 use crate::wait::wait_until;
 
-/// A server that restarts meanwhile waits, with a reason that people find, and its peers go on; when the registration is back it
-/// starts by itself, injected.
-pub fn stamped_set_waits_until_the_registration_is_back(cluster: &Cluster) -> Result<()> {
+/// While the webhook configuration is missing, a deleted server pod is not recreated, an Event on the StatefulSet gives
+/// the reason, and the other pods are unaffected. Once the configuration is back, the pod is created and injected.
+pub fn blocks_a_server_until_the_webhook_config_is_restored(cluster: &Cluster) -> Result<()> {
     let namespace = cluster.opted_in("guarded")?;
     namespace.apply(SERVERS)?;
     namespace.pods("dkron", 3)?;
     cluster.while_unregistered(|| {
         namespace.run(&["delete", "pod/dkron-1"])?;
         let code = SERVER_WITHOUT_WRAPPER.to_string();
-        wait_until("an Event that tells why the server does not start", CONTROLLERS_ACT_WITHIN, || {
+        let reports_denial = |event: &Value| {
+            event["involvedObject"]["name"] == "dkron"
+                && event["message"].as_str().is_some_and(|message| message.contains(&code))
+        };
+        wait_until("an Event that reports the guard's denial", CONTROLLERS_ACT_WITHIN, || {
             let events = namespace.kubectl.list_json("events", &namespace.name)?;
-            let tells = |event: &Value| {
-                event["involvedObject"]["name"] == "dkron"
-                    && event["message"].as_str().is_some_and(|text| text.contains(&code))
-            };
-            Ok(events.iter().any(tells).then_some(()))
+            Ok(events.iter().any(reports_denial).then_some(()))
         })?;
         for pod in namespace.pods("dkron", 2)? {
-            ensure!(is_injected(&pod), "not injected: {pod}");
+            ensure!(is_injected(&pod), "the pod is not injected: {pod}");
         }
         Ok(())
     })?;
     for pod in namespace.pods("dkron", 3)? {
-        ensure!(is_injected(&pod), "not injected: {pod}");
+        ensure!(is_injected(&pod), "the pod is not injected: {pod}");
     }
     Ok(())
 }
 
-/// Refused, let in with a warning, or nobody looks; a label lets one in whatever was chosen.
-pub fn operator_chooses_what_becomes_of_servers(cluster: &Cluster) -> Result<()> {
+/// An uninjected server is rejected with `--guard=deny`, accepted with a warning with `--guard=warn`, and accepted
+/// silently with `--guard=off`. A pod with the opt-out label is accepted silently even with `deny`.
+pub fn denies_warns_or_allows_as_configured(cluster: &Cluster) -> Result<()> {
     let namespace = cluster.opted_in("guarded")?;
     let code = SERVER_WITHOUT_WRAPPER.to_string();
-    let dry = |manifest: &str| namespace.kubectl.apply(manifest, &["--dry-run=server", "-o=json"]);
+    let dry_run = |manifest: &str| namespace.kubectl.apply(manifest, &["--dry-run=server", "-o=json"]);
     let outcome = cluster.while_unregistered(|| {
-        let refused = dry(&server_pod("x-0"))?.refused()?;
-        ensure!(refused.contains(&SERVER_WITHOUT_WRAPPER.anchor()), "{refused}");
-        let out = server_pod("x-0").replace("labels: {", &format!("labels: {{{INJECT}: 'false', "));
-        let let_in = dry(&out)?.ok()?;
-        ensure!(let_in.stderr.is_empty(), "{let_in}");
+        let error = dry_run(&server_pod("x-0"))?.refused()?;
+        ensure!(error.contains(&SERVER_WITHOUT_WRAPPER.anchor()), "the denial has no documentation link: {error}");
+        let opted_out = server_pod("x-0").replace("labels: {", &format!("labels: {{{INJECT}: 'false', "));
+        let accepted = dry_run(&opted_out)?.ok()?;
+        ensure!(accepted.stderr.is_empty(), "an opted-out pod caused a warning: {accepted}");
 
-        guard(cluster, "warn", "apply")?;
-        let warned = wait_until("the guard to warn", CONTROLLERS_ACT_WITHIN, || {
-            let asked = dry(&server_pod("x-0"))?;
-            Ok(asked.status.success().then_some(asked))
+        run_on_guard_objects(cluster, "apply", "warn")?;
+        let warned = wait_until("the guard to accept server pods", CONTROLLERS_ACT_WITHIN, || {
+            let output = dry_run(&server_pod("x-0"))?;
+            Ok(output.status.success().then_some(output))
         })?;
-        ensure!(warned.stderr.contains("Warning: ") && warned.stderr.contains(&code), "{warned}");
-        ensure!(is_untouched(&warned.json()?["spec"]), "{warned}");
+        ensure!(
+            warned.stderr.contains("Warning: ") && warned.stderr.contains(&code),
+            "expected a warning with {code}: {warned}"
+        );
+        ensure!(is_untouched(&warned.json()?["spec"]), "the pod was modified: {warned}");
 
-        ensure!(guard_objects("off")?.is_empty(), "off, and there is a guard");
-        guard(cluster, "warn", "delete")?;
-        wait_until("nobody to look", CONTROLLERS_ACT_WITHIN, || {
-            let asked = dry(&server_pod("x-0"))?.ok()?;
-            Ok(asked.stderr.is_empty().then_some(()))
+        ensure!(guard_objects("off")?.is_empty(), "--guard=off still renders guard objects");
+        run_on_guard_objects(cluster, "delete", "warn")?;
+        wait_until("the guard's warning to stop", CONTROLLERS_ACT_WITHIN, || {
+            let output = dry_run(&server_pod("x-0"))?.ok()?;
+            Ok(output.stderr.is_empty().then_some(()))
         })
     });
-    guard(cluster, "deny", "apply")?;
+    // Restore the default guard for later scenarios, even after a failure.
+    run_on_guard_objects(cluster, "apply", "deny")?;
     outcome
 }
 
-fn guard(cluster: &Cluster, action: &str, verb: &str) -> Result<()> {
+/// Runs `kubectl <verb>` on the policy and the two bindings that `--guard <action>` renders.
+fn run_on_guard_objects(cluster: &Cluster, verb: &str, action: &str) -> Result<()> {
     let objects = guard_objects(action)?;
-    ensure!(objects.len() == 3, "--guard {action}: {objects:?}");
-    let list = serde_json::json!({"apiVersion": "v1", "kind": "List", "items": objects});
+    ensure!(objects.len() == 3, "expected 3 guard objects with --guard={action}: {objects:?}");
+    let list = json!({"apiVersion": "v1", "kind": "List", "items": objects});
     cluster.kubectl().run(&[verb, "-f=-"], Some(&list.to_string()))?.ok()?;
     Ok(())
 }
 
+/// The guard's objects in the output of `dkron-ha manifests --guard <action>`.
 fn guard_objects(action: &str) -> Result<Vec<Value>> {
-    let rendered = dkron_ha(&["manifests", "--guard", action], "")?.ok()?.stdout;
-    let objects = crate::corpus::objects(rendered.as_bytes()).context("what manifests printed")?;
     let is_guard =
         |object: &Value| object["metadata"]["name"].as_str().is_some_and(|name| name.starts_with("dkron-ha-guard"));
-    Ok(objects.into_iter().filter(is_guard).collect())
+    Ok(manifests_objects(&["--guard", action])?.into_iter().filter(is_guard).collect())
 }

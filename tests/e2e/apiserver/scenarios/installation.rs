@@ -1,62 +1,70 @@
-//! What `dkron-ha manifests` renders, on a real API server.
+//! Checks that the output of `dkron-ha manifests` shows no drift after a real API server has stored it.
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Map, Value};
 
+use super::rendered::manifests_yaml;
 use crate::cluster::Cluster;
 
-/// `kubectl apply` says so of it each time: a budget's selector is always replaced, never merged.
-const ALWAYS_CONFIGURED: &str = "poddisruptionbudget.policy/dkron-ha configured";
+/// The lines in which `kubectl apply` may report a change although the manifests are the same.
+const EXPECTED_CHANGES: [&str; 2] = [
+    // The selector of a PodDisruptionBudget is always replaced instead of merged.
+    "poddisruptionbudget.policy/dkron-ha configured",
+    // The suite has pointed the stored webhook configuration at a local process instead of the Service.
+    "mutatingwebhookconfiguration.admissionregistration.k8s.io/dkron-ha configured",
+];
 
-/// What the API server itself writes.
-const WRITTEN_BY_THE_SERVER: [&str; 4] = ["uid", "resourceVersion", "generation", "creationTimestamp"];
+/// The metadata fields that the API server sets on each object.
+const SERVER_SET_FIELDS: [&str; 4] = ["uid", "resourceVersion", "generation", "creationTimestamp"];
 
-/// Applied again, nothing is reported as changed.
-pub fn rendered_again_is_unchanged(cluster: &Cluster) -> Result<()> {
+/// Applying the manifests a second time reports every object as unchanged, apart from [`EXPECTED_CHANGES`]. The webhook
+/// configuration is unchanged too if it is applied with the suite's local address.
+pub fn reapplying_the_manifests_changes_nothing(cluster: &Cluster) -> Result<()> {
     let installation = cluster.installation();
-    // Word for word as rendered; only the registration would change, since the live one calls elsewhere.
-    let rendered = cluster.kubectl().apply(&installation.rendered, &["--dry-run=server"])?.ok()?;
-    let mut lines = 0;
-    for line in rendered.stdout.lines().filter_map(|line| line.strip_suffix(" (server dry run)")) {
-        let expected = line.ends_with(" unchanged")
-            || line == ALWAYS_CONFIGURED
-            || line == "mutatingwebhookconfiguration.admissionregistration.k8s.io/dkron-ha configured";
-        ensure!(expected, "{line}\nin {rendered}");
-        lines += 1;
+    let dry_run = cluster.kubectl().apply(&installation.rendered, &["--dry-run=server"])?.ok()?;
+    let mut reported_objects = 0;
+    for line in dry_run.stdout.lines().filter_map(|line| line.strip_suffix(" (server dry run)")) {
+        let is_expected = line.ends_with(" unchanged") || EXPECTED_CHANGES.contains(&line);
+        ensure!(is_expected, "unexpected change {line:?} in {dry_run}");
+        reported_objects += 1;
     }
-    ensure!(lines == installation.objects.len() && lines > 0, "{lines} objects answered: {rendered}");
+    let object_count = installation.objects.len();
+    ensure!(
+        reported_objects == object_count && reported_objects > 0,
+        "kubectl reported {reported_objects} of {object_count} objects: {dry_run}"
+    );
 
-    let registration = installation.registration(cluster.webhook().port())?.to_string();
-    let again = cluster.kubectl().apply(&registration, &[])?.ok()?;
-    ensure!(again.stdout.ends_with(" unchanged\n"), "{again}");
-    let diff = cluster.kubectl().run(&["diff", "-f=-"], Some(&registration))?.ok()?;
-    ensure!(diff.stdout.is_empty(), "{diff}");
+    let webhook_config = installation.registration(cluster.webhook().port())?.to_string();
+    let applied = cluster.kubectl().apply(&webhook_config, &[])?.ok()?;
+    ensure!(applied.stdout.ends_with(" unchanged\n"), "the webhook configuration changed: {applied}");
+    let diff = cluster.kubectl().run(&["diff", "-f=-"], Some(&webhook_config))?.ok()?;
+    ensure!(diff.stdout.is_empty(), "expected an empty diff: {diff}");
     Ok(())
 }
 
-/// The API server has filled in nothing: whoever compares the live registration with the rendered one sees no difference.
-pub fn live_registration_is_what_was_rendered(cluster: &Cluster) -> Result<()> {
-    let expected = cluster.installation().registration(cluster.webhook().port())?;
-    let mut live = cluster.kubectl().get_json("mutatingwebhookconfiguration", "", "dkron-ha")?;
-    let metadata = live["metadata"].as_object_mut().context("no metadata")?;
-    metadata.retain(|field, _| !WRITTEN_BY_THE_SERVER.contains(&field.as_str()));
+/// The rendered webhook configuration leaves no field for the API server to default, so a tool that compares it with
+/// the stored one sees no difference.
+pub fn stored_webhook_config_equals_the_rendered_one(cluster: &Cluster) -> Result<()> {
+    let rendered = cluster.installation().registration(cluster.webhook().port())?;
+    let mut stored = cluster.kubectl().get_json("mutatingwebhookconfiguration", "", "dkron-ha")?;
+    let metadata = stored["metadata"].as_object_mut().context("the webhook configuration has no metadata")?;
+    metadata.retain(|field, _| !SERVER_SET_FIELDS.contains(&field.as_str()));
     let annotations = metadata.remove("annotations").unwrap_or_default();
     let keys: Vec<_> = annotations.as_object().map(Map::keys).into_iter().flatten().collect();
-    ensure!(keys == ["kubectl.kubernetes.io/last-applied-configuration"], "annotations {keys:?}");
-    ensure!(live == expected, "live:\n{live}\nrendered:\n{expected}");
+    ensure!(keys == ["kubectl.kubernetes.io/last-applied-configuration"], "unexpected annotations: {keys:?}");
+    ensure!(stored == rendered, "the webhook configurations differ; stored:\n{stored}\nrendered:\n{rendered}");
     Ok(())
 }
 
-/// Every object of an opted-in namespace again, too.
-pub fn accounts_again_are_unchanged(cluster: &Cluster) -> Result<()> {
+/// Applying the output of `dkron-ha manifests --for-namespace` a second time reports every object as unchanged.
+pub fn reapplying_namespace_objects_changes_nothing(cluster: &Cluster) -> Result<()> {
     let namespace = cluster.opted_in("accounts")?;
-    let rendered = crate::program::dkron_ha(&["manifests", "--for-namespace", &namespace.name], "")?.ok()?.stdout;
-    let again = namespace.apply(&rendered)?;
+    let applied = namespace.apply(&manifests_yaml(&["--for-namespace", &namespace.name])?)?;
     ensure!(
-        again.stdout.lines().count() == 6 && again.stdout.lines().all(|line| line.ends_with(" unchanged")),
-        "{again}"
+        applied.stdout.lines().count() == 6 && applied.stdout.lines().all(|line| line.ends_with(" unchanged")),
+        "expected 6 unchanged objects: {applied}"
     );
     let bindings: Vec<Value> = namespace.kubectl.list_json("rolebindings", &namespace.name)?;
-    ensure!(bindings.len() == 3, "{bindings:?}");
+    ensure!(bindings.len() == 3, "expected 3 RoleBindings: {bindings:?}");
     Ok(())
 }

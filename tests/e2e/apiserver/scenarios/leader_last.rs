@@ -1,163 +1,184 @@
-//! `rollout: leader-last`: the real controller deletes pods and real Kubernetes makes them anew; kubelets and label updaters are
-//! played, since nothing runs pods here.
+//! Checks rollouts with `dkron-ha.io/rollout: leader-last`, in which the dkron-ha controller deletes pods and the
+//! StatefulSet controller recreates them.
+//!
+//! No pods run here, so the scenarios write the status and labels that the kubelet and the sidecar would write.
 
-use std::thread::sleep;
-use std::time::Duration;
+use std::thread;
 
 use anyhow::{Result, ensure};
 use dkron_ha::common::names::{annotation, label};
 use serde_json::{Value, json};
 
-use super::plain::SERVERS;
+use super::controller::QUIET_PERIOD;
+use super::samples::SERVERS;
 use crate::cluster::{CONTROLLERS_ACT_WITHIN, Cluster};
 use crate::namespace::Namespace;
 use crate::wait::wait_until;
 
-/// Long enough for what must not happen: the controller acts within less than a second.
-const NOTHING_HAPPENS_FOR: Duration = Duration::from_secs(3);
+/// The controller replaces the followers and then the leader, and waits for each new pod to be ready. A controller
+/// restart in the middle of the rollout does not change that. Scaling afterwards replaces no pods.
+pub fn replaces_followers_one_at_a_time_and_the_leader_last(cluster: &Cluster) -> Result<()> {
+    let set = LeaderLastSet::create(cluster, "leader-last")?;
+    let original_uids = set.pod_uids()?;
+    set.set_image("dkron/dkron:4.1.0")?;
 
-/// Followers first, each awaited, also by a controller that has only just started; the leader last.
-pub fn followers_go_first_and_each_is_awaited(cluster: &Cluster) -> Result<()> {
-    let servers = Servers::running(cluster, "leader-last")?;
-    let before = servers.uids()?;
-    servers.new_template("dkron/dkron:4.1.0")?;
+    set.wait_until_replaced(2, &original_uids)?;
+    thread::sleep(QUIET_PERIOD);
+    ensure!(set.pod_uids()?[..2] == original_uids[..2], "another pod was replaced before dkron-2 was ready");
+    set.wait_for_rollout_status("waiting", "dkron-2 is not ready yet")?;
 
-    servers.until_replaced(2, &before)?;
-    sleep(NOTHING_HAPPENS_FOR);
-    ensure!(servers.uids()?[..2] == before[..2], "the next one went before this one was ready");
-    servers.says("waiting", "dkron-2 is not ready yet")?;
+    cluster.webhook().while_down(|| set.mark_ready(2, Role::Follower))?;
+    set.wait_until_replaced(0, &original_uids)?;
+    ensure!(set.pod_uids()?[1] == original_uids[1], "the leader was replaced before the last follower");
+    set.mark_ready(0, Role::Follower)?;
 
-    cluster.webhook().while_down(|| servers.is_ready(2, false))?;
-    servers.until_replaced(0, &before)?;
-    ensure!(servers.uids()?[1] == before[1], "the leader went first");
-    servers.is_ready(0, false)?;
-
-    servers.until_replaced(1, &before)?;
-    servers.leads(2)?;
-    servers.is_ready(1, false)?;
-    servers.says("done", "all servers have the revision")?;
-    let events = servers.namespace.run(&["describe", "statefulset", "dkron"])?.stdout;
-    for told in ["dkron-2, a follower, is to have", "dkron-0, a follower,", "dkron-1, the leader, last,", "RolloutDone"]
-    {
-        ensure!(events.matches(told).count() == 1, "{told:?} is not told once: {events}");
+    set.wait_until_replaced(1, &original_uids)?;
+    set.label_as_leader(2)?;
+    set.mark_ready(1, Role::Follower)?;
+    set.wait_for_rollout_status("done", "all servers are updated")?;
+    let description = set.namespace.run(&["describe", "statefulset", "dkron"])?.stdout;
+    for event in ["updating follower dkron-2", "updating follower dkron-0", "updating leader dkron-1", "RolloutDone"] {
+        ensure!(description.matches(event).count() == 1, "expected exactly one Event with {event:?}: {description}");
     }
 
-    let done = servers.uids()?;
-    servers.namespace.run(&["scale", "statefulset/dkron", "--replicas=2"])?;
-    servers.namespace.pods("dkron", 2)?;
-    sleep(NOTHING_HAPPENS_FOR);
-    ensure!(servers.uids()? == done[..2], "scaling is no rollout");
+    let updated_uids = set.pod_uids()?;
+    set.namespace.run(&["scale", "statefulset/dkron", "--replicas=2"])?;
+    set.namespace.pods("dkron", 2)?;
+    thread::sleep(QUIET_PERIOD);
+    ensure!(set.pod_uids()? == updated_uids[..2], "scaling down replaced a remaining pod");
     Ok(())
 }
 
-/// A template that never works costs one follower; the one that mends it begins with that one, though it is not ready.
-pub fn a_template_that_never_works_is_mended(cluster: &Cluster) -> Result<()> {
-    let servers = Servers::running(cluster, "leader-last-mended")?;
-    let before = servers.uids()?;
-    servers.new_template("dkron/dkron:never")?;
-    servers.until_replaced(2, &before)?;
-    let broken = servers.uids()?;
-    sleep(NOTHING_HAPPENS_FOR);
-    servers.new_template("dkron/dkron:4.1.0")?;
-    servers.until_replaced(2, &broken)?;
-    sleep(NOTHING_HAPPENS_FOR);
-    ensure!(servers.uids()?[..2] == before[..2], "others went too");
-    servers.is_ready(2, false)?;
-    servers.until_replaced(0, &before)?;
-    Ok(())
+/// A template whose pods never become ready takes down only one follower. When the template is fixed, the rollout
+/// replaces that follower first, although it is not ready, and then continues.
+pub fn recovers_from_a_broken_template(cluster: &Cluster) -> Result<()> {
+    let set = LeaderLastSet::create(cluster, "leader-last-broken")?;
+    let original_uids = set.pod_uids()?;
+    set.set_image("dkron/dkron:never")?;
+    set.wait_until_replaced(2, &original_uids)?;
+    let uids_with_broken_pod = set.pod_uids()?;
+    thread::sleep(QUIET_PERIOD);
+
+    set.set_image("dkron/dkron:4.1.0")?;
+    set.wait_until_replaced(2, &uids_with_broken_pod)?;
+    thread::sleep(QUIET_PERIOD);
+    ensure!(set.pod_uids()?[..2] == original_uids[..2], "another pod was replaced before dkron-2 was ready");
+    set.mark_ready(2, Role::Follower)?;
+    set.wait_until_replaced(0, &original_uids)
 }
 
-/// Whoever takes the annotation back gives the pods back to Kubernetes' own controller.
-pub fn taken_back_it_is_kubernetes_own_again(cluster: &Cluster) -> Result<()> {
-    let servers = Servers::running(cluster, "leader-last-back")?;
-    let before = servers.uids()?;
-    servers.new_template("dkron/dkron:4.1.0")?;
-    servers.until_replaced(2, &before)?;
-    servers.says("waiting", "dkron-2 is not ready yet")?;
-    servers.namespace.apply(SERVERS)?;
-    ensure!(servers.set()?["spec"]["updateStrategy"]["type"] == "RollingUpdate", "{}", servers.set()?);
-    wait_until("its annotation to go", CONTROLLERS_ACT_WITHIN, || {
-        let annotations = &servers.set()?["metadata"]["annotations"];
-        Ok(annotations.get(annotation::ROLLOUT_STATUS).is_none().then_some(()))
+/// Removing the annotation during a rollout restores the `RollingUpdate` strategy, so that Kubernetes replaces the pods
+/// again. The controller then removes its status annotation.
+pub fn removing_the_annotation_restores_rolling_updates(cluster: &Cluster) -> Result<()> {
+    let set = LeaderLastSet::create(cluster, "leader-last-removed")?;
+    let original_uids = set.pod_uids()?;
+    set.set_image("dkron/dkron:4.1.0")?;
+    set.wait_until_replaced(2, &original_uids)?;
+    set.wait_for_rollout_status("waiting", "dkron-2 is not ready yet")?;
+    set.namespace.apply(SERVERS)?;
+    set.ensure_update_strategy("RollingUpdate")?;
+    wait_until("the rollout status annotation to be removed", CONTROLLERS_ACT_WITHIN, || {
+        Ok((!set.has_rollout_status()?).then_some(()))
     })
 }
 
-/// Three servers in a namespace of their own, of which `dkron-1` leads.
-struct Servers {
+/// A server's role in Raft.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Role {
+    Leader,
+    Follower,
+}
+
+/// A StatefulSet of three servers with leader-last rollouts, in a namespace of its own.
+struct LeaderLastSet {
     namespace: Namespace,
 }
 
-impl Servers {
-    fn running(cluster: &Cluster, stem: &str) -> Result<Self> {
-        let namespace = cluster.opted_in(stem)?;
-        let template = "      labels: {app: dkron}\n    spec:";
-        let annotated = template
+impl LeaderLastSet {
+    /// Applies the StatefulSet, and marks all its pods as ready, with `dkron-1` as the leader.
+    fn create(cluster: &Cluster, namespace_prefix: &str) -> Result<Self> {
+        let namespace = cluster.opted_in(namespace_prefix)?;
+        let plain_template = "      labels: {app: dkron}\n    spec:";
+        let annotated_template = plain_template
             .replace("    spec:", &format!("      annotations: {{{}: leader-last}}\n    spec:", annotation::ROLLOUT));
-        namespace.apply(&SERVERS.replace(template, &annotated))?;
+        namespace.apply(&SERVERS.replace(plain_template, &annotated_template))?;
         namespace.pods("dkron", 3)?;
-        let servers = Self { namespace };
-        ensure!(servers.set()?["spec"]["updateStrategy"]["type"] == "OnDelete", "{}", servers.set()?);
-        for ordinal in 0..3 {
-            servers.is_ready(ordinal, ordinal == 1)?;
+        let set = Self { namespace };
+        set.ensure_update_strategy("OnDelete")?;
+        for (ordinal, role) in [(0, Role::Follower), (1, Role::Leader), (2, Role::Follower)] {
+            set.mark_ready(ordinal, role)?;
         }
-        sleep(NOTHING_HAPPENS_FOR);
-        ensure!(servers.set()?["metadata"]["annotations"].get(annotation::ROLLOUT_STATUS).is_none(), "nothing to tell");
-        Ok(servers)
+        thread::sleep(QUIET_PERIOD);
+        ensure!(!set.has_rollout_status()?, "the StatefulSet has a rollout status before any rollout");
+        Ok(set)
     }
 
-    fn set(&self) -> Result<Value> {
+    fn fetch(&self) -> Result<Value> {
         self.namespace.get("statefulset", "dkron")
     }
 
-    fn new_template(&self, image: &str) -> Result<()> {
+    fn ensure_update_strategy(&self, expected: &str) -> Result<()> {
+        let set = self.fetch()?;
+        ensure!(set["spec"]["updateStrategy"]["type"] == expected, "the update strategy is not {expected}: {set}");
+        Ok(())
+    }
+
+    fn has_rollout_status(&self) -> Result<bool> {
+        Ok(self.fetch()?["metadata"]["annotations"].get(annotation::ROLLOUT_STATUS).is_some())
+    }
+
+    fn set_image(&self, image: &str) -> Result<()> {
         self.namespace.run(&["set", "image", "statefulset/dkron", &format!("dkron={image}")]).map(drop)
     }
 
-    fn uids(&self) -> Result<Vec<Value>> {
+    /// The UIDs of the existing pods, sorted by ordinal.
+    fn pod_uids(&self) -> Result<Vec<Value>> {
         let mut pods = self.namespace.kubectl.list_json("pods", &self.namespace.name)?;
         pods.sort_by_key(|pod| pod["metadata"]["name"].to_string());
         Ok(pods.iter().map(|pod| pod["metadata"]["uid"].clone()).collect())
     }
 
-    /// Waits until Kubernetes has made this one anew.
-    fn until_replaced(&self, ordinal: usize, before: &[Value]) -> Result<()> {
+    /// Waits until all three pods exist, and the one with this ordinal no longer has its UID from `old_uids`.
+    fn wait_until_replaced(&self, ordinal: usize, old_uids: &[Value]) -> Result<()> {
         wait_until(&format!("dkron-{ordinal} to be replaced"), CONTROLLERS_ACT_WITHIN, || {
-            let uids = self.uids()?;
-            Ok((uids.len() == 3 && uids[ordinal] != before[ordinal]).then_some(()))
+            let uids = self.pod_uids()?;
+            Ok((uids.len() == 3 && uids[ordinal] != old_uids[ordinal]).then_some(()))
         })
     }
 
-    /// The kubelet's part, and the label updater's: it runs and has been ready for long.
-    fn is_ready(&self, ordinal: usize, leads: bool) -> Result<()> {
+    /// Writes the sidecar's label and annotation, and the kubelet's status. The pod's readiness is dated far in the
+    /// past, so that the controller does not wait for it to settle.
+    fn mark_ready(&self, ordinal: usize, role: Role) -> Result<()> {
         let name = format!("dkron-{ordinal}");
-        let written = json!({ "metadata": {
-            "labels": { (label::LEADER): leads.to_string() },
+        let is_leader = role == Role::Leader;
+        let metadata_patch = json!({ "metadata": {
+            "labels": { (label::LEADER): is_leader.to_string() },
             "annotations": { (annotation::FORMED): "true" },
         } });
-        self.namespace.run(&["patch", "pod", &name, "--type=merge", "-p", &written.to_string()])?;
-        let ready = json!({ "type": "Ready", "status": "True", "lastTransitionTime": "2020-01-01T00:00:00Z" });
+        self.namespace.run(&["patch", "pod", &name, "--type=merge", "-p", &metadata_patch.to_string()])?;
+
+        let condition = json!({ "type": "Ready", "status": "True", "lastTransitionTime": "2020-01-01T00:00:00Z" });
         let container = json!({
             "name": "dkron", "image": "", "imageID": "", "ready": true, "restartCount": 0,
             "state": { "running": { "startedAt": "2020-01-01T00:00:00Z" } },
         });
-        let status =
-            json!({ "status": { "phase": "Running", "conditions": [ready], "containerStatuses": [container] } });
-        let status = status.to_string();
-        self.namespace.run(&["patch", "pod", &name, "--subresource=status", "--type=merge", "-p", &status])?;
+        let status = json!({ "phase": "Running", "conditions": [condition], "containerStatuses": [container] });
+        let status_patch = json!({ "status": status }).to_string();
+        self.namespace.run(&["patch", "pod", &name, "--subresource=status", "--type=merge", "-p", &status_patch])?;
         Ok(())
     }
 
-    fn leads(&self, ordinal: usize) -> Result<()> {
-        let leads = format!("{}=true", label::LEADER);
-        self.namespace.run(&["label", "pod", &format!("dkron-{ordinal}"), &leads, "--overwrite"]).map(drop)
+    fn label_as_leader(&self, ordinal: usize) -> Result<()> {
+        let leader_label = format!("{}=true", label::LEADER);
+        self.namespace.run(&["label", "pod", &format!("dkron-{ordinal}"), &leader_label, "--overwrite"]).map(drop)
     }
 
-    /// Waits until the set's annotation says so.
-    fn says(&self, step: &str, note: &str) -> Result<()> {
-        wait_until(&format!("the rollout to be {step}: {note}"), CONTROLLERS_ACT_WITHIN, || {
-            let set = self.set()?;
-            let status = set["metadata"]["annotations"][annotation::ROLLOUT_STATUS].as_str().unwrap_or("{}").to_owned();
-            let status: Value = serde_json::from_str(&status)?;
+    /// Waits until the StatefulSet's rollout status annotation has exactly this step and note.
+    fn wait_for_rollout_status(&self, step: &str, note: &str) -> Result<()> {
+        wait_until(&format!("the rollout status {step:?} with the note {note:?}"), CONTROLLERS_ACT_WITHIN, || {
+            let set = self.fetch()?;
+            let text = set["metadata"]["annotations"][annotation::ROLLOUT_STATUS].as_str().unwrap_or("{}");
+            let status: Value = serde_json::from_str(text)?;
             Ok((status["step"] == step && status["note"] == note).then_some(()))
         })
     }

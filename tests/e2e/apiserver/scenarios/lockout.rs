@@ -1,4 +1,5 @@
-//! It cannot lock anyone out: the registration as it is rendered, none of whose replicas is ready.
+//! Checks that dkron-ha cannot lock users out of their cluster when its webhook is down or its webhook configuration is
+//! missing. [`crate::lockout`] defines the requests and their expected outcomes.
 
 use anyhow::{Result, ensure};
 
@@ -6,65 +7,77 @@ use crate::api::Api;
 use crate::cluster::Cluster;
 use crate::lockout::{Class, Expected, Fared, GUARDED, Stage, UNANSWERED, is_another_kubernetes, table};
 
-/// The page that keeps the table.
-const PAGE: &str = include_str!("../lockout/README.md");
+/// Must contain the tables of results that these scenarios produce.
+const README: &str = include_str!("../lockout/README.md");
 
-/// How many requests the proof has at least.
-const AT_LEAST: usize = 1_000;
+/// The minimum number of requests to send while no replica is ready.
+const MIN_REQUESTS: usize = 1_000;
 
-/// Of more than a thousand requests of every kind, dkron pods and dkron sets of opted-in namespaces and stamped ones wait for
-/// the webhook, and nobody else.
-pub fn nobody_but_dkron_is_refused_with_no_replica_ready(cluster: &Cluster) -> Result<()> {
-    let fared: Vec<Fared> = on_stage(cluster, |api, stage| {
-        cluster.while_no_replica_is_ready(|| UNANSWERED.iter().map(|class| class.play(api, stage)).collect())
+/// While no webhook replica is ready, the API server rejects only dkron pods and StatefulSets, and only if they are in
+/// an opted-in namespace or already injected.
+pub fn only_dkron_is_rejected_while_no_replica_is_ready(cluster: &Cluster) -> Result<()> {
+    let results: Vec<Fared> = with_fixture(cluster, |api, fixture| {
+        cluster.while_no_replica_is_ready(|| UNANSWERED.iter().map(|class| class.play(api, fixture)).collect())
     })?;
-    let requests: usize = fared.iter().map(|fared| fared.requests).sum();
-    ensure!(requests >= AT_LEAST, "only {requests} requests");
-    as_documented(cluster, "no replica is ready", &fared)
+    let requests: usize = results.iter().map(|result| result.requests).sum();
+    ensure!(requests >= MIN_REQUESTS, "sent only {requests} requests, expected at least {MIN_REQUESTS}");
+    ensure_results_match_readme(cluster, "no webhook replica is ready", &results)
 }
 
-/// The same without a registration: the guard refuses servers that were to be injected, nothing that would have been accepted
-/// before, and nothing that the webhook lets pass.
-pub fn guard_refuses_servers_and_nobody_else_without_a_registration(cluster: &Cluster) -> Result<()> {
-    let (guarded, others) = on_stage(cluster, |api, stage| {
-        webhook_wraps_what_the_guard_refuses(api, stage)?;
-        stage.registered = false;
+/// While the webhook configuration is missing, the guard rejects only server pods that the webhook would have injected.
+/// Every request that succeeds while the webhook is down still succeeds.
+pub fn only_servers_are_rejected_without_a_webhook_config(cluster: &Cluster) -> Result<()> {
+    let (guard_results, other_results) = with_fixture(cluster, |api, fixture| {
+        ensure_guard_accepts_injected_servers(api, fixture)?;
+        fixture.registered = false;
         cluster.while_unregistered(|| {
-            let others = UNANSWERED.iter().filter(|class| class.expected == Expected::Accepted);
-            let play = |class: &'static Class| class.play(api, stage);
-            let others: Result<Vec<_>> = others.map(play).collect();
-            let guarded: Result<Vec<_>> = GUARDED.iter().map(play).collect();
-            Ok((guarded?, others?))
+            let run_class = |class: &'static Class| class.play(api, fixture);
+            let other_classes = UNANSWERED.iter().filter(|class| class.expected == Expected::Accepted);
+            let other_results: Result<Vec<_>> = other_classes.map(run_class).collect();
+            let guard_results: Result<Vec<_>> = GUARDED.iter().map(run_class).collect();
+            Ok((guard_results?, other_results?))
         })
     })?;
-    as_documented(cluster, "there is no registration", &guarded)?;
-    surprises(&others)
+    ensure_results_match_readme(cluster, "the webhook configuration is missing", &guard_results)?;
+    ensure_no_mismatches(&other_results)
 }
 
-/// With the webhook at work, the guard refuses none of what it refuses alone: all of it has got its wrapper before.
-fn webhook_wraps_what_the_guard_refuses(api: &Api, stage: &Stage) -> Result<()> {
-    let refused = GUARDED.iter().filter(|class| class.expected == Expected::Refused);
-    let fared: Result<Vec<_>> = refused.map(|class| class.play_expecting(Expected::Accepted, api, stage)).collect();
-    surprises(&fared?)
+/// Sends the requests that the guard should reject, but while the webhook works. All must succeed, because the webhook
+/// injects the pods before the guard sees them.
+fn ensure_guard_accepts_injected_servers(api: &Api, fixture: &Stage) -> Result<()> {
+    let classes = GUARDED.iter().filter(|class| class.expected == Expected::Refused);
+    let results: Result<Vec<_>> = classes.map(|class| class.play_expecting(Expected::Accepted, api, fixture)).collect();
+    ensure_no_mismatches(&results?)
 }
 
-fn on_stage<T>(cluster: &Cluster, scenario: impl FnOnce(&Api, &mut Stage) -> Result<T>) -> Result<T> {
-    let mut stage = Stage::build(cluster)?;
-    let outcome = scenario(&Api::of(cluster.kubectl())?, &mut stage);
+/// Creates the objects that the requests refer to, runs `scenario`, and cleans up even if the scenario fails.
+fn with_fixture<T>(cluster: &Cluster, scenario: impl FnOnce(&Api, &mut Stage) -> Result<T>) -> Result<T> {
+    let mut fixture = Stage::build(cluster)?;
+    let outcome = scenario(&Api::of(cluster.kubectl())?, &mut fixture);
     Stage::clear(cluster)?;
     outcome
 }
 
-fn as_documented(cluster: &Cluster, when: &str, fared: &[Fared]) -> Result<()> {
-    let table = table(fared);
-    cluster.note(format!("{when}:\n{table}"));
-    surprises(fared)?;
-    ensure!(is_another_kubernetes() || PAGE.contains(&table), "lockout/README.md keeps another table than\n{table}");
+/// Adds the table of results to the summary. Fails if a request had an unexpected outcome or, with the default
+/// Kubernetes version, if the README does not contain the table.
+fn ensure_results_match_readme(cluster: &Cluster, heading: &str, results: &[Fared]) -> Result<()> {
+    let markdown = table(results);
+    cluster.note(format!("{heading}:\n{markdown}"));
+    ensure_no_mismatches(results)?;
+    ensure!(
+        is_another_kubernetes() || README.contains(&markdown),
+        "lockout/README.md is out of date; replace its table with:\n{markdown}"
+    );
     Ok(())
 }
 
-fn surprises(fared: &[Fared]) -> Result<()> {
-    let surprises: Vec<&str> = fared.iter().flat_map(|fared| &fared.surprises).map(String::as_str).collect();
-    ensure!(surprises.is_empty(), "{} surprises:\n{}", surprises.len(), surprises.join("\n"));
+fn ensure_no_mismatches(results: &[Fared]) -> Result<()> {
+    let mismatches: Vec<&str> = results.iter().flat_map(|result| &result.surprises).map(String::as_str).collect();
+    ensure!(
+        mismatches.is_empty(),
+        "{} requests had an unexpected outcome:\n{}",
+        mismatches.len(),
+        mismatches.join("\n")
+    );
     Ok(())
 }

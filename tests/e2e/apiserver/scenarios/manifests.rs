@@ -1,71 +1,19 @@
-//! The corpus is made of manifests that a real API server takes, and that dkron-ha reads as kubectl does.
+//! Checks the corpus (`tests/fixtures/manifests`) and dkron-ha's manifest parser against a real API server and kubectl.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 
-use super::plain::SERVERS;
+use super::samples::SERVERS;
 use crate::cluster::Cluster;
-use crate::corpus::{self, command_for, files, send};
+use crate::corpus::{self, command_for, send};
 use crate::difference::differences;
 use crate::program::dkron_ha;
 
-/// Each file passes a server-side dry run in a fresh namespace, or in the namespaces that it names, where no webhook is
-/// asked.
-pub fn manifests_are_valid_kubernetes(cluster: &Cluster) -> Result<()> {
-    let files = files()?;
-    let kubectl = cluster.namespace("manifests", &[])?.kubectl;
-    for name in corpus::namespaces(&files)? {
-        cluster.ensure_namespace(&name)?;
-        // Pods that name these accounts are in the corpus.
-        cluster.create_accounts(&name)?;
-    }
-    let dry = |files: &[PathBuf]| send(&kubectl, &[command_for(&files[0]), &["--dry-run=server"]].concat(), files);
-    let (plain, mut doubtful): (Vec<_>, Vec<_>) = files.into_iter().partition(|file| command_for(file) == ["apply"]);
-    // All at once is quicker by far; one by one tells which were refused, whatever kubectl says.
-    if !dry(&plain)?.status.success() {
-        doubtful.extend(plain);
-    }
-    let mut refused = Vec::new();
-    for file in doubtful {
-        let sent = dry(std::slice::from_ref(&file))?;
-        if !sent.status.success() {
-            refused.push(format!("{}: {}", file.display(), sent.stderr.trim()));
-        }
-    }
-    ensure!(refused.is_empty(), "{} refused:\n{}", refused.len(), refused.join("\n"));
-    Ok(())
-}
-
-/// Each object of each file is to dkron-ha what it is to kubectl.
-pub fn manifests_are_read_as_kubectl_reads_them(cluster: &Cluster) -> Result<()> {
-    let files = files()?;
-    let as_kubectl =
-        send(cluster.kubectl(), &["create", "--dry-run=client", "-o=json"], &files)?.ok()?.json_stream()?;
-    let mut as_kubectl = as_kubectl.into_iter();
-    let mut differing = Vec::new();
-    for file in &files {
-        let ours = corpus::objects(&fs::read(file)?).with_context(|| file.display().to_string())?;
-        for object in ours {
-            let mut theirs = as_kubectl.next().with_context(|| format!("kubectl sees less in {}", file.display()))?;
-            // kubectl fills in the namespace that it would send the object to.
-            if let (Some(metadata), None) = (theirs["metadata"].as_object_mut(), object["metadata"].get("namespace")) {
-                metadata.shift_remove("namespace");
-            }
-            let found = differences(&theirs, &object);
-            if !found.is_empty() {
-                differing.push(format!("{}:\n  {}", file.display(), found.join("\n  ")));
-            }
-        }
-    }
-    ensure!(as_kubectl.next().is_none(), "kubectl sees more");
-    ensure!(differing.is_empty(), "kubectl against dkron-ha:\n{}", differing.join("\n"));
-    Ok(())
-}
-
-/// Values of another kind than their field, and some that only look so: what stands in the plain set, and what instead.
-const WRITTEN_OTHERWISE: [(&str, &str); 9] = [
+/// Pairs of a text in [`SERVERS`] and its replacement. The first seven put a value of the wrong type into a field. The
+/// last two only appear to, because quantities and probe ports may be numbers as well as strings.
+const TYPE_EDITS: [(&str, &str); 9] = [
     ("replicas: 3", "replicas: '3'"),
     ("replicas: 3", "replicas: 3.5"),
     ("name: dkron\n  labels", "name: dkron\n  namespace: no\n  labels"),
@@ -77,19 +25,82 @@ const WRITTEN_OTHERWISE: [(&str, &str); 9] = [
     ("port: http", "port: 8080"),
 ];
 
-/// What kubectl refuses, `inject` refuses, and the reverse.
-pub fn the_same_values_are_refused(cluster: &Cluster) -> Result<()> {
-    let namespace = cluster.namespace("values", &[])?;
-    let written = WRITTEN_OTHERWISE.iter().map(|(from, to)| SERVERS.replace(from, to));
-    let stored = fs::read_to_string(Path::new(corpus::FOLDER).join(corpus::REFUSED))?;
-    let (mut taken, mut refused) = (0, 0);
-    for manifest in written.chain([stored]) {
-        ensure!(manifest != SERVERS, "nothing was written otherwise");
-        let theirs = namespace.kubectl.run(&["create", "--dry-run=server", "-f=-"], Some(&manifest))?;
-        let ours = dkron_ha(&["inject", "-f", "-"], &manifest)?;
-        ensure!(theirs.status.success() == ours.status.success(), "{manifest}\n{theirs}\n{ours}");
-        *(if ours.status.success() { &mut taken } else { &mut refused }) += 1;
+/// Every file of the corpus passes a server-side dry run, in a new namespace or in the namespaces that it specifies.
+/// None of those is opted in yet, so this tests only Kubernetes' own validation.
+pub fn api_server_accepts_the_corpus(cluster: &Cluster) -> Result<()> {
+    let files = corpus::files()?;
+    let kubectl = cluster.namespace("manifests", &[])?.kubectl;
+    for name in corpus::namespaces(&files)? {
+        cluster.ensure_namespace(&name)?;
+        // Some pods in the corpus refer to the ServiceAccounts of dkron-ha.
+        cluster.create_accounts(&name)?;
     }
-    ensure!((taken, refused) == (2, 8), "{taken} taken, {refused} refused");
+    let dry_run = |files: &[PathBuf]| send(&kubectl, &[command_for(&files[0]), &["--dry-run=server"]].concat(), files);
+    let (batch, mut individual): (Vec<_>, Vec<_>) = files.into_iter().partition(|file| command_for(file) == ["apply"]);
+    // One kubectl call for all files is much faster. If it fails, send them one by one to find the invalid ones.
+    if !dry_run(&batch)?.status.success() {
+        individual.extend(batch);
+    }
+    let mut rejections = Vec::new();
+    for file in individual {
+        let output = dry_run(std::slice::from_ref(&file))?;
+        if !output.status.success() {
+            rejections.push(format!("{}: {}", file.display(), output.stderr.trim()));
+        }
+    }
+    ensure!(rejections.is_empty(), "the API server rejected {} files:\n{}", rejections.len(), rejections.join("\n"));
+    Ok(())
+}
+
+/// dkron-ha and kubectl parse every file of the corpus into the same objects.
+pub fn corpus_is_parsed_like_kubectl_parses_it(cluster: &Cluster) -> Result<()> {
+    let files = corpus::files()?;
+    let output = send(cluster.kubectl(), &["create", "--dry-run=client", "-o=json"], &files)?.ok()?;
+    let mut kubectl_objects = output.json_stream()?.into_iter();
+    let mut mismatches = Vec::new();
+    for file in &files {
+        for parsed in corpus::objects(&fs::read(file)?).with_context(|| file.display().to_string())? {
+            let mut expected = kubectl_objects
+                .next()
+                .with_context(|| format!("kubectl found fewer objects than dkron-ha, up to {}", file.display()))?;
+            // kubectl adds its default namespace to an object that has none.
+            if let Some(metadata) = expected["metadata"].as_object_mut()
+                && parsed["metadata"].get("namespace").is_none()
+            {
+                metadata.shift_remove("namespace");
+            }
+            let lines = differences(&expected, &parsed);
+            if !lines.is_empty() {
+                mismatches.push(format!("{}:\n  {}", file.display(), lines.join("\n  ")));
+            }
+        }
+    }
+    ensure!(kubectl_objects.next().is_none(), "kubectl found more objects than dkron-ha");
+    ensure!(mismatches.is_empty(), "kubectl's objects differ from those of dkron-ha:\n{}", mismatches.join("\n"));
+    Ok(())
+}
+
+/// `dkron-ha inject` rejects a value of the wrong type exactly if a server-side dry run with kubectl does.
+pub fn inject_rejects_the_same_values_as_the_api_server(cluster: &Cluster) -> Result<()> {
+    let namespace = cluster.namespace("values", &[])?;
+    let edited_manifests = TYPE_EDITS.iter().map(|(from, to)| SERVERS.replace(from, to));
+    let invalid_corpus_file = fs::read_to_string(Path::new(corpus::FOLDER).join(corpus::REFUSED))?;
+    let mut accepted = 0;
+    let mut rejected = 0;
+    for manifest in edited_manifests.chain([invalid_corpus_file]) {
+        ensure!(manifest != SERVERS, "an entry of TYPE_EDITS does not match the sample manifest");
+        let kubectl_output = namespace.kubectl.run(&["create", "--dry-run=server", "-f=-"], Some(&manifest))?;
+        let inject_output = dkron_ha(&["inject", "-f", "-"], &manifest)?;
+        ensure!(
+            kubectl_output.status.success() == inject_output.status.success(),
+            "kubectl and inject disagree on this manifest:\n{manifest}\n{kubectl_output}\n{inject_output}"
+        );
+        if inject_output.status.success() {
+            accepted += 1;
+        } else {
+            rejected += 1;
+        }
+    }
+    ensure!(accepted == 2 && rejected == 8, "{accepted} were accepted and {rejected} rejected, expected 2 and 8");
     Ok(())
 }

@@ -1,33 +1,34 @@
-//! Every scenario of the tier, by name.
+//! The list of all scenarios in the suite. Each module is one group of scenarios, except for the helper modules
+//! `normalize` and `samples`.
 
-mod access;
 mod agents;
-mod annotating;
 mod assigned_users;
 mod bare_pods;
+mod built_in_ca;
 mod chart;
-mod commands;
+mod cli;
 mod controller;
 mod corpus;
 mod deployment;
-mod fixture;
+mod filtering;
 mod guard;
 mod installation;
-mod jobs;
-mod label_updater;
+mod job_backup;
 mod leader_last;
 mod lockout;
 mod manifests;
-mod never_sent;
+mod metadata_updates;
+mod normalize;
 mod opt_in;
 mod opt_out;
-mod own_authority;
-mod plain;
+mod permissions;
 mod reapply;
-mod refusals;
+mod rejections;
 mod rendered;
-mod same_object;
+mod samples;
 mod scale;
+mod sidecar;
+mod smoke;
 mod stateful_set;
 mod warnings;
 mod webhook_down;
@@ -35,95 +36,95 @@ mod webhook_down;
 use anyhow::Result;
 
 use crate::cluster::Cluster;
-pub use plain::SERVERS;
+pub use samples::SERVERS;
 
-/// Works in namespaces of its own on the shared control plane; an error is its failure.
+/// A test that runs on the shared cluster, normally in namespaces of its own. It fails by returning an error.
 pub type Scenario = fn(&Cluster) -> Result<()>;
 
-/// Names each function by its own path.
+/// Defines [`ALL`], and names each scenario after the path of its function.
 macro_rules! scenarios {
     ($($module:ident::$function:ident,)*) => {
-        /// In the order they run in.
+        /// Every scenario with its name, in the order in which they run.
         pub const ALL: &[(&str, Scenario)] =
             &[$((concat!(stringify!($module), "::", stringify!($function)), $module::$function),)*];
     };
 }
 
 scenarios! {
-    fixture::client_and_server_are_the_pinned_version,
-    fixture::namespace_is_created_with_its_labels,
-    fixture::stateful_set_controller_creates_pods,
-    manifests::manifests_are_valid_kubernetes,
-    manifests::manifests_are_read_as_kubectl_reads_them,
-    manifests::the_same_values_are_refused,
-    rendered::overlays_are_what_manifests_prints,
-    chart::chart_is_what_manifests_prints,
-    chart::authority_of_files_is_told,
-    chart::packaged_chart_is_the_same,
-    chart::monitoring_is_that_of_kustomize,
-    chart::values_are_checked,
-    chart::release_is_installed_upgraded_and_taken_away,
-    deployment::manifests_and_kustomize_store_the_same,
-    deployment::installing_and_removing_leaves_no_trace,
-    installation::rendered_again_is_unchanged,
-    installation::live_registration_is_what_was_rendered,
-    installation::accounts_again_are_unchanged,
-    access::accounts_have_the_documented_rights_only,
-    access::label_updater_writes_its_two_keys_only,
-    access::dkron_container_has_no_token_and_writes_nothing_of_the_label_updater,
-    jobs::only_label_updaters_read_the_copy,
-    jobs::the_controller_creates_no_other_secret,
-    stateful_set::plain_set_is_stamped_and_its_pods_are_injected,
-    bare_pods::bare_servers_are_injected,
-    controller::one_apply_is_enough,
-    controller::a_bare_pod_waits_for_its_account,
-    controller::what_is_made_is_kept,
-    controller::what_people_made_is_left_alone,
-    controller::nothing_is_left_behind,
-    controller::one_replica_acts_at_a_time,
-    controller::a_set_from_before_is_told_how_it_is_injected,
-    leader_last::followers_go_first_and_each_is_awaited,
-    leader_last::a_template_that_never_works_is_mended,
-    leader_last::taken_back_it_is_kubernetes_own_again,
-    agents::agents_join_the_cluster_that_they_name,
-    agents::agents_join_the_only_cluster,
-    agents::agents_among_several_clusters_are_refused,
-    never_sent::namespaces_without_the_label,
-    never_sent::what_is_not_dkron,
-    never_sent::what_is_opted_out,
-    never_sent::namespaces_of_kubernetes,
-    never_sent::mirror_pods,
+    smoke::kubectl_and_api_server_have_the_pinned_version,
+    smoke::namespace_is_created_with_its_labels,
+    smoke::stateful_set_controller_creates_pods,
+    manifests::api_server_accepts_the_corpus,
+    manifests::corpus_is_parsed_like_kubectl_parses_it,
+    manifests::inject_rejects_the_same_values_as_the_api_server,
+    rendered::kustomize_output_matches_the_manifests_command,
+    chart::output_matches_the_manifests_command,
+    chart::ca_bundle_value_matches_the_cert_dir_flag,
+    chart::packaged_chart_renders_the_same_output,
+    chart::monitoring_objects_match_kustomize,
+    chart::passes_lint_and_rejects_invalid_values,
+    chart::release_installs_upgrades_rolls_back_and_uninstalls,
+    deployment::manifests_and_kustomize_store_the_same_objects,
+    deployment::install_and_uninstall_leave_no_trace,
+    installation::reapplying_the_manifests_changes_nothing,
+    installation::stored_webhook_config_equals_the_rendered_one,
+    installation::reapplying_namespace_objects_changes_nothing,
+    permissions::service_accounts_have_only_the_documented_permissions,
+    permissions::sidecar_may_change_only_its_label_and_annotation,
+    permissions::dkron_container_has_no_token_and_cannot_write_the_shared_volume,
+    job_backup::only_sidecars_can_read_the_backup,
+    job_backup::controller_cannot_create_other_secrets,
+    stateful_set::injects_a_plain_set_and_its_pods,
+    bare_pods::injects_bare_server_pods,
+    controller::one_apply_creates_a_complete_cluster,
+    controller::bare_pod_waits_for_its_service_account,
+    controller::restores_deleted_and_modified_objects,
+    controller::does_not_modify_user_objects,
+    controller::cleans_up_after_opt_out,
+    controller::only_one_replica_holds_the_lease,
+    controller::warns_once_about_a_set_created_before_opt_in,
+    leader_last::replaces_followers_one_at_a_time_and_the_leader_last,
+    leader_last::recovers_from_a_broken_template,
+    leader_last::removing_the_annotation_restores_rolling_updates,
+    agents::join_the_cluster_in_their_annotation,
+    agents::join_the_only_cluster_in_the_namespace,
+    agents::are_rejected_if_the_cluster_is_ambiguous,
+    filtering::skips_namespaces_that_are_not_opted_in,
+    filtering::skips_workloads_other_than_dkron,
+    filtering::skips_opted_out_objects,
+    filtering::skips_system_namespaces,
+    filtering::skips_mirror_pods,
     reapply::plain_manifest_changes_nothing,
     reapply::plain_manifest_is_reported_as_unchanged,
-    reapply::contrary_manifest_changes_nothing,
-    reapply::server_side_apply_alone_changes_nothing,
-    reapply::contrary_manifest_needs_force_when_its_manager_changes,
-    reapply::gitops_tools_see_the_documented_differences,
-    commands::uninjected_set_is_one_that_never_was_injected,
-    commands::check_tells_what_is_broken_from_what_is_unknown,
-    scale::kubectl_scale_needs_no_webhook_for_the_set,
-    scale::other_replicas_in_the_manifest_leave_the_template,
-    annotating::metadata_and_status_of_a_set_are_never_sent,
-    assigned_users::injected_pods_and_the_webhook_are_accepted,
-    opt_in::set_from_before_is_left_alone_until_restarted,
-    opt_out::stamped_set_stays_injected_without_the_label,
-    refusals::unknown_annotation_is_answered_with_the_nearest_name,
-    refusals::malformed_annotation_is_answered_with_what_is_allowed,
-    warnings::ordinary_manifests_print_none,
-    warnings::an_even_number_of_servers,
-    warnings::how_to_opt_a_derived_image_in,
-    warnings::leaving_hook_of_a_bare_pod,
-    corpus::webhook_and_inject_agree_on_the_corpus,
-    label_updater::edited_re_created_and_rotated_the_label_is_right_again,
-    label_updater::stale_label_of_a_killed_leader_is_cleared,
-    label_updater::desired_json_follows_the_set,
-    label_updater::moves_outage_idleness_and_events,
-    own_authority::two_replicas_at_once_make_one_authority_and_are_ready,
-    own_authority::readiness_names_what_is_missing,
-    own_authority::what_people_damage_heals_while_reviews_go_on,
-    webhook_down::only_dkron_waits_for_a_webhook_that_is_down,
-    lockout::nobody_but_dkron_is_refused_with_no_replica_ready,
-    lockout::guard_refuses_servers_and_nobody_else_without_a_registration,
-    guard::stamped_set_waits_until_the_registration_is_back,
-    guard::operator_chooses_what_becomes_of_servers,
+    reapply::conflicting_manifest_changes_nothing,
+    reapply::repeated_server_side_apply_changes_nothing,
+    reapply::conflicting_manifest_needs_force_to_switch_to_server_side_apply,
+    reapply::gitops_tools_see_only_the_documented_drift,
+    cli::uninject_restores_the_original_set,
+    cli::check_distinguishes_failed_from_unknown,
+    scale::kubectl_scale_sends_only_new_pods_to_the_webhook,
+    scale::changing_replicas_keeps_the_template,
+    metadata_updates::are_not_sent_to_the_webhook,
+    assigned_users::injected_pods_and_webhook_pods_are_accepted,
+    opt_in::existing_set_is_injected_only_on_restart,
+    opt_out::injected_set_stays_injected,
+    rejections::unknown_annotation_suggests_the_closest_name,
+    rejections::invalid_annotation_lists_the_allowed_values,
+    warnings::common_manifests_cause_no_warning,
+    warnings::even_number_of_servers_warns_once,
+    warnings::derived_image_causes_a_warning_and_is_not_injected,
+    warnings::leave_hook_is_removed_without_a_warning,
+    corpus::webhook_and_inject_command_agree,
+    sidecar::repairs_the_label_after_edits_pod_recreation_and_token_rotation,
+    sidecar::clears_the_stale_label_of_a_killed_leader,
+    sidecar::desired_json_tracks_the_stateful_set,
+    sidecar::handles_leader_changes_outages_idling_and_events,
+    built_in_ca::replicas_that_start_together_share_one_ca,
+    built_in_ca::readiness_reports_a_missing_webhook_config,
+    built_in_ca::recovers_from_a_damaged_ca_bundle_or_secret,
+    webhook_down::blocks_only_dkron_workloads,
+    lockout::only_dkron_is_rejected_while_no_replica_is_ready,
+    lockout::only_servers_are_rejected_without_a_webhook_config,
+    guard::blocks_a_server_until_the_webhook_config_is_restored,
+    guard::denies_warns_or_allows_as_configured,
 }

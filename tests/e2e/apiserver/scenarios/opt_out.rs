@@ -1,54 +1,57 @@
-//! A namespace whose label goes while a cluster lives there.
+//! Checks what happens to an injected StatefulSet when its namespace loses the injection label.
 
 use anyhow::{Result, ensure};
 use dkron_ha::common::names::label::INJECT;
+use serde_json::json;
 
-use super::plain::{SERVERS, servers_called};
+use super::samples::{SERVERS, servers_with_name};
 use crate::cluster::Cluster;
 use crate::look::{is_injected, is_stamped, is_untouched};
 
-/// A stamped set stays injected, through a restart and in new pods; what is new there is nobody's business.
-pub fn stamped_set_stays_injected_without_the_label(cluster: &Cluster) -> Result<()> {
+/// The StatefulSet stays injected through a restart, and its new pods are injected too, until its template gets the
+/// opt-out label. A new StatefulSet in the namespace is not sent to the webhook.
+pub fn injected_set_stays_injected(cluster: &Cluster) -> Result<()> {
     let namespace = cluster.opted_in("opt-out")?;
     namespace.apply(SERVERS)?;
     namespace.pods("dkron", 3)?;
     namespace.opt_out()?;
 
     let (_, counts) = cluster.webhook().counting(|| namespace.run(&["rollout", "restart", "statefulset/dkron"]))?;
-    ensure!(counts.with(&[("kind", "StatefulSet"), ("operation", "UPDATE")]) > 0, "{counts}");
+    let set_updates = counts.with(&[("kind", "StatefulSet"), ("operation", "UPDATE")]);
+    ensure!(set_updates > 0, "the restart did not reach the webhook: {counts}");
     let set = namespace.observed_set("dkron")?;
-    ensure!(is_stamped(&set) && namespace.revisions(&set)? == 2, "{set}");
+    ensure!(is_stamped(&set), "the StatefulSet is no longer injected: {set}");
+    ensure!(namespace.revisions(&set)? == 2, "expected 2 revisions: {set}");
 
     let ((), counts) = cluster.webhook().counting(|| {
-        // The rollout has replaced one pod and waits for it to be ready, which it never is here.
+        // The rollout has replaced one pod and waits for it to be ready, which never happens here.
         namespace.run(&["delete", "pods", "--selector=app=dkron"])?;
         namespace.run(&["scale", "statefulset/dkron", "--replicas=4"])?;
         for pod in namespace.pods("dkron", 4)? {
-            ensure!(is_injected(&pod), "not injected: {pod}");
+            ensure!(is_injected(&pod), "the pod is not injected: {pod}");
             let revision = &pod["metadata"]["labels"]["controller-revision-hash"];
-            ensure!(*revision == set["status"]["updateRevision"], "a pod of the old revision: {pod}");
+            ensure!(*revision == set["status"]["updateRevision"], "the pod has the old revision: {pod}");
         }
         Ok(())
     })?;
-    ensure!(counts.with(&[("kind", "Pod"), ("outcome", "patched")]) >= 4, "{counts}");
+    ensure!(counts.with(&[("kind", "Pod"), ("outcome", "patched")]) >= 4, "expected at least 4 patched pods: {counts}");
 
     let (_, counts) = cluster.webhook().counting(|| {
-        namespace.apply(&servers_called("fresh"))?;
+        namespace.apply(&servers_with_name("fresh"))?;
         namespace.pods("fresh", 1)
     })?;
-    ensure!(counts.total() == 0, "{counts}");
-    ensure!(is_untouched(&namespace.get("statefulset", "fresh")?), "a new set was stamped");
+    ensure!(counts.total() == 0, "a new StatefulSet caused admission requests: {counts}");
+    ensure!(is_untouched(&namespace.get("statefulset", "fresh")?), "dkron-ha modified a new StatefulSet");
 
-    // The way out is still open.
-    let out = format!(r#"{{"spec":{{"template":{{"metadata":{{"labels":{{"{INJECT}":"false"}}}}}}}}}}"#);
+    let opt_out_patch = json!({"spec": {"template": {"metadata": {"labels": {(INJECT): "false"}}}}}).to_string();
     let ((), counts) = cluster.webhook().counting(|| {
-        namespace.run(&["patch", "statefulset/dkron", "-p", &out])?;
+        namespace.run(&["patch", "statefulset/dkron", "-p", &opt_out_patch])?;
         namespace.run(&["delete", "pods", "--selector=app=dkron"])?;
         for pod in namespace.pods("dkron", 4)? {
-            ensure!(!is_injected(&pod), "still injected: {pod}");
+            ensure!(!is_injected(&pod), "the pod is injected despite the opt-out label: {pod}");
         }
         Ok(())
     })?;
-    ensure!(counts.total() == 0, "{counts}");
+    ensure!(counts.total() == 0, "an opted-out StatefulSet caused admission requests: {counts}");
     Ok(())
 }

@@ -1,175 +1,193 @@
-//! The original manifest again, in every way that people send it: accepted each time, and nothing changes.
+//! Checks that an injected StatefulSet does not change when its original manifest is sent again, with any of the
+//! commands that users and tools such as Argo CD and Flux use.
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
-use super::plain::{SERVERS, servers_without_claims};
+use super::samples::{SERVERS, servers_without_claims};
 use crate::cluster::Cluster;
 use crate::command::Output;
 use crate::namespace::Namespace;
 
-/// A way to send a manifest.
-type Way = &'static [&'static str];
+/// A kubectl subcommand that takes a manifest, with its flags.
+type Command = &'static [&'static str];
 
-const APPLY: Way = &["apply"];
-const DIFF: Way = &["diff"];
-const REPLACE: Way = &["replace"];
-const SERVER_SIDE: Way = &["apply", "--server-side"];
-const BY_FORCE: Way = &["apply", "--server-side", "--force-conflicts"];
-const DRY: Way = &["apply", "--dry-run=server"];
-const SERVER_SIDE_DRY: Way = &["apply", "--server-side", "--dry-run=server"];
+const APPLY: Command = &["apply"];
+const DIFF: Command = &["diff"];
+const REPLACE: Command = &["replace"];
+const DRY_RUN: Command = &["apply", "--dry-run=server"];
+// SSA is server-side apply.
+const SSA: Command = &["apply", "--server-side"];
+const SSA_FORCE: Command = &["apply", "--server-side", "--force-conflicts"];
+const SSA_DRY_RUN: Command = &["apply", "--server-side", "--dry-run=server"];
+const SSA_DIFF: Command = &["diff", "--server-side"];
 
-/// The manifest leaves to Kubernetes what dkron-ha decides: `kubectl` says each time what it says where there is no dkron-ha.
+/// If a manifest omits the fields that dkron-ha sets, every command has the same exit status and output as in a
+/// namespace that is not opted in.
 pub fn plain_manifest_changes_nothing(cluster: &Cluster) -> Result<()> {
     for manifest in [&servers_without_claims(), SERVERS] {
-        let namespace = cluster.opted_in("reapply")?;
-        let without = cluster.namespace("reapply-without", &[])?;
-        for namespace in [&namespace, &without] {
+        let opted_in = cluster.opted_in("reapply")?;
+        let not_opted_in = cluster.namespace("reapply-without", &[])?;
+        for namespace in [&opted_in, &not_opted_in] {
             send(namespace, APPLY, manifest)?.ok()?;
         }
-        let before = state(&namespace)?;
-        for way in [DIFF, APPLY, DRY, SERVER_SIDE, APPLY, BY_FORCE, SERVER_SIDE_DRY, SERVER_SIDE, REPLACE, APPLY, DIFF]
-        {
-            let done = send(&namespace, way, manifest)?;
-            let expected = send(&without, way, manifest)?;
+        let before = settled_state(&opted_in)?;
+        for command in [DIFF, APPLY, DRY_RUN, SSA, APPLY, SSA_FORCE, SSA_DRY_RUN, SSA, REPLACE, APPLY, DIFF] {
+            let output = send(&opted_in, command, manifest)?;
+            let expected = send(&not_opted_in, command, manifest)?;
             ensure!(
-                (done.status, &done.stdout, &done.stderr) == (expected.status, &expected.stdout, &expected.stderr),
-                "with dkron-ha:\n{done}\nwithout:\n{expected}"
+                output.status == expected.status
+                    && output.stdout == expected.stdout
+                    && output.stderr == expected.stderr,
+                "kubectl's results differ; with dkron-ha:\n{output}\nwithout dkron-ha:\n{expected}"
             );
-            unchanged(&namespace, &before, &done)?;
+            ensure_unchanged(&opted_in, &before, &output)?;
         }
     }
     Ok(())
 }
 
-/// What `kubectl` says without dkron-ha, in so many words, where Kubernetes itself has nothing to add to the manifest (as it
-/// has to claim templates).
+/// kubectl reports a plain manifest as unchanged, and shows no diff. This uses a manifest without volume claim
+/// templates, because the defaults that Kubernetes adds to those always count as a change.
 pub fn plain_manifest_is_reported_as_unchanged(cluster: &Cluster) -> Result<()> {
     let namespace = cluster.opted_in("reapply")?;
     let manifest = servers_without_claims();
     send(&namespace, APPLY, &manifest)?.ok()?;
-    let before = state(&namespace)?;
-    for (way, says) in [
+    let before = settled_state(&namespace)?;
+    for (command, expected_stdout) in [
         (APPLY, "statefulset.apps/dkron unchanged\n"),
-        (DRY, "statefulset.apps/dkron unchanged (server dry run)\n"),
+        (DRY_RUN, "statefulset.apps/dkron unchanged (server dry run)\n"),
         (DIFF, ""),
-        (SERVER_SIDE, "statefulset.apps/dkron serverside-applied\n"),
-        (BY_FORCE, "statefulset.apps/dkron serverside-applied\n"),
+        (SSA, "statefulset.apps/dkron serverside-applied\n"),
+        (SSA_FORCE, "statefulset.apps/dkron serverside-applied\n"),
         (REPLACE, "statefulset.apps/dkron replaced\n"),
     ] {
-        let done = send(&namespace, way, &manifest)?.ok()?;
-        ensure!(done.stdout == says, "{done}");
-        unchanged(&namespace, &before, &done)?;
+        let output = send(&namespace, command, &manifest)?.ok()?;
+        ensure!(output.stdout == expected_stdout, "expected the output {expected_stdout:?}: {output}");
+        ensure_unchanged(&namespace, &before, &output)?;
     }
     Ok(())
 }
 
-/// The manifest says the opposite of what dkron-ha decided, from the beginning or later: accepted all the same.
-pub fn contrary_manifest_changes_nothing(cluster: &Cluster) -> Result<()> {
-    for first in [contrary(), servers_without_claims()] {
+/// A manifest whose values conflict with those that dkron-ha sets is accepted and changes nothing, whether it had those
+/// values from the start or gained them later.
+pub fn conflicting_manifest_changes_nothing(cluster: &Cluster) -> Result<()> {
+    for first_manifest in [conflicting_manifest(), servers_without_claims()] {
         let namespace = cluster.opted_in("reapply")?;
-        send(&namespace, APPLY, &first)?.ok()?;
-        let before = state(&namespace)?;
-        for way in [APPLY, DIFF, DRY, BY_FORCE, SERVER_SIDE, SERVER_SIDE_DRY, DIFF, REPLACE, APPLY, DIFF] {
-            let done = send(&namespace, way, &contrary())?.ok()?;
-            ensure!(way != DIFF || done.stdout.is_empty(), "{done}");
-            unchanged(&namespace, &before, &done)?;
+        send(&namespace, APPLY, &first_manifest)?.ok()?;
+        let before = settled_state(&namespace)?;
+        for command in [APPLY, DIFF, DRY_RUN, SSA_FORCE, SSA, SSA_DRY_RUN, DIFF, REPLACE, APPLY, DIFF] {
+            let output = send(&namespace, command, &conflicting_manifest())?.ok()?;
+            ensure!(command != DIFF || output.stdout.is_empty(), "expected an empty diff: {output}");
+            ensure_unchanged(&namespace, &before, &output)?;
         }
     }
     Ok(())
 }
 
-/// Server-side from the beginning: one manager, no force needed, whatever the manifest says.
-pub fn server_side_apply_alone_changes_nothing(cluster: &Cluster) -> Result<()> {
-    for manifest in [servers_without_claims(), contrary()] {
+/// A StatefulSet that only ever gets server-side applies has a single field manager. Even a conflicting manifest then
+/// needs no `--force-conflicts`, and changes nothing.
+pub fn repeated_server_side_apply_changes_nothing(cluster: &Cluster) -> Result<()> {
+    for manifest in [servers_without_claims(), conflicting_manifest()] {
         let namespace = cluster.opted_in("reapply")?;
-        send(&namespace, SERVER_SIDE, &manifest)?.ok()?;
-        let before = state(&namespace)?;
-        for way in [SERVER_SIDE, SERVER_SIDE_DRY, SERVER_SIDE, &["diff", "--server-side"]] {
-            let done = send(&namespace, way, &manifest)?.ok()?;
-            ensure!(way[0] != "diff" || done.stdout.is_empty(), "{done}");
-            unchanged(&namespace, &before, &done)?;
+        send(&namespace, SSA, &manifest)?.ok()?;
+        let before = settled_state(&namespace)?;
+        for command in [SSA, SSA_DRY_RUN, SSA, SSA_DIFF] {
+            let output = send(&namespace, command, &manifest)?.ok()?;
+            ensure!(command != SSA_DIFF || output.stdout.is_empty(), "expected an empty diff: {output}");
+            ensure_unchanged(&namespace, &before, &output)?;
         }
     }
     Ok(())
 }
 
-/// A limit: a contrary manifest that was applied client-side conflicts when it is then applied server-side without force. The
-/// API server compares it with what is stored before it asks any webhook. It names the fields that dkron-ha decided, and
-/// nothing changes.
-pub fn contrary_manifest_needs_force_when_its_manager_changes(cluster: &Cluster) -> Result<()> {
+/// A known limitation: after a client-side apply of a conflicting manifest, a server-side apply without
+/// `--force-conflicts` fails, because the API server checks for conflicts before it calls any webhook. The error lists
+/// the fields that dkron-ha set, and the StatefulSet does not change.
+pub fn conflicting_manifest_needs_force_to_switch_to_server_side_apply(cluster: &Cluster) -> Result<()> {
     let namespace = cluster.opted_in("reapply")?;
-    send(&namespace, APPLY, &contrary())?.ok()?;
-    let before = state(&namespace)?;
-    let done = send(&namespace, SERVER_SIDE, &contrary())?;
-    unchanged(&namespace, &before, &done)?;
-    let said = done.refused()?;
-    let fields =
+    send(&namespace, APPLY, &conflicting_manifest())?.ok()?;
+    let before = settled_state(&namespace)?;
+    let output = send(&namespace, SSA, &conflicting_manifest())?;
+    ensure_unchanged(&namespace, &before, &output)?;
+    let error = output.refused()?;
+    let expected_fields =
         ["podManagementPolicy", "template.spec.serviceAccountName", "template.spec.terminationGracePeriodSeconds"];
-    let listed: Vec<_> = said.lines().filter_map(|line| line.strip_prefix("- .spec.")).collect();
-    ensure!(said.contains("conflict") && listed == fields, "{said}");
+    let listed_fields: Vec<_> = error.lines().filter_map(|line| line.strip_prefix("- .spec.")).collect();
+    ensure!(
+        error.contains("conflict") && listed_fields == expected_fields,
+        "expected conflicts on {expected_fields:?}: {error}"
+    );
     Ok(())
 }
 
-/// Argo CD merges the manifest into the live object by itself, and asks no webhook; with the manifest as it was last applied, that is
-/// the three-way merge. Flux has the API server apply it in a dry run.
-pub fn gitops_tools_see_the_documented_differences(cluster: &Cluster) -> Result<()> {
-    let page = include_str!("../../../../docs/operations.md");
-    let ignored: Vec<_> = page.lines().filter_map(|line| line.trim().strip_prefix("- /")).collect();
-    let all = contrary()
+/// Imitates the drift detection of Argo CD and Flux with kubectl. Flux never sees drift. Argo CD sees none for a plain
+/// manifest, and for a conflicting one exactly the fields that `docs/operations.md` tells users to ignore.
+pub fn gitops_tools_see_only_the_documented_drift(cluster: &Cluster) -> Result<()> {
+    let manual = include_str!("../../../../docs/operations.md");
+    let documented_paths: Vec<_> = manual.lines().filter_map(|line| line.trim().strip_prefix("- /")).collect();
+    let with_all_conflicts = conflicting_manifest()
         .replace("      serviceAccountName", "      automountServiceAccountToken: true\n      serviceAccountName");
-    for (manifest, expected) in [(servers_without_claims(), &[][..]), (all, &ignored)] {
+    for (manifest, expected_paths) in [(servers_without_claims(), &[][..]), (with_all_conflicts, &documented_paths)] {
         let argo = cluster.opted_in("argo")?;
         let applied = send(&argo, APPLY, &manifest)?.ok()?;
-        ensure!(applied.stderr.contains("DKHA-123") != expected.is_empty(), "{applied}");
-        let live = argo.get("statefulset", "dkron")?;
-        let merged = argo
-            .kubectl
-            .run(&["patch", "--local", "-f", "-", "-o=json", "-p", &manifest], Some(&live.to_string()))?
-            .ok()?
-            .json()?;
-        let difference = json_patch::diff(&live, &merged);
-        let mut paths: Vec<_> = difference.iter().map(|operation| &operation.path().as_str()[1..]).collect();
+        let expect_drift = !expected_paths.is_empty();
+        ensure!(
+            applied.stderr.contains("DKHA-123") == expect_drift,
+            "DKHA-123 should be reported exactly if the manifest has conflicting fields: {applied}"
+        );
+
+        // Argo CD merges the manifest into the stored object locally, without calling a webhook. The manifest equals
+        // the last applied one, so this patch gives the same result as Argo CD's three-way merge.
+        let stored = argo.get("statefulset", "dkron")?;
+        let patch_locally = ["patch", "--local", "-f", "-", "-o=json", "-p", &manifest];
+        let merged = argo.kubectl.run(&patch_locally, Some(&stored.to_string()))?.ok()?.json()?;
+        let drift = json_patch::diff(&stored, &merged);
+        let mut paths: Vec<_> = drift.iter().map(|operation| &operation.path().as_str()[1..]).collect();
         paths.sort_unstable();
-        ensure!(paths == expected, "{difference}");
+        ensure!(paths == expected_paths, "expected drift at {expected_paths:?}: {drift}");
+
+        // Flux uses a server-side dry run, which passes through the webhook. `kubectl diff` fails if it finds drift.
         let flux = cluster.opted_in("flux")?;
-        send(&flux, BY_FORCE, &manifest)?.ok()?;
-        state(&flux)?;
+        send(&flux, SSA_FORCE, &manifest)?.ok()?;
+        settled_state(&flux)?;
         send(&flux, &["diff", "--server-side", "--force-conflicts"], &manifest)?.ok()?;
     }
     Ok(())
 }
 
-/// What a manifest means that does not have these lines.
-fn contrary() -> String {
+/// A manifest that spells out Kubernetes' default values for three fields that dkron-ha sets to other values.
+fn conflicting_manifest() -> String {
     servers_without_claims().replace("  replicas: 3", "  replicas: 3\n  podManagementPolicy: OrderedReady").replace(
         "    spec:\n      containers",
         "    spec:\n      terminationGracePeriodSeconds: 30\n      serviceAccountName: default\n      containers",
     )
 }
 
-fn send(namespace: &Namespace, way: Way, manifest: &str) -> Result<Output> {
-    namespace.kubectl.run(&[way, &["-f", "-"]].concat(), Some(manifest))
+fn send(namespace: &Namespace, command: Command, manifest: &str) -> Result<Output> {
+    namespace.kubectl.run(&[command, &["-f", "-"]].concat(), Some(manifest))
 }
 
-fn unchanged(namespace: &Namespace, before: &Value, done: &Output) -> Result<()> {
-    ensure!(!done.stderr.contains("DKHA-"), "a word about nothing: {done}");
-    let after = state(namespace)?;
-    ensure!(*before == after, "{done} changed {before} to {after}");
+/// Fails if the command that produced `output` got a message from dkron-ha, or changed the StatefulSet or its pods.
+fn ensure_unchanged(namespace: &Namespace, before: &Value, output: &Output) -> Result<()> {
+    ensure!(!output.stderr.contains("DKHA-"), "unexpected message from dkron-ha: {output}");
+    let after = settled_state(namespace)?;
+    ensure!(*before == after, "the state changed from {before} to {after} after {output}");
     Ok(())
 }
 
-/// Everything that must stay: spec, generation and revision of the set, and the very pods.
-fn state(namespace: &Namespace) -> Result<Value> {
+/// Waits for the StatefulSet controller, and returns the state that must not change: the StatefulSet's spec, generation
+/// and revisions, and the UIDs of its pods.
+fn settled_state(namespace: &Namespace) -> Result<Value> {
     let set = namespace.observed_set("dkron")?;
     let pods = namespace.pods("dkron", 3)?;
-    let pods: Vec<_> = pods.iter().map(|pod| &pod["metadata"]["uid"]).collect();
-    let text = serde_json::to_string(&set["spec"]).context("printing the spec")?;
+    let pod_uids: Vec<_> = pods.iter().map(|pod| &pod["metadata"]["uid"]).collect();
+    let spec = serde_json::to_string(&set["spec"]).context("serializing the spec")?;
     Ok(json!({
-        "spec": text,
+        "spec": spec,
         "generation": set["metadata"]["generation"],
         "revision": set["status"]["updateRevision"],
         "revisions": namespace.revisions(&set)?,
-        "pods": pods,
+        "pods": pod_uids,
     }))
 }

@@ -1,4 +1,4 @@
-//! `deploy/` as kustomize reads it is what `dkron-ha manifests` prints.
+//! Checks that the Kustomize directories in `deploy/` render the same objects as `dkron-ha manifests`.
 
 use anyhow::{Result, ensure};
 use serde_json::Value;
@@ -9,29 +9,41 @@ use crate::installed::{by_name, compare};
 use crate::kubectl::Kubectl;
 use crate::program::dkron_ha;
 
-pub const DEPLOY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/deploy");
+pub const DEPLOY_DIR: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/deploy");
 
-/// Each folder, and the flags that come to the same.
-const FOLDERS: [(&str, &[&str]); 3] = [
+/// Each Kustomize directory, and the equivalent flags of `dkron-ha manifests`.
+const KUSTOMIZATIONS: [(&str, &[&str]); 3] = [
     ("base", &[]),
     ("overlays/ha", &["--replicas=3", "--priority-class=system-cluster-critical"]),
     ("overlays/cert-manager", &["--certificates=cert-manager"]),
 ];
 
-pub fn overlays_are_what_manifests_prints(cluster: &Cluster) -> Result<()> {
-    for (folder, flags) in FOLDERS {
-        let found = compare(&by_name(&kustomized(cluster.kubectl(), folder)?), &by_name(&manifests(flags)?));
-        ensure!(found.is_empty(), "deploy/{folder} against manifests {flags:?}:\n{}", found.join("\n"));
+/// The base and each overlay render exactly the objects that `dkron-ha manifests` prints with the equivalent flags.
+pub fn kustomize_output_matches_the_manifests_command(cluster: &Cluster) -> Result<()> {
+    for (directory, flags) in KUSTOMIZATIONS {
+        let from_kustomize = by_name(&kustomize(cluster.kubectl(), directory)?);
+        let from_manifests = by_name(&manifests_objects(flags)?);
+        let differences = compare(&from_kustomize, &from_manifests);
+        ensure!(
+            differences.is_empty(),
+            "deploy/{directory} differs from dkron-ha manifests {flags:?}:\n{}",
+            differences.join("\n")
+        );
     }
     Ok(())
 }
 
-/// What `dkron-ha manifests` prints.
-pub fn manifests(flags: &[&str]) -> Result<Vec<Value>> {
-    corpus::objects(dkron_ha(&[&["manifests"], flags].concat(), "")?.ok()?.stdout.as_bytes())
+/// The output of `dkron-ha manifests` with these flags.
+pub fn manifests_yaml(flags: &[&str]) -> Result<String> {
+    Ok(dkron_ha(&[&["manifests"], flags].concat(), "")?.ok()?.stdout)
 }
 
-fn kustomized(kubectl: &Kubectl, folder: &str) -> Result<Vec<Value>> {
-    let built = kubectl.run(&["kustomize", &format!("{DEPLOY}/{folder}")], None)?.ok()?;
-    corpus::objects(built.stdout.as_bytes())
+/// The objects that `dkron-ha manifests` prints with these flags.
+pub fn manifests_objects(flags: &[&str]) -> Result<Vec<Value>> {
+    corpus::objects(manifests_yaml(flags)?.as_bytes())
+}
+
+fn kustomize(kubectl: &Kubectl, directory: &str) -> Result<Vec<Value>> {
+    let output = kubectl.run(&["kustomize", &format!("{DEPLOY_DIR}/{directory}")], None)?.ok()?;
+    corpus::objects(output.stdout.as_bytes())
 }

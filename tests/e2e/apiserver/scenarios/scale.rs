@@ -1,80 +1,89 @@
-//! More servers, fewer servers: no set is rolled for it, and the size of the first bootstrap stays what it was.
+//! Checks that scaling an injected StatefulSet causes no rollout, and does not change the initial cluster size.
 
 use anyhow::{Context, Result, ensure};
 use dkron_ha::common::names::env;
 use serde_json::Value;
 
-use super::plain::SERVERS;
+use super::samples::SERVERS;
 use crate::cluster::Cluster;
 use crate::counts::Counts;
 use crate::look::{is_injected, named, same, variable};
 use crate::namespace::Namespace;
 
-/// The subresource is never sent; new pods are.
-pub fn kubectl_scale_needs_no_webhook_for_the_set(cluster: &Cluster) -> Result<()> {
+/// `kubectl scale` uses the `scale` subresource, which is never sent to the webhook. Only the new pods are.
+pub fn kubectl_scale_sends_only_new_pods_to_the_webhook(cluster: &Cluster) -> Result<()> {
     let namespace = cluster.opted_in("scale")?;
-    let template = applied(&namespace)?;
+    let template = create_set(&namespace)?;
     for (replicas, new_pods) in [(5, 2), (0, 0), (3, 3)] {
         let ((), counts) = cluster.webhook().counting(|| {
             namespace.run(&["scale", "statefulset/dkron", &format!("--replicas={replicas}")])?;
-            scaled(&namespace, replicas, &template)
+            ensure_scaled_without_rollout(&namespace, replicas, &template)
         })?;
-        ensure!(counts.with(&[("kind", "StatefulSet")]) == 0, "to {replicas}: {counts}");
-        ensure!(counts.with(&[("kind", "Pod"), ("outcome", "patched")]) == new_pods, "to {replicas}: {counts}");
+        ensure!(
+            counts.with(&[("kind", "StatefulSet")]) == 0,
+            "scaling to {replicas} sent the StatefulSet to the webhook: {counts}"
+        );
+        ensure!(
+            counts.with(&[("kind", "Pod"), ("outcome", "patched")]) == new_pods,
+            "scaling to {replicas} should have patched {new_pods} pods: {counts}"
+        );
     }
     Ok(())
 }
 
-/// Other replicas in the manifest, or in an editor: the set is sent, and its template stays as it is.
-pub fn other_replicas_in_the_manifest_leave_the_template(cluster: &Cluster) -> Result<()> {
+/// Changing `replicas` with `kubectl apply` or `kubectl edit` sends the StatefulSet to the webhook, which leaves the
+/// pod template as it is.
+pub fn changing_replicas_keeps_the_template(cluster: &Cluster) -> Result<()> {
     let namespace = cluster.opted_in("scale")?;
-    let template = applied(&namespace)?;
-    let sent = |counts: &Counts| counts.with(&[("kind", "StatefulSet"), ("operation", "UPDATE")]) > 0;
+    let template = create_set(&namespace)?;
+    let has_set_update = |counts: &Counts| counts.with(&[("kind", "StatefulSet"), ("operation", "UPDATE")]) > 0;
 
-    let five = SERVERS.replace("replicas: 3", "replicas: 5");
-    let (_, counts) = cluster.webhook().counting(|| namespace.apply(&five))?;
-    ensure!(sent(&counts), "{counts}");
-    scaled(&namespace, 5, &template)?;
+    let five_servers = SERVERS.replace("replicas: 3", "replicas: 5");
+    let (_, counts) = cluster.webhook().counting(|| namespace.apply(&five_servers))?;
+    ensure!(has_set_update(&counts), "kubectl apply did not reach the webhook: {counts}");
+    ensure_scaled_without_rollout(&namespace, 5, &template)?;
 
-    let (edited, counts) = cluster
-        .webhook()
-        .counting(|| namespace.kubectl.edit("statefulset/dkron", "sed -i 's/replicas: 5/replicas: 1/'")?.ok())?;
-    ensure!(edited.stdout == "statefulset.apps/dkron edited\n" && sent(&counts), "{edited}{counts}");
-    scaled(&namespace, 1, &template)?;
+    let editor = "sed -i 's/replicas: 5/replicas: 1/'";
+    let (edited, counts) = cluster.webhook().counting(|| namespace.kubectl.edit("statefulset/dkron", editor)?.ok())?;
+    ensure!(edited.stdout == "statefulset.apps/dkron edited\n", "unexpected output: {edited}");
+    ensure!(has_set_update(&counts), "kubectl edit did not reach the webhook: {counts}");
+    ensure_scaled_without_rollout(&namespace, 1, &template)?;
 
-    // Nothing at all, as for a night, and back.
+    // Scale to zero and back, as users do with a cluster that is not needed overnight.
     namespace.apply(&SERVERS.replace("replicas: 3", "replicas: 0"))?;
-    scaled(&namespace, 0, &template)?;
+    ensure_scaled_without_rollout(&namespace, 0, &template)?;
     namespace.apply(SERVERS)?;
-    scaled(&namespace, 3, &template)
+    ensure_scaled_without_rollout(&namespace, 3, &template)
 }
 
-/// Applies the plain set and gives its template's text.
-fn applied(namespace: &Namespace) -> Result<String> {
+/// Applies [`SERVERS`] and waits for its pods. Returns the injected pod template as JSON.
+fn create_set(namespace: &Namespace) -> Result<String> {
     namespace.apply(SERVERS)?;
-    scaled_pods(namespace, 3)?;
-    template(&namespace.observed_set("dkron")?)
+    wait_for_injected_pods(namespace, 3)?;
+    template_json(&namespace.observed_set("dkron")?)
 }
 
-fn scaled(namespace: &Namespace, replicas: usize, before: &str) -> Result<()> {
-    scaled_pods(namespace, replicas)?;
+/// Waits for `replicas` pods, and fails unless the StatefulSet still has its original template and only one revision.
+fn ensure_scaled_without_rollout(namespace: &Namespace, replicas: usize, original_template: &str) -> Result<()> {
+    wait_for_injected_pods(namespace, replicas)?;
     let set = namespace.observed_set("dkron")?;
-    same("replicas", &set["spec"]["replicas"], replicas)?;
-    let after = template(&set)?;
-    ensure!(after == before, "the template was {before} and is {after}");
-    ensure!(namespace.revisions(&set)? == 1, "the set has a second revision: {set}");
+    same("spec.replicas", &set["spec"]["replicas"], replicas)?;
+    let template = template_json(&set)?;
+    ensure!(template == original_template, "the template changed from {original_template} to {template}");
+    ensure!(namespace.revisions(&set)? == 1, "the StatefulSet has a second revision: {set}");
     Ok(())
 }
 
-fn template(set: &Value) -> Result<String> {
-    serde_json::to_string(&set["spec"]["template"]).context("printing the template")
+fn template_json(set: &Value) -> Result<String> {
+    serde_json::to_string(&set["spec"]["template"]).context("serializing the template")
 }
 
-fn scaled_pods(namespace: &Namespace, count: usize) -> Result<()> {
+/// Waits for `count` pods, and fails unless each is injected with the original initial cluster size of 3.
+fn wait_for_injected_pods(namespace: &Namespace, count: usize) -> Result<()> {
     for pod in namespace.pods("dkron", count)? {
-        ensure!(is_injected(&pod), "not injected: {pod}");
+        ensure!(is_injected(&pod), "the pod is not injected: {pod}");
         let container = named(&pod["spec"]["containers"], "dkron");
-        same("size", variable(container, env::INITIAL_CLUSTER_SIZE), "3")?;
+        same("the initial cluster size", variable(container, env::INITIAL_CLUSTER_SIZE), "3")?;
     }
     Ok(())
 }

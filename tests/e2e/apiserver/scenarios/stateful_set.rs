@@ -1,109 +1,115 @@
-//! A plain set of servers, by vanilla `kubectl apply`.
+//! Checks the main use case: a plain StatefulSet of dkron servers is created with `kubectl apply`.
 
 use anyhow::{Context, Result, ensure};
 use dkron_ha::common::names::object::SERVER_ACCOUNT;
 use dkron_ha::common::names::{annotation, env, injected, label, path};
 use serde_json::{Value, json};
 
-use super::plain::SERVERS;
+use super::samples::SERVERS;
 use crate::cluster::Cluster;
 use crate::look::{is_controlled_by, named, names, same, variable};
 use crate::namespace::Namespace;
 
-/// Stored stamped at once; then the real StatefulSet controller makes all three pods although none becomes ready, and
-/// each is stored injected.
-pub fn plain_set_is_stamped_and_its_pods_are_injected(cluster: &Cluster) -> Result<()> {
+/// The StatefulSet is injected when it is created. The StatefulSet controller then creates all three pods, although
+/// none becomes ready, and each of them is injected too.
+pub fn injects_a_plain_set_and_its_pods(cluster: &Cluster) -> Result<()> {
     let namespace = cluster.opted_in("stateful-set")?;
     let (pods, counts) = cluster.webhook().counting(|| {
         let applied = namespace.apply(SERVERS)?;
-        ensure!(applied.stdout == "statefulset.apps/dkron created\n", "{applied}");
+        ensure!(applied.stdout == "statefulset.apps/dkron created\n", "unexpected output: {applied}");
         namespace.pods("dkron", 3)
     })?;
     let set = namespace.get("statefulset", "dkron")?;
-    stamped(&set).with_context(|| set.to_string())?;
+    ensure_set_is_injected(&set).with_context(|| set.to_string())?;
     for (ordinal, pod) in pods.iter().enumerate() {
-        ensure!(is_controlled_by(pod, &set), "not the set's: {pod}");
-        injected(pod, &namespace, ordinal).with_context(|| pod.to_string())?;
+        ensure!(is_controlled_by(pod, &set), "the StatefulSet does not own this pod: {pod}");
+        ensure_pod_is_injected(pod, &namespace, ordinal).with_context(|| pod.to_string())?;
     }
-    ensure!(counts.with(&[("kind", "StatefulSet"), ("operation", "CREATE"), ("outcome", "patched")]) == 1, "{counts}");
-    ensure!(counts.with(&[("kind", "Pod"), ("operation", "CREATE"), ("outcome", "patched")]) == 3, "{counts}");
-    // The controller's writes of the status are no updates of the spec.
-    ensure!(counts.with(&[("operation", "UPDATE")]) == 0, "{counts}");
+    let patched_on_create = |kind| counts.with(&[("kind", kind), ("operation", "CREATE"), ("outcome", "patched")]);
+    ensure!(patched_on_create("StatefulSet") == 1, "expected 1 patched StatefulSet: {counts}");
+    ensure!(patched_on_create("Pod") == 3, "expected 3 patched pods: {counts}");
+    // The StatefulSet controller's status updates must not reach the webhook.
+    ensure!(counts.with(&[("operation", "UPDATE")]) == 0, "expected no updates: {counts}");
     Ok(())
 }
 
-fn stamped(set: &Value) -> Result<()> {
-    let (spec, template) = (&set["spec"], &set["spec"]["template"]);
-    same("label of the set", &set["metadata"]["labels"], json!({"app": "dkron", label::INJECTED: "true"}))?;
+fn ensure_set_is_injected(set: &Value) -> Result<()> {
+    let spec = &set["spec"];
+    same("metadata.labels", &set["metadata"]["labels"], json!({"app": "dkron", label::INJECTED: "true"}))?;
     same("podManagementPolicy", &spec["podManagementPolicy"], "Parallel")?;
     same("serviceName", &spec["serviceName"], "dkron-peers")?;
+
+    let template = &spec["template"];
     let labels = json!({
         "app": "dkron", label::INJECTED: "true", label::CLUSTER: "dkron", label::SERVER_OF: "dkron",
     });
-    same("labels of the template", &template["metadata"]["labels"], labels)?;
+    same("template.metadata.labels", &template["metadata"]["labels"], labels)?;
     let annotations = json!({
         annotation::GRACE: "300", annotation::INITIAL_CLUSTER_SIZE: "3", annotation::ORDINALS_START: "0",
         annotation::DEFAULTS: "2",
     });
-    same("annotations of the template", &template["metadata"]["annotations"], annotations)?;
-    same("grace", &template["spec"]["terminationGracePeriodSeconds"], 300)?;
-    same("account", &template["spec"]["serviceAccountName"], SERVER_ACCOUNT)?;
-    same("automount", &template["spec"]["automountServiceAccountToken"], false)?;
-    // A thin pass: containers are the pods' business.
-    same("containers", &json!(names(&template["spec"]["containers"])), json!(["dkron"]))?;
-    same("command", &template["spec"]["containers"][0]["command"], Value::Null)
+    same("template.metadata.annotations", &template["metadata"]["annotations"], annotations)?;
+    same("the grace period", &template["spec"]["terminationGracePeriodSeconds"], 300)?;
+    same("the ServiceAccount", &template["spec"]["serviceAccountName"], SERVER_ACCOUNT)?;
+    same("automountServiceAccountToken", &template["spec"]["automountServiceAccountToken"], false)?;
+    // Containers are changed only in the pods, never in the template.
+    same("the list of containers", &json!(names(&template["spec"]["containers"])), json!(["dkron"]))?;
+    same("the command", &template["spec"]["containers"][0]["command"], Value::Null)
 }
 
-fn injected(pod: &Value, namespace: &Namespace, ordinal: usize) -> Result<()> {
-    let (meta, spec) = (&pod["metadata"], &pod["spec"]);
+fn ensure_pod_is_injected(pod: &Value, namespace: &Namespace, ordinal: usize) -> Result<()> {
+    let metadata = &pod["metadata"];
+    let spec = &pod["spec"];
     let name = format!("dkron-{ordinal}");
-    same("name", &meta["name"], name.as_str())?;
-    same("readiness", &pod["status"]["conditions"], Value::Null)?;
-    same("cluster label", &meta["labels"][label::SERVER_OF], "dkron")?;
-    same("hostname", &spec["hostname"], name)?;
-    same("subdomain", &spec["subdomain"], "dkron-peers")?;
-    same("grace", &spec["terminationGracePeriodSeconds"], 300)?;
+    same("the name", &metadata["name"], name.as_str())?;
+    same("status.conditions", &pod["status"]["conditions"], Value::Null)?;
+    same("the server-of label", &metadata["labels"][label::SERVER_OF], "dkron")?;
+    same("the hostname", &spec["hostname"], name)?;
+    same("the subdomain", &spec["subdomain"], "dkron-peers")?;
+    same("the grace period", &spec["terminationGracePeriodSeconds"], 300)?;
 
     let container = named(&spec["containers"], "dkron");
-    same("command", &container["command"], json!([path::WRAPPER, "run", "--", "/usr/local/bin/dkron"]))?;
-    same("args", &container["args"], json!(["agent", "--server", "--data-dir=/dkron.data"]))?;
+    same("the command", &container["command"], json!([path::WRAPPER, "run", "--", "/usr/local/bin/dkron"]))?;
+    same("the argument list", &container["args"], json!(["agent", "--server", "--data-dir=/dkron.data"]))?;
     let peer = |ordinal| format!("dkron-{ordinal}.dkron-peers.{}.svc", namespace.name);
-    same("peers", variable(container, env::PEERS), [peer(0), peer(1), peer(2)].join(","))?;
-    same("size", variable(container, env::INITIAL_CLUSTER_SIZE), "3")?;
-    same("cluster", variable(container, env::CLUSTER), "dkron")?;
-    same("role", variable(container, env::ROLE), "server")?;
-    same("storage", variable(container, env::STORAGE), "persistent")?;
-    same("probe", &container["readinessProbe"]["httpGet"]["path"], path::PROBE_READY)?;
+    same("the peer list", variable(container, env::PEERS), [peer(0), peer(1), peer(2)].join(","))?;
+    same("the initial cluster size", variable(container, env::INITIAL_CLUSTER_SIZE), "3")?;
+    same("the cluster name", variable(container, env::CLUSTER), "dkron")?;
+    same("the role", variable(container, env::ROLE), "server")?;
+    same("the storage type", variable(container, env::STORAGE), "persistent")?;
+    same("the readiness probe's path", &container["readinessProbe"]["httpGet"]["path"], path::PROBE_READY)?;
 
-    let inits = &spec["initContainers"];
-    same("init containers", &json!(names(inits)), json!([injected::INSTALL, injected::LABEL_UPDATER]))?;
-    let updater = named(inits, injected::LABEL_UPDATER);
-    same("the updater's restart policy", &updater["restartPolicy"], "Always")?;
-    who_has_a_token(pod)?;
+    let init_containers = &spec["initContainers"];
+    let expected_names = json!([injected::INSTALL, injected::LABEL_UPDATER]);
+    same("the list of init containers", &json!(names(init_containers)), expected_names)?;
+    let sidecar = named(init_containers, injected::LABEL_UPDATER);
+    same("the sidecar's restart policy", &sidecar["restartPolicy"], "Always")?;
+    ensure_only_sidecar_has_token(pod)?;
 
-    let status = meta["annotations"][annotation::STATUS].as_str().context("no status annotation")?;
-    let status: Value = serde_json::from_str(status).context("the status annotation is no JSON")?;
-    same("container of the status", &status["container"], "dkron")?;
-    same("version of the status", &status["version"], env!("CARGO_PKG_VERSION"))
+    let status = metadata["annotations"][annotation::STATUS].as_str().context("the pod has no status annotation")?;
+    let status: Value = serde_json::from_str(status).context("parsing the status annotation")?;
+    same("the status annotation's container", &status["container"], "dkron")?;
+    same("the status annotation's version", &status["version"], env!("CARGO_PKG_VERSION"))
 }
 
-/// Nobody but the label updater: dkron runs other people's jobs.
-pub fn who_has_a_token(pod: &Value) -> Result<()> {
+/// Fails unless the sidecar is the only container of a server pod that mounts a ServiceAccount token. dkron must not
+/// have one, because it runs users' jobs.
+pub fn ensure_only_sidecar_has_token(pod: &Value) -> Result<()> {
     let spec = &pod["spec"];
-    same("account", &spec["serviceAccountName"], SERVER_ACCOUNT)?;
-    same("account, as it used to be called", &spec["serviceAccount"], SERVER_ACCOUNT)?;
-    same("automount", &spec["automountServiceAccountToken"], false)?;
-    let automatic: Vec<_> =
+    same("the ServiceAccount", &spec["serviceAccountName"], SERVER_ACCOUNT)?;
+    same("the deprecated field serviceAccount", &spec["serviceAccount"], SERVER_ACCOUNT)?;
+    same("automountServiceAccountToken", &spec["automountServiceAccountToken"], false)?;
+    let automounted: Vec<_> =
         names(&spec["volumes"]).into_iter().filter(|name| name.starts_with("kube-api-access")).collect();
-    ensure!(automatic.is_empty(), "{automatic:?} is mounted");
+    ensure!(automounted.is_empty(), "the pod still has an automounted token volume: {automounted:?}");
     for list in ["containers", "initContainers"] {
         for container in spec[list].as_array().into_iter().flatten() {
+            let name = &container["name"];
             let mounts = container["volumeMounts"].as_array().into_iter().flatten();
-            let at_token = mounts.filter(|mount| mount["mountPath"] == path::SERVICE_ACCOUNT);
-            let volumes: Vec<_> = at_token.map(|mount| &mount["name"]).collect();
-            let expected: &[&str] =
-                if container["name"] == injected::LABEL_UPDATER { &[injected::TOKEN_VOLUME] } else { &[] };
-            ensure!(volumes == expected, "container {} mounts {volumes:?}", container["name"]);
+            let token_mounts = mounts.filter(|mount| mount["mountPath"] == path::SERVICE_ACCOUNT);
+            let volumes: Vec<_> = token_mounts.map(|mount| &mount["name"]).collect();
+            let expected: &[&str] = if name == injected::LABEL_UPDATER { &[injected::TOKEN_VOLUME] } else { &[] };
+            ensure!(volumes == expected, "container {name} mounts the tokens {volumes:?}, expected {expected:?}");
         }
     }
     Ok(())

@@ -1,81 +1,85 @@
-//! What a person reads whose manifest works, but not as it stands.
+//! Checks which accepted manifests cause an admission warning in kubectl's output, and which do not.
 
 use anyhow::{Result, ensure};
 use dkron_ha::common::diagnostics::{self, Code};
 use dkron_ha::injection::WARNING_LENGTH;
 
-use super::plain::{SERVERS, server_pod};
+use super::samples::{SERVERS, server_pod};
 use crate::cluster::Cluster;
 use crate::command::Output;
 use crate::look::is_stamped;
 
-/// The shapes in which dkron is deployed most.
-const ORDINARY: [(&str, &str); 6] = [
-    ("a set of servers", include_str!("../../../../deploy/example/dkron.yaml")),
+/// The most common ways to deploy dkron, each with a description and a manifest.
+const COMMON_MANIFESTS: [(&str, &str); 6] = [
+    ("a StatefulSet of servers", include_str!("../../../../deploy/example/dkron.yaml")),
     ("the official chart", include_str!("../../../fixtures/manifests/server-official-chart.yaml")),
-    ("agents of a Deployment", include_str!("../../../fixtures/manifests/agent-deployment-config-map.yaml")),
-    ("agents of a DaemonSet", include_str!("../../../fixtures/manifests/agent-daemonset-config-file.yaml")),
+    ("a Deployment of agents", include_str!("../../../fixtures/manifests/agent-deployment-config-map.yaml")),
+    ("a DaemonSet of agents", include_str!("../../../fixtures/manifests/agent-daemonset-config-file.yaml")),
     ("bare pods", include_str!("../../../fixtures/manifests/server-bare-pods.yaml")),
     ("dkron Pro", include_str!("../../../fixtures/manifests/server-pro-image.yaml")),
 ];
 
-/// Who has nothing to do is told nothing.
-pub fn ordinary_manifests_print_none(cluster: &Cluster) -> Result<()> {
-    for (what, manifest) in ORDINARY {
+/// A manifest that needs no action from the user causes no warning.
+pub fn common_manifests_cause_no_warning(cluster: &Cluster) -> Result<()> {
+    for (description, manifest) in COMMON_MANIFESTS {
         let namespace = cluster.opted_in("ordinary")?;
-        let is_placed = |line: &&str| line.trim_start().starts_with("namespace: ");
-        let moved: Vec<&str> = manifest.lines().filter(|line| !is_placed(line)).collect();
-        // Subjects of a binding have to say where they are.
-        let moved = moved.join("\n").replace(
-            "  - kind: ServiceAccount\n",
-            &format!("  - kind: ServiceAccount\n    namespace: {}\n", namespace.name),
-        );
-        let applied = namespace.apply(&moved)?;
-        ensure!(applied.stderr.is_empty(), "{what}: {applied}");
+        let applied = namespace.apply(&move_to_namespace(manifest, &namespace.name))?;
+        ensure!(applied.stderr.is_empty(), "{description} caused a warning: {applied}");
     }
     Ok(())
 }
 
-/// What a person may want to mend is said once.
-pub fn an_even_number_of_servers(cluster: &Cluster) -> Result<()> {
+/// Removes every `namespace` field, so that kubectl's default applies. The ServiceAccount subjects of a binding need an
+/// explicit namespace, so they get this one.
+fn move_to_namespace(manifest: &str, namespace: &str) -> String {
+    let lines: Vec<&str> = manifest.lines().filter(|line| !line.trim_start().starts_with("namespace: ")).collect();
+    let subject = "  - kind: ServiceAccount\n";
+    lines.join("\n").replace(subject, &format!("{subject}    namespace: {namespace}\n"))
+}
+
+/// An even number of servers causes a warning in a dry run and on creation, but not when the manifest is reapplied. The
+/// StatefulSet is injected nevertheless.
+pub fn even_number_of_servers_warns_once(cluster: &Cluster) -> Result<()> {
     let namespace = cluster.opted_in("warnings")?;
     let manifest = SERVERS.replace("replicas: 3", "replicas: 4");
-    let tried = namespace.kubectl.apply(&manifest, &["--dry-run=server"])?.ok()?;
-    warned(&tried, diagnostics::EVEN_SIZE)?;
-    warned(&namespace.apply(&manifest)?, diagnostics::EVEN_SIZE)?;
+    let dry_run = namespace.kubectl.apply(&manifest, &["--dry-run=server"])?.ok()?;
+    ensure_warning(&dry_run, diagnostics::EVEN_SIZE)?;
+    ensure_warning(&namespace.apply(&manifest)?, diagnostics::EVEN_SIZE)?;
     namespace.pods("dkron", 4)?;
-    ensure!(is_stamped(&namespace.get("statefulset", "dkron")?), "not stamped");
-    let again = namespace.apply(&manifest)?;
-    ensure!(again.stderr.is_empty(), "said twice: {again}");
+    ensure!(is_stamped(&namespace.get("statefulset", "dkron")?), "the StatefulSet is not injected");
+    let reapplied = namespace.apply(&manifest)?;
+    ensure!(reapplied.stderr.is_empty(), "the second apply caused a warning: {reapplied}");
     Ok(())
 }
 
-/// An image that only has dkron in its name reaches the webhook for a word, and is left as it is.
-pub fn how_to_opt_a_derived_image_in(cluster: &Cluster) -> Result<()> {
+/// A StatefulSet whose image merely has "dkron" in its name is not injected. It still reaches the webhook, so that a
+/// warning can explain how to opt it in.
+pub fn derived_image_causes_a_warning_and_is_not_injected(cluster: &Cluster) -> Result<()> {
     let namespace = cluster.opted_in("warnings")?;
     let manifest = SERVERS.replace("dkron/dkron:4.0.9", "registry.example/etl/dkron-python:3");
-    warned(&namespace.apply(&manifest)?, diagnostics::NO_AGENT_COMMAND)?;
-    ensure!(!is_stamped(&namespace.get("statefulset", "dkron")?), "stamped");
+    ensure_warning(&namespace.apply(&manifest)?, diagnostics::NO_AGENT_COMMAND)?;
+    ensure!(!is_stamped(&namespace.get("statefulset", "dkron")?), "the StatefulSet was injected");
     Ok(())
 }
 
-/// A hook that would leave before leadership is handed over goes in silence.
-pub fn leaving_hook_of_a_bare_pod(cluster: &Cluster) -> Result<()> {
+/// A bare pod's `preStop` hook that runs `dkron leave` is removed without a warning. That hook would make the server
+/// leave the cluster before the wrapper has transferred leadership.
+pub fn leave_hook_is_removed_without_a_warning(cluster: &Cluster) -> Result<()> {
     let namespace = cluster.opted_in("warnings")?;
-    let hook = "    lifecycle: {preStop: {exec: {command: [dkron, leave]}}}\n    args:";
-    let applied = namespace.apply(&server_pod("x-0").replace("    args:", hook))?;
-    ensure!(applied.stderr.is_empty(), "{applied}");
+    let hook_and_args = "    lifecycle: {preStop: {exec: {command: [dkron, leave]}}}\n    args:";
+    let applied = namespace.apply(&server_pod("x-0").replace("    args:", hook_and_args))?;
+    ensure!(applied.stderr.is_empty(), "the hook caused a warning: {applied}");
     let pod = namespace.get("pod", "x-0")?;
-    ensure!(pod["spec"]["containers"][0]["lifecycle"].is_null(), "the hook is still there: {pod}");
+    ensure!(pod["spec"]["containers"][0]["lifecycle"].is_null(), "the hook was not removed: {pod}");
     Ok(())
 }
 
-/// Kubernetes advises a length; what is longer may be cut.
-fn warned(output: &Output, code: Code) -> Result<()> {
-    let start = format!("Warning: {code}: ");
-    let warning = output.stderr.lines().find(|line| line.starts_with(&start));
-    ensure!(warning.is_some(), "no {start:?} in {output}");
+/// Fails unless kubectl printed a warning with this code, and no warning exceeds the length that Kubernetes recommends.
+/// Longer warnings may be truncated.
+fn ensure_warning(output: &Output, code: Code) -> Result<()> {
+    let prefix = format!("Warning: {code}: ");
+    ensure!(output.stderr.lines().any(|line| line.starts_with(&prefix)), "expected {prefix:?}: {output}");
     let longest = output.stderr.lines().map(|line| line.trim_start_matches("Warning: ").chars().count()).max();
-    ensure!(longest <= Some(WARNING_LENGTH), "{output}");
+    ensure!(longest <= Some(WARNING_LENGTH), "a warning is too long: {output}");
     Ok(())
 }

@@ -1,74 +1,71 @@
-//! The webhook is gone: who is held up, who is not, and what happens when it is back.
+//! Stops the webhook, and checks which requests fail and how the real controllers recover when it is back.
 
 use anyhow::{Result, ensure};
 
-use super::plain::{SERVERS, WEB_SET, agent_deployment, server_pod, servers_called, web_pod};
+use super::samples::{SERVERS, WEB_SET, agent_deployment, server_pod, servers_with_name, web_pod};
 use crate::cluster::Cluster;
 use crate::look::{is_injected, is_stamped};
 use crate::namespace::Namespace;
 
-/// How the API server says that nobody answered.
-const NOBODY_ANSWERED: &str = "failed calling webhook";
+/// Part of the API server's error message when it cannot reach a webhook.
+const WEBHOOK_CALL_FAILED: &str = "failed calling webhook";
 
-/// Held up are dkron pods and dkron sets (new ones, and those whose spec changes) where dkron-ha is asked, and nothing
-/// else. Afterwards the real StatefulSet controller makes up for what it could not do.
-pub fn only_dkron_waits_for_a_webhook_that_is_down(cluster: &Cluster) -> Result<()> {
-    let namespace = cluster.opted_in("down")?;
-    namespace.apply(&format!("{SERVERS}---{}---{WEB_SET}", servers_called("other")))?;
-    namespace.pods("dkron", 3)?;
-    namespace.pods("other", 3)?;
-    namespace.pods("web", 1)?;
-    let elsewhere = cluster.namespace("down-elsewhere", &[])?;
-    let left = cluster.opted_in("down-left")?;
-    left.apply(SERVERS)?;
-    left.pods("dkron", 3)?;
-    left.opt_out()?;
+/// While the webhook is down, only new dkron pods, new dkron StatefulSets and changes to their spec fail, and only
+/// where dkron-ha would inject them. Afterwards, the Kubernetes controllers create the pods that were blocked.
+pub fn blocks_only_dkron_workloads(cluster: &Cluster) -> Result<()> {
+    let opted_in = cluster.opted_in("down")?;
+    opted_in.apply(&format!("{SERVERS}---{}---{WEB_SET}", servers_with_name("other")))?;
+    opted_in.pods("dkron", 3)?;
+    opted_in.pods("other", 3)?;
+    opted_in.pods("web", 1)?;
+    let never_opted_in = cluster.namespace("down-unlabelled", &[])?;
+    let opted_out = cluster.opted_in("down-opted-out")?;
+    opted_out.apply(SERVERS)?;
+    opted_out.pods("dkron", 3)?;
+    opted_out.opt_out()?;
 
     cluster.webhook().while_down(|| {
-        dkron_waits(&namespace)?;
-        // What was stamped once is never without its wrapper, wherever it lives.
-        refused(&left, &["rollout", "restart", "statefulset/dkron"], "")?;
-        the_rest_works(&namespace)?;
-        everything_works(&elsewhere)
+        ensure_dkron_changes_are_blocked(&opted_in)?;
+        // An injected StatefulSet still needs the webhook after its namespace has opted out.
+        ensure_blocked(&opted_out, &["rollout", "restart", "statefulset/dkron"], "")?;
+        ensure_other_changes_succeed(&opted_in)?;
+        ensure_dkron_changes_succeed(&never_opted_in)
     })?;
 
-    for pod in namespace.pods("dkron", 5)? {
-        ensure!(is_injected(&pod), "not injected: {pod}");
+    for pod in opted_in.pods("dkron", 5)? {
+        ensure!(is_injected(&pod), "the pod is not injected: {pod}");
     }
-    namespace.pods("agents", 2)?;
-    namespace.apply(&servers_called("late"))?;
-    namespace.pods("late", 3)?;
-    ensure!(is_stamped(&namespace.get("statefulset", "late")?), "not stamped");
+    opted_in.pods("agents", 2)?;
+    opted_in.apply(&servers_with_name("late"))?;
+    opted_in.pods("late", 3)?;
+    ensure!(is_stamped(&opted_in.get("statefulset", "late")?), "a new StatefulSet is not injected after the outage");
     Ok(())
 }
 
-fn dkron_waits(namespace: &Namespace) -> Result<()> {
-    let attempts: [(&[&str], &str); 5] = [
-        (&["apply", "-f", "-"], &server_pod("x-0")),
-        (&["apply", "-f", "-"], &servers_called("late")),
-        (&["apply", "-f", "-"], &SERVERS.replace("replicas: 3", "replicas: 1")),
-        (&["set", "image", "statefulset/dkron", "dkron=dkron/dkron:4.0.8"], ""),
-        (&["rollout", "restart", "statefulset/dkron"], ""),
-    ];
-    for (attempt, stdin) in attempts {
-        refused(namespace, attempt, stdin)?;
-    }
+fn ensure_dkron_changes_are_blocked(namespace: &Namespace) -> Result<()> {
+    let apply = ["apply", "-f", "-"];
+    ensure_blocked(namespace, &apply, &server_pod("x-0"))?;
+    ensure_blocked(namespace, &apply, &servers_with_name("late"))?;
+    ensure_blocked(namespace, &apply, &SERVERS.replace("replicas: 3", "replicas: 1"))?;
+    ensure_blocked(namespace, &["set", "image", "statefulset/dkron", "dkron=dkron/dkron:4.0.8"], "")?;
+    ensure_blocked(namespace, &["rollout", "restart", "statefulset/dkron"], "")
+}
+
+/// Runs kubectl, and fails unless the API server rejects the request because it cannot reach the webhook.
+fn ensure_blocked(namespace: &Namespace, arguments: &[&str], stdin: &str) -> Result<()> {
+    let error = namespace.kubectl.run(arguments, Some(stdin))?.refused()?;
+    ensure!(error.contains(WEBHOOK_CALL_FAILED), "kubectl {arguments:?} failed for another reason: {error}");
     Ok(())
 }
 
-fn refused(namespace: &Namespace, attempt: &[&str], stdin: &str) -> Result<()> {
-    let said = namespace.kubectl.run(attempt, Some(stdin))?.refused()?;
-    ensure!(said.contains(NOBODY_ANSWERED), "{attempt:?}: {said}");
-    Ok(())
-}
-
-fn the_rest_works(namespace: &Namespace) -> Result<()> {
-    // Pods and sets of others.
-    namespace.apply(&web_pod("alone"))?;
+fn ensure_other_changes_succeed(namespace: &Namespace) -> Result<()> {
+    // Workloads that do not run dkron are unaffected.
+    namespace.apply(&web_pod("standalone"))?;
     namespace.apply(&WEB_SET.replace("name: web}", "name: web-too}"))?;
     namespace.run(&["set", "image", "statefulset/web", "web=registry.example/web:2"])?;
     namespace.run(&["delete", "pod", "--selector=app=web"])?;
-    // Tools and people at a dkron set, as long as its spec stays; the manifest again is no change of it.
+
+    // A dkron StatefulSet can still be reapplied unchanged, annotated, labelled, scaled and deleted.
     namespace.apply(SERVERS)?;
     namespace.run(&["annotate", "statefulset/dkron", "example.com/note=x"])?;
     namespace.run(&["label", "statefulset/dkron", "example.com/team=a"])?;
@@ -76,7 +73,8 @@ fn the_rest_works(namespace: &Namespace) -> Result<()> {
     namespace.run(&["scale", "statefulset/dkron", "--replicas=5"])?;
     namespace.run(&["delete", "pod/dkron-1"])?;
     namespace.run(&["delete", "statefulset/other"])?;
-    // What makes pods of dkron is no pod of dkron.
+
+    // A Deployment of agents is accepted, but neither its pods nor the missing server pods can be created.
     namespace.apply(&agent_deployment("{dkron-ha.io/cluster: dkron}"))?;
     namespace.pods("dkron", 2)?;
     namespace.pods("other", 0)?;
@@ -84,10 +82,10 @@ fn the_rest_works(namespace: &Namespace) -> Result<()> {
     Ok(())
 }
 
-fn everything_works(elsewhere: &Namespace) -> Result<()> {
-    elsewhere.apply(&format!("{SERVERS}---{}---{}", server_pod("x-0"), agent_deployment("{}")))?;
-    elsewhere.run(&["set", "image", "statefulset/dkron", "dkron=dkron/dkron:4.0.8"])?;
-    elsewhere.pods("dkron", 2)?;
-    elsewhere.pods("agents", 2)?;
+fn ensure_dkron_changes_succeed(namespace: &Namespace) -> Result<()> {
+    namespace.apply(&format!("{SERVERS}---{}---{}", server_pod("x-0"), agent_deployment("{}")))?;
+    namespace.run(&["set", "image", "statefulset/dkron", "dkron=dkron/dkron:4.0.8"])?;
+    namespace.pods("dkron", 2)?;
+    namespace.pods("agents", 2)?;
     Ok(())
 }

@@ -1,6 +1,6 @@
-//! Manifests as people write them who have never heard of dkron-ha.
+//! Sample manifests for the scenarios. They are plain manifests, with nothing specific to dkron-ha.
 
-/// Three servers with storage of their own: the set `dkron`, its pods labelled `app: dkron`.
+/// The StatefulSet `dkron`: three servers with persistent volumes, whose pods are labelled `app: dkron`.
 pub const SERVERS: &str = r"
 apiVersion: apps/v1
 kind: StatefulSet
@@ -33,18 +33,18 @@ spec:
       resources: {requests: {storage: 1Gi}}
 ";
 
-/// The same servers without storage of their own: claim templates are the one part of a set that Kubernetes itself never
-/// finds unchanged.
+/// [`SERVERS`] without its volume claim template. Even without dkron-ha, `kubectl apply` never reports a StatefulSet
+/// that has claim templates as unchanged.
 pub fn servers_without_claims() -> String {
-    let without = SERVERS.split("  volumeClaimTemplates:").next().unwrap_or_default();
-    without
+    let before_claims = SERVERS.split("  volumeClaimTemplates:").next().unwrap_or_default();
+    before_claims
         .lines()
         .filter(|line| !line.contains("volumeMounts") && !line.contains("mountPath"))
         .fold(String::new(), |text, line| text + line + "\n")
 }
 
-/// The same servers under another name.
-pub fn servers_called(name: &str) -> String {
+/// [`SERVERS`] with `name` as the StatefulSet's name and as the `app` label.
+pub fn servers_with_name(name: &str) -> String {
     SERVERS
         .replace("name: dkron\n  labels", &format!("name: {name}\n  labels"))
         .replace("app: dkron", &format!("app: {name}"))
@@ -68,7 +68,8 @@ spec:
     )
 }
 
-/// A pod template of one agent, labelled `app: agents`, as the text of an indented block. `annotations` is a flow map.
+/// An agent's pod template, labelled `app: agents` and indented to follow a `template:` key. `annotations` is a YAML
+/// flow mapping, such as `{}`.
 pub fn agent_template(annotations: &str) -> String {
     format!(
         r"
@@ -84,7 +85,7 @@ pub fn agent_template(annotations: &str) -> String {
     )
 }
 
-/// Two agents of a Deployment.
+/// A Deployment of two agents. `annotations` is a YAML flow mapping for the pod template.
 pub fn agent_deployment(annotations: &str) -> String {
     format!(
         "
@@ -105,7 +106,7 @@ pub fn agent_pod(name: &str) -> String {
     server_pod(name).replace("app: dkron", "app: agents").replace(", --server", "")
 }
 
-/// What has nothing to do with dkron: a set, its pod labelled `app: web`.
+/// A StatefulSet that does not run dkron. Its one pod is labelled `app: web`.
 pub const WEB_SET: &str = r"
 apiVersion: apps/v1
 kind: StatefulSet
@@ -123,10 +124,10 @@ spec:
       - {name: web, image: registry.example/web:1}
 ";
 
-/// What has nothing to do with dkron: a pod, labelled `app: alone`.
+/// A bare pod that does not run dkron, labelled `app: standalone`.
 pub fn web_pod(name: &str) -> String {
     server_pod(name)
-        .replace("app: dkron", "app: alone")
+        .replace("app: dkron", "app: standalone")
         .replace("dkron/dkron:4.0.9", "registry.example/web:1")
         .replace("[agent, --server]", "[serve]")
 }

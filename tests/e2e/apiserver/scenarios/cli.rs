@@ -1,0 +1,97 @@
+//! Checks the CLI commands that need an API server but no running pods: `uninject` and `check`.
+
+use anyhow::{Result, ensure};
+use serde_json::{Value, json};
+
+use super::samples::SERVERS;
+use crate::cluster::Cluster;
+use crate::command::Output;
+use crate::kubectl::Kubectl;
+use crate::look::is_injected;
+use crate::namespace::Namespace;
+use crate::program::dkron_ha;
+
+/// Runs `dkron-ha` with the credentials and the default namespace of `kubectl`.
+fn run_cli(kubectl: &Kubectl, arguments: &[&str]) -> Result<Output> {
+    dkron_ha(&[arguments, &["--kubeconfig", &kubectl.kubeconfig.to_string_lossy()]].concat(), "")
+}
+
+/// After `dkron-ha uninject`, a StatefulSet has the same spec as one that was never injected, except for the immutable
+/// `podManagementPolicy` and two template labels.
+///
+/// The command takes the original values from the status annotation, which must survive `kubectl replace`. If that
+/// annotation is missing, it falls back on kubectl's last applied configuration.
+pub fn uninject_restores_the_original_set(cluster: &Cluster) -> Result<()> {
+    let not_opted_in = cluster.namespace("uninject", &[])?;
+    not_opted_in.apply(SERVERS)?;
+    let mut expected_spec = not_opted_in.get("statefulset", "dkron")?["spec"].take();
+    let remaining_changes = json!({
+        "podManagementPolicy": "Parallel",
+        "template": {"metadata": {"labels": {"dkron-ha.io/inject": "false", "dkron-ha.io/server-of": "dkron"}}},
+    });
+    json_patch::merge(&mut expected_spec, &remaining_changes);
+
+    let replace_set = ["replace", "-f", "-"];
+    let remove_status_annotation = ["annotate", "statefulset/dkron", "dkron-ha.io/status-"];
+    for (command, has_status_annotation) in [(replace_set, true), (remove_status_annotation, false)] {
+        let namespace = cluster.opted_in("uninject")?;
+        namespace.apply(SERVERS)?;
+        let stdin = (command == replace_set).then_some(SERVERS);
+        namespace.kubectl.run(&command, stdin)?.ok()?;
+        namespace.pods("dkron", 3)?;
+        uninject_and_verify(&namespace, has_status_annotation, &expected_spec)?;
+    }
+    Ok(())
+}
+
+fn uninject_and_verify(namespace: &Namespace, has_status_annotation: bool, expected_spec: &Value) -> Result<()> {
+    run_cli(&namespace.kubectl, &["uninject", "dkron", "--dry-run"])?.ok()?;
+    // The StatefulSet has no `--retry-join`, so the command refuses to run without `--force`.
+    let error = run_cli(&namespace.kubectl, &["uninject", "dkron"])?.refused()?;
+    ensure!(error.contains("--force"), "the error does not mention --force: {error}");
+    let before = namespace.observed_set("dkron")?;
+    ensure!(before["metadata"]["generation"] == 1, "the dry run or the refused command changed the StatefulSet");
+    ensure!(
+        before["metadata"]["annotations"]["dkron-ha.io/status"].is_string() == has_status_annotation,
+        "the status annotation should be {}: {before}",
+        if has_status_annotation { "present" } else { "absent" }
+    );
+
+    let output = run_cli(&namespace.kubectl, &["uninject", "statefulset/dkron", "--force"])?.ok()?;
+    ensure!(
+        output.stderr.contains("podManagementPolicy is immutable and stays"),
+        "there is no warning about podManagementPolicy: {output}"
+    );
+    namespace.apply(SERVERS)?;
+    let difference = json_patch::diff(&namespace.get("statefulset", "dkron")?["spec"], expected_spec);
+    ensure!(difference.is_empty(), "the uninjected spec differs from the expected one: {difference}");
+
+    namespace.run(&["scale", "statefulset/dkron", "--replicas=4"])?;
+    ensure!(!namespace.pods("dkron", 4)?.iter().all(is_injected), "a pod created after uninject is injected");
+    let error = run_cli(&namespace.kubectl, &["uninject", "dkron"])?.refused()?;
+    ensure!(error.contains("is not injected"), "a second uninject failed for an unexpected reason: {error}");
+    Ok(())
+}
+
+/// `dkron-ha check` exits with 0 if all checks pass and with 1 if one fails. A check that the user lacks the permission
+/// to run is reported as unknown, with exit code 3.
+pub fn check_distinguishes_failed_from_unknown(cluster: &Cluster) -> Result<()> {
+    let namespace = cluster.opted_in("check")?;
+    let admin = cluster.kubectl();
+    let token = namespace.run(&["create", "token", "default"])?.stdout;
+    let unprivileged = namespace.kubectl.with_token(token.trim())?;
+    for (kubectl, flag, exit_code, expected_text) in [
+        (admin, "--pre", 0, "ok       admission policies accept the dkron-ha objects"),
+        (&unprivileged, "--pre", 1, "DKHA-503: not allowed to create namespaces"),
+        (&unprivileged, "-otext", 3, "unknown  dkron-ha is fully installed"),
+        (admin, "-nkube-system", 1, "DKHA-506: this namespace is always excluded from injection"),
+        (admin, "-nnowhere", 1, "DKHA-506: the namespace does not exist"),
+    ] {
+        let output = run_cli(kubectl, &["check", flag])?;
+        ensure!(
+            output.status.code() == Some(exit_code) && output.stdout.contains(expected_text),
+            "expected exit code {exit_code} and the text {expected_text:?}: {output}"
+        );
+    }
+    Ok(())
+}

@@ -1,0 +1,142 @@
+//! Checks that the sidecar corrects its pod's leader label when that label is wrong or missing.
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use dkron_ha::common::names::annotation;
+use dkron_ha::common::names::label::LEADER;
+use dkron_ha::common::names::path::READYZ;
+
+use crate::cluster::{CONTROLLERS_ACT_WITHIN, Cluster};
+use crate::figures::{Row, Times};
+use crate::played::Played;
+use crate::servers::{COUNT, Servers, expected};
+use crate::wait::wait_until;
+
+/// The requirement: how long a label may stay wrong.
+const REPAIR_LIMIT: Duration = Duration::from_secs(5);
+
+/// Much longer than [`REPAIR_LIMIT`], so that a slow repair is still measured.
+const LABEL_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The servers whose tokens are rotated: the leader and one follower.
+const ROTATED_ORDINALS: [usize; 2] = [0, 2];
+
+/// Longer than the API server caches the result of authenticating a token.
+const TOKEN_CACHE_DELAY: Duration = Duration::from_secs(12);
+
+/// The label is corrected within 5 s after a manual edit, after the pod is recreated, and after an edit that follows a
+/// token rotation. The leader's sidecar also sets the label to `false` before it exits. `dkron-0` is always the leader.
+pub fn repairs_the_label_after_edits_pod_recreation_and_token_rotation(cluster: &Cluster) -> Result<()> {
+    let mut servers = Servers::start(cluster, "label-repair")?;
+    servers.lead(Some(0));
+    servers.until_labelled(Some(0), LABEL_TIMEOUT)?;
+    ensure_ready_and_formed(&servers)?;
+
+    let mut after_edit = Times::default();
+    for (ordinal, edit) in [(0, format!("{LEADER}=false")), (1, format!("{LEADER}=true")), (0, format!("{LEADER}-"))] {
+        after_edit.push(edit_label_and_time_repair(&servers, ordinal, &edit)?);
+    }
+    let mut after_recreation = Times::default();
+    for ordinal in [1, 0] {
+        after_recreation.push(recreate_pod_and_time_repair(&mut servers, ordinal)?);
+    }
+    for ordinal in ROTATED_ORDINALS {
+        rotate_token(&servers, ordinal)?;
+    }
+    thread::sleep(TOKEN_CACHE_DELAY);
+    let mut after_rotation = Times::default();
+    for ordinal in ROTATED_ORDINALS {
+        after_rotation.push(edit_label_and_time_repair(&servers, ordinal, &format!("{LEADER}-"))?);
+    }
+    let shutdown_time = terminate_leader_sidecar(&mut servers)?;
+
+    Row::new("the label is edited, the pod is recreated, or the token is rotated", "the label is corrected in <= 5 s")
+        .shows("after an edit", &after_edit)
+        .shows("after the sidecar of a recreated pod starts", &after_recreation)
+        .shows("after an edit with a rotated token", &after_rotation)
+        .shows("label `false` and sidecar exited after SIGTERM", format!("{:.2} s", shutdown_time.as_secs_f64()))
+        .at_most(after_edit.longest(), REPAIR_LIMIT, "correcting an edited label")
+        .at_most(after_recreation.longest(), REPAIR_LIMIT, "labelling a recreated pod")
+        .at_most(after_rotation.longest(), REPAIR_LIMIT, "correcting a label with a rotated token")
+        .finish()
+}
+
+/// Fails unless every sidecar forwards its wrapper's readiness response, and sets the `formed` annotation on its pod.
+fn ensure_ready_and_formed(servers: &Servers<'_>) -> Result<()> {
+    for server in &servers.members {
+        let response = server.updater()?.ask(READYZ)?;
+        ensure!(
+            response.status == 200 && response.body == "this server takes part\n",
+            "the sidecar did not forward the mock wrapper's readiness: {} {}",
+            response.status,
+            response.body
+        );
+        wait_until("the annotation that records that the cluster has formed", CONTROLLERS_ACT_WITHIN, || {
+            let pod = servers.namespace.get("pod", &server.name)?;
+            Ok((pod["metadata"]["annotations"][annotation::FORMED] == "true").then_some(()))
+        })?;
+    }
+    Ok(())
+}
+
+/// Passes `edit` to `kubectl label`, and returns how long it takes until all labels are correct again.
+fn edit_label_and_time_repair(servers: &Servers<'_>, ordinal: usize, edit: &str) -> Result<Duration> {
+    let edited_at = Instant::now();
+    servers.namespace.run(&["label", "--overwrite", &format!("pod/dkron-{ordinal}"), edit])?;
+    let context = || format!("after the edit {edit} on dkron-{ordinal}");
+    // Wait for the watch to report the edit, so that the state from before it is not mistaken for the repair.
+    servers.labels.until(LABEL_TIMEOUT, |labels| *labels != expected(Some(0))).with_context(context)?;
+    let repaired_at = servers.until_labelled(Some(0), LABEL_TIMEOUT).with_context(context)?;
+    Ok(repaired_at.saturating_duration_since(edited_at))
+}
+
+/// Deletes a pod, waits for its replacement, and starts a new sidecar as the kubelet would. Returns the time from that
+/// start until all labels are correct.
+fn recreate_pod_and_time_repair(servers: &mut Servers<'_>, ordinal: usize) -> Result<Duration> {
+    let name = servers.members[ordinal].name.clone();
+    let old_uid = servers.namespace.get("pod", &name)?["metadata"]["uid"].clone();
+    servers.members[ordinal].updater = None;
+    servers.namespace.run(&["delete", "pod", &name, "--wait=false"])?;
+    wait_until("the StatefulSet controller to recreate the pod", CONTROLLERS_ACT_WITHIN, || {
+        let pod = servers.namespace.kubectl.find("pod", &servers.namespace.name, &name)?;
+        Ok(pod.filter(|pod| pod["metadata"]["uid"] != old_uid).map(drop))
+    })?;
+    servers.namespace.pods("dkron", COUNT)?;
+    ensure!(servers.labels.now() != expected(Some(0)), "the new pod has a leader label before its sidecar has started");
+    let started = Instant::now();
+    servers.start_updater(ordinal)?;
+    Ok(servers.until_labelled(Some(0), LABEL_TIMEOUT)?.saturating_duration_since(started))
+}
+
+/// Makes a sidecar use one token, then replaces that token with a second one and revokes the first. Each token is bound
+/// to a Secret, so deleting the Secret revokes it.
+fn rotate_token(servers: &Servers<'_>, ordinal: usize) -> Result<()> {
+    let directory = servers.members[ordinal].directory.path();
+    let write_token_bound_to = |secret: &str| -> Result<()> {
+        servers.namespace.run(&["create", "secret", "generic", secret])?;
+        servers.write_token(directory, &["--bound-object-kind=Secret", &format!("--bound-object-name={secret}")])
+    };
+    let first_secret = format!("first-{ordinal}");
+    let second_secret = format!("second-{ordinal}");
+    write_token_bound_to(&first_secret)?;
+    edit_label_and_time_repair(servers, ordinal, &format!("{LEADER}-"))?;
+    write_token_bound_to(&second_secret)?;
+    servers.namespace.run(&["delete", "secret", &first_secret])?;
+    Ok(())
+}
+
+/// Stops the leader's wrapper and sends SIGTERM to its sidecar, as at the end of a pod's shutdown. Fails unless the
+/// sidecar sets its label to `false` before it exits, and returns how long the exit took.
+fn terminate_leader_sidecar(servers: &mut Servers<'_>) -> Result<Duration> {
+    let leader = &mut servers.members[0];
+    let sidecar = leader.updater.take().context("the leader's sidecar is not running")?;
+    // Replacing the mock wrapper closes its port. The replacement listens on a port that the sidecar does not know.
+    leader.wrapper = Played::start(|_| (503, String::new()))?;
+    let signalled_at = Instant::now();
+    sidecar.terminate()?;
+    let labels = servers.labels.now();
+    ensure!(labels == expected(None), "every leader label should be false after the leader's shutdown: {labels:?}");
+    Ok(signalled_at.elapsed())
+}

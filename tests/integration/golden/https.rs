@@ -1,81 +1,81 @@
-//! `inject` and the webhook are one thing: what the command line prints equals the patch of the real HTTPS server, applied
-//! by another implementation than our own.
+//! Checks that `dkron-ha inject` prints the same objects that the real HTTPS webhook produces. The webhook's patches
+//! are also applied with the json-patch crate, as a check on dkron-ha's own JSON Patch implementation.
 
-use crate::manifests;
-use crate::serving::serve;
+use crate::manifest_files;
+use crate::server::TestServer;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use dkron_ha::cli::demo::client::ClientError;
-use dkron_ha::cli::offline::{Shared, Stage, play};
-use dkron_ha::common::k8s::manifest::{self, Document};
+use dkron_ha::cli::offline::{Played, Shared, Stage, play};
+use dkron_ha::common::k8s::manifest;
 use serde_json::Value;
 use std::process::Command;
 use tokio::runtime::Runtime;
 
 #[test]
-fn the_command_line_prints_what_the_server_would_have_stored() {
-    let runtime = Runtime::new().expect("a runtime");
-    let clusters = Shared::default();
-    let served = runtime.block_on(serve(clusters.clone()));
-    let mut client = runtime.block_on(served.connect());
+fn inject_prints_the_same_objects_as_the_https_webhook() {
+    let runtime = Runtime::new().expect("a Tokio runtime");
+    let known_clusters = Shared::default();
+    let server = runtime.block_on(TestServer::start(known_clusters.clone()));
+    let mut client = runtime.block_on(server.connect());
     let mut compared = 0;
-    for file in manifests() {
-        let documents = manifest::read(&std::fs::read(&file).expect("reads")).expect("YAML or JSON");
-        // Clusters of one file are no business of the next.
-        clusters.clear();
-        let stage = Stage { namespace: "default".into(), pods: true, clusters: clusters.clone() };
-        let mut over_https = Vec::new();
-        let mut ask = |review: &str| -> Result<Vec<u8>, ClientError> {
-            let answer = runtime.block_on(client.review(review))?;
-            over_https.push(applied_by_another(review, &answer));
-            Ok(answer)
+    for file in manifest_files() {
+        let documents = manifest::read(&std::fs::read(&file).expect("a readable file")).expect("valid YAML or JSON");
+        // Agents must not see the dkron clusters that an earlier file defined.
+        known_clusters.clear();
+        let cluster = Stage { namespace: "default".into(), pods: true, clusters: known_clusters.clone() };
+        let mut patched_by_crate = Vec::new();
+        let mut call_webhook = |request: &str| -> Result<Vec<u8>, ClientError> {
+            let response = runtime.block_on(client.review(request))?;
+            patched_by_crate.push(apply_with_json_patch_crate(request, &response));
+            Ok(response)
         };
-        let played = play(&documents, &stage, &mut ask).expect("answers");
-        if over_https.is_empty() {
-            // No API server would send anything of it.
+        let applied = play(&documents, &cluster, &mut call_webhook).expect("a response to every request");
+        if patched_by_crate.is_empty() {
+            // The file has no object that an API server would send to the webhook.
             continue;
         }
-        let ours: Vec<Value> =
-            played.iter().flat_map(|played| &played.acts).map(|act| value(&act.admitted.json)).collect();
-        // The first round only learns of clusters, and previews no pods.
-        let theirs = over_https.split_off(over_https.len() - ours.len());
-        assert_eq!(ours, theirs, "{}", file.display());
+        let records = applied.iter().flat_map(|document| &document.acts);
+        let patched_by_us: Vec<Value> = records.map(|record| parse_json(&record.admitted.json)).collect();
+        // An offline run makes two passes. The first only discovers dkron clusters, so its requests are ignored here.
+        let second_pass = patched_by_crate.split_off(patched_by_crate.len() - patched_by_us.len());
+        assert_eq!(patched_by_us, second_pass, "{}", file.display());
 
-        let stored: Vec<Value> = played
-            .iter()
-            .flat_map(|played| {
-                let previews = played.acts.iter().filter(|act| act.preview && act.admitted.refusal.is_none());
-                let document = played.document.iter().map(|document: &Document| value(&document.json));
-                document.chain(previews.map(|act| value(&act.admitted.json))).collect::<Vec<_>>()
-            })
-            .collect();
-        let command = Command::new(env!("CARGO_BIN_EXE_dkron-ha"))
+        let stored: Vec<Value> = applied.iter().flat_map(stored_objects).collect();
+        let output = Command::new(env!("CARGO_BIN_EXE_dkron-ha"))
             .args(["inject", "--pods", "-f"])
             .arg(&file)
             .output()
-            .expect("dkron-ha runs");
-        let printed = manifest::read(&command.stdout).expect("its own output");
-        let printed: Vec<Value> = printed.iter().map(|document| value(&document.json)).collect();
+            .expect("dkron-ha starts");
+        let printed = manifest::read(&output.stdout).expect("inject prints valid YAML or JSON");
+        let printed: Vec<Value> = printed.iter().map(|document| parse_json(&document.json)).collect();
         assert_eq!(printed, stored, "{}", file.display());
         compared += stored.len();
     }
     drop(client);
-    runtime.block_on(served.end());
-    println!("{compared} objects are the same by command line and over HTTPS");
+    runtime.block_on(server.stop());
+    println!("{compared} objects are identical from the CLI and over HTTPS");
 }
 
-/// The reviewed object as the json-patch crate leaves it.
-fn applied_by_another(review: &str, answer: &[u8]) -> Value {
-    let mut object = value(review)["request"]["object"].take();
-    let answer: Value = serde_json::from_slice(answer).expect("JSON");
-    if let Some(patch) = answer["response"]["patch"].as_str() {
-        let patch: json_patch::Patch =
-            serde_json::from_slice(&STANDARD.decode(patch).expect("base64")).expect("RFC 6902");
-        json_patch::patch(&mut object, &patch).expect("applies");
+/// What an API server would store for one document: the document itself, then its pods, without rejected objects.
+fn stored_objects(applied: &Played) -> Vec<Value> {
+    let document = applied.document.iter().map(|document| parse_json(&document.json));
+    let pods = applied.acts.iter().filter(|record| record.preview && record.admitted.refusal.is_none());
+    document.chain(pods.map(|record| parse_json(&record.admitted.json))).collect()
+}
+
+/// Returns the object of an admission request, with the patch of the response applied by the json-patch crate.
+fn apply_with_json_patch_crate(request: &str, response: &[u8]) -> Value {
+    let mut object = parse_json(request)["request"]["object"].take();
+    let review: Value = serde_json::from_slice(response).expect("valid JSON");
+    if let Some(encoded) = review["response"]["patch"].as_str() {
+        let decoded = STANDARD.decode(encoded).expect("valid base64");
+        let patch: json_patch::Patch = serde_json::from_slice(&decoded).expect("a valid JSON Patch");
+        json_patch::patch(&mut object, &patch).expect("the patch applies");
     }
     object
 }
 
-fn value(json: &str) -> Value {
-    serde_json::from_str(json).expect("JSON")
+fn parse_json(json: &str) -> Value {
+    serde_json::from_str(json).expect("valid JSON")
 }

@@ -1,33 +1,34 @@
-//! The corpus of `tests/fixtures/manifests`: golden verdicts, the command line against the real HTTPS server, and a second pass.
+//! Runs every manifest in `tests/fixtures/manifests` through injection. The result must match the golden file in
+//! `tests/fixtures/expected`, be the same for the CLI and the HTTPS server, and be reversible with `uninject`.
 //!
-//! `UPDATE_GOLDEN=1 cargo test --test golden` writes the golden files anew; the difference is then reviewed as code is.
+//! `UPDATE_GOLDEN=1 cargo test --test golden` regenerates the golden files. Review their diff like a code change.
 
-mod golden;
-mod hostile;
+mod command_line;
+mod expected_output;
 mod https;
+mod malformed_requests;
 mod readme;
-mod serving;
-mod shell;
+mod server;
 mod uninject;
 
 use std::path::{Path, PathBuf};
 
-/// All manifests, in order.
-fn manifests() -> Vec<PathBuf> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/manifests");
-    let files = std::fs::read_dir(folder).expect("tests/fixtures/manifests");
-    let mut files: Vec<_> = files.map(|entry| entry.expect("an entry").path()).collect();
+/// The paths of all fixture manifests, sorted.
+fn manifest_files() -> Vec<PathBuf> {
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/manifests");
+    let entries = std::fs::read_dir(directory).expect("the directory tests/fixtures/manifests");
+    let mut files: Vec<_> = entries.map(|entry| entry.expect("a directory entry").path()).collect();
     files.retain(|file| file.extension().is_some_and(|extension| extension == "yaml" || extension == "json"));
     files.sort();
-    assert!(files.len() >= 30, "only {} manifests", files.len());
+    assert!(files.len() >= 30, "found only {} fixture manifests", files.len());
     files
 }
 
-fn stem(file: &Path) -> String {
-    file.file_stem().expect("a name").to_string_lossy().into_owned()
+fn file_stem(file: &Path) -> String {
+    file.file_stem().expect("a file name").to_string_lossy().into_owned()
 }
 
-/// Files of the corpus that are meant to be refused say so in their names.
-fn is_refused(file: &Path) -> bool {
-    stem(file).starts_with("reject-")
+/// Whether the webhook must reject an object of this fixture. The file name's prefix declares that.
+fn expects_rejection(file: &Path) -> bool {
+    file_stem(file).starts_with("reject-")
 }

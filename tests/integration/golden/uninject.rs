@@ -1,6 +1,6 @@
-//! `uninject(inject(x))` is `x`.
+//! Checks that `uninject` restores every fixture object to what it was before injection.
 
-use crate::manifests;
+use crate::manifest_files;
 use dkron_ha::cli::offline::{Shared, Stage, play};
 use dkron_ha::common::config::settings::Settings;
 use dkron_ha::common::k8s::manifest;
@@ -10,82 +10,94 @@ use dkron_ha::injection::uninject::{is_injected, uninject};
 use dkron_ha::webhook::admission::Reviewer as _;
 use serde_json::{Value, json};
 
-/// Every object of the corpus that gets a record, and every such pod that follows from one: before, and after.
-fn injected() -> Vec<[Value; 2]> {
-    let mut all = Vec::new();
-    for file in manifests() {
-        let documents = manifest::read(&std::fs::read(file).expect("reads")).expect("YAML or JSON");
-        let clusters = Shared::default();
-        let engine = Engine::new(Settings::default(), Box::new(clusters.clone()));
-        let stage = Stage { namespace: "default".into(), pods: true, clusters };
-        let played = play(&documents, &stage, &mut |review| engine.review(review.as_bytes()).map(|answer| answer.body));
-        let acts = played.expect("answers").into_iter().flat_map(|played| played.acts);
-        all.extend(acts.map(|act| {
-            [act.before.json, act.admitted.json].map(|json| serde_json::from_str::<Value>(&json).expect("JSON"))
-        }));
-    }
-    // What came injected has no former self here.
-    all.retain(|[before, _]| {
-        before["metadata"]["annotations"][STATUS].is_null() && (before["kind"] == "Pod" || !is_injected(before))
-    });
-    assert!(all.len() > 200, "only {}", all.len());
-    all
+/// One object before and after admission.
+struct Admission {
+    before: Value,
+    after: Value,
 }
 
-/// As Kubernetes stores it: lists and maps that are null or empty are absent.
-fn stored(value: &Value) -> Value {
-    const ADDED_TO: [&str; 7] =
+/// Admits every fixture object, and the pods of every workload.
+fn admit_all_fixtures() -> Vec<Admission> {
+    let parse = |json: &str| serde_json::from_str::<Value>(json).expect("valid JSON");
+    let mut admissions = Vec::new();
+    for file in manifest_files() {
+        let documents = manifest::read(&std::fs::read(file).expect("a readable file")).expect("valid YAML or JSON");
+        let known_clusters = Shared::default();
+        let engine = Engine::new(Settings::default(), Box::new(known_clusters.clone()));
+        let cluster = Stage { namespace: "default".into(), pods: true, clusters: known_clusters };
+        let mut call_webhook = |request: &str| engine.review(request.as_bytes()).map(|response| response.body);
+        let applied = play(&documents, &cluster, &mut call_webhook).expect("a response to every request");
+        for record in applied.iter().flat_map(|document| &document.acts) {
+            admissions.push(Admission { before: parse(&record.before.json), after: parse(&record.admitted.json) });
+        }
+    }
+    // An object that was already injected has no original to compare with. Pods are kept even if they have the
+    // injected label, because they inherit it from their StatefulSet's template.
+    admissions.retain(|Admission { before, .. }| {
+        before["metadata"]["annotations"][STATUS].is_null() && (before["kind"] == "Pod" || !is_injected(before))
+    });
+    assert!(admissions.len() > 200, "found only {} objects", admissions.len());
+    admissions
+}
+
+fn injected_stateful_sets() -> impl Iterator<Item = Admission> {
+    let is_injected_set = |Admission { after, .. }: &Admission| after["kind"] == "StatefulSet" && is_injected(after);
+    admit_all_fixtures().into_iter().filter(is_injected_set)
+}
+
+/// Drops the lists and maps that injection adds to if they are null or empty, as Kubernetes does when it stores them.
+fn normalize(value: &Value) -> Value {
+    const EXTENDED_FIELDS: [&str; 7] =
         ["env", "volumes", "volumeMounts", "initContainers", "labels", "annotations", "metadata"];
-    let is_void =
-        |name: &str, value: &Value| ADDED_TO.contains(&name) && [json!(null), json!([]), json!({})].contains(value);
+    let is_dropped = |name: &str, value: &Value| {
+        EXTENDED_FIELDS.contains(&name) && [json!(null), json!([]), json!({})].contains(value)
+    };
     match value {
-        Value::Array(items) => items.iter().map(stored).collect(),
-        Value::Object(all) => all
+        Value::Array(items) => items.iter().map(normalize).collect(),
+        Value::Object(fields) => fields
             .iter()
-            .map(|(name, value)| (name, stored(value)))
-            .filter(|(name, value)| !is_void(name, value))
+            .map(|(name, value)| (name, normalize(value)))
+            .filter(|(name, value)| !is_dropped(name, value))
             .collect(),
         other => other.clone(),
     }
 }
 
-fn difference(found: &Value, expected: &Value) -> Option<String> {
-    let patch = json_patch::diff(&stored(found), &stored(expected));
+fn describe_difference(actual: &Value, expected: &Value) -> Option<String> {
+    let patch = json_patch::diff(&normalize(actual), &normalize(expected));
     (!patch.is_empty()).then(|| format!("{} {}: {patch}", expected["kind"], expected["metadata"]["name"]))
 }
 
 #[test]
-fn every_object_comes_back() {
-    let undone = injected().into_iter().filter_map(|[before, mut after]| {
+fn restores_every_object() {
+    let differences = admit_all_fixtures().into_iter().filter_map(|Admission { before, mut after }| {
         uninject(&mut after);
-        difference(&after, &before)
+        describe_difference(&after, &before)
     });
-    assert_eq!(undone.collect::<Vec<_>>(), [""; 0]);
+    assert_eq!(differences.collect::<Vec<_>>(), [""; 0]);
 }
 
-fn sets() -> impl Iterator<Item = [Value; 2]> {
-    injected().into_iter().filter(|[_, after]| after["kind"] == "StatefulSet" && is_injected(after))
-}
-
+/// The first release did not write the status annotation on a StatefulSet.
 #[test]
-fn a_set_without_a_record_comes_back_by_the_note_of_kubectl_or_says_what_is_not_known() {
-    for [mut before, mut after] in sets() {
+fn without_the_status_annotation_uses_the_last_applied_configuration_or_warns() {
+    for Admission { mut before, mut after } in injected_stateful_sets() {
         json_patch::merge(&mut after, &json!({"metadata": {"annotations": {STATUS: null, LAST_APPLIED: null}}}));
-        let told = uninject(&mut after.clone());
-        assert!(told[0].contains("not known, and left as they are: podManagementPolicy"), "{told:?}");
-        let note = json!({"metadata": {"annotations": {LAST_APPLIED: before.to_string()}}});
-        json_patch::merge(&mut before, &note);
-        json_patch::merge(&mut after, &note);
+        let warnings = uninject(&mut after.clone());
+        assert!(warnings[0].contains("original values are unknown: podManagementPolicy"), "{warnings:?}");
+
+        let last_applied = json!({"metadata": {"annotations": {LAST_APPLIED: before.to_string()}}});
+        json_patch::merge(&mut before, &last_applied);
+        json_patch::merge(&mut after, &last_applied);
         uninject(&mut after);
-        assert_eq!(difference(&after, &before), None);
+        assert_eq!(describe_difference(&after, &before), None);
     }
 }
 
 #[test]
-fn what_a_person_has_chosen_since_stays() {
-    for [_, mut set] in sets() {
-        let chosen = json!({"serviceAccountName": "later", "terminationGracePeriodSeconds": 7777});
-        json_patch::merge(&mut set["spec"]["template"]["spec"], &chosen);
+fn keeps_values_that_the_user_changed_after_injection() {
+    for Admission { after: mut set, .. } in injected_stateful_sets() {
+        let user_changes = json!({"serviceAccountName": "later", "terminationGracePeriodSeconds": 7777});
+        json_patch::merge(&mut set["spec"]["template"]["spec"], &user_changes);
         let expected = set["spec"]["template"]["spec"].clone();
         uninject(&mut set);
         assert_eq!(set["spec"]["template"]["spec"], expected);

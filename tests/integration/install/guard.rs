@@ -1,30 +1,33 @@
-//! The guard: what it shares with the registration, and what it hangs on.
+//! Checks the guard: the `ValidatingAdmissionPolicy` that rejects uninjected dkron servers if the webhook configuration
+//! has been deleted.
 
 use dkron_ha::common::config::settings::Settings;
 use dkron_ha::common::names::{label, object, path};
 use dkron_ha::install::{Guard, Install};
 use serde_json::{Value, json};
 
-use crate::registration::webhooks;
-use crate::{list, named, plain};
+use crate::webhook_configuration::webhooks;
+use crate::{default_options, list_at, objects_with_name_prefix};
 
-/// The policy and its bindings.
-fn guard(install: &Install) -> Vec<Value> {
-    named(install, object::GUARD)
+/// Returns the guard's policy, followed by its bindings.
+fn guard_objects(options: &Install) -> Vec<Value> {
+    objects_with_name_prefix(options, object::GUARD)
 }
 
 #[test]
-fn it_looks_at_exactly_the_pods_that_would_be_sent() {
-    let objects = guard(&plain());
+fn matches_exactly_the_same_pods_as_the_webhook() {
+    let objects = guard_objects(&default_options());
     let (policy, bindings) = objects.split_first().expect("a policy");
-    let sent: Vec<Value> =
-        webhooks(&plain()).into_iter().filter(|webhook| webhook["rules"][0]["resources"] == json!(["pods"])).collect();
-    assert_eq!(bindings.len(), sent.len());
-    for (binding, webhook) in bindings.iter().zip(&sent) {
+    let pod_webhooks: Vec<Value> = webhooks(&default_options())
+        .into_iter()
+        .filter(|webhook| webhook["rules"][0]["resources"] == json!(["pods"]))
+        .collect();
+    assert_eq!(bindings.len(), pod_webhooks.len());
+    for (binding, webhook) in bindings.iter().zip(&pod_webhooks) {
         assert_eq!(policy["spec"]["matchConditions"], webhook["matchConditions"]);
-        let matched = &binding["spec"]["matchResources"];
+        let match_resources = &binding["spec"]["matchResources"];
         for selector in ["namespaceSelector", "objectSelector", "matchPolicy"] {
-            assert_eq!(matched[selector], webhook[selector], "{selector}");
+            assert_eq!(match_resources[selector], webhook[selector], "{selector}");
         }
         let rule = &policy["spec"]["matchConstraints"]["resourceRules"][0];
         assert_eq!(*rule, webhook["rules"][0]);
@@ -32,39 +35,40 @@ fn it_looks_at_exactly_the_pods_that_would_be_sent() {
 }
 
 #[test]
-fn the_operator_chooses_and_pods_are_refused_where_nobody_chose() {
-    assert_eq!(plain().guard, Guard::Deny);
-    for (chosen, actions) in [(Guard::Deny, json!(["Deny"])), (Guard::Warn, json!(["Warn", "Audit"]))] {
-        let objects = guard(&Install { guard: chosen, ..plain() });
+fn the_action_is_configurable_and_defaults_to_deny() {
+    assert_eq!(default_options().guard, Guard::Deny);
+    for (action, validation_actions) in [(Guard::Deny, json!(["Deny"])), (Guard::Warn, json!(["Warn", "Audit"]))] {
+        let objects = guard_objects(&Install { guard: action, ..default_options() });
         assert_eq!(objects.len(), 3);
         for binding in &objects[1..] {
             assert_eq!(binding["spec"]["policyName"], objects[0]["metadata"]["name"]);
-            assert_eq!(binding["spec"]["validationActions"], actions);
+            assert_eq!(binding["spec"]["validationActions"], validation_actions);
         }
     }
-    assert!(guard(&Install { guard: Guard::Off, ..plain() }).is_empty());
+    assert!(guard_objects(&Install { guard: Guard::Off, ..default_options() }).is_empty());
 }
 
 #[test]
-fn it_goes_with_the_installation_and_an_expression_that_fails_stops_nobody() {
+fn allows_pods_if_an_expression_fails_or_dkron_ha_is_uninstalled() {
     let settings = Settings { namespace: "platform".into(), ..Settings::default() };
-    let objects = guard(&Install { settings, ..plain() });
+    let objects = guard_objects(&Install { settings, ..default_options() });
     assert_eq!(objects[0]["spec"]["failurePolicy"], "Ignore");
+    // The policy's parameter is dkron-ha's own ServiceAccount. Once that is deleted, the policy allows every pod.
     assert_eq!(objects[0]["spec"]["paramKind"], json!({"apiVersion": "v1", "kind": "ServiceAccount"}));
     for binding in &objects[1..] {
-        let account =
+        let param_ref =
             json!({"name": object::INSTALLATION, "namespace": "platform", "parameterNotFoundAction": "Allow"});
-        assert_eq!(binding["spec"]["paramRef"], account);
+        assert_eq!(binding["spec"]["paramRef"], param_ref);
     }
 }
 
 #[test]
-fn its_expressions_speak_of_the_contracts_names_and_its_message_of_the_way_out() {
-    let policy = &guard(&plain())[0];
+fn uses_the_shared_names_and_explains_how_to_opt_out() {
+    let policy = &guard_objects(&default_options())[0];
     let variables = policy["spec"]["variables"].to_string();
     for name in [path::WRAPPER, label::INJECTED, label::SERVER_OF] {
         assert!(variables.contains(name), "{name}");
     }
-    let message = list(policy, "/spec/validations")[0]["message"].as_str().expect("a message");
+    let message = list_at(policy, "/spec/validations")[0]["message"].as_str().expect("a message");
     assert!(message.contains(&format!("{}=false", label::INJECT)), "{message}");
 }

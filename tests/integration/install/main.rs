@@ -1,63 +1,62 @@
-//! The installation as objects: what an API server and an auditor would look for in them.
+//! Checks the Kubernetes objects that install dkron-ha: their permissions, security settings and mutual consistency.
 
-mod access;
+mod deployment;
 mod guard;
-mod policies;
-mod registration;
-mod workload;
+mod network_policies;
+mod rbac;
+mod webhook_configuration;
 
 use dkron_ha::common::config::settings::{Ports, Settings};
 use dkron_ha::common::names::object;
 use dkron_ha::install::{Certificates, Install, for_namespace, installation};
 use serde_json::Value;
 
-use registration::{excluded, webhooks};
+use webhook_configuration::{excluded_namespaces, webhooks};
 
-fn plain() -> Install {
+fn default_options() -> Install {
     Install::default()
 }
 
-/// With a Secret that somebody else fills.
-fn with_files() -> Install {
+/// Options for an installation whose TLS Secret the user provides.
+fn options_with_cert_files() -> Install {
     Install { certificates: Certificates::Files(None), ..Install::default() }
 }
 
-fn without_a_controller() -> Install {
+fn options_without_controller() -> Install {
     Install { controller: false, ..Install::default() }
 }
 
-fn of_kind(install: &Install, kind: &str) -> Value {
-    let mut found = installation(install).into_iter().map(|(_, object)| object).filter(|object| object["kind"] == kind);
-    let object = found.next().unwrap_or_else(|| panic!("no {kind}"));
-    assert!(found.next().is_none(), "one {kind}");
+fn only_object_of_kind(options: &Install, kind: &str) -> Value {
+    let mut found = installation(options).into_iter().map(|(_, object)| object).filter(|object| object["kind"] == kind);
+    let object = found.next().unwrap_or_else(|| panic!("the installation has no {kind}"));
+    assert!(found.next().is_none(), "the installation has more than one {kind}");
     object
 }
 
-/// The objects whose names begin so, in order.
-fn named(install: &Install, start: &str) -> Vec<Value> {
-    let is_named = |object: &Value| object["metadata"]["name"].as_str().is_some_and(|name| name.starts_with(start));
-    installation(install).into_iter().map(|(_, object)| object).filter(is_named).collect()
+/// Returns the matching objects in the order in which they are applied.
+fn objects_with_name_prefix(options: &Install, prefix: &str) -> Vec<Value> {
+    let has_prefix = |object: &Value| object["metadata"]["name"].as_str().is_some_and(|name| name.starts_with(prefix));
+    installation(options).into_iter().map(|(_, object)| object).filter(has_prefix).collect()
 }
 
-/// The one of this kind and name.
-fn the(install: &Install, kind: &str, name: &str) -> Value {
-    let is_it = |object: &Value| object["kind"] == kind && object["metadata"]["name"] == name;
-    installation(install)
+fn find_object(options: &Install, kind: &str, name: &str) -> Value {
+    let is_match = |object: &Value| object["kind"] == kind && object["metadata"]["name"] == name;
+    installation(options)
         .into_iter()
         .map(|(_, object)| object)
-        .find(is_it)
-        .unwrap_or_else(|| panic!("no {kind} {name}"))
+        .find(is_match)
+        .unwrap_or_else(|| panic!("the installation has no {kind} named {name}"))
 }
 
-fn list<'a>(value: &'a Value, pointer: &str) -> &'a [Value] {
+fn list_at<'a>(value: &'a Value, pointer: &str) -> &'a [Value] {
     value.pointer(pointer).and_then(Value::as_array).unwrap_or_else(|| panic!("no list at {pointer}"))
 }
 
 #[test]
-fn objects_come_in_the_order_in_which_they_are_applied() {
-    let stems: Vec<_> = installation(&plain()).into_iter().map(|(stem, _)| stem).collect();
+fn objects_are_listed_in_apply_order() {
+    let file_stems: Vec<_> = installation(&default_options()).into_iter().map(|(file_stem, _)| file_stem).collect();
     assert_eq!(
-        stems,
+        file_stems,
         [
             "namespace",
             "serviceaccount",
@@ -85,48 +84,50 @@ fn objects_come_in_the_order_in_which_they_are_applied() {
 }
 
 #[test]
-fn rendering_twice_gives_the_same_bytes() {
-    let bytes = || serde_json::to_string(&(installation(&plain()), for_namespace("jobs"))).expect("JSON");
-    assert_eq!(bytes(), bytes());
+fn rendering_is_deterministic() {
+    let render =
+        || serde_json::to_string(&(installation(&default_options()), for_namespace("jobs"))).expect("valid JSON");
+    assert_eq!(render(), render());
 }
 
 #[test]
-fn everything_says_what_it_belongs_to() {
-    for (stem, object) in installation(&plain()).into_iter().chain(for_namespace("jobs")) {
+fn objects_have_the_recommended_labels() {
+    for (file_stem, object) in installation(&default_options()).into_iter().chain(for_namespace("jobs")) {
         let labels = &object["metadata"]["labels"];
-        assert_eq!(labels["app.kubernetes.io/name"], object::INSTALLATION, "{stem}");
-        assert_eq!(labels["app.kubernetes.io/part-of"], object::INSTALLATION, "{stem}");
+        assert_eq!(labels["app.kubernetes.io/name"], object::INSTALLATION, "{file_stem}");
+        assert_eq!(labels["app.kubernetes.io/part-of"], object::INSTALLATION, "{file_stem}");
     }
-    let versioned = ["Deployment", "MutatingWebhookConfiguration"].map(|kind| of_kind(&plain(), kind));
+    let versioned =
+        ["Deployment", "MutatingWebhookConfiguration"].map(|kind| only_object_of_kind(&default_options(), kind));
     for object in versioned {
         assert_eq!(object["metadata"]["labels"]["app.kubernetes.io/version"], env!("CARGO_PKG_VERSION"));
     }
 }
 
 #[test]
-fn settings_reach_every_object_that_speaks_of_them() {
+fn custom_namespace_and_ports_reach_every_object_that_uses_them() {
     let settings = Settings {
         namespace: "platform".into(),
         ports: Ports { webhook: 10_443, admin: 10_090, ..Ports::default() },
         ..Settings::default()
     };
-    let install = Install { settings, ..plain() };
-    for (stem, object) in installation(&install) {
+    let options = Install { settings, ..default_options() };
+    for (file_stem, object) in installation(&options) {
         let metadata = &object["metadata"];
-        assert!(metadata.get("namespace").is_none_or(|namespace| namespace == "platform"), "{stem}");
+        assert!(metadata.get("namespace").is_none_or(|namespace| namespace == "platform"), "{file_stem}");
     }
-    assert_eq!(of_kind(&install, "Namespace")["metadata"]["name"], "platform");
-    assert_eq!(of_kind(&install, "ClusterRoleBinding")["subjects"][0]["namespace"], "platform");
-    let deployment = of_kind(&install, "Deployment");
-    let container = &list(&deployment, "/spec/template/spec/containers")[0];
+    assert_eq!(only_object_of_kind(&options, "Namespace")["metadata"]["name"], "platform");
+    assert_eq!(only_object_of_kind(&options, "ClusterRoleBinding")["subjects"][0]["namespace"], "platform");
+    let deployment = only_object_of_kind(&options, "Deployment");
+    let container = &list_at(&deployment, "/spec/template/spec/containers")[0];
     assert_eq!(container["ports"][0]["containerPort"], 10_443);
     assert_eq!(container["ports"][1]["containerPort"], 10_090);
-    for said in ["--namespace=platform", "--webhook-port=10443", "--admin-port=10090"] {
-        assert!(list(container, "/args").contains(&said.into()), "{said}");
+    for argument in ["--namespace=platform", "--webhook-port=10443", "--admin-port=10090"] {
+        assert!(list_at(container, "/args").contains(&argument.into()), "the Deployment lacks the argument {argument}");
     }
-    for webhook in webhooks(&install) {
+    for webhook in webhooks(&options) {
         assert_eq!(webhook["clientConfig"]["service"]["namespace"], "platform");
-        assert!(excluded(&webhook).contains(&"platform".to_owned()));
-        assert!(!excluded(&webhook).contains(&object::INSTALLATION.to_owned()));
+        assert!(excluded_namespaces(&webhook).contains(&"platform".to_owned()));
+        assert!(!excluded_namespaces(&webhook).contains(&object::INSTALLATION.to_owned()));
     }
 }

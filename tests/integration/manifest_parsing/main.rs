@@ -1,6 +1,6 @@
-//! The reader and writer of YAML and JSON files, from outside.
+//! Checks that dkron-ha reads and writes YAML and JSON manifests the way kubectl does.
 
-mod forms;
+mod cases;
 mod kubectl;
 mod reading;
 mod writing;
@@ -12,31 +12,31 @@ fn read(text: &str) -> Result<Vec<Document>, ReadError> {
     manifest::read(text.as_bytes())
 }
 
-fn value(json: &str) -> Value {
+fn parse_json(json: &str) -> Value {
     serde_json::from_str(json).unwrap_or_else(|error| panic!("{error}: {json}"))
 }
 
-const YAML: &str = "apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: NAME";
-const JSON: &str = r#"{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "NAME"}}"#;
+const YAML_TEMPLATE: &str = "apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: NAME";
+const JSON_TEMPLATE: &str = r#"{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "NAME"}}"#;
 
-/// What the tables of files abbreviate, written out.
-fn written_out(text: &str) -> String {
-    let mut out = String::new();
+/// Replaces each `@a` with a YAML object named `a`, and each `$a` with the same object in JSON.
+fn expand_placeholders(text: &str) -> String {
+    let mut expanded = String::new();
     let mut characters = text.chars();
     while let Some(character) = characters.next() {
         match character {
-            '@' => out += &YAML.replace("NAME", &characters.next().unwrap().to_string()),
-            '$' => out += &JSON.replace("NAME", &characters.next().unwrap().to_string()),
-            other => out.push(other),
+            '@' => expanded += &YAML_TEMPLATE.replace("NAME", &characters.next().unwrap().to_string()),
+            '$' => expanded += &JSON_TEMPLATE.replace("NAME", &characters.next().unwrap().to_string()),
+            other => expanded.push(other),
         }
     }
-    out
+    expanded
 }
 
-/// The names of the objects, one after the other.
-fn names(documents: &[Document]) -> String {
+/// The names of the objects, concatenated.
+fn object_names(documents: &[Document]) -> String {
     documents
         .iter()
-        .map(|document| value(&document.json)["metadata"]["name"].as_str().expect("a name").to_owned())
+        .map(|document| parse_json(&document.json)["metadata"]["name"].as_str().expect("a name").to_owned())
         .collect()
 }

@@ -1,49 +1,51 @@
-//! What the reader makes of forms, and what it says of what it refuses.
+//! Checks the manifest parser: its agreement with kubectl, its error messages and its limits.
 
-use dkron_ha::common::k8s::manifest::{Document, Format};
+use dkron_ha::common::k8s::manifest::{self, Document, Format};
 use proptest::prelude::*;
 use serde_json::Value;
 
-use crate::forms::{DROPPED, FILES, OTHERWISE, REFUSED, accepted};
-use crate::{names, read, value, written_out};
+use crate::cases::{FILES, KNOWN_DIFFERENCES, REJECTED, TRUNCATED_BY_KUBECTL, accepted_documents};
+use crate::{expand_placeholders, object_names, parse_json, read};
 
 #[test]
-fn forms_mean_what_kubectl_makes_of_them() {
-    for (yaml, json) in accepted() {
-        let found = read(&yaml).map(|documents| value(&documents[0].json));
-        assert_eq!(found.is_ok_and(|found| found == value(&json)), !OTHERWISE.contains(&&*yaml), "{yaml:?}: {json}");
+fn parses_documents_like_kubectl() {
+    for (yaml, json) in accepted_documents() {
+        let parsed = read(&yaml).map(|documents| parse_json(&documents[0].json));
+        let matches_kubectl = parsed.is_ok_and(|parsed| parsed == parse_json(&json));
+        assert_eq!(matches_kubectl, !KNOWN_DIFFERENCES.contains(&&*yaml), "{yaml:?}: {json}");
     }
 }
 
 #[test]
-fn what_kubectl_refuses_is_refused() {
-    for yaml in REFUSED {
-        assert_eq!(read(yaml).is_err(), !OTHERWISE.contains(yaml), "{yaml:?}");
+fn rejects_what_kubectl_rejects() {
+    for yaml in REJECTED {
+        assert_eq!(read(yaml).is_err(), !KNOWN_DIFFERENCES.contains(yaml), "{yaml:?}");
     }
 }
 
 #[test]
-fn files_fall_apart_as_for_kubectl() {
+fn splits_files_into_objects_like_kubectl() {
     for (file, expected) in FILES {
-        let found = read(&written_out(file));
-        let same = found.as_deref().ok().map(names).as_deref() == *expected;
-        assert_eq!(same, !OTHERWISE.contains(file), "{file:?}: {found:?}");
+        let parsed = read(&expand_placeholders(file));
+        let matches_kubectl = parsed.as_deref().ok().map(object_names).as_deref() == *expected;
+        assert_eq!(matches_kubectl, !KNOWN_DIFFERENCES.contains(file), "{file:?}: {parsed:?}");
     }
 }
 
 #[test]
-fn nothing_is_dropped_without_a_word() {
-    for (file, names_for_kubectl) in DROPPED {
-        let found = read(&written_out(file)).map(|documents| names(&documents));
+fn never_drops_an_object_silently() {
+    for (file, names_for_kubectl) in TRUNCATED_BY_KUBECTL {
+        let parsed = read(&expand_placeholders(file)).map(|documents| object_names(&documents));
         assert!(
-            found.is_ok_and(|names| names.len() > names_for_kubectl.len()) || read(&written_out(file)).is_err(),
+            parsed.is_ok_and(|names| names.len() > names_for_kubectl.len())
+                || read(&expand_placeholders(file)).is_err(),
             "{file:?}"
         );
     }
 }
 
 #[test]
-fn json_keeps_the_authors_own_text() {
+fn keeps_json_input_byte_for_byte() {
     let first = "{\"b\": 1.10,\n  \"a\": [1e3, 12345678901234567890123, -0],\"b\":\"\\u0041\\/\"}";
     let documents = read(&format!("\n {first}\n\n{{\"c\":1.0}}")).unwrap();
     let document = |json: &str, line| Document { json: json.to_owned(), format: Format::Json, line };
@@ -51,15 +53,15 @@ fn json_keeps_the_authors_own_text() {
 }
 
 #[test]
-fn a_document_knows_where_it_began() {
+fn records_the_first_line_of_each_document() {
     let documents = read("{\"a\": 1}\n---\n# about b\n\nb: 2\n---\n---\n{\"c\": 1.10}\n").unwrap();
-    let found: Vec<_> = documents.iter().map(|document| (document.json.as_str(), document.line)).collect();
-    assert_eq!(found, [(r#"{"a":1}"#, 1), (r#"{"b":2}"#, 5), (r#"{"c":1.1}"#, 8)]);
+    let parsed: Vec<_> = documents.iter().map(|document| (document.json.as_str(), document.line)).collect();
+    assert_eq!(parsed, [(r#"{"a":1}"#, 1), (r#"{"b":2}"#, 5), (r#"{"c":1.1}"#, 8)]);
 }
 
 #[test]
-fn errors_name_the_place() {
-    for (text, place) in [
+fn errors_include_the_position() {
+    for (text, position) in [
         ("a: 1\n---\nb: 'c\n", "line 3, column 4"),
         ("a:\n\tb: 1\n", "line 2, column 2"),
         ("a: 1\n---\n\n- b\n", "line 4"),
@@ -70,56 +72,58 @@ fn errors_name_the_place() {
         ("{\"a\": 1} {\"b\": 2} {\"c\": }", "line 1"),
     ] {
         let error = read(text).unwrap_err().to_string();
-        assert!(error.contains(place), "{text:?}: {error}");
+        assert!(error.contains(position), "{text:?}: {error}");
     }
-    let error = dkron_ha::common::k8s::manifest::read(b"a: 1\nb: \xc3\xa9\xff").unwrap_err();
-    assert_eq!(error.to_string(), "line 2: this is neither UTF-8 nor UTF-16 text: save it as UTF-8");
+    let error = manifest::read(b"a: 1\nb: \xc3\xa9\xff").unwrap_err();
+    assert_eq!(error.to_string(), "line 2: the file is not valid UTF-8 or UTF-16; save it as UTF-8");
 }
 
 #[test]
-fn files_as_editors_and_pages_give_them_are_read_or_told_apart() {
+fn reads_utf16_and_explains_copy_and_paste_mistakes() {
     let text = "apiVersion: v1\nkind: Pod\nmetadata:\n  name: ä\n";
-    let plain = read(text).unwrap();
-    let saved = |order: fn(u16) -> [u8; 2]| -> Vec<u8> {
-        std::iter::once(0xfeff).chain(text.encode_utf16()).flat_map(order).collect()
+    let from_utf8 = read(text).unwrap();
+    let to_utf16 = |to_bytes: fn(u16) -> [u8; 2]| -> Vec<u8> {
+        std::iter::once(0xfeff).chain(text.encode_utf16()).flat_map(to_bytes).collect()
     };
-    assert_eq!(dkron_ha::common::k8s::manifest::read(&saved(u16::to_le_bytes)).unwrap(), plain);
-    assert_eq!(dkron_ha::common::k8s::manifest::read(&saved(u16::to_be_bytes)).unwrap(), plain);
-    let fault = |text: String| read(&text).unwrap_err().to_string();
-    assert!(fault(format!("```yaml\n{text}```\n")).starts_with("line 1: a fence of Markdown"));
-    assert!(fault(text.replace("  ", "\u{a0}\u{a0}")).starts_with("line 4: YAML takes a non-breaking space"));
-    assert!(fault(text.replace("kind: ", "kind:\u{a0}")).starts_with("line 2: YAML takes a non-breaking space"));
+    assert_eq!(manifest::read(&to_utf16(u16::to_le_bytes)).unwrap(), from_utf8);
+    assert_eq!(manifest::read(&to_utf16(u16::to_be_bytes)).unwrap(), from_utf8);
+    let error_for = |text: String| read(&text).unwrap_err().to_string();
+    assert!(error_for(format!("```yaml\n{text}```\n")).starts_with("line 1: found a Markdown code fence"));
+    assert!(error_for(text.replace("  ", "\u{a0}\u{a0}")).starts_with("line 4: found a non-breaking space"));
+    assert!(error_for(text.replace("kind: ", "kind:\u{a0}")).starts_with("line 2: found a non-breaking space"));
 }
 
 #[test]
-fn what_grows_beyond_all_bounds_is_refused() {
-    let next = |text, number| format!("{text}a{number}: &a{number} [*a{0}, *a{0}]\n", number - 1);
-    let aliases = (1..30).fold("a0: &a0 [x]\n".to_owned(), next);
-    let wide: String = (0..20_000).map(|number| format!("k{number}: 1, ")).collect();
-    let merges = format!("a: &a {{{wide}}}\nb: {{{}}}\n", "<<: *a, ".repeat(5_000));
-    let long = format!("a: &a {}\nb: [{}]\n", "x".repeat(100_000), "*a, ".repeat(1_000));
-    let deep = ["[", "{", "- ", "? ", "[{"].map(|open| format!("a:\n  {}", open.repeat(300_000)));
-    for text in [aliases, merges, long].iter().chain(&deep) {
+fn rejects_excessive_alias_expansion_and_nesting() {
+    let add_alias_level = |text, number| format!("{text}a{number}: &a{number} [*a{0}, *a{0}]\n", number - 1);
+    let exponential_aliases = (1..30).fold("a0: &a0 [x]\n".to_owned(), add_alias_level);
+    let many_keys: String = (0..20_000).map(|number| format!("k{number}: 1, ")).collect();
+    let repeated_merges = format!("a: &a {{{many_keys}}}\nb: {{{}}}\n", "<<: *a, ".repeat(5_000));
+    let repeated_long_string = format!("a: &a {}\nb: [{}]\n", "x".repeat(100_000), "*a, ".repeat(1_000));
+    let deeply_nested = ["[", "{", "- ", "? ", "[{"].map(|open| format!("a:\n  {}", open.repeat(300_000)));
+    for text in [exponential_aliases, repeated_merges, repeated_long_string].iter().chain(&deeply_nested) {
         assert!(read(text).is_err(), "{:?}", &text[..40]);
     }
 }
 
 proptest! {
     #[test]
-    fn no_bytes_make_the_reader_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
-        let _ = dkron_ha::common::k8s::manifest::read(&bytes);
+    fn does_not_panic_on_arbitrary_bytes(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
+        let _ = manifest::read(&bytes);
     }
 
-    /// Pieces of syntax in any order.
     #[test]
-    fn no_syntax_makes_the_reader_panic(pieces in proptest::collection::vec(proptest::sample::select(PIECES), 0..30)) {
-        for document in read(&pieces.concat()).unwrap_or_default() {
+    fn arbitrary_syntax_gives_valid_json_or_an_error(
+        fragments in proptest::collection::vec(proptest::sample::select(SYNTAX_FRAGMENTS), 0..30)
+    ) {
+        for document in read(&fragments.concat()).unwrap_or_default() {
             prop_assert!(serde_json::from_str::<Value>(&document.json).is_ok());
         }
     }
 }
 
-const PIECES: &[&str] = &[
+/// Pieces of YAML and JSON syntax, which a property test joins in random order.
+const SYNTAX_FRAGMENTS: &[&str] = &[
     "a",
     "b: ",
     "b:",

@@ -1,14 +1,15 @@
-//! What is written reads back the same, to this reader and to others.
+//! Checks the manifest writer: its output must look like kubectl's, and parse back to the same values.
 
 use dkron_ha::common::k8s::manifest::{Document, Format, read, to_yaml, write};
 use proptest::prelude::*;
 use serde_json::{Map, Value};
 
-use crate::value;
+use crate::parse_json;
 
 #[test]
-fn objects_look_as_from_kubectl() {
-    let json = r#"{"apiVersion":"apps/v1","kind":"StatefulSet","metadata":{"name":"dkron","annotations":{"dkron-ha.io/size":"3",
+fn formats_objects_like_kubectl() {
+    let json = r#"{"apiVersion":"apps/v1","kind":"StatefulSet",
+        "metadata":{"name":"dkron","annotations":{"dkron-ha.io/size":"3",
         "note":"","about":"two\nlines\n"}},"spec":{"replicas":3,"template":{"spec":{"containers":[{"name":"dkron",
         "image":"dkron/dkron:4.0.1","args":["agent","--server","--bootstrap-expect=3","-c","a: b"],"env":[],
         "resources":{"limits":{"cpu":"1","memory":"128Mi"}},"command":null,"tty":false}],"x":[[1,[2]],{}]}}}}"#;
@@ -49,18 +50,18 @@ spec:
       - {}
 ";
     assert_eq!(to_yaml(json).unwrap(), yaml);
-    assert_eq!(value(&read(yaml.as_bytes()).unwrap()[0].json), value(json));
+    assert_eq!(parse_json(&read(yaml.as_bytes()).unwrap()[0].json), parse_json(json));
 }
 
 #[test]
-fn what_yaml_cannot_say_is_refused() {
+fn rejects_json_that_is_invalid_or_has_no_yaml_form() {
     for json in ["", "{", "{} x", r#"{"a":1e400}"#, r#"{"a":"\ud800"}"#] {
         assert!(to_yaml(json).is_err(), "{json}");
     }
 }
 
 #[test]
-fn a_file_is_written_as_it_was_read() {
+fn writes_a_file_in_the_format_it_was_read_in() {
     let json = "{\"a\": 1.10}\n{\"b\":\n2}\n";
     assert_eq!(write(&read(json.as_bytes()).unwrap()).unwrap(), json);
     let yaml = "a: 1.1\n---\nb: |+\n  x\n\n---\nc: {}\n";
@@ -74,9 +75,9 @@ fn a_file_is_written_as_it_was_read() {
     assert_eq!(write(&[]).unwrap(), "");
 }
 
-/// Texts that some reader would take for another type, or for syntax. Only `<<` as a key is lost, since the library does not tell it from
-/// a merge.
-const TRAPS: &[&str] = &[
+/// Strings that a YAML parser could mistake for another type or for syntax, unless they are quoted correctly. `<<` is
+/// left out: as a key it does not survive a round trip, because the YAML library reads it as a merge key.
+const AMBIGUOUS_STRINGS: &[&str] = &[
     "",
     "~",
     "null",
@@ -165,50 +166,54 @@ const TRAPS: &[&str] = &[
     "a\n: b",
 ];
 
-fn text() -> impl Strategy<Value = String> {
+fn any_string() -> impl Strategy<Value = String> {
     prop_oneof![
-        3 => proptest::sample::select(TRAPS).prop_map(str::to_owned),
-        2 => proptest::collection::vec(proptest::sample::select(TRAPS), 1..4).prop_map(|parts| parts.concat()),
+        3 => proptest::sample::select(AMBIGUOUS_STRINGS).prop_map(str::to_owned),
+        2 => proptest::collection::vec(proptest::sample::select(AMBIGUOUS_STRINGS), 1..4)
+            .prop_map(|parts| parts.concat()),
         2 => proptest::collection::vec(any::<char>(), 0..6).prop_map(String::from_iter),
         1 => "[ -~\\n\\t]{0,40}",
         1 => (200..1200usize).prop_map(|length| "long key ".repeat(length / 9)),
     ]
 }
 
-fn json() -> impl Strategy<Value = Value> {
+fn any_json() -> impl Strategy<Value = Value> {
     let leaf = prop_oneof![
         Just(Value::Null),
         any::<bool>().prop_map(Value::from),
         any::<i64>().prop_map(Value::from),
         any::<u64>().prop_map(Value::from),
         proptest::num::f64::NORMAL.prop_map(Value::from),
-        text().prop_map(Value::from),
+        any_string().prop_map(Value::from),
     ];
     leaf.prop_recursive(6, 60, 6, |inner| {
         prop_oneof![
             proptest::collection::vec(inner.clone(), 0..6).prop_map(Value::from),
-            object(inner).prop_map(Value::from),
+            any_object(inner).prop_map(Value::from),
         ]
     })
 }
 
-fn object(inner: impl Strategy<Value = Value>) -> impl Strategy<Value = Map<String, Value>> {
-    proptest::collection::vec((text(), inner), 0..6).prop_map(Map::from_iter)
+fn any_object(inner: impl Strategy<Value = Value>) -> impl Strategy<Value = Map<String, Value>> {
+    proptest::collection::vec((any_string(), inner), 0..6).prop_map(Map::from_iter)
 }
 
-/// Equal when numbers are compared by value, all but the last digit: `serde_json` may read a float that far off.
-fn same(left: &Value, right: &Value) -> bool {
+/// Compares two values, allowing numbers to differ in the last digit. `serde_json` can be that far off for a float.
+fn is_nearly_equal(left: &Value, right: &Value) -> bool {
     match (left, right) {
         (Value::Number(left), Value::Number(right)) => {
             let (left, right) = (left.as_f64().unwrap(), right.as_f64().unwrap());
             (left - right).abs() <= right.abs() * 1e-15
         }
         (Value::Array(left), Value::Array(right)) => {
-            left.len() == right.len() && left.iter().zip(right).all(|(left, right)| same(left, right))
+            left.len() == right.len() && left.iter().zip(right).all(|(left, right)| is_nearly_equal(left, right))
         }
         (Value::Object(left), Value::Object(right)) => {
             left.len() == right.len()
-                && left.iter().zip(right).all(|((name, left), (other, right))| name == other && same(left, right))
+                && left
+                    .iter()
+                    .zip(right)
+                    .all(|((name, left), (other_name, right))| name == other_name && is_nearly_equal(left, right))
         }
         _ => left == right,
     }
@@ -216,11 +221,11 @@ fn same(left: &Value, right: &Value) -> bool {
 
 proptest! {
     #[test]
-    fn whatever_is_written_reads_back_the_same(entries in object(json())) {
+    fn any_object_survives_a_round_trip_through_yaml(entries in any_object(any_json())) {
         let value = Value::from(entries);
         let yaml = to_yaml(&value.to_string()).unwrap();
         let documents = read(yaml.as_bytes()).unwrap();
         prop_assert_eq!(documents.len(), 1);
-        prop_assert!(same(&crate::value(&documents[0].json), &value), "{}", yaml);
+        prop_assert!(is_nearly_equal(&parse_json(&documents[0].json), &value), "{}", yaml);
     }
 }

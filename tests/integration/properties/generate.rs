@@ -1,8 +1,8 @@
-//! Generated Pods and StatefulSets: plain, odd, and disturbed by others. A seed gives the same object every time.
+//! Generates random Pods and StatefulSets, both typical and unusual. The same seed always gives the same object.
 
 use serde_json::{Value, json};
 
-/// An object and its kind.
+/// A generated Pod or StatefulSet.
 pub struct Workload {
     pub object: Value,
 }
@@ -17,7 +17,7 @@ impl Workload {
     }
 }
 
-/// `SplitMix64`: a small published generator, good enough to choose shapes with.
+/// A seeded source of random objects. It uses the `SplitMix64` algorithm, which is small and good enough for tests.
 pub struct Generator(u64);
 
 impl Generator {
@@ -33,21 +33,22 @@ impl Generator {
         z ^ (z >> 31)
     }
 
-    pub fn below(&mut self, n: usize) -> usize {
-        usize::try_from(self.next() % n as u64).unwrap_or_default()
+    /// Returns a number in `0..limit`.
+    pub fn below(&mut self, limit: usize) -> usize {
+        usize::try_from(self.next() % limit as u64).unwrap_or_default()
     }
 
-    /// True in `percent` of 100 cases.
+    /// Returns true with a probability of `percent` in 100.
     pub fn chance(&mut self, percent: usize) -> bool {
         self.below(100) < percent
     }
 
-    pub fn pick<T: Clone>(&mut self, from: &[T]) -> T {
-        from[self.below(from.len())].clone()
+    pub fn pick<T: Clone>(&mut self, choices: &[T]) -> T {
+        choices[self.below(choices.len())].clone()
     }
 
-    /// A value that nobody knows: fields of later Kubernetes versions, or somebody's mistake.
-    fn unknown(&mut self, depth: usize) -> Value {
+    /// An arbitrary JSON value for an unknown field, such as one from a newer Kubernetes version or a user's typo.
+    fn arbitrary_value(&mut self, depth: usize) -> Value {
         match self.below(if depth > 2 { 6 } else { 8 }) {
             0 => Value::Null,
             1 => json!(self.chance(50)),
@@ -55,59 +56,63 @@ impl Generator {
             3 => json!(-0.125 * f64::from(u16::try_from(self.below(1000)).unwrap_or_default())),
             4 => json!(self.pick(&["", "a/b~c", "é\"\\\n\u{0}", "dkron agent", "true", "💥"])),
             5 => json!([]),
-            6 => (0..self.below(4)).map(|_| self.unknown(depth + 1)).collect(),
-            _ => Value::Object((0..self.below(4)).map(|n| (format!("x~{n}/"), self.unknown(depth + 1))).collect()),
+            6 => (0..self.below(4)).map(|_| self.arbitrary_value(depth + 1)).collect(),
+            _ => Value::Object(
+                (0..self.below(4)).map(|index| (format!("x~{index}/"), self.arbitrary_value(depth + 1))).collect(),
+            ),
         }
     }
 
-    fn sprinkle(&mut self, map: &mut Value) {
+    fn add_unknown_fields(&mut self, map: &mut Value) {
         while self.chance(30) {
             let name = format!("future{}", self.below(5));
-            map[name] = self.unknown(0);
+            map[name] = self.arbitrary_value(0);
         }
     }
 
     pub fn workload(&mut self) -> Workload {
         let mut object = if self.chance(40) { self.stateful_set() } else { self.pod() };
-        self.sprinkle(&mut object);
+        self.add_unknown_fields(&mut object);
         let spec = &mut object["spec"];
-        self.sprinkle(spec);
+        self.add_unknown_fields(spec);
         Workload { object }
     }
 
     fn pod(&mut self) -> Value {
-        let mut meta = self.metadata();
-        meta["name"] = json!(self.pick(&["dkron-0", "dkron-1", "dkron-2", "scheduler", "a-b-11", "x-1", "dkron-3"]));
+        let mut metadata = self.metadata();
+        metadata["name"] =
+            json!(self.pick(&["dkron-0", "dkron-1", "dkron-2", "scheduler", "a-b-11", "x-1", "dkron-3"]));
         if self.chance(4) {
-            meta["name"] = json!(self.pick(&["x.y-1", ""]));
+            metadata["name"] = json!(self.pick(&["x.y-1", ""]));
         }
         let owners =
             ["", "", "", "", "StatefulSet", "StatefulSet", "StatefulSet", "StatefulSet", "ReplicaSet", "Kruise"];
         let owner = self.pick(&owners);
         if !owner.is_empty() {
-            let (group, kind) =
+            let (api_version, kind) =
                 if owner == "Kruise" { ("apps.kruise.io/v1", "StatefulSet") } else { ("apps/v1", owner) };
-            meta["ownerReferences"] =
-                json!([{"apiVersion": group, "kind": kind, "name": "dkron", "uid": "1", "controller": true}]);
+            metadata["ownerReferences"] = json!([{
+                "apiVersion": api_version, "kind": kind, "name": "dkron", "uid": "1", "controller": true
+            }]);
             if kind == "StatefulSet" && self.chance(90) {
-                meta["labels"]["dkron-ha.io/injected"] = json!("true");
+                metadata["labels"]["dkron-ha.io/injected"] = json!("true");
                 if self.chance(90) {
-                    meta["labels"]["dkron-ha.io/server-of"] = json!("dkron");
+                    metadata["labels"]["dkron-ha.io/server-of"] = json!("dkron");
                 }
-                meta["annotations"]["dkron-ha.io/initial-cluster-size"] = json!(self.pick(&["1", "3", "5"]));
+                metadata["annotations"]["dkron-ha.io/initial-cluster-size"] = json!(self.pick(&["1", "3", "5"]));
             }
         }
-        json!({"apiVersion": "v1", "kind": "Pod", "metadata": meta, "spec": self.pod_spec(true)})
+        json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": self.pod_spec(true)})
     }
 
     fn stateful_set(&mut self) -> Value {
-        let mut meta = json!({"labels": {"app": "dkron"}});
+        let mut metadata = json!({"labels": {"app": "dkron"}});
         if self.chance(5) {
-            meta = self.metadata();
+            metadata = self.metadata();
         }
-        meta["name"] = json!(self.pick(&["dkron", "dkron-server", "a-very-long-name-for-a-set-of-servers"]));
+        metadata["name"] = json!(self.pick(&["dkron", "dkron-server", "a-very-long-name-for-a-set-of-servers"]));
         let mut template = json!({"metadata": self.metadata(), "spec": self.pod_spec(false)});
-        self.sprinkle(&mut template);
+        self.add_unknown_fields(&mut template);
         let mut spec = json!({"selector": {"matchLabels": {"app": "dkron"}}, "template": template});
         for (name, values) in [
             ("replicas", vec![json!(0), json!(1), json!(2), json!(3), json!(5)]),
@@ -120,16 +125,16 @@ impl Generator {
                 spec[name] = self.pick(&values);
             }
         }
-        json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": meta, "spec": spec})
+        json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": metadata, "spec": spec})
     }
 
     fn metadata(&mut self) -> Value {
-        let mut meta = json!({});
+        let mut metadata = json!({});
         if self.chance(70) {
-            meta["labels"] = self.pick(&[json!({"app": "dkron"}), json!({"a/b": "~"}), json!(null), json!({})]);
+            metadata["labels"] = self.pick(&[json!({"app": "dkron"}), json!({"a/b": "~"}), json!(null), json!({})]);
         }
         if self.chance(50) {
-            meta["annotations"] = self.pick(&[
+            metadata["annotations"] = self.pick(&[
                 json!({"note": "x".repeat(300)}),
                 json!({"dkron-ha.io/grace": "600"}),
                 json!({"dkron-ha.io/storage": "ephemeral", "dkron-ha.io/sidecar-mode": "container"}),
@@ -139,25 +144,28 @@ impl Generator {
             ]);
         }
         if self.chance(3) {
-            meta["annotations"]["dkron-ha.io/grase"] = json!("1");
+            metadata["annotations"]["dkron-ha.io/grase"] = json!("1");
         }
         if self.chance(3) {
-            meta["labels"]["dkron-ha.io/inject"] = json!("false");
+            metadata["labels"]["dkron-ha.io/inject"] = json!("false");
         }
-        self.sprinkle(&mut meta);
-        meta
+        self.add_unknown_fields(&mut metadata);
+        metadata
     }
 
-    fn pod_spec(&mut self, arrived: bool) -> Value {
-        let mut containers = vec![self.dkron()];
+    /// `is_pod` is false for a pod template, to which the API server never adds a token volume.
+    fn pod_spec(&mut self, is_pod: bool) -> Value {
+        let mut containers = vec![self.dkron_container()];
         while self.chance(30) {
-            let mut other = json!({"name": format!("other-{}", containers.len()), "image": "busybox:1", "command": ["sleep", "1d"]});
-            self.sprinkle(&mut other);
-            let at = self.below(containers.len() + 1);
-            containers.insert(at, other);
+            let mut other = json!({
+                "name": format!("other-{}", containers.len()), "image": "busybox:1", "command": ["sleep", "1d"]
+            });
+            self.add_unknown_fields(&mut other);
+            let index = self.below(containers.len() + 1);
+            containers.insert(index, other);
         }
         if self.chance(2) {
-            let mut second = self.dkron();
+            let mut second = self.dkron_container();
             second["name"] = json!("second");
             containers.push(second);
         }
@@ -189,18 +197,22 @@ impl Generator {
         if self.chance(2) {
             spec["volumes"] = json!([{"name": "dkron-ha", "hostPath": {"path": "/"}}]);
         }
-        if arrived && self.chance(50) {
+        if is_pod && self.chance(50) {
             Self::mount_token(&mut spec);
         }
         spec
     }
 
-    /// What the API server's own admission has done before webhooks are asked.
+    /// Mounts the default ServiceAccount token, as the API server's built-in admission does before it calls webhooks.
     fn mount_token(spec: &mut Value) {
         spec["serviceAccountName"] = json!("default");
         spec["serviceAccount"] = json!("default");
         push(spec, "volumes", json!({"name": "kube-api-access-x1y2z", "projected": {"sources": []}}));
-        let mount = json!({"name": "kube-api-access-x1y2z", "mountPath": "/var/run/secrets/kubernetes.io/serviceaccount", "readOnly": true});
+        let mount = json!({
+            "name": "kube-api-access-x1y2z",
+            "mountPath": "/var/run/secrets/kubernetes.io/serviceaccount",
+            "readOnly": true
+        });
         for list in ["containers", "initContainers"] {
             for container in spec[list].as_array_mut().into_iter().flatten() {
                 push(container, "volumeMounts", mount.clone());
@@ -208,7 +220,7 @@ impl Generator {
         }
     }
 
-    fn dkron(&mut self) -> Value {
+    fn dkron_container(&mut self) -> Value {
         let commands: [(Value, Value); 10] = [
             (json!(null), json!(["agent", "--server"])),
             (json!(null), json!(["agent", "--server", "--bootstrap-expect=3", "--data-dir=/data"])),
@@ -231,18 +243,18 @@ impl Generator {
                 container[name] = value;
             }
         }
-        for (name, values) in fields() {
+        for (name, values) in optional_container_fields() {
             if self.chance(40) {
                 container[name] = self.pick(&values);
             }
         }
-        self.sprinkle(&mut container);
+        self.add_unknown_fields(&mut container);
         container
     }
 }
 
-/// What a container of dkron may say besides.
-fn fields() -> [(&'static str, Vec<Value>); 7] {
+/// Optional fields of the dkron container, each with the values to choose from.
+fn optional_container_fields() -> [(&'static str, Vec<Value>); 7] {
     [
         (
             "env",
@@ -301,9 +313,10 @@ fn fields() -> [(&'static str, Vec<Value>); 7] {
     ]
 }
 
+/// Appends `item` to the list `parent[name]`, and creates that list if necessary.
 pub fn push(parent: &mut Value, name: &str, item: Value) {
     match &mut parent[name] {
         Value::Array(items) => items.push(item),
-        none => *none = json!([item]),
+        missing => *missing = json!([item]),
     }
 }

@@ -1,13 +1,13 @@
-//! Properties of the engine over generated objects: the patch applies with two independent implementations, a second
-//! review finds nothing to do, and nothing but what was declared has changed.
+//! Property tests of the injection engine, on generated objects. Every patch must give the same result with two
+//! independent JSON Patch implementations, change only the allowed paths, and leave nothing to do for a second request.
 //!
-//! `DKRON_HA_OBJECTS=1000000 cargo test --release --test properties` runs as many as that; the count and the
-//! distribution of outcomes are printed.
+//! `DKRON_HA_OBJECTS` sets the number of objects: `DKRON_HA_OBJECTS=1000000 cargo test --release --test properties`.
+//! The tests print how often each outcome occurred.
 
-mod apply;
-mod disturb;
 mod generate;
-mod survive;
+mod mutate;
+mod preserved;
+mod reference_patch;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -23,7 +23,7 @@ fn engine() -> Engine {
     Engine::new(Settings::default(), Box::new(NoClusters))
 }
 
-fn review(workload: &Workload, object: &Value) -> String {
+fn build_request(workload: &Workload, object: &Value) -> String {
     json!({
         "apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview",
         "request": {
@@ -35,37 +35,50 @@ fn review(workload: &Workload, object: &Value) -> String {
     .to_string()
 }
 
-/// What the engine makes of an object: outcome, warnings, and the patch as it travels.
-fn asked(engine: &Engine, workload: &Workload, object: &Value) -> (Outcome, Value, Value) {
-    let reviewed = engine.review(review(workload, object).as_bytes()).expect("an answer");
-    let answer: Value = serde_json::from_slice(&reviewed.body).expect("JSON");
-    let response = &answer["response"];
+/// The number of objects that each test generates.
+fn object_count() -> u64 {
+    std::env::var("DKRON_HA_OBJECTS").ok().and_then(|count| count.parse().ok()).unwrap_or(4_000)
+}
+
+struct Admission {
+    outcome: Outcome,
+    /// The `response` field of the returned `AdmissionReview`.
+    response: Value,
+    /// The decoded JSON Patch, or an empty list if the response has none.
+    patch: Value,
+}
+
+/// Sends `object` to the engine, and checks the response's UID and the length of its warnings.
+fn admit(engine: &Engine, workload: &Workload, object: &Value) -> Admission {
+    let reviewed = engine.review(build_request(workload, object).as_bytes()).expect("a response");
+    let body_json: Value = serde_json::from_slice(&reviewed.body).expect("valid JSON");
+    let response = &body_json["response"];
     assert_eq!(response["uid"], "generated");
     let patch = match response["patch"].as_str() {
-        Some(text) => serde_json::from_slice(&STANDARD.decode(text).expect("base64")).expect("a patch"),
+        Some(encoded) => serde_json::from_slice(&STANDARD.decode(encoded).expect("valid base64")).expect("a patch"),
         None => json!([]),
     };
     for warning in response["warnings"].as_array().into_iter().flatten() {
-        let length = warning.as_str().expect("text").chars().count();
-        assert!(length <= 120, "a warning of {length} characters: {warning}");
+        let length = warning.as_str().expect("a string").chars().count();
+        assert!(length <= 120, "a warning has {length} characters, but the limit is 120: {warning}");
     }
-    (reviewed.tally.outcome, response.clone(), patch)
+    Admission { outcome: reviewed.tally.outcome, response: response.clone(), patch }
 }
 
-/// The patch carried out by the json-patch crate.
-fn by_json_patch(object: &Value, patch: &Value) -> Value {
-    let patch: json_patch::Patch = serde_json::from_value(patch.clone()).expect("RFC 6902");
+/// Returns `object` with `patch` applied by the json-patch crate.
+fn apply_with_json_patch_crate(object: &Value, patch: &Value) -> Value {
+    let patch: json_patch::Patch = serde_json::from_value(patch.clone()).expect("a valid JSON Patch");
     let mut object = object.clone();
-    json_patch::patch(&mut object, &patch).expect("applies");
+    json_patch::patch(&mut object, &patch).expect("the patch applies");
     object
 }
 
-/// Paths below which a patch may write.
-#[allow(clippy::match_same_arms, reason = "a line for each kind of place")]
-fn is_declared(path: &str) -> bool {
+/// Whether injection may write to this JSON Pointer path of a Pod or a StatefulSet.
+#[allow(clippy::match_same_arms, reason = "one arm per kind of path is easier to review")]
+fn is_allowed_path(path: &str) -> bool {
     let path = path.strip_prefix("/spec/template").unwrap_or(path);
-    let steps: Vec<&str> = path.split('/').skip(1).collect();
-    match steps.as_slice() {
+    let segments: Vec<&str> = path.split('/').skip(1).collect();
+    match segments.as_slice() {
         ["metadata"] => true,
         ["metadata", "labels" | "annotations"] => true,
         ["metadata", "annotations", "cluster-autoscaler.kubernetes.io~1safe-to-evict-local-volumes"] => true,
@@ -99,15 +112,15 @@ fn is_declared(path: &str) -> bool {
 }
 
 #[test]
-fn patches_apply_settle_and_touch_nothing_else() {
-    let count: u64 = std::env::var("DKRON_HA_OBJECTS").ok().and_then(|n| n.parse().ok()).unwrap_or(4_000);
+fn patches_apply_are_idempotent_and_change_only_allowed_paths() {
+    let count = object_count();
     let engine = engine();
     let mut outcomes = BTreeMap::<String, u64>::new();
     let mut patched = 0u64;
-    let began = Instant::now();
+    let started = Instant::now();
     for seed in 0..count {
         let workload = Generator::new(seed).workload();
-        let (outcome, response, patch) = asked(&engine, &workload, &workload.object);
+        let Admission { outcome, response, patch } = admit(&engine, &workload, &workload.object);
         let name = match response["status"]["message"].as_str() {
             Some(message) => format!("{outcome:?} {}", message.split(':').next().unwrap_or_default()),
             None => format!("{outcome:?}"),
@@ -120,54 +133,64 @@ fn patches_apply_settle_and_touch_nothing_else() {
         patched += 1;
         for operation in patch.as_array().expect("a list") {
             let path = operation["path"].as_str().expect("a path");
-            assert!(is_declared(path), "seed {seed}: {operation}");
+            assert!(is_allowed_path(path), "seed {seed}: the path is not allowed: {operation}");
         }
-        let after = by_json_patch(&workload.object, &patch);
-        assert_eq!(after, apply::applied(&workload.object, &patch), "seed {seed}: two implementations disagree");
-        survive::assert_unknown_survives(&workload.object, &after, seed);
+        let after = apply_with_json_patch_crate(&workload.object, &patch);
+        assert_eq!(
+            after,
+            reference_patch::apply(&workload.object, &patch),
+            "seed {seed}: the JSON Patch implementations disagree"
+        );
+        preserved::assert_unrelated_fields_preserved(&workload.object, &after, seed);
 
-        let (again, _, second) = asked(&engine, &workload, &after);
-        assert_eq!((again, second), (Outcome::Unchanged, json!([])), "seed {seed}: a second review");
+        let second = admit(&engine, &workload, &after);
+        assert_eq!(second.outcome, Outcome::Unchanged, "seed {seed}: injection is not idempotent");
+        assert_eq!(second.patch, json!([]), "seed {seed}: injection is not idempotent");
 
-        // What other injectors do between two reviews must not set us off again, and must not be undone.
-        let disturbed = Generator::new(!seed).disturb(after.clone());
-        let (outcome, _, repair) = asked(&engine, &workload, &disturbed);
-        assert_ne!(outcome, Outcome::Rejected, "seed {seed}: refused after another injector");
-        for operation in repair.as_array().expect("a list") {
-            let path = operation["path"].as_str().expect("a path");
-            let undoes = path.contains("Probe") || path.ends_with("/command") || path.contains("labels");
-            assert!(!undoes, "seed {seed}: after another injector: {operation}");
-        }
-        let settled = by_json_patch(&disturbed, &repair);
-        let (_, _, rest) = asked(&engine, &workload, &settled);
-        assert_eq!(rest, json!([]), "seed {seed}: does not settle");
+        assert_reinvocation_converges(&engine, &workload, after, seed);
     }
-    let share = patched * 1000 / count;
-    println!("{count} objects in {:.1} s, {}.{} % patched", began.elapsed().as_secs_f64(), share / 10, share % 10);
-    for (name, n) in &outcomes {
-        println!("{n:>9}  {name}");
+    let per_mille = patched * 1000 / count;
+    let seconds = started.elapsed().as_secs_f64();
+    println!("{count} objects in {seconds:.1} s, {}.{} % patched", per_mille / 10, per_mille % 10);
+    for (name, occurrences) in &outcomes {
+        println!("{occurrences:>9}  {name}");
     }
     assert!(patched * 100 >= count * 60, "only {patched} of {count} objects were patched");
 }
 
+/// The API server calls the webhook again if another webhook changes an injected object. That call must not reject the
+/// object, redo the injection or undo the other webhook's changes, and a further call must find nothing to patch.
+fn assert_reinvocation_converges(engine: &Engine, workload: &Workload, injected: Value, seed: u64) {
+    let mutated = Generator::new(!seed).simulate_other_webhook(injected);
+    let reinvoked = admit(engine, workload, &mutated);
+    assert_ne!(reinvoked.outcome, Outcome::Rejected, "seed {seed}: rejected after another webhook's changes");
+    for operation in reinvoked.patch.as_array().expect("a list") {
+        let path = operation["path"].as_str().expect("a path");
+        let injects_again = path.contains("Probe") || path.ends_with("/command") || path.contains("labels");
+        assert!(!injects_again, "seed {seed}: injected again after another webhook's changes: {operation}");
+    }
+    let repaired = apply_with_json_patch_crate(&mutated, &reinvoked.patch);
+    assert_eq!(admit(engine, workload, &repaired).patch, json!([]), "seed {seed}: reinvocation does not converge");
+}
+
 #[test]
-fn hostile_bodies_get_an_answer() {
+fn corrupted_bodies_never_cause_an_internal_error() {
     let engine = engine();
-    let count: u64 = std::env::var("DKRON_HA_OBJECTS").ok().and_then(|n| n.parse().ok()).unwrap_or(4_000);
-    let mut kinds = BTreeMap::<&str, u64>::new();
+    let count = object_count();
+    let mut outcomes = BTreeMap::<&str, u64>::new();
     for seed in 0..count {
         let mut generator = Generator::new(seed);
         let workload = generator.workload();
-        let body = generator.hostile(review(&workload, &workload.object).into_bytes());
-        let answered = match engine.review(&body) {
+        let body = generator.corrupt(build_request(&workload, &workload.object).into_bytes());
+        let outcome = match engine.review(&body) {
             Ok(reviewed) => {
-                serde_json::from_slice::<Value>(&reviewed.body).expect("an answer is JSON");
+                serde_json::from_slice::<Value>(&reviewed.body).expect("the response is valid JSON");
                 "answered"
             }
             Err(ReviewError::Malformed(_)) => "malformed",
-            Err(ReviewError::Internal(fault)) => panic!("seed {seed}: {fault}"),
+            Err(ReviewError::Internal(error)) => panic!("seed {seed}: {error}"),
         };
-        *kinds.entry(answered).or_default() += 1;
+        *outcomes.entry(outcome).or_default() += 1;
     }
-    println!("{count} hostile bodies: {kinds:?}");
+    println!("{count} corrupted bodies: {outcomes:?}");
 }

@@ -1,13 +1,14 @@
-//! What others do to objects: injectors between two of our reviews, and attackers.
+//! Random changes to generated input: the edits of another mutating webhook, and corruption of a request body.
 
-use super::generate::{Generator, push};
+use crate::generate::{Generator, push};
 use serde_json::{Value, json};
 
 impl Generator {
-    /// What another injector may do to an injected object: prepend and append containers, add fields, take things out.
-    pub fn disturb(&mut self, mut object: Value) -> Value {
-        let object_is_pod = object["kind"] == "Pod";
-        let spec = if object_is_pod { &mut object["spec"] } else { &mut object["spec"]["template"]["spec"] };
+    /// Simulates another mutating webhook that runs after dkron-ha. It adds and reorders containers, adds fields, and
+    /// removes environment variables and volumes.
+    pub fn simulate_other_webhook(&mut self, mut object: Value) -> Value {
+        let is_pod = object["kind"] == "Pod";
+        let spec = if is_pod { &mut object["spec"] } else { &mut object["spec"]["template"]["spec"] };
         let sidecar = json!({"name": "istio-proxy", "image": "proxy:1", "args": ["proxy"]});
         for list in ["containers", "initContainers"] {
             if let Some(items) = spec[list].as_array_mut() {
@@ -33,12 +34,12 @@ impl Generator {
             if self.chance(15) {
                 push(container, "volumeMounts", json!({"name": "istio-envoy", "mountPath": "/etc/dkron/config"}));
             }
-            // As secret injectors do: their own program in front, all the rest behind it.
-            if self.chance(15) && object_is_pod {
-                let mut words = container["command"].as_array().cloned().unwrap_or_default();
-                words.extend(container["args"].as_array().cloned().unwrap_or_default());
+            // Secret injectors make their own program the command, and move the original command line to `args`.
+            if self.chance(15) && is_pod {
+                let mut command_line = container["command"].as_array().cloned().unwrap_or_default();
+                command_line.extend(container["args"].as_array().cloned().unwrap_or_default());
                 container["command"] = json!(["/vault/vault-env"]);
-                container["args"] = Value::Array(words);
+                container["args"] = Value::Array(command_line);
             }
         }
         if self.chance(20)
@@ -53,23 +54,23 @@ impl Generator {
         object
     }
 
-    /// A body that no API server would send.
-    pub fn hostile(&mut self, mut body: Vec<u8>) -> Vec<u8> {
+    /// Corrupts a request body in one to three random ways.
+    pub fn corrupt(&mut self, mut body: Vec<u8>) -> Vec<u8> {
         for _ in 0..=self.below(3) {
             if body.is_empty() {
                 return body;
             }
-            let at = self.below(body.len());
+            let offset = self.below(body.len());
             match self.below(6) {
-                0 => body.truncate(at),
-                1 => body[at] = u8::try_from(self.below(256)).unwrap_or_default(),
-                2 => drop(body.remove(at)),
-                3 => body.insert(at, self.pick(b"{}[]\",:\\0")),
+                0 => body.truncate(offset),
+                1 => body[offset] = u8::try_from(self.below(256)).unwrap_or_default(),
+                2 => drop(body.remove(offset)),
+                3 => body.insert(offset, self.pick(b"{}[]\",:\\0")),
                 4 => {
-                    let deep = self.pick(&["[", "{\"a\":"]).repeat(self.below(400));
-                    body.splice(at..at, deep.into_bytes());
+                    let nesting = self.pick(&["[", "{\"a\":"]).repeat(self.below(400));
+                    body.splice(offset..offset, nesting.into_bytes());
                 }
-                // A value of another kind where structure was expected.
+                // Give a known field the wrong type, or an unexpected value.
                 _ => {
                     let text = String::from_utf8_lossy(&body).into_owned();
                     let (from, to) = self.pick(&[

@@ -1,7 +1,7 @@
-//! Forms of YAML with what kubectl 1.34 makes of them. The reader and, where it is at hand, kubectl itself are held
-//! against the same tables.
+//! YAML test cases, and how kubectl 1.34 parses each. `reading` checks dkron-ha's parser against these tables, and
+//! `kubectl` checks the tables against a real kubectl.
 
-/// A scalar behind `v: ` and the JSON of its value.
+/// YAML scalars, each with its value as JSON. A scalar is tested as the document `v: SCALAR`.
 pub const SCALARS: &[(&str, &str)] = &[
     // Null.
     ("", "null"),
@@ -78,14 +78,14 @@ pub const SCALARS: &[(&str, &str)] = &[
     ("1e", r#""1e""#),
     ("inf", r#""inf""#),
     ("NaN", r#""NaN""#),
-    // Text that other readers of YAML 1.1 take for something else.
+    // Strings that other YAML 1.1 parsers read as another type.
     ("1:30", r#""1:30""#),
     ("190:20:30.15", r#""190:20:30.15""#),
     ("2001-01-01", r#""2001-01-01""#),
     ("2001-01-01T00:00:00Z", r#""2001-01-01T00:00:00Z""#),
     ("=", r#""=""#),
     ("<<", r#""<<""#),
-    // Styles.
+    // Quoting, comments and block scalars.
     ("'yes'", r#""yes""#),
     ("\"012\"", r#""012""#),
     ("''", r#""""#),
@@ -125,7 +125,7 @@ pub const SCALARS: &[(&str, &str)] = &[
     ("!!set {a: 1}", r#"{"a":1}"#),
 ];
 
-/// A key before `: 1` and the name it gives.
+/// YAML map keys, each with the JSON key that it becomes. A key is tested as the document `KEY: 1`.
 pub const KEYS: &[(&str, &str)] = &[
     ("a", "a"),
     ("'a b'", "a b"),
@@ -160,7 +160,7 @@ pub const KEYS: &[(&str, &str)] = &[
 pub const STRUCTURES: &[(&str, &str)] = &[
     ("a:\n- b\n-\n  c\n- - d\n  - e\n-   f: 1\n    g: 2", r#"{"a":["b","c",["d","e"],{"f":1,"g":2}]}"#),
     ("b: 1\na: 2\nB: 3", r#"{"b":1,"a":2,"B":3}"#),
-    // Brackets, also where they end left of what YAML 1.2 allows.
+    // Flow style, including lines that are indented less than YAML 1.2 allows.
     ("a: [b, 'c', {d: e}, ]", r#"{"a":["b","c",{"d":"e"}]}"#),
     ("a: {b, c: , d: [e: f]}", r#"{"a":{"b":null,"c":null,"d":[{"e":"f"}]}}"#),
     ("a: {\"b\":1,\"c\":[2]}", r#"{"a":{"b":1,"c":[2]}}"#),
@@ -169,7 +169,7 @@ pub const STRUCTURES: &[(&str, &str)] = &[
     ("a: {\nb: 1\n}", r#"{"a":{"b":1}}"#),
     ("a:\n  - b: [\n    \"c\"\n    ]\n    d: 1", r#"{"a":[{"b":["c"],"d":1}]}"#),
     ("a: \"b\nc\"", r#"{"a":"b c"}"#),
-    // Repeated keys.
+    // Duplicate keys.
     ("a: 1\na: 2", r#"{"a":2}"#),
     ("a: {b: 1}\nc: 0\na: {d: 2}", r#"{"a":{"d":2},"c":0}"#),
     ("yes: 1\non: 2", r#"{"true":2}"#),
@@ -180,7 +180,7 @@ pub const STRUCTURES: &[(&str, &str)] = &[
     ("a: &x\nb: *x", r#"{"a":null,"b":null}"#),
     ("&x a: 1\nb: *x", r#"{"a":1,"b":"a"}"#),
     ("&x 1e6: 1\n*x : 2", r#"{"1e+06":2}"#),
-    // Merge keys: what comes later wins, the explicit keys before them too.
+    // Merge keys. The later entry wins, so a merge even overrides explicit keys that precede it.
     ("a: &x {b: 1, c: 2}\nd:\n  <<: *x\n  c: 3", r#"{"a":{"b":1,"c":2},"d":{"b":1,"c":3}}"#),
     ("a: &x {b: 1, c: 2}\nd:\n  c: 3\n  <<: *x", r#"{"a":{"b":1,"c":2},"d":{"c":2,"b":1}}"#),
     ("a: {<<: {b: 1}, c: 2}", r#"{"a":{"b":1,"c":2}}"#),
@@ -189,15 +189,15 @@ pub const STRUCTURES: &[(&str, &str)] = &[
     ("a: {!!merge '<<': {b: 1}}", r#"{"a":{"b":1}}"#),
     ("a: {'<<': {b: 1}}", r#"{"a":{"<<":{"b":1}}}"#),
     ("a: &x {<<: {b: 1}}\nc: {<<: *x}", r#"{"a":{"b":1},"c":{"b":1}}"#),
-    // The rest.
+    // Explicit keys, comments, the document end marker and tabs.
     ("? a\n: b\n? c\n# comment\n: - d", r#"{"a":"b","c":["d"]}"#),
     ("a: # comment\n  b: 1 # comment\n# comment\nc: 2", r#"{"a":{"b":1},"c":2}"#),
     ("a: 1\n...\n# the end", r#"{"a":1}"#),
     ("a:\tb\nc: \td", r#"{"a":"b","c":"d"}"#),
 ];
 
-/// Documents that kubectl refuses.
-pub const REFUSED: &[&str] = &[
+/// Documents that kubectl rejects.
+pub const REJECTED: &[&str] = &[
     "v: .inf",
     "v: -.Inf",
     "v: [.nan]",
@@ -243,8 +243,8 @@ pub const REFUSED: &[&str] = &[
     "v: \"\u{7f}\"",
 ];
 
-/// Files and the names of the objects in them, or nothing where they are refused. `@` and a letter stands for a whole
-/// object with that name, in YAML, `$` and a letter for one in JSON.
+/// Whole files, each with the concatenated names of its objects, or `None` if kubectl rejects it. `@a` is a placeholder
+/// for a YAML object named `a`, and `$a` for the same object in JSON.
 pub const FILES: &[(&str, Option<&str>)] = &[
     ("", Some("")),
     ("# nothing\n", Some("")),
@@ -284,11 +284,13 @@ pub const FILES: &[(&str, Option<&str>)] = &[
     ("'a'", None),
 ];
 
-/// Files of which kubectl drops a part without a word, with the names of what it takes.
-pub const DROPPED: &[(&str, &str)] = &[("@a\n...\n@b", "a"), ("@a\n---\n$b$c", "ab"), ("# not JSON\n$a$b", "a")];
+/// Files in which kubectl silently ignores an object, each with the names of the objects that it does read.
+pub const TRUNCATED_BY_KUBECTL: &[(&str, &str)] =
+    &[("@a\n...\n@b", "a"), ("@a\n---\n$b$c", "ab"), ("# not JSON\n$a$b", "a")];
 
-/// What this reader's library takes for something else than kubectl does: words, numbers and files that nobody writes.
-pub const OTHERWISE: &[&str] = &[
+/// Cases that dkron-ha's YAML library parses differently from kubectl. None is likely in a real manifest. The tests
+/// assert that each one still differs, which keeps this list accurate.
+pub const KNOWN_DIFFERENCES: &[&str] = &[
     "v: yEs",
     "v: oFf",
     "v: tRUE",
@@ -324,11 +326,11 @@ pub const OTHERWISE: &[&str] = &[
     "$a\n# a comment, not JSON\n@b",
 ];
 
-/// Documents that kubectl takes, and the JSON of each.
-pub fn accepted() -> Vec<(String, String)> {
+/// All documents that kubectl accepts, as pairs of YAML and the equivalent JSON.
+pub fn accepted_documents() -> Vec<(String, String)> {
     let scalars = SCALARS.iter().map(|(scalar, json)| (format!("v: {scalar}"), format!("{{\"v\":{json}}}")));
-    let end = |key: &str| if key.starts_with('?') { "\n: 1" } else { ": 1" };
-    let keys = KEYS.iter().map(|(key, name)| (format!("{key}{}", end(key)), format!("{{{name:?}:1}}")));
+    let value_suffix = |key: &str| if key.starts_with('?') { "\n: 1" } else { ": 1" };
+    let keys = KEYS.iter().map(|(key, name)| (format!("{key}{}", value_suffix(key)), format!("{{{name:?}:1}}")));
     let structures = STRUCTURES.iter().map(|(yaml, json)| ((*yaml).to_owned(), (*json).to_owned()));
     scalars.chain(keys).chain(structures).collect()
 }

@@ -1,0 +1,116 @@
+//! Runs the `inject`, `demo` and `completion` commands as a user would from a shell.
+
+use crate::{expects_rejection, manifest_files};
+use std::io::Write as _;
+use std::path::Path;
+use std::process::{Command, Output, Stdio};
+
+fn run_inject(arguments: &[&str], stdin: &[u8]) -> Output {
+    let mut child = Command::new(env!("CARGO_BIN_EXE_dkron-ha"))
+        .arg("inject")
+        .args(arguments)
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .expect("dkron-ha starts");
+    child.stdin.take().expect("stdin is piped").write_all(stdin).expect("dkron-ha reads stdin");
+    child.wait_with_output().expect("dkron-ha exits")
+}
+
+fn utf8(bytes: &[u8]) -> String {
+    String::from_utf8(bytes.to_vec()).expect("valid UTF-8")
+}
+
+#[test]
+fn inject_is_idempotent() {
+    for file in manifest_files() {
+        let first = run_inject(&["-f", &file.to_string_lossy()], b"");
+        let second = run_inject(&["-f", "-"], &first.stdout);
+        assert_eq!(utf8(&second.stdout), utf8(&first.stdout), "{}", file.display());
+        assert!(second.status.success(), "{}: {}", file.display(), utf8(&second.stderr));
+        // A skipped object is reported on every run. All other warnings appear only on the run that injects the object.
+        assert_eq!(utf8(&second.stderr), skip_warnings(&second.stderr), "{}", file.display());
+    }
+}
+
+/// The lines of `stderr` that explain why an object was not injected.
+fn skip_warnings(stderr: &[u8]) -> String {
+    let skip_codes = ["108", "109", "110", "111", "119", "121", "122"].map(|number| format!("DKHA-{number}"));
+    let is_skip_warning = |line: &&str| skip_codes.iter().any(|code| line.contains(code));
+    utf8(stderr).lines().filter(is_skip_warning).map(|line| format!("{line}\n")).collect()
+}
+
+#[test]
+fn a_rejection_prints_its_code_to_stderr_and_exits_with_1() {
+    for file in manifest_files().iter().filter(|file| expects_rejection(file)) {
+        let output = run_inject(&["--pods", "-f", &file.to_string_lossy()], b"");
+        assert_eq!(output.status.code(), Some(1), "{}", file.display());
+        let stderr = utf8(&output.stderr);
+        assert!(
+            stderr.contains("was rejected: DKHA-0") && stderr.contains("docs/codes.md#dkha-0"),
+            "{}: {stderr}",
+            file.display()
+        );
+    }
+}
+
+#[test]
+fn json_input_gives_json_output_with_numbers_unchanged() {
+    let pod =
+        r#"{"apiVersion":"v1","kind":"Pod","metadata":{"name":"p","big":12345678901234567890123},"spec":{"x":1.10}}"#;
+    let output = run_inject(&["-f", "-"], pod.as_bytes());
+    assert_eq!(utf8(&output.stdout).trim_end(), pod);
+}
+
+#[test]
+fn reports_unreadable_input_and_invalid_arguments() {
+    let invalid_yaml = run_inject(&["-f", "-"], b"a: [1\nb: 2\n");
+    assert_eq!(invalid_yaml.status.code(), Some(1));
+    assert!(utf8(&invalid_yaml.stderr).starts_with("dkron-ha: standard input: "), "{}", utf8(&invalid_yaml.stderr));
+    assert!(invalid_yaml.stdout.is_empty());
+
+    let missing_file = run_inject(&["-f", "no/such/file.yaml"], b"");
+    assert!(utf8(&missing_file.stderr).contains("no/such/file.yaml"), "{}", utf8(&missing_file.stderr));
+
+    let no_arguments = run_inject(&[], b"");
+    assert_eq!(no_arguments.status.code(), Some(2));
+
+    let out_of_range = run_inject(&["-f", "-", "--grace", "5"], b"");
+    assert_eq!(out_of_range.status.code(), Some(2));
+    assert!(utf8(&out_of_range.stderr).contains("30 to 86400"), "{}", utf8(&out_of_range.stderr));
+}
+
+#[test]
+fn demo_summarizes_the_changes_and_fails_on_a_rejection() {
+    let demo = Command::new(env!("CARGO_BIN_EXE_dkron-ha")).arg("demo").output().expect("dkron-ha starts");
+    let stdout = utf8(&demo.stdout);
+    assert!(demo.status.success(), "{}", utf8(&demo.stderr));
+    for expected in [
+        "StatefulSet billing/dkron",
+        "Pod billing/dkron-0",
+        "Pod billing/reports",
+        "- wrapper dkron-ha-init as PID 1",
+        "path: /v1/leader",
+        "Admission requests: 8 on one connection",
+        "kubectl label namespace billing dkron-ha.io/injection=enabled",
+    ] {
+        assert!(stdout.contains(expected), "{expected:?} is missing from:\n{stdout}");
+    }
+    assert!(!stdout.contains('\u{1b}'), "the output has colour codes although stdout is not a terminal");
+
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/manifests/reject-two-dkron-containers.yaml");
+    let rejected =
+        Command::new(env!("CARGO_BIN_EXE_dkron-ha")).args(["demo", "-f"]).arg(file).output().expect("dkron-ha starts");
+    assert_eq!(rejected.status.code(), Some(1));
+    assert!(utf8(&rejected.stdout).contains("Rejected: DKHA-003"), "{}", utf8(&rejected.stdout));
+}
+
+#[test]
+fn bash_completes_the_flags_of_a_subcommand() {
+    // Loads the completion script, and calls it as bash does for `dkron-ha jobs restore --mi<Tab>`.
+    let script = r#"eval "$("$0" completion bash)"; COMP_WORDS=(dkron-ha jobs restore --mi) COMP_CWORD=3
+        _dkron__ha dkron-ha --mi restore; echo "${COMPREPLY[*]}""#;
+    let bash = Command::new("bash").args(["-c", script, env!("CARGO_BIN_EXE_dkron-ha")]).output().expect("bash starts");
+    assert_eq!(String::from_utf8_lossy(&bash.stdout), "--missing\n", "{bash:?}");
+}

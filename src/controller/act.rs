@@ -1,8 +1,7 @@
 //! Executes a plan against the API server.
 
-use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Pod;
@@ -13,12 +12,10 @@ use kube::runtime::events::{Event, EventType, Recorder, Reporter};
 use kube::{Api, Client};
 use serde_json::{Value, json};
 
+use super::event_limiter::EventLimiter;
 use super::plan::{Plan, PlannedEvent, RolloutStatusUpdate};
 use super::rollout::Replacement;
 use crate::common::names::{annotation, object};
-
-/// An Event is suppressed if an identical one was planned within this time. Kubernetes keeps an Event for an hour.
-const EVENT_DEDUP_WINDOW: Duration = Duration::from_secs(50 * 60);
 
 /// The `action` field of every Event.
 const EVENT_ACTION: &str = "Reconciling";
@@ -27,15 +24,14 @@ const EVENT_ACTION: &str = "Reconciling";
 pub struct Executor {
     client: Client,
     recorder: Recorder,
-    /// When each recent Event was last planned.
-    recent_events: Mutex<HashMap<String, Instant>>,
+    limiter: Mutex<EventLimiter>,
 }
 
 impl Executor {
     /// `identity` names this replica as the reporting instance of Events.
     pub fn new(client: Client, identity: &str) -> Self {
         let reporter = Reporter { controller: object::CONTROLLER_REPORTER.into(), instance: Some(identity.into()) };
-        Self { recorder: Recorder::new(client.clone(), reporter), client, recent_events: Mutex::default() }
+        Self { recorder: Recorder::new(client.clone(), reporter), client, limiter: Mutex::default() }
     }
 
     /// Attempts every write of the plan, even after one has failed, and returns the first error.
@@ -158,10 +154,11 @@ impl Executor {
         Api::namespaced_with(self.client.clone(), namespace, &resource(object))
     }
 
-    /// Publishes an Event, unless an identical one was planned recently. Events are only informational, so a failure is
-    /// logged and not retried.
+    /// Publishes an Event, unless an identical one was published recently. A failure does not fail the reconcile; the
+    /// next reconcile that plans the Event tries again.
     async fn publish(&self, planned: &PlannedEvent) {
-        if !self.record_if_new(planned) {
+        let key = event_key(planned);
+        if !self.limiter().is_due(&key, Instant::now()) {
             return;
         }
         let PlannedEvent { regarding, related, is_warning, reason, note } = planned;
@@ -173,28 +170,30 @@ impl Executor {
             secondary: related.clone(),
         };
         match self.recorder.publish(&event, regarding).await {
-            Ok(()) => tracing::info!(
-                namespace = regarding.namespace,
-                name = regarding.name.as_deref(),
-                remark.reason = reason,
-                remark.note = note,
-                "published an Event"
-            ),
+            Ok(()) => {
+                self.limiter().record_published(key, Instant::now());
+                tracing::info!(
+                    namespace = regarding.namespace,
+                    name = regarding.name.as_deref(),
+                    remark.reason = reason,
+                    remark.note = note,
+                    "published an Event"
+                );
+            }
             Err(error) => tracing::warn!(%error, remark.reason = reason, "failed to publish an Event"),
         }
     }
 
-    /// Records that an Event is planned now. Returns false if an identical one was recorded within
-    /// [`EVENT_DEDUP_WINDOW`].
-    fn record_if_new(&self, event: &PlannedEvent) -> bool {
-        let PlannedEvent { regarding, related, reason, note, .. } = event;
-        let uids = (&regarding.uid, related.as_ref().map(|related| &related.uid));
-        let key = format!("{:?} {uids:?} {reason} {note}", regarding.namespace);
-        let now = Instant::now();
-        let mut recent_events = self.recent_events.lock().unwrap_or_else(PoisonError::into_inner);
-        recent_events.retain(|_, recorded_at| now.saturating_duration_since(*recorded_at) < EVENT_DEDUP_WINDOW);
-        recent_events.insert(key, now).is_none()
+    fn limiter(&self) -> MutexGuard<'_, EventLimiter> {
+        self.limiter.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Identifies an Event by its objects, reason and text.
+fn event_key(event: &PlannedEvent) -> String {
+    let PlannedEvent { regarding, related, reason, note, .. } = event;
+    let related_uid = related.as_ref().map(|related| &related.uid);
+    format!("{:?} {:?} {related_uid:?} {reason} {note}", regarding.namespace, regarding.uid)
 }
 
 fn object_name(object: &Value) -> &str {

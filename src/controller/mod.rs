@@ -25,6 +25,7 @@
 //! | `backup_access` | which `ServiceAccount`s may access the job backup | no |
 //! | [`rollout`] | the next step of a leader-last rollout | no |
 //! | [`diff`] | whether an object needs to be applied | no |
+//! | `event_limiter` | when an Event is repeated | no |
 //! | `uninjected` | explains why a dkron StatefulSet is not injected | no |
 
 pub mod accounts;
@@ -39,6 +40,7 @@ pub mod unstamped;
 pub mod world;
 
 mod act;
+mod event_limiter;
 pub mod known;
 mod lease;
 mod read;

@@ -129,8 +129,8 @@ pub(super) fn new_recorder(client: &Client, config: &LabelConfig) -> Recorder {
     Recorder::new(client.clone(), Reporter { controller, instance: Some(config.pod.clone()) })
 }
 
-/// Publishes an Event. Returns `false` if the attempt should be retried, which is not the case if the API server
-/// responded with an error.
+/// Publishes an Event. Returns `false` if the attempt should be retried: the API server was unreachable, overloaded or
+/// failing. An Event that it rejected for any other reason is not retried.
 pub(super) async fn publish(
     recorder: &Recorder,
     event: &Event,
@@ -140,6 +140,7 @@ pub(super) async fn publish(
 ) -> bool {
     let outcome = match timeout(limit, recorder.publish(event, regarding)).await {
         Ok(Ok(())) => "written",
+        Ok(Err(kube::Error::Api(status))) if status.code == 429 || status.code >= 500 => "failed",
         Ok(Err(error @ kube::Error::Api(_))) => {
             tracing::warn!(
                 %error,

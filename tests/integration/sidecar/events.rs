@@ -119,6 +119,18 @@ async fn publishes_a_notice_after_the_api_server_recovers() {
     fixture.sidecar.stop().await;
 }
 
+#[tokio::test]
+async fn retries_an_event_after_a_temporary_error() {
+    for status in [StatusCode::INTERNAL_SERVER_ERROR, StatusCode::SERVICE_UNAVAILABLE, StatusCode::TOO_MANY_REQUESTS] {
+        let fixture = Fixture::start().await;
+        fixture.kubernetes.state().next_event_failure = Some(status);
+        fixture.queue_notice(&Reason::Cured(Cure::Unseen));
+        assert_eq!(fixture.wait_for_events(1).await[0]["reason"], "ZombieRestarted", "{status}");
+        assert_eq!(fixture.kubernetes.state().next_event_failure, None, "the first attempt must have failed");
+        fixture.sidecar.stop().await;
+    }
+}
+
 /// Pods that share a network namespace can reach each other's wrappers on the loopback interface.
 #[tokio::test]
 async fn ignores_notices_from_the_wrapper_of_another_pod() {

@@ -22,6 +22,8 @@ pub struct ClusterState {
     pub backup_secret: Option<Value>,
     /// While this is set, every request except a watch hangs.
     pub is_unresponsive: bool,
+    /// The next request for an Event fails with this status.
+    pub next_event_failure: Option<StatusCode>,
     /// The number of requests so far, not counting watches.
     pub request_count: usize,
 }
@@ -79,6 +81,7 @@ impl FakeKubernetes {
             events: Vec::new(),
             backup_secret: None,
             is_unresponsive: false,
+            next_event_failure: None,
             request_count: 0,
         };
         let shared = Shared { state: Arc::new(Mutex::new(state)), watch_events: broadcast::channel(64).0 };
@@ -118,12 +121,22 @@ async fn handle_request(State(shared): State<Shared>, request: Request) -> Respo
     {
         let mut state = shared.state.lock().expect("an unpoisoned lock");
         state.request_count += 1;
+        if head.uri.path().contains("/events")
+            && let Some(status) = state.next_event_failure.take()
+        {
+            return failure(status);
+        }
         if !state.is_unresponsive {
             let object = route(&mut state, &head.method, head.uri.path(), query, &body);
             return object.map_or_else(not_found, |object| object.to_string().into_response());
         }
     }
     std::future::pending().await
+}
+
+fn failure(status: StatusCode) -> Response {
+    let body = json!({"kind": "Status", "apiVersion": "v1", "status": "Failure", "code": status.as_u16()});
+    (status, body.to_string()).into_response()
 }
 
 fn not_found() -> Response {

@@ -7,12 +7,16 @@ struct Moved {
 }
 
 /// When you move a module that logs, add it here.
-const MOVED: [Moved; 6] = [
+const MOVED: [Moved; 10] = [
     Moved { from: "authority", to: "pki::ca" },
     Moved { from: "clusters", to: "webhook::cluster_cache" },
     Moved { from: "label", to: "sidecar" },
     Moved { from: "label::door", to: "sidecar::api_proxy" },
+    Moved { from: "label::port", to: "sidecar::http_server" },
+    Moved { from: "label::set", to: "sidecar::stateful_set" },
     Moved { from: "server", to: "webhook::server" },
+    Moved { from: "server::bound", to: "webhook::server::lifecycle" },
+    Moved { from: "server::refusal", to: "webhook::server::http_error" },
     Moved { from: "watches", to: "common::k8s::watch" },
 ];
 

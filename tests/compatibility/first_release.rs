@@ -1,4 +1,4 @@
-//! Files and answers of the first release (commit 43cc76b), as it wrote them: every later one opens them whole.
+//! Checks that files and HTTP responses written by the first release (commit 43cc76b) can still be read completely.
 
 use std::fs;
 use std::path::PathBuf;
@@ -20,8 +20,8 @@ fn read(name: &str) -> String {
     fs::read_to_string(file(name)).expect("a file")
 }
 
-/// What is written again has everything that was there.
-fn holds(written: &Value, before: &str) {
+/// Asserts that `written` still has every field of the JSON object `before`, with the same value.
+fn assert_same_fields(written: &Value, before: &str) {
     let before: Value = serde_json::from_str(before).expect("JSON");
     for (name, value) in before.as_object().expect("an object") {
         assert_eq!(&written[name], value, "{name}");
@@ -29,18 +29,18 @@ fn holds(written: &Value, before: &str) {
 }
 
 #[test]
-fn markers_are_read_and_written_again_whole() {
+fn marker_files_survive_a_round_trip() {
     for (name, members) in [("dkron-ha.json", 1), ("dkron-ha-empty.json", 0)] {
         let directory = tempfile::tempdir().expect("a directory");
         fs::copy(file(name), directory.path().join(marker::FILE)).expect("a copy");
         let marker = marker::read(directory.path()).expect("no error").expect("a marker");
         assert_eq!((&*marker.owner.namespace, marker.members.len(), marker.complete), ("billing", members, false));
-        holds(&serde_json::to_value(&marker).expect("JSON"), &read(name));
+        assert_same_fields(&serde_json::to_value(&marker).expect("JSON"), &read(name));
     }
 }
 
 #[test]
-fn the_state_is_read_as_another_wrappers() {
+fn a_peers_state_is_readable() {
     let state = serde_json::from_str::<State>(&read("state.json")).expect("a state");
     assert_eq!((state.protocol, state.phase, state.disk, state.up), (1, Phase::Serving, Disk::State, true));
     assert_eq!(state.owner.and_then(|owner| owner.cluster_id).as_deref(), Some("1f0a"));
@@ -48,9 +48,10 @@ fn the_state_is_read_as_another_wrappers() {
 }
 
 #[test]
-fn what_the_label_updater_and_an_agents_wrapper_exchange_is_read() {
+fn desired_state_notices_and_member_reports_are_readable() {
     let boot = "6a09e667-f3bc-4c90-8b2c-2b7e151628ae";
-    let (desired, written) = desired_file::from_json(&read("desired.json"), boot, Moment(u64::MAX)).expect("believed");
+    let (desired, written) =
+        desired_file::from_json(&read("desired.json"), boot, Moment(u64::MAX)).expect("a valid desired.json");
     assert_eq!((desired.replicas, desired.pods.len(), written), (3, 1, Moment(5000)));
     let notices: Notices = serde_json::from_str(&read("notices.json")).expect("notices");
     assert_eq!(serde_json::to_value(notices.all()).expect("JSON")[0]["reason"], json!("WaitingForServers"));

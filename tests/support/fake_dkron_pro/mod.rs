@@ -1,5 +1,5 @@
-//! The end of dkron Pro's HTTP API, in front of a dkron that has none of it: TLS with a certificate that it has made for itself, a name
-//! and a password.
+//! A proxy that makes an open-source dkron look like Dkron Pro, by adding TLS with a self-signed certificate and basic
+//! authentication to its HTTP API.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -13,47 +13,46 @@ use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncWrite, AsyncWriteExt as _,
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
 
-/// First byte of a handshake.
-const TLS: u8 = 0x16;
+/// The first byte of a TLS handshake.
+const TLS_HANDSHAKE: u8 = 0x16;
 
 pub struct End {
-    /// None: `--disable-http-tls`.
+    /// `None` imitates `--disable-http-tls`.
     acceptor: Option<TlsAcceptor>,
-    /// What who may ask says in `Authorization`.
-    known: String,
-    /// Who answers.
+    /// The only `Authorization` header that is accepted.
+    authorization: String,
+    /// The address of the dkron that requests are forwarded to.
     dkron: SocketAddr,
 }
 
 impl End {
     pub fn new(tls: bool, name: &str, password: &str, dkron: SocketAddr) -> Self {
-        let known = format!("Basic {}", STANDARD.encode(format!("{name}:{password}")));
-        Self { acceptor: tls.then(own_certificate), known, dkron }
+        let authorization = format!("Basic {}", STANDARD.encode(format!("{name}:{password}")));
+        Self { acceptor: tls.then(self_signed_acceptor), authorization, dkron }
     }
 
-    /// Until the process ends.
     pub async fn serve(self, listener: TcpListener) {
-        let end = Arc::new(self);
+        let proxy = Arc::new(self);
         loop {
             let Ok((stream, _)) = listener.accept().await else { continue };
-            let end = Arc::clone(&end);
+            let proxy = Arc::clone(&proxy);
             tokio::spawn(async move {
-                let Some(acceptor) = &end.acceptor else { return end.pass_on(stream).await };
+                let Some(acceptor) = &proxy.acceptor else { return proxy.forward(stream).await };
                 let mut first = [0];
-                if stream.peek(&mut first).await.is_ok_and(|_| first != [TLS]) {
+                if stream.peek(&mut first).await.is_ok_and(|_| first != [TLS_HANDSHAKE]) {
                     return refuse(stream, "400 Bad Request").await;
                 }
                 if let Ok(stream) = acceptor.accept(stream).await {
-                    end.pass_on(stream).await;
+                    proxy.forward(stream).await;
                 }
             });
         }
     }
 
-    /// One request, if its sender may ask.
-    async fn pass_on(&self, stream: impl AsyncRead + AsyncWrite + Unpin) {
+    /// Forwards one request to dkron, if it is authorized.
+    async fn forward(&self, stream: impl AsyncRead + AsyncWrite + Unpin) {
         let mut stream = BufReader::new(stream);
-        let (mut head, mut known) = (String::new(), false);
+        let (mut head, mut authorized) = (String::new(), false);
         loop {
             let before = head.len();
             if !stream.read_line(&mut head).await.is_ok_and(|length| length > 0) {
@@ -64,32 +63,31 @@ impl End {
                 break;
             }
             let header = line.split_once(": ");
-            known |=
-                header.is_some_and(|(name, value)| name.eq_ignore_ascii_case("authorization") && value == self.known);
+            authorized |= header
+                .is_some_and(|(name, value)| name.eq_ignore_ascii_case("authorization") && value == self.authorization);
         }
-        if !known {
+        if !authorized {
             return refuse(stream, "401 Unauthorized").await;
         }
-        let once = head.replacen("\r\n", "\r\nConnection: close\r\n", 1);
+        let head_with_close = head.replacen("\r\n", "\r\nConnection: close\r\n", 1);
         if let Ok(mut dkron) = TcpStream::connect(self.dkron).await
-            && dkron.write_all(once.as_bytes()).await.is_ok()
+            && dkron.write_all(head_with_close.as_bytes()).await.is_ok()
         {
             let _ = copy_bidirectional(&mut stream, &mut dkron).await;
         }
     }
 }
 
-/// As Go's server does it.
+/// Sends an empty error response, as Go's HTTP server does.
 async fn refuse(mut stream: impl AsyncWrite + Unpin, status: &str) {
     let _ = stream.write_all(format!("HTTP/1.0 {status}\r\n\r\n").as_bytes()).await;
     let _ = stream.shutdown().await;
 }
 
-/// One that nobody else knows.
-fn own_certificate() -> TlsAcceptor {
-    let own = rcgen::generate_simple_self_signed(["dkron".to_owned()]).expect("a certificate");
-    let key = PrivateKeyDer::try_from(own.signing_key.serialize_der()).expect("a key");
+fn self_signed_acceptor() -> TlsAcceptor {
+    let issued = rcgen::generate_simple_self_signed(["dkron".to_owned()]).expect("a certificate");
+    let key = PrivateKeyDer::try_from(issued.signing_key.serialize_der()).expect("a key");
     install_provider();
     let config = ServerConfig::builder().with_no_client_auth();
-    TlsAcceptor::from(Arc::new(config.with_single_cert(vec![own.cert.der().clone()], key).expect("a pair")))
+    TlsAcceptor::from(Arc::new(config.with_single_cert(vec![issued.cert.der().clone()], key).expect("a pair")))
 }

@@ -1,8 +1,7 @@
-//! A program that ends with the one that started it, whatever ends that one.
+//! Starts child processes that the kernel kills when the test program dies, even by SIGKILL.
 //!
-//! The kernel keeps a parent-death signal across `exec`, so that the one system call can be made here, in a program of our own,
-//! instead of between fork and exec, where only unsafe code runs: a test program starts itself, ties itself to its parent, and
-//! becomes the program asked for.
+//! Setting the parent-death signal between fork and exec would need unsafe code. Instead, the test program starts a copy
+//! of itself as a launcher, which sets the signal and then executes the real program. The setting survives `exec`.
 
 use std::ffi::OsString;
 use std::os::unix::process::{CommandExt, parent_id};
@@ -12,37 +11,36 @@ use std::process::{self, Command, ExitCode};
 use anyhow::{Context, Result};
 use rustix::process::{Signal, set_parent_process_death_signal};
 
-/// First argument of the test program when it is to become another program tied to its parent's life.
-const TIED: &str = "--tied-to-parent";
+/// The first argument that makes the test program act as the launcher.
+const LAUNCHER_FLAG: &str = "--tied-to-parent";
 
-/// A command that becomes `program`, with the arguments that are added, and is killed by the kernel when the thread that starts it
-/// ends.
+/// A command that runs `program`, and is killed when the thread that spawns it ends.
 pub fn command(program: &Path) -> Result<Command> {
     let mut command = Command::new(std::env::current_exe().context("finding the test program")?);
-    command.args([TIED, &process::id().to_string()]).arg(program);
+    command.args([LAUNCHER_FLAG, &process::id().to_string()]).arg(program);
     Ok(command)
 }
 
-/// Where this process was started by [`command`]: becomes the program asked for, tied to the parent.
+/// Call this first in `main`. If this process is a launcher, it executes the real program, and returns only on failure.
 pub fn become_tied() -> Option<ExitCode> {
     let mut arguments = std::env::args_os().skip(1);
-    if arguments.next()? != TIED {
+    if arguments.next()? != LAUNCHER_FLAG {
         return None;
     }
-    let error = exec_tied(arguments.collect());
-    eprintln!("cannot become the program: {error:#}");
+    let error = exec_with_death_signal(arguments.collect());
+    eprintln!("cannot execute the program: {error:#}");
     Some(ExitCode::from(127))
 }
 
-fn exec_tied(mut arguments: Vec<OsString>) -> anyhow::Error {
+fn exec_with_death_signal(mut arguments: Vec<OsString>) -> anyhow::Error {
     if arguments.len() < 2 {
-        return anyhow::anyhow!("{TIED} PARENT PROGRAM [ARGUMENT...]");
+        return anyhow::anyhow!("{LAUNCHER_FLAG} PARENT PROGRAM [ARGUMENT...]");
     }
     if let Err(error) = set_parent_process_death_signal(Some(Signal::KILL)) {
         return error.into();
     }
     let rest = arguments.split_off(2);
-    // A parent that died before the call above sends no signal any more.
+    // If the parent died before the signal was set, the signal will never be sent.
     if arguments[0] != *parent_id().to_string() {
         return anyhow::anyhow!("the parent is gone");
     }

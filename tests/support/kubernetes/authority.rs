@@ -1,4 +1,4 @@
-//! Certificates of one run: a certificate authority in memory, and what it signs.
+//! An in-memory CA that issues the certificates for one test run.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,7 +10,7 @@ use rcgen::{
 };
 use time::{Duration, OffsetDateTime};
 
-/// Signs whatever the run needs; its key is never written down.
+/// A CA whose private key is never written to disk.
 pub struct Authority {
     issuer: CertifiedIssuer<'static, KeyPair>,
 }
@@ -21,7 +21,7 @@ pub struct Pair {
     pub key: String,
 }
 
-/// Where the two halves of a [`Pair`] lie.
+/// The paths of a certificate and its private key.
 pub struct PairFiles {
     pub certificate: PathBuf,
     pub key: PathBuf,
@@ -29,26 +29,26 @@ pub struct PairFiles {
 
 impl Authority {
     pub fn new(name: &str) -> Result<Self> {
-        let mut params = lasting_a_day(name, &[])?;
+        let mut params = one_day_params(name, &[])?;
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::DigitalSignature];
         let issuer = CertifiedIssuer::self_signed(params, KeyPair::generate()?)?;
         Ok(Self { issuer })
     }
 
-    /// The authority's own certificate, PEM: a `caBundle`, a `--client-ca-file`.
+    /// The CA's certificate in PEM, for use as a `caBundle` or a `--client-ca-file`.
     pub fn certificate(&self) -> String {
         self.issuer.pem()
     }
 
-    /// For a server that is reached under these DNS names and IP addresses.
-    pub fn server(&self, name: &str, reached_as: &[&str]) -> Result<Pair> {
-        self.sign(lasting_a_day(name, reached_as)?, ExtendedKeyUsagePurpose::ServerAuth)
+    /// Issues a server certificate for these DNS names and IP addresses.
+    pub fn server(&self, name: &str, alt_names: &[&str]) -> Result<Pair> {
+        self.sign(one_day_params(name, alt_names)?, ExtendedKeyUsagePurpose::ServerAuth)
     }
 
-    /// For a client that Kubernetes knows as this user of these groups.
+    /// Issues a client certificate that authenticates to Kubernetes as this user, with these groups.
     pub fn client(&self, user: &str, groups: &[&str]) -> Result<Pair> {
-        let mut params = lasting_a_day(user, &[])?;
+        let mut params = one_day_params(user, &[])?;
         for &group in groups {
             params.distinguished_name.push(DnType::OrganizationName, group);
         }
@@ -79,8 +79,8 @@ impl Pair {
     }
 }
 
-fn lasting_a_day(name: &str, reached_as: &[&str]) -> Result<CertificateParams> {
-    let mut params = CertificateParams::new(reached_as.iter().map(ToString::to_string).collect::<Vec<_>>())?;
+fn one_day_params(name: &str, alt_names: &[&str]) -> Result<CertificateParams> {
+    let mut params = CertificateParams::new(alt_names.iter().map(ToString::to_string).collect::<Vec<_>>())?;
     params.distinguished_name.push(DnType::CommonName, name);
     let now = OffsetDateTime::now_utc();
     params.not_before = now - Duration::minutes(10);

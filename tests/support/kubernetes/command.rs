@@ -1,4 +1,4 @@
-//! A program that a scenario runs to its end: what it said, and never a hang.
+//! Runs a command to completion with a timeout, and captures its output.
 
 use std::io::{Read, Write};
 use std::process::{Command, ExitStatus, Stdio};
@@ -10,10 +10,10 @@ use serde_json::{Deserializer, Value};
 
 use crate::interrupt;
 
-/// No command of the tier takes long; one that does hangs.
-const DEADLINE: Duration = Duration::from_secs(60);
+/// No command in these suites needs this long, so one that takes longer is considered hung.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What a command left behind.
+/// The exit status and output of a finished command.
 #[derive(Debug)]
 pub struct Output {
     command: String,
@@ -22,41 +22,38 @@ pub struct Output {
     pub stderr: String,
 }
 
-/// Runs to the end; an error only if it could not be run or hung. `title` is how messages call it.
+/// Runs `command`, and fails only if it cannot be started or hangs. Error messages refer to it as `title`.
 pub fn run(command: &mut Command, stdin: &str, title: String) -> Result<Output> {
-    let ended = wait(command, stdin).with_context(|| format!("running {title}"))?;
-    let (status, stdout, stderr) = ended;
-    Ok(Output { command: title, status, stdout, stderr })
+    capture(command, stdin, title.clone()).with_context(move || format!("running {title}"))
 }
 
-fn wait(command: &mut Command, stdin: &str) -> Result<(ExitStatus, String, String)> {
+fn capture(command: &mut Command, stdin: &str, title: String) -> Result<Output> {
     let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
     let (mut input, output, errors) = (child.stdin.take(), child.stdout.take(), child.stderr.take());
-    let begun = Instant::now();
+    let started = Instant::now();
     thread::scope(|scope| {
-        // A command that reads no input closes it; that is no error of ours.
+        // The write fails if the command does not read its input, which is not an error.
         scope.spawn(move || input.take().map(|mut input| input.write_all(stdin.as_bytes())));
-        let output = scope.spawn(|| text(output));
-        let errors = scope.spawn(|| text(errors));
+        let output = scope.spawn(|| read_text(output));
+        let errors = scope.spawn(|| read_text(errors));
         let status = loop {
             if let Some(status) = child.try_wait()? {
                 break Ok(status);
             }
             let stop = interrupt::check().err();
-            if stop.is_some() || begun.elapsed() > DEADLINE {
+            if stop.is_some() || started.elapsed() > TIMEOUT {
                 child.kill()?;
                 child.wait()?;
-                break Err(stop.unwrap_or_else(|| anyhow!("no end after {DEADLINE:?}")));
+                break Err(stop.unwrap_or_else(|| anyhow!("still running after {TIMEOUT:?}")));
             }
             thread::sleep(Duration::from_millis(2));
         };
         let read = |reader: thread::ScopedJoinHandle<'_, _>| reader.join().unwrap_or_default();
-        let (stdout, stderr) = (read(output), read(errors));
-        Ok((status?, stdout, stderr))
+        Ok(Output { command: title, stdout: read(output), stderr: read(errors), status: status? })
     })
 }
 
-fn text(stream: Option<impl Read>) -> String {
+fn read_text(stream: Option<impl Read>) -> String {
     let mut bytes = Vec::new();
     // Whatever was read before an error is still worth showing.
     let _ = stream.map(|mut stream| stream.read_to_end(&mut bytes));
@@ -64,7 +61,7 @@ fn text(stream: Option<impl Read>) -> String {
 }
 
 impl Output {
-    /// Itself if the command ended with 0, else an error that shows everything it said.
+    /// Fails, with the command's whole output, unless the command succeeded.
     pub fn ok(self) -> Result<Self> {
         if self.status.success() {
             return Ok(self);
@@ -72,20 +69,20 @@ impl Output {
         bail!("{self}");
     }
 
-    /// What it said on standard error, if it ended with anything but 0; else an error that shows everything it said.
+    /// Returns the standard error of a command that is expected to fail. Fails if the command succeeded.
     pub fn refused(self) -> Result<String> {
         if self.status.success() {
-            bail!("this should have been refused: {self}");
+            bail!("this command should have failed: {self}");
         }
         Ok(self.stderr)
     }
 
-    /// Its standard output as JSON.
+    /// Parses the standard output as JSON.
     pub fn json(&self) -> Result<Value> {
         serde_json::from_str(&self.stdout).with_context(|| format!("{} printed no JSON", self.command))
     }
 
-    /// Its standard output as JSON values, one after the other.
+    /// Parses the standard output as a sequence of JSON values.
     pub fn json_stream(&self) -> Result<Vec<Value>> {
         let values: Result<_, _> = Deserializer::from_str(&self.stdout).into_iter().collect();
         values.with_context(|| format!("{} printed no JSON", self.command))

@@ -1,4 +1,4 @@
-//! `kubectl`, run as a person runs it, with nothing of the person's own configuration.
+//! Runs `kubectl` as a user would, isolated from the developer's own kubeconfig and environment.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -13,24 +13,24 @@ use super::command::{self, Output};
 /// How often `kubectl replace` is repeated after it has lost a race with a controller.
 const REPLACE_RETRIES: usize = 10;
 
-/// Configuration of a user of the API server `server`, with one context. JSON is YAML to `kubectl`.
+/// A kubeconfig with one context, for one user of the API server at `server`. `kubectl` accepts it as JSON.
 pub fn kubeconfig(server: &str, authority: &Path, user: &str, pair: &PairFiles) -> String {
     json!({
         "apiVersion": "v1",
         "kind": "Config",
-        "clusters": [{"name": "tier", "cluster": {"server": server, "certificate-authority": authority}}],
+        "clusters": [{"name": "test", "cluster": {"server": server, "certificate-authority": authority}}],
         "users": [{"name": user, "user": {"client-certificate": pair.certificate, "client-key": pair.key}}],
-        "contexts": [{"name": user, "context": {"cluster": "tier", "user": user}}],
+        "contexts": [{"name": user, "context": {"cluster": "test", "user": user}}],
         "current-context": user,
     })
     .to_string()
 }
 
-/// One user's `kubectl`: program, configuration and home.
+/// `kubectl`, configured for one user.
 #[derive(Clone)]
 pub struct Kubectl {
     program: PathBuf,
-    /// Where the user's configuration lies: JSON, with one context.
+    /// The path of the user's kubeconfig, which is JSON and has one context.
     pub kubeconfig: PathBuf,
     home: PathBuf,
 }
@@ -41,8 +41,8 @@ impl Kubectl {
         Self { program, kubeconfig, home }
     }
 
-    /// The same user in another default namespace, as `kubectl config set-context --current --namespace` makes it:
-    /// manifests that name a namespace of their own are still accepted, which they are not with `-n`.
+    /// The same user with another default namespace. Unlike `-n`, this still accepts manifests that name a different
+    /// namespace.
     pub fn in_namespace(&self, namespace: &str) -> Result<Self> {
         let mut config = self.config()?;
         config["contexts"][0]["context"]["namespace"] = namespace.into();
@@ -51,7 +51,7 @@ impl Kubectl {
         Ok(Self { kubeconfig, ..self.clone() })
     }
 
-    /// Whoever has this token, and nothing else to show; one token for each user.
+    /// A user who authenticates with only this token. A second call on the same `Kubectl` overwrites the first token.
     pub fn with_token(&self, token: &str) -> Result<Self> {
         let mut config = self.config()?;
         config["users"][0]["user"] = json!({"token": token.trim()});
@@ -60,21 +60,21 @@ impl Kubectl {
         Ok(Self { kubeconfig, ..self.clone() })
     }
 
-    /// The user's configuration.
+    /// Reads the user's kubeconfig.
     pub fn config(&self) -> Result<Value> {
         Ok(serde_json::from_slice(&fs::read(&self.kubeconfig)?)?)
     }
 
-    /// Runs to the end; an error only if it could not be run or hung. See [`Output::ok`].
+    /// Runs `kubectl`, and fails only if it cannot be started or hangs. Use [`Output::ok`] to check its exit status.
     pub fn run(&self, arguments: &[&str], stdin: Option<&str>) -> Result<Output> {
         let title = format!("kubectl {}", arguments.join(" "));
         let stdin = stdin.unwrap_or_default();
-        // Older ones take all documents for JSON where the first one is.
-        let begins = if stdin.starts_with('{') && stdin.contains("\n---\n") { "---\n" } else { "" };
-        let run = || command::run(&mut self.command(arguments), &[begins, stdin].concat(), title.clone());
+        // Older versions of kubectl parse all documents as JSON if the input starts with a brace.
+        let prefix = if stdin.starts_with('{') && stdin.contains("\n---\n") { "---\n" } else { "" };
+        let run = || command::run(&mut self.command(arguments), &[prefix, stdin].concat(), title.clone());
         let mut output = run()?;
         // `kubectl replace` reads the object's resourceVersion and then writes, without retrying. It therefore fails whenever a
-        // controller updates the status in between. That is no result of the scenario, unless the manifest pins a version.
+        // controller updates the status in between. Retry, unless the manifest itself pins a version.
         let is_unconditional_replace = arguments.first() == Some(&"replace") && !stdin.contains("resourceVersion");
         for _ in 0..REPLACE_RETRIES {
             if !is_unconditional_replace || !output.stderr.contains("the object has been modified") {
@@ -85,7 +85,7 @@ impl Kubectl {
         Ok(output)
     }
 
-    /// Starts one that goes on until somebody ends it; what it prints can be read.
+    /// Starts a long-running `kubectl`, such as a watch, with its standard output piped. The caller must kill it.
     pub fn stream(&self, arguments: &[&str]) -> Result<Child> {
         let mut command = self.command(arguments);
         let started = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn();
@@ -98,7 +98,7 @@ impl Kubectl {
         command
     }
 
-    /// A program that finds the user's configuration where `kubectl` does.
+    /// A command for another program, such as Helm, that uses this user's kubeconfig.
     pub fn with_environment(&self, program: &Path) -> Command {
         let mut command = Command::new(program);
         command
@@ -114,13 +114,13 @@ impl Kubectl {
         self.run(&[&["apply"], flags, &["-f", "-"]].concat(), Some(manifest))
     }
 
-    /// `kubectl edit WHAT` by a person whose editor is this command line, given the file's name behind it.
+    /// Runs `kubectl edit WHAT`. `editor` is a command line, to which kubectl appends the file's name.
     pub fn edit(&self, what: &str, editor: &str) -> Result<Output> {
         let mut command = self.command(&["edit", what]);
         command::run(command.env("KUBE_EDITOR", editor), "", format!("kubectl edit {what}"))
     }
 
-    /// The stored object, if there. Kinds without namespaces take no notice of `namespace`.
+    /// Gets an object, if it exists. `namespace` is ignored for cluster-scoped kinds.
     pub fn find(&self, kind: &str, namespace: &str, name: &str) -> Result<Option<Value>> {
         let found = self.run(&["get", kind, name, "-n", namespace, "-o", "json", "--ignore-not-found"], None)?.ok()?;
         if found.stdout.is_empty() {
@@ -129,7 +129,7 @@ impl Kubectl {
         Ok(Some(found.json()?))
     }
 
-    /// The stored object, which must be there.
+    /// Gets an object that must exist.
     pub fn get_json(&self, kind: &str, namespace: &str, name: &str) -> Result<Value> {
         match self.find(kind, namespace, name)? {
             Some(object) => Ok(object),
@@ -137,12 +137,12 @@ impl Kubectl {
         }
     }
 
-    /// All objects of the kind in the namespace, by name.
+    /// Lists the objects of one kind in a namespace, sorted by name.
     pub fn list_json(&self, kind: &str, namespace: &str) -> Result<Vec<Value>> {
         let mut list = self.run(&["get", kind, "-n", namespace, "-o", "json"], None)?.ok()?.json()?;
         match list["items"].take() {
             Value::Array(items) => Ok(items),
-            other => bail!("kubectl get {kind} gave no list but {other}"),
+            other => bail!("kubectl get {kind} did not return a list: {other}"),
         }
     }
 }

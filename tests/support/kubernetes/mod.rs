@@ -1,5 +1,5 @@
-//! What the tiers of the API server and of the cluster have in common: processes that end with them, certificates, `kubectl`.
-#![allow(dead_code, reason = "each tier uses a part of it")]
+//! Support for the suites that run real Kubernetes components: child processes, certificates and `kubectl`.
+#![allow(dead_code, reason = "each suite uses only part of this module")]
 
 pub mod authority;
 pub mod command;

@@ -1,4 +1,4 @@
-//! A background program of the tier: logs to a file, and ends with the tier whatever ends the tier.
+//! Runs a background program, such as etcd, that logs to a file and never outlives the test suite.
 
 #[path = "../kill_with_parent/mod.rs"]
 mod kill_with_parent;
@@ -18,16 +18,16 @@ pub use kill_with_parent::become_tied;
 
 const TAIL_LINES: usize = 25;
 
-/// Killed when dropped; killed by the kernel when this process dies without dropping anything.
+/// A child process that is killed on drop, or by the kernel if the test program dies first.
 pub struct Process {
     name: &'static str,
     child: Child,
     log: PathBuf,
 }
 
-/// The program ended although it should have stayed.
+/// A background program exited unexpectedly.
 #[derive(Debug, thiserror::Error)]
-#[error("{name} ended with {status}; the end of {}:\n{tail}", log.display())]
+#[error("{name} exited with {status}; the last lines of {}:\n{tail}", log.display())]
 pub struct Ended {
     name: &'static str,
     status: ExitStatus,
@@ -36,15 +36,15 @@ pub struct Ended {
 }
 
 impl Ended {
-    /// Another program took the port between choosing and binding it.
+    /// Whether the program failed because another one took its port after the port was chosen.
     pub fn for_a_taken_port(&self) -> bool {
         self.tail.to_ascii_lowercase().contains("address already in use")
     }
 }
 
 impl Process {
-    /// Starts `program` with this environment and no other (no proxy, nothing of the person's); what it logs is added
-    /// to `<logs>/<name>.log`.
+    /// Starts `program` with only the given environment, so that the developer's proxy settings do not affect it.
+    /// Its output is appended to `<logs>/<name>.log`.
     pub fn start(
         name: &'static str,
         program: &Path,
@@ -60,35 +60,35 @@ impl Process {
             .env_clear()
             .envs(environment.iter().copied())
             .stdin(Stdio::null())
-            .stdout(output.try_clone().context("sharing the log")?)
+            .stdout(output.try_clone().context("duplicating the log's file handle")?)
             .stderr(output)
             .spawn()
             .with_context(|| format!("starting {name}"))?;
         Ok(Self { name, child, log })
     }
 
-    /// An [`Ended`] if the program is gone.
+    /// Fails with `UnexpectedExit` if the program has exited.
     pub fn check(&mut self) -> Result<()> {
-        match self.child.try_wait().with_context(|| format!("asking after {}", self.name))? {
+        match self.child.try_wait().with_context(|| format!("checking the status of {}", self.name))? {
             None => Ok(()),
             Some(status) => Err(Ended { name: self.name, status, log: self.log.clone(), tail: self.tail() }.into()),
         }
     }
 
-    /// As the kernel numbers it.
     pub fn id(&self) -> u32 {
         self.child.id()
     }
 
-    /// Sends TERM and waits for the end that the program then makes of itself.
-    pub fn terminate(mut self, within: Duration) -> Result<ExitStatus> {
-        kill_process(Pid::from_child(&self.child), Signal::TERM).with_context(|| format!("telling {}", self.name))?;
-        wait_until(&format!("{} to end", self.name), within, || Ok(self.child.try_wait()?))
+    /// Sends SIGTERM, and waits for the program to exit.
+    pub fn terminate(mut self, timeout: Duration) -> Result<ExitStatus> {
+        kill_process(Pid::from_child(&self.child), Signal::TERM)
+            .with_context(|| format!("signalling {}", self.name))?;
+        wait_until(&format!("{} to exit", self.name), timeout, || Ok(self.child.try_wait()?))
     }
 
-    /// The last lines of its log, under a heading.
+    /// The last lines of the program's log, with a heading that names the file.
     pub fn story(&self) -> String {
-        format!("the end of {}:\n{}\n", self.log.display(), self.tail())
+        format!("the last lines of {}:\n{}\n", self.log.display(), self.tail())
     }
 
     fn tail(&self) -> String {
@@ -101,7 +101,7 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // Nothing of a run is kept, so there is nothing to shut down in good order. Failing means: gone already.
+        // No data outlives a test run, so no graceful shutdown is needed. An error means that it has already exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

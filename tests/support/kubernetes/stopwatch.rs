@@ -1,23 +1,23 @@
-//! How long a thing took, stage by stage.
+//! Measures how long each stage of a test's setup takes.
 
 use std::fmt;
 use std::time::{Duration, Instant};
 
 /// Displays as `3.2s (etcd 0.1s, kube-apiserver 2.1s, ...)`.
 pub struct Stopwatch {
-    begun: Instant,
+    started: Instant,
     laps: Vec<(&'static str, Duration)>,
 }
 
 impl Stopwatch {
     pub fn start() -> Self {
-        Self { begun: Instant::now(), laps: Vec::new() }
+        Self { started: Instant::now(), laps: Vec::new() }
     }
 
-    /// Ends the stage that began at the start or with the lap before.
+    /// Records the time since the previous lap, or since the start, as the duration of `stage`.
     pub fn lap(&mut self, stage: &'static str) {
         let before = self.total();
-        self.laps.push((stage, self.begun.elapsed().saturating_sub(before)));
+        self.laps.push((stage, self.started.elapsed().saturating_sub(before)));
     }
 
     fn total(&self) -> Duration {

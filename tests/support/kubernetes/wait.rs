@@ -1,4 +1,4 @@
-//! Waiting for what another process does, never for longer than said.
+//! Polls for a condition, with a timeout.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -7,29 +7,28 @@ use anyhow::Result;
 
 use crate::interrupt;
 
-/// Between two looks: short against what a look by `kubectl` costs itself.
-const PAUSE: Duration = Duration::from_millis(50);
+/// The shortest interval between two polls. It is small compared with the time that one `kubectl` call takes.
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Nothing came in time.
 #[derive(Debug, thiserror::Error)]
-#[error("waited {deadline:?} in vain for {what}")]
+#[error("timed out after {timeout:?} waiting for {what}")]
 pub struct Overdue {
     what: String,
-    deadline: Duration,
+    timeout: Duration,
 }
 
-/// Looks again and again until `look` gives a value; its errors end the waiting at once. Else an [`Overdue`].
-pub fn wait_until<T>(what: &str, deadline: Duration, mut look: impl FnMut() -> Result<Option<T>>) -> Result<T> {
-    let begun = Instant::now();
+/// Calls `poll` until it returns a value or an error. Fails with `TimedOut` after `timeout`.
+pub fn wait_until<T>(what: &str, timeout: Duration, mut poll: impl FnMut() -> Result<Option<T>>) -> Result<T> {
+    let started = Instant::now();
     loop {
-        if let Some(found) = look()? {
+        if let Some(found) = poll()? {
             return Ok(found);
         }
         interrupt::check()?;
-        if begun.elapsed() >= deadline {
-            return Err(Overdue { what: what.to_owned(), deadline }.into());
+        if started.elapsed() >= timeout {
+            return Err(Overdue { what: what.to_owned(), timeout }.into());
         }
-        // Looks take the processors from what is waited for. A fiftieth more changes no figure.
-        thread::sleep((begun.elapsed() / 50).clamp(PAUSE, 20 * PAUSE));
+        // Polling takes CPU time from the system under test, so back off. This adds at most 2% to a measured time.
+        thread::sleep((started.elapsed() / 50).clamp(MIN_POLL_INTERVAL, 20 * MIN_POLL_INTERVAL));
     }
 }

@@ -1,4 +1,4 @@
-//! Ctrl-C and TERM become an ordinary error, so that everything is taken down by the same path as always.
+//! Turns Ctrl-C and SIGTERM into an ordinary error, so that an interrupted suite cleans up like a failed one.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
@@ -7,20 +7,19 @@ use anyhow::{Context, Result, ensure};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGQUIT, SIGTERM};
 use signal_hook::flag;
 
-/// Every signal that ends a program by somebody's wish.
 pub const ENDING: [i32; 4] = [SIGHUP, SIGINT, SIGQUIT, SIGTERM];
 
 static INTERRUPTED: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
 
-/// Takes over the signals that end a program; they are only noted.
+/// Installs handlers that record a termination signal instead of exiting.
 pub fn install() -> Result<()> {
     for signal in ENDING {
-        flag::register(signal, Arc::clone(&INTERRUPTED)).context("taking over a signal")?;
+        flag::register(signal, Arc::clone(&INTERRUPTED)).context("installing a signal handler")?;
     }
     Ok(())
 }
 
-/// An error once a signal came; asked by everything here that waits.
+/// Fails if a termination signal has arrived. Every polling loop calls this.
 pub fn check() -> Result<()> {
     ensure!(!INTERRUPTED.load(Ordering::SeqCst), "interrupted by a signal");
     Ok(())

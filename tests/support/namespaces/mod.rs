@@ -1,8 +1,8 @@
-//! Where the tier lives: a network, a process and a mount namespace of its own, which no name leads to. Whatever ends this
-//! program, the kernel ends and removes everything in there; nothing can be left on the machine, and no address can collide.
+//! Runs a test suite in its own unnamed network, PID and mount namespaces. However the suite ends, the kernel removes
+//! everything in them, so nothing is left on the machine and no address can collide.
 //!
-//! The program starts itself once more inside. The process outside passes signals on, and holds a pipe whose end tells the one
-//! inside that nobody waits for it any more.
+//! The test program starts a copy of itself in the namespaces. The outer process forwards signals to the inner one, and
+//! holds its standard input open. When that pipe closes, the inner process knows that the outer one has died.
 
 pub mod interrupt;
 
@@ -17,30 +17,31 @@ use anyhow::{Context, Result, bail, ensure};
 use rustix::process::{Pid, Signal, getuid, kill_process};
 use signal_hook::iterator::Signals;
 
-/// Set for the process inside.
+/// The environment variable that marks the inner process.
 const INSIDE: &str = "DKRON_HA_TIER_INSIDE";
 
-/// Programs that build namespaces and what is in them.
+/// The required programs, each with an argument that makes it exit successfully.
 const TOOLS: [(&str, &str); 5] =
     [("unshare", "--version"), ("nsenter", "--version"), ("ip", "-V"), ("mount", "--version"), ("sleep", "--version")];
 
-/// Whether this is the process inside; its network namespace is the router of all pods.
+/// Whether this is the inner process, whose network namespace routes between the pods. If so, this also makes it exit
+/// together with the outer process.
 pub fn is_inside() -> bool {
     let inside = std::env::var_os(INSIDE).is_some();
     if inside {
-        thread::spawn(end_with_the_outside);
+        thread::spawn(exit_with_outer_process);
     }
     inside
 }
 
-/// Starts this program once more, inside, and returns how that ended. An error says why namespaces are not to be had.
-/// It is told what is added to the environment.
-pub fn enter(told: &[(&str, &str)]) -> Result<ExitCode> {
-    allowed()?;
-    outside(told)
+/// Runs a copy of this program in new namespaces, with these extra environment variables, and returns its exit code.
+/// Fails if this machine cannot create namespaces.
+pub fn enter(variables: &[(&str, &str)]) -> Result<ExitCode> {
+    check_support()?;
+    run_inner_process(variables)
 }
 
-/// `unshare` for the namespaces of the tier; without root through a user namespace.
+/// The `unshare` command that creates the namespaces. Without root, it also creates a user namespace.
 fn unshare() -> Command {
     let mut command = Command::new("unshare");
     if !getuid().is_root() {
@@ -50,43 +51,43 @@ fn unshare() -> Command {
     command
 }
 
-fn allowed() -> Result<()> {
-    for (tool, question) in TOOLS {
-        let asked = Command::new(tool).arg(question).stdout(Stdio::null()).stderr(Stdio::null()).status();
-        ensure!(asked.is_ok_and(|status| status.success()), "the program `{tool}` is missing");
+fn check_support() -> Result<()> {
+    for (tool, argument) in TOOLS {
+        let status = Command::new(tool).arg(argument).stdout(Stdio::null()).stderr(Stdio::null()).status();
+        ensure!(status.is_ok_and(|status| status.success()), "the program `{tool}` is missing");
     }
     let script = "ip link add one type veth peer name other && echo 1 > /proc/sys/net/ipv4/ip_forward";
-    let tried = unshare().args(["sh", "-c", script]).output().context("unshare")?;
-    if !tried.status.success() {
-        bail!("namespaces are not allowed here: {}", String::from_utf8_lossy(&tried.stderr).trim());
+    let output = unshare().args(["sh", "-c", script]).output().context("unshare")?;
+    if !output.status.success() {
+        bail!("namespaces are not allowed here: {}", String::from_utf8_lossy(&output.stderr).trim());
     }
     Ok(())
 }
 
-fn outside(told: &[(&str, &str)]) -> Result<ExitCode> {
-    let mut signals = Signals::new(interrupt::ENDING).context("taking over signals")?;
+fn run_inner_process(variables: &[(&str, &str)]) -> Result<ExitCode> {
+    let mut signals = Signals::new(interrupt::ENDING).context("installing signal handlers")?;
     let mut inside = unshare()
         .arg(std::env::current_exe().context("finding this program")?)
         .args(std::env::args_os().skip(1).collect::<Vec<OsString>>())
         .env(INSIDE, "1")
-        .envs(told.iter().copied())
+        .envs(variables.iter().copied())
         .stdin(Stdio::piped())
-        // A terminal's Ctrl-C is for this process, which passes it on.
+        // With its own process group, the inner process gets Ctrl-C only through the outer one.
         .process_group(0)
         .spawn()
         .context("entering the namespaces")?;
-    // Held, not used: `wait` would close it.
+    // Take the pipe, because `wait` would close it.
     let _held = inside.stdin.take();
     let unshared = Pid::from_child(&inside);
     thread::spawn(move || {
         for (number, _) in signals.forever().enumerate() {
             let target = if number == 0 { only_child(unshared) } else { None };
-            // The kernel lets the death of `unshare` end the process inside.
+            // The first signal asks the inner process to clean up. A second one kills `unshare`, and with it the inner process.
             let _ =
                 target.map_or_else(|| kill_process(unshared, Signal::KILL), |child| kill_process(child, Signal::TERM));
         }
     });
-    let status = inside.wait().context("waiting for the process inside")?;
+    let status = inside.wait().context("waiting for the inner process")?;
     Ok(status.code().and_then(|code| u8::try_from(code).ok()).map_or(ExitCode::FAILURE, ExitCode::from))
 }
 
@@ -97,9 +98,9 @@ pub fn only_child(parent: Pid) -> Option<Pid> {
     Pid::from_raw(children.split_whitespace().next()?.parse().ok()?)
 }
 
-/// The write end of standard input is held by the process outside, and nobody writes.
-fn end_with_the_outside() {
-    let mut nothing = [0];
-    while std::io::stdin().read(&mut nothing).is_ok_and(|length| length > 0) {}
+/// Blocks until the outer process closes this process's standard input by dying, and then exits.
+fn exit_with_outer_process() {
+    let mut buffer = [0];
+    while std::io::stdin().read(&mut buffer).is_ok_and(|length| length > 0) {}
     process::exit(1);
 }

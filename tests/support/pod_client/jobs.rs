@@ -1,4 +1,4 @@
-//! Jobs, and what dkron has recorded of their executions.
+//! Creates jobs through dkron's API, and reads the executions that it has recorded.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -9,38 +9,38 @@ use anyhow::{Context, Result};
 use dkron_ha::common::names::port::DKRON_HTTP;
 use serde_json::{Value, json};
 
-const PATIENCE: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Longer than an election on a machine that is busy.
-const LEADERLESS: Duration = Duration::from_secs(30);
+/// How long creating a job is retried. It is longer than an election takes on a busy machine.
+const CREATE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// An execution as dkron tells it.
+/// An execution, as dkron's API reports it.
 #[derive(Clone, Debug)]
 pub struct Execution {
-    /// The second in which its run was due, since 1970: dkron numbers runs by the nanosecond.
+    /// When the run was due, in Unix seconds. It is derived from `group`, which is that time in nanoseconds.
     pub due: u64,
     /// Identifies the dispatch. A run that dkron sends again keeps its group.
     pub group: u64,
     pub output: String,
-    /// dkron writes the year 1 while it has not ended, as far as it knows.
+    /// Whether dkron has recorded the end of the run. Until then, it reports `finished_at` as the year 1.
     pub finished: bool,
     pub success: bool,
 }
 
-/// Executions by dkron's own names for them.
+/// Executions by their ID in dkron.
 pub type Executions = BTreeMap<String, Execution>;
 
-/// Each second, in the six fields of dkron.
+/// A cron schedule, in dkron's six-field format, that fires every second.
 pub const EACH_SECOND: &str = "* * * * * *";
 
-/// Two seconds from now, once. Not by dkron's "run now": that answers when the job ends.
+/// A schedule that fires two seconds from now. dkron's "run now" request is no substitute, because it blocks until the
+/// job ends.
 pub fn soon() -> Result<String> {
     let due = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs() + 2;
     Ok(format!("{} {} {} * * *", due % 60, due / 60 % 60, due / 3600 % 24))
 }
 
-/// Creates a job of the shell, by this server, for the members that have these tags. Tried again for a while, as people do who read that
-/// there is no leader at this moment.
+/// Creates a shell job through the server at `at`, to run on the members that have these tags.
 pub fn create(at: Ipv4Addr, name: &str, schedule: &str, command: &str, tags: &Value) -> Result<()> {
     let job = json!({
         "name": name, "schedule": schedule, "timezone": "UTC", "tags": tags, "executor": "shell",
@@ -49,22 +49,23 @@ pub fn create(at: Ipv4Addr, name: &str, schedule: &str, command: &str, tags: &Va
     send(at, &job)
 }
 
-/// The same for any job.
+/// Creates any job through the server at `at`. It retries for a while, because there may be no leader at this moment.
 pub fn send(at: Ipv4Addr, job: &Value) -> Result<()> {
-    let begun = Instant::now();
+    let started = Instant::now();
     loop {
-        let answer = super::post((at, DKRON_HTTP), "/v1/jobs", job, PATIENCE).and_then(|answer| answer.json());
-        match answer.with_context(|| format!("creating the job {}", job["name"])) {
-            Err(_) if begun.elapsed() < LEADERLESS => thread::sleep(Duration::from_millis(200)),
+        let response =
+            super::post((at, DKRON_HTTP), "/v1/jobs", job, REQUEST_TIMEOUT).and_then(|response| response.json());
+        match response.with_context(|| format!("creating the job {}", job["name"])) {
+            Err(_) if started.elapsed() < CREATE_TIMEOUT => thread::sleep(Duration::from_millis(200)),
             created => return created.map(drop),
         }
     }
 }
 
-/// Adds what dkron has recorded of the job's newest executions; it keeps 100.
+/// Adds the job's recorded executions to `known`. dkron keeps only the newest 100, so long tests call this repeatedly.
 pub fn executions(at: Ipv4Addr, name: &str, known: &mut Executions) -> Result<()> {
-    let answer = super::get((at, DKRON_HTTP), &format!("/v1/jobs/{name}/executions"), PATIENCE);
-    let list = answer.and_then(|answer| answer.json()).with_context(|| format!("executions of {name}"))?;
+    let response = super::get((at, DKRON_HTTP), &format!("/v1/jobs/{name}/executions"), REQUEST_TIMEOUT);
+    let list = response.and_then(|response| response.json()).with_context(|| format!("executions of {name}"))?;
     for execution in list.as_array().into_iter().flatten() {
         let text = |field: &str| execution[field].as_str().unwrap_or_default().to_owned();
         let group = execution["group"].as_u64().context("an execution without a group")?;
@@ -80,12 +81,12 @@ pub fn executions(at: Ipv4Addr, name: &str, known: &mut Executions) -> Result<()
     Ok(())
 }
 
-/// Whether these are one run that came to a good end.
+/// Whether there is exactly one execution, and it succeeded.
 pub fn are_one_success(executions: &Executions) -> bool {
     executions.len() == 1 && executions.values().all(|execution| execution.finished && execution.success)
 }
 
-/// Seconds in which a job of each second was due, and what became of them.
+/// For a job that runs every second: how many runs were due, and how many were missed or duplicated.
 pub struct Ticks {
     pub expected: usize,
     pub missed: usize,
@@ -93,7 +94,7 @@ pub struct Ticks {
 }
 
 impl Ticks {
-    /// From the first that is known to the last.
+    /// Counts the runs between the first and the last recorded execution.
     pub fn of(executions: &Executions) -> Result<Self> {
         let mut per_second: BTreeMap<u64, usize> = BTreeMap::new();
         for execution in executions.values() {
@@ -106,8 +107,8 @@ impl Ticks {
         Ok(Self { expected, missed: expected - per_second.len(), doubled })
     }
 
-    /// Whether at most so many of a hundred were missed. Of fewer than a hundred, so many may be more than the share.
-    pub fn missed_at_most(&self, share: usize) -> bool {
-        self.missed * 100 <= self.expected * share || self.expected < 100 && self.missed <= share
+    /// Whether at most `percent` of the runs were missed. Fewer than 100 runs are allowed as many misses as 100 runs.
+    pub fn missed_at_most(&self, percent: usize) -> bool {
+        self.missed * 100 <= self.expected * percent || self.expected < 100 && self.missed <= percent
     }
 }

@@ -1,4 +1,4 @@
-//! raft's configuration as dkron's own command line tells it, and what it is expected to be.
+//! Reads the Raft configuration with `dkron raft list-peers`.
 
 use std::net::Ipv4Addr;
 use std::path::Path;
@@ -9,8 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use dkron_ha::common::names::port::DKRON_RPC;
 
-/// Longest time for one call.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// One line of `dkron raft list-peers`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -20,7 +19,7 @@ pub struct Server {
     pub voter: bool,
 }
 
-/// Asks the server at `address`. An empty list is an answer.
+/// Asks the server at `address` for its Raft configuration, which may be empty.
 pub fn list(program: &Path, address: Ipv4Addr) -> Result<Vec<Server>> {
     let mut child = Command::new(program)
         .args(["raft", "list-peers", "--rpc-addr", &format!("{address}:{DKRON_RPC}")])
@@ -29,12 +28,12 @@ pub fn list(program: &Path, address: Ipv4Addr) -> Result<Vec<Server>> {
         .stderr(Stdio::null())
         .spawn()
         .context("starting dkron raft list-peers")?;
-    let begun = Instant::now();
-    while child.try_wait().context("asking after list-peers")?.is_none() {
-        if begun.elapsed() > PATIENCE {
+    let started = Instant::now();
+    while child.try_wait().context("checking the status of list-peers")?.is_none() {
+        if started.elapsed() > TIMEOUT {
             let _ = child.kill();
             let _ = child.wait();
-            bail!("list-peers at {address} takes too long");
+            bail!("list-peers at {address} timed out");
         }
         thread::sleep(Duration::from_millis(5));
     }
@@ -43,7 +42,7 @@ pub fn list(program: &Path, address: Ipv4Addr) -> Result<Vec<Server>> {
     parse(&String::from_utf8_lossy(&output.stdout))
 }
 
-/// Columns: Node, ID, Address, State, Voter; the first may hold a blank in brackets.
+/// Parses the columns Node, ID, Address, State and Voter. Rows are read from the right, because Node may contain a space.
 pub fn parse(text: &str) -> Result<Vec<Server>> {
     let rows = text.lines().skip_while(|line| !line.starts_with("Node")).skip(1).filter(|line| !line.trim().is_empty());
     let mut servers: Vec<Server> = rows.map(row).collect::<Result<_>>()?;

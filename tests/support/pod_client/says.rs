@@ -1,4 +1,4 @@
-//! What a server says of itself, written down where something went wrong.
+//! Collects a server's state for the report of a failed scenario.
 
 use std::net::Ipv4Addr;
 use std::path::Path;
@@ -9,9 +9,9 @@ use dkron_ha::common::names::port::{DKRON_HTTP, WRAPPER};
 
 use super::{get, raft};
 
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
-const QUESTIONS: [(u16, &str); 5] = [
+const ROUTES: [(u16, &str); 5] = [
     (WRAPPER, STATE),
     (WRAPPER, PROBE_LIVE),
     (WRAPPER, PROBE_READY),
@@ -19,14 +19,14 @@ const QUESTIONS: [(u16, &str); 5] = [
     (DKRON_HTTP, "/v1/members"),
 ];
 
-/// Its answers, and raft's configuration as it has it, a line each. `program` is dkron, whose command line asks for that.
+/// The responses of the server's status routes and its Raft configuration, one per line. `program` is the dkron binary.
 pub fn says(program: &Path, address: Ipv4Addr) -> String {
-    let answers = QUESTIONS.map(|(port, path)| {
-        let told = get((address, port), path, PATIENCE).map_or_else(
+    let responses = ROUTES.map(|(port, path)| {
+        let text = get((address, port), path, TIMEOUT).map_or_else(
             |error| format!("{error:#}"),
-            |answer| format!("{} {}", answer.status, String::from_utf8_lossy(&answer.body)),
+            |response| format!("{} {}", response.status, String::from_utf8_lossy(&response.body)),
         );
-        format!("{path}: {told}\n")
+        format!("{path}: {text}\n")
     });
-    format!("{}raft: {:?}\n", answers.concat(), raft::list(program, address))
+    format!("{}raft: {:?}\n", responses.concat(), raft::list(program, address))
 }

@@ -1,5 +1,5 @@
-//! What a tier's scenarios showed: figures, rows, and a table of all at the end. Each tier says in its own `figures` what its rows
-//! begin with, and what a figure is worth there.
+//! Collects each scenario's measurements and checks as a row, and prints all rows as a table when the suite ends.
+//! Each suite defines its own leading columns.
 
 use std::fmt;
 use std::fs;
@@ -8,29 +8,26 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 
-/// Times of the stand-in count for nothing, and CI runs it on machines that stand still for seconds. What takes so many times as long
-/// as it may is stuck.
-const ON_ANY_MACHINE: u32 = 5;
+/// Time limits are multiplied by this with the fake dkron. Its timings say nothing about real dkron, and CI machines can
+/// pause for seconds, so these limits only detect a scenario that is stuck.
+const FAKE_DKRON_TIME_FACTOR: u32 = 5;
 
 static ROWS: Mutex<Vec<Row>> = Mutex::new(Vec::new());
 
-/// Several measurements of one thing, displayed as the least, the one in the middle and the longest.
+/// Repeated measurements of one duration, displayed as minimum, median and maximum.
 #[derive(Clone, Debug, Default)]
 pub struct Times(pub Vec<Duration>);
 
 impl Times {
-    /// Adds one.
     pub fn push(&mut self, time: Duration) {
         self.0.push(time);
         self.0.sort();
     }
 
-    /// The one in the middle.
     pub fn median(&self) -> Duration {
         self.0.get(self.0.len() / 2).copied().unwrap_or_default()
     }
 
-    /// The longest.
     pub fn longest(&self) -> Duration {
         self.0.last().copied().unwrap_or_default()
     }
@@ -52,50 +49,50 @@ impl fmt::Display for Times {
 /// One row of the table.
 #[derive(Clone, Debug)]
 pub struct Row {
-    /// The scenario, what it must show, and whatever else comes before the figures.
+    /// The leading columns, such as the scenario and its expected result.
     pub cells: Vec<String>,
-    /// The figures.
     pub shown: Vec<String>,
-    /// What does not hold.
+    /// The checks that failed.
     pub faults: Vec<String>,
-    /// Why it counts for nothing although all holds.
+    /// Why the row proves nothing about real dkron, even if all its checks pass.
     pub reservation: Option<&'static str>,
-    /// Times may be so many times as long here.
+    /// The factor by which time limits are extended.
     pub slack: u32,
 }
 
 impl Row {
-    /// A row that begins so, of real dkron or of the stand-in.
+    /// A row with these leading columns. `real` says whether the scenario used real dkron.
     pub fn of(cells: Vec<String>, real: bool) -> Self {
-        let (reservation, slack) = if real { (None, 1) } else { (Some("not shown: stand-in"), ON_ANY_MACHINE) };
+        let (reservation, slack) =
+            if real { (None, 1) } else { (Some("passed with the fake dkron"), FAKE_DKRON_TIME_FACTOR) };
         Self { cells, shown: Vec::new(), faults: Vec::new(), reservation, slack }
     }
 
-    /// A figure.
+    /// Adds a measurement.
     #[must_use]
-    pub fn shows(mut self, what: &str, figure: impl fmt::Display) -> Self {
-        self.shown.push(format!("{what} {figure}"));
+    pub fn shows(mut self, what: &str, value: impl fmt::Display) -> Self {
+        self.shown.push(format!("{what} {value}"));
         self
     }
 
-    /// Something that must hold.
+    /// Records `failure` unless `passed` is true.
     #[must_use]
-    pub fn claim(mut self, holds: bool, what: &str) -> Self {
-        if !holds {
-            self.faults.push(what.to_owned());
+    pub fn claim(mut self, passed: bool, failure: &str) -> Self {
+        if !passed {
+            self.faults.push(failure.to_owned());
         }
         self
     }
 
-    /// A time that must not be longer than this.
+    /// Records a failure if `time` exceeds `limit`.
     #[must_use]
     pub fn at_most(self, time: Duration, limit: Duration, what: &str) -> Self {
         let limit = limit * self.slack;
-        let text = format!("{what} takes {:.2} s, more than {:.2} s", time.as_secs_f64(), limit.as_secs_f64());
+        let text = format!("{what} took {:.2} s, more than {:.2} s", time.as_secs_f64(), limit.as_secs_f64());
         self.claim(time <= limit, &text)
     }
 
-    /// Keeps it for the table; an error names what does not hold.
+    /// Adds the row to the table, and fails if any of its checks failed.
     pub fn keep(self) -> Result<()> {
         let faults = self.faults.join("; ");
         rows().push(self);
@@ -105,9 +102,8 @@ impl Row {
         Ok(())
     }
 
-    /// Whether it was shown.
     pub fn verdict(&self) -> &'static str {
-        if self.faults.is_empty() { self.reservation.unwrap_or("shown") } else { "FAILED" }
+        if self.faults.is_empty() { self.reservation.unwrap_or("passed") } else { "FAILED" }
     }
 
     fn line(&self) -> String {
@@ -119,8 +115,8 @@ fn rows() -> MutexGuard<'static, Vec<Row>> {
     ROWS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Prints all rows, if there are any, as a table in Markdown, below the names of what they begin with; it is written to the file that
-/// `DKRON_HA_TABLE` names too.
+/// Prints the rows, if any, as a Markdown table whose leading columns have these headings. Also writes the table to the
+/// file that `DKRON_HA_TABLE` names.
 pub fn print_table_of(cells: &[&str]) -> Result<()> {
     let rows = rows();
     if rows.is_empty() {
@@ -128,7 +124,7 @@ pub fn print_table_of(cells: &[&str]) -> Result<()> {
     }
     let names = cells.join(" | ");
     let line = "| --- ".repeat(cells.len() + 2);
-    let head = format!("| {names} | measured (least / median / most) | verdict |\n{line}|\n");
+    let head = format!("| {names} | measured (min / median / max) | verdict |\n{line}|\n");
     let text: String = [head].into_iter().chain(rows.iter().map(Row::line)).collect();
     if let Some(path) = std::env::var_os("DKRON_HA_TABLE") {
         fs::write(&path, &text).context("writing the file that DKRON_HA_TABLE names")?;

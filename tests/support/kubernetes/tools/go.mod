@@ -1,8 +1,8 @@
-// The Kubernetes commands that the tiers of the API server and of the cluster run, pinned here and built by `tests/support/kubernetes/tools/build`.
+// Pins the Kubernetes programs of the end-to-end suites. They are built by `tests/support/kubernetes/tools/build`.
 // k8s.io/kubernetes needs its staging modules replaced, so `go install pkg@version` cannot build it.
 //
-// 1.34 is the newest whose kubelet runs on nodes with cgroup v1 and Debian's containerd 1.6 as they are. The tier of the API server has
-// newer and older ones beside it.
+// 1.34 is the newest whose kubelet runs on nodes with cgroup v1 and Debian's containerd 1.6 unmodified. The apiserver suite can also use
+// the versions in the subdirectories.
 module dkron-ha.io/tests/kubernetes/tools
 
 go 1.24.0

@@ -1,4 +1,4 @@
-// cert-manager of the cluster tier, pinned here and built by `tests/support/kubernetes/tools/build`.
+// Pins cert-manager for the cluster suite. It is built by `tests/support/kubernetes/tools/build`.
 module dkron-ha.io/tests/kubernetes/tools/cert-manager
 
 go 1.25.0

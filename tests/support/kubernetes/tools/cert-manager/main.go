@@ -1,5 +1,5 @@
-// cert-manager of the cluster tier: its controllers for Certificates of an Issuer that signs itself, or has an authority, and its
-// injector, in one process. Its own commands are no part of the module.
+// Runs cert-manager's controllers for self-signed and CA Issuers, and its CA injector, in one process for the cluster
+// suite. cert-manager's own commands are not part of its Go module.
 //
 //	cert-manager KUBECONFIG [FEATURE=true|false,…]
 //	cert-manager --version
@@ -32,7 +32,7 @@ import (
 	"github.com/cert-manager/cert-manager/pkg/util"
 	"github.com/cert-manager/cert-manager/pkg/util/feature"
 
-	// Each registers itself as a controller, or as a kind of issuer.
+	// Importing these packages registers their controllers and issuer types.
 	_ "github.com/cert-manager/cert-manager/pkg/controller/certificaterequests/approver"
 	_ "github.com/cert-manager/cert-manager/pkg/controller/certificaterequests/ca"
 	_ "github.com/cert-manager/cert-manager/pkg/controller/certificaterequests/selfsigned"
@@ -47,7 +47,7 @@ import (
 	_ "github.com/cert-manager/cert-manager/pkg/issuer/selfsigned"
 )
 
-// As many as cert-manager has by default.
+// cert-manager's default number of workers.
 const workers = 5
 
 func main() {
@@ -100,7 +100,7 @@ func control(ctx context.Context, group *errgroup.Group, kubeconfig string) erro
 	return nil
 }
 
-// inject is cert-manager's cainjector, for registrations of webhooks.
+// inject runs cert-manager's CA injector for webhook configurations.
 func inject(ctx context.Context, kubeconfig string) error {
 	config, err := clientcmd.BuildConfigFromFlags("", kubeconfig)
 	if err != nil {
@@ -116,7 +116,7 @@ func inject(ctx context.Context, kubeconfig string) error {
 	}
 	manager, err := ctrl.NewManager(util.RestConfigWithUserAgent(config, "cainjector"), ctrl.Options{
 		Scheme: kinds,
-		// Of Secrets the injector watches only metadata; it reads them when it needs them.
+		// The injector watches only the metadata of Secrets, and reads their data on demand.
 		Client:  client.Options{Cache: &client.CacheOptions{DisableFor: []client.Object{&corev1.Secret{}}}},
 		Metrics: server.Options{BindAddress: "0"},
 	})

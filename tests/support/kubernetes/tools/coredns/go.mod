@@ -1,4 +1,4 @@
-// CoreDNS of the cluster tier, pinned here and built by `tests/support/kubernetes/tools/build`.
+// Pins CoreDNS for the cluster suite. It is built by `tests/support/kubernetes/tools/build`.
 module dkron-ha.io/tests/kubernetes/tools/coredns
 
 go 1.24.0

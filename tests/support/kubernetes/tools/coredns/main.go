@@ -1,4 +1,4 @@
-// CoreDNS with the plugins that the cluster tier's Corefile names, and no others.
+// CoreDNS with the plugins that the cluster suite's Corefile names, and no others.
 package main
 
 import (

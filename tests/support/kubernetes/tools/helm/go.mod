@@ -1,5 +1,5 @@
-// Helm, which the API-server tier installs the chart with. A module of its own: Kubernetes' own commands (../go.mod) need
-// other versions of what both use.
+// Pins Helm, with which the apiserver suite installs the chart. It is a separate module because Kubernetes (../go.mod)
+// needs other versions of their shared dependencies.
 module dkron-ha.io/tests/kubernetes/tools/helm
 
 go 1.24.0

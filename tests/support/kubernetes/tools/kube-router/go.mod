@@ -1,4 +1,4 @@
-// kube-router, which enforces NetworkPolicies in the cluster tier. A module of its own: it needs an older Kubernetes than
+// kube-router, which enforces NetworkPolicies in the cluster suite. It is a separate module because it needs an older Kubernetes than
 // the commands of ../go.mod.
 module dkron-ha.io/tests/kubernetes/tools/kube-router
 

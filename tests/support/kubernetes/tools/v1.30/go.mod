@@ -1,4 +1,4 @@
-// Kubernetes 1.30, for the tier of the API server: `DKRON_HA_KUBERNETES=1.30 tests/e2e/apiserver/run`.
+// Kubernetes 1.30, for the apiserver suite: `DKRON_HA_KUBERNETES=1.30 tests/e2e/apiserver/run`.
 module dkron-ha.io/tests/kubernetes/tools/v1.30
 
 go 1.22.0

@@ -1,4 +1,4 @@
-// Kubernetes 1.36, for the tier of the API server: `DKRON_HA_KUBERNETES=1.36 tests/e2e/apiserver/run`.
+// Kubernetes 1.36, for the apiserver suite: `DKRON_HA_KUBERNETES=1.36 tests/e2e/apiserver/run`.
 module dkron-ha.io/tests/kubernetes/tools/v1.36
 
 go 1.26.0

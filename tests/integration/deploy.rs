@@ -2,7 +2,7 @@
 //! CLI install the same thing.
 //!
 //! Building the overlays and the chart needs kubectl and helm, so their output is compared in another suite:
-//! `tests/e2e/apiserver/run rendered:: chart::`.
+//! see the groups `rendered::` and `chart::` of `tests/e2e/apiserver/run`.
 
 use dkron_ha::common::config::options::TABLE;
 use dkron_ha::common::k8s::manifest;

@@ -174,7 +174,7 @@ fn start_mocks(namespace: &str, ordinal: usize, leader: &Arc<Mutex<Option<usize>
             Ok(text) => (200, text),
             Err(error) => (500, error.to_string()),
         },
-        path if path.starts_with("/probe/") => (200, "this server takes part".into()),
+        path if path.starts_with("/probe/") => (200, "the server is ready".into()),
         _ => (404, String::new()),
     })?;
     Ok(Server { name: pod_name(ordinal), directory: tempfile::tempdir()?, dkron, wrapper, notices, updater: None })

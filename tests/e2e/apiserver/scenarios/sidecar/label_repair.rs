@@ -68,7 +68,7 @@ fn ensure_ready_and_formed(servers: &Servers<'_>) -> Result<()> {
     for server in &servers.members {
         let response = server.updater()?.ask(READYZ)?;
         ensure!(
-            response.status == 200 && response.body == "this server takes part\n",
+            response.status == 200 && response.body == "the server is ready\n",
             "the sidecar did not forward the mock wrapper's readiness: {} {}",
             response.status,
             response.body

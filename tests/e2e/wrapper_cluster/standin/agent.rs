@@ -1,5 +1,6 @@
-//! `dkron agent`: the order of its start, and how it ends.
+//! `dkron agent`: starts a node's components in the same order as real dkron, and handles signals.
 
+use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -11,133 +12,141 @@ use std::time::Duration;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 
-use super::address::{self, SERF_PORT};
+use super::address::{self, DEFAULT_SERF_PORT};
 use super::faults::Faults;
-use super::generation::Generation;
 use super::jobs::plugin::Plugins;
 use super::jobs::scheduler::Scheduler;
-use super::log::{self, Log};
+use super::log::{self, Logger};
 use super::node::Node;
-use super::raft::journal::Server;
+use super::raft::storage::Server;
 use super::raft::{self, Raft};
 use super::serf::{self, Serf};
 use super::settings::Settings;
+use super::version::MajorVersion;
 use super::{events, http, leadership, rpc_server};
 
-/// Runs until a signal ends it; the answer is the exit code.
+/// Runs a node until it receives SIGTERM or SIGINT, and returns the exit code.
 ///
 /// # Errors
-/// The sentence with which dkron does not start.
+/// Returns dkron's error message if the node cannot start.
 pub fn run(settings: Settings) -> Result<u8, String> {
-    settings.say_no_file();
-    let node = start(settings)?;
+    settings.log_config_file_error();
+    let node = start_node(settings)?;
     let mut signals = Signals::new([SIGTERM, SIGINT, SIGHUP]).map_err(|error| error.to_string())?;
     for signal in signals.forever() {
-        let name = if signal == SIGINT { "interrupt" } else { "terminated" };
-        println!("{}", log::line("info", &format!("Caught signal: {name}"), &[]));
-        if signal == SIGHUP || node.faults.hang_on_term {
+        let signal_name = if signal == SIGINT { "interrupt" } else { "terminated" };
+        println!("{}", log::format_line("info", &format!("Caught signal: {signal_name}"), &[]));
+        if signal == SIGHUP || node.faults.hang_on_sigterm {
             continue;
         }
-        let leaving = Arc::clone(&node);
+        let leaving_node = Arc::clone(&node);
         thread::spawn(move || {
-            if let Err(why) = leaving.stop() {
-                leaving.log.error("unable to stop agent", &[("error", &why)]);
+            if let Err(error) = leaving_node.leave() {
+                leaving_node.log.error("unable to stop agent", &[("error", &error)]);
             }
         });
-        // The leave is not waited for, only commands that run here.
-        while node.running.load(Ordering::SeqCst) > 0 {
+        // dkron waits only for the jobs that run on this node. It does not wait for the leave to finish.
+        while node.running_jobs.load(Ordering::SeqCst) > 0 {
             thread::sleep(Duration::from_secs(1));
         }
-        println!("{}", log::line("info", "No jobs left. Exiting.", &[]));
+        println!("{}", log::format_line("info", "No jobs left. Exiting.", &[]));
         node.plugins.stop();
         return Ok(0);
     }
     Ok(1)
 }
 
-fn start(mut settings: Settings) -> Result<Arc<Node>, String> {
-    let generation = Generation::from_environment();
-    let log = Log::new(&settings.node_name);
+fn start_node(mut settings: Settings) -> Result<Arc<Node>, String> {
+    let version = MajorVersion::from_environment();
+    let log = Logger::new(&settings.node_name);
     let plugins = Plugins::start().map_err(|error| error.to_string())?;
-    let bind = address::resolve(&settings.bind, SERF_PORT)?;
-    let advertise = match (generation, settings.advertise.is_empty() && !bind.ip().is_unspecified()) {
-        (Generation::Three, true) => bind,
-        _ => address::advertised(&settings.advertise, &settings.bind)?,
+    let bind = address::resolve(&settings.bind_addr, DEFAULT_SERF_PORT)?;
+    // By default dkron 3 advertises exactly the address that it binds, even a loopback address or another port.
+    let advertise = if version == MajorVersion::V3 && settings.advertise_addr.is_empty() && !bind.ip().is_unspecified()
+    {
+        bind
+    } else {
+        address::choose_advertise_address(&settings.advertise_addr, &settings.bind_addr)?
     };
-    settings.advertise = advertise.to_string();
+    settings.advertise_addr = advertise.to_string();
 
     log.info("agent: Dkron agent starting", &[]);
-    let (sender, receiver) = channel();
-    let start = serf::Start {
+    let (event_sender, event_receiver) = channel();
+    let serf_config = serf::Config {
         name: settings.node_name.clone(),
         bind,
         advertise,
-        tags: tags(&settings, generation),
-        key: settings.encrypt.clone(),
-        reconnect: settings.reconnect,
+        tags: initial_tags(&settings, version),
+        encrypt_key: settings.encrypt_key.clone(),
+        reconnect_timeout: settings.serf_reconnect_timeout,
     };
-    let serf = Serf::start(start, sender, log.clone())
+    let serf = Serf::start(serf_config, event_sender, log.clone())
         .map_err(|error| format!("agent: Can not setup serf, Failed to create memberlist: {error}"))?;
-    join(&settings, &serf, &log);
+    join_cluster(&settings, &serf, &log);
 
-    let rpc = bind.ip().to_string() + &format!(":{}", settings.rpc_port);
-    let listener = match TcpListener::bind(&rpc) {
+    let rpc_address = format!("{}:{}", bind.ip(), settings.rpc_port);
+    let rpc_listener = match TcpListener::bind(&rpc_address) {
         Ok(listener) => listener,
-        Err(error) => log.fatal(&format!("listen tcp {rpc}: bind: {error}"), &[]),
+        Err(error) => log.fatal(&format!("listen tcp {rpc_address}: bind: {error}"), &[]),
     };
     let node = Arc::new(Node {
-        generation,
+        version,
         faults: Faults::from_environment(),
         log,
         serf,
         raft: OnceLock::new(),
-        lookup: Arc::default(),
-        peers: Mutex::default(),
+        server_lookup: Arc::default(),
+        known_servers: Mutex::default(),
         scheduler: Scheduler::default(),
         plugins,
-        running: AtomicUsize::new(0),
-        active: Mutex::default(),
-        closed: AtomicBool::new(false),
+        running_jobs: AtomicUsize::new(0),
+        active_executions: Mutex::default(),
+        store_closed: AtomicBool::new(false),
         settings,
     });
-    if node.settings.server {
+    if node.settings.is_server {
         http::start(&node);
-        start_raft(&node, &rpc);
+        start_raft(&node, &rpc_address);
     }
-    let serving = Arc::clone(&node);
-    thread::spawn(move || rpc_server::serve(&serving, &listener));
+    let rpc_node = Arc::clone(&node);
+    thread::spawn(move || rpc_server::serve(&rpc_node, &rpc_listener));
 
-    let mut tags = node.serf.own().tags;
+    // Other members recognise a server only once it has the `port` tag, which dkron sets this late.
+    let mut tags = node.serf.local_member().tags;
     tags.insert("rpc_addr".to_owned(), format!("{}:{}", advertise.ip(), node.settings.advertise_rpc_port));
     tags.insert("port".to_owned(), node.settings.advertise_rpc_port.to_string());
     node.serf.set_tags(tags);
-    let listening = Arc::clone(&node);
-    thread::spawn(move || events::run(&listening, &receiver));
+    let event_node = Arc::clone(&node);
+    thread::spawn(move || events::run_event_loop(&event_node, &event_receiver));
     Ok(node)
 }
 
-fn tags(settings: &Settings, generation: Generation) -> std::collections::BTreeMap<String, String> {
+/// The Serf tags that a node has when it joins: the user's tags plus dkron's own, except `rpc_addr` and `port`.
+fn initial_tags(settings: &Settings, version: MajorVersion) -> BTreeMap<String, String> {
     let mut tags = settings.tags.clone();
-    let mut set = |key: &str, value: &str| tags.insert(key.to_owned(), value.to_owned());
-    set("role", "dkron");
-    set("dc", &settings.datacenter);
-    set("region", &settings.region);
-    set("version", generation.version());
-    if settings.server {
-        set("server", "true");
+    let mut set_tag = |key: &str, value: &str| tags.insert(key.to_owned(), value.to_owned());
+    set_tag("role", "dkron");
+    set_tag("dc", &settings.datacenter);
+    set_tag("region", &settings.region);
+    set_tag("version", version.full_version());
+    if settings.is_server {
+        set_tag("server", "true");
     }
     if settings.bootstrap_expect != 0 {
-        set("expect", &settings.bootstrap_expect.to_string());
+        set_tag("expect", &settings.bootstrap_expect.to_string());
     }
     tags
 }
 
-/// With `--retry-join` nothing goes on before one member was reached; with `--join`, or with nothing, it does.
-fn join(settings: &Settings, serf: &Arc<Serf>, log: &Log) {
+/// Joins the Serf cluster.
+///
+/// With `--retry-join`, this blocks the startup until one member answers. Otherwise it tries the `--join` addresses
+/// once, and the startup continues even if that fails.
+fn join_cluster(settings: &Settings, serf: &Arc<Serf>, log: &Logger) {
     if settings.retry_join.is_empty() {
         log.info(&format!("agent: joining: {:?} replay: true", settings.join), &[]);
-        if let Err(why) = serf.join(&settings.join) {
-            log.warning("agent: Can not join", &[("error", &why)]);
+        if let Err(error) = serf.join(&settings.join) {
+            log.warning("agent: Can not join", &[("error", &error)]);
         }
         return;
     }
@@ -149,14 +158,14 @@ fn join(settings: &Settings, serf: &Arc<Serf>, log: &Log) {
                 log.info(&format!("agent: Join LAN completed. Synced with {joined} initial agents"), &[]);
                 return;
             }
-            Err(why) => {
-                let every = settings.retry_interval;
-                log.warning(&format!("agent: Join LAN failed: {why}, retrying in {every:?}"), &[]);
+            Err(error) => {
+                let interval = settings.retry_interval;
+                log.warning(&format!("agent: Join LAN failed: {error}, retrying in {interval:?}"), &[]);
             }
         }
         attempts += 1;
         if settings.retry_max > 0 && attempts > settings.retry_max {
-            // dkron hangs here: it tells its failure to a channel that nobody reads yet.
+            // Real dkron hangs here, because it sends the error to a channel that has no reader yet.
             loop {
                 thread::park();
             }
@@ -165,27 +174,29 @@ fn join(settings: &Settings, serf: &Arc<Serf>, log: &Log) {
     }
 }
 
-fn start_raft(node: &Arc<Node>, listens: &str) {
-    let start = raft::Start {
-        own: Server { id: node.settings.node_name.clone(), address: listens.to_owned() },
-        generation: node.generation,
-        multiplier: node.settings.raft_multiplier,
-        data: Path::new(&node.settings.data_dir),
-        alone: node.settings.bootstrap_expect == 1,
-        lookup: Arc::clone(&node.lookup),
+/// Starts Raft, the leadership monitor and the scheduler thread. Exits the process if Raft cannot start.
+fn start_raft(node: &Arc<Node>, listen_address: &str) {
+    let config = raft::Config {
+        local: Server { id: node.settings.node_name.clone(), address: listen_address.to_owned() },
+        version: node.version,
+        timeout_multiplier: node.settings.raft_multiplier,
+        data_dir: Path::new(&node.settings.data_dir),
+        bootstrap_alone: node.settings.bootstrap_expect == 1,
+        server_lookup: Arc::clone(&node.server_lookup),
     };
-    if !(1..=10).contains(&start.multiplier) {
-        let why = format!("raft-multiplier cannot be {}. Must be between 1 and 10", start.multiplier);
-        node.log.fatal("agent: Raft layer failed to start", &[("error", &why)]);
+    if !(1..=10).contains(&config.timeout_multiplier) {
+        let error = format!("raft-multiplier cannot be {}. Must be between 1 and 10", config.timeout_multiplier);
+        node.log.fatal("agent: Raft layer failed to start", &[("error", &error)]);
     }
-    let raft = match Raft::start(start) {
+    let raft = match Raft::start(config) {
         Ok(raft) => raft,
         Err(error) => {
             node.log.fatal("agent: Raft layer failed to start", &[("error", &format!("recovery failed: {error}"))])
         }
     };
     let _ = node.raft.set(Arc::clone(&raft));
-    let (watching, scheduling) = (Arc::clone(node), Arc::clone(node));
-    thread::spawn(move || leadership::watch(&watching, &raft));
-    thread::spawn(move || Scheduler::run(&scheduling));
+    let monitor_node = Arc::clone(node);
+    let scheduler_node = Arc::clone(node);
+    thread::spawn(move || leadership::monitor(&monitor_node, &raft));
+    thread::spawn(move || Scheduler::run(&scheduler_node));
 }

@@ -1,173 +1,189 @@
-//! Flags as dkron's command line library reads them, for `agent` and the other subcommands.
+//! Parses flags with the same rules and error messages as dkron's command line library.
 
 use std::collections::BTreeMap;
 
-/// What a flag takes.
+/// The type of a flag's value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Kind {
-    /// `--x`, `--x=true`.
+pub enum FlagKind {
+    /// Written as `--flag` or `--flag=true`. The next argument is never taken as the value.
     Bool,
     Int,
     Text,
-    /// Repeated, or joined with commas as a line of CSV.
+    /// The flag may be repeated, and each value is a line of CSV.
     List,
 }
 
-/// Every flag of `dkron agent`, with what holds where nobody says anything.
-pub const AGENT: [(&str, Kind, &str); 44] = [
-    ("advertise-addr", Kind::Text, ""),
-    ("advertise-rpc-port", Kind::Int, "0"),
-    ("bind-addr", Kind::Text, "{{ GetPrivateIP }}:8946"),
-    ("bootstrap-expect", Kind::Int, "0"),
-    ("config", Kind::Text, ""),
-    ("cronitor-endpoint", Kind::Text, ""),
-    ("data-dir", Kind::Text, "dkron.data"),
-    ("datacenter", Kind::Text, "dc1"),
-    ("disable-usage-stats", Kind::Bool, "false"),
-    ("dog-statsd-addr", Kind::Text, ""),
-    ("dog-statsd-tags", Kind::List, ""),
-    ("enable-prometheus", Kind::Bool, "false"),
-    ("encrypt", Kind::Text, ""),
-    ("http-addr", Kind::Text, ":8080"),
-    ("join", Kind::List, ""),
-    ("log-level", Kind::Text, "info"),
-    ("mail-from", Kind::Text, ""),
-    ("mail-host", Kind::Text, ""),
-    ("mail-password", Kind::Text, ""),
-    ("mail-payload", Kind::Text, ""),
-    ("mail-port", Kind::Int, "0"),
-    ("mail-subject-prefix", Kind::Text, "[Dkron]"),
-    ("mail-username", Kind::Text, ""),
-    ("node-name", Kind::Text, ""),
-    ("otel-endpoint", Kind::Text, ""),
-    ("pre-webhook-endpoint", Kind::Text, ""),
-    ("pre-webhook-headers", Kind::List, ""),
-    ("pre-webhook-payload", Kind::Text, ""),
-    ("profile", Kind::Text, "lan"),
-    ("raft-multiplier", Kind::Int, "1"),
-    ("region", Kind::Text, "global"),
-    ("retry-interval", Kind::Text, "30s"),
-    ("retry-join", Kind::List, ""),
-    ("retry-max", Kind::Int, "0"),
-    ("rpc-port", Kind::Int, "6868"),
-    ("serf-reconnect-timeout", Kind::Text, "24h"),
-    ("server", Kind::Bool, "false"),
-    ("statsd-addr", Kind::Text, ""),
-    ("tag", Kind::List, ""),
-    ("ui", Kind::Bool, "true"),
-    ("webhook-endpoint", Kind::Text, ""),
-    ("webhook-headers", Kind::List, ""),
-    ("webhook-payload", Kind::Text, ""),
-    ("webhook-url", Kind::Text, ""),
-];
-
-/// What a command line says.
-#[derive(Debug, Default)]
-pub struct Given {
-    /// By flag; a list has all its items, anything else one.
-    pub values: BTreeMap<String, Vec<String>>,
-    /// What is no flag.
-    pub words: Vec<String>,
-    /// `--help` was asked for.
-    pub help: bool,
+pub struct Flag {
+    pub name: &'static str,
+    pub kind: FlagKind,
+    pub default: &'static str,
 }
 
-impl Given {
-    pub fn text(&self, flag: &str) -> Option<&str> {
+impl Flag {
+    pub const fn new(name: &'static str, kind: FlagKind, default: &'static str) -> Self {
+        Self { name, kind, default }
+    }
+}
+
+/// Every flag of `dkron agent`.
+pub const AGENT_FLAGS: [Flag; 44] = [
+    Flag::new("advertise-addr", FlagKind::Text, ""),
+    Flag::new("advertise-rpc-port", FlagKind::Int, "0"),
+    Flag::new("bind-addr", FlagKind::Text, "{{ GetPrivateIP }}:8946"),
+    Flag::new("bootstrap-expect", FlagKind::Int, "0"),
+    Flag::new("config", FlagKind::Text, ""),
+    Flag::new("cronitor-endpoint", FlagKind::Text, ""),
+    Flag::new("data-dir", FlagKind::Text, "dkron.data"),
+    Flag::new("datacenter", FlagKind::Text, "dc1"),
+    Flag::new("disable-usage-stats", FlagKind::Bool, "false"),
+    Flag::new("dog-statsd-addr", FlagKind::Text, ""),
+    Flag::new("dog-statsd-tags", FlagKind::List, ""),
+    Flag::new("enable-prometheus", FlagKind::Bool, "false"),
+    Flag::new("encrypt", FlagKind::Text, ""),
+    Flag::new("http-addr", FlagKind::Text, ":8080"),
+    Flag::new("join", FlagKind::List, ""),
+    Flag::new("log-level", FlagKind::Text, "info"),
+    Flag::new("mail-from", FlagKind::Text, ""),
+    Flag::new("mail-host", FlagKind::Text, ""),
+    Flag::new("mail-password", FlagKind::Text, ""),
+    Flag::new("mail-payload", FlagKind::Text, ""),
+    Flag::new("mail-port", FlagKind::Int, "0"),
+    Flag::new("mail-subject-prefix", FlagKind::Text, "[Dkron]"),
+    Flag::new("mail-username", FlagKind::Text, ""),
+    Flag::new("node-name", FlagKind::Text, ""),
+    Flag::new("otel-endpoint", FlagKind::Text, ""),
+    Flag::new("pre-webhook-endpoint", FlagKind::Text, ""),
+    Flag::new("pre-webhook-headers", FlagKind::List, ""),
+    Flag::new("pre-webhook-payload", FlagKind::Text, ""),
+    Flag::new("profile", FlagKind::Text, "lan"),
+    Flag::new("raft-multiplier", FlagKind::Int, "1"),
+    Flag::new("region", FlagKind::Text, "global"),
+    Flag::new("retry-interval", FlagKind::Text, "30s"),
+    Flag::new("retry-join", FlagKind::List, ""),
+    Flag::new("retry-max", FlagKind::Int, "0"),
+    Flag::new("rpc-port", FlagKind::Int, "6868"),
+    Flag::new("serf-reconnect-timeout", FlagKind::Text, "24h"),
+    Flag::new("server", FlagKind::Bool, "false"),
+    Flag::new("statsd-addr", FlagKind::Text, ""),
+    Flag::new("tag", FlagKind::List, ""),
+    Flag::new("ui", FlagKind::Bool, "true"),
+    Flag::new("webhook-endpoint", FlagKind::Text, ""),
+    Flag::new("webhook-headers", FlagKind::List, ""),
+    Flag::new("webhook-payload", FlagKind::Text, ""),
+    Flag::new("webhook-url", FlagKind::Text, ""),
+];
+
+/// A parsed command line.
+#[derive(Debug, Default)]
+pub struct ParsedArgs {
+    /// The values by flag name. A list flag has all its items, and any other flag only its last value.
+    pub values: BTreeMap<String, Vec<String>>,
+    pub positional: Vec<String>,
+    /// Whether `--help` or `-h` was given.
+    pub wants_help: bool,
+}
+
+impl ParsedArgs {
+    pub fn value(&self, flag: &str) -> Option<&str> {
         self.values.get(flag).and_then(|values| values.first()).map(String::as_str)
     }
 }
 
-/// Reads `words`, in which the flags of `known` may occur anywhere before a `--`.
+/// Parses `args`. Flags may appear anywhere before a `--`.
 ///
 /// # Errors
-/// The library's sentence.
-pub fn read(words: &[String], known: &[(&str, Kind, &str)]) -> Result<Given, String> {
-    let mut given = Given::default();
-    let mut rest = words.iter();
-    while let Some(word) = rest.next() {
-        if word == "--" {
-            given.words.extend(rest.cloned());
+/// Returns dkron's message for an unknown flag, or for a missing or invalid value.
+pub fn parse(args: &[String], known_flags: &[Flag]) -> Result<ParsedArgs, String> {
+    let mut parsed = ParsedArgs::default();
+    let mut remaining = args.iter();
+    while let Some(arg) = remaining.next() {
+        if arg == "--" {
+            parsed.positional.extend(remaining.cloned());
             break;
         }
-        if word == "--help" || word == "-h" {
-            given.help = true;
+        if arg == "--help" || arg == "-h" {
+            parsed.wants_help = true;
             continue;
         }
-        let Some(flag) = word.strip_prefix("--") else {
-            if let Some(short) = word.strip_prefix('-').filter(|short| !short.is_empty()) {
-                let first = &short[..short.chars().next().map_or(0, char::len_utf8)];
-                return Err(format!("unknown shorthand flag: '{first}' in {word}"));
+        let Some(long_flag) = arg.strip_prefix("--") else {
+            if let Some(shorthands) = arg.strip_prefix('-').filter(|shorthands| !shorthands.is_empty()) {
+                let first = &shorthands[..shorthands.chars().next().map_or(0, char::len_utf8)];
+                return Err(format!("unknown shorthand flag: '{first}' in {arg}"));
             }
-            given.words.push(word.clone());
+            parsed.positional.push(arg.clone());
             continue;
         };
-        let (name, attached) =
-            flag.split_once('=').map_or((flag, None), |(name, value)| (name, Some(value.to_owned())));
-        let Some((_, kind, _)) = known.iter().find(|(known, ..)| *known == name) else {
+        let (name, inline_value) = match long_flag.split_once('=') {
+            Some((name, value)) => (name, Some(value.to_owned())),
+            None => (long_flag, None),
+        };
+        let Some(flag) = known_flags.iter().find(|flag| flag.name == name) else {
             return Err(format!("unknown flag: --{name}"));
         };
-        let value = match (attached, kind) {
+        let value = match (inline_value, flag.kind) {
             (Some(value), _) => value,
-            (None, Kind::Bool) => "true".to_owned(),
-            (None, _) => rest.next().cloned().ok_or_else(|| format!("flag needs an argument: --{name}"))?,
+            (None, FlagKind::Bool) => "true".to_owned(),
+            (None, _) => remaining.next().cloned().ok_or_else(|| format!("flag needs an argument: --{name}"))?,
         };
-        let refusal = |why: &str| format!("invalid argument {value:?} for \"--{name}\" flag: {why}");
-        let values = given.values.entry(name.to_owned()).or_default();
-        match kind {
-            Kind::List => values.extend(csv(&value).map_err(|why| refusal(&why))?),
-            Kind::Int if value.parse::<i64>().is_err() => {
-                return Err(refusal(&format!("strconv.ParseInt: parsing {value:?}: invalid syntax")));
+        let invalid_argument = |cause: &str| format!("invalid argument {value:?} for \"--{name}\" flag: {cause}");
+        let values = parsed.values.entry(name.to_owned()).or_default();
+        match flag.kind {
+            FlagKind::List => values.extend(parse_csv_line(&value).map_err(|error| invalid_argument(&error))?),
+            FlagKind::Int if value.parse::<i64>().is_err() => {
+                return Err(invalid_argument(&format!("strconv.ParseInt: parsing {value:?}: invalid syntax")));
             }
-            Kind::Bool if boolean(&value).is_none() => {
-                return Err(refusal(&format!("strconv.ParseBool: parsing {value:?}: invalid syntax")));
+            FlagKind::Bool if parse_bool(&value).is_none() => {
+                return Err(invalid_argument(&format!("strconv.ParseBool: parsing {value:?}: invalid syntax")));
             }
             _ => *values = vec![value],
         }
     }
-    Ok(given)
+    Ok(parsed)
 }
 
-/// One line of CSV: items between commas, in quotes where one holds a comma or a quote (which is then doubled).
+/// Splits one line of CSV into fields. A field that contains a comma or a quote must be quoted, with its quotes
+/// doubled.
 ///
 /// # Errors
-/// A quote where none may be.
-pub fn csv(line: &str) -> Result<Vec<String>, String> {
+/// Returns Go's message for a misplaced quote.
+pub fn parse_csv_line(line: &str) -> Result<Vec<String>, String> {
     if line.is_empty() {
         return Ok(Vec::new());
     }
-    let (mut items, mut item, mut quoted) = (Vec::new(), String::new(), false);
-    let mut letters = line.chars().peekable();
-    let mut begins = true;
-    while let Some(letter) = letters.next() {
-        match letter {
-            '"' if quoted && letters.peek() == Some(&'"') => {
-                letters.next();
-                item.push('"');
+    let mut fields = Vec::new();
+    let mut field = String::new();
+    let mut in_quotes = false;
+    let mut at_field_start = true;
+    let mut characters = line.chars().peekable();
+    while let Some(character) = characters.next() {
+        match character {
+            '"' if in_quotes && characters.peek() == Some(&'"') => {
+                characters.next();
+                field.push('"');
             }
-            '"' if quoted => {
-                quoted = false;
-                if letters.peek().is_some_and(|next| *next != ',') {
+            '"' if in_quotes => {
+                in_quotes = false;
+                if characters.peek().is_some_and(|next| *next != ',') {
                     return Err("parse error on line 1: extraneous or missing \" in quoted-field".to_owned());
                 }
             }
-            '"' if begins => quoted = true,
+            '"' if at_field_start => in_quotes = true,
             '"' => return Err("parse error on line 1: bare \" in non-quoted-field".to_owned()),
-            ',' if !quoted => {
-                items.push(std::mem::take(&mut item));
-                begins = true;
+            ',' if !in_quotes => {
+                fields.push(std::mem::take(&mut field));
+                at_field_start = true;
                 continue;
             }
-            other => item.push(other),
+            other => field.push(other),
         }
-        begins = false;
+        at_field_start = false;
     }
-    items.push(item);
-    Ok(items)
+    fields.push(field);
+    Ok(fields)
 }
 
-/// The words that Go takes for true and false.
-pub fn boolean(text: &str) -> Option<bool> {
+/// Parses a boolean like Go's `strconv.ParseBool`.
+pub fn parse_bool(text: &str) -> Option<bool> {
     match text {
         "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),
         "0" | "f" | "F" | "false" | "FALSE" | "False" => Some(false),

@@ -1,104 +1,110 @@
-//! What a leader does: it schedules, and brings raft's members in line with serf's, at once and then on a timer.
+//! The leader's duties: it runs the scheduler, and reconciles the Raft configuration with Serf's member list.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::generation::Generation;
 use super::member::{Member, Status};
 use super::node::Node;
-use super::raft::journal::Server;
+use super::raft::storage::Server;
 use super::raft::{Raft, Role};
+use super::version::MajorVersion;
 
-/// Watches for as long as raft runs.
-pub fn watch(node: &Arc<Node>, raft: &Arc<Raft>) {
+/// Runs the leader loop whenever this node is the leader. Returns when Raft shuts down.
+pub fn monitor(node: &Arc<Node>, raft: &Arc<Raft>) {
     let mut core = raft.core();
-    while core.role() != Role::Down {
+    while core.role() != Role::Shutdown {
         if core.role() != Role::Leader {
-            core = raft.wait(core, Duration::from_millis(500));
+            core = raft.wait_for_change(core, Duration::from_millis(500));
             continue;
         }
-        let term = core.journal.term;
+        let term = core.storage.term;
         drop(core);
         node.log.info("dkron: cluster leadership acquired", &[]);
-        lead(node, raft, term);
+        run_leader_loop(node, raft, term);
         node.scheduler.stop();
         node.log.info("dkron: cluster leadership lost", &[]);
         core = raft.core();
-        if node.faults.crash_on_handover && core.role() != Role::Down {
+        if node.faults.crash_on_leadership_loss && core.role() != Role::Shutdown {
             node.log
                 .fatal("agent: error applying SetExecutionType", &[("error", "leadership lost while committing log")]);
         }
     }
 }
 
-fn lead(node: &Arc<Node>, raft: &Arc<Raft>, term: u64) {
-    // The own first entry must be committed before anything is done.
+/// Starts the scheduler, and then reconciles the members immediately and after every `reconcile_interval`. Returns when
+/// this node is no longer the leader of `term`.
+fn run_leader_loop(node: &Arc<Node>, raft: &Arc<Raft>, term: u64) {
+    // Wait until an entry of this term is committed. Only then is the job store known to be up to date.
     let mut core = raft.core();
-    while core.journal.term_at(core.commit()) != term {
-        if !core.leads_in(term) {
+    while core.storage.term_at(core.commit_index()) != term {
+        if !core.is_leader_in(term) {
             return;
         }
-        core = raft.wait(core, Duration::from_millis(500));
+        core = raft.wait_for_change(core, Duration::from_millis(500));
     }
     let jobs = core.store.jobs().cloned().collect();
     drop(core);
     node.log.info("agent: Starting scheduler", &[]);
     node.scheduler.start(jobs);
     loop {
-        if let Err(why) = node.serf.members().iter().try_for_each(|member| reconcile(node, raft, member)) {
-            node.log.error("dkron: failed to reconcile", &[("error", &why)]);
+        if let Err(error) = node.serf.members().iter().try_for_each(|member| reconcile_member(node, raft, member)) {
+            node.log.error("dkron: failed to reconcile", &[("error", &error)]);
         }
-        let next = Instant::now() + node.settings.reconcile;
+        let next_reconcile = Instant::now() + node.settings.reconcile_interval;
         let mut core = raft.core();
         loop {
-            if !core.leads_in(term) {
+            if !core.is_leader_in(term) {
                 return;
             }
-            let left = next.saturating_duration_since(Instant::now());
-            if left.is_zero() {
+            let remaining = next_reconcile.saturating_duration_since(Instant::now());
+            if remaining.is_zero() {
                 break;
             }
-            core = raft.wait(core, left);
+            core = raft.wait_for_change(core, remaining);
         }
     }
 }
 
-/// Adds who is alive, removes who has left. Who failed stays a voter.
-fn reconcile(node: &Node, raft: &Raft, member: &Member) -> Result<(), String> {
+/// Adds an alive server to the Raft configuration, and removes a server that has left. A failed server stays a voter.
+fn reconcile_member(node: &Node, raft: &Raft, member: &Member) -> Result<(), String> {
     if !member.is_server() || member.tag("region") != node.settings.region {
         return Ok(());
     }
-    let own = member.name == node.settings.node_name;
+    let is_local = member.name == node.settings.node_name;
     match member.status {
-        Status::Alive => add(node, raft, member, own),
-        Status::Left if own && node.generation == Generation::Four => Ok(()),
+        Status::Alive => add_raft_peer(node, raft, member, is_local),
+        Status::Left if is_local && node.version == MajorVersion::V4 => Ok(()),
         Status::Left => {
-            let listed = raft.core().servers().iter().any(|server| server.id == member.name);
-            if listed { raft.remove_server(&member.name) } else { Ok(()) }
+            let is_voter = raft.core().servers().iter().any(|server| server.id == member.name);
+            if is_voter { raft.remove_server(&member.name) } else { Ok(()) }
         }
         Status::Leaving | Status::Failed => Ok(()),
     }
 }
 
-fn add(node: &Node, raft: &Raft, member: &Member, own: bool) -> Result<(), String> {
+/// Makes `member` a voter at its current address, after removing any entry that conflicts with it.
+fn add_raft_peer(node: &Node, raft: &Raft, member: &Member, is_local: bool) -> Result<(), String> {
     let servers = raft.core().servers();
-    let rival = |other: &Member| other.is_server() && other.name != member.name && other.bootstraps();
-    if member.bootstraps() && node.serf.members().iter().any(rival) {
+    let is_other_bootstrapper =
+        |other: &Member| other.is_server() && other.name != member.name && other.is_in_bootstrap_mode();
+    if member.is_in_bootstrap_mode() && node.serf.members().iter().any(is_other_bootstrapper) {
         node.log.error("dkron: more than one node in bootstrap mode, not adding Raft peer.", &[("peer", &member.name)]);
         return Ok(());
     }
-    if own && servers.len() < 3 {
+    // Like dkron, the leader does not update its own entry in a cluster of fewer than three servers.
+    if is_local && servers.len() < 3 {
         return Ok(());
     }
-    let wanted = Server { id: member.name.clone(), address: member.raft_address() };
-    if servers.contains(&wanted) {
+    let desired = Server { id: member.name.clone(), address: member.raft_address() };
+    if servers.contains(&desired) {
         return Ok(());
     }
     for server in servers {
-        let moved = server.id == wanted.id && node.generation == Generation::Three;
-        if server.address == wanted.address || moved {
+        // When a server's address has changed, dkron 3 removes and re-adds it. dkron 4 updates the entry in place.
+        let must_readd = server.id == desired.id && node.version == MajorVersion::V3;
+        if server.address == desired.address || must_readd {
             raft.remove_server(&server.id)?;
         }
     }
-    raft.add_voter(wanted)
+    raft.add_voter(desired)
 }

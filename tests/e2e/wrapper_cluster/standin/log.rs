@@ -1,16 +1,16 @@
-//! Log lines in the form of dkron's: `time=… level=… msg=… key=value`, on stderr.
+//! Writes log lines in dkron's format: `time=… level=… msg=… key=value`.
 
-use super::time;
+use super::time::{self, NANOS_PER_SECOND};
 
-/// Writes the lines of one node.
+/// Logs to stderr, and adds the `node` field to every line that does not have one.
 #[derive(Clone)]
-pub struct Log {
-    node: String,
+pub struct Logger {
+    node_name: String,
 }
 
-impl Log {
-    pub fn new(node: &str) -> Self {
-        Self { node: node.to_owned() }
+impl Logger {
+    pub fn new(node_name: &str) -> Self {
+        Self { node_name: node_name.to_owned() }
     }
 
     pub fn info(&self, message: &str, fields: &[(&str, &str)]) {
@@ -25,7 +25,7 @@ impl Log {
         self.write("error", message, fields);
     }
 
-    /// Ends the process, as dkron does, with its plugins left behind.
+    /// Logs the message and exits. As with dkron, the plugin processes keep running.
     pub fn fatal(&self, message: &str, fields: &[(&str, &str)]) -> ! {
         self.write("fatal", message, fields);
         std::process::exit(1)
@@ -34,20 +34,20 @@ impl Log {
     fn write(&self, level: &str, message: &str, fields: &[(&str, &str)]) {
         let mut fields = fields.to_vec();
         if fields.iter().all(|(key, _)| *key != "node") {
-            fields.push(("node", &self.node));
+            fields.push(("node", &self.node_name));
         }
         fields.sort_unstable();
-        eprintln!("{}", line(level, message, &fields));
+        eprintln!("{}", format_line(level, message, &fields));
     }
 }
 
-/// One line; a value is quoted when it holds more than plain characters.
-pub fn line(level: &str, message: &str, fields: &[(&str, &str)]) -> String {
-    let seconds = time::now() / 1_000_000_000 * 1_000_000_000;
-    let field = |(key, value): &(&str, &str)| {
-        let plain = value.chars().all(|c| c.is_ascii_alphanumeric() || "-._/@^+".contains(c));
-        if plain { format!(" {key}={value}") } else { format!(" {key}={value:?}") }
+/// Formats one log line, with the current time in whole seconds. Values with special characters are quoted.
+pub fn format_line(level: &str, message: &str, fields: &[(&str, &str)]) -> String {
+    let timestamp = time::now() / NANOS_PER_SECOND * NANOS_PER_SECOND;
+    let format_field = |(key, value): &(&str, &str)| {
+        let is_simple = value.chars().all(|c| c.is_ascii_alphanumeric() || "-._/@^+".contains(c));
+        if is_simple { format!(" {key}={value}") } else { format!(" {key}={value:?}") }
     };
-    let fields: String = fields.iter().map(field).collect();
-    format!("time=\"{}\" level={level} msg={message:?}{fields}", time::rfc3339(seconds))
+    let fields: String = fields.iter().map(format_field).collect();
+    format!("time=\"{}\" level={level} msg={message:?}{fields}", time::format_rfc3339(timestamp))
 }

@@ -1,14 +1,14 @@
-//! A member of the gossip as dkron shows it.
+//! A Serf member, and its JSON representations in dkron's HTTP API.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::random;
 
-/// Serf's states, in its numbers.
+/// A member's status. The numbers are Serf's, and appear in the HTTP API.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Status {
     Alive = 1,
@@ -18,7 +18,7 @@ pub enum Status {
 }
 
 impl Status {
-    pub fn text(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Alive => "alive",
             Self::Leaving => "leaving",
@@ -28,20 +28,20 @@ impl Status {
     }
 }
 
-/// One member.
 #[derive(Debug, Clone)]
 pub struct Member {
     pub name: String,
-    pub address: IpAddr,
+    pub ip: IpAddr,
+    /// The Serf port. The RPC port is in the tag `port`.
     pub port: u16,
     pub tags: BTreeMap<String, String>,
     pub status: Status,
 }
 
-/// The form of `/v1/leader`.
+/// The response body of `/v1/leader`.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct Shown<'a> {
+struct MemberJson<'a> {
     name: &'a str,
     addr: IpAddr,
     port: u16,
@@ -56,34 +56,36 @@ struct Shown<'a> {
 }
 
 impl Member {
+    /// The value of a tag, or an empty string if the member does not have it.
     pub fn tag(&self, name: &str) -> &str {
         self.tags.get(name).map_or("", String::as_str)
     }
 
-    /// A server that has finished its start: only then has it the tag `port`.
+    /// Whether the member is a server that has finished starting. A server has no `port` tag until then.
     pub fn is_server(&self) -> bool {
         self.tag("role") == "dkron" && self.tag("server") == "true" && self.tag("port").parse::<u16>().is_ok()
     }
 
-    /// Where its raft is, by what serf knows.
+    /// The member's address for Raft and RPC, according to Serf.
     pub fn raft_address(&self) -> String {
-        std::net::SocketAddr::new(self.address, self.tag("port").parse().unwrap_or(0)).to_string()
+        SocketAddr::new(self.ip, self.tag("port").parse().unwrap_or(0)).to_string()
     }
 
-    pub fn expects(&self) -> u64 {
+    /// The member's `--bootstrap-expect` value, or 0 if it has none.
+    pub fn bootstrap_expect(&self) -> u64 {
         self.tag("expect").parse().unwrap_or(0)
     }
 
-    /// Whether it may bootstrap alone.
-    pub fn bootstraps(&self) -> bool {
-        self.expects() == 1 || self.tags.contains_key("bootstrap")
+    /// Whether the member may bootstrap a cluster alone.
+    pub fn is_in_bootstrap_mode(&self) -> bool {
+        self.bootstrap_expect() == 1 || self.tags.contains_key("bootstrap")
     }
 
-    /// As `/v1/leader` shows it.
-    pub fn json(&self) -> Value {
-        let shown = Shown {
+    /// The member as `/v1/leader` returns it.
+    pub fn to_json(&self) -> Value {
+        let member = MemberJson {
             name: &self.name,
-            addr: self.address,
+            addr: self.ip,
             port: self.port,
             tags: &self.tags,
             status: self.status as u8,
@@ -94,23 +96,34 @@ impl Member {
             delegate_max: 5,
             delegate_cur: 4,
         };
-        serde_json::to_value(shown).unwrap_or_default()
+        serde_json::to_value(member).unwrap_or_default()
     }
 
-    /// As `/v1/members` shows it.
-    pub fn listed(&self) -> Value {
-        let mut json = self.json();
+    /// The member as `/v1/members` lists it. The `id` is different in every response.
+    pub fn to_list_item_json(&self) -> Value {
+        let mut json = self.to_json();
         json["id"] = random::uuid().into();
-        json["statusText"] = self.status.text().into();
+        json["statusText"] = self.status.as_str().into();
         json
     }
 
-    /// As the answer to a leave shows the servers that remain.
-    pub fn parts(&self, version: &str) -> Value {
+    /// The member as the response of `/v1/leave` lists a remaining server.
+    pub fn to_server_json(&self, version: &str) -> Value {
         let port = self.tag("port").parse().unwrap_or(0_u16);
-        let address = json!({"IP": self.address, "Port": port, "Zone": ""});
-        json!({"Name": self.name, "ID": self.name, "Region": self.tag("region"), "Datacenter": self.tag("dc"),
-            "Port": port, "Bootstrap": self.bootstraps(), "Expect": self.expects(), "RaftVersion": 0,
-            "BuildVersion": version, "Addr": address, "RPCAddr": address, "Status": self.status as u8})
+        let address = json!({"IP": self.ip, "Port": port, "Zone": ""});
+        json!({
+            "Name": self.name,
+            "ID": self.name,
+            "Region": self.tag("region"),
+            "Datacenter": self.tag("dc"),
+            "Port": port,
+            "Bootstrap": self.is_in_bootstrap_mode(),
+            "Expect": self.bootstrap_expect(),
+            "RaftVersion": 0,
+            "BuildVersion": version,
+            "Addr": address,
+            "RPCAddr": address,
+            "Status": self.status as u8,
+        })
     }
 }

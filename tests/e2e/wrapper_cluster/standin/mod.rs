@@ -1,24 +1,32 @@
-//! A dkron for tests: a program that does as dkron 4.0.9 (or 3.2.7) does, as far as the wrapper can tell.
+//! A fake dkron for tests. It behaves like dkron 4.0.9 or 3.2.7 in everything that the wrapper can observe.
 //!
-//! Modelled, and held against the real program by `conformance`: the command line and the configuration's sources, the
-//! order of the start, the HTTP API that the wrapper reads, gossip with its states, conflicts and timers, raft with its
-//! elections, membership and persistence, `TimeoutNow`, leaving, signals, plugins as processes, and enough of jobs to
-//! count ticks and to lose or keep the result of a long one. Stand-ins find each other over sockets of their own
-//! protocol ([`wire`]): no real dkron can join them.
+//! The `conformance` tests run the same checks against the fake and against real dkron. The fake models:
 //!
-//! Not modelled: gRPC, snapshots, TLS, encryption (a key only keeps strangers out), web pages, restore, pause, metrics,
-//! discovery providers, executors other than `shell` and `http` (GET only), retries, time zones, start and expiry of jobs.
+//! - the command line, the sources of configuration, and the order of the startup steps
+//! - the parts of the HTTP API that the wrapper and the tests use
+//! - Serf gossip, with its member states, name conflicts and timers
+//! - Raft, with elections, membership changes, persistence and `TimeoutNow`
+//! - leaving the cluster, signal handling, and plugins as child processes
+//! - enough of jobs to count scheduled runs, and to lose or keep the result of a long run
 //!
-//! `DKRON_STANDIN_GENERATION=3` makes it a 3.2.7 ([`generation`]); [`faults`] lists what can be asked to go wrong.
+//! It does not model gRPC, snapshots, TLS, encryption (`--encrypt` only keeps out nodes with another key), the web UI,
+//! restore, pause, metrics, discovery providers, executors other than `shell` and `http` (GET only), retries, time
+//! zones, or the start and expiry dates of jobs.
+//!
+//! Fakes talk to each other in their own protocol ([`wire`]), so a real dkron cannot join their cluster.
+//!
+//! Log lines, command output and errors imitate real dkron, including its odd wording. Do not reword them.
+//!
+//! `DKRON_STANDIN_GENERATION=3` selects dkron 3.2.7 (see [`version`]). [`faults`] lists the failures that tests can
+//! inject.
 
 mod address;
 mod agent;
-mod command;
+mod cli;
+mod config_file;
 mod events;
 mod faults;
-mod file;
 mod flags;
-mod generation;
 mod http;
 mod jobs;
 mod leadership;
@@ -31,58 +39,61 @@ mod rpc;
 mod rpc_server;
 mod serf;
 mod settings;
+mod sync;
 mod time;
+mod version;
 mod wire;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use generation::Generation;
 use settings::Settings;
+use version::MajorVersion;
 
-/// Runs the subcommand that `words` name.
-pub fn main(words: impl IntoIterator<Item = OsString>) -> ExitCode {
-    let words: Vec<String> = words.into_iter().map(|word| word.to_string_lossy().into_owned()).collect();
-    let Some((subcommand, rest)) = words.split_first() else { return help() };
+/// Runs the fake's command line. `args` does not include the program name.
+pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
+    let args: Vec<String> = args.into_iter().map(|arg| arg.to_string_lossy().into_owned()).collect();
+    let Some((subcommand, rest)) = args.split_first() else { return print_help() };
     match subcommand.as_str() {
-        "agent" => agent(rest),
-        "version" => command::version(rest),
-        "leave" => command::leave(rest),
-        "raft" => command::raft(rest),
-        plugin if jobs::plugin::is_one(plugin) => jobs::plugin::run(),
-        "help" | "--help" | "-h" => help(),
-        other => {
-            let why = match other.strip_prefix("--") {
+        "agent" => run_agent(rest),
+        "version" => cli::run_version(rest),
+        "leave" => cli::run_leave(rest),
+        "raft" => cli::run_raft(rest),
+        name if jobs::plugin::is_plugin_subcommand(name) => jobs::plugin::run(),
+        "help" | "--help" | "-h" => print_help(),
+        unknown => {
+            let error = match unknown.strip_prefix("--") {
                 Some(flag) => format!("unknown flag: --{flag}"),
-                None => format!("unknown command {other:?} for \"dkron\""),
+                None => format!("unknown command {unknown:?} for \"dkron\""),
             };
-            eprintln!("Error: {why}\nRun 'dkron --help' for usage.");
-            println!("{why}");
+            eprintln!("Error: {error}\nRun 'dkron --help' for usage.");
+            println!("{error}");
             ExitCode::FAILURE
         }
     }
 }
 
-fn agent(words: &[String]) -> ExitCode {
+/// Runs `dkron agent`.
+fn run_agent(args: &[String]) -> ExitCode {
     let usage = "dkron agent [flags]";
-    let ended = match flags::read(words, &flags::AGENT) {
-        Ok(given) if given.help => {
+    let result = match flags::parse(args, &flags::AGENT_FLAGS) {
+        Ok(parsed) if parsed.wants_help => {
             println!("Start a dkron agent\n\nUsage:\n  {usage}");
             return ExitCode::SUCCESS;
         }
-        Ok(given) => match Settings::read(given) {
-            Err(why) if Generation::from_environment() == Generation::Three => command::configuration_refused(&why),
+        Ok(parsed) => match Settings::load(parsed) {
+            Err(error) if MajorVersion::from_environment() == MajorVersion::V3 => cli::exit_with_config_error(&error),
             settings => settings.and_then(agent::run),
         },
-        Err(why) => Err(why),
+        Err(error) => Err(error),
     };
-    match ended {
+    match result {
         Ok(code) => ExitCode::from(code),
-        Err(why) => command::failed(&why, usage),
+        Err(error) => cli::report_failure(&error, usage),
     }
 }
 
-fn help() -> ExitCode {
+fn print_help() -> ExitCode {
     println!("Open source distributed job scheduling system\n\nUsage:\n  dkron [command]");
     ExitCode::SUCCESS
 }

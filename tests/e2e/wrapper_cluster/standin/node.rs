@@ -1,4 +1,4 @@
-//! One running node: its parts, and what they know together.
+//! The components and shared state of one running dkron node, which is either a server or an agent.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -6,38 +6,40 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::thread;
 
 use super::faults::Faults;
-use super::generation::Generation;
 use super::jobs::execution::Execution;
 use super::jobs::plugin::Plugins;
 use super::jobs::scheduler::Scheduler;
-use super::log::Log;
+use super::log::Logger;
 use super::member::{Member, Status};
-use super::raft::{Lookup, Raft};
-use super::rpc::Peer;
+use super::raft::storage::Server;
+use super::raft::{Raft, ServerLookup};
+use super::rpc::RaftPeer;
 use super::serf::Serf;
 use super::settings::Settings;
+use super::sync::lock;
+use super::version::MajorVersion;
 
-/// What dkron says of a store that a leave has closed.
-pub const CLOSED: &str = "database closed";
+/// dkron's error for using the job store after leaving the cluster has closed it.
+pub const STORE_CLOSED_ERROR: &str = "database closed";
 
 pub struct Node {
     pub settings: Settings,
-    pub generation: Generation,
+    pub version: MajorVersion,
     pub faults: Faults,
-    pub log: Log,
+    pub log: Logger,
     pub serf: Arc<Serf>,
-    /// Nothing on an agent, and before the start got so far.
+    /// Unset on an agent, and on a server that has not started Raft yet.
     pub raft: OnceLock<Arc<Raft>>,
-    pub lookup: Arc<Lookup>,
-    /// Servers by join and leave events: what a leave answers.
-    pub peers: Mutex<BTreeMap<String, Member>>,
+    pub server_lookup: Arc<ServerLookup>,
+    /// The servers that have joined and not left or failed since, by name. `/v1/leave` returns them.
+    pub known_servers: Mutex<BTreeMap<String, Member>>,
     pub scheduler: Scheduler,
     pub plugins: Plugins,
-    /// Commands that run here.
-    pub running: AtomicUsize,
-    /// Executions that this node follows.
-    pub active: Mutex<BTreeMap<String, Execution>>,
-    pub closed: AtomicBool,
+    /// The number of jobs that this node's executors are running.
+    pub running_jobs: AtomicUsize,
+    /// The unfinished executions that this node has dispatched, by execution ID.
+    pub active_executions: Mutex<BTreeMap<String, Execution>>,
+    pub store_closed: AtomicBool,
 }
 
 impl Node {
@@ -45,20 +47,20 @@ impl Node {
         self.raft.get()
     }
 
-    pub fn active(&self) -> MutexGuard<'_, BTreeMap<String, Execution>> {
-        self.active.lock().expect("nobody panics with this lock")
+    pub fn active_executions(&self) -> MutexGuard<'_, BTreeMap<String, Execution>> {
+        lock(&self.active_executions)
     }
 
-    pub fn peers(&self) -> MutexGuard<'_, BTreeMap<String, Member>> {
-        self.peers.lock().expect("nobody panics with this lock")
+    pub fn known_servers(&self) -> MutexGuard<'_, BTreeMap<String, Member>> {
+        lock(&self.known_servers)
     }
 
-    pub fn is_closed(&self) -> bool {
-        self.closed.load(Ordering::SeqCst)
+    pub fn is_store_closed(&self) -> bool {
+        self.store_closed.load(Ordering::SeqCst)
     }
 
-    /// Servers of the own region that are alive.
-    pub fn servers(&self) -> Vec<Member> {
+    /// The servers in this node's region that Serf considers alive.
+    pub fn alive_servers(&self) -> Vec<Member> {
         let mut members = self.serf.members();
         members.retain(|member| {
             member.is_server() && member.status == Status::Alive && member.tag("region") == self.settings.region
@@ -66,34 +68,43 @@ impl Node {
         members
     }
 
-    /// dkron compares raft's leader with everybody's tag. Without a leader both are empty for a member that is still in
-    /// its start: that one is then taken for the leader.
-    pub fn leader_member(&self) -> Option<Member> {
-        let leader = self.raft()?.leader();
-        self.serf.members().into_iter().find(|member| member.tag("rpc_addr") == leader)
+    /// The Raft leader's address, or an empty string if this node knows no leader.
+    pub fn leader_address(&self) -> String {
+        self.raft().map(|raft| raft.leader_address()).unwrap_or_default()
     }
 
-    /// What `raft list-peers` shows.
-    pub fn peers_of_raft(&self) -> Vec<Peer> {
+    /// The member whose `rpc_addr` tag equals the Raft leader's address.
+    ///
+    /// This reproduces a bug in dkron. Without a leader the address is empty, and so is the tag of a member that is
+    /// still starting, so that member is reported as the leader.
+    pub fn leader_member(&self) -> Option<Member> {
+        let leader_address = self.raft()?.leader_address();
+        self.serf.members().into_iter().find(|member| member.tag("rpc_addr") == leader_address)
+    }
+
+    /// The Raft configuration as `dkron raft list-peers` shows it.
+    pub fn raft_peers(&self) -> Vec<RaftPeer> {
         let Some(raft) = self.raft() else { return Vec::new() };
-        let (leader, servers) = (raft.leader(), raft.core().servers());
+        let leader_address = raft.leader_address();
+        let servers = raft.core().servers();
         let members = self.serf.members();
-        let known =
+        let find_member =
             |address: &str| members.iter().find(|member| member.is_server() && member.raft_address() == address);
-        let peer = |server: super::raft::journal::Server| Peer {
-            node: known(&server.address).map_or_else(|| "(unknown)".to_owned(), |member| member.name.clone()),
-            leader: server.address == leader,
+        let to_peer = |server: Server| RaftPeer {
+            node: find_member(&server.address).map_or_else(|| "(unknown)".to_owned(), |member| member.name.clone()),
+            is_leader: server.address == leader_address,
             id: server.id,
             address: server.address,
         };
-        servers.into_iter().map(peer).collect()
+        servers.into_iter().map(to_peer).collect()
     }
 
-    /// Leaves: waits for the starts of the scheduler, ends raft, closes the store, tells the others.
+    /// Leaves the cluster: waits for the runs that the scheduler has started, shuts Raft down, closes the job store,
+    /// and then leaves Serf. The process keeps running.
     ///
     /// # Errors
-    /// The second time: the store is closed.
-    pub fn stop(&self) -> Result<(), String> {
+    /// Fails on a server that has left before, because its store is already closed.
+    pub fn leave(&self) -> Result<(), String> {
         self.log.info("agent: Called member stop, now stopping", &[]);
         if self.faults.hang_on_leave {
             loop {
@@ -103,12 +114,12 @@ impl Node {
         if let Some(raft) = self.raft() {
             if self.scheduler.is_started() {
                 self.scheduler.stop();
-                self.scheduler.wait();
+                self.scheduler.wait_for_runs();
             }
             raft.shut_down();
         }
-        if self.settings.server && self.closed.swap(true, Ordering::SeqCst) {
-            return Err(CLOSED.to_owned());
+        if self.settings.is_server && self.store_closed.swap(true, Ordering::SeqCst) {
+            return Err(STORE_CLOSED_ERROR.to_owned());
         }
         self.serf.leave();
         Ok(())

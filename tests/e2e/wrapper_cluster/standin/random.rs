@@ -1,30 +1,36 @@
-//! Chance for timers, choices and made-up identifiers.
+//! Random values for timeouts, node selection and identifiers.
 
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::time::Duration;
 
-/// Any number.
-pub fn number() -> u64 {
+pub fn next_u64() -> u64 {
+    // Every `RandomState` has different keys, so even the hash of no input differs from call to call.
     RandomState::new().build_hasher().finish()
 }
 
-/// Between `least` and twice that.
-pub fn up_to_twice(least: Duration) -> Duration {
-    let micros = u64::try_from(least.as_micros()).unwrap_or(u64::MAX).max(1);
-    least + Duration::from_micros(number() % micros)
+/// Returns a random duration between `minimum` and twice `minimum`.
+pub fn add_jitter(minimum: Duration) -> Duration {
+    let micros = u64::try_from(minimum.as_micros()).unwrap_or(u64::MAX).max(1);
+    minimum + Duration::from_micros(next_u64() % micros)
 }
 
-/// A UUID in form, made anew for each answer.
+/// Returns 128 random bits in the text format of a UUID.
 pub fn uuid() -> String {
-    let (high, low) = (number(), number());
-    let (a, b, c) = (high >> 32, high >> 16 & 0xffff, high & 0xffff);
-    format!("{a:08x}-{b:04x}-{c:04x}-{:04x}-{:012x}", low >> 48, low & 0xffff_ffff_ffff)
+    let high = next_u64();
+    let low = next_u64();
+    format!(
+        "{:08x}-{:04x}-{:04x}-{:04x}-{:012x}",
+        high >> 32,
+        (high >> 16) & 0xffff,
+        high & 0xffff,
+        low >> 48,
+        low & 0xffff_ffff_ffff
+    )
 }
 
-/// Another order, by chance.
 pub fn shuffle<T>(items: &mut [T]) {
-    for at in (1..items.len()).rev() {
-        let other = usize::try_from(number() % (at as u64 + 1)).unwrap_or(0);
-        items.swap(at, other);
+    for index in (1..items.len()).rev() {
+        let other = usize::try_from(next_u64() % (index as u64 + 1)).unwrap_or(0);
+        items.swap(index, other);
     }
 }

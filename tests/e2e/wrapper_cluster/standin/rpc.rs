@@ -1,8 +1,8 @@
-//! Calls between stand-ins on the RPC port, where dkron speaks gRPC and raft.
+//! The messages and the client for the RPC port, on which real dkron serves both gRPC and Raft.
 
-use std::io;
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
+use std::{fmt, io, thread};
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -10,120 +10,124 @@ use serde_json::Value;
 
 use super::jobs::execution::Execution;
 use super::jobs::job::Job;
-use super::raft::message::{Append, Ask};
+use super::raft::message::{AppendRequest, VoteRequest};
 use super::wire;
 
-/// How long dkron dials.
-pub const DIAL: Duration = Duration::from_secs(10);
+/// How long dkron's gRPC client tries to connect.
+pub const GRPC_DIAL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What can be called. Each is answered with [`Reply`], `AgentRun` with several.
+/// A call to another node. Each call gets one [`Reply`], except `AgentRun`.
 #[derive(Serialize, Deserialize)]
 pub enum Request {
-    Append(Append),
-    Vote(Ask),
-    Configuration,
+    AppendEntries(AppendRequest),
+    Vote(VoteRequest),
+    GetRaftConfiguration,
     RemovePeer(String),
     Leave,
     SetJob(Job),
     DeleteJob(String),
     RunJob(String),
-    ActiveExecutions,
-    AgentRun { job: Job, execution: Execution },
+    GetActiveExecutions,
+    /// Runs a job on the called node, which replies when the execution starts and again when it finishes.
+    AgentRun {
+        job: Job,
+        execution: Execution,
+    },
     ExecutionDone(Execution),
     SetExecution(Execution),
 }
 
-/// A value, or dkron's sentence about what went wrong.
+/// The result of a call: a JSON value, or dkron's error message.
 pub type Reply = Result<Value, String>;
 
-/// One line of `raft list-peers`.
+/// One row of `dkron raft list-peers`.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct Peer {
+pub struct RaftPeer {
     pub node: String,
     pub id: String,
     pub address: String,
-    pub leader: bool,
+    pub is_leader: bool,
 }
 
-/// Calls `address` and waits for the answer as long as it takes.
+/// Dials `address` once and makes a call. There is no timeout for the reply.
 ///
 /// # Errors
-/// The connection's, or the sentence of the one that was called.
-pub fn call<T: DeserializeOwned>(address: &str, request: &Request, dial: Duration) -> io::Result<T> {
-    exchange(&mut wire::dial(address, dial)?, request)
+/// Fails if the connection fails, or if the called node returns an error.
+pub fn call<T: DeserializeOwned>(address: &str, request: &Request, dial_timeout: Duration) -> io::Result<T> {
+    round_trip(&mut wire::dial(address, dial_timeout)?, request)
 }
 
-/// One call on a connection.
+/// Makes a call on an open connection.
 ///
 /// # Errors
-/// The connection's, or the sentence of the one that was called.
-pub fn exchange<T: DeserializeOwned>(stream: &mut TcpStream, request: &Request) -> io::Result<T> {
+/// Fails if the connection fails, or if the called node returns an error.
+pub fn round_trip<T: DeserializeOwned>(stream: &mut TcpStream, request: &Request) -> io::Result<T> {
     wire::send(stream, request)?;
     let value = wire::receive::<Reply>(stream)?.map_err(io::Error::other)?;
     Ok(serde_json::from_value(value)?)
 }
 
-/// Dials for ten seconds, again and again while nobody listens, as gRPC does.
+/// Connects like dkron's gRPC client, which retries failed attempts until [`GRPC_DIAL_TIMEOUT`] has passed.
 ///
 /// # Errors
-/// gRPC's sentence.
-pub fn dial_patiently(address: &str) -> Result<TcpStream, String> {
-    let ends = Instant::now() + DIAL;
+/// Returns gRPC's message if `address` is empty or the timeout expires.
+pub fn dial_with_retries(address: &str) -> Result<TcpStream, String> {
+    let deadline = Instant::now() + GRPC_DIAL_TIMEOUT;
     if address.is_empty() {
         return Err("failed to exit idle mode: passthrough: received empty target in Build()".to_owned());
     }
     loop {
-        let left = ends.saturating_duration_since(Instant::now());
-        if left.is_zero() {
+        let remaining = deadline.saturating_duration_since(Instant::now());
+        if remaining.is_zero() {
             return Err("context deadline exceeded".to_owned());
         }
-        match wire::dial(address, left) {
+        match wire::dial(address, remaining) {
             Ok(stream) => return Ok(stream),
-            Err(_) => std::thread::sleep(Duration::from_millis(100).min(left)),
+            Err(_) => thread::sleep(Duration::from_millis(100).min(remaining)),
         }
     }
 }
 
-/// Calls as gRPC does.
+/// Makes a call that real dkron makes over gRPC, with the same dial retries and error messages.
 ///
 /// # Errors
-/// `Err(sentence)`; that of the one that was called comes with gRPC's words before it in `called`.
-pub fn grpc<T: DeserializeOwned>(address: &str, request: &Request) -> Result<T, Failure> {
-    let mut stream = dial_patiently(address).map_err(Failure::Dial)?;
-    let sent = wire::send(&mut stream, request).and_then(|()| wire::receive::<Reply>(&mut stream));
-    match sent {
-        Ok(Ok(value)) => serde_json::from_value(value).map_err(|error| Failure::Called(error.to_string())),
-        Ok(Err(sentence)) => Err(Failure::Called(sentence)),
-        Err(error) => Err(Failure::Broken(error.to_string())),
+/// Fails if the connection fails, or if the called node returns an error.
+pub fn call_grpc<T: DeserializeOwned>(address: &str, request: &Request) -> Result<T, GrpcError> {
+    let mut stream = dial_with_retries(address).map_err(GrpcError::Dial)?;
+    let reply = wire::send(&mut stream, request).and_then(|()| wire::receive::<Reply>(&mut stream));
+    match reply {
+        Ok(Ok(value)) => serde_json::from_value(value).map_err(|error| GrpcError::Remote(error.to_string())),
+        Ok(Err(message)) => Err(GrpcError::Remote(message)),
+        Err(error) => Err(GrpcError::Disconnected(error.to_string())),
     }
 }
 
-/// How a call failed.
+/// Why [`call_grpc`] failed. `Display` formats the error as gRPC would.
 #[derive(Debug)]
-pub enum Failure {
-    /// Nobody was reached.
+pub enum GrpcError {
+    /// No connection could be made.
     Dial(String),
-    /// The other side's sentence.
-    Called(String),
-    /// The connection ended before an answer.
-    Broken(String),
+    /// The called node returned an error, or a value of the wrong type.
+    Remote(String),
+    /// The connection closed before the reply arrived.
+    Disconnected(String),
 }
 
-impl Failure {
-    /// Without gRPC's words.
-    pub fn sentence(self) -> String {
+impl GrpcError {
+    /// The message without gRPC's `rpc error: …` prefix.
+    pub fn into_message(self) -> String {
         match self {
-            Self::Dial(sentence) | Self::Called(sentence) | Self::Broken(sentence) => sentence,
+            Self::Dial(message) | Self::Remote(message) | Self::Disconnected(message) => message,
         }
     }
 }
 
-impl std::fmt::Display for Failure {
-    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+impl fmt::Display for GrpcError {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Dial(sentence) => out.write_str(sentence),
-            Self::Called(sentence) => write!(out, "rpc error: code = Unknown desc = {sentence}"),
-            Self::Broken(sentence) => write!(out, "rpc error: code = Unavailable desc = {sentence}"),
+            Self::Dial(message) => formatter.write_str(message),
+            Self::Remote(message) => write!(formatter, "rpc error: code = Unknown desc = {message}"),
+            Self::Disconnected(message) => write!(formatter, "rpc error: code = Unavailable desc = {message}"),
         }
     }
 }

@@ -1,6 +1,6 @@
-//! The RPC port: calls of other stand-ins and of the command line, and the wrapper's Raft messages.
+//! Serves the RPC port: calls from other fakes and from the command line, and real Raft requests from the wrapper.
 
-use std::io::Write;
+use std::io::{self, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
 use std::thread;
@@ -17,87 +17,95 @@ use super::raft::{Raft, real_protocol};
 use super::rpc::{self, Reply, Request};
 use super::wire;
 
-pub const NO_PARENT: &str = "specified parent job not found";
-const DOWN: &str = "raft is already shutdown";
-const NOT_LEADER: &str = "grpc: Error, server is not leader, this operation should be run on the leader";
+pub const PARENT_NOT_FOUND_ERROR: &str = "specified parent job not found";
+const RAFT_SHUTDOWN_ERROR: &str = "raft is already shutdown";
+const NOT_LEADER_ERROR: &str = "grpc: Error, server is not leader, this operation should be run on the leader";
 
-/// Answers for as long as the process lives.
+/// Accepts connections until the process exits.
 pub fn serve(node: &Arc<Node>, listener: &TcpListener) {
     for stream in listener.incoming().filter_map(Result::ok) {
         let node = Arc::clone(node);
-        thread::spawn(move || converse(&node, stream));
+        thread::spawn(move || handle_connection(&node, stream));
     }
 }
 
-fn converse(node: &Arc<Node>, mut stream: TcpStream) {
+/// Handles requests until the connection closes or fails. The first byte of each request identifies its protocol.
+fn handle_connection(node: &Arc<Node>, mut stream: TcpStream) {
     let _ = stream.set_nodelay(true);
-    let mut first = [0];
-    while stream.peek(&mut first).is_ok_and(|read| read == 1) {
-        let went_on = match first[0] {
-            real_protocol::APPEND_ENTRIES if !node.faults.raft_tls => reject_entries(node, &mut stream),
-            real_protocol::TIMEOUT_NOW if !node.faults.raft_tls => take_over(node, &mut stream),
-            wire::MARK => match wire::receive(&mut stream) {
-                Ok(Request::AgentRun { job, execution }) => return run::serve(node, stream, &job, execution),
-                Ok(request) => wire::send(&mut stream, &answer(node, request)),
+    let mut first_byte = [0];
+    while stream.peek(&mut first_byte).is_ok_and(|count| count == 1) {
+        let result = match first_byte[0] {
+            real_protocol::APPEND_ENTRIES if !node.faults.raft_tls => reject_append_entries(node, &mut stream),
+            real_protocol::TIMEOUT_NOW if !node.faults.raft_tls => handle_timeout_now(node, &mut stream),
+            wire::MAGIC_BYTE => match wire::receive(&mut stream) {
+                Ok(Request::AgentRun { job, execution }) => {
+                    return run::handle_agent_run(node, stream, &job, execution);
+                }
+                Ok(request) => wire::send(&mut stream, &handle_request(node, request)),
                 Err(error) => Err(error),
             },
             _ => return,
         };
-        if went_on.is_err() {
+        if result.is_err() {
             return;
         }
     }
 }
 
-fn reject_entries(node: &Node, stream: &mut TcpStream) -> std::io::Result<()> {
+/// Rejects a real `AppendEntries` request of term 0. The rejection contains this node's term and last log index.
+fn reject_append_entries(node: &Node, stream: &mut TcpStream) -> io::Result<()> {
     real_protocol::read_request(stream)?;
-    let core = node.raft().ok_or(std::io::ErrorKind::NotConnected)?.core();
-    let response = real_protocol::rejection(core.journal.term, core.journal.last_index());
+    let core = node.raft().ok_or(io::ErrorKind::NotConnected)?.core();
+    let response = real_protocol::encode_rejection(core.storage.term, core.storage.last_index());
     drop(core);
     stream.write_all(&response)
 }
 
-fn take_over(node: &Arc<Node>, stream: &mut TcpStream) -> std::io::Result<()> {
+/// Handles a real `TimeoutNow` request, which the wrapper sends to transfer leadership to this node.
+fn handle_timeout_now(node: &Arc<Node>, stream: &mut TcpStream) -> io::Result<()> {
     real_protocol::read_request(stream)?;
-    let Some(raft) = node.raft() else { return Err(std::io::ErrorKind::NotConnected.into()) };
+    let Some(raft) = node.raft() else { return Err(io::ErrorKind::NotConnected.into()) };
     stream.write_all(real_protocol::TIMEOUT_NOW_RESPONSE)?;
-    if !node.faults.refuse_handover {
-        raft.take_over();
+    if !node.faults.ignore_timeout_now {
+        raft.handle_timeout_now();
     }
     Ok(())
 }
 
-fn answer(node: &Arc<Node>, request: Request) -> Reply {
+fn handle_request(node: &Arc<Node>, request: Request) -> Reply {
+    // Only servers provide these calls. An agent only handles `AgentRun`.
     let Some(raft) = node.raft() else {
         return Err("unknown service types.v1.Dkron".to_owned());
     };
     match request {
-        Request::Append(append) => value(&raft.on_append(&append).ok_or(DOWN)?),
-        Request::Vote(ask) => value(&raft.on_ask(&ask).ok_or(DOWN)?),
-        Request::Configuration => value(&node.peers_of_raft()),
-        Request::RemovePeer(id) => done(remove_peer(node, raft, &id)),
-        Request::Leave => done(node.stop()),
-        Request::SetJob(job) => done(set_job(node, raft, job)),
-        Request::DeleteJob(name) => delete_job(node, raft, &name).and_then(|job| value(&job)),
-        Request::RunJob(name) => run::start(node, &name).and_then(|job| value(&job)),
-        Request::ActiveExecutions => value(&node.active().values().collect::<Vec<_>>()),
-        Request::ExecutionDone(execution) => done(execution_done(node, raft, execution)),
-        Request::SetExecution(execution) => {
-            if let Err(why) = raft.command(Command::SetExecution(execution)) {
-                // dkron gives up its life here.
-                node.log.fatal("agent: error applying SetExecutionType", &[("error", &why)]);
-            }
-            done(Ok(()))
+        Request::AppendEntries(request) => {
+            json_reply(&raft.handle_append_request(&request).ok_or(RAFT_SHUTDOWN_ERROR)?)
         }
-        Request::AgentRun { .. } => Err("a stream of its own".to_owned()),
+        Request::Vote(request) => json_reply(&raft.handle_vote_request(&request).ok_or(RAFT_SHUTDOWN_ERROR)?),
+        Request::GetRaftConfiguration => json_reply(&node.raft_peers()),
+        Request::RemovePeer(id) => empty_reply(remove_peer(node, raft, &id)),
+        Request::Leave => empty_reply(node.leave()),
+        Request::SetJob(job) => empty_reply(set_job(node, raft, job)),
+        Request::DeleteJob(name) => delete_job(node, raft, &name).and_then(|job| json_reply(&job)),
+        Request::RunJob(name) => run::run_job(node, &name).and_then(|job| json_reply(&job)),
+        Request::GetActiveExecutions => json_reply(&node.active_executions().values().collect::<Vec<_>>()),
+        Request::ExecutionDone(execution) => empty_reply(handle_execution_done(node, raft, execution)),
+        Request::SetExecution(execution) => {
+            if let Err(error) = raft.apply_command(Command::SetExecution(execution)) {
+                // Real dkron also exits if it cannot commit the start of an execution.
+                node.log.fatal("agent: error applying SetExecutionType", &[("error", &error)]);
+            }
+            empty_reply(Ok(()))
+        }
+        Request::AgentRun { .. } => Err("AgentRun is a streaming call and cannot have a single reply".to_owned()),
     }
 }
 
-fn value(of: &impl Serialize) -> Reply {
-    serde_json::to_value(of).map_err(|error| error.to_string())
+fn json_reply(value: &impl Serialize) -> Reply {
+    serde_json::to_value(value).map_err(|error| error.to_string())
 }
 
-fn done(result: Result<(), String>) -> Reply {
+fn empty_reply(result: Result<(), String>) -> Reply {
     result.map(|()| Value::Null)
 }
 
@@ -105,46 +113,48 @@ fn remove_peer(node: &Node, raft: &Raft, id: &str) -> Result<(), String> {
     if !raft.core().servers().iter().any(|server| server.id == id) {
         return Err(format!("id {id:?} was not found in the Raft configuration"));
     }
-    let removed = raft.remove_server(id);
-    match &removed {
+    let result = raft.remove_server(id);
+    match &result {
         Ok(()) => node.log.warning("removed Raft peer", &[("peer", id)]),
-        Err(why) => node.log.warning("failed to remove Raft peer", &[("error", why), ("peer", id)]),
+        Err(error) => node.log.warning("failed to remove Raft peer", &[("error", error), ("peer", id)]),
     }
-    removed
+    result
 }
 
 fn set_job(node: &Node, raft: &Raft, job: Job) -> Result<(), String> {
-    if !job.parent.is_empty() && raft.core().store.job(&job.parent).is_none() {
-        return Err(NO_PARENT.to_owned());
+    if !job.parent_job.is_empty() && raft.core().store.job(&job.parent_job).is_none() {
+        return Err(PARENT_NOT_FOUND_ERROR.to_owned());
     }
-    raft.command(Command::SetJob(Box::new(job.clone())))?;
-    node.scheduler.set(job);
+    raft.apply_command(Command::SetJob(Box::new(job.clone())))?;
+    node.scheduler.set_job(job);
     Ok(())
 }
 
 fn delete_job(node: &Node, raft: &Raft, name: &str) -> Result<Job, String> {
     let job = raft.core().store.job(name).cloned();
-    raft.command(Command::DeleteJob(name.to_owned()))?;
+    raft.apply_command(Command::DeleteJob(name.to_owned()))?;
     let job = job.ok_or("grpc: Error wrong response from apply in DeleteJob: not found")?;
-    node.scheduler.remove(name);
+    node.scheduler.remove_job(name);
     Ok(job)
 }
 
-/// Recorded by the leader; another server passes it on and says that it is none.
-fn execution_done(node: &Arc<Node>, raft: &Raft, execution: Execution) -> Result<(), String> {
+/// Records a finished execution, and runs the job's dependent jobs if it succeeded.
+///
+/// A server that is not the leader forwards the execution to the leader, and returns an error even if that worked.
+fn handle_execution_done(node: &Arc<Node>, raft: &Raft, execution: Execution) -> Result<(), String> {
     if !raft.is_leader() {
-        let _ = rpc::grpc::<()>(&raft.leader(), &Request::ExecutionDone(execution));
-        return Err(NOT_LEADER.to_owned());
+        let _ = rpc::call_grpc::<()>(&raft.leader_address(), &Request::ExecutionDone(execution));
+        return Err(NOT_LEADER_ERROR.to_owned());
     }
-    if raft.core().store.job(&execution.job).is_none() {
+    if raft.core().store.job(&execution.job_name).is_none() {
         return Err("not found".to_owned());
     }
-    let name = execution.job.clone();
-    raft.command(Command::ExecutionDone(execution))?;
-    let stored = |name: &str| raft.core().store.job(name).cloned();
-    let dependents = stored(&name).filter(|job| job.status == "success").and_then(|job| job.dependent_jobs);
-    for job in dependents.iter().flatten().filter_map(|name| stored(name)).filter(|job| !job.disabled) {
-        run::start_due(node, &job);
+    let job_name = execution.job_name.clone();
+    raft.apply_command(Command::ExecutionDone(execution))?;
+    let find_job = |name: &str| raft.core().store.job(name).cloned();
+    let dependents = find_job(&job_name).filter(|job| job.status == "success").and_then(|job| job.dependent_jobs);
+    for job in dependents.iter().flatten().filter_map(|name| find_job(name)).filter(|job| !job.disabled) {
+        run::run_due_job(node, &job);
     }
     Ok(())
 }

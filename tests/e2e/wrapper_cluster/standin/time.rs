@@ -1,80 +1,86 @@
-//! Points in time as dkron writes them: RFC 3339 with nanoseconds in JSON, RFC 9110 in HTTP headers.
+//! Timestamps, and the formats in which dkron writes them: RFC 3339 in JSON and logs, and RFC 9110 in HTTP headers.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// Nanoseconds since 1970; 0 stands for Go's zero time, which dkron shows for what has not happened.
-pub type Nanos = u64;
+/// Nanoseconds since the Unix epoch. 0 represents Go's zero time, which dkron shows for events that have not happened.
+pub type UnixNanos = u64;
 
-/// What Go writes for a time that was never set.
-const ZERO: &str = "0001-01-01T00:00:00Z";
+pub const NANOS_PER_SECOND: u64 = 1_000_000_000;
 
-pub fn now() -> Nanos {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_nanos()).unwrap_or(u64::MAX)
+const GO_ZERO_TIME: &str = "0001-01-01T00:00:00Z";
+
+pub fn now() -> UnixNanos {
+    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    u64::try_from(since_epoch.as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// The next full second at least `wait` away, as dkron's `@every` counts.
-pub fn next_second(from: Nanos, wait: Duration) -> Nanos {
-    let second = 1_000_000_000;
-    let wait = wait.as_secs().max(1) * second;
-    (from + wait) / second * second
+/// Adds `interval` to `from` and rounds down to a whole second, as dkron's `@every` does. The interval is counted in
+/// whole seconds, and is at least one second.
+pub fn add_whole_seconds(from: UnixNanos, interval: Duration) -> UnixNanos {
+    let interval_nanos = interval.as_secs().max(1) * NANOS_PER_SECOND;
+    (from + interval_nanos) / NANOS_PER_SECOND * NANOS_PER_SECOND
 }
 
-/// `2026-11-23T18:15:41.007311059Z`, without trailing zeros.
-pub fn rfc3339(at: Nanos) -> String {
-    if at == 0 {
-        return ZERO.to_owned();
+/// Formats a timestamp like `2026-11-23T18:15:41.007311059Z`. The fraction has no trailing zeros.
+pub fn format_rfc3339(timestamp: UnixNanos) -> String {
+    if timestamp == 0 {
+        return GO_ZERO_TIME.to_owned();
     }
-    let Civil { year, month, day, hour, minute, second, .. } = Civil::of(at);
-    let fraction = match at % 1_000_000_000 {
+    let DateTime { year, month, day, hour, minute, second, .. } = DateTime::from_unix_nanos(timestamp);
+    let fraction = match timestamp % NANOS_PER_SECOND {
         0 => String::new(),
         nanos => format!(".{}", format!("{nanos:09}").trim_end_matches('0')),
     };
     format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}{fraction}Z")
 }
 
-/// `Mon, 23 Nov 2026 18:15:36 GMT`.
-pub fn http_date(at: Nanos) -> String {
-    const DAYS: [&str; 7] = ["Sun", "Mon", "Tue", "Wed", "Thu", "Fri", "Sat"];
+/// Formats a timestamp like `Mon, 23 Nov 2026 18:15:36 GMT`.
+pub fn format_http_date(timestamp: UnixNanos) -> String {
+    const WEEKDAYS: [&str; 7] = ["Sun", "Mon", "Tue", "Wed", "Thu", "Fri", "Sat"];
     const MONTHS: [&str; 12] = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
-    let Civil { year, month, day, hour, minute, second, weekday } = Civil::of(at);
-    let name = |names: &[&'static str], at: u64| names.get(usize::try_from(at).unwrap_or(0)).copied().unwrap_or("");
-    let (weekday, month) = (name(&DAYS, weekday), name(&MONTHS, month - 1));
+    let DateTime { year, month, day, hour, minute, second, weekday } = DateTime::from_unix_nanos(timestamp);
+    let name_at =
+        |names: &[&'static str], index: u64| names.get(usize::try_from(index).unwrap_or(0)).copied().unwrap_or("");
+    let weekday = name_at(&WEEKDAYS, weekday);
+    let month = name_at(&MONTHS, month - 1);
     format!("{weekday}, {day:02} {month} {year:04} {hour:02}:{minute:02}:{second:02} GMT")
 }
 
-/// A point in time by the calendar, UTC.
-pub struct Civil {
+/// A calendar date and time in UTC.
+pub struct DateTime {
     pub year: u64,
-    /// 1 to 12.
+    /// From 1 to 12.
     pub month: u64,
-    /// 1 to 31.
+    /// From 1 to 31.
     pub day: u64,
     pub hour: u64,
     pub minute: u64,
     pub second: u64,
-    /// 0 is Sunday.
+    /// From 0 (Sunday) to 6.
     pub weekday: u64,
 }
 
-impl Civil {
-    pub fn of(at: Nanos) -> Self {
-        let seconds = at / 1_000_000_000;
+impl DateTime {
+    pub fn from_unix_nanos(timestamp: UnixNanos) -> Self {
+        let seconds = timestamp / NANOS_PER_SECOND;
         let days = seconds / 86_400;
-        // Days since the first of March of the year 0, so that a leap day is the last of its year.
-        let shifted = days + 719_468;
-        let (era, of_era) = (shifted / 146_097, shifted % 146_097);
-        let years = (of_era - of_era / 1460 + of_era / 36_524 - of_era / 146_096) / 365;
-        let of_year = of_era - (365 * years + years / 4 - years / 100);
-        let from_march = (5 * of_year + 2) / 153;
-        let month = if from_march < 10 { from_march + 3 } else { from_march - 9 };
+        // Count days from 1 March of the year 0, so that a leap day is the last day of its year.
+        let shifted_days = days + 719_468;
+        // An era is the 400-year cycle of the Gregorian calendar, which has 146,097 days.
+        let era = shifted_days / 146_097;
+        let day_of_era = shifted_days % 146_097;
+        let year_of_era = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
+        let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
+        let months_since_march = (5 * day_of_year + 2) / 153;
+        let month = if months_since_march < 10 { months_since_march + 3 } else { months_since_march - 9 };
         Self {
-            year: years + era * 400 + u64::from(month <= 2),
+            year: year_of_era + era * 400 + u64::from(month <= 2),
             month,
-            day: of_year - (153 * from_march + 2) / 5 + 1,
+            day: day_of_year - (153 * months_since_march + 2) / 5 + 1,
             hour: seconds / 3600 % 24,
             minute: seconds / 60 % 60,
             second: seconds % 60,
+            // 1 January 1970 was a Thursday.
             weekday: (days + 4) % 7,
         }
     }

@@ -1,4 +1,6 @@
-//! How stand-ins talk: one letter, a length of four bytes, then JSON. No real dkron understands it.
+//! The framing of TCP messages between fakes: a magic byte, a 4-byte big-endian length, and a JSON body.
+//!
+//! Real dkron does not understand this format.
 
 use std::io::{self, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
@@ -7,50 +9,52 @@ use std::time::Duration;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// The first byte of every message. Raft's own messages begin with 0 to 4, HTTP/2 with `P`.
-pub const MARK: u8 = b'S';
+/// The first byte of every message. It tells these messages from real Raft requests, which start with a byte from 0 to
+/// 4, and from HTTP/2, which starts with `P`.
+pub const MAGIC_BYTE: u8 = b'S';
 
-const LARGEST: usize = 64 << 20;
+const MAX_BODY_BYTES: usize = 64 << 20;
 
-/// Connects to the first address behind `address` that answers within `limit`.
+/// Tries each socket address that `address` resolves to for up to `timeout`, and returns the first connection.
 ///
 /// # Errors
-/// What the last one said.
-pub fn dial(address: &str, limit: Duration) -> io::Result<TcpStream> {
-    let mut last = io::Error::new(io::ErrorKind::InvalidInput, "passthrough: received empty target in Build()");
+/// Fails if `address` is empty or cannot be resolved. If every attempt fails, returns the last error.
+pub fn dial(address: &str, timeout: Duration) -> io::Result<TcpStream> {
+    let mut last_error = io::Error::new(io::ErrorKind::InvalidInput, "passthrough: received empty target in Build()");
     if address.is_empty() {
-        return Err(last);
+        return Err(last_error);
     }
     for address in address.to_socket_addrs()? {
-        match TcpStream::connect_timeout(&address, limit) {
+        match TcpStream::connect_timeout(&address, timeout) {
             Ok(stream) => {
                 stream.set_nodelay(true)?;
                 return Ok(stream);
             }
-            Err(error) => last = error,
+            Err(error) => last_error = error,
         }
     }
-    Err(last)
+    Err(last_error)
 }
 
 /// # Errors
-/// The connection's.
+/// Fails if the message cannot be encoded or written.
 pub fn send(stream: &mut TcpStream, message: &impl Serialize) -> io::Result<()> {
     let json = serde_json::to_vec(message)?;
     let length = u32::try_from(json.len()).map_err(io::Error::other)?;
-    let mut bytes = vec![MARK];
-    bytes.extend(length.to_be_bytes());
-    bytes.extend(json);
-    stream.write_all(&bytes)
+    let mut frame = vec![MAGIC_BYTE];
+    frame.extend(length.to_be_bytes());
+    frame.extend(json);
+    stream.write_all(&frame)
 }
 
 /// # Errors
-/// The connection's, its end, or a message of something else.
+/// Fails if the connection breaks or closes, or if the data is not a valid message.
 pub fn receive<T: DeserializeOwned>(stream: &mut TcpStream) -> io::Result<T> {
-    let mut head = [0; 5];
-    stream.read_exact(&mut head)?;
-    let length = u32::from_be_bytes([head[1], head[2], head[3], head[4]]) as usize;
-    if head[0] != MARK || length > LARGEST {
+    let mut header = [0; 5];
+    stream.read_exact(&mut header)?;
+    let [magic_byte, length_bytes @ ..] = header;
+    let length = u32::from_be_bytes(length_bytes) as usize;
+    if magic_byte != MAGIC_BYTE || length > MAX_BODY_BYTES {
         return Err(io::ErrorKind::InvalidData.into());
     }
     let mut json = vec![0; length];

@@ -1,4 +1,4 @@
-//! Jobs: what they are, when they are due, where they run and what became of them.
+//! Jobs: their definitions, schedules, dispatch, execution and stored results.
 
 pub mod execution;
 pub mod job;

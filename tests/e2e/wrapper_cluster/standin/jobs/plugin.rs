@@ -1,11 +1,14 @@
-//! The executors, in processes of their own: `dkron shell` runs all jobs, `dkron http` is there and does nothing. They
-//! outlive a dkron that is killed, as dkron's do, and so do the commands.
+//! The executor plugins, which run as child processes of the node.
+//!
+//! `dkron shell` runs every job, including HTTP jobs. It reads requests from stdin and writes results to stdout, one
+//! line of JSON each. `dkron http` does nothing, and only exists because real dkron has such a process. As with real
+//! dkron, the plugins and their commands keep running if the node is killed.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
-use std::process::{Child, ChildStdin, Command, ExitCode, Stdio};
+use std::process::{Child, ChildStdin, Command, ExitCode, ExitStatus, Stdio};
 use std::sync::atomic::AtomicBool;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex};
@@ -15,51 +18,70 @@ use std::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 
 use super::job::Job;
-use crate::standin::generation::Generation;
+use crate::standin::sync::lock;
+use crate::standin::version::MajorVersion;
 use crate::standin::{random, settings};
 
-/// Tells a plugin that dkron started it.
-const COOKIE: &str = "DKRON_PLUGIN_MAGIC_COOKIE";
+/// The environment variable from which a plugin knows that dkron started it.
+const COOKIE_VARIABLE: &str = "DKRON_PLUGIN_MAGIC_COOKIE";
 
-const NAMES: [&str; 2] = ["shell", "http"];
+const PLUGIN_NAMES: [&str; 2] = ["shell", "http"];
 
-/// Whether a subcommand is a plugin. Version 3 has programs of their own for them, which people do not find here.
-pub fn is_one(subcommand: &str) -> bool {
-    let inside = Generation::from_environment() == Generation::Four || std::env::var_os(COOKIE).is_some();
-    inside && NAMES.contains(&subcommand)
+/// Whether `subcommand` starts a plugin.
+///
+/// dkron 3 ships its plugins as separate programs. As version 3, the fake therefore only accepts these subcommands when
+/// it has started the process itself.
+pub fn is_plugin_subcommand(subcommand: &str) -> bool {
+    let has_plugin_subcommands =
+        MajorVersion::from_environment() == MajorVersion::V4 || std::env::var_os(COOKIE_VARIABLE).is_some();
+    has_plugin_subcommands && PLUGIN_NAMES.contains(&subcommand)
 }
 
 #[derive(Serialize, Deserialize)]
-struct Order {
-    number: u64,
+struct PluginRequest {
+    id: u64,
     job: Job,
 }
 
-/// What became of a command.
+#[derive(Serialize, Deserialize)]
+struct PluginResponse {
+    request_id: u64,
+    result: JobResult,
+}
+
 #[derive(Debug, Serialize, Deserialize)]
-pub struct Outcome {
-    number: u64,
+pub struct JobResult {
     pub success: bool,
     pub output: String,
 }
 
-/// The plugins of one dkron.
+impl JobResult {
+    /// A failed run whose only output is the error message.
+    pub fn failure(error: &str) -> Self {
+        Self { success: false, output: format!("{error}\n") }
+    }
+}
+
+/// The channels that wait for a result, by request ID.
+type PendingResults = Mutex<BTreeMap<u64, Sender<JobResult>>>;
+
+/// The node's handle to its plugin processes.
 pub struct Plugins {
     children: Mutex<Vec<Child>>,
-    orders: Mutex<ChildStdin>,
-    waiting: Arc<Mutex<BTreeMap<u64, Sender<Outcome>>>>,
+    shell_stdin: Mutex<ChildStdin>,
+    pending: Arc<PendingResults>,
 }
 
 impl Plugins {
     /// # Errors
-    /// A child that cannot be started.
+    /// Fails if a plugin process cannot be started.
     pub fn start() -> io::Result<Self> {
         let mut children = Vec::new();
-        for name in NAMES {
+        for name in PLUGIN_NAMES {
             let child = Command::new("/proc/self/exe")
-                .arg0(own_path())
+                .arg0(invoked_path())
                 .arg(name)
-                .env(COOKIE, "1")
+                .env(COOKIE_VARIABLE, "1")
                 .stdin(Stdio::piped())
                 .stdout(Stdio::piped())
                 .stderr(Stdio::null())
@@ -67,53 +89,54 @@ impl Plugins {
             children.push(child);
         }
         let shell = &mut children[0];
-        let orders = shell.stdin.take().ok_or(io::ErrorKind::BrokenPipe)?;
-        let answers = shell.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?;
-        let waiting: Arc<Mutex<BTreeMap<u64, Sender<Outcome>>>> = Arc::default();
-        let sorting = Arc::clone(&waiting);
+        let shell_stdin = shell.stdin.take().ok_or(io::ErrorKind::BrokenPipe)?;
+        let shell_stdout = shell.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?;
+        let pending: Arc<PendingResults> = Arc::default();
+        let reader_pending = Arc::clone(&pending);
         thread::spawn(move || {
-            for line in BufReader::new(answers).lines().map_while(Result::ok) {
-                let Ok(outcome) = serde_json::from_str::<Outcome>(&line) else { continue };
-                if let Some(sender) = sorting.lock().expect("nobody panics with this lock").remove(&outcome.number) {
-                    let _ = sender.send(outcome);
+            for line in BufReader::new(shell_stdout).lines().map_while(Result::ok) {
+                let Ok(response) = serde_json::from_str::<PluginResponse>(&line) else { continue };
+                if let Some(sender) = lock(&reader_pending).remove(&response.request_id) {
+                    let _ = sender.send(response.result);
                 }
             }
-            // Whoever waits for a dead plugin learns it by a closed channel.
-            sorting.lock().expect("nobody panics with this lock").clear();
+            // The plugin has exited. Dropping the senders wakes the threads that still wait for a result.
+            lock(&reader_pending).clear();
         });
-        Ok(Self { children: Mutex::new(children), orders: Mutex::new(orders), waiting })
+        Ok(Self { children: Mutex::new(children), shell_stdin: Mutex::new(shell_stdin), pending })
     }
 
-    /// Has the shell plugin run the job's command; the answer comes when it ends.
-    pub fn execute(&self, job: &Job) -> Receiver<Outcome> {
+    /// Sends a job to the shell plugin. The returned channel delivers the result, or closes if the plugin has exited.
+    pub fn execute(&self, job: &Job) -> Receiver<JobResult> {
         let (sender, receiver) = channel();
-        let number = random::number();
-        self.waiting.lock().expect("nobody panics with this lock").insert(number, sender);
-        let order = serde_json::to_string(&Order { number, job: job.clone() }).unwrap_or_default();
-        if writeln!(self.orders.lock().expect("nobody panics with this lock"), "{order}").is_err() {
-            self.waiting.lock().expect("nobody panics with this lock").remove(&number);
+        let id = random::next_u64();
+        lock(&self.pending).insert(id, sender);
+        let line = serde_json::to_string(&PluginRequest { id, job: job.clone() }).unwrap_or_default();
+        if writeln!(lock(&self.shell_stdin), "{line}").is_err() {
+            lock(&self.pending).remove(&id);
         }
         receiver
     }
 
-    /// Ends the plugins; commands that they run go on.
+    /// Kills the plugins. Commands that they have started keep running.
     pub fn stop(&self) {
-        for child in self.children.lock().expect("nobody panics with this lock").iter_mut() {
+        for child in lock(&self.children).iter_mut() {
             let _ = child.kill();
             let _ = child.wait();
         }
     }
 }
 
-/// The name under which this program was called, so that its children are called `dkron` too.
-fn own_path() -> PathBuf {
-    let called = PathBuf::from(std::env::args_os().next().unwrap_or_default());
-    std::path::absolute(&called).ok().filter(|path| path.exists()).unwrap_or(called)
+/// The path by which this program was invoked. The test program only acts as the fake when it is named `dkron`, so the
+/// plugins need the same `argv[0]`.
+fn invoked_path() -> PathBuf {
+    let argv0 = PathBuf::from(std::env::args_os().next().unwrap_or_default());
+    std::path::absolute(&argv0).ok().filter(|path| path.exists()).unwrap_or(argv0)
 }
 
-/// `dkron shell` and `dkron http`.
+/// Runs a plugin process: `dkron shell` or `dkron http`.
 pub fn run() -> ExitCode {
-    if std::env::var_os(COOKIE).is_none() {
+    if std::env::var_os(COOKIE_VARIABLE).is_none() {
         eprintln!(
             "This binary is a plugin. These are not meant to be executed directly.\n\
              Please execute the program that consumes these plugins, which will\n\
@@ -121,65 +144,73 @@ pub fn run() -> ExitCode {
         );
         return ExitCode::FAILURE;
     }
+    // Ignore SIGINT, by installing a handler that sets an unused flag.
     let _ = signal_hook::flag::register(signal_hook::consts::SIGINT, Arc::new(AtomicBool::new(false)));
     for line in io::stdin().lines().map_while(Result::ok) {
-        let Ok(order) = serde_json::from_str::<Order>(&line) else { continue };
+        let Ok(request) = serde_json::from_str::<PluginRequest>(&line) else { continue };
         thread::spawn(move || {
-            let (success, output) =
-                if order.job.executor == "http" { request(&order.job) } else { command(&order.job) };
-            let outcome = Outcome { number: order.number, success, output };
-            let line = serde_json::to_string(&outcome).unwrap_or_default();
+            let job = &request.job;
+            let result = if job.executor == "http" { run_http_job(job) } else { run_shell_job(job) };
+            let line = serde_json::to_string(&PluginResponse { request_id: request.id, result }).unwrap_or_default();
             let _ = writeln!(io::stdout().lock(), "{line}");
         });
     }
-    // dkron is gone, and nobody told the plugin.
+    // The node has exited without stopping this plugin. A real plugin would not notice, and would keep running.
     loop {
         thread::park();
     }
 }
 
 /// Runs an HTTP job. Its output is the response body.
-fn request(job: &Job) -> (bool, String) {
+fn run_http_job(job: &Job) -> JobResult {
     let agent = ureq::Agent::from(ureq::Agent::config_builder().proxy(None).build());
-    match agent.get(job.configured("url")).call().and_then(|response| response.into_body().read_to_string()) {
-        Ok(body) => (true, body),
-        Err(error) => (false, format!("{error}\n")),
+    match agent.get(job.executor_option("url")).call().and_then(|response| response.into_body().read_to_string()) {
+        Ok(body) => JobResult { success: true, output: body },
+        Err(error) => JobResult::failure(&error.to_string()),
     }
 }
 
-/// Runs what the job says. What it printed comes after the reason why it failed.
-fn command(job: &Job) -> (bool, String) {
-    let line = job.configured("command");
-    let words: Vec<&str> =
-        if job.configured("shell") == "true" { vec!["/bin/sh", "-c", line] } else { line.split_whitespace().collect() };
-    let Some((program, arguments)) = words.split_first() else { return (false, "No command found\n".to_owned()) };
+/// Runs a shell job. Its output is the error message if it failed, followed by its stdout and then its stderr.
+fn run_shell_job(job: &Job) -> JobResult {
+    let command_line = job.executor_option("command");
+    let argv: Vec<&str> = if job.executor_option("shell") == "true" {
+        vec!["/bin/sh", "-c", command_line]
+    } else {
+        command_line.split_whitespace().collect()
+    };
+    let Some((program, args)) = argv.split_first() else { return JobResult::failure("No command found") };
     let mut command = Command::new(program);
-    command.args(arguments).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).env_remove(COOKIE);
-    command.envs(job.configured("env").split(',').filter_map(|pair| pair.split_once('=')));
-    if !job.configured("cwd").is_empty() {
-        command.current_dir(job.configured("cwd"));
+    command.args(args).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).env_remove(COOKIE_VARIABLE);
+    command.envs(job.executor_option("env").split(',').filter_map(|pair| pair.split_once('=')));
+    if !job.executor_option("cwd").is_empty() {
+        command.current_dir(job.executor_option("cwd"));
     }
     let mut child = match command.spawn() {
         Ok(child) => child,
-        Err(error) => return (false, format!("{error}\n")),
+        Err(error) => return JobResult::failure(&error.to_string()),
     };
-    let (stdout, stderr) = (child.stdout.take(), child.stderr.take());
-    let stdout = thread::spawn(move || all(stdout));
-    let stderr = thread::spawn(move || all(stderr));
-    let mut failure = match wait(&mut child, settings::duration(job.configured("timeout"))) {
+    let stdout = child.stdout.take();
+    let stderr = child.stderr.take();
+    let stdout_reader = thread::spawn(move || read_pipe(stdout));
+    let stderr_reader = thread::spawn(move || read_pipe(stderr));
+    let error = match wait_or_kill(&mut child, settings::parse_duration(job.executor_option("timeout"))) {
         Ok(status) if status.success() => None,
+        // Rust prints `exit status: 1` where Go prints `exit status 1`.
         Ok(status) => Some(status.to_string().replace("exit status:", "exit status")),
-        Err(why) => Some(why),
+        Err(error) => Some(error),
     };
-    let output = stdout.join().unwrap_or_default() + &stderr.join().unwrap_or_default();
-    let success = failure.is_none();
-    (success, failure.take().map(|why| format!("{why}\n")).unwrap_or_default() + &output)
+    let output = stdout_reader.join().unwrap_or_default() + &stderr_reader.join().unwrap_or_default();
+    match error {
+        None => JobResult { success: true, output },
+        Some(error) => JobResult { success: false, output: format!("{error}\n{output}") },
+    }
 }
 
-fn wait(child: &mut Child, timeout: Option<Duration>) -> Result<std::process::ExitStatus, String> {
-    let begun = Instant::now();
+/// Waits for `child` to exit. If `timeout` expires first, kills the child and returns an error.
+fn wait_or_kill(child: &mut Child, timeout: Option<Duration>) -> Result<ExitStatus, String> {
+    let started_at = Instant::now();
     let Some(timeout) = timeout else { return child.wait().map_err(|error| error.to_string()) };
-    while begun.elapsed() < timeout {
+    while started_at.elapsed() < timeout {
         if let Ok(Some(status)) = child.try_wait() {
             return Ok(status);
         }
@@ -190,7 +221,7 @@ fn wait(child: &mut Child, timeout: Option<Duration>) -> Result<std::process::Ex
     Err(format!("Job '{timeout:?}' timed out"))
 }
 
-fn all(pipe: Option<impl Read>) -> String {
+fn read_pipe(pipe: Option<impl Read>) -> String {
     let mut bytes = Vec::new();
     let _ = pipe.map(|mut pipe| pipe.read_to_end(&mut bytes));
     String::from_utf8_lossy(&bytes).into_owned()

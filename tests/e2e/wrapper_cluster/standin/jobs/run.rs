@@ -1,15 +1,19 @@
-//! From a due job to a recorded execution: the leader calls the nodes, a node runs the command, the leader of then
-//! records how it ended.
+//! Runs a job and records its executions.
+//!
+//! The leader dispatches the job to each target node with an `AgentRun` call. The target node runs the job and reports
+//! its start and its result on that connection. The dispatching server forwards both reports to the current leader,
+//! which may be a different server by then.
 
-use std::io::Read;
+use std::io::{self, Read};
 use std::net::TcpStream;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::thread;
+use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use super::execution::Execution;
 use super::job::Job;
+use super::plugin::JobResult;
 use super::store::Command;
 use crate::standin::member::{Member, Status};
 use crate::standin::node::Node;
@@ -18,172 +22,181 @@ use crate::standin::rpc::{self, Reply, Request};
 use crate::standin::time;
 use crate::standin::wire;
 
-const BROKEN: &str = "grpc: Error on execution streaming, agent connection was abruptly terminated";
+const BROKEN_STREAM_ERROR: &str = "grpc: Error on execution streaming, agent connection was abruptly terminated";
 
-/// What the scheduler calls.
-pub fn start_due(node: &Arc<Node>, job: &Job) {
+/// Runs a job that its schedule or its parent has triggered, unless its concurrency policy forbids that. Logs any
+/// error.
+pub fn run_due_job(node: &Arc<Node>, job: &Job) {
     let raft = node.raft();
-    let running = || is_active(node, &job.name) || raft.is_some_and(|raft| raft.core().store.is_running(&job.name));
-    if job.forbids_overlap() && running() {
+    let is_running = || {
+        may_be_active(node, &job.name) || raft.is_some_and(|raft| raft.core().store.has_unfinished_execution(&job.name))
+    };
+    if job.forbids_concurrency() && is_running() {
         node.log.info("job: Skipping concurrent execution", &[("job", &job.name)]);
         return;
     }
-    if let Err(why) = start(node, &job.name) {
-        node.log.error("job: Error running job", &[("error", &why)]);
+    if let Err(error) = run_job(node, &job.name) {
+        node.log.error("job: Error running job", &[("error", &error)]);
     }
 }
 
-/// A job counts as active while any server cannot be asked.
-fn is_active(node: &Node, job: &str) -> bool {
-    active_in_cluster(node).is_none_or(|active| active.iter().any(|execution| execution.job == job))
+/// Whether a server reports an active execution of the job. Also true if any alive server does not answer.
+fn may_be_active(node: &Node, job_name: &str) -> bool {
+    fetch_active_executions(node).is_none_or(|active| active.iter().any(|execution| execution.job_name == job_name))
 }
 
-/// The executions that the live servers have dispatched, or `None` if one of them does not answer.
-pub fn active_in_cluster(node: &Node) -> Option<Vec<Execution>> {
-    let mut all = Vec::new();
-    for server in node.servers() {
-        all.extend(rpc::grpc::<Vec<Execution>>(&server.raft_address(), &Request::ActiveExecutions).ok()?);
+/// The unfinished executions that the alive servers have dispatched, or `None` if one of the servers does not answer.
+pub fn fetch_active_executions(node: &Node) -> Option<Vec<Execution>> {
+    let mut executions = Vec::new();
+    for server in node.alive_servers() {
+        let reply = rpc::call_grpc::<Vec<Execution>>(&server.raft_address(), &Request::GetActiveExecutions);
+        executions.extend(reply.ok()?);
     }
-    Some(all)
+    Some(executions)
 }
 
-/// Runs `name` on its nodes, and waits for all of them.
+/// Runs a job on its target nodes, and waits for all of its executions to finish.
 ///
 /// # Errors
-/// dkron's sentence.
-pub fn start(node: &Arc<Node>, name: &str) -> Result<Job, String> {
+/// Returns dkron's message if the job is unknown, cannot be stored or has no target nodes. A failed execution is not an
+/// error.
+pub fn run_job(node: &Arc<Node>, name: &str) -> Result<Job, String> {
     let raft = node.raft().ok_or("raft not initialized")?;
-    let mut job = raft
-        .core()
-        .store
-        .job(name)
-        .cloned()
-        .ok_or_else(|| format!("agent: Run error retrieving job: {name} from store: not found"))?;
-    let next = if job.parent.is_empty() { node.scheduler.next(name) } else { Some(0) };
-    job.next = time::rfc3339(next.ok_or_else(|| format!("agent: Run error retrieving job: {name} from scheduler"))?);
-    raft.command(Command::SetJob(Box::new(job.clone())))
-        .map_err(|why| format!("agent: Run error storing job {name} before running: {why}"))?;
+    let stored_job = raft.core().store.job(name).cloned();
+    let mut job = stored_job.ok_or_else(|| format!("agent: Run error retrieving job: {name} from store: not found"))?;
+    // A job with a parent is not in the scheduler, and has no next run.
+    let next_run = if job.parent_job.is_empty() { node.scheduler.next_run(name) } else { Some(0) };
+    let next_run = next_run.ok_or_else(|| format!("agent: Run error retrieving job: {name} from scheduler"))?;
+    job.next = time::format_rfc3339(next_run);
+    raft.apply_command(Command::SetJob(Box::new(job.clone())))
+        .map_err(|error| format!("agent: Run error storing job {name} before running: {error}"))?;
     let execution = Execution::new(name);
-    let targets = targets(node, &job);
+    let targets = select_targets(node, &job);
     if targets.is_empty() {
         return Err(format!("no target nodes found to run job {name}"));
     }
-    let calls: Vec<_> = targets.iter().map(|member| call(node, member, &job, &execution)).collect();
-    for call in calls {
-        let _ = call.join();
+    let dispatches: Vec<_> = targets.iter().map(|target| spawn_dispatch(node, target, &job, &execution)).collect();
+    for dispatch in dispatches {
+        let _ = dispatch.join();
     }
     Ok(job)
 }
 
-fn targets(node: &Node, job: &Job) -> Vec<Member> {
-    let (tags, most) = job.target();
+/// Chooses random alive members of this node's region that have the job's tags, up to the job's limit.
+fn select_targets(node: &Node, job: &Job) -> Vec<Member> {
+    let selector = job.node_selector();
     let mut members = node.serf.members();
     members.retain(|member| {
-        let here = member.tag("region") == node.settings.region;
-        let tagged = tags.iter().all(|(key, value)| member.tags.get(*key).is_some_and(|has| has == value));
-        member.status == Status::Alive && here && tagged
+        let is_in_region = member.tag("region") == node.settings.region;
+        let has_tags = selector.tags.iter().all(|(key, value)| member.tags.get(*key).is_some_and(|tag| tag == value));
+        member.status == Status::Alive && is_in_region && has_tags
     });
     random::shuffle(&mut members);
-    members.truncate(most);
+    members.truncate(selector.max_nodes);
     members
 }
 
-fn call(node: &Arc<Node>, member: &Member, job: &Job, execution: &Execution) -> thread::JoinHandle<()> {
-    let address = match member.tag("rpc_addr") {
-        "" => member.address.to_string(),
-        known => known.to_owned(),
+fn spawn_dispatch(node: &Arc<Node>, target: &Member, job: &Job, execution: &Execution) -> JoinHandle<()> {
+    let address = match target.tag("rpc_addr") {
+        "" => target.ip.to_string(),
+        rpc_addr => rpc_addr.to_owned(),
     };
-    let (node, job, execution) = (Arc::clone(node), job.clone(), execution.clone());
+    let node = Arc::clone(node);
+    let job = job.clone();
+    let execution = execution.clone();
     thread::spawn(move || {
         node.log.info("agent: Calling AgentRun", &[("job_name", &job.name), ("node", &address)]);
-        if let Err(why) = follow(&node, &address, job, execution) {
-            node.log.error("agent: Error calling AgentRun", &[("error", &why), ("node", &address)]);
+        if let Err(error) = dispatch(&node, &address, job, execution) {
+            node.log.error("agent: Error calling AgentRun", &[("error", &error), ("node", &address)]);
         }
     })
 }
 
-/// Follows an execution on another node (or on this one) from its start to its end, and has both recorded.
-fn follow(node: &Arc<Node>, address: &str, job: Job, mut execution: Execution) -> Result<(), String> {
-    let mut stream = rpc::dial_patiently(address)?;
-    wire::send(&mut stream, &Request::AgentRun { job, execution: execution.clone() }).map_err(|e| e.to_string())?;
-    let mut key = None;
-    let end = loop {
+/// Runs a job on the node at `address`, which may be this node, and reports its start and its result to the leader.
+///
+/// If the connection breaks, the execution is reported as finished, with the error as its output.
+fn dispatch(node: &Arc<Node>, address: &str, job: Job, mut execution: Execution) -> Result<(), String> {
+    let mut stream = rpc::dial_with_retries(address)?;
+    let request = Request::AgentRun { job, execution: execution.clone() };
+    wire::send(&mut stream, &request).map_err(|error| error.to_string())?;
+    // The target node sets the start time and the node name, so the ID is only known after its first reply.
+    let mut execution_id = None;
+    let stream_result = loop {
         match wire::receive::<Reply>(&mut stream) {
             Ok(Ok(value)) => execution = serde_json::from_value(value).map_err(|error| error.to_string())?,
-            Ok(Err(why)) => break Err(why),
+            Ok(Err(message)) => break Err(message),
             Err(error) => break Err(error.to_string()),
         }
-        node.active().insert(execution.key(), execution.clone());
-        if key.is_none() {
-            key = Some(execution.key());
-            let recorded = rpc::grpc::<()>(&leader(node), &Request::SetExecution(execution.clone()));
-            if let Err(failure) = recorded {
-                node.active().remove(&execution.key());
-                return Err(failure.to_string());
+        node.active_executions().insert(execution.id(), execution.clone());
+        if execution_id.is_none() {
+            execution_id = Some(execution.id());
+            let start_report = rpc::call_grpc::<()>(&node.leader_address(), &Request::SetExecution(execution.clone()));
+            if let Err(error) = start_report {
+                node.active_executions().remove(&execution.id());
+                return Err(error.to_string());
             }
         }
-        if execution.finished != 0 {
+        if execution.is_finished() {
             break Ok(());
         }
     };
-    if let Err(why) = &end {
-        node.log.error(BROKEN, &[("error", why)]);
-        execution.finished = time::now();
-        execution.output = format!("{BROKEN}: {why}");
+    if let Err(error) = &stream_result {
+        node.log.error(BROKEN_STREAM_ERROR, &[("error", error)]);
+        execution.finished_at = time::now();
+        execution.output = format!("{BROKEN_STREAM_ERROR}: {error}");
     }
-    let done = rpc::grpc::<()>(&leader(node), &Request::ExecutionDone(execution.clone()));
-    if let Some(key) = key {
-        node.active().remove(&key);
+    let result_report = rpc::call_grpc::<()>(&node.leader_address(), &Request::ExecutionDone(execution.clone()));
+    if let Some(id) = execution_id {
+        node.active_executions().remove(&id);
     }
-    done.map_err(|failure| failure.to_string())
+    result_report.map_err(|error| error.to_string())
 }
 
-fn leader(node: &Node) -> String {
-    node.raft().map(|raft| raft.leader()).unwrap_or_default()
-}
-
-/// The side that runs the command, for as long as it takes.
-pub fn serve(node: &Arc<Node>, mut stream: TcpStream, job: &Job, mut execution: Execution) {
+/// Handles `AgentRun` on the target node: reports the start, runs the job, and reports the result.
+///
+/// If the dispatching server has disconnected, the result goes to the first alive server that accepts a connection.
+pub fn handle_agent_run(node: &Arc<Node>, mut stream: TcpStream, job: &Job, mut execution: Execution) {
     node.log.info("grpc_agent: Starting job", &[("job", &job.name)]);
-    execution.started = time::now();
-    execution.node.clone_from(&node.settings.node_name);
-    if wire::send(&mut stream, &reply(&execution)).is_err() {
+    execution.started_at = time::now();
+    execution.node_name.clone_from(&node.settings.node_name);
+    if wire::send(&mut stream, &to_reply(&execution)).is_err() {
         return;
     }
     let has_executor = ["shell", "http"].contains(&job.executor.as_str());
     if has_executor {
-        node.running.fetch_add(1, Ordering::SeqCst);
-        let outcome = node.plugins.execute(job).recv();
-        (execution.success, execution.output) =
-            outcome.map_or((false, "plugin exited\n".to_owned()), |outcome| (outcome.success, outcome.output));
+        node.running_jobs.fetch_add(1, Ordering::SeqCst);
+        let result = node.plugins.execute(job).recv().unwrap_or_else(|_| JobResult::failure("plugin exited"));
+        execution.success = result.success;
+        execution.output = result.output;
     } else {
         "grpc_agent: Specified executor is not present".clone_into(&mut execution.output);
     }
-    execution.finished = time::now();
+    execution.finished_at = time::now();
     if has_executor {
-        node.running.fetch_sub(1, Ordering::SeqCst);
+        node.running_jobs.fetch_sub(1, Ordering::SeqCst);
     }
-    if is_closed(&mut stream) || wire::send(&mut stream, &reply(&execution)).is_err() {
+    if has_peer_disconnected(&mut stream) || wire::send(&mut stream, &to_reply(&execution)).is_err() {
         node.log.error(
             "grpc_agent: error sending the final execution, falling back to ExecutionDone",
             &[("job", &job.name)],
         );
-        let servers = node.servers().into_iter().map(|member| member.raft_address());
-        let reached = servers.into_iter().find(|address| wire::dial(address, Duration::from_secs(1)).is_ok());
-        if let Some(address) = reached {
-            let _ = rpc::grpc::<()>(&address, &Request::ExecutionDone(execution));
+        let mut addresses = node.alive_servers().into_iter().map(|server| server.raft_address());
+        let reachable = addresses.find(|address| wire::dial(address, Duration::from_secs(1)).is_ok());
+        if let Some(address) = reachable {
+            let _ = rpc::call_grpc::<()>(&address, &Request::ExecutionDone(execution));
         }
     }
 }
 
-fn reply(execution: &Execution) -> Reply {
+fn to_reply(execution: &Execution) -> Reply {
     serde_json::to_value(execution).map_err(|error| error.to_string())
 }
 
-/// Whether the other side has hung up: nothing is to be read from it otherwise.
-fn is_closed(stream: &mut TcpStream) -> bool {
+/// Whether the dispatching server has closed the connection. It sends nothing after its request, so a read would block
+/// for as long as the connection is open.
+fn has_peer_disconnected(stream: &mut TcpStream) -> bool {
     let _ = stream.set_nonblocking(true);
-    let read = stream.read(&mut [0]);
+    let result = stream.read(&mut [0]);
     let _ = stream.set_nonblocking(false);
-    !read.is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock)
+    !result.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
 }

@@ -1,34 +1,29 @@
-//! When a job is due: `@every`, the other words with `@`, and cron's six fields. Time is UTC.
+//! Job schedules: six-field cron expressions, and descriptors such as `@every` and `@daily`. All times are in UTC.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use k8s_openapi::jiff::Timestamp;
 
 use crate::standin::settings;
-use crate::standin::time::{self, Civil, Nanos};
+use crate::standin::time::{self, DateTime, NANOS_PER_SECOND, UnixNanos};
 
-const SECOND: Nanos = 1_000_000_000;
-
-/// Looking further ahead than four years finds nothing.
-const HORIZON: Nanos = 4 * 366 * 86_400;
+/// How far ahead to search for a time that matches a cron expression. Four years include a leap day.
+const SEARCH_LIMIT_SECONDS: u64 = 4 * 366 * 86_400;
 
 #[derive(Debug, Clone)]
 pub enum Schedule {
     Never,
-    At(Nanos),
+    At(UnixNanos),
     Every(Duration),
-    /// Which seconds, minutes, hours, days of the month, months and days of the week.
-    Cron(Box<[Vec<bool>; 6]>),
+    Cron(Box<CronExpression>),
 }
-
-/// Least and largest value of each field.
-const FIELDS: [(u64, u64); 6] = [(0, 59), (0, 59), (0, 23), (1, 31), (1, 12), (0, 6)];
 
 impl Schedule {
     /// # Errors
-    /// What the cron library says, in its words where they are short.
-    pub fn read(text: &str) -> Result<Self, String> {
-        let fields = match text {
+    /// Returns a message for an invalid schedule. The short messages are the same as those of dkron's cron library.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let expanded = match text {
             "" => return Err("empty spec string".to_owned()),
             "@manually" => return Ok(Self::Never),
             "@minutely" => "0 * * * * *",
@@ -39,72 +34,119 @@ impl Schedule {
             "@yearly" | "@annually" => "0 0 0 1 1 *",
             other => other,
         };
-        if let Some(every) = fields.strip_prefix("@every ") {
-            let every = settings::duration(every).ok_or_else(|| format!("failed to parse duration {text}"))?;
-            return Ok(Self::Every(every));
+        if let Some(interval) = expanded.strip_prefix("@every ") {
+            let interval =
+                settings::parse_duration(interval).ok_or_else(|| format!("failed to parse duration {text}"))?;
+            return Ok(Self::Every(interval));
         }
-        if let Some(at) = fields.strip_prefix("@at ") {
-            let at: Timestamp = at.parse().map_err(|_| format!("failed to parse date {text}"))?;
-            return Ok(at.as_nanosecond().try_into().map_or(Self::Never, Self::At));
+        if let Some(date) = expanded.strip_prefix("@at ") {
+            let timestamp: Timestamp = date.parse().map_err(|_| format!("failed to parse date {text}"))?;
+            return Ok(timestamp.as_nanosecond().try_into().map_or(Self::Never, Self::At));
         }
-        if fields.starts_with('@') {
+        if expanded.starts_with('@') {
             return Err(format!("unrecognized descriptor: {text}"));
         }
-        let words: Vec<&str> = fields.split_whitespace().collect();
-        if words.len() != FIELDS.len() {
-            return Err(format!("expected exactly 6 fields, found {}: [{}]", words.len(), words.join(" ")));
-        }
-        let mut cron: [Vec<bool>; 6] = Default::default();
-        for ((word, bounds), place) in words.iter().zip(FIELDS).zip(&mut cron) {
-            *place = field(word, bounds).ok_or_else(|| format!("failed to parse field {word}"))?;
-        }
-        Ok(Self::Cron(Box::new(cron)))
+        Ok(Self::Cron(Box::new(CronExpression::parse(expanded)?)))
     }
 
-    /// The next time after `from`.
-    pub fn next(&self, from: Nanos) -> Option<Nanos> {
+    /// The first scheduled time after `from`, if there is one.
+    pub fn next_after(&self, from: UnixNanos) -> Option<UnixNanos> {
         match self {
             Self::Never => None,
-            Self::At(at) => Some(*at).filter(|at| *at > from),
-            Self::Every(every) => Some(time::next_second(from, *every)),
-            Self::Cron(cron) => {
-                let mut at = from / SECOND + 1;
-                let end = at + HORIZON;
-                while at < end {
-                    let Civil { month, day, hour, minute, second, weekday, .. } = Civil::of(at * SECOND);
-                    let on = |field: usize, value: u64| cron[field][usize::try_from(value).unwrap_or(0)];
-                    let wait = match () {
-                        () if !on(4, month) || !on(3, day) || !on(5, weekday) => 86_400 - at % 86_400,
-                        () if !on(2, hour) => 3600 - at % 3600,
-                        () if !on(1, minute) => 60 - at % 60,
-                        () if !on(0, second) => 1,
-                        () => return Some(at * SECOND),
-                    };
-                    at += wait;
-                }
-                None
-            }
+            Self::At(timestamp) => Some(*timestamp).filter(|timestamp| *timestamp > from),
+            Self::Every(interval) => Some(time::add_whole_seconds(from, *interval)),
+            Self::Cron(expression) => expression.next_after(from),
         }
     }
 }
 
-/// `*`, `?`, `a`, `a-b`, either with `/n`, and lists of them.
-fn field(word: &str, (least, largest): (u64, u64)) -> Option<Vec<bool>> {
-    let mut on = vec![false; usize::try_from(largest).ok()? + 1];
-    for part in word.split(',') {
-        let (range, step) = part.split_once('/').map_or((part, None), |(range, step)| (range, Some(step)));
-        let (from, to) = match range.split_once('-') {
-            _ if range == "*" || range == "?" => (least, largest),
-            Some((from, to)) => (from.parse().ok()?, to.parse().ok()?),
-            None => (range.parse().ok()?, if step.is_some() { largest } else { range.parse().ok()? }),
+#[derive(Debug, Clone)]
+pub struct CronExpression {
+    seconds: CronField,
+    minutes: CronField,
+    hours: CronField,
+    days: CronField,
+    months: CronField,
+    weekdays: CronField,
+}
+
+impl CronExpression {
+    fn parse(text: &str) -> Result<Self, String> {
+        let fields: Vec<&str> = text.split_whitespace().collect();
+        let [seconds, minutes, hours, days, months, weekdays] = fields[..] else {
+            return Err(format!("expected exactly 6 fields, found {}: [{}]", fields.len(), fields.join(" ")));
         };
-        let step = step.map_or(Some(1), |step| step.parse().ok().filter(|step| *step > 0))?;
-        if from < least || to > largest || from > to {
-            return None;
-        }
-        for value in (from..=to).step_by(step) {
-            on[usize::try_from(value).ok()?] = true;
-        }
+        let parse_field = |field: &str, bounds| {
+            CronField::parse(field, bounds).ok_or_else(|| format!("failed to parse field {field}"))
+        };
+        Ok(Self {
+            seconds: parse_field(seconds, 0..=59)?,
+            minutes: parse_field(minutes, 0..=59)?,
+            hours: parse_field(hours, 0..=23)?,
+            days: parse_field(days, 1..=31)?,
+            months: parse_field(months, 1..=12)?,
+            weekdays: parse_field(weekdays, 0..=6)?,
+        })
     }
-    Some(on)
+
+    fn next_after(&self, from: UnixNanos) -> Option<UnixNanos> {
+        let mut unix_seconds = from / NANOS_PER_SECOND + 1;
+        let limit = unix_seconds + SEARCH_LIMIT_SECONDS;
+        while unix_seconds < limit {
+            let candidate = DateTime::from_unix_nanos(unix_seconds * NANOS_PER_SECOND);
+            let date_matches = self.months.matches(candidate.month)
+                && self.days.matches(candidate.day)
+                && self.weekdays.matches(candidate.weekday);
+            // Skip to the start of the next day, hour, minute or second, depending on the largest unit that differs.
+            let seconds_to_skip = if !date_matches {
+                86_400 - unix_seconds % 86_400
+            } else if !self.hours.matches(candidate.hour) {
+                3600 - unix_seconds % 3600
+            } else if !self.minutes.matches(candidate.minute) {
+                60 - unix_seconds % 60
+            } else if !self.seconds.matches(candidate.second) {
+                1
+            } else {
+                return Some(unix_seconds * NANOS_PER_SECOND);
+            };
+            unix_seconds += seconds_to_skip;
+        }
+        None
+    }
+}
+
+/// One field of a cron expression.
+#[derive(Debug, Clone)]
+struct CronField {
+    /// Indexed by value, and true for the values that the field matches.
+    is_selected: Vec<bool>,
+}
+
+impl CronField {
+    /// Parses a comma-separated list. Each item is `*`, `?`, `a` or `a-b`, optionally followed by a step `/n`.
+    fn parse(text: &str, bounds: RangeInclusive<u64>) -> Option<Self> {
+        let (min, max) = bounds.into_inner();
+        let mut is_selected = vec![false; usize::try_from(max).ok()? + 1];
+        for item in text.split(',') {
+            let (range, step) = item.split_once('/').map_or((item, None), |(range, step)| (range, Some(step)));
+            let (first, last) = match range.split_once('-') {
+                _ if range == "*" || range == "?" => (min, max),
+                Some((first, last)) => (first.parse().ok()?, last.parse().ok()?),
+                // `a/n` means every nth value from `a` up to the maximum.
+                None => (range.parse().ok()?, if step.is_some() { max } else { range.parse().ok()? }),
+            };
+            let step = step.map_or(Some(1), |step| step.parse().ok().filter(|step| *step > 0))?;
+            if first < min || last > max || first > last {
+                return None;
+            }
+            for value in (first..=last).step_by(step) {
+                is_selected[usize::try_from(value).ok()?] = true;
+            }
+        }
+        Some(Self { is_selected })
+    }
+
+    fn matches(&self, value: u64) -> bool {
+        self.is_selected[usize::try_from(value).unwrap_or(0)]
+    }
 }

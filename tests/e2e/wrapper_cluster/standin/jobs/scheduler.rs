@@ -1,4 +1,4 @@
-//! The leader's clock: starts jobs when they are due, and knows how many starts have not come back.
+//! The scheduler, which runs jobs when they are due. Every server has one, but only the leader's is started.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Condvar, Mutex};
@@ -9,100 +9,111 @@ use super::job::Job;
 use super::run;
 use super::schedule::Schedule;
 use crate::standin::node::Node;
-use crate::standin::time::{self, Nanos};
+use crate::standin::sync::{POISONED, lock};
+use crate::standin::time::{self, UnixNanos};
+
+const MIN_WAKE_INTERVAL: Duration = Duration::from_millis(1);
+const MAX_WAKE_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 struct State {
-    started: bool,
+    is_started: bool,
+    /// The scheduled jobs by name.
     entries: BTreeMap<String, Entry>,
-    /// Starts that wait for their executions to end.
-    callbacks: usize,
+    /// The number of runs that the scheduler has started and whose executions have not all finished.
+    runs_in_progress: usize,
 }
 
 struct Entry {
     job: Job,
     schedule: Schedule,
-    next: Option<Nanos>,
+    next_run: Option<UnixNanos>,
 }
 
 #[derive(Default)]
 pub struct Scheduler {
     state: Mutex<State>,
+    /// Notified when a job is set or a run finishes.
     changed: Condvar,
 }
 
 impl Scheduler {
+    /// Starts scheduling `jobs`, which replace all previously scheduled jobs.
     pub fn start(&self, jobs: Vec<Job>) {
-        let mut state = self.state.lock().expect("nobody panics with this lock");
+        let mut state = lock(&self.state);
         state.entries.clear();
-        state.started = true;
+        state.is_started = true;
         drop(state);
         for job in jobs {
-            self.set(job);
+            self.set_job(job);
         }
     }
 
     pub fn is_started(&self) -> bool {
-        self.state.lock().expect("nobody panics with this lock").started
+        lock(&self.state).is_started
     }
 
+    /// Stops starting new runs. Runs in progress continue.
     pub fn stop(&self) {
-        self.state.lock().expect("nobody panics with this lock").started = false;
+        lock(&self.state).is_started = false;
     }
 
-    /// Waits until every start has come back.
-    pub fn wait(&self) {
-        let state = self.state.lock().expect("nobody panics with this lock");
-        let _ended = self.changed.wait_while(state, |state| state.callbacks > 0);
+    /// Waits until every run that the scheduler has started has finished.
+    pub fn wait_for_runs(&self) {
+        let state = lock(&self.state);
+        let _guard = self.changed.wait_while(state, |state| state.runs_in_progress > 0);
     }
 
-    pub fn set(&self, job: Job) {
-        let mut state = self.state.lock().expect("nobody panics with this lock");
+    /// Adds or replaces a job. A job that is disabled, has a parent or has an invalid schedule is removed instead.
+    pub fn set_job(&self, job: Job) {
+        let mut state = lock(&self.state);
         state.entries.remove(&job.name);
-        if let (false, Ok(schedule)) = (job.disabled || !job.parent.is_empty(), Schedule::read(&job.schedule)) {
-            let next = schedule.next(time::now());
-            state.entries.insert(job.name.clone(), Entry { job, schedule, next });
+        let runs_on_schedule = !job.disabled && job.parent_job.is_empty();
+        if runs_on_schedule && let Ok(schedule) = Schedule::parse(&job.schedule) {
+            let next_run = schedule.next_after(time::now());
+            state.entries.insert(job.name.clone(), Entry { job, schedule, next_run });
         }
         self.changed.notify_all();
     }
 
-    pub fn remove(&self, job: &str) {
-        self.state.lock().expect("nobody panics with this lock").entries.remove(job);
+    pub fn remove_job(&self, name: &str) {
+        lock(&self.state).entries.remove(name);
     }
 
-    /// When `job` is due next; 0 for one that never is. `None` for one that it does not know.
-    pub fn next(&self, job: &str) -> Option<Nanos> {
-        let state = self.state.lock().expect("nobody panics with this lock");
-        state.entries.get(job).map(|entry| entry.next.unwrap_or(0))
+    /// When a job is next due. Returns 0 if it is never due again, and `None` if the scheduler does not have the job.
+    pub fn next_run(&self, name: &str) -> Option<UnixNanos> {
+        lock(&self.state).entries.get(name).map(|entry| entry.next_run.unwrap_or(0))
     }
 
-    /// Starts what is due, for as long as the process lives.
+    /// Runs each due job in a new thread whenever the scheduler is started. Never returns.
     pub fn run(node: &Arc<Node>) {
         let scheduler = &node.scheduler;
-        let mut state = scheduler.state.lock().expect("nobody panics with this lock");
+        let mut state = lock(&scheduler.state);
         loop {
             let now = time::now();
-            if state.started {
-                let mut due = Vec::new();
-                for entry in state.entries.values_mut().filter(|entry| entry.next.is_some_and(|next| next <= now)) {
-                    entry.next = entry.schedule.next(now);
-                    due.push(entry.job.clone());
+            if state.is_started {
+                let mut due_jobs = Vec::new();
+                for entry in state.entries.values_mut() {
+                    if entry.next_run.is_some_and(|next_run| next_run <= now) {
+                        entry.next_run = entry.schedule.next_after(now);
+                        due_jobs.push(entry.job.clone());
+                    }
                 }
-                for job in due {
-                    state.callbacks += 1;
+                for job in due_jobs {
+                    state.runs_in_progress += 1;
                     let node = Arc::clone(node);
                     thread::spawn(move || {
-                        run::start_due(&node, &job);
-                        let scheduler = &node.scheduler;
-                        scheduler.state.lock().expect("nobody panics with this lock").callbacks -= 1;
-                        scheduler.changed.notify_all();
+                        run::run_due_job(&node, &job);
+                        lock(&node.scheduler.state).runs_in_progress -= 1;
+                        node.scheduler.changed.notify_all();
                     });
                 }
             }
-            let next = state.entries.values().filter_map(|entry| entry.next).min();
-            let wait = next.map_or(Duration::from_secs(1), |next| Duration::from_nanos(next.saturating_sub(now)));
-            let wait = wait.clamp(Duration::from_millis(1), Duration::from_secs(1));
-            state = scheduler.changed.wait_timeout(state, wait).expect("nobody panics with this lock").0;
+            let earliest_run = state.entries.values().filter_map(|entry| entry.next_run).min();
+            let timeout = earliest_run
+                .map_or(MAX_WAKE_INTERVAL, |next_run| Duration::from_nanos(next_run.saturating_sub(now)))
+                .clamp(MIN_WAKE_INTERVAL, MAX_WAKE_INTERVAL);
+            state = scheduler.changed.wait_timeout(state, timeout).expect(POISONED).0;
         }
     }
 }

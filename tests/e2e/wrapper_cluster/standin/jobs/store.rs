@@ -1,5 +1,6 @@
-//! What raft's log builds up in memory: jobs and their executions.
+//! The job store: the in-memory state of jobs and executions that results from applying the Raft log.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
@@ -8,10 +9,10 @@ use super::execution::Execution;
 use super::job::Job;
 use crate::standin::time;
 
-/// dkron keeps so many executions of a job.
-const KEPT: usize = 100;
+/// dkron keeps only this many of a job's latest executions.
+const MAX_EXECUTIONS_PER_JOB: usize = 100;
 
-/// A change, as it stands in the log.
+/// A change to the store, as it is recorded in the Raft log.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum Command {
     SetJob(Box<Job>),
@@ -20,7 +21,7 @@ pub enum Command {
     ExecutionDone(Execution),
 }
 
-/// Jobs and executions by name.
+/// Jobs and their executions, by job name.
 #[derive(Default)]
 pub struct Store {
     jobs: BTreeMap<String, Job>,
@@ -36,15 +37,15 @@ impl Store {
         self.jobs.get(name)
     }
 
-    /// The newest first.
-    pub fn executions(&self, job: &str) -> Vec<Execution> {
-        let mut executions = self.executions.get(job).cloned().unwrap_or_default();
-        executions.sort_by_key(|execution| std::cmp::Reverse(execution.started));
+    /// A job's executions, newest first.
+    pub fn executions(&self, job_name: &str) -> Vec<Execution> {
+        let mut executions = self.executions.get(job_name).cloned().unwrap_or_default();
+        executions.sort_by_key(|execution| Reverse(execution.started_at));
         executions
     }
 
-    pub fn is_running(&self, job: &str) -> bool {
-        self.executions.get(job).is_some_and(|all| all.iter().any(|execution| execution.finished == 0))
+    pub fn has_unfinished_execution(&self, job_name: &str) -> bool {
+        self.executions.get(job_name).into_iter().flatten().any(|execution| !execution.is_finished())
     }
 
     pub fn apply(&mut self, command: &Command) {
@@ -55,61 +56,70 @@ impl Store {
                 self.executions.remove(name);
             }
             Command::SetExecution(execution) => self.set_execution(execution),
-            Command::ExecutionDone(execution) => self.finish(execution),
+            Command::ExecutionDone(execution) => self.finish_execution(execution),
         }
     }
 
-    /// What was counted stays, whatever the new form says.
+    /// Creates or replaces a job. An existing job keeps its counters, last results, status and dependent jobs.
     fn set_job(&mut self, job: &Job) {
         let mut job = job.clone();
         job.id.clone_from(&job.name);
         job.processors.get_or_insert_default();
-        if let Some(known) = self.jobs.get(&job.name) {
-            (job.success_count, job.error_count) = (known.success_count, known.error_count);
-            (job.last_success, job.last_error) = (known.last_success.clone(), known.last_error.clone());
-            job.status.clone_from(&known.status);
-            job.dependent_jobs = known.dependent_jobs.clone().or(job.dependent_jobs);
-        } else if let Some(parent) = self.jobs.get_mut(&job.parent) {
-            // Also where it is named already.
+        if let Some(existing) = self.jobs.get(&job.name) {
+            job.success_count = existing.success_count;
+            job.error_count = existing.error_count;
+            job.last_success.clone_from(&existing.last_success);
+            job.last_error.clone_from(&existing.last_error);
+            job.status.clone_from(&existing.status);
+            job.dependent_jobs = existing.dependent_jobs.clone().or(job.dependent_jobs);
+        } else if let Some(parent) = self.jobs.get_mut(&job.parent_job) {
+            // Like dkron, this adds a duplicate if the parent already lists the job.
             parent.dependent_jobs.get_or_insert_default().push(job.name.clone());
         }
         self.jobs.insert(job.name.clone(), job);
     }
 
     fn set_execution(&mut self, execution: &Execution) {
-        let all = self.executions.entry(execution.job.clone()).or_default();
-        match all.iter_mut().find(|known| known.key() == execution.key()) {
-            Some(known) => *known = execution.clone(),
-            None => all.push(execution.clone()),
+        let executions = self.executions.entry(execution.job_name.clone()).or_default();
+        match executions.iter_mut().find(|existing| existing.id() == execution.id()) {
+            Some(existing) => *existing = execution.clone(),
+            None => executions.push(execution.clone()),
         }
-        if all.len() > KEPT {
-            all.sort_by_key(|execution| execution.started);
-            all.drain(..all.len() - KEPT);
+        if executions.len() > MAX_EXECUTIONS_PER_JOB {
+            executions.sort_by_key(|execution| execution.started_at);
+            executions.drain(..executions.len() - MAX_EXECUTIONS_PER_JOB);
         }
     }
 
-    fn finish(&mut self, execution: &Execution) {
-        if !self.jobs.contains_key(&execution.job) {
+    /// Stores a finished execution and updates its job's counters. The job's status reflects the execution's whole
+    /// group.
+    fn finish_execution(&mut self, execution: &Execution) {
+        if !self.jobs.contains_key(&execution.job_name) {
             return;
         }
         self.set_execution(execution);
-        let group = self.executions.get(&execution.job).into_iter().flatten();
-        let group: Vec<&Execution> = group.filter(|known| known.group == execution.group).collect();
-        let done = group.iter().filter(|known| known.finished != 0).count();
-        let good = group.iter().filter(|known| known.success).count();
-        let status = match (done == group.len(), good) {
-            (false, _) => "running",
-            (true, 0) => "failed",
-            (true, good) if good == group.len() => "success",
-            (true, _) => "partially_failed",
-        };
-        let Some(job) = self.jobs.get_mut(&execution.job) else { return };
-        status.clone_into(&mut job.status);
-        let when = Some(time::rfc3339(execution.finished));
-        if execution.success {
-            (job.success_count, job.last_success) = (job.success_count + 1, when);
+        let executions = self.executions.get(&execution.job_name).into_iter().flatten();
+        let group: Vec<&Execution> = executions.filter(|other| other.group == execution.group).collect();
+        let is_group_finished = group.iter().all(|execution| execution.is_finished());
+        let successes = group.iter().filter(|execution| execution.success).count();
+        let status = if !is_group_finished {
+            "running"
+        } else if successes == 0 {
+            "failed"
+        } else if successes == group.len() {
+            "success"
         } else {
-            (job.error_count, job.last_error) = (job.error_count + 1, when);
+            "partially_failed"
+        };
+        let Some(job) = self.jobs.get_mut(&execution.job_name) else { return };
+        status.clone_into(&mut job.status);
+        let finished_at = Some(time::format_rfc3339(execution.finished_at));
+        if execution.success {
+            job.success_count += 1;
+            job.last_success = finished_at;
+        } else {
+            job.error_count += 1;
+            job.last_error = finished_at;
         }
     }
 }

@@ -1,44 +1,62 @@
-//! What rafts say to each other.
+//! The Raft messages that fakes exchange: `AppendEntries` and `RequestVote`, with their responses.
 
 use serde::{Deserialize, Serialize};
 
-use super::journal::Entry;
+use super::storage::Entry;
 
-/// The leader's message: it is alive, and here is what follows `previous`.
+/// Replicates the entries that follow `prev_log_index`. It also serves as the leader's heartbeat.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Append {
+pub struct AppendRequest {
     pub term: u64,
-    pub leader: String,
-    /// Where the leader says that it is reached.
-    pub address: String,
-    pub previous: u64,
-    pub previous_term: u64,
+    pub leader_id: String,
+    /// The address that the follower should use for the leader.
+    pub leader_address: String,
+    pub prev_log_index: u64,
+    pub prev_log_term: u64,
     pub entries: Vec<Entry>,
-    pub commit: u64,
+    pub leader_commit: u64,
+}
+
+impl AppendRequest {
+    /// The index up to which a follower's log matches the leader's once it has accepted this request.
+    pub fn last_index(&self) -> u64 {
+        self.prev_log_index + self.entries.len() as u64
+    }
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Appended {
+pub struct AppendResponse {
     pub term: u64,
     pub success: bool,
-    pub last: u64,
+    pub last_log_index: u64,
 }
 
-/// A request for a vote.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ElectionKind {
+    /// Only asks whether the candidate would win. Voters do not change their term or record a vote.
+    PreVote,
+    Normal,
+    /// Started by `TimeoutNow`. Voters take part even if they still have a leader.
+    LeadershipTransfer,
+}
+
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Ask {
+pub struct VoteRequest {
     pub term: u64,
-    pub candidate: String,
-    pub last: u64,
-    pub last_term: u64,
-    /// Only to learn whether one would win.
-    pub pre: bool,
-    /// The leader itself asked for it, so that a known leader is no reason to refuse.
-    pub transfer: bool,
+    pub candidate_id: String,
+    pub last_log_index: u64,
+    pub last_log_term: u64,
+    pub kind: ElectionKind,
+}
+
+impl VoteRequest {
+    pub fn is_pre_vote(&self) -> bool {
+        self.kind == ElectionKind::PreVote
+    }
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Vote {
+pub struct VoteResponse {
     pub term: u64,
     pub granted: bool,
 }

@@ -1,10 +1,12 @@
-//! Raft between stand-ins: elections, replication, membership, the message `TimeoutNow`.
+//! Raft between fakes: elections, log replication, membership changes and `TimeoutNow`.
+//!
+//! This module runs the threads and the network calls. The Raft rules are in [`self::core`].
 
 mod core;
-pub mod journal;
 pub mod message;
 pub mod real_protocol;
 mod replicate;
+pub mod storage;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -14,86 +16,93 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 pub use self::core::Role;
-use self::core::{Core, Timers};
-use journal::{Journal, Payload, Server};
-use message::{Append, Appended, Ask, Vote};
+use self::core::{Core, Timeouts};
+use message::{AppendRequest, AppendResponse, VoteRequest, VoteResponse};
+use storage::{Entry, Payload, Server, Storage, WRITE_FAILED};
 
-use super::generation::Generation;
 use super::jobs::store::Command;
 use super::rpc::{self, Request};
+use super::sync::{POISONED, lock};
+use super::version::MajorVersion;
 
-/// Where serf knows the servers to be, by name.
-pub type Lookup = Mutex<BTreeMap<String, String>>;
+/// The servers' Raft addresses according to Serf, by server name.
+pub type ServerLookup = Mutex<BTreeMap<String, String>>;
 
-/// How often time is looked at.
-const TICK: Duration = Duration::from_millis(15);
+/// How often the election timeout and the leader lease are checked.
+const TICK_INTERVAL: Duration = Duration::from_millis(15);
 
-/// How a raft begins.
-pub struct Start<'a> {
-    pub own: Server,
-    pub generation: Generation,
+/// The timeout of dkron's Raft transport. Dialing an address that drops packets blocks for this long.
+const NETWORK_TIMEOUT: Duration = Duration::from_secs(30);
+
+pub struct Config<'a> {
+    pub local: Server,
+    pub version: MajorVersion,
     /// dkron's `--raft-multiplier`.
-    pub multiplier: u32,
-    pub data: &'a Path,
-    /// `--bootstrap-expect 1`: a configuration of this node alone, where there is no state yet.
-    pub alone: bool,
-    pub lookup: Arc<Lookup>,
+    pub timeout_multiplier: u32,
+    pub data_dir: &'a Path,
+    /// Whether to bootstrap a single-server cluster if there is no Raft state yet, as `--bootstrap-expect 1` does.
+    pub bootstrap_alone: bool,
+    pub server_lookup: Arc<ServerLookup>,
 }
 
-/// A running raft.
+/// One server's running Raft instance.
 pub struct Raft {
-    own: Server,
-    generation: Generation,
+    local: Server,
+    version: MajorVersion,
     core: Mutex<Core>,
+    /// Notified when the role, the log or the commit index in `core` may have changed.
     changed: Condvar,
-    /// One membership change after the other.
-    membership: Mutex<()>,
-    lookup: Arc<Lookup>,
-    replicating: Mutex<replicate::Feeds>,
+    /// Held during a membership change, because Raft allows only one at a time.
+    membership_lock: Mutex<()>,
+    server_lookup: Arc<ServerLookup>,
+    replicators: Mutex<replicate::Replicators>,
 }
 
 impl Raft {
+    /// Loads the Raft state from disk and starts the timer thread.
+    ///
     /// # Errors
-    /// What the disk or `peers.json` says.
-    pub fn start(start: Start) -> io::Result<Arc<Self>> {
-        let journal = Journal::open(start.data)?;
-        let fresh = !journal.has_state();
-        let election = Duration::from_secs(1) * start.multiplier;
-        let timers = Timers { election, lease: election / 2 };
-        let asks_first = start.generation == Generation::Four;
-        let core = Core::new(start.own.clone(), asks_first, timers, journal, Instant::now());
+    /// Fails if the data directory cannot be used, or if recovery from `peers.json` fails.
+    pub fn start(config: Config) -> io::Result<Arc<Self>> {
+        let storage = Storage::open(config.data_dir)?;
+        let has_state = storage.has_state();
+        let election_timeout = Duration::from_secs(1) * config.timeout_multiplier;
+        let timeouts = Timeouts { election: election_timeout, leader_lease: election_timeout / 2 };
+        let uses_pre_vote = config.version == MajorVersion::V4;
+        let core = Core::new(config.local.clone(), uses_pre_vote, timeouts, storage, Instant::now());
         let raft = Arc::new(Self {
-            own: start.own,
-            generation: start.generation,
+            local: config.local,
+            version: config.version,
             core: Mutex::new(core),
             changed: Condvar::new(),
-            membership: Mutex::new(()),
-            lookup: start.lookup,
-            replicating: Mutex::default(),
+            membership_lock: Mutex::new(()),
+            server_lookup: config.server_lookup,
+            replicators: Mutex::default(),
         });
-        if start.alone && fresh {
-            raft.bootstrap(vec![raft.own.clone()]);
+        if config.bootstrap_alone && !has_state {
+            raft.bootstrap(vec![raft.local.clone()]);
         }
-        let clock = Arc::clone(&raft);
-        thread::spawn(move || clock.run());
+        let timers = Arc::clone(&raft);
+        thread::spawn(move || timers.run_timer_loop());
         Ok(raft)
     }
 
+    /// Locks the Raft state.
     pub fn core(&self) -> MutexGuard<'_, Core> {
-        self.core.lock().expect("nobody panics with this lock")
+        lock(&self.core)
     }
 
-    /// Waits for a change, at most `limit`.
-    pub fn wait<'a>(&self, core: MutexGuard<'a, Core>, limit: Duration) -> MutexGuard<'a, Core> {
-        self.changed.wait_timeout(core, limit).expect("nobody panics with this lock").0
+    /// Unlocks the Raft state until it changes or `timeout` expires.
+    pub fn wait_for_change<'a>(&self, core: MutexGuard<'a, Core>, timeout: Duration) -> MutexGuard<'a, Core> {
+        self.changed.wait_timeout(core, timeout).expect(POISONED).0
     }
 
     pub fn is_leader(&self) -> bool {
         self.core().role() == Role::Leader
     }
 
-    /// The leader's address as raft knows it, empty without one.
-    pub fn leader(&self) -> String {
+    /// The leader's address, or an empty string if this server knows no leader.
+    pub fn leader_address(&self) -> String {
         self.core().leader().map(|leader| leader.address.clone()).unwrap_or_default()
     }
 
@@ -102,141 +111,151 @@ impl Raft {
         self.changed.notify_all();
     }
 
-    /// Writes the first configuration. Raft refuses it where there is any state.
+    /// Writes the first Raft configuration. Returns false and does nothing if this server already has Raft state.
     pub fn bootstrap(&self, servers: Vec<Server>) -> bool {
         let mut core = self.core();
-        if core.journal.has_state() {
+        if core.storage.has_state() {
             return false;
         }
-        let entry = journal::Entry { term: 1, payload: Payload::Configuration(servers) };
-        core.journal.set_term(1, None).and_then(|()| core.journal.put(1, entry)).expect("the disk takes a line");
+        let entry = Entry { term: 1, payload: Payload::Configuration(servers) };
+        core.storage.set_term(1, None).and_then(|()| core.storage.put_entry(1, entry)).expect(WRITE_FAILED);
         true
     }
 
-    fn run(self: &Arc<Self>) {
+    /// Checks the timeouts and starts replication threads, until Raft shuts down.
+    fn run_timer_loop(self: &Arc<Self>) {
         loop {
-            thread::sleep(TICK);
+            thread::sleep(TICK_INTERVAL);
             let mut core = self.core();
-            if core.role() == Role::Down {
+            if core.role() == Role::Shutdown {
                 return;
             }
-            let before = core.role();
-            let ask = core.tick(Instant::now());
-            let changed = core.role() != before;
+            let previous_role = core.role();
+            let vote_request = core.tick(Instant::now());
+            let has_role_changed = core.role() != previous_role;
             drop(core);
-            if changed {
+            if has_role_changed {
                 self.changed.notify_all();
             }
-            if let Some(ask) = ask {
-                self.ask_all(&ask);
+            if let Some(request) = vote_request {
+                self.broadcast_vote_request(&request);
             }
-            self.replicate();
+            self.start_replicators();
         }
     }
 
-    fn ask_all(self: &Arc<Self>, ask: &Ask) {
+    fn broadcast_vote_request(self: &Arc<Self>, request: &VoteRequest) {
         let servers = self.core().servers();
-        for server in servers.into_iter().filter(|server| server.id != self.own.id) {
-            let (raft, ask) = (Arc::clone(self), ask.clone());
-            thread::spawn(move || raft.ask_one(&server, &ask));
+        for server in servers.into_iter().filter(|server| server.id != self.local.id) {
+            let raft = Arc::clone(self);
+            let request = request.clone();
+            thread::spawn(move || raft.request_vote(&server, &request));
         }
         self.changed.notify_all();
     }
 
-    fn ask_one(self: &Arc<Self>, server: &Server, ask: &Ask) {
+    fn request_vote(self: &Arc<Self>, server: &Server, request: &VoteRequest) {
         let address = self.address_of(server);
-        let Ok(vote) = rpc::call::<Vote>(&address, &Request::Vote(ask.clone()), replicate::NETWORK) else { return };
-        let next = self.core().on_vote(&server.id, ask, &vote, Instant::now());
-        self.changed.notify_all();
-        if let Some(next) = next {
-            self.ask_all(&next);
-        }
-    }
-
-    /// Where to reach `server`: version 4 asks serf, and falls back on what raft was told; version 3 does only that.
-    fn address_of(&self, server: &Server) -> String {
-        let known = match self.generation {
-            Generation::Three => None,
-            Generation::Four => self.lookup.lock().expect("nobody panics with this lock").get(&server.id).cloned(),
+        let Ok(response) = rpc::call::<VoteResponse>(&address, &Request::Vote(request.clone()), NETWORK_TIMEOUT) else {
+            return;
         };
-        known.unwrap_or_else(|| server.address.clone())
-    }
-
-    /// `None` from a raft that is shut down.
-    pub fn on_append(&self, append: &Append) -> Option<Appended> {
-        let mut core = self.core();
-        let answer = (core.role() != Role::Down).then(|| core.on_append(append, Instant::now()));
+        let next_request = self.core().handle_vote_response(&server.id, request, &response, Instant::now());
         self.changed.notify_all();
-        answer
-    }
-
-    /// `None` from a raft that is shut down.
-    pub fn on_ask(&self, ask: &Ask) -> Option<Vote> {
-        let mut core = self.core();
-        let answer = (core.role() != Role::Down).then(|| core.on_ask(ask, Instant::now()));
-        self.changed.notify_all();
-        answer
-    }
-
-    /// `TimeoutNow`.
-    pub fn take_over(self: &Arc<Self>) {
-        let ask = self.core().take_over(Instant::now());
-        if let Some(ask) = ask {
-            self.ask_all(&ask);
+        if let Some(next_request) = next_request {
+            self.broadcast_vote_request(&next_request);
         }
     }
 
-    /// Appends `payload` and waits until it is committed and applied.
+    /// The address at which to dial `server`.
+    ///
+    /// dkron 4 prefers the address that Serf knows, and falls back to the Raft configuration. dkron 3 only uses the
+    /// Raft configuration.
+    fn address_of(&self, server: &Server) -> String {
+        let serf_address = match self.version {
+            MajorVersion::V3 => None,
+            MajorVersion::V4 => lock(&self.server_lookup).get(&server.id).cloned(),
+        };
+        serf_address.unwrap_or_else(|| server.address.clone())
+    }
+
+    /// Returns `None` if Raft has shut down.
+    pub fn handle_append_request(&self, request: &AppendRequest) -> Option<AppendResponse> {
+        let mut core = self.core();
+        let response = (core.role() != Role::Shutdown).then(|| core.handle_append_request(request, Instant::now()));
+        self.changed.notify_all();
+        response
+    }
+
+    /// Returns `None` if Raft has shut down.
+    pub fn handle_vote_request(&self, request: &VoteRequest) -> Option<VoteResponse> {
+        let mut core = self.core();
+        let response = (core.role() != Role::Shutdown).then(|| core.handle_vote_request(request, Instant::now()));
+        self.changed.notify_all();
+        response
+    }
+
+    /// Starts an election immediately, to take over the leadership.
+    pub fn handle_timeout_now(self: &Arc<Self>) {
+        let vote_request = self.core().handle_timeout_now(Instant::now());
+        if let Some(request) = vote_request {
+            self.broadcast_vote_request(&request);
+        }
+    }
+
+    /// Appends `payload` to the log, and waits until it is committed and applied.
     ///
     /// # Errors
-    /// Raft's sentences.
+    /// Returns hashicorp/raft's message if this server is not the leader, or loses its leadership while waiting.
     pub fn propose(&self, payload: Payload) -> Result<(), String> {
         let mut core = self.core();
         match core.role() {
-            Role::Down => return Err("raft is already shutdown".to_owned()),
+            Role::Shutdown => return Err("raft is already shutdown".to_owned()),
             Role::Leader => {}
             Role::Follower | Role::Candidate => return Err("node is not the leader".to_owned()),
         }
-        let term = core.journal.term;
+        let term = core.storage.term;
         let index = core.append(payload, Instant::now());
         self.changed.notify_all();
         loop {
-            if core.applied() >= index && core.journal.term_at(index) == term {
+            // The term check detects that a later leader has replaced the entry.
+            if core.applied_index() >= index && core.storage.term_at(index) == term {
                 self.changed.notify_all();
                 return Ok(());
             }
-            if !core.leads_in(term) {
+            if !core.is_leader_in(term) {
                 return Err("leadership lost while committing log".to_owned());
             }
-            core = self.wait(core, Duration::from_millis(200));
+            core = self.wait_for_change(core, Duration::from_millis(200));
         }
     }
 
+    /// Replicates a change to the job store, and waits until it is applied.
+    ///
     /// # Errors
-    /// Raft's sentences.
-    pub fn command(&self, command: Command) -> Result<(), String> {
+    /// Fails like [`Self::propose`].
+    pub fn apply_command(&self, command: Command) -> Result<(), String> {
         self.propose(Payload::Command(command))
     }
 
-    /// Adds `server` as a voter, or changes its address in place.
+    /// Adds `server` as a voter, or updates its address if it already is one.
     ///
     /// # Errors
-    /// Raft's sentences.
+    /// Fails like [`Self::propose`].
     pub fn add_voter(&self, server: Server) -> Result<(), String> {
-        self.change_membership(|servers| match servers.iter_mut().find(|known| known.id == server.id) {
-            Some(known) => known.address = server.address,
+        self.change_membership(|servers| match servers.iter_mut().find(|existing| existing.id == server.id) {
+            Some(existing) => existing.address = server.address,
             None => servers.push(server),
         })
     }
 
     /// # Errors
-    /// Raft's sentences.
+    /// Fails like [`Self::propose`], and also if the server is the last voter.
     pub fn remove_server(&self, id: &str) -> Result<(), String> {
         self.change_membership(|servers| servers.retain(|server| server.id != id))
     }
 
     fn change_membership(&self, change: impl FnOnce(&mut Vec<Server>)) -> Result<(), String> {
-        let _one = self.membership.lock().expect("nobody panics with this lock");
+        let _guard = lock(&self.membership_lock);
         let mut servers = self.core().servers();
         change(&mut servers);
         if servers.is_empty() && self.is_leader() {

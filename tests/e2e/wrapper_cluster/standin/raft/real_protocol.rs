@@ -28,10 +28,11 @@ struct AppendEntriesResponse {
     term: u64,
 }
 
-/// Reads one request, including its type.
+/// Reads and validates one request, including its type byte.
 ///
 /// # Errors
-/// The connection's, or `InvalidData`. That includes a request with a term, which real Raft might act on.
+/// Fails if the connection fails or the request is invalid. A request with a non-zero term counts as invalid, because
+/// real Raft might act on it.
 pub fn read_request(stream: &mut TcpStream) -> io::Result<()> {
     stream.read_exact(&mut [0])?;
     match rmp_serde::from_read(stream) {
@@ -40,8 +41,9 @@ pub fn read_request(stream: &mut TcpStream) -> io::Result<()> {
     }
 }
 
-/// The response to an `AppendEntries` request from an outdated term.
-pub fn rejection(term: u64, last_log: u64) -> Vec<u8> {
+/// Encodes the response to an `AppendEntries` request from an outdated term.
+pub fn encode_rejection(term: u64, last_log: u64) -> Vec<u8> {
     let response = rmp_serde::to_vec_named(&AppendEntriesResponse { last_log, success: false, term });
-    [b"\xa0".to_vec(), response.expect("numbers can be encoded")].concat()
+    // `\xa0` is the empty error string.
+    [b"\xa0".to_vec(), response.expect("encoding numbers and a boolean cannot fail")].concat()
 }

@@ -1,140 +1,164 @@
-//! The leader's side of the log: one thread for each follower, with a connection of its own.
+//! Log replication on the leader. Each follower has a replicator: a thread with its own connection to that follower.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::io;
 use std::net::TcpStream;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, MutexGuard};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::journal::Server;
-use super::message::{Append, Appended};
-use super::{Generation, Raft};
+use super::message::{AppendRequest, AppendResponse};
+use super::storage::Server;
+use super::{NETWORK_TIMEOUT, Raft};
 use crate::standin::rpc::{self, Request};
+use crate::standin::sync::lock;
+use crate::standin::version::MajorVersion;
 use crate::standin::wire;
 
-/// Raft's network timeout: so long may a dial into the void take.
-pub const NETWORK: Duration = Duration::from_secs(30);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
 
-const HEARTBEAT: Duration = Duration::from_millis(100);
+/// The limit of the exponential backoff after failed requests.
+const MAX_RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// The longest pause after failures.
-const PAUSE: Duration = Duration::from_millis(500);
+/// Maps a follower's ID and a term to the ID of the replicator that is responsible for them.
+pub type Replicators = BTreeMap<(String, u64), u64>;
 
-/// The threads that feed followers: by the follower and the term the number of the one that does.
-pub type Feeds = BTreeMap<(String, u64), u64>;
+static NEXT_REPLICATOR_ID: AtomicU64 = AtomicU64::new(0);
 
-/// Numbers of threads.
-static FEEDS: AtomicU64 = AtomicU64::new(0);
-
-/// What a follower is told next.
-struct Next {
-    server: Server,
-    message: Append,
-    /// It is the last that the follower is told.
-    removed: bool,
+/// The next request for a replicator to send.
+struct PendingRequest {
+    follower: Server,
+    request: AppendRequest,
+    /// Whether the follower has been removed from the configuration, which makes this its last request.
+    is_removed: bool,
 }
 
 impl Raft {
-    /// Starts a thread for every follower that has none in this term.
-    pub(super) fn replicate(self: &Arc<Self>) {
+    /// On the leader, starts a replicator for every follower that has none in the current term.
+    pub(super) fn start_replicators(self: &Arc<Self>) {
         let core = self.core();
-        let term = core.journal.term;
-        if !core.leads_in(term) {
+        let term = core.storage.term;
+        if !core.is_leader_in(term) {
             return;
         }
         let servers = core.servers();
         drop(core);
-        let mut feeds = self.feeds();
-        // Who was removed and is added again gets another thread: the old one may be caught in a dial.
-        feeds.retain(|(id, _), _| servers.iter().any(|server| server.id == *id));
-        for server in servers.into_iter().filter(|server| server.id != self.own.id) {
-            if let Entry::Vacant(free) = feeds.entry((server.id.clone(), term)) {
-                let feed = *free.insert(FEEDS.fetch_add(1, Ordering::Relaxed));
+        let mut replicators = self.replicators();
+        // Forget the replicators of removed servers. A server that is added again needs a new one, because the old one
+        // may be blocked in a dial.
+        replicators.retain(|(follower_id, _), _| servers.iter().any(|server| server.id == *follower_id));
+        for follower in servers.into_iter().filter(|server| server.id != self.local.id) {
+            if let Entry::Vacant(slot) = replicators.entry((follower.id.clone(), term)) {
+                let replicator_id = *slot.insert(NEXT_REPLICATOR_ID.fetch_add(1, Ordering::Relaxed));
                 let raft = Arc::clone(self);
                 thread::spawn(move || {
-                    raft.feed(&server.id, term, feed);
-                    raft.feeds().retain(|_, other| *other != feed);
+                    raft.run_replicator(&follower.id, term, replicator_id);
+                    raft.replicators().retain(|_, id| *id != replicator_id);
                 });
             }
         }
     }
 
-    fn feeds(&self) -> MutexGuard<'_, Feeds> {
-        self.replicating.lock().expect("nobody panics with this lock")
+    fn replicators(&self) -> MutexGuard<'_, Replicators> {
+        lock(&self.replicators)
     }
 
-    /// No other thread has taken over since.
-    fn is_current(&self, peer: &str, term: u64, feed: u64) -> bool {
-        self.feeds().get(&(peer.to_owned(), term)) == Some(&feed)
+    /// Whether the replicator is still responsible for the follower, and has not been replaced by a newer one.
+    fn is_current_replicator(&self, follower_id: &str, term: u64, replicator_id: u64) -> bool {
+        self.replicators().get(&(follower_id.to_owned(), term)) == Some(&replicator_id)
     }
 
-    /// Keeps `peer` up to date until this node does not lead any more, or `peer` is no server any more: then it is told
-    /// so, once.
-    fn feed(&self, peer: &str, term: u64, feed: u64) {
-        let (mut stream, mut failures, mut known) = (None, 0, None);
-        while let Some(Next { server, message, removed }) = self.next_message(peer, term, known.as_ref()) {
-            if !removed && !self.is_current(peer, term, feed) {
+    /// Replicates the log to a follower for as long as this server is the leader of `term`.
+    ///
+    /// A follower that is removed from the configuration gets one last request, so that it learns of its removal.
+    fn run_replicator(&self, follower_id: &str, term: u64, replicator_id: u64) {
+        let mut connection = None;
+        let mut consecutive_failures = 0;
+        let mut last_known = None;
+        while let Some(pending) = self.wait_for_next_request(follower_id, term, last_known.as_ref()) {
+            let PendingRequest { follower, request, is_removed } = pending;
+            if !is_removed && !self.is_current_replicator(follower_id, term, replicator_id) {
                 return;
             }
-            if let Ok(answer) = self.exchange(&mut stream, &server, &message) {
-                failures = 0;
+            if let Ok(response) = self.send_append_request(&mut connection, &follower, &request) {
+                consecutive_failures = 0;
                 let mut core = self.core();
-                let before = core.commit();
-                core.on_appended(peer, &message, &answer, Instant::now());
-                let moved = core.commit() != before || !core.leads_in(term);
+                let previous_commit_index = core.commit_index();
+                core.handle_append_response(follower_id, &request, &response, Instant::now());
+                let has_changed = core.commit_index() != previous_commit_index || !core.is_leader_in(term);
                 drop(core);
-                if moved {
+                if has_changed {
                     self.changed.notify_all();
                 }
             } else {
-                stream = None;
-                failures += 1;
-                thread::sleep(PAUSE.min(Duration::from_millis(10 << failures.min(8))));
+                connection = None;
+                consecutive_failures += 1;
+                thread::sleep(MAX_RETRY_DELAY.min(Duration::from_millis(10 << consecutive_failures.min(8))));
             }
-            if removed {
+            if is_removed {
                 return;
             }
-            known = Some(server);
+            last_known = Some(follower);
         }
     }
 
-    /// Waits for something to say, a heartbeat at the latest. `None` ends the thread.
-    fn next_message(&self, peer: &str, term: u64, known: Option<&Server>) -> Option<Next> {
-        let until = Instant::now() + HEARTBEAT;
+    /// Waits until there are new entries or a new commit index to send, or until a heartbeat is due. Returns `None` if
+    /// the replicator should stop.
+    ///
+    /// `last_known` is the follower's configuration entry at the previous request. It provides the address once the
+    /// follower has been removed.
+    fn wait_for_next_request(
+        &self,
+        follower_id: &str,
+        term: u64,
+        last_known: Option<&Server>,
+    ) -> Option<PendingRequest> {
+        let heartbeat_at = Instant::now() + HEARTBEAT_INTERVAL;
         let mut core = self.core();
-        let told = core.commit();
+        let initial_commit_index = core.commit_index();
         loop {
-            if !core.leads_in(term) {
+            if !core.is_leader_in(term) {
                 return None;
             }
-            let server = core.servers().into_iter().find(|server| server.id == *peer);
-            let (removed, now) = (server.is_none(), Instant::now());
-            let due = known.is_none() || removed || core.commit() != told || now >= until;
-            if due || core.has_news_for(peer) {
-                let message = core.message_for(peer, self.told_address());
-                return server.or_else(|| known.cloned()).map(|server| Next { server, message, removed });
+            let configured = core.servers().into_iter().find(|server| server.id == *follower_id);
+            let is_removed = configured.is_none();
+            let now = Instant::now();
+            let is_first_request = last_known.is_none();
+            let has_new_commit = core.commit_index() != initial_commit_index;
+            let is_due = is_first_request || is_removed || has_new_commit || now >= heartbeat_at;
+            if is_due || core.has_entries_for(follower_id) {
+                let request = core.build_append_request(follower_id, self.advertised_address());
+                let follower = configured.or_else(|| last_known.cloned())?;
+                return Some(PendingRequest { follower, request, is_removed });
             }
-            core = self.wait(core, until - now);
+            core = self.wait_for_change(core, heartbeat_at - now);
         }
     }
 
-    /// The address that followers are told: version 4 says what serf knows of itself, version 3 what it listens on.
-    fn told_address(&self) -> String {
-        match self.generation {
-            Generation::Three => self.own.address.clone(),
-            Generation::Four => self.address_of(&self.own),
+    /// The leader's address as it is sent to followers. dkron 3 sends its listen address, and dkron 4 the address that
+    /// Serf has for it.
+    fn advertised_address(&self) -> String {
+        match self.version {
+            MajorVersion::V3 => self.local.address.clone(),
+            MajorVersion::V4 => self.address_of(&self.local),
         }
     }
 
-    fn exchange(&self, stream: &mut Option<TcpStream>, server: &Server, message: &Append) -> std::io::Result<Appended> {
-        if stream.is_none() {
-            let connection = wire::dial(&self.address_of(server), NETWORK)?;
-            connection.set_read_timeout(Some(NETWORK))?;
-            *stream = Some(connection);
+    /// Sends `request` over `connection`, after dialing the follower if there is no connection yet.
+    fn send_append_request(
+        &self,
+        connection: &mut Option<TcpStream>,
+        follower: &Server,
+        request: &AppendRequest,
+    ) -> io::Result<AppendResponse> {
+        if connection.is_none() {
+            let stream = wire::dial(&self.address_of(follower), NETWORK_TIMEOUT)?;
+            stream.set_read_timeout(Some(NETWORK_TIMEOUT))?;
+            *connection = Some(stream);
         }
-        let connection = stream.as_mut().ok_or(std::io::ErrorKind::NotConnected)?;
-        rpc::exchange(connection, &Request::Append(message.clone()))
+        let stream = connection.as_mut().ok_or(io::ErrorKind::NotConnected)?;
+        rpc::round_trip(stream, &Request::AppendEntries(request.clone()))
     }
 }

@@ -1,56 +1,66 @@
-//! How serf merges what happens to one member: after a second of silence, or three in all, the last event of each
-//! member is told. A peer that is first seen before it has its tags, and gets them within that second, is so told as
-//! an update only: dkron's bootstrap then never hears of a join. That is the stalled first start.
+//! Coalesces member events as Serf does: events are buffered briefly, and only each member's last event is delivered.
+//!
+//! This is the cause of dkron's stalled bootstrap. A server joins before it has set its final tags. If the tags arrive
+//! while the join event is still buffered, the update event replaces the join event. dkron only tries to bootstrap on
+//! join events, so it never tries for that server.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use super::table::Change;
+use super::table::{EventKind, MemberEvent};
 use crate::standin::member::Member;
 
-const QUIET: Duration = Duration::from_secs(1);
-const LONGEST: Duration = Duration::from_secs(3);
+/// Buffered events are delivered once no new event has arrived for this long.
+const QUIET_PERIOD: Duration = Duration::from_secs(1);
 
-/// Events of one kind, told together.
+/// Buffered events are delivered at the latest this long after the first of them arrived.
+const MAX_DELAY: Duration = Duration::from_secs(3);
+
+/// Events of the same kind that are delivered together.
 #[derive(Debug)]
-pub struct Told {
-    pub change: Change,
+pub struct EventBatch {
+    pub kind: EventKind,
     pub members: Vec<Member>,
 }
 
-/// Events that wait.
 #[derive(Default)]
 pub struct Coalescer {
-    waiting: BTreeMap<String, (Change, Member)>,
-    told: BTreeMap<String, Change>,
-    first: Option<Instant>,
-    last: Option<Instant>,
+    /// The latest buffered event of each member, by name.
+    pending: BTreeMap<String, MemberEvent>,
+    /// The kind of the last delivered event of each member, by name.
+    last_delivered: BTreeMap<String, EventKind>,
+    first_event_at: Option<Instant>,
+    last_event_at: Option<Instant>,
 }
 
 impl Coalescer {
-    pub fn push(&mut self, change: Change, member: Member, now: Instant) {
-        self.waiting.insert(member.name.clone(), (change, member));
-        self.first.get_or_insert(now);
-        self.last = Some(now);
+    pub fn push(&mut self, event: MemberEvent, now: Instant) {
+        self.pending.insert(event.member.name.clone(), event);
+        self.first_event_at.get_or_insert(now);
+        self.last_event_at = Some(now);
     }
 
-    /// What is due: an event like the one told last about a member is dropped, unless it is an update.
-    pub fn due(&mut self, now: Instant) -> Vec<Told> {
-        let (Some(first), Some(last)) = (self.first, self.last) else { return Vec::new() };
-        if now.duration_since(last) < QUIET && now.duration_since(first) < LONGEST {
+    /// Removes and returns the buffered events if they are due.
+    ///
+    /// An event of the same kind as its member's last delivered event is dropped, unless it is an update.
+    pub fn take_due(&mut self, now: Instant) -> Vec<EventBatch> {
+        let (Some(first), Some(last)) = (self.first_event_at, self.last_event_at) else { return Vec::new() };
+        if now.duration_since(last) < QUIET_PERIOD && now.duration_since(first) < MAX_DELAY {
             return Vec::new();
         }
-        (self.first, self.last) = (None, None);
-        let mut told: Vec<Told> = Vec::new();
-        for (name, (change, member)) in std::mem::take(&mut self.waiting) {
-            if self.told.insert(name, change) == Some(change) && change != Change::Update {
+        self.first_event_at = None;
+        self.last_event_at = None;
+        let mut batches: Vec<EventBatch> = Vec::new();
+        for (name, MemberEvent { kind, member }) in std::mem::take(&mut self.pending) {
+            let previous_kind = self.last_delivered.insert(name, kind);
+            if previous_kind == Some(kind) && kind != EventKind::Update {
                 continue;
             }
-            match told.iter_mut().find(|told| told.change == change) {
-                Some(told) => told.members.push(member),
-                None => told.push(Told { change, members: vec![member] }),
+            match batches.iter_mut().find(|batch| batch.kind == kind) {
+                Some(batch) => batch.members.push(member),
+                None => batches.push(EventBatch { kind, members: vec![member] }),
             }
         }
-        told
+        batches
     }
 }

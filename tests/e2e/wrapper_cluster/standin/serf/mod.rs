@@ -1,277 +1,297 @@
-//! Gossip: members find each other, notice the dead, and leave. Over TCP tables are exchanged, over UDP they are
-//! spread five times a second and members probed once a second.
+//! A model of Serf, the gossip protocol with which members find each other, detect failures and leave.
+//!
+//! Every node keeps a table of all members. Nodes exchange their tables over TCP when they join. Over UDP, they gossip
+//! their tables five times a second and probe one member every second.
 
+mod background;
 mod coalesce;
-mod exchange;
-mod listen;
-mod pulse;
+mod listener;
+mod push_pull;
 pub mod table;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::net::{IpAddr, SocketAddr, TcpListener, UdpSocket};
+use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::Sender;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 
 use coalesce::Coalescer;
-pub use coalesce::Told;
-use table::{Belief, Change, Heard, News, Table};
+pub use coalesce::EventBatch;
+use table::{EventKind, Liveness, MemberEvent, MemberRecord, MemberTable, MergeOutcome};
 
 use super::address;
-use super::log::Log;
+use super::log::Logger;
 use super::member::Member;
 use super::random;
+use super::sync::lock;
 use super::wire;
 
-/// How long one peer may take to answer a join.
-const JOIN: Duration = Duration::from_secs(10);
+/// The timeout for connecting to a member to exchange tables, and also for its response.
+const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long news of a leave is given before the member is gone.
-const FAREWELL: Duration = Duration::from_secs(1);
+/// How long a node stays in the status `leaving` before it announces that it has left.
+const LEAVE_INTENT_DELAY: Duration = Duration::from_millis(400);
 
-/// How long serf asks around whose a contested name is.
-const VOTE: Duration = Duration::from_millis(3200);
+/// How long a node keeps gossiping after it has left, so that the other members learn of it.
+const LEAVE_PROPAGATION_DELAY: Duration = Duration::from_secs(1);
 
+/// How long Serf takes to decide which of two nodes with the same name may keep it.
+const NAME_CONFLICT_DELAY: Duration = Duration::from_millis(3200);
+
+/// The timeout for asking one member about a name conflict.
+const NAME_QUERY_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// A request over TCP.
 #[derive(Serialize, Deserialize)]
-enum Question {
-    /// Take my table, give me yours.
-    Sync(Vec<News>),
-    /// Where is this member, as far as you know?
-    Holds(String),
+enum Request {
+    /// Sends the caller's member records, and asks for the receiver's.
+    Sync(Vec<MemberRecord>),
+    /// Asks which address the receiver has for the member with this name.
+    AddressOf(String),
 }
 
 #[derive(Serialize, Deserialize)]
-enum Answer {
-    Sync(Vec<News>),
-    Holds(Option<(IpAddr, u16)>),
+enum Response {
+    Sync(Vec<MemberRecord>),
+    AddressOf(Option<SocketAddr>),
 }
 
-/// A message with the key of `--encrypt`; one with another key is not heard.
+/// A message with the sender's `--encrypt` key. Nothing is encrypted, but a node with another key ignores the message.
 #[derive(Serialize, Deserialize)]
-struct Sealed<T> {
-    key: String,
+struct Envelope<T> {
+    encrypt_key: String,
     body: T,
 }
 
 #[derive(Serialize, Deserialize)]
 struct Datagram {
-    kind: Kind,
-    news: Vec<News>,
+    kind: DatagramKind,
+    records: Vec<MemberRecord>,
 }
 
 #[derive(Serialize, Deserialize)]
-enum Kind {
+enum DatagramKind {
     Gossip,
-    Ping { to: String, number: u64 },
-    Pong { number: u64 },
+    /// A probe of the member named `target`. A node with another name does not acknowledge it.
+    Ping {
+        target: String,
+        probe_id: u64,
+    },
+    Ack {
+        probe_id: u64,
+    },
 }
 
-/// How a node takes part.
-pub struct Start {
+pub struct Config {
     pub name: String,
     pub bind: SocketAddr,
     pub advertise: SocketAddr,
     pub tags: BTreeMap<String, String>,
-    pub key: String,
-    /// How long failed members are remembered.
-    pub reconnect: Duration,
+    pub encrypt_key: String,
+    /// How long a failed member stays in the table.
+    pub reconnect_timeout: Duration,
 }
 
-/// One node's part in the gossip.
+/// One node's Serf instance.
 pub struct Serf {
     name: String,
-    address: (IpAddr, u16),
-    port: u16,
-    key: String,
-    reconnect: Duration,
-    table: Mutex<Table>,
+    advertise: SocketAddr,
+    /// The port that this node listens on, which is also the default port for the addresses that it joins.
+    bind_port: u16,
+    encrypt_key: String,
+    reconnect_timeout: Duration,
+    table: Mutex<MemberTable>,
     coalescer: Mutex<Coalescer>,
-    events: Sender<Told>,
+    events: Sender<EventBatch>,
     udp: UdpSocket,
-    /// Probes that were answered.
-    pongs: Mutex<BTreeSet<u64>>,
-    contested: AtomicBool,
-    down: AtomicBool,
-    log: Log,
+    /// The IDs of probes that have been acknowledged, until the probing thread collects them.
+    acked_probes: Mutex<BTreeSet<u64>>,
+    resolving_name_conflict: AtomicBool,
+    shutdown: AtomicBool,
+    log: Logger,
 }
 
 impl Serf {
-    /// Opens the sockets and begins. What happens is told to `events`.
+    /// Binds the sockets and starts the background threads. Member events are sent to `events`.
     ///
     /// # Errors
-    /// An address that cannot be bound.
-    pub fn start(start: Start, events: Sender<Told>, log: Log) -> io::Result<Arc<Self>> {
-        let tcp = TcpListener::bind(start.bind)?;
-        let udp = UdpSocket::bind(start.bind)?;
+    /// Fails if the address cannot be bound.
+    pub fn start(config: Config, events: Sender<EventBatch>, log: Logger) -> io::Result<Arc<Self>> {
+        let tcp = TcpListener::bind(config.bind)?;
+        let udp = UdpSocket::bind(config.bind)?;
         let now = Instant::now();
-        let own = News {
-            name: start.name.clone(),
-            address: start.advertise.ip(),
-            port: start.advertise.port(),
-            tags: start.tags,
+        let local_record = MemberRecord {
+            name: config.name.clone(),
+            ip: config.advertise.ip(),
+            port: config.advertise.port(),
+            tags: config.tags,
             incarnation: 1,
-            belief: Belief::Alive,
-            leaving: false,
+            liveness: Liveness::Alive,
+            is_leaving: false,
         };
         let serf = Arc::new(Self {
-            name: start.name,
-            address: (own.address, own.port),
-            port: start.bind.port(),
-            key: start.key,
-            reconnect: start.reconnect,
-            table: Mutex::new(Table::new(own, now)),
+            name: config.name,
+            advertise: local_record.address(),
+            bind_port: config.bind.port(),
+            encrypt_key: config.encrypt_key,
+            reconnect_timeout: config.reconnect_timeout,
+            table: Mutex::new(MemberTable::new(local_record, now)),
             coalescer: Mutex::default(),
             events,
             udp,
-            pongs: Mutex::default(),
-            contested: AtomicBool::new(false),
-            down: AtomicBool::new(false),
+            acked_probes: Mutex::default(),
+            resolving_name_conflict: AtomicBool::new(false),
+            shutdown: AtomicBool::new(false),
             log,
         });
-        let own = serf.own();
-        lock(&serf.coalescer).push(Change::Join, own, now);
-        let listener = Arc::clone(&serf);
-        thread::spawn(move || listener.answer(&tcp));
-        let listener = Arc::clone(&serf);
-        thread::spawn(move || listener.hear_datagrams());
-        let pulse = Arc::clone(&serf);
-        thread::spawn(move || pulse.pulse());
+        let local_join = MemberEvent { kind: EventKind::Join, member: serf.local_member() };
+        lock(&serf.coalescer).push(local_join, now);
+        let tcp_server = Arc::clone(&serf);
+        thread::spawn(move || tcp_server.serve_tcp(&tcp));
+        let udp_server = Arc::clone(&serf);
+        thread::spawn(move || udp_server.serve_udp());
+        let timers = Arc::clone(&serf);
+        thread::spawn(move || timers.run_timer_loop());
         let prober = Arc::clone(&serf);
-        thread::spawn(move || prober.probe());
+        thread::spawn(move || prober.run_probe_loop());
         Ok(serf)
     }
 
-    pub fn own(&self) -> Member {
-        lock(&self.table).own()
+    pub fn local_member(&self) -> Member {
+        lock(&self.table).local_member()
     }
 
+    /// All known members, including this node and members that have failed or left.
     pub fn members(&self) -> Vec<Member> {
         lock(&self.table).members()
     }
 
-    pub fn is_down(&self) -> bool {
-        self.down.load(Ordering::SeqCst)
+    pub fn is_shut_down(&self) -> bool {
+        self.shutdown.load(Ordering::SeqCst)
     }
 
-    /// The others hear of it with the next gossip; serf waits for that.
+    /// Replaces this node's tags. Like Serf, this blocks for about as long as it takes to gossip the change.
     pub fn set_tags(self: &Arc<Self>, tags: BTreeMap<String, String>) {
-        let change = lock(&self.table).change_own(Instant::now(), |own| own.tags = tags);
-        self.raise(Heard { changes: vec![change], contested: false });
-        if !lock(&self.table).others().is_empty() {
-            thread::sleep(random::up_to_twice(pulse::GOSSIP / 2));
+        let event = lock(&self.table).update_local(Instant::now(), |local| local.tags = tags);
+        self.handle_outcome(MergeOutcome::from_events(vec![event]));
+        if !lock(&self.table).live_peers().is_empty() {
+            thread::sleep(random::add_jitter(background::GOSSIP_INTERVAL / 2));
         }
     }
 
-    /// Exchanges tables with every address behind `places`; joining oneself counts.
+    /// Exchanges tables with every address that `hosts` resolve to, and returns how many answered. This node's own
+    /// address counts too.
     ///
     /// # Errors
-    /// Nobody answered.
-    pub fn join(self: &Arc<Self>, places: &[String]) -> Result<usize, String> {
-        let (mut joined, mut last) = (0, String::new());
-        for place in places {
-            match address::all(place, self.port) {
+    /// Returns the last error if `hosts` is not empty and no address answered.
+    pub fn join(self: &Arc<Self>, hosts: &[String]) -> Result<usize, String> {
+        let mut joined = 0;
+        let mut last_error = String::new();
+        for host in hosts {
+            match address::resolve_all(host, self.bind_port) {
                 Ok(addresses) => {
                     for address in addresses {
-                        match self.sync(address) {
+                        match self.sync_with(address) {
                             Ok(()) => joined += 1,
-                            Err(error) => last = format!("{address}: {error}"),
+                            Err(error) => last_error = format!("{address}: {error}"),
                         }
                     }
                 }
-                Err(why) => last = why,
+                Err(error) => last_error = error,
             }
         }
-        if joined == 0 && !places.is_empty() { Err(last) } else { Ok(joined) }
+        if joined == 0 && !hosts.is_empty() { Err(last_error) } else { Ok(joined) }
     }
 
-    fn sync(self: &Arc<Self>, address: SocketAddr) -> io::Result<()> {
-        let mine = lock(&self.table).news();
-        let Answer::Sync(theirs) = self.ask(address, Question::Sync(mine), JOIN)? else {
+    /// Exchanges tables with the node at `address`.
+    fn sync_with(self: &Arc<Self>, address: SocketAddr) -> io::Result<()> {
+        let local_records = lock(&self.table).records_to_gossip();
+        let Response::Sync(remote_records) = self.call(address, Request::Sync(local_records), SYNC_TIMEOUT)? else {
             return Err(io::ErrorKind::InvalidData.into());
         };
-        self.hear_all(&theirs);
+        self.merge_records(&remote_records);
         Ok(())
     }
 
-    fn ask(&self, address: SocketAddr, question: Question, limit: Duration) -> io::Result<Answer> {
-        let mut stream = wire::dial(&address.to_string(), limit)?;
-        stream.set_read_timeout(Some(limit))?;
-        wire::send(&mut stream, &Sealed { key: self.key.clone(), body: question })?;
+    fn call(&self, address: SocketAddr, request: Request, timeout: Duration) -> io::Result<Response> {
+        let mut stream = wire::dial(&address.to_string(), timeout)?;
+        stream.set_read_timeout(Some(timeout))?;
+        wire::send(&mut stream, &Envelope { encrypt_key: self.encrypt_key.clone(), body: request })?;
         wire::receive(&mut stream)
     }
 
-    /// Tells the others, waits until they have heard it, and stops.
+    /// Announces that this node is leaving, gives the announcement time to spread, and shuts Serf down.
     pub fn leave(self: &Arc<Self>) {
-        if self.is_down() {
+        if self.is_shut_down() {
             return;
         }
-        if !lock(&self.table).others().is_empty() {
-            lock(&self.table).change_own(Instant::now(), |own| own.leaving = true);
-            self.spread(usize::MAX);
-            thread::sleep(Duration::from_millis(400));
+        if !lock(&self.table).live_peers().is_empty() {
+            lock(&self.table).update_local(Instant::now(), |local| local.is_leaving = true);
+            self.gossip_to_all();
+            thread::sleep(LEAVE_INTENT_DELAY);
         }
-        let change = lock(&self.table).change_own(Instant::now(), |own| own.belief = Belief::Left);
-        self.raise(Heard { changes: vec![change], contested: false });
-        self.spread(usize::MAX);
-        thread::sleep(FAREWELL);
+        let event = lock(&self.table).update_local(Instant::now(), |local| local.liveness = Liveness::Left);
+        self.handle_outcome(MergeOutcome::from_events(vec![event]));
+        self.gossip_to_all();
+        thread::sleep(LEAVE_PROPAGATION_DELAY);
         self.shut_down();
-        // The sockets are closed by the threads that wait on them.
-        thread::sleep(2 * listen::LOOK);
+        // Give the listener threads time to notice the shutdown, so that the node no longer answers after this returns.
+        thread::sleep(2 * listener::SHUTDOWN_POLL_INTERVAL);
     }
 
     fn shut_down(&self) {
-        if !self.down.swap(true, Ordering::SeqCst) {
+        if !self.shutdown.swap(true, Ordering::SeqCst) {
             self.log.warning("agent: Serf shutdown detected, quitting", &[]);
         }
     }
 
-    fn hear_all(self: &Arc<Self>, news: &[News]) {
+    fn merge_records(self: &Arc<Self>, records: &[MemberRecord]) {
         let now = Instant::now();
-        for news in news {
-            let heard = lock(&self.table).hear(news, now);
-            self.raise(heard);
+        for record in records {
+            let outcome = lock(&self.table).merge(record, now);
+            self.handle_outcome(outcome);
         }
     }
 
-    fn raise(self: &Arc<Self>, heard: Heard) {
+    /// Queues the events from a change to the table, and starts resolving a name conflict if there is a new one.
+    fn handle_outcome(self: &Arc<Self>, outcome: MergeOutcome) {
         let now = Instant::now();
-        for (change, member) in heard.changes {
-            lock(&self.coalescer).push(change, member, now);
+        for event in outcome.events {
+            lock(&self.coalescer).push(event, now);
         }
-        if heard.contested && !self.contested.swap(true, Ordering::SeqCst) {
-            let voter = Arc::clone(self);
-            thread::spawn(move || voter.settle());
+        if outcome.has_name_conflict && !self.resolving_name_conflict.swap(true, Ordering::SeqCst) {
+            let serf = Arc::clone(self);
+            thread::spawn(move || serf.resolve_name_conflict());
         }
     }
 
-    /// Asks everybody where the own name is. Without a majority for the own address serf stops, and only serf.
-    fn settle(&self) {
-        let ends = Instant::now() + VOTE;
-        let (mut votes, mut mine) = (1, 1);
-        let others = lock(&self.table).others();
-        for other in others {
-            let question = Question::Holds(self.name.clone());
-            let limit = Duration::from_millis(500);
-            let answer = self.ask(SocketAddr::new(other.address, other.port), question, limit);
-            if let Ok(Answer::Holds(Some(held))) = answer {
-                votes += 1;
-                mine += usize::from(held == self.address);
+    /// Asks the live members which address they have for this node's name.
+    ///
+    /// Unless a majority of the votes is for this node's address, Serf shuts down. The rest of the process keeps
+    /// running.
+    fn resolve_name_conflict(&self) {
+        let deadline = Instant::now() + NAME_CONFLICT_DELAY;
+        // This node votes for itself.
+        let mut total_votes = 1;
+        let mut votes_for_local = 1;
+        let peers = lock(&self.table).live_peers();
+        for peer in peers {
+            let response = self.call(peer.address(), Request::AddressOf(self.name.clone()), NAME_QUERY_TIMEOUT);
+            if let Ok(Response::AddressOf(Some(address))) = response {
+                total_votes += 1;
+                votes_for_local += usize::from(address == self.advertise);
             }
         }
-        thread::sleep(ends.saturating_duration_since(Instant::now()));
-        if mine > votes / 2 {
-            self.contested.store(false, Ordering::SeqCst);
+        thread::sleep(deadline.saturating_duration_since(Instant::now()));
+        if votes_for_local > total_votes / 2 {
+            self.resolving_name_conflict.store(false, Ordering::SeqCst);
         } else {
             self.shut_down();
         }
     }
-}
-
-fn lock<T>(what: &Mutex<T>) -> MutexGuard<'_, T> {
-    what.lock().expect("nobody panics with this lock")
 }

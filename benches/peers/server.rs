@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use dkron_ha::cli::demo::client::Client;
+use dkron_ha::cli::demo::client::WebhookClient;
 use hyper::body::Bytes;
 use nix::time::{ClockId, clock_getcpuclockid};
 use nix::unistd::Pid;
@@ -17,7 +17,7 @@ use rustls::crypto::{CryptoProvider, ring};
 pub struct Server {
     pub name: &'static str,
     pub process: Child,
-    client: Client,
+    client: WebhookClient,
 }
 
 impl Server {
@@ -31,7 +31,7 @@ impl Server {
         for _ in 0..600 {
             ensure!(process.try_wait()?.is_none(), "{name} exited during startup: {command_line:?}");
             let address = ([127, 0, 0, 1], port).into();
-            if let Ok(client) = Client::connect(address, "localhost", ca_pem, Arc::clone(&provider)).await {
+            if let Ok(client) = WebhookClient::connect(address, "localhost", ca_pem, Arc::clone(&provider)).await {
                 return Ok(Self { name, process, client });
             }
             tokio::time::sleep(Duration::from_millis(100)).await;

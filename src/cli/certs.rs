@@ -25,7 +25,7 @@ impl Certs {
     pub fn run(self) -> anyhow::Result<Exit> {
         let files = development::write(&self.directory, &self.hosts, SystemTime::now())?;
         let mut out = io::stdout().lock();
-        for file in [&files.authority, &files.chain, &files.key] {
+        for file in [&files.ca, &files.chain, &files.key] {
             writeln!(out, "{}", file.display())?;
         }
         Ok(Exit::Success)

@@ -51,7 +51,7 @@ fn markdown_to_text(markdown: &str) -> String {
     let mut text = markdown.replace("**", "").replace("](#", "](codes.md#");
     while let Some((head, target_and_rest)) = text.split_once("](") {
         let (before_link, link_text) = head.rsplit_once('[').unwrap_or(("", head));
-        text = format!("{before_link}{link_text} ({}/{target_and_rest}", diagnostics::MANUAL);
+        text = format!("{before_link}{link_text} ({}/{target_and_rest}", diagnostics::DOCS_URL);
     }
     text
 }

@@ -49,7 +49,7 @@ pub struct PodFlags {
     #[arg(long, env = "DKRON_HA_WRAPPER_PORT", default_value_t = port::WRAPPER, help_heading = INSTALL_HEADING)]
     wrapper_port: u16,
     /// Port that the sidecar listens on in dkron pods
-    #[arg(long, env = "DKRON_HA_LABEL_PORT", default_value_t = port::LABEL, help_heading = INSTALL_HEADING)]
+    #[arg(long, env = "DKRON_HA_LABEL_PORT", default_value_t = port::SIDECAR, help_heading = INSTALL_HEADING)]
     label_port: u16,
     #[command(flatten)]
     options: OptionFlags,
@@ -66,8 +66,8 @@ impl SettingsFlags {
 impl PodFlags {
     /// Builds settings with the default namespace, webhook port and admin port.
     pub fn to_settings(&self) -> Settings {
-        let ports = Ports { wrapper: self.wrapper_port, label: self.label_port, ..Ports::default() };
-        Settings { ports, options: self.options.0.clone().over(&Options::builtin()), ..Settings::default() }
+        let ports = Ports { wrapper: self.wrapper_port, sidecar: self.label_port, ..Ports::default() };
+        Settings { ports, options: self.options.0.clone().with_defaults(&Options::builtin()), ..Settings::default() }
     }
 }
 
@@ -79,12 +79,12 @@ impl Args for OptionFlags {
     fn augment_args(command: Command) -> Command {
         TABLE.iter().fold(command, |command, row| {
             let parser = NonEmptyStringValueParser::new()
-                .try_map(move |text| row.read(&mut Options::default(), &text).map(|()| text));
+                .try_map(move |text| row.parse_into(&mut Options::default(), &text).map(|()| text));
             let help = format!("{} ({})", row.help, row.allowed);
             command.arg(
                 Arg::new(row.name)
                     .long(row.name)
-                    .env(row.variable())
+                    .env(row.env_var_name())
                     .value_name("VALUE")
                     .help(help)
                     .help_heading(DEFAULTS_HEADING)
@@ -103,8 +103,8 @@ impl FromArgMatches for OptionFlags {
         let mut flags = Self::default();
         flags.update_from_arg_matches(matches)?;
         // A resource request must not exceed its limit, even if one of the two is a default.
-        let effective = flags.0.clone().over(&Options::builtin());
-        match effective.above_its_limit() {
+        let effective = flags.0.clone().with_defaults(&Options::builtin());
+        match effective.find_request_above_limit() {
             Some(message) => Err(Error::raw(ErrorKind::ValueValidation, message + "\n")),
             None => Ok(flags),
         }
@@ -114,7 +114,7 @@ impl FromArgMatches for OptionFlags {
         for row in TABLE {
             if let Some(text) = matches.get_one::<String>(row.name) {
                 // The flag's value parser has already validated this text, so an error is not expected.
-                row.read(&mut self.0, text).map_err(|error| Error::raw(ErrorKind::ValueValidation, error))?;
+                row.parse_into(&mut self.0, text).map_err(|error| Error::raw(ErrorKind::ValueValidation, error))?;
             }
         }
         Ok(())

@@ -8,7 +8,7 @@ use clap::Args;
 
 use super::exit::Exit;
 use super::flags::PodFlags;
-use crate::cli::offline::{Act, Played, Shared, Stage, play};
+use crate::cli::offline::{AdmissionRecord, AppliedDocument, OfflineCluster, SharedClusters, apply_documents};
 use crate::common::k8s::manifest::{self, Document};
 use crate::injection::Engine;
 use crate::webhook::admission::{ReviewError, Reviewer};
@@ -38,16 +38,18 @@ pub struct Inject {
 impl Inject {
     pub fn run(self) -> anyhow::Result<Exit> {
         let documents = read_documents(&self.filename)?;
-        let clusters = Shared::default();
+        let clusters = SharedClusters::default();
         let engine = Engine::new(self.settings.to_settings(), Box::new(clusters.clone()));
-        let explain =
-            |record: &Act| self.explain.then(|| engine.explain(&record.namespace, &record.before.json)).flatten();
-        let cluster = Stage { namespace: self.namespace, pods: self.pods, clusters };
+        let explain = |record: &AdmissionRecord| {
+            self.explain.then(|| engine.explain(&record.namespace, &record.submitted.json)).flatten()
+        };
+        let cluster =
+            OfflineCluster { default_namespace: self.namespace, preview_pods: self.pods, dkron_clusters: clusters };
         let mut call_webhook = |request: &str| -> Result<Vec<u8>, ReviewError> {
             engine.review(request.as_bytes()).map(|response| response.body)
         };
-        let applied = play(&documents, &cluster, &mut call_webhook)?;
-        let exit = print_diagnostics(applied.iter().flat_map(|document| &document.acts), explain)?;
+        let applied = apply_documents(&documents, &cluster, &mut call_webhook)?;
+        let exit = print_diagnostics(applied.iter().flat_map(|document| &document.admissions), explain)?;
         let output: Vec<Document> = applied.into_iter().flat_map(output_documents).collect();
         io::stdout().write_all(manifest::write(&output)?.as_bytes()).context("standard output")?;
         Ok(exit)
@@ -84,16 +86,16 @@ pub fn read_input(file: &Path) -> anyhow::Result<InputFile> {
 }
 
 /// Returns the stored document followed by its pod previews, without anything that was rejected.
-fn output_documents(applied: Played) -> Vec<Document> {
-    let previews = applied.acts.into_iter().filter(Act::is_admitted_pod_preview);
-    let previews = previews.map(|record| Document { json: record.admitted.json, ..record.before });
-    applied.document.into_iter().chain(previews).collect()
+fn output_documents(applied: AppliedDocument) -> Vec<Document> {
+    let previews = applied.admissions.into_iter().filter(AdmissionRecord::is_admitted_pod_preview);
+    let previews = previews.map(|record| Document { json: record.outcome.json, ..record.submitted });
+    applied.stored.into_iter().chain(previews).collect()
 }
 
 /// Prints explanations, warnings and rejections to stderr. Returns [`Exit::Failure`] if an object was rejected.
 fn print_diagnostics<'a>(
-    records: impl Iterator<Item = &'a Act>,
-    explain: impl Fn(&Act) -> Option<String>,
+    records: impl Iterator<Item = &'a AdmissionRecord>,
+    explain: impl Fn(&AdmissionRecord) -> Option<String>,
 ) -> io::Result<Exit> {
     let mut exit = Exit::Success;
     let mut out = io::stderr().lock();
@@ -101,10 +103,10 @@ fn print_diagnostics<'a>(
         if let Some(table) = explain(record) {
             write!(out, "{}: {table}", record.title)?;
         }
-        for warning in &record.admitted.warnings {
+        for warning in &record.outcome.warnings {
             writeln!(out, "Warning: {}: {warning}", record.title)?;
         }
-        if let Some(rejection) = &record.admitted.refusal {
+        if let Some(rejection) = &record.outcome.rejection {
             exit = Exit::Failure;
             writeln!(out, "Error: line {}: {} was rejected: {rejection}", record.line, record.title)?;
         }

@@ -16,8 +16,8 @@ use crate::cli::api_client::{self, PodProxy};
 use crate::common::diagnostics;
 use crate::common::k8s::manifest;
 use crate::common::names::object;
-use crate::job_backup::copies::{self, Version};
-use crate::job_backup::{Problem, dkron, list, order};
+use crate::job_backup::store::{self, Version};
+use crate::job_backup::{BackupError, dkron, list, order};
 
 /// Export or restore the jobs of a dkron cluster
 ///
@@ -68,28 +68,28 @@ impl Jobs {
                 return read_backup(client, set, version).await;
             }
             let leader = PodProxy::to_leader(&client, set).await?;
-            Ok(with_progress("Reading jobs", dkron::read(&leader, usize::MAX)).await?.packed)
+            Ok(with_progress("Reading jobs", dkron::read_jobs(&leader, usize::MAX)).await?.compressed)
         })?;
-        io::stdout().write_all(&list::unpack(&compressed, usize::MAX)?).context("standard output")
+        io::stdout().write_all(&list::decompress(&compressed, usize::MAX)?).context("standard output")
     }
 
     fn restore(&self, set: Option<&str>, file: &Path, allow_existing: bool) -> anyhow::Result<()> {
         let input = read_input(file)?;
-        let json = manifest::decoded(&input.bytes).with_context(|| input.name.clone())?;
+        let json = manifest::decode_text(&input.bytes).with_context(|| input.name.clone())?;
         let json_without_bom = json.trim_start_matches('\u{feff}');
-        let jobs = order::ordered(json_without_bom.as_bytes()).with_context(|| input.name.clone())?;
+        let jobs = order::parse_in_restore_order(json_without_bom.as_bytes()).with_context(|| input.name.clone())?;
         self.cluster.with_client(async |client| {
             let leader = PodProxy::to_leader(&client, set).await?;
-            let existing = dkron::read(&leader, usize::MAX).await?.names;
+            let existing = dkron::read_jobs(&leader, usize::MAX).await?.names;
             let detail = format!("found {} jobs; use --missing to create only the missing ones", existing.len());
-            ensure!(allow_existing || existing.is_empty(), Problem::new(diagnostics::CLUSTER_HAS_JOBS, detail));
-            let rejected = with_progress("Creating jobs", dkron::restore(&leader, &jobs, &existing))
+            ensure!(allow_existing || existing.is_empty(), BackupError::new(diagnostics::CLUSTER_HAS_JOBS, detail));
+            let rejected = with_progress("Creating jobs", dkron::restore_jobs(&leader, &jobs, &existing))
                 .await
                 .context("the restore was interrupted; run it again with --missing to continue")?;
             let skipped = jobs.iter().filter(|job| existing.contains(&*job.name)).count();
             let created = jobs.len() - skipped - rejected.len();
             writeln!(io::stdout(), "{created} jobs created, {skipped} already existed")?;
-            dkron::refusal(&rejected).map_or(Ok(()), |problem| Err(problem.into()))
+            dkron::rejected_jobs_error(&rejected).map_or(Ok(()), |problem| Err(problem.into()))
         })
     }
 }
@@ -98,11 +98,13 @@ impl Jobs {
 /// backup, so that a user can recover one that the sidecar refuses to restore.
 async fn read_backup(client: Client, set: Option<&str>, version: Version) -> anyhow::Result<Vec<u8>> {
     let namespace = client.default_namespace();
-    let secret = api_client::get(&client, &format!("/api/v1/namespaces/{namespace}/secrets/{}", object::JOBS)).await?;
+    let secret =
+        api_client::get(&client, &format!("/api/v1/namespaces/{namespace}/secrets/{}", object::JOB_BACKUP_SECRET))
+            .await?;
     let mut data = serde_json::from_value::<Secret>(secret)?.data.unwrap_or_default();
-    let key_suffix = copies::key("", version);
+    let key_suffix = store::list_key("", version);
     let clusters = data.keys().filter_map(|key| key.strip_suffix(&key_suffix)).collect();
-    let description = format!("cluster with that backup version in Secret {namespace}/{}", object::JOBS);
+    let description = format!("cluster with that backup version in Secret {namespace}/{}", object::JOB_BACKUP_SECRET);
     let cluster = api_client::select_cluster(set, &clusters, &description)?;
-    Ok(data.remove(&copies::key(&cluster, version)).unwrap_or_default().0)
+    Ok(data.remove(&store::list_key(&cluster, version)).unwrap_or_default().0)
 }

@@ -7,7 +7,7 @@ use tokio::runtime::Builder;
 use super::exit::Exit;
 use super::log::LogFlags;
 use crate::pki::install_provider;
-use crate::sidecar::{self, LabelConfig};
+use crate::sidecar::{self, SidecarConfig};
 use crate::webhook::server::Shutdown;
 
 /// Run the sidecar of a dkron server pod
@@ -30,9 +30,9 @@ impl Label {
         // kube's client uses the process-wide rustls crypto provider.
         install_provider();
         Builder::new_current_thread().enable_all().build()?.block_on(async {
-            let config = LabelConfig::in_cluster(|name| std::env::var(name).ok()).await?;
+            let config = SidecarConfig::in_cluster(|name| std::env::var(name).ok()).await?;
             let mut shutdown = Shutdown::on_signals()?;
-            sidecar::run(config, async move { shutdown.drain().await }).await?;
+            sidecar::run(config, async move { shutdown.drain_requested().await }).await?;
             Ok(Exit::Success)
         })
     }

@@ -15,9 +15,11 @@ use super::exit::Exit;
 use super::flags::{ControllerMode, SettingsFlags};
 use crate::common::k8s::manifest::{self, Document, Format};
 use crate::common::names::object;
-use crate::install::{self, API_SERVER_PORTS, AllowedTraffic, ApiServers, Certificates, Guard, Install, Pem};
-use crate::pki::files::{AUTHORITY_FILE, CHAIN_FILE, KEY_FILE};
-use crate::pki::{Bundle, Pair, service_names};
+use crate::install::{
+    self, API_SERVER_PORTS, AllowedTraffic, ApiServers, Certificates, GuardAction, InstallOptions, PemFiles,
+};
+use crate::pki::files::{CA_FILE, CHAIN_FILE, KEY_FILE};
+use crate::pki::{Bundle, ServingCert, service_names};
 
 /// Print the manifests that install dkron-ha
 ///
@@ -39,8 +41,8 @@ pub struct Manifests {
     #[arg(long, value_name = "DIR")]
     cert_dir: Option<PathBuf>,
     /// What to do with dkron server pods that miss injection, for example because the webhook configuration was deleted
-    #[arg(long, value_name = "ACTION", value_enum, default_value_t = Guard::Deny)]
-    guard: Guard,
+    #[arg(long, value_name = "ACTION", value_enum, default_value_t = GuardAction::Deny)]
+    guard: GuardAction,
     /// Whether to run the controller, which creates the objects that dkron pods need; "never" also omits its RBAC rules
     #[arg(long, value_name = "MODE", value_enum, default_value_t = ControllerMode::Auto)]
     controller: ControllerMode,
@@ -99,7 +101,7 @@ impl Manifests {
         let ports = if self.api_server_port.is_empty() { API_SERVER_PORTS.to_vec() } else { self.api_server_port };
         if let Some(namespace) = &self.for_namespace {
             let Some(direction) = self.network_policies else {
-                return print_objects(install::for_namespace(namespace));
+                return print_objects(install::namespace_objects(namespace));
             };
             let api_servers = ApiServers { ports, cidrs: self.api_server_address };
             let allowed = AllowedTraffic {
@@ -120,7 +122,7 @@ impl Manifests {
                 Certificates::Files(Some(load_certificates(directory, &settings.namespace)?))
             }
         };
-        let objects = install::installation(&Install {
+        let objects = install::installation_objects(&InstallOptions {
             settings,
             certificates,
             guard: self.guard,
@@ -148,17 +150,17 @@ fn parse_cidr(text: &str) -> Result<String, &'static str> {
 
 /// Reads the serving certificate, its key and its CA, and verifies them as the API server will. Installing a
 /// certificate that the API server rejects would block the creation of every dkron pod.
-fn load_certificates(directory: &Path, namespace: &str) -> anyhow::Result<Pem> {
+fn load_certificates(directory: &Path, namespace: &str) -> anyhow::Result<PemFiles> {
     let read_file = |name: &str| {
         let file = directory.join(name);
         fs::read_to_string(&file).with_context(|| file.display().to_string())
     };
-    let pem = Pem { authority: read_file(AUTHORITY_FILE)?, chain: read_file(CHAIN_FILE)?, key: read_file(KEY_FILE)? };
+    let pem = PemFiles { ca: read_file(CA_FILE)?, chain: read_file(CHAIN_FILE)?, key: read_file(KEY_FILE)? };
     let context = || format!("{}: the API server would not accept this certificate", directory.display());
-    let key_pair = Pair::from_pem(pem.chain.as_bytes(), pem.key.as_bytes()).with_context(context)?;
+    let key_pair = ServingCert::from_pem(pem.chain.as_bytes(), pem.key.as_bytes()).with_context(context)?;
     let host = service_names(object::INSTALLATION, namespace).swap_remove(0);
-    Bundle::read(pem.authority.as_bytes())
-        .vouch(&key_pair, &host, SystemTime::now())
+    Bundle::from_pem(pem.ca.as_bytes())
+        .verify(&key_pair, &host, SystemTime::now())
         .with_context(|| format!("{} for {host}", context()))?;
     Ok(pem)
 }

@@ -17,12 +17,12 @@ use super::flags::{ControllerMode, SERVER_HEADING, SettingsFlags};
 use super::log::LogFlags;
 use crate::common::config::settings::Settings;
 use crate::common::names::object;
-use crate::controller::{self, Controller};
-use crate::injection::{Clusters, Engine, NoClusters};
-use crate::pki::ca::{Board, Reconciler, Rotation, SelfSigned};
-use crate::pki::{Jitter, Source, install_provider, service_names};
-use crate::webhook::cluster_cache::Watched;
-use crate::webhook::server::{Accounts, Config, Drain, Limits, Shutdown};
+use crate::controller::{self, ControllerConfig};
+use crate::injection::{ClusterLookup, Engine, NoClusters};
+use crate::pki::ca::{BuiltInCa, Reconciler, Rotation, TrustStatus};
+use crate::pki::{CertSource, Jitter, install_provider, service_names};
+use crate::webhook::cluster_cache::ClusterCache;
+use crate::webhook::server::{AccountWaiter, Config, Drain, Limits, Shutdown};
 
 /// Run the admission webhook and the controller
 ///
@@ -48,7 +48,7 @@ pub struct Serve {
     #[arg(
         long,
         env = "DKRON_HA_CONNECTIONS",
-        default_value_t = Limits::default().connections,
+        default_value_t = Limits::default().max_connections,
         value_name = "NUMBER",
         help_heading = SERVER_HEADING,
         value_parser = clap::value_parser!(u32).range(1..)
@@ -99,14 +99,14 @@ impl Serve {
         let client = self.kubernetes_client().await?;
         let jitter = Jitter::random();
         let (certificates, rotation) = self.set_up_certificates(&namespace, client.is_some(), jitter)?;
-        let trust_status = client.is_some().then(|| Arc::new(Board::new()));
+        let trust_status = client.is_some().then(|| Arc::new(TrustStatus::new()));
 
         let mut config = Config::new(certificates);
-        config.board.clone_from(&trust_status);
-        config.webhook = (self.listen, settings.ports.webhook).into();
-        config.admin = (self.listen, settings.ports.admin).into();
-        config.drain = Drain::of(Duration::from_secs(self.drain));
-        config.limits = Limits { connections: self.connections, ..Limits::default() };
+        config.ca_status.clone_from(&trust_status);
+        config.webhook_addr = (self.listen, settings.ports.webhook).into();
+        config.admin_addr = (self.listen, settings.ports.admin).into();
+        config.drain = Drain::with_delay(Duration::from_secs(self.drain));
+        config.limits = Limits { max_connections: self.connections, ..Limits::default() };
         let shutdown = Shutdown::on_signals()?;
         config.accounts = self.watch_service_accounts(client.as_ref());
         let controller_task = self.spawn_controller(&settings, client.clone(), shutdown.clone());
@@ -120,7 +120,7 @@ impl Serve {
 
         let mut reconciler_task = JoinSet::new();
         if let (Some(client), Some(trust_status)) = (client, trust_status) {
-            let built_in_ca = rotation.map(|rotation| SelfSigned { rotation, served: server.served() });
+            let built_in_ca = rotation.map(|rotation| BuiltInCa { rotation, resolver: server.served_certificate() });
             let reconciler = Reconciler::new(client, &namespace, trust_status, built_in_ca, server.metrics(), jitter);
             reconciler_task.spawn(reconciler.run());
         }
@@ -144,19 +144,19 @@ impl Serve {
         namespace: &str,
         in_cluster: bool,
         jitter: Jitter,
-    ) -> anyhow::Result<(Source, Option<Rotation>)> {
+    ) -> anyhow::Result<(CertSource, Option<Rotation>)> {
         match self.certificates.resolve(in_cluster)? {
             CertificateChoice::Files(directory) => {
-                Ok((Source::directory(directory).context("failed to load the serving certificate")?, None))
+                Ok((CertSource::from_directory(directory).context("failed to load the serving certificate")?, None))
             }
             CertificateChoice::BuiltInCa => {
                 let rotation = Rotation::new(object::INSTALLATION, namespace, SystemTime::now(), jitter)?;
-                Ok((Source::kept(Arc::clone(rotation.served())), Some(rotation)))
+                Ok((CertSource::from_cert(Arc::clone(rotation.serving_cert())), Some(rotation)))
             }
             CertificateChoice::Ephemeral => {
                 let mut hosts = service_names(object::INSTALLATION, namespace);
                 hosts.extend(["localhost", "127.0.0.1", "::1"].map(str::to_owned));
-                let (source, ca_pem) = Source::ephemeral(&hosts, SystemTime::now())?;
+                let (source, ca_pem) = CertSource::ephemeral(&hosts, SystemTime::now())?;
                 tracing::warn!(
                     hosts = hosts.join(","),
                     "using a temporary CA that is lost on exit; printing its certificate to stdout for use as caBundle"
@@ -177,9 +177,9 @@ impl Serve {
     }
 
     /// Lets admission requests wait for the service accounts that the controller creates. `None` without a controller.
-    fn watch_service_accounts(&self, client: Option<&kube::Client>) -> Option<Accounts> {
+    fn watch_service_accounts(&self, client: Option<&kube::Client>) -> Option<AccountWaiter> {
         let client = client.filter(|_| self.is_controller_enabled())?;
-        Some(Accounts::new(controller::known::accounts(client)))
+        Some(AccountWaiter::new(controller::account_cache::start(client)))
     }
 
     fn is_controller_enabled(&self) -> bool {
@@ -198,15 +198,15 @@ impl Serve {
         let hostname = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
         // The PID distinguishes replicas that run on the same host, as they do in tests.
         let identity = format!("{}-{}", hostname.trim(), std::process::id());
-        let config = Controller { namespace: settings.namespace.clone(), own: identity, settings: settings.clone() };
-        Some(tokio::spawn(controller::run(client, config, async move { shutdown.drain().await })))
+        let config = ControllerConfig { namespace: settings.namespace.clone(), identity, settings: settings.clone() };
+        Some(tokio::spawn(controller::run(client, config, async move { shutdown.drain_requested().await })))
     }
 
     /// Returns the engine's source of existing dkron clusters, which is empty if StatefulSets are not watched.
-    async fn watch_clusters(&self, client: Option<kube::Client>) -> Box<dyn Clusters> {
+    async fn watch_clusters(&self, client: Option<kube::Client>) -> Box<dyn ClusterLookup> {
         match (self.watch, client) {
             (WatchMode::Always | WatchMode::Auto, Some(client)) => {
-                Box::new(Watched::start(client, INITIAL_LIST_TIMEOUT).await)
+                Box::new(ClusterCache::start(client, INITIAL_LIST_TIMEOUT).await)
             }
             (WatchMode::Never, _) => Box::new(NoClusters),
             (_, None) => {

@@ -14,7 +14,7 @@ use super::inject::read_documents;
 use super::kubernetes::ClusterFlags;
 use crate::cli::api_client;
 use crate::common::k8s::manifest;
-use crate::injection::uninject::{is_injected, joins_by_itself, uninject, uninject_live};
+use crate::injection::uninject::{has_join_configuration, is_injected, uninject, uninject_live};
 
 /// Remove dkron-ha from manifest files or from a live StatefulSet
 ///
@@ -77,7 +77,7 @@ impl Uninject {
         let mut set = api_client::get(client, &path).await?;
         ensure!(is_injected(&set), "statefulset.apps/{name} is not injected");
         ensure!(
-            self.force || self.dry_run || joins_by_itself(&set),
+            self.force || self.dry_run || has_join_configuration(&set),
             "statefulset.apps/{name} has no --retry-join, so its uninjected pods would not find each other; \
              add one, or use --force"
         );

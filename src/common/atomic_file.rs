@@ -7,28 +7,28 @@ use std::path::Path;
 
 /// Selects the permissions of a file, and whether the write must survive a crash of the machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum WriteMode {
     /// Synced to disk before the write returns, and world-readable. For persistent state that contains no secrets.
-    State,
+    Durable,
     /// Readable only by its owner, and not synced. For files that may contain keys and are recreated at every start.
     Private,
     /// World-readable, and not synced. For files that are rewritten every few seconds, so that losing one is harmless.
-    News,
+    Transient,
 }
 
 /// Writes `content` to `<path>.new`, and renames that file to `path`.
 ///
 /// # Errors
 /// Returns the first I/O error. Unless the rename has already happened, the old file is unchanged.
-pub fn write(path: &Path, content: &[u8], mode: Kind) -> io::Result<()> {
+pub fn write(path: &Path, content: &[u8], mode: WriteMode) -> io::Result<()> {
     let mut temp_path = path.as_os_str().to_owned();
     temp_path.push(".new");
     let temp_path = Path::new(&temp_path);
     let permissions = match mode {
-        Kind::State | Kind::News => 0o644,
-        Kind::Private => 0o600,
+        WriteMode::Durable | WriteMode::Transient => 0o644,
+        WriteMode::Private => 0o600,
     };
-    let is_durable = mode == Kind::State;
+    let is_durable = mode == WriteMode::Durable;
 
     // A temporary file left behind by a crash may have different permissions, so it must not be reused.
     match fs::remove_file(temp_path) {

@@ -15,7 +15,7 @@ pub fn now() -> Now {
     // Neither clock returns negative values, so the conversions do not fail.
     Now {
         at: Moment(u64::try_from(monotonic_ms).unwrap_or_default()),
-        in_second: u16::try_from(wall.tv_nsec() / NANOS_PER_MILLI).unwrap_or_default(),
+        subsec_millis: u16::try_from(wall.tv_nsec() / NANOS_PER_MILLI).unwrap_or_default(),
     }
 }
 
@@ -38,7 +38,7 @@ mod tests {
         let elapsed = after.at.since(before.at);
         assert!(elapsed >= Duration::from_millis(29), "{elapsed:?}");
         assert!(elapsed < Duration::from_secs(20), "{elapsed:?}");
-        assert!(after.in_second < 1000, "{after:?}");
+        assert!(after.subsec_millis < 1000, "{after:?}");
 
         let uptime = std::fs::read_to_string("/proc/uptime").expect("read /proc/uptime");
         let uptime: f64 = uptime.split(' ').next().and_then(|seconds| seconds.parse().ok()).expect("parse the uptime");
@@ -48,7 +48,7 @@ mod tests {
         // A single comparison can fail if the thread is preempted or the second rolls over.
         let matches_wall_clock = (0..100).any(|_| {
             let wall = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).expect("the clock is past 1970");
-            u32::from(now().in_second).abs_diff(wall.subsec_millis()) < 20
+            u32::from(now().subsec_millis).abs_diff(wall.subsec_millis()) < 20
         });
         assert!(matches_wall_clock, "the fraction of the second should come from the wall clock");
     }

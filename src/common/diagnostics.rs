@@ -5,7 +5,7 @@
 use std::fmt;
 
 /// The base URL of the documentation. Release builds set it, and other builds refer to the `docs` directory.
-pub const MANUAL: &str = match option_env!("DKRON_HA_RELEASE_DOCS") {
+pub const DOCS_URL: &str = match option_env!("DKRON_HA_RELEASE_DOCS") {
     Some(url) => url,
     None => "docs",
 };
@@ -38,8 +38,8 @@ impl Code {
     }
 
     /// The link to this code's section in the documentation.
-    pub fn anchor(self) -> String {
-        format!("{MANUAL}/codes.md#dkha-{:03}", self.number)
+    pub fn docs_link(self) -> String {
+        format!("{DOCS_URL}/codes.md#dkha-{:03}", self.number)
     }
 }
 
@@ -61,72 +61,72 @@ macro_rules! codes {
 codes! {
     UNKNOWN_ANNOTATION = 1, "unknown dkron-ha.io annotation";
     MALFORMED_ANNOTATION = 2, "invalid value for a dkron-ha.io annotation";
-    SEVERAL_DKRON_CONTAINERS = 3, "more than one container looks like dkron";
+    MULTIPLE_DKRON_CONTAINERS = 3, "more than one container looks like dkron";
     NO_SUCH_CONTAINER = 4, "the container named in the annotation does not exist";
     NO_DKRON_CONTAINER = 5, "no container looks like dkron";
     UNKNOWN_ENTRY_POINT = 6, "cannot determine the container's entry point";
-    NAME_TAKEN = 7, "the pod already uses a container or volume name that dkron-ha needs";
-    MOUNT_PATH_TAKEN = 8, "the dkron container already uses a mount path that dkron-ha needs";
-    WHICH_CLUSTER = 9, "cannot determine which cluster the agent should join";
-    SERVER_WITHOUT_NAME = 10, "the server pod has no stable, valid name";
+    NAME_CONFLICT = 7, "the pod already uses a container or volume name that dkron-ha needs";
+    MOUNT_PATH_CONFLICT = 8, "the dkron container already uses a mount path that dkron-ha needs";
+    AMBIGUOUS_CLUSTER = 9, "cannot determine which cluster the agent should join";
+    UNSTABLE_SERVER_NAME = 10, "the server pod has no stable, valid name";
     MALFORMED_SIZE = 11, "INITIAL_CLUSTER_SIZE or --bootstrap-expect is not a valid number of servers";
     MALFORMED_OBJECT = 12, "the object does not match the schema of its kind";
     SERVER_WITHOUT_WRAPPER = 13, "the server pod was not injected and would start without the wrapper";
-    IDLE_LABEL = 14, "a dkron-ha.io label is invalid and would have no effect";
+    INVALID_LABEL = 14, "a dkron-ha.io label is invalid and would have no effect";
 
     EXPECT_BELOW_REPLICAS = 101, "--bootstrap-expect is below the replica count, so the replica count is used";
     PROBE_KEPT = 102, "a probe was left unchanged and may fail while dkron waits for its peers";
-    LEAVING_HOOK_REMOVED = 103, "a preStop hook that leaves the cluster was removed";
-    TOKEN_TAKEN_AWAY = 104, "the pod's ServiceAccount token was replaced or is no longer mounted";
-    ACCOUNT_KEPT = 105, "the pod keeps its own ServiceAccount, which needs the dkron-ha role";
+    LEAVE_HOOK_REMOVED = 103, "a preStop hook that leaves the cluster was removed";
+    SERVICE_ACCOUNT_REPLACED = 104, "the pod's ServiceAccount token was replaced or is no longer mounted";
+    SERVICE_ACCOUNT_KEPT = 105, "the pod keeps its own ServiceAccount, which needs the dkron-ha role";
     EVEN_SIZE = 106, "the cluster has an even number of servers";
     ORDERED_READY_KEPT = 107, "the existing StatefulSet keeps OrderedReady, so its pods start one at a time";
-    SET_NOT_STAMPED = 108, "the StatefulSet was created before injection was enabled";
+    STATEFUL_SET_NOT_INJECTED = 108, "the StatefulSet was created before injection was enabled";
     NO_AGENT_COMMAND = 109, "the container has a dkron image but does not appear to run dkron agent";
-    OWNER_WITHOUT_NAMES = 110, "the server's owner does not give its pods stable names";
-    WINDOWS = 111, "Windows pods are not injected";
+    UNSUPPORTED_SERVER_OWNER = 110, "the server's owner does not give its pods stable names";
+    WINDOWS_POD = 111, "Windows pods are not injected";
     HOST_NETWORK = 112, "with hostNetwork, dkron-ha listens on ports of the node";
     ROLE_AT_RUN_TIME = 113, "the role is determined at run time from dkron's configuration";
     AGENT_WITHOUT_TOKEN = 114, "the agent needs a ServiceAccount token to discover its servers, but none is mounted";
-    ANNOTATION_UNREAD = 115, "an invalid annotation on a StatefulSet's pod was ignored";
-    SIZE_OVERRULED = 116, "the initial-cluster-size annotation overrides INITIAL_CLUSTER_SIZE";
-    TEXT_TOO_LONG = 118, "an argument or setting is too long to be parsed";
-    JOINS_OTHERS = 119, "the StatefulSet joins servers other than its own";
+    ANNOTATION_IGNORED = 115, "an invalid annotation on a StatefulSet's pod was ignored";
+    SIZE_OVERRIDDEN = 116, "the initial-cluster-size annotation overrides INITIAL_CLUSTER_SIZE";
+    VALUE_TOO_LONG = 118, "an argument or setting is too long to be parsed";
+    JOINS_OTHER_SERVERS = 119, "the StatefulSet joins servers other than its own";
     ENTRY_POINT_SKIPPED = 120, "the image's own entry point is skipped";
-    ARCHITECTURE = 121, "the wrapper is not available for the selected CPU architecture";
-    MISPLACED_WORDS = 122, "dkron would not accept the command line as written";
+    UNSUPPORTED_ARCHITECTURE = 121, "the wrapper is not available for the selected CPU architecture";
+    MALFORMED_COMMAND_LINE = 122, "dkron would not accept the command line as written";
     ORDERED_READY_REPLACED = 123, "podManagementPolicy was changed from OrderedReady to Parallel";
 
     PATCH_DOES_NOT_APPLY = 201, "the generated patch does not apply to the object";
 
-    DISK_OF_ANOTHER = 301, "the data directory contains Raft state from another cluster";
+    DISK_FROM_OTHER_CLUSTER = 301, "the data directory contains Raft state from another cluster";
     NO_LEADER = 302, "the cluster has Raft state but no leader";
     EMPTY_DISK_VOTES = 303, "a server with an empty disk must vote because too few servers have Raft state";
-    HOLDING = 304, "shutdown is delayed because the cluster would lose quorum";
+    SHUTDOWN_DELAYED = 304, "shutdown is delayed because the cluster would lose quorum";
 
-    COPY_OF_ANOTHER = 401, "the job backup belongs to another cluster";
-    COPY_UNREADABLE = 402, "the job backup cannot be read";
-    COPY_TOO_LARGE = 403, "the jobs are too large to back up";
-    COPY_EXPOSED = 404, "job backup is disabled because jobs can read the ServiceAccount token";
+    BACKUP_FROM_OTHER_CLUSTER = 401, "the job backup belongs to another cluster";
+    BACKUP_UNREADABLE = 402, "the job backup cannot be read";
+    BACKUP_TOO_LARGE = 403, "the jobs are too large to back up";
+    BACKUP_EXPOSED_TO_JOBS = 404, "job backup is disabled because jobs can read the ServiceAccount token";
     CLUSTER_HAS_JOBS = 405, "the backup was not restored because the cluster already has jobs";
-    JOBS_REFUSED = 406, "dkron rejected some jobs during the restore";
-    JOBS_OUT_OF_REACH = 407, "cannot access dkron's jobs or the job backup Secret";
+    JOBS_REJECTED = 406, "dkron rejected some jobs during the restore";
+    JOBS_INACCESSIBLE = 407, "cannot access dkron's jobs or the job backup Secret";
 
-    OLD_KUBERNETES = 501, "the Kubernetes version is too old";
-    NOT_INSTALLED = 502, "part of the dkron-ha installation is missing";
-    RIGHTS = 503, "RBAC permissions are missing";
-    CERTIFICATE = 504, "a certificate is missing or about to expire";
-    WEBHOOK_AWAY = 505, "the webhook is not responding";
+    KUBERNETES_TOO_OLD = 501, "the Kubernetes version is too old";
+    INSTALLATION_INCOMPLETE = 502, "part of the dkron-ha installation is missing";
+    MISSING_PERMISSIONS = 503, "RBAC permissions are missing";
+    CERTIFICATE_MISSING_OR_EXPIRING = 504, "a certificate is missing or about to expire";
+    WEBHOOK_UNAVAILABLE = 505, "the webhook is not responding";
     NOT_OPTED_IN = 506, "injection is not enabled for the namespace";
-    NO_ACCOUNT = 507, "a ServiceAccount or its role binding is missing";
-    SERVICE = 508, "a Service is missing or misconfigured";
-    QUOTA = 509, "a ResourceQuota or LimitRange rejects the pod";
-    IMAGE = 510, "an image cannot be pulled";
-    POLICY = 511, "an admission policy rejects the pod";
+    MISSING_SERVICE_ACCOUNT = 507, "a ServiceAccount or its role binding is missing";
+    SERVICE_MISCONFIGURED = 508, "a Service is missing or misconfigured";
+    REJECTED_BY_QUOTA = 509, "a ResourceQuota or LimitRange rejects the pod";
+    IMAGE_PULL_FAILED = 510, "an image cannot be pulled";
+    REJECTED_BY_POLICY = 511, "an admission policy rejects the pod";
 }
 
 /// Warnings that need no action. They appear in `inject --explain` and in the audit log, but not in `kubectl apply`.
-pub const QUIET: &[Code] = &[EXPECT_BELOW_REPLICAS, LEAVING_HOOK_REMOVED, ACCOUNT_KEPT, ROLE_AT_RUN_TIME];
+pub const INFORMATIONAL: &[Code] = &[EXPECT_BELOW_REPLICAS, LEAVE_HOOK_REMOVED, SERVICE_ACCOUNT_KEPT, ROLE_AT_RUN_TIME];
 
 /// Codes that only earlier releases report. Their numbers must never be reused.
 pub const RETIRED: &[Code] = &[Code { number: 117, title: "the initial cluster size exceeds the replica count" }];

@@ -9,7 +9,7 @@ pub const DOMAIN: &str = "dkron-ha.io";
 /// The maximum length of a user-supplied value, argument or script that dkron-ha parses.
 ///
 /// Linux refuses to start a program with a longer argument or environment variable.
-pub const LONGEST_TEXT: usize = 128 * 1024;
+pub const MAX_ARG_BYTES: usize = 128 * 1024;
 
 /// Label keys and values.
 pub mod label {
@@ -56,18 +56,18 @@ pub mod annotation {
     pub const GRACE: &str = "dkron-ha.io/grace";
     /// Whether the jobs are backed up. The webhook writes it on server pods that have job backup enabled, and the
     /// sidecar and the controller read it from those pods.
-    pub const JOBS_COPY: &str = "dkron-ha.io/jobs-copy";
+    pub const JOB_BACKUP: &str = "dkron-ha.io/jobs-copy";
     /// Marks server pod templates that were injected after the first release, and therefore get the newer defaults.
     ///
     /// The prefix is different because the first release rejects unknown annotations under [`DOMAIN`](super::DOMAIN),
     /// and users must be able to downgrade to it.
-    pub const DEFAULTS: &str = "stamp.dkron-ha.io/defaults";
+    pub const DEFAULTS_VERSION: &str = "stamp.dkron-ha.io/defaults";
     /// A JSON record of the dkron-ha version and of everything that the injection added, replaced and removed.
     pub const STATUS: &str = "dkron-ha.io/status";
     /// Written on a server pod by the sidecar once that server has reported a leader.
     pub const FORMED: &str = "dkron-ha.io/formed";
     /// Lists the local volumes that should not stop the cluster autoscaler from removing a node.
-    pub const EVICTABLE: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes";
+    pub const SAFE_TO_EVICT_VOLUMES: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes";
     /// The port at which dkron's Kubernetes discovery joins a pod, if that is not the default Serf port.
     pub const JOIN_PORT: &str = "consul.hashicorp.com/auto-join-port";
     /// kubectl's record of the manifest that was last applied.
@@ -87,7 +87,7 @@ pub mod env {
     pub const INITIAL_CLUSTER_SIZE: &str = "INITIAL_CLUSTER_SIZE";
     /// Overrides [`INITIAL_CLUSTER_SIZE`]. The webhook sets it if the user's own variable has a different value, or a
     /// value that the webhook cannot read.
-    pub const SIZE: &str = "DKRON_HA_SIZE";
+    pub const SIZE_OVERRIDE: &str = "DKRON_HA_SIZE";
     pub const POD_NAME: &str = "POD_NAME";
     pub const POD_IP: &str = "POD_IP";
     /// The name of the StatefulSet, or of the group of bare pods.
@@ -103,20 +103,20 @@ pub mod env {
     pub const ROLE: &str = "DKRON_HA_ROLE";
     /// The DNS name of the servers' Service, `<service>.<namespace>.svc`. An agent's wrapper uses it to ask the servers
     /// whether they still see the agent.
-    pub const SERVERS: &str = "DKRON_HA_SERVERS";
+    pub const SERVERS_HOST: &str = "DKRON_HA_SERVERS";
     /// A fallback `--retry-join` value for an agent. The wrapper only applies it if dkron has no join setting of its
     /// own, which may be in a configuration file that the webhook cannot read.
-    pub const JOIN: &str = "DKRON_HA_JOIN";
+    pub const DEFAULT_JOIN: &str = "DKRON_HA_JOIN";
     /// `persistent` or `ephemeral`.
     pub const STORAGE: &str = "DKRON_HA_STORAGE";
     /// The termination grace period: the seconds between SIGTERM and SIGKILL.
     pub const GRACE: &str = "DKRON_HA_GRACE";
     /// Overrides `path::RUN_DIR`, the directory that only the dkron container writes to.
-    pub const RUN: &str = "DKRON_HA_RUN";
+    pub const RUN_DIR: &str = "DKRON_HA_RUN";
     /// Overrides `path::DESIRED_FILE`, the location of `desired.json`.
-    pub const DESIRED: &str = "DKRON_HA_DESIRED";
+    pub const DESIRED_FILE: &str = "DKRON_HA_DESIRED";
     /// A PEM file with the CA that signed the certificate of dkron's HTTP API. If it is set, the sidecar uses TLS.
-    pub const DKRON_AUTHORITY: &str = "DKRON_HA_DKRON_AUTHORITY";
+    pub const DKRON_CA_FILE: &str = "DKRON_HA_DKRON_AUTHORITY";
     /// The server name in the certificate of dkron's HTTP API. The default is `localhost`.
     pub const DKRON_SERVER_NAME: &str = "DKRON_HA_DKRON_SERVER_NAME";
     /// A file with the value of the `Authorization` header for requests to dkron.
@@ -127,9 +127,9 @@ pub mod env {
     pub const DKRON_PASSWORD: &str = "DKRON_HA_DKRON_PASSWORD";
     /// The path of the sidecar's API proxy socket. If it is set, the sidecar listens there, and the wrapper sends its
     /// dkron API requests there. This is needed when the API requires TLS or authentication.
-    pub const DOOR: &str = "DKRON_HA_DOOR";
+    pub const API_PROXY_SOCKET: &str = "DKRON_HA_DOOR";
     /// Overrides `path::SERVICE_ACCOUNT_DIR`, the directory with the sidecar's token and the API server's CA.
-    pub const ACCOUNT: &str = "DKRON_HA_ACCOUNT";
+    pub const SERVICE_ACCOUNT_DIR: &str = "DKRON_HA_ACCOUNT";
     /// The API server's host. Kubernetes sets it in every container.
     pub const KUBERNETES_HOST: &str = "KUBERNETES_SERVICE_HOST";
     /// The API server's port. Kubernetes sets it in every container.
@@ -139,7 +139,7 @@ pub mod env {
     /// Overrides [`port::WRAPPER`](super::port::WRAPPER).
     pub const WRAPPER_PORT: &str = "DKRON_HA_WRAPPER_PORT";
     /// Overrides `port::SIDECAR`.
-    pub const LABEL_PORT: &str = "DKRON_HA_LABEL_PORT";
+    pub const SIDECAR_PORT: &str = "DKRON_HA_LABEL_PORT";
     /// Overrides [`port::DKRON_HTTP`](super::port::DKRON_HTTP).
     pub const DKRON_HTTP_PORT: &str = "DKRON_HA_DKRON_PORT";
     /// dkron's own variable for `--retry-join`.
@@ -155,7 +155,7 @@ pub mod port {
     /// The wrapper's state, probes and metrics.
     pub const WRAPPER: u16 = 8947;
     /// The sidecar's readiness probe and metrics.
-    pub const LABEL: u16 = 8948;
+    pub const SIDECAR: u16 = 8948;
     /// dkron's HTTP API.
     pub const DKRON_HTTP: u16 = 8080;
     /// dkron's gRPC and Raft traffic.
@@ -167,21 +167,21 @@ pub mod port {
 /// File paths inside containers, and HTTP routes.
 pub mod path {
     /// The mount path of the volume that the dkron container shares with the injected containers.
-    pub const SHARED: &str = "/dkron-ha";
+    pub const SHARED_DIR: &str = "/dkron-ha";
     /// The wrapper binary, which runs as PID 1 of the dkron container.
     pub const WRAPPER: &str = "/dkron-ha/bin/dkron-ha-init";
     /// The file in which the sidecar passes the StatefulSet's desired state to the wrapper.
-    pub const DESIRED: &str = "/dkron-ha/desired.json";
+    pub const DESIRED_FILE: &str = "/dkron-ha/desired.json";
     /// The Unix socket on which the sidecar proxies dkron's HTTP API for the wrapper, which has no TLS support.
-    pub const DOOR: &str = "/dkron-ha/dkron.sock";
+    pub const API_PROXY_SOCKET: &str = "/dkron-ha/dkron.sock";
     /// The mount path of the volume that only the dkron container writes to.
-    pub const RUN: &str = "/dkron-ha-run";
+    pub const RUN_DIR: &str = "/dkron-ha-run";
     /// The main binary in the dkron-ha image.
     pub const IMAGE_DKRON_HA: &str = "/usr/local/bin/dkron-ha";
     /// The wrapper binary in the dkron-ha image.
     pub const IMAGE_DKRON_HA_INIT: &str = "/usr/local/bin/dkron-ha-init";
     /// The standard mount path of a pod's ServiceAccount token.
-    pub const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
+    pub const SERVICE_ACCOUNT_DIR: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 
     /// The webhook's route for admission requests.
     pub const MUTATE: &str = "/mutate";
@@ -208,10 +208,10 @@ pub mod path {
 /// The names of the containers and volumes that the webhook adds to a pod.
 pub mod injected {
     /// The init container that copies the wrapper into the shared volume.
-    pub const INSTALL: &str = "dkron-ha-install";
-    pub const LABEL_UPDATER: &str = "dkron-ha-label-updater";
+    pub const INSTALL_CONTAINER: &str = "dkron-ha-install";
+    pub const SIDECAR_CONTAINER: &str = "dkron-ha-label-updater";
     /// The volume with the wrapper binary and `desired.json`.
-    pub const VOLUME: &str = "dkron-ha";
+    pub const SHARED_VOLUME: &str = "dkron-ha";
     /// The volume that only the dkron container writes to.
     pub const RUN_VOLUME: &str = "dkron-ha-run";
     /// The projected volume with the sidecar's ServiceAccount token.
@@ -223,12 +223,12 @@ pub mod object {
     /// The name of the webhook's own namespace, Deployment, Service and ServiceAccount.
     pub const INSTALLATION: &str = "dkron-ha";
     /// The Secret in the webhook's namespace that stores the built-in CA.
-    pub const AUTHORITY_SECRET: &str = "dkron-ha-ca";
+    pub const CA_SECRET: &str = "dkron-ha-ca";
     /// The field manager for the `caBundle` fields, the only part of its webhook configuration that the webhook writes.
-    pub const BUNDLE_MANAGER: &str = "dkron-ha-ca-bundle";
+    pub const CA_BUNDLE_FIELD_MANAGER: &str = "dkron-ha-ca-bundle";
     /// The admission policy that rejects server pods without the wrapper. The names of its two bindings have this
     /// prefix.
-    pub const GUARD: &str = "dkron-ha-guard";
+    pub const GUARD_POLICY: &str = "dkron-ha-guard";
     /// The controller's field manager, and its value for [`label::MANAGED_BY`](super::label::MANAGED_BY).
     pub const CONTROLLER: &str = "dkron-ha-controller";
     /// The `reportingController` of the controller's Events.
@@ -239,9 +239,9 @@ pub mod object {
     pub const AGENT_ACCOUNT: &str = "dkron-ha-agent";
     /// The name of the job backup Secret in a workload namespace, and of the role and role binding that grant access to
     /// it.
-    pub const JOBS: &str = "dkron-ha-jobs";
+    pub const JOB_BACKUP_SECRET: &str = "dkron-ha-jobs";
     /// The `type` of the job backup Secret.
-    pub const JOBS_TYPE: &str = "dkron-ha.io/jobs";
+    pub const JOB_BACKUP_SECRET_TYPE: &str = "dkron-ha.io/jobs";
 }
 
 /// Namespaces in which nothing is ever injected. The webhook's own namespace is excluded as well.

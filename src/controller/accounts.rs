@@ -7,7 +7,7 @@ use k8s_openapi::api::rbac::v1::Subject;
 use kube::ResourceExt as _;
 use serde_json::Value;
 
-use super::world::World;
+use super::observed::ObservedState;
 use crate::common::names::{label, object};
 use crate::install;
 
@@ -15,16 +15,16 @@ use crate::install;
 /// them.
 ///
 /// The `RoleBinding`s also include the `ServiceAccount`s that users have chosen for their dkron pods.
-pub fn desired_objects(observed: &World) -> Vec<Value> {
+pub fn desired_objects(observed: &ObservedState) -> Vec<Value> {
     let CustomAccounts { servers, agents } = CustomAccounts::find(observed);
-    install::accounts(&observed.namespace, servers, agents).into_iter().map(|(_, object)| object).collect()
+    install::accounts_and_bindings(&observed.namespace, servers, agents).into_iter().map(|(_, object)| object).collect()
 }
 
 /// Returns a warning for each StatefulSet whose jobs may have lost permissions through injection.
 ///
 /// Injection replaces the `default` ServiceAccount with one of dkron-ha's. If a `RoleBinding` in the namespace grants
 /// permissions to `default`, the StatefulSet's jobs no longer have them.
-pub fn lost_permission_warnings(observed: &World) -> impl Iterator<Item = (&StatefulSet, String)> {
+pub fn lost_permission_warnings(observed: &ObservedState) -> impl Iterator<Item = (&StatefulSet, String)> {
     let is_default = |subject: &Subject| subject.kind == "ServiceAccount" && subject.name == "default";
     let binding = observed.role_bindings.iter().find(|binding| binding.subjects.iter().flatten().any(is_default));
     let binding_name = binding.and_then(|binding| binding.metadata.name.as_deref());
@@ -50,7 +50,7 @@ struct CustomAccounts<'a> {
 }
 
 impl<'a> CustomAccounts<'a> {
-    fn find(observed: &'a World) -> Self {
+    fn find(observed: &'a ObservedState) -> Self {
         let mut accounts = Self::default();
         for set in &observed.sets {
             let Some(template) = set.spec.as_ref().map(|spec| &spec.template) else { continue };

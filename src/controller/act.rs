@@ -46,7 +46,7 @@ impl Executor {
             && let Err(error) = self.create_if_missing(namespace, secret).await
         {
             tracing::warn!(
-                namespace, kind = "Secret", name = object::JOBS, %error,
+                namespace, kind = "Secret", name = object::JOB_BACKUP_SECRET, %error,
                 "failed to create the Secret for the job backup; will retry; run dkron-ha check to see what is missing"
             );
         }
@@ -151,7 +151,7 @@ impl Executor {
     }
 
     fn api_for(&self, namespace: &str, object: &Value) -> Api<DynamicObject> {
-        Api::namespaced_with(self.client.clone(), namespace, &resource(object))
+        Api::namespaced_with(self.client.clone(), namespace, &api_resource(object))
     }
 
     /// Publishes an Event, unless an identical one was published recently. A failure does not fail the reconcile; the
@@ -201,7 +201,7 @@ fn object_name(object: &Value) -> &str {
 }
 
 /// Derives the API resource of a JSON object from its `apiVersion` and `kind`.
-pub fn resource(object: &Value) -> ApiResource {
+pub fn api_resource(object: &Value) -> ApiResource {
     let api_version = object["apiVersion"].as_str().unwrap_or_default();
     let kind = object["kind"].as_str().unwrap_or_default();
     let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));

@@ -8,7 +8,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::{Resource as _, ResourceExt as _};
 use serde_json::{Value, json};
 
-use super::world::{World, name_of};
+use super::observed::{ObservedState, name_of};
 use crate::common::names::{env, label, port};
 
 pub type Labels = BTreeMap<String, String>;
@@ -19,7 +19,7 @@ pub struct Cluster {
     /// The cluster's name, which is also the name of its StatefulSet if it has one.
     pub name: String,
     /// The name of the headless Service that gives the servers their DNS names.
-    pub service: String,
+    pub service_name: String,
     /// The port of dkron's HTTP API.
     pub http_port: u16,
     /// The labels of the server pods.
@@ -47,7 +47,7 @@ impl Cluster {
 
 /// Returns the clusters of a namespace, sorted by name. Bare pods only form a cluster if no StatefulSet of servers has
 /// their cluster's name.
-pub fn clusters(observed: &World) -> Vec<Cluster> {
+pub fn find_clusters(observed: &ObservedState) -> Vec<Cluster> {
     let mut by_name: BTreeMap<String, Cluster> = BTreeMap::new();
     for set in &observed.sets {
         let name = name_of(&set.metadata);
@@ -58,7 +58,7 @@ pub fn clusters(observed: &World) -> Vec<Cluster> {
         }
         let cluster = Cluster {
             name: name.to_owned(),
-            service: spec.service_name.clone().filter(|name| !name.is_empty()).unwrap_or_else(|| name.to_owned()),
+            service_name: spec.service_name.clone().filter(|name| !name.is_empty()).unwrap_or_else(|| name.to_owned()),
             pod_labels,
             http_port: http_port(observed, name),
             owner: set.owner_ref(&()),
@@ -72,7 +72,7 @@ pub fn clusters(observed: &World) -> Vec<Cluster> {
         let subdomain = pod.spec.as_ref().and_then(|spec| spec.subdomain.clone()).filter(|name| !name.is_empty());
         let cluster = by_name.entry(name.clone()).or_insert_with(|| Cluster {
             http_port: http_port(observed, &name),
-            service: subdomain.unwrap_or_else(|| name.clone()),
+            service_name: subdomain.unwrap_or_else(|| name.clone()),
             name,
             pod_labels: pod.labels().clone(),
             owner: None,
@@ -92,7 +92,7 @@ fn min_cluster_size(pod: &Pod) -> u32 {
 }
 
 /// dkron's HTTP port, from the environment variable that the webhook sets on the server pods, or else the default.
-fn http_port(observed: &World, cluster: &str) -> u16 {
+fn http_port(observed: &ObservedState, cluster: &str) -> u16 {
     let is_server = |pod: &&Pod| pod.labels().get(label::SERVER_OF).is_some_and(|name| name == cluster);
     let mut ports = observed.pods.iter().filter(is_server).flat_map(|pod| parse_env(pod, env::DKRON_HTTP_PORT));
     ports.next().unwrap_or(port::DKRON_HTTP)

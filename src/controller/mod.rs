@@ -29,22 +29,22 @@
 //! | `uninjected` | explains why a dkron StatefulSet is not injected | no |
 
 pub mod accounts;
+pub mod backup_access;
 pub mod budget;
 pub mod cluster;
 pub mod diff;
-pub mod jobs;
+pub mod observed;
 pub mod plan;
 pub mod rollout;
 pub mod services;
-pub mod unstamped;
-pub mod world;
+pub mod uninjected;
 
+pub mod account_cache;
 mod act;
 mod event_limiter;
-pub mod known;
 mod lease;
 mod read;
 mod run;
 
-pub use act::resource;
-pub use run::{Controller, run};
+pub use act::api_resource;
+pub use run::{ControllerConfig, run};

@@ -7,11 +7,11 @@ use kube::Resource;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::cluster::{Cluster, clusters};
+use super::cluster::{Cluster, find_clusters};
 use super::diff::is_up_to_date;
+use super::observed::{ObservedState, UninjectedSet, find_by_name, is_managed};
 use super::rollout::Replacement;
-use super::world::{UninjectedSet, World, find_by_name, is_managed};
-use super::{accounts, budget, jobs, services};
+use super::{accounts, backup_access, budget, services};
 use crate::common::names::{label, object};
 use crate::install;
 
@@ -68,9 +68,9 @@ impl PlannedEvent {
 /// Plans the changes for a namespace.
 ///
 /// A namespace keeps its managed objects while it is opted in or has injected workloads. After that they are deleted.
-pub fn plan(observed: &World) -> Plan {
+pub fn plan(observed: &ObservedState) -> Plan {
     let mut plan = Plan::default();
-    if !observed.opted_in && !observed.is_inhabited() {
+    if !observed.opted_in && !observed.has_injected_workloads() {
         // Permissions are removed last, in case something still needs them.
         plan.delete_managed(&observed.services);
         plan.delete_managed(&observed.budgets);
@@ -79,7 +79,7 @@ pub fn plan(observed: &World) -> Plan {
         return plan;
     }
     plan.ensure_accounts(observed);
-    for cluster in &clusters(observed) {
+    for cluster in &find_clusters(observed) {
         plan.ensure_cluster_objects(observed, cluster);
     }
     plan.ensure_backup_access(observed);
@@ -120,7 +120,7 @@ impl Plan {
         self.delete.extend(objects.into_iter().filter(|object| is_managed(*object)).map(to_json));
     }
 
-    fn ensure_accounts(&mut self, observed: &World) {
+    fn ensure_accounts(&mut self, observed: &ObservedState) {
         for desired in accounts::desired_objects(observed) {
             if desired["kind"] == "ServiceAccount" {
                 self.ensure(&observed.service_accounts, desired);
@@ -131,7 +131,7 @@ impl Plan {
     }
 
     /// Plans a cluster's Services and PodDisruptionBudget, and one Event that lists the new ones.
-    fn ensure_cluster_objects(&mut self, observed: &World, cluster: &Cluster) {
+    fn ensure_cluster_objects(&mut self, observed: &ObservedState, cluster: &Cluster) {
         let mut created = Vec::new();
         created.extend(self.ensure_headless_service(observed, cluster));
         created.extend(self.ensure(&observed.services, services::leader_service(&observed.namespace, cluster)));
@@ -144,14 +144,14 @@ impl Plan {
 
     /// Plans the headless Service. A user's own Service is never changed, and its problems only cause a warning,
     /// because the wrappers can also find each other by IP address.
-    fn ensure_headless_service(&mut self, observed: &World, cluster: &Cluster) -> Option<String> {
-        let existing = find_by_name(&observed.services, &cluster.service);
+    fn ensure_headless_service(&mut self, observed: &ObservedState, cluster: &Cluster) -> Option<String> {
+        let existing = find_by_name(&observed.services, &cluster.service_name);
         let Some(user_service) = existing.filter(|service| !is_managed(*service)) else {
             return self.ensure(&observed.services, services::headless_service(&observed.namespace, cluster));
         };
-        let problems = services::faults(&to_json(user_service), cluster).join("; ");
+        let problems = services::find_problems(&to_json(user_service), cluster).join("; ");
         if !problems.is_empty() {
-            let note = format!("Service {} cannot give the servers their DNS names: {problems}", cluster.service);
+            let note = format!("Service {} cannot give the servers their DNS names: {problems}", cluster.service_name);
             self.events.push(PlannedEvent::warning(cluster.event_target.clone(), "ServiceCannotWork", note));
         }
         None
@@ -159,7 +159,7 @@ impl Plan {
 
     /// Plans the PodDisruptionBudget. If another one selects the same pods, the managed one is deleted instead, because
     /// Kubernetes refuses to evict a pod that two of them select.
-    fn ensure_budget(&mut self, observed: &World, cluster: &Cluster) -> Option<String> {
+    fn ensure_budget(&mut self, observed: &ObservedState, cluster: &Cluster) -> Option<String> {
         let managed = find_by_name(&observed.budgets, &cluster.name).filter(|budget| is_managed(*budget));
         let mut others = observed.budgets.iter().filter(|budget| Some(*budget) != managed);
         if others.any(|other| budget::selects(other, &cluster.pod_labels)) {
@@ -172,12 +172,15 @@ impl Plan {
     /// Plans the job backup's Secret and `RoleBinding`. The `RoleBinding` is deleted when no ServiceAccount needs it.
     ///
     /// The Secret has no owner and is never deleted, because the backup must survive the loss of everything else.
-    fn ensure_backup_access(&mut self, observed: &World) {
-        let subjects = jobs::readers(observed);
+    fn ensure_backup_access(&mut self, observed: &ObservedState) {
+        let subjects = backup_access::allowed_accounts(observed);
         if subjects.is_empty() {
-            self.delete_managed(find_by_name(&observed.role_bindings, object::JOBS));
+            self.delete_managed(find_by_name(&observed.role_bindings, object::JOB_BACKUP_SECRET));
         } else {
-            self.ensure(&observed.role_bindings, install::binding(object::JOBS, &observed.namespace, subjects));
+            self.ensure(
+                &observed.role_bindings,
+                install::role_binding(object::JOB_BACKUP_SECRET, &observed.namespace, subjects),
+            );
             self.backup_secret = Some(install::jobs_secret(&observed.namespace));
         }
     }

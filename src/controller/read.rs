@@ -12,9 +12,9 @@ use kube::core::Selector;
 use kube::{Api, Client, Resource, ResourceExt as _};
 use serde::de::DeserializeOwned;
 
+use super::observed::{ObservedState, UninjectedSet};
 use super::rollout::is_leader_last;
-use super::world::{UninjectedSet, World};
-use crate::common::config::options::Rollout;
+use crate::common::config::options::RolloutMode;
 use crate::common::names::label;
 
 /// Lists the objects of a namespace that the controller plans with.
@@ -25,9 +25,9 @@ pub async fn observe(
     client: &Client,
     namespace: &str,
     opted_in: bool,
-    default_rollout: Option<Rollout>,
+    default_rollout: Option<RolloutMode>,
     explain: impl Fn(&StatefulSet) -> Option<String>,
-) -> Result<World, kube::Error> {
+) -> Result<ObservedState, kube::Error> {
     let injected = ListParams::default().labels(&format!("{}=true", label::INJECTED));
     let pods = list_active_pods(client, namespace, &injected).await?;
 
@@ -50,7 +50,7 @@ pub async fn observe(
         });
     }
 
-    Ok(World {
+    Ok(ObservedState {
         namespace: namespace.to_owned(),
         opted_in,
         sets,
@@ -76,7 +76,7 @@ fn is_injected(set: &StatefulSet) -> bool {
 async fn list_leader_last_pods(
     client: &Client,
     namespace: &str,
-    default_rollout: Option<Rollout>,
+    default_rollout: Option<RolloutMode>,
     sets: &[StatefulSet],
 ) -> Result<BTreeMap<String, Vec<Pod>>, kube::Error> {
     let mut pods_by_set = BTreeMap::new();

@@ -15,8 +15,8 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 
 use self::server::Server;
-use super::world::name_of;
-use crate::common::config::options::Rollout;
+use super::observed::name_of;
+use crate::common::config::options::RolloutMode;
 use crate::common::names::{annotation, label};
 
 /// How long every server must have been ready before a healthy one is replaced, so that Raft has time to replicate the
@@ -73,14 +73,14 @@ pub struct Replacement {
 ///
 /// The pods must be servers, and the template's annotation, or else `default_rollout`, must ask for leader-last. The
 /// webhook must also have set the update strategy to `OnDelete`, or Kubernetes would replace the pods too.
-pub fn is_leader_last(set: &StatefulSet, default_rollout: Option<Rollout>) -> bool {
+pub fn is_leader_last(set: &StatefulSet, default_rollout: Option<RolloutMode>) -> bool {
     let Some(spec) = &set.spec else { return false };
     let meta = spec.template.metadata.as_ref();
     let labels = meta.and_then(|meta| meta.labels.as_ref());
     let runs_servers = labels.is_some_and(|labels| labels.contains_key(label::SERVER_OF));
     let wants_leader_last = match meta.and_then(|meta| meta.annotations.as_ref()?.get(annotation::ROLLOUT)) {
         Some(value) => value == "leader-last",
-        None => default_rollout == Some(Rollout::LeaderLast),
+        None => default_rollout == Some(RolloutMode::LeaderLast),
     };
     let strategy = spec.update_strategy.as_ref().and_then(|strategy| strategy.type_.as_deref());
     runs_servers && wants_leader_last && strategy == Some("OnDelete")

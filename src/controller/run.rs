@@ -17,7 +17,7 @@ use kube::{Api, Client, ResourceExt as _};
 
 use super::act::Executor;
 use super::plan::plan;
-use super::unstamped::why_plain;
+use super::uninjected::explain_uninjected;
 use super::{lease, read};
 use crate::common::config::settings::Settings;
 use crate::common::k8s::watch;
@@ -37,33 +37,33 @@ type NamespaceMeta = PartialObjectMeta<Namespace>;
 
 /// The configuration of the controller.
 #[derive(Clone, Debug)]
-pub struct Controller {
+pub struct ControllerConfig {
     /// The namespace that dkron-ha is installed in. It contains the Lease, and is never reconciled.
     pub namespace: String,
     /// The unique name of this replica, used as the Lease's holder identity and in Events.
-    pub own: String,
+    pub identity: String,
     /// The webhook's injection settings, which include the default rollout strategy.
     pub settings: Settings,
 }
 
 /// Runs the controller whenever this replica holds the Lease. When `shutdown` completes, releases the Lease and
 /// returns.
-pub async fn run(client: Client, config: Controller, shutdown: impl Future<Output = ()>) {
-    let controller = lease::run_while_held(client.clone(), &config.namespace, &config.own, || {
+pub async fn run(client: Client, config: ControllerConfig, shutdown: impl Future<Output = ()>) {
+    let controller = lease::run_while_held(client.clone(), &config.namespace, &config.identity, || {
         watch_and_reconcile(client.clone(), config.clone())
     });
     tokio::select! {
         () = shutdown => {}
         () = controller => {}
     }
-    lease::release(client, &config.namespace, &config.own).await;
+    lease::release(client, &config.namespace, &config.identity).await;
 }
 
 /// The state that all reconciles share. It is created again each time this replica acquires the Lease.
 struct Context {
     client: Client,
     executor: Executor,
-    config: Controller,
+    config: ControllerConfig,
     engine: Engine,
     /// The namespaces in which a watch has seen an injected or managed object. These are reconciled even if they are
     /// not opted in. Any other namespace that is not opted in is skipped without an API request.
@@ -84,8 +84,8 @@ impl Context {
     }
 }
 
-async fn watch_and_reconcile(client: Client, config: Controller) {
-    let executor = Executor::new(client.clone(), &config.own);
+async fn watch_and_reconcile(client: Client, config: ControllerConfig) {
+    let executor = Executor::new(client.clone(), &config.identity);
     let engine = Engine::new(config.settings.clone(), Box::new(NoClusters));
     let context =
         Arc::new(Context { client: client.clone(), executor, config, engine, tracked_namespaces: Mutex::default() });
@@ -109,7 +109,7 @@ async fn watch_and_reconcile(client: Client, config: Controller) {
     controller = add_watch!(controller, Service, managed);
     controller = add_watch!(controller, PodDisruptionBudget, managed);
     controller
-        .trigger_backoff(watch::pauses())
+        .trigger_backoff(watch::reconnect_backoff())
         .run(reconcile, error_policy, context)
         .for_each(|result| async move {
             if let Err(error) = result {
@@ -128,7 +128,7 @@ async fn reconcile(namespace: Arc<NamespaceMeta>, context: Arc<Context>) -> Resu
     if is_excluded || is_terminating || !(opted_in || context.is_tracked(&name)) {
         return Ok(Action::await_change());
     }
-    let explain = |set: &StatefulSet| why_plain(&context.engine, &name, set);
+    let explain = |set: &StatefulSet| explain_uninjected(&context.engine, &name, set);
     let default_rollout = context.config.settings.options.rollout;
     let observed = read::observe(&context.client, &name, opted_in, default_rollout, explain).await?;
     let plan = plan(&observed);

@@ -6,14 +6,14 @@ use super::cluster::Cluster;
 use crate::common::names::{label, port};
 
 /// The name of the Service that routes to a cluster's Raft leader.
-pub fn leader_name(cluster: &str) -> String {
+pub fn leader_service_name(cluster: &str) -> String {
     format!("{cluster}-leader")
 }
 
 /// The headless Service that gives each server a DNS name. It includes servers that are not ready, because servers must
 /// find each other before they can become ready.
 pub fn headless_service(namespace: &str, cluster: &Cluster) -> Value {
-    let mut service = cluster.new_object("v1", "Service", namespace, &cluster.service);
+    let mut service = cluster.new_object("v1", "Service", namespace, &cluster.service_name);
     service["spec"] = json!({
         "clusterIP": "None",
         "publishNotReadyAddresses": true,
@@ -28,7 +28,7 @@ pub fn headless_service(namespace: &str, cluster: &Cluster) -> Value {
 /// It relies on the leader label alone and ignores readiness. When a kubelet has not reported for 50 s, as after an API
 /// server outage, Kubernetes marks all pods of its node as not ready, although dkron still runs.
 pub fn leader_service(namespace: &str, cluster: &Cluster) -> Value {
-    let mut service = cluster.new_object("v1", "Service", namespace, &leader_name(&cluster.name));
+    let mut service = cluster.new_object("v1", "Service", namespace, &leader_service_name(&cluster.name));
     service["spec"] = json!({
         "type": "ClusterIP",
         "publishNotReadyAddresses": true,
@@ -48,7 +48,7 @@ fn ports(cluster: &Cluster) -> Value {
 /// Lists the reasons why a user's Service cannot give the servers their DNS names, with advice on how to fix them.
 ///
 /// A missing selector is not a problem, because the user then manages the endpoints.
-pub fn faults(service: &Value, cluster: &Cluster) -> Vec<String> {
+pub fn find_problems(service: &Value, cluster: &Cluster) -> Vec<String> {
     let spec = &service["spec"];
     let mut problems = Vec::new();
     if spec["clusterIP"] != "None" {

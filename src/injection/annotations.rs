@@ -1,7 +1,7 @@
 //! Parses the `dkron-ha.io/` annotations of an object. Unknown names and invalid values are errors.
 
 use super::verdict::{Rejection, truncate};
-use crate::common::config::options::{NotAllowed, Options, TABLE};
+use crate::common::config::options::{InvalidOptionValue, Options, TABLE};
 use crate::common::diagnostics;
 use crate::common::names::{DOMAIN, annotation};
 use crate::injection::json::{Pointer, StringMap};
@@ -34,7 +34,7 @@ impl Annotations {
                 error.get_or_insert_with(|| unknown_annotation(path_of(key), name));
                 continue;
             };
-            if let Err(cause) = option.read(&mut options, value) {
+            if let Err(cause) = option.parse_into(&mut options, value) {
                 error.get_or_insert_with(|| invalid_value(path_of(key), value, &cause));
             }
         }
@@ -42,7 +42,7 @@ impl Annotations {
     }
 }
 
-fn invalid_value(path: Pointer, value: &str, cause: &NotAllowed) -> Rejection {
+fn invalid_value(path: Pointer, value: &str, cause: &InvalidOptionValue) -> Rejection {
     Rejection {
         code: diagnostics::MALFORMED_ANNOTATION,
         path,

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::ffi::OsStr;
 
-use crate::common::dkron_args::{AGENT, is_dkron, is_shell, split_flag};
+use crate::common::dkron_args::{AGENT_SUBCOMMAND, is_dkron, is_shell, split_flag};
 
 /// Describes the first mistake in the command line of a container that has a dkron image.
 pub fn find_mistake(command: &[Cow<'_, str>], args: &[Cow<'_, str>]) -> Option<String> {
@@ -17,14 +17,14 @@ pub fn find_mistake(command: &[Cow<'_, str>], args: &[Cow<'_, str>]) -> Option<S
 fn describe_mistake(command_line: &[&str], has_command: bool) -> Option<String> {
     let first_arg = *command_line.first()?;
     let first_word = first_arg.split_whitespace().next()?;
-    if first_word != first_arg && (first_word == AGENT || is_dkron(OsStr::new(first_word))) {
+    if first_word != first_arg && (first_word == AGENT_SUBCOMMAND || is_dkron(OsStr::new(first_word))) {
         let field = if has_command { "command" } else { "args" };
         return Some(format!("each argument must be a separate item in {field}"));
     }
-    if has_command && first_arg == AGENT {
+    if has_command && first_arg == AGENT_SUBCOMMAND {
         return Some("command replaces the image's entry point; use args instead".into());
     }
-    let mut agent_args = command_line.iter().copied().skip_while(|arg| *arg != AGENT);
+    let mut agent_args = command_line.iter().copied().skip_while(|arg| *arg != AGENT_SUBCOMMAND);
     while let Some(arg) = agent_args.next() {
         if let Some(flag) = arg.strip_prefix("--") {
             let (_, _, arg_count) = split_flag(flag);

@@ -3,7 +3,7 @@
 use super::container::Container;
 use super::sourced::{Source, Sourced};
 use super::verdict::Rejection;
-use crate::common::config::options::{cluster_size, is_cluster_size};
+use crate::common::config::options::{is_valid_cluster_size, parse_cluster_size};
 use crate::common::diagnostics;
 use crate::common::names::env;
 use crate::injection::json::Pointer;
@@ -63,8 +63,8 @@ impl SizeSources {
     /// # Errors
     /// The rejection points at `spec.replicas`.
     pub fn validate_replicas(&self) -> Result<(), Rejection> {
-        match self.effective().value.filter(|size| self.replicas.is_some() && !is_cluster_size(*size)) {
-            Some(size) => Err(invalid_size(Pointer::of("/spec/replicas"), "the number of servers", &size.to_string())),
+        match self.effective().value.filter(|size| self.replicas.is_some() && !is_valid_cluster_size(*size)) {
+            Some(size) => Err(invalid_size(Pointer::new("/spec/replicas"), "the number of servers", &size.to_string())),
             None => Ok(()),
         }
     }
@@ -72,7 +72,7 @@ impl SizeSources {
 
 /// Parses the value of `setting`, if it has one. `path` is only computed for a rejection.
 fn parse_size(text: Option<String>, setting: &str, path: impl FnOnce() -> Pointer) -> Result<Option<u32>, Rejection> {
-    text.map(|text| cluster_size(&text).ok_or_else(|| invalid_size(path(), setting, &text))).transpose()
+    text.map(|text| parse_cluster_size(&text).ok_or_else(|| invalid_size(path(), setting, &text))).transpose()
 }
 
 fn invalid_size(path: Pointer, setting: &str, value: &str) -> Rejection {

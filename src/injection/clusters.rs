@@ -11,9 +11,9 @@ use crate::common::names::label;
 const MAX_RESULTS: usize = 20;
 
 /// A source of the existing dkron clusters.
-pub trait Clusters: Send + Sync {
+pub trait ClusterLookup: Send + Sync {
     /// Returns the injected clusters of `namespace`. If `name` is given, returns only the cluster with that name.
-    fn of(&self, namespace: &str, name: Option<&str>) -> KnownClusters;
+    fn lookup(&self, namespace: &str, name: Option<&str>) -> KnownClusters;
 }
 
 /// The result of looking up the clusters of a namespace.
@@ -22,16 +22,16 @@ pub enum KnownClusters {
     /// StatefulSets are not watched, so agents must name their cluster.
     NotWatched,
     /// The watch has not delivered its first complete list yet.
-    NotYet,
+    NotSynced,
     /// The matching clusters, sorted by name. The length is limited, because every agent pod causes a lookup.
-    These(Vec<KnownCluster>),
+    Found(Vec<KnownCluster>),
 }
 
 impl KnownClusters {
     /// Builds the result of a lookup for `name` from all clusters of a namespace.
-    pub fn among(clusters: impl Iterator<Item = KnownCluster>, name: Option<&str>) -> Self {
+    pub fn select(clusters: impl Iterator<Item = KnownCluster>, name: Option<&str>) -> Self {
         let matching: BTreeSet<_> = clusters.filter(|cluster| name.is_none_or(|name| name == cluster.name)).collect();
-        Self::These(matching.into_iter().take(MAX_RESULTS).collect())
+        Self::Found(matching.into_iter().take(MAX_RESULTS).collect())
     }
 }
 
@@ -46,7 +46,7 @@ pub struct KnownCluster {
 
 impl KnownCluster {
     /// Returns the cluster that `set` runs, or `None` if the StatefulSet is uninjected or runs agents.
-    pub fn of(set: &StatefulSet) -> Option<Self> {
+    pub fn from_stateful_set(set: &StatefulSet) -> Option<Self> {
         let spec = set.spec.as_ref()?;
         let name = spec.template.metadata.as_ref()?.labels.as_ref()?.get(label::SERVER_OF)?.clone();
         let service = spec.service_name.clone().filter(|service| !service.is_empty());
@@ -58,8 +58,8 @@ impl KnownCluster {
 #[derive(Clone, Copy, Debug)]
 pub struct NoClusters;
 
-impl Clusters for NoClusters {
-    fn of(&self, _: &str, _: Option<&str>) -> KnownClusters {
+impl ClusterLookup for NoClusters {
+    fn lookup(&self, _: &str, _: Option<&str>) -> KnownClusters {
         KnownClusters::NotWatched
     }
 }

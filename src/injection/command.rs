@@ -3,8 +3,8 @@
 use std::borrow::Cow;
 use std::ffi::OsStr;
 
-use crate::common::dkron_args::{self, Environment, Token, UNKNOWN, is_dkron, is_shell, split_flag, truth};
-use crate::common::names::LONGEST_TEXT;
+use crate::common::dkron_args::{self, Environment, Token, UNRESOLVED, is_dkron, is_shell, parse_go_bool, split_flag};
+use crate::common::names::MAX_ARG_BYTES;
 use crate::injection::json::add_steps;
 
 /// Shell commands whose arguments can mention a program without running it.
@@ -63,7 +63,7 @@ impl Flags {
     pub fn get_bool(&self, name: &str) -> Option<bool> {
         match self.get(name)? {
             "" => Some(true),
-            value => truth(value),
+            value => parse_go_bool(value),
         }
     }
 
@@ -112,7 +112,7 @@ pub fn classify(args: &[Cow<'_, str>], has_command: bool, has_dkron_image: bool)
 /// If the command line runs a shell, returns its script: the first argument that contains whitespace.
 fn find_shell_script<'s>(args: &'s [Cow<'_, str>]) -> Option<&'s str> {
     let script = args.iter().find(|arg| arg.contains(char::is_whitespace))?;
-    (script.len() <= LONGEST_TEXT && args.iter().any(|arg| is_shell(OsStr::new(&**arg)))).then_some(script)
+    (script.len() <= MAX_ARG_BYTES && args.iter().any(|arg| is_shell(OsStr::new(&**arg)))).then_some(script)
 }
 
 /// One occurrence of the dkron binary in a command line.
@@ -232,8 +232,9 @@ pub fn runs_subcommand(args: &[Cow<'_, str>], subcommand: &str) -> bool {
 /// Splits a shell script into commands and their arguments, with the same parser as the wrapper. A value that only the
 /// shell knows becomes `$`.
 fn script_commands(script: &str) -> impl Iterator<Item = Vec<Cow<'_, str>>> {
-    let to_argument = |token: Token| Cow::Owned(token.value.replace(UNKNOWN, "$"));
-    dkron_args::commands(script, Environment::UNKNOWN).map(move |tokens| tokens.into_iter().map(to_argument).collect())
+    let to_argument = |token: Token| Cow::Owned(token.value.replace(UNRESOLVED, "$"));
+    dkron_args::tokenize_script(script, Environment::EMPTY)
+        .map(move |tokens| tokens.into_iter().map(to_argument).collect())
 }
 
 #[cfg(test)]

@@ -10,13 +10,13 @@ use super::command::{self, Flags, Invocation};
 use super::image;
 use super::object::{ContainerSpec, EnvVar};
 use super::sourced::{Source, Sourced};
-use crate::common::dkron_args::{AGENT, is_variable_of};
-use crate::common::names::{LONGEST_TEXT, path, port};
+use crate::common::dkron_args::{AGENT_SUBCOMMAND, is_env_var_for};
+use crate::common::names::{MAX_ARG_BYTES, path, port};
 use crate::injection::json::{Pointer, Text, add_steps};
 
 /// The number of bytes that `$(VAR)` references may expand to, in all command lines of a pod or in one setting. Linux
 /// accepts no longer argument or variable.
-pub const EXPANSION_BUDGET: usize = LONGEST_TEXT;
+pub const EXPANSION_BUDGET: usize = MAX_ARG_BYTES;
 
 /// The maximum number of join targets that are examined: ten for each server of the largest cluster.
 const MAX_JOIN_TARGETS: usize = 1_000;
@@ -74,7 +74,8 @@ impl<'a> Container<'a> {
 
     /// Whether this may be a custom dkron image: its name contains `dkron`, and one of its arguments is `agent`.
     pub fn resembles_dkron(&self) -> bool {
-        image::name_contains_dkron(&self.spec.image) && self.command.iter().chain(&self.args).any(|arg| arg == AGENT)
+        image::name_contains_dkron(&self.spec.image)
+            && self.command.iter().chain(&self.args).any(|arg| arg == AGENT_SUBCOMMAND)
     }
 
     /// Returns the flags of `dkron agent` that the manifest shows.
@@ -97,7 +98,7 @@ impl<'a> Container<'a> {
 
     /// Returns the `env` entry that dkron reads in place of `flag`, such as `DKRON_DATA_DIR` for `data-dir`.
     fn env_var_for_flag(&self, flag: &str) -> Option<&'a EnvVar<'a>> {
-        self.spec.env.iter().rfind(|variable| is_variable_of(flag, &variable.name))
+        self.spec.env.iter().rfind(|variable| is_env_var_for(flag, &variable.name))
     }
 
     /// Returns the value of `variable` with its references expanded. A value from `valueFrom` is unknown.
@@ -134,7 +135,7 @@ impl<'a> Container<'a> {
         }
         let address_lists = values
             .iter()
-            .map(|value| value.as_deref().filter(|value| value.len() <= LONGEST_TEXT && !value.contains("provider=")));
+            .map(|value| value.as_deref().filter(|value| value.len() <= MAX_ARG_BYTES && !value.contains("provider=")));
         // A known list yields its comma-separated addresses, and an unknown list yields a single `None`.
         let targets = address_lists.flat_map(|list| {
             let addresses = list.unwrap_or_default().split(',');
@@ -184,7 +185,7 @@ impl<'a> Container<'a> {
     fn expand_or_keep(&self, arg: &Cow<'a, str>, budget: &mut usize) -> Cow<'a, str> {
         let expanded = if arg.contains("$(") { self.expand(arg, budget) } else { None };
         let arg = expanded.map_or_else(|| arg.clone(), Cow::Owned);
-        if arg.len() > LONGEST_TEXT {
+        if arg.len() > MAX_ARG_BYTES {
             self.has_oversized_value.set(true);
         }
         arg

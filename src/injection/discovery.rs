@@ -3,7 +3,7 @@
 use std::ops::ControlFlow::{Break, Continue};
 
 use super::Request;
-use super::clusters::{Clusters, KnownCluster, KnownClusters};
+use super::clusters::{ClusterLookup, KnownCluster, KnownClusters};
 use super::verdict::{Decision, Flow, Rejection, Verdict};
 use super::workload::Workload;
 use crate::common::config::options::Options;
@@ -34,11 +34,11 @@ pub struct JoinVariable {
 pub fn plan(
     workload: &Workload<'_>,
     request: &Request<'_>,
-    clusters: &dyn Clusters,
+    clusters: &dyn ClusterLookup,
     metadata_path: Pointer,
 ) -> Flow<JoinPlan> {
     let Workload { container, options, .. } = workload;
-    let known = clusters.of(request.namespace, options.cluster.as_deref());
+    let known = clusters.lookup(request.namespace, options.cluster.as_deref());
     let cluster = select_cluster(options, &known);
     if ["retry-join", "join"].iter().any(|name| container.setting(name).is_configured()) {
         return Continue(JoinPlan { join_variable: None, cluster });
@@ -47,8 +47,8 @@ pub fn plan(
     let cluster = match (cluster, known) {
         (Some(cluster), _) => cluster,
         (None, _) if may_have_hidden_join => return Continue(JoinPlan::default()),
-        (None, KnownClusters::NotYet) => return Break(Verdict::new(Decision::NotYet, Vec::new())),
-        (None, KnownClusters::These(found)) => return Break(reject_unknown_cluster(metadata_path, &found)),
+        (None, KnownClusters::NotSynced) => return Break(Verdict::new(Decision::Retry, Vec::new())),
+        (None, KnownClusters::Found(found)) => return Break(reject_unknown_cluster(metadata_path, &found)),
         (None, KnownClusters::NotWatched) => return Break(reject_unknown_cluster(metadata_path, &[])),
     };
     // The selector can only have one label, because dkron splits environment values at commas. That label must identify
@@ -61,14 +61,14 @@ pub fn plan(
     );
     // dkron's own variable would override a join setting in a configuration file. If there may be one, the value goes
     // to the wrapper instead, which checks the configuration first.
-    let name = if may_have_hidden_join { env::JOIN } else { env::DKRON_RETRY_JOIN };
+    let name = if may_have_hidden_join { env::DEFAULT_JOIN } else { env::DKRON_RETRY_JOIN };
     Continue(JoinPlan { join_variable: Some(JoinVariable { name, value }), cluster: Some(cluster) })
 }
 
 /// Returns the cluster that the options name, even if it does not exist yet. Without such an option, returns the only
 /// cluster of the namespace.
 fn select_cluster(options: &Options, known: &KnownClusters) -> Option<KnownCluster> {
-    let found = if let KnownClusters::These(found) = known { found.as_slice() } else { &[] };
+    let found = if let KnownClusters::Found(found) = known { found.as_slice() } else { &[] };
     let Some(name) = &options.cluster else {
         return if let [only] = found { Some(only.clone()) } else { None };
     };
@@ -85,7 +85,7 @@ fn reject_unknown_cluster(path: Pointer, candidates: &[KnownCluster]) -> Verdict
         format!("this namespace has several dkron clusters: {}", names.join(", "))
     };
     Verdict::reject(Rejection {
-        code: diagnostics::WHICH_CLUSTER,
+        code: diagnostics::AMBIGUOUS_CLUSTER,
         path,
         problem,
         fix: "set the annotation dkron-ha.io/cluster to the cluster that the agent should join, or pass --retry-join"

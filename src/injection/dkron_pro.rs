@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use super::container::Container;
 use super::object::EnvVar;
-use crate::common::dkron_args::{is_variable_of, truth};
+use crate::common::dkron_args::{is_env_var_for, parse_go_bool};
 use crate::common::names::{env, path};
 use crate::injection::json::{Raw, quoted};
 
@@ -18,18 +18,19 @@ const PRO_SETTINGS: [&str; 4] = ["username", "cert-file", "auto-tls", "disable-h
 pub fn sidecar_env(container: &Container<'_>) -> Vec<String> {
     let is_configured = |name: &str| container.setting(name).is_configured();
     let is_pro = container.spec.image.contains("/dkron-pro") || PRO_SETTINGS.iter().any(|name| is_configured(name));
-    let is_tls_disabled = container.setting("disable-http-tls").value.is_some_and(|value| truth(&value) != Some(false));
+    let is_tls_disabled =
+        container.setting("disable-http-tls").value.is_some_and(|value| parse_go_bool(&value) != Some(false));
     if !is_pro || (is_tls_disabled && !is_configured("username")) {
         return Vec::new();
     }
-    let mut entries = vec![env_entry(env::DOOR, path::DOOR, Raw::ABSENT)];
+    let mut entries = vec![env_entry(env::API_PROXY_SOCKET, path::API_PROXY_SOCKET, Raw::ABSENT)];
     let dkron_env = &*container.spec.env;
     let mut copied = BTreeSet::new();
     for (flag, sidecar_variable) in [("username", env::DKRON_USERNAME), ("password", env::DKRON_PASSWORD)] {
         if let Some(value) = container.flags().get(flag) {
             copy_referenced(dkron_env, value, &mut copied, &mut entries);
             entries.push(env_entry(sidecar_variable, value, Raw::ABSENT));
-        } else if let Some(index) = dkron_env.iter().rposition(|variable| is_variable_of(flag, &variable.name)) {
+        } else if let Some(index) = dkron_env.iter().rposition(|variable| is_env_var_for(flag, &variable.name)) {
             let variable = &dkron_env[index];
             copy_referenced(&dkron_env[..index], &variable.value, &mut copied, &mut entries);
             entries.push(env_entry(sidecar_variable, &variable.value, variable.value_from));
@@ -76,7 +77,7 @@ mod tests {
         let variables = [("A", "1"), ("C", "2"), ("B", "$(A)$(D)"), ("A", "3"), ("D", "4")];
         let json = variables.map(|(name, value)| env_entry(name, value, Raw::ABSENT));
         let mut entries = Vec::new();
-        let parsed = json.each_ref().map(|entry| Raw(entry).read());
+        let parsed = json.each_ref().map(|entry| Raw(entry).parse_or_default());
         copy_referenced(&parsed, "$(A)$(B)", &mut BTreeSet::new(), &mut entries);
         assert_eq!(entries, [0, 2, 3].map(|index| &*json[index]));
     }

@@ -11,7 +11,7 @@ use super::sourced::{Source, Sourced};
 use super::workload::Workload;
 use super::{Engine, Kind, Request, entry_point, service_account};
 use crate::common::config::options::Role;
-use crate::common::diagnostics::QUIET;
+use crate::common::diagnostics::INFORMATIONAL;
 use crate::common::names::label;
 use crate::injection::json::Pointer;
 
@@ -29,7 +29,7 @@ impl Engine {
     pub fn explain(&self, namespace: &str, json: &str) -> Option<String> {
         let object: Object<'_> = serde_json::from_str(json).ok()?;
         let (pod, pod_path, kind) = match &object.spec.template {
-            Some(template) => (&**template, Pointer::of("/spec/template"), Kind::StatefulSet),
+            Some(template) => (&**template, Pointer::new("/spec/template"), Kind::StatefulSet),
             None => (&object, Pointer::root(), Kind::Pod),
         };
         let inject_labels = [inject_label(&object.metadata.labels), inject_label(&pod.metadata.labels)];
@@ -43,12 +43,12 @@ impl Engine {
         }
         // Writing to a `String` cannot fail.
         let mut output = format!("dkron runs in container {:?}\n", &*workload.container.spec.name);
-        for Row { name, setting } in table_rows(&workload, self, object.spec.replicas.read()) {
+        for Row { name, setting } in table_rows(&workload, self, object.spec.replicas.parse_or_default()) {
             let value = setting.value.as_deref().unwrap_or("determined at run time");
             _ = writeln!(output, "  {name:<16} {value:<24} {}", setting.source);
         }
-        let verdict = self.decide(&Request { kind, namespace, object: &object, old: None, templates: None });
-        for warning in verdict.warnings.iter().filter(|warning| QUIET.contains(&warning.code)) {
+        let verdict = self.decide(&Request { kind, namespace, object: &object, old_object: None, templates: None });
+        for warning in verdict.warnings.iter().filter(|warning| INFORMATIONAL.contains(&warning.code)) {
             _ = writeln!(output, "  {warning}");
         }
         Some(output)

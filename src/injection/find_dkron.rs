@@ -82,7 +82,8 @@ pub fn find_dkron_container<'a>(
         let mistake = find_mistake(&container.command, &container.args);
         if let Some(mistake) = mistake.filter(|_| container.has_dkron_image && criteria.options.command.is_none()) {
             let text = format!("not injected: container {name:?}: {mistake}");
-            mistake_verdict.get_or_insert_with(|| Verdict::skip_with_warning(diagnostics::MISPLACED_WORDS, text));
+            mistake_verdict
+                .get_or_insert_with(|| Verdict::skip_with_warning(diagnostics::MALFORMED_COMMAND_LINE, text));
         } else if criteria.matches(&container) || (criteria.hints.is_opted_in && containers.len() == 1) {
             candidates.push(container);
         } else if container.has_dkron_image || container.resembles_dkron() {
@@ -124,7 +125,7 @@ fn no_dkron_container(spec: &Spec<'_>, path: Pointer) -> Rejection {
 
 fn several_dkron_containers(candidates: &[Container<'_>], path: Pointer) -> Rejection {
     Rejection {
-        code: diagnostics::SEVERAL_DKRON_CONTAINERS,
+        code: diagnostics::MULTIPLE_DKRON_CONTAINERS,
         path,
         problem: "several containers appear to run dkron".into(),
         fix: suggest_container_annotation(candidates.iter().map(|container| &*container.spec.name)),

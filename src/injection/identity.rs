@@ -2,7 +2,7 @@
 
 use super::object::Metadata;
 use super::verdict::Rejection;
-use crate::common::config::options::is_name;
+use crate::common::config::options::is_dns_name;
 use crate::common::diagnostics;
 use crate::injection::json::Pointer;
 
@@ -20,11 +20,11 @@ pub enum Owner {
 impl Owner {
     /// Reads the owner reference that has `controller: true`.
     pub fn from_metadata(metadata: &Metadata<'_>) -> Self {
-        let Some(owner) = metadata.owner_references.iter().find(|owner| owner.controller.read()) else {
+        let Some(owner) = metadata.owner_references.iter().find(|owner| owner.controller.parse_or_default()) else {
             return Self::None;
         };
         // Any client can write an owner reference. The name is validated because it goes into the peers' DNS names.
-        if *owner.kind == *"StatefulSet" && owner.api_version.starts_with("apps/") && is_name(&owner.name) {
+        if *owner.kind == *"StatefulSet" && owner.api_version.starts_with("apps/") && is_dns_name(&owner.name) {
             Self::StatefulSet(owner.name.to_string())
         } else {
             Self::Other(format!("{}/{}", &*owner.kind, &*owner.name))
@@ -90,14 +90,14 @@ fn is_ordinal(text: &str) -> bool {
 pub fn validate_server_name(name: &str) -> Result<(), Rejection> {
     let problem = if name.is_empty() {
         "a dkron server needs a stable name, which generateName does not provide"
-    } else if !is_name(name) || name.contains('.') {
+    } else if !is_dns_name(name) || name.contains('.') {
         "the name of a dkron server must be valid as a hostname and as a label value"
     } else {
         return Ok(());
     };
     Err(Rejection {
-        code: diagnostics::SERVER_WITHOUT_NAME,
-        path: Pointer::of("/metadata/name"),
+        code: diagnostics::UNSTABLE_SERVER_NAME,
+        path: Pointer::new("/metadata/name"),
         problem: problem.into(),
         fix: "set metadata.name to at most 63 characters without dots, \
               and name bare server pods <cluster>-0, <cluster>-1 and so on"

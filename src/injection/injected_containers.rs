@@ -68,8 +68,8 @@ impl ContainerInputs<'_> {
     /// The installer needs neither a network nor a shell.
     fn render_installer(&self) -> String {
         let command = [path::IMAGE_DKRON_HA_INIT, "install", path::WRAPPER];
-        let volume_mounts = json!([{"name": injected::VOLUME, "mountPath": path::SHARED}]);
-        self.base_container(injected::INSTALL, &command, volume_mounts).to_json()
+        let volume_mounts = json!([{"name": injected::SHARED_VOLUME, "mountPath": path::SHARED_DIR}]);
+        self.base_container(injected::INSTALL_CONTAINER, &command, volume_mounts).to_json()
     }
 
     /// The sidecar is either a native sidecar (an init container that keeps running) or a regular container.
@@ -78,7 +78,7 @@ impl ContainerInputs<'_> {
         let ports = [
             (env::DKRON_HTTP_PORT, self.dkron_port),
             (env::WRAPPER_PORT, non_default_port(settings.ports.wrapper, port::WRAPPER)),
-            (env::LABEL_PORT, non_default_port(settings.ports.label, port::LABEL)),
+            (env::SIDECAR_PORT, non_default_port(settings.ports.sidecar, port::SIDECAR)),
         ];
         for (name, port) in ports {
             env_entries.extend(port.map(|port| json!({"name": name, "value": port.to_string()}).to_string()));
@@ -89,16 +89,16 @@ impl ContainerInputs<'_> {
 
         let command = [path::IMAGE_DKRON_HA, "label"];
         let volume_mounts = json!([
-            {"name": injected::VOLUME, "mountPath": path::SHARED},
-            {"name": injected::TOKEN_VOLUME, "mountPath": path::SERVICE_ACCOUNT, "readOnly": true}
+            {"name": injected::SHARED_VOLUME, "mountPath": path::SHARED_DIR},
+            {"name": injected::TOKEN_VOLUME, "mountPath": path::SERVICE_ACCOUNT_DIR, "readOnly": true}
         ]);
         let readiness_probe =
-            json!({"httpGet": {"path": path::READYZ, "port": settings.ports.label}, "periodSeconds": 2});
+            json!({"httpGet": {"path": path::READYZ, "port": settings.ports.sidecar}, "periodSeconds": 2});
         let sidecar = ContainerJson {
             env: env_entries.iter().chain(self.dkron_pro_env).map(|entry| VerbatimJson(entry)).collect(),
             readiness_probe: Some(readiness_probe),
             restart_policy: is_native_sidecar(self.options).then_some("Always"),
-            ..self.base_container(injected::LABEL_UPDATER, &command, volume_mounts)
+            ..self.base_container(injected::SIDECAR_CONTAINER, &command, volume_mounts)
         };
         sidecar.to_json()
     }

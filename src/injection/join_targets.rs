@@ -86,7 +86,7 @@ pub fn check(workload: &Workload<'_>, own_names: &OwnNames<'_>) -> Flow<Option<W
         if let [address] = ambiguous[..] {
             let text =
                 format!("assuming join target {address} selects these pods; all servers must be in one StatefulSet");
-            return Continue(Some(Warning::new(diagnostics::JOINS_OTHERS, text)));
+            return Continue(Some(Warning::new(diagnostics::JOINS_OTHER_SERVERS, text)));
         }
         foreign = ambiguous;
     }
@@ -94,7 +94,7 @@ pub fn check(workload: &Workload<'_>, own_names: &OwnNames<'_>) -> Flow<Option<W
         None => Continue(None),
         Some(address) => {
             let text = format!("not injected: all servers must be in one StatefulSet, but this one joins {address}");
-            Break(Verdict::skip_with_warning(diagnostics::JOINS_OTHERS, text))
+            Break(Verdict::skip_with_warning(diagnostics::JOINS_OTHER_SERVERS, text))
         }
     }
 }

@@ -35,7 +35,7 @@ pub fn validate(labels: &StringMap<'_>, labels_path: &Pointer) -> Result<(), Rej
             _ => continue,
         };
         return Err(Rejection {
-            code: diagnostics::IDLE_LABEL,
+            code: diagnostics::INVALID_LABEL,
             path: labels_path.key(key),
             problem: format!("the label value {value:?} would have no effect"),
             fix: fix.into(),

@@ -43,11 +43,11 @@ mod workload;
 use std::borrow::Cow;
 use std::ops::ControlFlow::{Break, Continue};
 
-pub use clusters::{Clusters, KnownCluster, KnownClusters, NoClusters};
+pub use clusters::{ClusterLookup, KnownCluster, KnownClusters, NoClusters};
 pub use object::{MAX_CONTAINERS, Object};
-pub use verdict::{Decision, Rejection, Verdict, WARNING_LENGTH, Warning};
+pub use verdict::{Decision, MAX_WARNING_LENGTH, Rejection, Verdict, Warning};
 
-use crate::common::config::options::is_name;
+use crate::common::config::options::is_dns_name;
 use crate::common::config::settings::Settings;
 use crate::common::names::EXCLUDED_NAMESPACES;
 use injected_containers::{ContainerInputs, InjectedContainers};
@@ -70,7 +70,7 @@ pub struct Request<'a> {
     pub namespace: &'a str,
     pub object: &'a Object<'a>,
     /// The stored object for an UPDATE, and `None` for a CREATE.
-    pub old: Option<&'a Object<'a>>,
+    pub old_object: Option<&'a Object<'a>>,
     /// For an UPDATE of a StatefulSet, the JSON text of the old pod template and of the new one, in that order.
     pub templates: Option<(&'a str, &'a str)>,
 }
@@ -78,7 +78,7 @@ pub struct Request<'a> {
 /// Decides how objects are injected, given the settings of the installation.
 pub struct Engine {
     settings: Settings,
-    clusters: Box<dyn Clusters>,
+    clusters: Box<dyn ClusterLookup>,
     /// Cached JSON of the injected containers, for pods that use the default options and do not run as root.
     default_containers: InjectedContainers,
     /// Cached JSON of the injected containers, for pods that use the default options and run as root.
@@ -92,7 +92,7 @@ impl std::fmt::Debug for Engine {
 }
 
 impl Engine {
-    pub fn new(settings: Settings, clusters: Box<dyn Clusters>) -> Self {
+    pub fn new(settings: Settings, clusters: Box<dyn ClusterLookup>) -> Self {
         let render_defaults = |pod_runs_as_root| {
             let options = &settings.options;
             ContainerInputs { options, pod_runs_as_root, dkron_port: None, dkron_pro_env: &[] }.render(&settings)
@@ -109,8 +109,11 @@ impl Engine {
             return Verdict::skip();
         }
         // The namespace becomes part of the servers' DNS names.
-        if !namespace.is_empty() && !is_name(namespace) {
-            return Verdict::reject(Rejection::misfit(Pointer::of("/metadata/namespace"), "a valid namespace name"));
+        if !namespace.is_empty() && !is_dns_name(namespace) {
+            return Verdict::reject(Rejection::malformed(
+                Pointer::new("/metadata/namespace"),
+                "a valid namespace name",
+            ));
         }
         let flow = match request.kind {
             Kind::Pod => pod::decide(self, request),

@@ -16,7 +16,7 @@ use super::verdict::{Decision, Flow, OrReject, Rejection, Verdict, Warning};
 use super::warnings::RoleDetails;
 use super::workload::{LeaveHook, Workload};
 use super::{Engine, Request, role, service_account, volumes};
-use crate::common::config::options::{JobsCopy, Role, SidecarMode, Storage, is_name};
+use crate::common::config::options::{JobBackupMode, Role, SidecarMode, Storage, is_dns_name};
 use crate::common::diagnostics;
 use crate::common::names::{annotation, env, injected, label, path, port};
 use crate::injection::json::{Pointer, escaped, quoted};
@@ -60,13 +60,13 @@ pub fn decide(engine: &Engine, request: &Request<'_>) -> Flow<Verdict> {
         // The StatefulSet was admitted with this annotation, perhaps by a newer release. Rejecting its pods would keep
         // it from replacing them.
         (Some(rejection), Owner::StatefulSet(_)) => {
-            let text = format!("ignored {}: {}", rejection.path.for_people(), rejection.problem);
-            warnings.push(Warning::new(diagnostics::ANNOTATION_UNREAD, text));
+            let text = format!("ignored {}: {}", rejection.path.to_field_path(), rejection.problem);
+            warnings.push(Warning::new(diagnostics::ANNOTATION_IGNORED, text));
         }
         (Some(rejection), _) => return Break(Verdict::reject(rejection)),
     }
     if owner == Owner::None {
-        labels::validate(&metadata.labels, &Pointer::of("/metadata/labels")).or_reject()?;
+        labels::validate(&metadata.labels, &Pointer::new("/metadata/labels")).or_reject()?;
         workload.validate_resources().or_reject()?;
     }
     let is_reinjection = workload.container.is_wrapped && metadata.annotations.get(annotation::STATUS).is_some();
@@ -94,7 +94,7 @@ fn skip_pod_of_uninjected_set(analysis: Flow<Workload<'_>>, set: &str, namespace
         }
     }
     let text = format!("this pod's StatefulSet is not injected; to inject it: kubectl rollout restart sts/{set}");
-    Break(Verdict::skip_with_warning(diagnostics::SET_NOT_STAMPED, text))
+    Break(Verdict::skip_with_warning(diagnostics::STATEFUL_SET_NOT_INJECTED, text))
 }
 
 /// Whether a pod name has the form `<cluster>-<ordinal>`, like the name of a server.
@@ -122,7 +122,7 @@ impl PodInjection<'_, '_> {
             }
             Owner::Other(owner) if is_server => {
                 let text = format!("not injected: dkron servers need an apps/v1 StatefulSet, but the owner is {owner}");
-                return Break(Verdict::skip_with_warning(diagnostics::OWNER_WITHOUT_NAMES, text));
+                return Break(Verdict::skip_with_warning(diagnostics::UNSUPPORTED_SERVER_OWNER, text));
             }
             _ => return Continue(None),
         };
@@ -133,12 +133,12 @@ impl PodInjection<'_, '_> {
     /// Returns the name of the headless Service that gives this server of `cluster` its DNS name.
     fn headless_service(&self, cluster: &str) -> Result<String, Rejection> {
         // An invalid subdomain is ignored here, because the API server will reject it.
-        let subdomain = self.workload.spec().subdomain.non_empty_string().filter(|name| is_name(name));
+        let subdomain = self.workload.spec().subdomain.non_empty_string().filter(|name| is_dns_name(name));
         let Workload { annotations, options, .. } = &self.workload;
         if self.owner == Owner::None
             && let (Some(subdomain), Some(annotated)) = (&subdomain, &annotations.options.service)
         {
-            validate_service_annotation(subdomain, annotated, &Pointer::of("/metadata"))?;
+            validate_service_annotation(subdomain, annotated, &Pointer::new("/metadata"))?;
         }
         // A pod's DNS name comes from its subdomain, so the option only applies if the subdomain is empty.
         Ok(subdomain.as_deref().or(options.service.as_deref()).unwrap_or(cluster).to_owned())
@@ -146,7 +146,7 @@ impl PodInjection<'_, '_> {
 
     fn inject_server(mut self, identity: &ServerIdentity) -> Result<Verdict, Rejection> {
         let spec = self.workload.spec();
-        let spec_path = Pointer::of("/spec");
+        let spec_path = Pointer::new("/spec");
         let metadata = &self.request.object.metadata;
         let is_bare_pod = self.owner == Owner::None;
         let mut edit = self.inject_common(Role::Server)?;
@@ -168,11 +168,11 @@ impl PodInjection<'_, '_> {
         let size = size.map(|size| size.to_string());
         let server_env = [
             (env::INITIAL_CLUSTER_SIZE, size.as_deref()),
-            (env::SIZE, size.as_deref().filter(|_| overrides_user_size)),
+            (env::SIZE_OVERRIDE, size.as_deref().filter(|_| overrides_user_size)),
             (env::STATEFULSET_NAME, Some(&identity.cluster)),
             (env::PEERS, Some(&peers)),
             (env::CLUSTER, Some(&identity.cluster)),
-            (env::DOOR, (!self.workload.dkron_pro_env.is_empty()).then_some(path::DOOR)),
+            (env::API_PROXY_SOCKET, (!self.workload.dkron_pro_env.is_empty()).then_some(path::API_PROXY_SOCKET)),
         ];
         self.add_env(&mut edit, &server_env, self.workload.storage.value);
 
@@ -199,7 +199,7 @@ impl PodInjection<'_, '_> {
             // The first injection has already added the variables for joining.
             JoinPlan::default()
         } else {
-            discovery::plan(&self.workload, self.request, self.engine.clusters.as_ref(), Pointer::of("/metadata"))?
+            discovery::plan(&self.workload, self.request, self.engine.clusters.as_ref(), Pointer::new("/metadata"))?
         };
         let mut edit = self.inject_common(Role::Agent).or_reject()?;
         let details = RoleDetails::Agent { uses_injected_discovery: join_variable.is_some() };
@@ -209,7 +209,7 @@ impl PodInjection<'_, '_> {
         let mut agent_env = Vec::from_iter(join_entry);
         agent_env.extend([
             (env::CLUSTER, cluster.as_ref().map(|cluster| &*cluster.name)),
-            (env::SERVERS, servers.as_deref()),
+            (env::SERVERS_HOST, servers.as_deref()),
         ]);
         self.add_env(&mut edit, &agent_env, None);
         Continue(self.finish(edit, &[(label::INJECTED, "true")], Role::Agent))
@@ -220,7 +220,7 @@ impl PodInjection<'_, '_> {
     fn inject_common(&self, role: Role) -> Result<Edit, Rejection> {
         let Workload { container, options, .. } = &self.workload;
         let spec = self.workload.spec();
-        let spec_path = Pointer::of("/spec");
+        let spec_path = Pointer::new("/spec");
         let entry_point = if container.is_wrapped { None } else { Some(entry_point::resolve(container, options)?) };
         if !self.is_reinjection {
             volumes::check_conflicts(spec, &spec_path, container)?;
@@ -235,7 +235,7 @@ impl PodInjection<'_, '_> {
             edit.overwrite(container.spec.command.raw, &container.path, "command", &["container/command"], &command);
         }
         self.add_containers(&mut edit, role);
-        raise_grace_period(&mut edit, spec, &spec_path, options.grace.unwrap_or_default());
+        raise_grace_period(&mut edit, spec, &spec_path, options.grace_seconds.unwrap_or_default());
         Ok(edit)
     }
 
@@ -276,8 +276,8 @@ impl PodInjection<'_, '_> {
     /// Adds the installer, and for a server the sidecar, unless the pod already has them.
     fn add_containers(&self, edit: &mut Edit, role: Role) {
         let spec = self.workload.spec();
-        let spec_path = Pointer::of("/spec");
-        let run_as_user: Option<i64> = spec.security_context.run_as_user.read();
+        let spec_path = Pointer::new("/spec");
+        let run_as_user: Option<i64> = spec.security_context.run_as_user.parse_or_default();
         let containers = self.engine.injected_containers(&ContainerInputs {
             options: &self.workload.options,
             pod_runs_as_root: run_as_user == Some(0),
@@ -286,8 +286,9 @@ impl PodInjection<'_, '_> {
         });
         let exists = |name: &str| spec.all_containers().any(|entry| *entry.container.name == *name);
         let if_missing = |name, json| (!exists(name)).then_some((name, [json]));
-        let mut installer = if_missing(injected::INSTALL, &*containers.installer);
-        let mut sidecar = if_missing(injected::LABEL_UPDATER, &*containers.sidecar).filter(|_| role == Role::Server);
+        let mut installer = if_missing(injected::INSTALL_CONTAINER, &*containers.installer);
+        let mut sidecar =
+            if_missing(injected::SIDECAR_CONTAINER, &*containers.sidecar).filter(|_| role == Role::Server);
         let has_init_containers = !spec.init_containers.is_empty();
         // The installer goes first. It depends on nothing, and a later init container could then use the wrapper.
         if let Some((name, [json])) = installer.take_if(|_| has_init_containers) {
@@ -309,7 +310,8 @@ impl PodInjection<'_, '_> {
     /// never overwrites one that the container already has.
     fn add_env(&self, edit: &mut Edit, role_env: &[(&str, Option<&str>)], storage: Option<Storage>) {
         let Workload { container, options, .. } = &self.workload;
-        let grace_period = grace_period_seconds(self.workload.spec()).max(options.grace.unwrap_or_default().into());
+        let grace_period =
+            grace_period_seconds(self.workload.spec()).max(options.grace_seconds.unwrap_or_default().into());
         let wrapper_port = non_default_port(self.engine.settings.ports.wrapper, port::WRAPPER);
         let common_env = [
             (env::ROLE, Some(role::env_value(self.workload.role.value).into())),
@@ -352,27 +354,28 @@ impl PodInjection<'_, '_> {
             "}]",
         ]
         .concat();
-        edit.set(spec.topology_spread_constraints, &Pointer::of("/spec"), "topologySpreadConstraints", &constraints);
+        edit.set(spec.topology_spread_constraints, &Pointer::new("/spec"), "topologySpreadConstraints", &constraints);
     }
 
     /// Adds the labels and annotations, and returns the verdict.
     fn finish(self, mut edit: Edit, labels: &[(&str, &str)], role: Role) -> Verdict {
         let metadata = &self.request.object.metadata;
-        let metadata_path = Pointer::of("/metadata");
+        let metadata_path = Pointer::new("/metadata");
         edit.ensure_object(metadata.is_present, &metadata_path);
         edit.merge_map(&metadata.labels, &metadata_path, "labels", labels);
 
-        let user_evictable = metadata.annotations.get(annotation::EVICTABLE).filter(|names| !names.is_empty());
+        let user_evictable =
+            metadata.annotations.get(annotation::SAFE_TO_EVICT_VOLUMES).filter(|names| !names.is_empty());
         let evictable = volumes::safe_to_evict_volumes(user_evictable);
-        let mut annotations = vec![(annotation::EVICTABLE, &*evictable)];
+        let mut annotations = vec![(annotation::SAFE_TO_EVICT_VOLUMES, &*evictable)];
         // dkron's discovery needs an annotation to join a server whose Serf port is not the default.
         let serf_port = self.workload.container.serf_port().value;
         let needs_join_port = role == Role::Server && metadata.annotations.get(annotation::JOIN_PORT).is_none();
         let join_port = serf_port.and_then(|port| non_default_port(port, port::DKRON_SERF));
         let join_port = join_port.filter(|_| needs_join_port).map(|port| port.to_string());
         annotations.extend(join_port.as_deref().map(|port| (annotation::JOIN_PORT, port)));
-        if role == Role::Server && self.workload.job_backup().value == Some(JobsCopy::Secret) {
-            annotations.push((annotation::JOBS_COPY, JobsCopy::Secret.text()));
+        if role == Role::Server && self.workload.job_backup().value == Some(JobBackupMode::Secret) {
+            annotations.push((annotation::JOB_BACKUP, JobBackupMode::Secret.text()));
         }
         edit.merge_map(&metadata.annotations, &metadata_path, "annotations", &annotations);
 

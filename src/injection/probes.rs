@@ -50,13 +50,13 @@ fn classify<'a>(handler: &Handler<'a>, container: &Container<'_>, http_port: Opt
     }
     let is_http = !handler.http_get.is_null();
     let action = if is_http { handler.http_get } else { handler.tcp_socket };
-    let NetworkAction { host, port: port_json, .. } = action.read();
+    let NetworkAction { host, port: port_json, .. } = action.parse_or_default();
     if action.is_null() || !host.is_empty() {
         return ProbeTarget::Other;
     }
     let probed_port = match port_json.non_empty_string() {
         Some(name) => resolve_named_port(&name, container),
-        None => port_json.read(),
+        None => port_json.parse_or_default(),
     };
     let dkron_target = if is_http { ProbeTarget::DkronHttp(action) } else { ProbeTarget::DkronTcp(action) };
     match http_port {
@@ -72,15 +72,15 @@ fn classify<'a>(handler: &Handler<'a>, container: &Container<'_>, http_port: Opt
 /// Returns the number of the container port called `name`. Without such a port, parses `name` as a number.
 fn resolve_named_port(name: &str, container: &Container<'_>) -> Option<u16> {
     let declared = container.spec.ports.iter().find(|port| *port.name == *name);
-    declared.map_or_else(|| name.parse().ok(), |port| port.number.read())
+    declared.map_or_else(|| name.parse().ok(), |port| port.number.parse_or_default())
 }
 
 /// Whether a preStop hook makes dkron leave the cluster. Such a hook would run before the leadership transfer.
 pub fn is_leave_hook(hook: Raw<'_>) -> bool {
-    let handler: Handler<'_> = hook.read();
-    let exec: ExecAction<'_> = handler.exec.read();
+    let handler: Handler<'_> = hook.parse_or_default();
+    let exec: ExecAction<'_> = handler.exec.parse_or_default();
     let args: Vec<_> = exec.command.iter().map(|arg| arg.0.clone()).collect();
-    handler.http_get.read::<NetworkAction<'_>>().path.contains("/v1/leave")
+    handler.http_get.parse_or_default::<NetworkAction<'_>>().path.contains("/v1/leave")
         || command::runs_subcommand(&args, "leave")
         || args.iter().any(|arg| arg.contains("/v1/leave"))
 }

@@ -3,7 +3,7 @@
 use super::container::Container;
 use super::sourced::{Source, Sourced};
 use crate::common::config::options::{Options, Role};
-use crate::common::dkron_args::truth;
+use crate::common::dkron_args::parse_go_bool;
 use crate::common::names::env;
 
 /// Returns the value of `DKRON_HA_ROLE`. With `auto`, the wrapper determines the role at run time.
@@ -24,7 +24,7 @@ pub fn detect(container: &Container<'_>, options: &Options) -> Sourced<Role> {
     }
     match container.env_var("DKRON_SERVER") {
         Some(variable) if !variable.value_from.is_null() => Sourced::unknown(Source::Environment),
-        Some(variable) => Sourced { value: truth(&variable.value).map(to_role), source: Source::Environment },
+        Some(variable) => Sourced { value: parse_go_bool(&variable.value).map(to_role), source: Source::Environment },
         // An image that is not named dkron may have a configuration file built in.
         None if container.may_have_hidden_settings() || !container.has_dkron_image => {
             Sourced::unknown(Source::ConfigFile)

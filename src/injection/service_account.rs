@@ -53,11 +53,11 @@ pub fn assign(edit: &mut Edit, workload: &Workload<'_>, spec_path: &Pointer, rol
 /// Removes the `kube-api-access-*` volume and its mounts.
 fn remove_automounted_token(edit: &mut Edit, spec: &Spec<'_>, spec_path: &Pointer) {
     let is_automount = |mount: &VolumeMount<'_>| {
-        *mount.mount_path == *path::SERVICE_ACCOUNT && mount.name.starts_with(AUTOMOUNTED_VOLUME_PREFIX)
+        *mount.mount_path == *path::SERVICE_ACCOUNT_DIR && mount.name.starts_with(AUTOMOUNTED_VOLUME_PREFIX)
     };
     for ContainerEntry { list, index, container } in spec.all_containers() {
         let mounts_path = || spec_path.key(list).index(index).key("volumeMounts");
-        let record_key = [list, "/", &container.name, "/volumeMounts/", path::SERVICE_ACCOUNT];
+        let record_key = [list, "/", &container.name, "/volumeMounts/", path::SERVICE_ACCOUNT_DIR];
         edit.remove_items(mounts_path, &record_key, &container.volume_mounts, is_automount);
     }
     // A volume that the user has also mounted at another path must stay.

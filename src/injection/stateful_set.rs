@@ -18,7 +18,7 @@ use super::verdict::{Decision, Flow, OrReject, Rejection, Verdict, Warning};
 use super::warnings::RoleDetails;
 use super::workload::Workload;
 use super::{Engine, KnownClusters, Request, entry_point, identity, service_account, volumes};
-use crate::common::config::options::{Options, Role, Rollout};
+use crate::common::config::options::{Options, Role, RolloutMode};
 use crate::common::diagnostics;
 use crate::common::names::{annotation, label};
 use crate::injection::json::{Pointer, quoted};
@@ -50,7 +50,7 @@ pub fn decide(engine: &Engine, request: &Request<'_>) -> Flow<Verdict> {
     if inject_labels.contains(&Some(false)) {
         return Break(Verdict::skip());
     }
-    let old_template = request.old.and_then(|old| old.spec.template.as_deref());
+    let old_template = request.old_object.and_then(|old| old.spec.template.as_deref());
     let injected_template = old_template.filter(|old| old.metadata.is_injected());
     if injected_template.is_none() && request.templates.is_some_and(|(old, new)| is_same_json(old, new)) {
         // Injecting an existing StatefulSet restarts its pods, so wait for an update that changes the template anyway.
@@ -70,7 +70,7 @@ pub fn decide(engine: &Engine, request: &Request<'_>) -> Flow<Verdict> {
         let agent_account = service_account::managed_name(Role::Agent);
         workload.may_discover_in_namespace |= old.spec.explicit_service_account().as_deref() == Some(agent_account);
     } else {
-        labels::validate(&set.metadata.labels, &Pointer::of("/metadata/labels")).or_reject()?;
+        labels::validate(&set.metadata.labels, &Pointer::new("/metadata/labels")).or_reject()?;
         labels::validate(&template.metadata.labels, &template_path().key("metadata").key("labels")).or_reject()?;
         let name = &*set.metadata.name;
         let service = set.spec.service_name.non_empty_string();
@@ -120,24 +120,24 @@ impl SetInjection<'_, '_> {
         } else if set_spec.replicas.is_null() {
             Some(1)
         } else {
-            set_spec.replicas.read()
+            set_spec.replicas.parse_or_default()
         };
         // Sizes are validated on updates too. Otherwise an invalid size would cause each new pod to be rejected.
         let sizes = self.workload.size_sources(self.engine, replicas)?;
         sizes.validate_replicas()?;
         if self.injected_template.is_some() {
-            for key in [annotation::INITIAL_CLUSTER_SIZE, annotation::ORDINALS_START, annotation::DEFAULTS] {
+            for key in [annotation::INITIAL_CLUSTER_SIZE, annotation::ORDINALS_START, annotation::DEFAULTS_VERSION] {
                 if template_metadata.annotations.get(key).is_none() {
                     pinned.extend(self.stored_annotation(key).map(|value| (key, value.to_owned())));
                 }
             }
         } else {
             pinned.extend(sizes.effective().value.map(|size| (annotation::INITIAL_CLUSTER_SIZE, size.to_string())));
-            let first_ordinal: u32 = set_spec.ordinals.start.read();
+            let first_ordinal: u32 = set_spec.ordinals.start.parse_or_default();
             pinned.push((annotation::ORDINALS_START, first_ordinal.to_string()));
             // An injected StatefulSet that is restored from a backup keeps the defaults of its first injection.
             if !template_metadata.is_injected() {
-                pinned.push((annotation::DEFAULTS, "2".into()));
+                pinned.push((annotation::DEFAULTS_VERSION, "2".into()));
             }
         }
         self.set_metadata(&[(label::INJECTED, "true"), (label::CLUSTER, name), (label::SERVER_OF, name)], &pinned);
@@ -177,8 +177,8 @@ impl SetInjection<'_, '_> {
             }
             // Only an ambiguous choice rejects the StatefulSet. A missing cluster may still be created.
             Break(verdict) if matches!(verdict.decision, Decision::Reject(_)) => {
-                match clusters.of(self.request.namespace, None) {
-                    KnownClusters::These(found) if found.len() > 1 => Break(verdict),
+                match clusters.lookup(self.request.namespace, None) {
+                    KnownClusters::Found(found) if found.len() > 1 => Break(verdict),
                     _ => Continue(None),
                 }
             }
@@ -191,9 +191,9 @@ impl SetInjection<'_, '_> {
     /// An update gets the stored values, because a manifest that is applied again arrives with the API server's
     /// defaults in their place. Returns a warning about the policy, if there is one.
     fn set_immutable_fields(&mut self, set_name: &str) -> Result<Option<Warning>, Rejection> {
-        let spec_path = Pointer::of("/spec");
+        let spec_path = Pointer::new("/spec");
         let new_spec = &self.request.object.spec;
-        let old_spec = self.request.old.map(|old| &old.spec);
+        let old_spec = self.request.old_object.map(|old| &old.spec);
         let service = old_spec.unwrap_or(new_spec).service_name.non_empty_string();
         if let (Some(service), Some(annotated)) = (&service, &self.workload.annotations.options.service) {
             validate_service_annotation(service, annotated, &template_path().key("metadata"))?;
@@ -229,23 +229,23 @@ impl SetInjection<'_, '_> {
     /// Sets it back to `RollingUpdate` when leader-last rollouts are turned off.
     fn set_update_strategy(&mut self) {
         let submitted = self.request.object.spec.update_strategy;
-        let is_on_delete = *submitted.read::<UpdateStrategy<'_>>().kind == *"OnDelete";
-        let is_leader_last = self.workload.options.rollout == Some(Rollout::LeaderLast);
+        let is_on_delete = *submitted.parse_or_default::<UpdateStrategy<'_>>().kind == *"OnDelete";
+        let is_leader_last = self.workload.options.rollout == Some(RolloutMode::LeaderLast);
         let was_leader_last = self.stored_annotation(annotation::ROLLOUT) == Some("leader-last");
         let strategy = match (is_leader_last, is_on_delete) {
             (true, false) => r#"{"type":"OnDelete"}"#,
             (false, true) if was_leader_last => r#"{"type":"RollingUpdate"}"#,
             _ => return,
         };
-        self.edit.set(submitted, &Pointer::of("/spec"), "updateStrategy", strategy);
+        self.edit.set(submitted, &Pointer::new("/spec"), "updateStrategy", strategy);
     }
 
     /// Raises the grace period to the configured minimum, and returns the annotation that pins that minimum. Without
     /// the annotation, a new default would change the template.
     fn pin_grace_period(&mut self) -> PinnedAnnotation {
         let Workload { annotations, options, .. } = &self.workload;
-        let stored = self.stored_annotation(annotation::GRACE).filter(|_| annotations.options.grace.is_none());
-        let minimum = stored.map_or_else(|| options.grace.unwrap_or_default().to_string(), str::to_owned);
+        let stored = self.stored_annotation(annotation::GRACE).filter(|_| annotations.options.grace_seconds.is_none());
+        let minimum = stored.map_or_else(|| options.grace_seconds.unwrap_or_default().to_string(), str::to_owned);
         let minimum_seconds = minimum.parse().unwrap_or_default();
         raise_grace_period(&mut self.edit, self.workload.spec(), &template_path().key("spec"), minimum_seconds);
         (annotation::GRACE, minimum)
@@ -259,7 +259,7 @@ impl SetInjection<'_, '_> {
     /// Labels the StatefulSet as injected, and adds labels and pinned annotations to its pod template.
     fn set_metadata(&mut self, template_labels: &[(&str, &str)], pinned: &[PinnedAnnotation]) {
         let set_metadata = &self.request.object.metadata;
-        let path = Pointer::of("/metadata");
+        let path = Pointer::new("/metadata");
         self.edit.ensure_object(set_metadata.is_present, &path);
         self.edit.merge_map(&set_metadata.labels, &path, "labels", &[(label::INJECTED, "true")]);
 
@@ -281,11 +281,12 @@ impl SetInjection<'_, '_> {
     fn finish(mut self, details: RoleDetails<'_>, mut warnings: Vec<Warning>) -> Verdict {
         service_account::assign(&mut self.edit, &self.workload, &template_path().key("spec"), details.role());
         let metadata = &self.request.object.metadata;
-        let path = Pointer::of("/metadata");
+        let path = Pointer::new("/metadata");
         let was_injected = self.injected_template.is_some() || self.workload.object.metadata.is_injected();
         if was_injected {
             warnings.clear();
-            let stored_status = self.request.old.and_then(|old| old.metadata.annotations.get(annotation::STATUS));
+            let stored_status =
+                self.request.old_object.and_then(|old| old.metadata.annotations.get(annotation::STATUS));
             let entry = stored_status.map(|status| (annotation::STATUS, status));
             self.edit.merge_map(&metadata.annotations, &path, "annotations", entry.as_slice());
         } else {
@@ -317,7 +318,7 @@ pub fn validate_service_annotation(service: &str, annotated: &str, metadata_path
 
 /// Returns the pod's `terminationGracePeriodSeconds`, or Kubernetes' default.
 pub fn grace_period_seconds(spec: &Spec<'_>) -> i64 {
-    spec.grace_period.read::<Option<i64>>().unwrap_or(DEFAULT_GRACE_PERIOD_SECONDS)
+    spec.grace_period.parse_or_default::<Option<i64>>().unwrap_or(DEFAULT_GRACE_PERIOD_SECONDS)
 }
 
 /// Raises the pod's `terminationGracePeriodSeconds` to `minimum_seconds`. Never lowers it.
@@ -328,7 +329,7 @@ pub fn raise_grace_period(edit: &mut Edit, spec: &Spec<'_>, spec_path: &Pointer,
 }
 
 fn template_path() -> Pointer {
-    Pointer::of("/spec/template")
+    Pointer::new("/spec/template")
 }
 
 /// Rejects options in the StatefulSet's own annotations. Pods do not inherit those, so they would be silently ignored.
@@ -342,7 +343,7 @@ fn validate_set_annotations(metadata: &Metadata<'_>) -> Result<(), Rejection> {
     }
     Err(Rejection {
         code: diagnostics::UNKNOWN_ANNOTATION,
-        path: Pointer::of("/metadata/annotations"),
+        path: Pointer::new("/metadata/annotations"),
         problem: "dkron-ha.io annotations on the StatefulSet itself have no effect".into(),
         fix: "move them to spec.template.metadata.annotations".into(),
     })

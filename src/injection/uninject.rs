@@ -109,7 +109,7 @@ pub fn uninject_live(set: &mut Value) -> Vec<String> {
 
 /// Whether a flag, script or variable in the StatefulSet's containers mentions joining. Without one, its uninjected
 /// pods cannot find each other.
-pub fn joins_by_itself(set: &Value) -> bool {
+pub fn has_join_configuration(set: &Value) -> bool {
     set["spec"]["template"]["spec"]["containers"].to_string().to_lowercase().contains("join")
 }
 
@@ -134,7 +134,7 @@ fn reconstruct_record(set: &Value, warnings: &mut Vec<String>) -> Record {
         annotation::GRACE,
         annotation::INITIAL_CLUSTER_SIZE,
         annotation::ORDINALS_START,
-        annotation::DEFAULTS,
+        annotation::DEFAULTS_VERSION,
         annotation::CLUSTER,
     ]
     .map(|key| format!("annotations/{key}"));

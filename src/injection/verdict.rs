@@ -7,7 +7,7 @@ use crate::common::diagnostics::{self, Code};
 use crate::injection::json::{Patch, Pointer};
 
 /// The maximum length of a warning in characters, including its code. Kubernetes recommends this limit for webhooks.
-pub const WARNING_LENGTH: usize = 120;
+pub const MAX_WARNING_LENGTH: usize = 120;
 
 /// The maximum length of the path, the problem and the fix in a rejection message, in characters. Each can contain
 /// names and values of any length from the manifest.
@@ -53,7 +53,7 @@ pub enum Decision {
     Reject(Rejection),
     /// The request must be retried. The object is an agent that names no cluster, and the list of clusters in its
     /// namespace has not been loaded yet.
-    NotYet,
+    Retry,
 }
 
 /// The result of one step of a decision. `Continue` carries a value for the next step, and `Break` ends the decision
@@ -79,10 +79,10 @@ impl<T> OrReject<T> for Result<T, Rejection> {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{code}: {}: {}; {} ({})",
-    truncate_part(&path.for_people()),
+    truncate_part(&path.to_field_path()),
     truncate_part(problem),
     truncate_part(fix),
-    code.anchor()
+    code.docs_link()
 )]
 pub struct Rejection {
     pub code: Code,
@@ -96,7 +96,7 @@ pub struct Rejection {
 
 impl Rejection {
     /// Rejects a value that does not match the Kubernetes schema. `expected` is a phrase such as "a list".
-    pub fn misfit(path: Pointer, expected: &str) -> Self {
+    pub fn malformed(path: Pointer, expected: &str) -> Self {
         Self {
             code: diagnostics::MALFORMED_OBJECT,
             path,
@@ -130,7 +130,7 @@ impl Warning {
     /// Creates a warning that fits into `MAX_WARNING_LENGTH`. The text is truncated if necessary, since it can contain
     /// long names from the manifest.
     pub fn new(code: Code, text: impl Into<String>) -> Self {
-        let max_text_length = WARNING_LENGTH - code.to_string().len() - ": ".len();
+        let max_text_length = MAX_WARNING_LENGTH - code.to_string().len() - ": ".len();
         Self { code, text: truncate(&text.into(), max_text_length).into_owned() }
     }
 }
@@ -148,7 +148,7 @@ mod tests {
     #[test]
     fn truncates_only_warnings_over_the_length_limit() {
         let warning = Warning::new(diagnostics::EVEN_SIZE, "é".repeat(500));
-        assert_eq!(warning.to_string().chars().count(), WARNING_LENGTH);
+        assert_eq!(warning.to_string().chars().count(), MAX_WARNING_LENGTH);
         assert!(warning.to_string().ends_with('…'));
         let short = Warning::new(diagnostics::EVEN_SIZE, "two");
         assert_eq!(short.to_string(), "DKHA-106: two");
@@ -157,8 +157,8 @@ mod tests {
     #[test]
     fn a_rejection_shows_its_code_path_problem_fix_and_link() {
         let rejection = Rejection {
-            code: diagnostics::SEVERAL_DKRON_CONTAINERS,
-            path: Pointer::of("/spec/containers/1"),
+            code: diagnostics::MULTIPLE_DKRON_CONTAINERS,
+            path: Pointer::new("/spec/containers/1"),
             problem: "a and b".into(),
             fix: "name one".into(),
         };

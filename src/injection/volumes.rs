@@ -29,12 +29,12 @@ const TOKEN_VOLUME: &str = concat!(
 const SHARED_MOUNT: &str = r#"{"name":"dkron-ha","mountPath":"/dkron-ha","readOnly":true}"#;
 const RUN_MOUNT: &str = r#"{"name":"dkron-ha-run","mountPath":"/dkron-ha-run"}"#;
 
-const RESERVED_VOLUME_NAMES: [&str; 3] = [injected::VOLUME, injected::RUN_VOLUME, injected::TOKEN_VOLUME];
-const RESERVED_CONTAINER_NAMES: [&str; 2] = [injected::INSTALL, injected::LABEL_UPDATER];
+const RESERVED_VOLUME_NAMES: [&str; 3] = [injected::SHARED_VOLUME, injected::RUN_VOLUME, injected::TOKEN_VOLUME];
+const RESERVED_CONTAINER_NAMES: [&str; 2] = [injected::INSTALL_CONTAINER, injected::SIDECAR_CONTAINER];
 
 /// Adds the volumes that the pod does not have yet. Only servers have a sidecar, so only they get the token volume.
 pub fn add_volumes(edit: &mut Edit, spec: &Spec<'_>, spec_path: &Pointer, role: Role) {
-    let common = [(injected::VOLUME, [SHARED_VOLUME]), (injected::RUN_VOLUME, [RUN_VOLUME])];
+    let common = [(injected::SHARED_VOLUME, [SHARED_VOLUME]), (injected::RUN_VOLUME, [RUN_VOLUME])];
     let token = (role == Role::Server).then_some((injected::TOKEN_VOLUME, [TOKEN_VOLUME]));
     let exists = |name: &str| spec.volumes.iter().any(|volume| *volume.name == *name);
     let missing = common.into_iter().chain(token).filter(|(name, _)| !exists(name));
@@ -45,7 +45,7 @@ pub fn add_volumes(edit: &mut Edit, spec: &Spec<'_>, spec_path: &Pointer, role: 
 /// followed by the injected `emptyDir` volumes. Without it, those volumes would keep the node from being scaled down.
 pub fn safe_to_evict_volumes(existing: Option<&str>) -> String {
     let is_listed = |volume: &str| existing.is_some_and(|names| names.split(',').any(|name| name == volume));
-    let unlisted = [injected::VOLUME, injected::RUN_VOLUME].into_iter().filter(|volume| !is_listed(volume));
+    let unlisted = [injected::SHARED_VOLUME, injected::RUN_VOLUME].into_iter().filter(|volume| !is_listed(volume));
     let names: Vec<&str> = existing.into_iter().chain(unlisted).collect();
     names.join(",")
 }
@@ -53,7 +53,7 @@ pub fn safe_to_evict_volumes(existing: Option<&str>) -> String {
 /// Mounts the shared volume and the configuration volume in the dkron container, unless they are already mounted.
 pub fn add_mounts(edit: &mut Edit, container: &Container<'_>) {
     let mounts = &container.spec.volume_mounts;
-    let required = [(injected::VOLUME, [SHARED_MOUNT]), (injected::RUN_VOLUME, [RUN_MOUNT])];
+    let required = [(injected::SHARED_VOLUME, [SHARED_MOUNT]), (injected::RUN_VOLUME, [RUN_MOUNT])];
     let missing = required.into_iter().filter(|(name, _)| !mounts.iter().any(|mount| *mount.name == **name));
     edit.append(&container.path, "volumeMounts", mounts.is_empty(), "container/volumeMounts", missing);
 }
@@ -77,7 +77,7 @@ pub fn check_conflicts(spec: &Spec<'_>, spec_path: &Pointer, container: &Contain
         let mount_path = mount.mount_path.trim_end_matches('/');
         if is_reserved_path(mount_path) {
             return Err(Rejection {
-                code: diagnostics::MOUNT_PATH_TAKEN,
+                code: diagnostics::MOUNT_PATH_CONFLICT,
                 path: container.path.key("volumeMounts").index(index),
                 problem: format!("the mount path {mount_path:?} is reserved for dkron-ha"),
                 fix: "mount the volume at another path".into(),
@@ -89,7 +89,7 @@ pub fn check_conflicts(spec: &Spec<'_>, spec_path: &Pointer, container: &Contain
 
 fn reserved_name(path: Pointer, name: &str) -> Rejection {
     Rejection {
-        code: diagnostics::NAME_TAKEN,
+        code: diagnostics::NAME_CONFLICT,
         path,
         problem: format!("the name {name:?} is reserved for dkron-ha"),
         fix: "choose another name".into(),
@@ -98,7 +98,7 @@ fn reserved_name(path: Pointer, name: &str) -> Rejection {
 
 /// Whether `mount_path` is one of dkron-ha's mount paths, or lies below one.
 fn is_reserved_path(mount_path: &str) -> bool {
-    [path::SHARED, path::RUN]
+    [path::SHARED_DIR, path::RUN_DIR]
         .iter()
         .any(|reserved| mount_path.strip_prefix(reserved).is_some_and(|rest| rest.is_empty() || rest.starts_with('/')))
 }
@@ -112,9 +112,10 @@ mod tests {
         let parse = |json| serde_json::from_str::<serde_json::Value>(json).unwrap();
         let volume_names = [SHARED_VOLUME, RUN_VOLUME, TOKEN_VOLUME].map(|json| parse(json)["name"].clone());
         assert_eq!(volume_names, RESERVED_VOLUME_NAMES);
-        for (json, name, mount_path) in
-            [(SHARED_MOUNT, injected::VOLUME, path::SHARED), (RUN_MOUNT, injected::RUN_VOLUME, path::RUN)]
-        {
+        for (json, name, mount_path) in [
+            (SHARED_MOUNT, injected::SHARED_VOLUME, path::SHARED_DIR),
+            (RUN_MOUNT, injected::RUN_VOLUME, path::RUN_DIR),
+        ] {
             assert_eq!((&parse(json)["name"], &parse(json)["mountPath"]), (&name.into(), &mount_path.into()));
         }
     }

@@ -11,8 +11,8 @@ use super::{image, service_account};
 use crate::common::config::options::Role;
 use crate::common::config::settings::Ports;
 use crate::common::diagnostics;
-use crate::common::dkron_args::AGENT;
-use crate::common::names::LONGEST_TEXT;
+use crate::common::dkron_args::AGENT_SUBCOMMAND;
+use crate::common::names::MAX_ARG_BYTES;
 
 /// The role that a workload is injected with, and the facts that the warnings for that role depend on.
 #[derive(Clone, Copy, Debug)]
@@ -57,16 +57,16 @@ impl Workload<'_> {
 
     fn warn_about_pod_spec(&self, ports: Ports, warnings: &mut Vec<Warning>) {
         if self.container.has_oversized_value.get() {
-            let limit = LONGEST_TEXT / 1024;
+            let limit = MAX_ARG_BYTES / 1024;
             let text = format!(
                 "an argument or setting exceeds {limit} KiB with its variables expanded, so it is treated as unknown"
             );
-            warnings.push(Warning::new(diagnostics::TEXT_TOO_LONG, text));
+            warnings.push(Warning::new(diagnostics::VALUE_TOO_LONG, text));
         }
-        if self.spec().host_network.read() {
+        if self.spec().host_network.parse_or_default() {
             let text = format!(
                 "with hostNetwork, each node can run only one dkron pod and must have ports {} and {} free",
-                ports.wrapper, ports.label
+                ports.wrapper, ports.sidecar
             );
             warnings.push(Warning::new(diagnostics::HOST_NETWORK, text));
         }
@@ -87,13 +87,13 @@ impl Workload<'_> {
             (Some(_), None) if role == Role::Agent && self.spec().containers.len() > 1 => {
                 let text = "all containers now use ServiceAccount dkron-ha-agent; \
                             set serviceAccountName if one needs other permissions";
-                warnings.push(Warning::new(diagnostics::TOKEN_TAKEN_AWAY, text));
+                warnings.push(Warning::new(diagnostics::SERVICE_ACCOUNT_REPLACED, text));
             }
             (None, Some(name)) => {
                 // The role has the same name as the managed ServiceAccount.
                 let rbac_role = service_account::managed_name(role);
                 let text = format!("kept ServiceAccount {name:?}; it must be bound to the role {rbac_role}");
-                warnings.push(Warning::new(diagnostics::ACCOUNT_KEPT, text));
+                warnings.push(Warning::new(diagnostics::SERVICE_ACCOUNT_KEPT, text));
             }
             _ => {}
         }
@@ -123,7 +123,7 @@ impl Workload<'_> {
         }
         if self.leave_hook.is_some() {
             let text = "removed the preStop hook that makes dkron leave the cluster; the wrapper does that at shutdown";
-            warnings.push(Warning::new(diagnostics::LEAVING_HOOK_REMOVED, text));
+            warnings.push(Warning::new(diagnostics::LEAVE_HOOK_REMOVED, text));
         }
     }
 
@@ -131,7 +131,7 @@ impl Workload<'_> {
     fn may_bypass_entry_point(&self) -> bool {
         let Container { command, args, spec, .. } = &self.container;
         let has_explicit_command = !command.is_empty() || self.options.command.is_some();
-        let args_start_with_agent = args.first().is_some_and(|arg| arg == AGENT);
+        let args_start_with_agent = args.first().is_some_and(|arg| arg == AGENT_SUBCOMMAND);
         !has_explicit_command && args_start_with_agent && !image::is_official_or_mirror(&spec.image)
     }
 }
@@ -142,7 +142,7 @@ fn warn_about_cluster_size(sizes: &SizeSources, warnings: &mut Vec<Warning>) {
         let text = format!(
             "INITIAL_CLUSTER_SIZE={ignored} is ignored; the annotation dkron-ha.io/initial-cluster-size is {size}"
         );
-        warnings.push(Warning::new(diagnostics::SIZE_OVERRULED, text));
+        warnings.push(Warning::new(diagnostics::SIZE_OVERRIDDEN, text));
     }
     let Some(replicas) = sizes.replicas else { return };
     if let Some(expect) = sizes.bootstrap_expect.filter(|expect| *expect < replicas) {

@@ -13,7 +13,7 @@ use super::probes::{self, Probe};
 use super::sourced::{Source, Sourced};
 use super::verdict::{Decision, Flow, Rejection, Verdict};
 use super::{Engine, dkron_pro, role, storage};
-use crate::common::config::options::{JobsCopy, Options, Role, Storage, is_name};
+use crate::common::config::options::{JobBackupMode, Options, Role, Storage, is_dns_name};
 use crate::common::diagnostics;
 use crate::common::names::annotation;
 use crate::injection::json::{Pointer, Raw};
@@ -71,7 +71,7 @@ impl<'a> Workload<'a> {
     ) -> Flow<Self> {
         let spec = &object.spec;
         let annotations = Annotations::parse(&object.metadata.annotations, &path);
-        let options = annotations.options.clone().over(defaults);
+        let options = annotations.options.clone().with_defaults(defaults);
         let criteria = Criteria { annotations: &annotations.options, options: &options, hints };
         let search = find_dkron_container(spec, &path.key("spec"), criteria);
         // An unsupported platform takes precedence over other problems, but only in pods that involve dkron.
@@ -81,11 +81,11 @@ impl<'a> Workload<'a> {
         }
         let container = search?;
         // Container names are written into the status annotation without escaping.
-        if let Some(entry) = spec.all_containers().find(|entry| !is_name(&entry.container.name)) {
+        if let Some(entry) = spec.all_containers().find(|entry| !is_dns_name(&entry.container.name)) {
             let name_path = path.key("spec").key(entry.list).index(entry.index).key("name");
-            return Break(Verdict::reject(Rejection::misfit(name_path, "a valid container name")));
+            return Break(Verdict::reject(Rejection::malformed(name_path, "a valid container name")));
         }
-        let hooks: BTreeMap<String, Raw<'a>> = container.spec.lifecycle.read();
+        let hooks: BTreeMap<String, Raw<'a>> = container.spec.lifecycle.parse_or_default();
         let leave_hook = hooks.get("preStop").copied().filter(|hook| probes::is_leave_hook(*hook));
         let http_port = container.http_port();
         Continue(Self {
@@ -117,13 +117,14 @@ impl<'a> Workload<'a> {
     }
 
     /// Returns where the job backup is stored. Templates that the first release injected have no backup by default.
-    pub fn job_backup(&self) -> Sourced<JobsCopy> {
+    pub fn job_backup(&self) -> Sourced<JobBackupMode> {
         let metadata = &self.object.metadata;
-        let is_from_first_release = metadata.is_injected() && metadata.annotations.get(annotation::DEFAULTS).is_none();
-        match self.options.jobs_copy {
+        let is_from_first_release =
+            metadata.is_injected() && metadata.annotations.get(annotation::DEFAULTS_VERSION).is_none();
+        match self.options.job_backup {
             Some(configured) => Sourced::known(configured, Source::Annotation),
-            None if is_from_first_release => Sourced::known(JobsCopy::None, Source::Default),
-            None => Sourced::known(JobsCopy::Secret, Source::Default),
+            None if is_from_first_release => Sourced::known(JobBackupMode::None, Source::Default),
+            None => Sourced::known(JobBackupMode::Secret, Source::Default),
         }
     }
 
@@ -139,7 +140,7 @@ impl<'a> Workload<'a> {
     /// # Errors
     /// The rejection names the request and the limit.
     pub fn validate_resources(&self) -> Result<(), Rejection> {
-        let Some(problem) = self.options.above_its_limit() else { return Ok(()) };
+        let Some(problem) = self.options.find_request_above_limit() else { return Ok(()) };
         Err(Rejection {
             code: diagnostics::MALFORMED_ANNOTATION,
             path: self.path.key("metadata").key("annotations"),
@@ -153,14 +154,14 @@ impl<'a> Workload<'a> {
 fn check_platform(spec: &Spec<'_>) -> Flow<()> {
     if *spec.os.name == *"windows" || spec.node_selector.get("kubernetes.io/os") == Some("windows") {
         let text = "not injected: the pod is for Windows nodes, and the wrapper only runs on Linux";
-        return Break(Verdict::skip_with_warning(diagnostics::WINDOWS, text));
+        return Break(Verdict::skip_with_warning(diagnostics::WINDOWS_POD, text));
     }
     match spec.node_selector.get("kubernetes.io/arch") {
         None | Some("amd64" | "arm64") => Continue(()),
         Some(architecture) => {
             let text =
                 format!("not injected: the pod is for {architecture} nodes, and the wrapper needs amd64 or arm64");
-            Break(Verdict::skip_with_warning(diagnostics::ARCHITECTURE, text))
+            Break(Verdict::skip_with_warning(diagnostics::UNSUPPORTED_ARCHITECTURE, text))
         }
     }
 }

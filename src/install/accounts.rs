@@ -5,29 +5,31 @@
 
 use serde_json::{Value, json};
 
-use crate::common::names::object::{AGENT_ACCOUNT, INSTALLATION, JOBS, JOBS_TYPE, SERVER_ACCOUNT};
+use crate::common::names::object::{
+    AGENT_ACCOUNT, INSTALLATION, JOB_BACKUP_SECRET, JOB_BACKUP_SECRET_TYPE, SERVER_ACCOUNT,
+};
 
 /// Builds all objects for a namespace that runs dkron, each paired with a file stem.
-pub fn for_namespace(namespace: &str) -> Vec<(&'static str, Value)> {
-    let mut objects = accounts(namespace, [], []);
+pub fn namespace_objects(namespace: &str) -> Vec<(&'static str, Value)> {
+    let mut objects = accounts_and_bindings(namespace, [], []);
     objects.push(("jobs-secret", jobs_secret(namespace)));
-    objects.push(("jobs-rolebinding", binding(JOBS, namespace, [SERVER_ACCOUNT])));
+    objects.push(("jobs-rolebinding", role_binding(JOB_BACKUP_SECRET, namespace, [SERVER_ACCOUNT])));
     objects
 }
 
 /// Builds the Secret for job backups. It has no `data` field, so applying it again keeps existing backups.
 pub fn jobs_secret(namespace: &str) -> Value {
-    json!({ "apiVersion": "v1", "kind": "Secret", "metadata": metadata(JOBS, namespace), "type": JOBS_TYPE })
+    json!({ "apiVersion": "v1", "kind": "Secret", "metadata": metadata(JOB_BACKUP_SECRET, namespace), "type": JOB_BACKUP_SECRET_TYPE })
 }
 
 /// Builds the server and agent service accounts and their role bindings, each paired with a file stem. The bindings
 /// also list the given extra service accounts as subjects.
-pub fn accounts<'a, A: IntoIterator<Item = &'a str>>(
+pub fn accounts_and_bindings<'a, A: IntoIterator<Item = &'a str>>(
     namespace: &str,
     extra_server_accounts: A,
     extra_agent_accounts: A,
 ) -> Vec<(&'static str, Value)> {
-    let bind = |name, extra_accounts| binding(name, namespace, std::iter::once(name).chain(extra_accounts));
+    let bind = |name, extra_accounts| role_binding(name, namespace, std::iter::once(name).chain(extra_accounts));
     let account = |name| json!({ "apiVersion": "v1", "kind": "ServiceAccount", "metadata": metadata(name, namespace) });
     let mut server_account = account(SERVER_ACCOUNT);
     // The sidecar mounts its own token. The dkron container runs users' jobs, so it gets no token.
@@ -45,7 +47,7 @@ pub fn accounts<'a, A: IntoIterator<Item = &'a str>>(
 ///
 /// All namespaces share one `ClusterRole`. The controller can then grant it with the `bind` verb, without holding the
 /// role's permissions itself.
-pub fn binding<'a>(name: &str, namespace: &str, accounts: impl IntoIterator<Item = &'a str>) -> Value {
+pub fn role_binding<'a>(name: &str, namespace: &str, accounts: impl IntoIterator<Item = &'a str>) -> Value {
     let subject = |name| json!({ "kind": "ServiceAccount", "name": name, "namespace": namespace });
     json!({
         "apiVersion": "rbac.authorization.k8s.io/v1",

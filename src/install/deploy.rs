@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::accounts::metadata;
 use super::arguments::serve_arguments;
-use super::{CERT_DIR, Certificates, Guard, Install, Pem, TLS_SECRET};
+use super::{CERT_DIR, Certificates, GuardAction, InstallOptions, PemFiles, TLS_SECRET};
 use crate::common::config::options::Options;
 use crate::common::diagnostics;
 use crate::common::k8s::manifest;
@@ -69,12 +69,12 @@ const WEBHOOK_AND_POLICIES: &[Template] = templates!(
 const TLS_FILE_MODE: u32 = 0o444;
 
 /// Builds all objects of an installation in the order in which to apply them, each paired with its file stem.
-pub fn installation(install: &Install) -> Vec<(&'static str, Value)> {
+pub fn installation_objects(install: &InstallOptions) -> Vec<(&'static str, Value)> {
     let cert_manager = if let Certificates::CertManager = install.certificates { CERT_MANAGER } else { &[] };
     let is_enabled = |template: &&Template| match template.stem {
         "networkpolicy" => install.network_policy.is_some(),
         "poddisruptionbudget" => install.replicas > 1,
-        "guard" | "guard-injection" | "guard-injected" => install.guard != Guard::Off,
+        "guard" | "guard-injection" | "guard-injected" => install.guard != GuardAction::Off,
         _ => true,
     };
     let templates = NAMESPACE_AND_RBAC.iter().chain(cert_manager).chain(WEBHOOK_AND_POLICIES).filter(is_enabled);
@@ -85,9 +85,9 @@ pub fn installation(install: &Install) -> Vec<(&'static str, Value)> {
     objects
 }
 
-fn render(template: &Template, install: &Install) -> Value {
+fn render(template: &Template, install: &InstallOptions) -> Value {
     // Policy messages refer to the manual as `(docs/…)`. Point them to the location that other messages use.
-    let yaml = template.yaml.replace("(docs/", &format!("({}/", diagnostics::MANUAL));
+    let yaml = template.yaml.replace("(docs/", &format!("({}/", diagnostics::DOCS_URL));
     // The templates are compiled in and a test parses all of them, so parsing cannot fail here.
     let documents = manifest::read(yaml.as_bytes()).ok();
     let parsed = documents.and_then(|documents| serde_json::from_str(&documents.first()?.json).ok());
@@ -104,7 +104,7 @@ fn render(template: &Template, install: &Install) -> Value {
                 ports.map(|port| json!({ "protocol": "TCP", "port": port })).collect();
         }
         "deployment" => configure_deployment(&mut object, install),
-        "guard-injection" | "guard-injected" if install.guard == Guard::Warn => {
+        "guard-injection" | "guard-injected" if install.guard == GuardAction::Warn => {
             object["spec"]["validationActions"] = json!(["Warn", "Audit"]);
         }
         "cert-manager-certificate" => {
@@ -142,7 +142,7 @@ fn replace_namespace(value: &mut Value, namespace: &str) {
 
 /// Removes unneeded permissions. This relies on the order of the rules in `deploy/base/clusterrole.yaml`: the first two
 /// are the webhook's, the second being for the webhook configuration, and the rest are the controller's.
-fn configure_cluster_role(role: &mut Value, install: &Install) {
+fn configure_cluster_role(role: &mut Value, install: &InstallOptions) {
     let Some(rules) = role["rules"].as_array_mut() else { return };
     if !install.controller {
         rules.truncate(2);
@@ -154,7 +154,7 @@ fn configure_cluster_role(role: &mut Value, install: &Install) {
 }
 
 /// Removes unneeded permissions. The Lease rules are for the controller, and all others for the built-in CA.
-fn configure_role(role: &mut Value, install: &Install) {
+fn configure_role(role: &mut Value, install: &InstallOptions) {
     let Some(rules) = role["rules"].as_array_mut() else { return };
     rules.retain(|rule| match rule["resources"][0].as_str() {
         Some("leases") => install.controller,
@@ -162,9 +162,9 @@ fn configure_role(role: &mut Value, install: &Install) {
     });
 }
 
-fn configure_deployment(deployment: &mut Value, install: &Install) {
+fn configure_deployment(deployment: &mut Value, install: &InstallOptions) {
     // Fill in the defaults for unset options, as `serve` does.
-    let options = install.settings.options.clone().over(&Options::builtin());
+    let options = install.settings.options.clone().with_defaults(&Options::builtin());
     deployment["spec"]["replicas"] = json!(install.replicas);
     let pod = &mut deployment["spec"]["template"]["spec"];
     if let Some(class) = &install.priority_class {
@@ -184,7 +184,7 @@ fn configure_deployment(deployment: &mut Value, install: &Install) {
 }
 
 /// Sets `caBundle` in the webhook configuration if the CA is known, or asks cert-manager to set it.
-fn configure_ca_bundle(webhook_configuration: &mut Value, install: &Install) {
+fn configure_ca_bundle(webhook_configuration: &mut Value, install: &InstallOptions) {
     match &install.certificates {
         Certificates::CertManager => {
             let certificate = format!("{}/{}", install.settings.namespace, object::INSTALLATION);
@@ -192,21 +192,21 @@ fn configure_ca_bundle(webhook_configuration: &mut Value, install: &Install) {
         }
         Certificates::Files(Some(pem)) => {
             for webhook in webhook_configuration["webhooks"].as_array_mut().into_iter().flatten() {
-                webhook["clientConfig"]["caBundle"] = json!(STANDARD.encode(&pem.authority));
+                webhook["clientConfig"]["caBundle"] = json!(STANDARD.encode(&pem.ca));
             }
         }
         Certificates::BuiltInCa | Certificates::Files(None) => {}
     }
 }
 
-fn tls_secret(namespace: &str, pem: &Pem) -> Value {
+fn tls_secret(namespace: &str, pem: &PemFiles) -> Value {
     json!({
         "apiVersion": "v1",
         "kind": "Secret",
         "metadata": metadata(TLS_SECRET, namespace),
         "type": "kubernetes.io/tls",
         "data": {
-            "ca.crt": STANDARD.encode(&pem.authority),
+            "ca.crt": STANDARD.encode(&pem.ca),
             "tls.crt": STANDARD.encode(&pem.chain),
             "tls.key": STANDARD.encode(&pem.key),
         },

@@ -10,8 +10,8 @@ mod network_policies;
 
 use crate::common::config::settings::Settings;
 
-pub use accounts::{accounts, binding, for_namespace, jobs_secret};
-pub use deploy::installation;
+pub use accounts::{accounts_and_bindings, jobs_secret, namespace_objects, role_binding};
+pub use deploy::installation_objects;
 pub use network_policies::{AllowedTraffic, ApiServers, network_policies};
 
 /// Common API server ports: behind a load balancer (443), kubeadm and most distributions (6443), minikube (8443) and
@@ -29,11 +29,11 @@ pub const DEFAULT_REPLICAS: u32 = 2;
 
 /// The options of an installation.
 #[derive(Clone, Debug)]
-pub struct Install {
+pub struct InstallOptions {
     /// Determines the namespace, the ports and the flags of `serve`.
     pub settings: Settings,
     pub certificates: Certificates,
-    pub guard: Guard,
+    pub guard: GuardAction,
     /// Whether the controller runs and gets its permissions. Without it, users apply the result of `namespace_objects`.
     pub controller: bool,
     /// The number of webhook replicas. A single replica gets no PodDisruptionBudget, which would block node drains.
@@ -44,12 +44,12 @@ pub struct Install {
     pub network_policy: Option<Vec<u16>>,
 }
 
-impl Default for Install {
+impl Default for InstallOptions {
     fn default() -> Self {
         Self {
             settings: Settings::default(),
             certificates: Certificates::default(),
-            guard: Guard::default(),
+            guard: GuardAction::default(),
             controller: true,
             replicas: DEFAULT_REPLICAS,
             priority_class: None,
@@ -68,7 +68,7 @@ pub enum Certificates {
     #[default]
     BuiltInCa,
     /// It is read from [`TLS_SECRET`], mounted at [`CERT_DIR`]. With `None`, the user has to provide that Secret.
-    Files(Option<Pem>),
+    Files(Option<PemFiles>),
     /// cert-manager writes it to [`TLS_SECRET`], and its CA injector sets `caBundle`.
     CertManager,
 }
@@ -81,9 +81,9 @@ impl Certificates {
 
 /// A PEM-encoded serving certificate for `<service>.<namespace>.svc`, with its key and CA.
 #[derive(Clone, Debug)]
-pub struct Pem {
+pub struct PemFiles {
     /// The CA certificate that the API server should trust.
-    pub authority: String,
+    pub ca: String,
     /// The serving certificate, followed by any intermediate certificates.
     pub chain: String,
     pub key: String,
@@ -91,7 +91,7 @@ pub struct Pem {
 
 /// What the guard admission policy does with a dkron server pod that would start without its wrapper.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
-pub enum Guard {
+pub enum GuardAction {
     /// Reject the pod. Jobs may be missed until injection is repaired, but none runs twice
     #[default]
     Deny,

@@ -11,8 +11,8 @@ use hyper::{Method, Response, StatusCode};
 use serde_json::value::RawValue;
 use tokio::time::timeout;
 
-use super::Problem;
-use super::list::{JobList, Packer};
+use super::BackupError;
+use super::list::{JobList, JobListBuilder};
 use super::order::Job;
 use crate::common::diagnostics;
 
@@ -34,7 +34,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_NAMES_IN_MESSAGE: usize = 5;
 
 /// Sends requests to dkron's HTTP API. The sidecar connects directly, and the CLI through the API server's pod proxy.
-pub trait Dkron: Sync {
+pub trait DkronTransport: Sync {
     /// Sends a request, and returns the response as soon as its headers have arrived.
     fn request(
         &self,
@@ -55,8 +55,8 @@ struct BufferedResponse {
 /// # Errors
 /// Fails if a request fails, if the jobs exceed `max_json_bytes`, or if so many jobs change between two pages that the
 /// list may be incomplete.
-pub async fn read(dkron: &impl Dkron, max_json_bytes: usize) -> Result<JobList, Problem> {
-    let mut builder = Packer::new(max_json_bytes);
+pub async fn read_jobs(dkron: &impl DkronTransport, max_json_bytes: usize) -> Result<JobList, BackupError> {
+    let mut builder = JobListBuilder::new(max_json_bytes);
     let mut previous_end = 0_usize;
     let mut page_size = INITIAL_PAGE_SIZE;
     loop {
@@ -66,18 +66,18 @@ pub async fn read(dkron: &impl Dkron, max_json_bytes: usize) -> Result<JobList, 
         let end = start + page_size;
         let response = send(dkron, Method::GET, &format!("{JOBS_PATH}?_start={start}&_end={end}"), Vec::new()).await?;
         if response.status != StatusCode::OK {
-            return Err(Problem::failed(format!("GET {JOBS_PATH} returned {}", response.status)));
+            return Err(BackupError::transient(format!("GET {JOBS_PATH} returned {}", response.status)));
         }
         let Some(page) = response.body else {
             if page_size <= 2 {
                 // Two jobs exceed the response limit of 2 MiB, so at least one of them exceeds 1 MiB.
-                return Err(Problem::new(diagnostics::COPY_TOO_LARGE, "a single job is larger than 1 MiB"));
+                return Err(BackupError::new(diagnostics::BACKUP_TOO_LARGE, "a single job is larger than 1 MiB"));
             }
             page_size = page_size.div_ceil(2);
             continue;
         };
         let jobs: Vec<&RawValue> = serde_json::from_slice(&page)
-            .map_err(|_| Problem::failed(format!("GET {JOBS_PATH} did not return a JSON array")))?;
+            .map_err(|_| BackupError::transient(format!("GET {JOBS_PATH} did not return a JSON array")))?;
         let mut new_jobs = 0;
         for job in &jobs {
             new_jobs += usize::from(builder.add(job)?);
@@ -87,7 +87,9 @@ pub async fn read(dkron: &impl Dkron, max_json_bytes: usize) -> Result<JobList, 
         let is_full_page = jobs.len() == page_size;
         let made_no_progress = is_full_page && new_jobs == 0;
         if may_have_gap || made_no_progress {
-            return Err(Problem::failed("too many jobs were created or deleted while the job list was being read"));
+            return Err(BackupError::transient(
+                "too many jobs were created or deleted while the job list was being read",
+            ));
         }
         if !is_full_page {
             return builder.finish();
@@ -104,11 +106,11 @@ pub async fn read(dkron: &impl Dkron, max_json_bytes: usize) -> Result<JobList, 
 ///
 /// # Errors
 /// Fails if a job could not be created but a retry may succeed.
-pub async fn restore(
-    dkron: &impl Dkron,
+pub async fn restore_jobs(
+    dkron: &impl DkronTransport,
     jobs: &[Job<'_>],
     existing: &BTreeSet<String>,
-) -> Result<Vec<String>, Problem> {
+) -> Result<Vec<String>, BackupError> {
     let mut rejected = Vec::new();
     let mut in_flight = FuturesUnordered::new();
     let mut current_batch = 0;
@@ -132,34 +134,39 @@ pub async fn restore(
 }
 
 /// Returns the error that reports the jobs that dkron rejected, or `None` if there are none.
-pub fn refusal(names: &[String]) -> Option<Problem> {
+pub fn rejected_jobs_error(names: &[String]) -> Option<BackupError> {
     if names.is_empty() {
         return None;
     }
     let (listed, omitted) = names.split_at(names.len().min(MAX_NAMES_IN_MESSAGE));
     let suffix = if omitted.is_empty() { String::new() } else { format!(" and {} more", omitted.len()) };
-    Some(Problem::new(diagnostics::JOBS_REFUSED, listed.join(", ") + &suffix))
+    Some(BackupError::new(diagnostics::JOBS_REJECTED, listed.join(", ") + &suffix))
 }
 
 /// Creates one job. Returns its name if dkron rejects it as invalid, or because its parent is missing.
-async fn create_job(dkron: &impl Dkron, job: &Job<'_>) -> Result<Option<String>, Problem> {
+async fn create_job(dkron: &impl DkronTransport, job: &Job<'_>) -> Result<Option<String>, BackupError> {
     match send(dkron, Method::POST, JOBS_PATH, job.request_body()?).await?.status {
         status if status.is_success() => Ok(None),
         StatusCode::BAD_REQUEST | StatusCode::NOT_FOUND => Ok(Some(job.name.to_string())),
-        status => Err(Problem::failed(format!("POST {JOBS_PATH} returned {status}"))),
+        status => Err(BackupError::transient(format!("POST {JOBS_PATH} returned {status}"))),
     }
 }
 
 /// Sends a request and reads the response body, both within [`REQUEST_TIMEOUT`].
-async fn send(dkron: &impl Dkron, method: Method, path: &str, json: Vec<u8>) -> Result<BufferedResponse, Problem> {
+async fn send(
+    dkron: &impl DkronTransport,
+    method: Method,
+    path: &str,
+    json: Vec<u8>,
+) -> Result<BufferedResponse, BackupError> {
     let exchange = async {
-        let (head, body) = dkron.request(method, path, json).await.map_err(Problem::failed)?.into_parts();
+        let (head, body) = dkron.request(method, path, json).await.map_err(BackupError::transient)?.into_parts();
         match to_bytes(body, MAX_RESPONSE_BYTES).await.map_err(axum::Error::into_inner) {
             Ok(body) => Ok(BufferedResponse { status: head.status, body: Some(body) }),
             Err(error) if error.is::<LengthLimitError>() => Ok(BufferedResponse { status: head.status, body: None }),
-            Err(error) => Err(Problem::failed(format!("failed to read dkron's response: {error}"))),
+            Err(error) => Err(BackupError::transient(format!("failed to read dkron's response: {error}"))),
         }
     };
-    let timed_out = || Problem::failed(format!("dkron did not respond within {} s", REQUEST_TIMEOUT.as_secs()));
+    let timed_out = || BackupError::transient(format!("dkron did not respond within {} s", REQUEST_TIMEOUT.as_secs()));
     timeout(REQUEST_TIMEOUT, exchange).await.unwrap_or_else(|_| Err(timed_out()))
 }

@@ -2,25 +2,25 @@
 
 use k8s_openapi::api::core::v1::{Container, Pod, Volume};
 
-use crate::common::config::options::JobsCopy;
+use crate::common::config::options::JobBackupMode;
 use crate::common::names::{annotation, injected};
 
 /// Whether the pod's annotation enables the job backup. The webhook sets the annotation, and a user may change it.
-pub fn wants_copy(pod: &Pod) -> bool {
+pub fn is_backup_enabled(pod: &Pod) -> bool {
     let annotations = pod.metadata.annotations.as_ref();
-    let value = annotations.and_then(|annotations| annotations.get(annotation::JOBS_COPY));
-    value.is_some_and(|value| value == JobsCopy::Secret.text())
+    let value = annotations.and_then(|annotations| annotations.get(annotation::JOB_BACKUP));
+    value.is_some_and(|value| value == JobBackupMode::Secret.text())
 }
 
 /// Returns the name of a container, other than the sidecar, that mounts a token of the pod's ServiceAccount. With that
 /// token, a job could read whatever the ServiceAccount may read, including the backup.
-pub fn shares_token_with(pod: &Pod) -> Option<&str> {
+pub fn find_container_with_token(pod: &Pod) -> Option<&str> {
     let spec = pod.spec.as_ref()?;
     let is_token_volume =
         |name: &str| spec.volumes.iter().flatten().any(|volume| volume.name == name && has_api_server_token(volume));
     let mounts_token =
         |container: &&Container| container.volume_mounts.iter().flatten().any(|mount| is_token_volume(&mount.name));
-    let mut other_containers = spec.containers.iter().filter(|container| container.name != injected::LABEL_UPDATER);
+    let mut other_containers = spec.containers.iter().filter(|container| container.name != injected::SIDECAR_CONTAINER);
     other_containers.find(mounts_token).map(|container| container.name.as_str())
 }
 

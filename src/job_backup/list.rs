@@ -9,11 +9,11 @@ use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use serde_json::value::RawValue;
 
-use super::Problem;
+use super::BackupError;
 use crate::common::diagnostics;
 
 /// The size limit of a list that the sidecar backs up, before compression. A restore keeps the whole list in memory.
-pub const LONGEST: usize = 16 << 20;
+pub const MAX_JSON_BYTES: usize = 16 << 20;
 
 /// The job fields that dkron maintains itself. All other fields are backed up, including any that a later dkron adds.
 const RUNTIME_FIELDS: [&str; 7] =
@@ -33,18 +33,18 @@ pub type JobFields<'a> = BTreeMap<String, &'a RawValue>;
 #[derive(Debug)]
 pub struct JobList {
     /// The compressed JSON. The same jobs give the same bytes, so lists can be compared without decompressing them.
-    pub packed: Vec<u8>,
+    pub compressed: Vec<u8>,
     pub names: BTreeSet<String>,
 }
 
 /// Builds a [`JobList`], and compresses each job as it is added.
-pub struct Packer {
+pub struct JobListBuilder {
     encoder: GzEncoder<Vec<u8>>,
     names: BTreeSet<String>,
     remaining_bytes: usize,
 }
 
-impl Packer {
+impl JobListBuilder {
     /// Starts a list of at most `max_json_bytes` before compression.
     pub fn new(max_json_bytes: usize) -> Self {
         let encoder = GzEncoder::new(Vec::new(), Compression::default());
@@ -55,8 +55,8 @@ impl Packer {
     ///
     /// # Errors
     /// Fails if `job` is not an object with a name, or if the list exceeds its size limit.
-    pub fn add(&mut self, job: &RawValue) -> Result<bool, Problem> {
-        let invalid_job = || Problem::failed("dkron's job list contains an item that is not a valid job");
+    pub fn add(&mut self, job: &RawValue) -> Result<bool, BackupError> {
+        let invalid_job = || BackupError::transient("dkron's job list contains an item that is not a valid job");
         let mut fields: JobFields<'_> = serde_json::from_str(job.get()).map_err(|_| invalid_job())?;
         let name = fields.get("name").and_then(|name| serde_json::from_str(name.get()).ok()).ok_or_else(invalid_job)?;
         let mut line = if self.names.is_empty() { b"[\n" } else { b",\n" }.to_vec();
@@ -76,39 +76,43 @@ impl Packer {
     ///
     /// # Errors
     /// Fails if the closing bracket exceeds the size limit.
-    pub fn finish(mut self) -> Result<JobList, Problem> {
+    pub fn finish(mut self) -> Result<JobList, BackupError> {
         self.write(if self.names.is_empty() { b"[]\n" } else { b"\n]\n" })?;
         let compressed = self.encoder.finish().map_err(|error| compression_error(&error))?;
-        Ok(JobList { packed: compressed, names: self.names })
+        Ok(JobList { compressed, names: self.names })
     }
 
-    fn write(&mut self, json: &[u8]) -> Result<(), Problem> {
-        let too_large =
-            || Problem::new(diagnostics::COPY_TOO_LARGE, format!("the job list exceeds {} MiB of JSON", LONGEST >> 20));
+    fn write(&mut self, json: &[u8]) -> Result<(), BackupError> {
+        let too_large = || {
+            BackupError::new(
+                diagnostics::BACKUP_TOO_LARGE,
+                format!("the job list exceeds {} MiB of JSON", MAX_JSON_BYTES >> 20),
+            )
+        };
         self.remaining_bytes = self.remaining_bytes.checked_sub(json.len()).ok_or_else(too_large)?;
         self.encoder.write_all(json).map_err(|error| compression_error(&error))
     }
 }
 
-fn compression_error(error: &io::Error) -> Problem {
-    Problem::failed(format!("failed to compress the job list: {error}"))
+fn compression_error(error: &io::Error) -> BackupError {
+    BackupError::transient(format!("failed to compress the job list: {error}"))
 }
 
 /// Decompresses a job list, and returns its JSON.
 ///
 /// # Errors
 /// Fails if the data is not valid gzip, or if the JSON is longer than `max_json_bytes`.
-pub fn unpack(compressed: &[u8], max_json_bytes: usize) -> Result<Vec<u8>, Problem> {
+pub fn decompress(compressed: &[u8], max_json_bytes: usize) -> Result<Vec<u8>, BackupError> {
     // gzip data ends with its uncompressed size. Allocate that at once, because growing could take twice the memory.
     let declared_length = compressed.last_chunk().map_or(0, |length| u32::from_le_bytes(*length) as usize);
-    let mut json = Vec::with_capacity(declared_length.min(LONGEST));
+    let mut json = Vec::with_capacity(declared_length.min(MAX_JSON_BYTES));
     let mut decoder = GzDecoder::new(compressed).take((max_json_bytes as u64).saturating_add(1));
     let detail = match decoder.read_to_end(&mut json) {
         Ok(length) if length <= max_json_bytes => return Ok(json),
         Ok(_) => format!("the job list exceeds {max_json_bytes} bytes of JSON"),
         Err(error) => format!("failed to decompress the job list: {error}"),
     };
-    Err(Problem::new(diagnostics::COPY_UNREADABLE, detail))
+    Err(BackupError::new(diagnostics::BACKUP_UNREADABLE, detail))
 }
 
 #[cfg(test)]
@@ -119,7 +123,7 @@ pub(super) mod tests {
     use super::*;
 
     pub fn job_list(jobs: &[Value]) -> JobList {
-        let mut builder = Packer::new(LONGEST);
+        let mut builder = JobListBuilder::new(MAX_JSON_BYTES);
         for job in jobs {
             builder.add(&to_raw_value(job).unwrap()).unwrap();
         }
@@ -127,7 +131,7 @@ pub(super) mod tests {
     }
 
     fn to_json(list: &JobList) -> Value {
-        serde_json::from_slice(&unpack(&list.packed, LONGEST).unwrap()).unwrap()
+        serde_json::from_slice(&decompress(&list.compressed, MAX_JSON_BYTES).unwrap()).unwrap()
     }
 
     #[test]
@@ -151,11 +155,17 @@ pub(super) mod tests {
     #[test]
     fn enforces_size_limits_and_detects_truncation() {
         let job = json!({"name": "a", "owner": "x".repeat(100)});
-        assert_eq!(Packer::new(100).add(&to_raw_value(&job).unwrap()).unwrap_err().code, diagnostics::COPY_TOO_LARGE);
-        let compressed = job_list(&[job]).packed;
-        assert_eq!(unpack(&compressed, 100).unwrap_err().code, diagnostics::COPY_UNREADABLE);
+        assert_eq!(
+            JobListBuilder::new(100).add(&to_raw_value(&job).unwrap()).unwrap_err().code,
+            diagnostics::BACKUP_TOO_LARGE
+        );
+        let compressed = job_list(&[job]).compressed;
+        assert_eq!(decompress(&compressed, 100).unwrap_err().code, diagnostics::BACKUP_UNREADABLE);
         for length in 0..compressed.len() {
-            assert_eq!(unpack(&compressed[..length], LONGEST).unwrap_err().code, diagnostics::COPY_UNREADABLE);
+            assert_eq!(
+                decompress(&compressed[..length], MAX_JSON_BYTES).unwrap_err().code,
+                diagnostics::BACKUP_UNREADABLE
+            );
         }
     }
 }

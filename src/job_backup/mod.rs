@@ -9,30 +9,30 @@
 //! | [`eligibility`] | which pods back up their jobs, and whether their ServiceAccount may safely access the Secret |
 //! | [`dkron`] | reads and creates jobs through dkron's HTTP API; the only module here that does I/O |
 
-pub mod copies;
 pub mod dkron;
 pub mod eligibility;
 pub mod list;
 pub mod order;
+pub mod store;
 
 use crate::common::diagnostics::{self, Code};
 
 /// Why jobs could not be backed up or restored.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{code}: {}: {detail}; see {}", .code.title(), .code.anchor())]
-pub struct Problem {
+#[error("{code}: {}: {detail}; see {}", .code.title(), .code.docs_link())]
+pub struct BackupError {
     pub code: Code,
     /// May contain job names, but no other job fields, because those can contain passwords.
     pub detail: String,
 }
 
-impl Problem {
+impl BackupError {
     pub fn new(code: Code, detail: impl Into<String>) -> Self {
         Self { code, detail: detail.into() }
     }
 
     /// Creates the error for a request to dkron or the API server that failed, but may succeed when it is retried.
-    pub fn failed(detail: impl Into<String>) -> Self {
-        Self::new(diagnostics::JOBS_OUT_OF_REACH, detail)
+    pub fn transient(detail: impl Into<String>) -> Self {
+        Self::new(diagnostics::JOBS_INACCESSIBLE, detail)
     }
 }

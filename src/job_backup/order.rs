@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 use serde_json::value::{RawValue, to_raw_value};
 
-use super::Problem;
+use super::BackupError;
 use super::list::{BACKUP_DEPENDENTS_FIELD, DEPENDENTS_FIELD, JobFields};
 use crate::common::diagnostics;
 
@@ -38,7 +38,7 @@ impl Job<'_> {
     ///
     /// # Errors
     /// Fails if the job is not a JSON object.
-    pub fn request_body(&self) -> Result<Vec<u8>, Problem> {
+    pub fn request_body(&self) -> Result<Vec<u8>, BackupError> {
         let encode = || {
             let dependents = to_raw_value(&self.dependents.as_ref().filter(|names| !names.is_empty()))?;
             let mut fields: JobFields<'_> = serde_json::from_str(self.json)?;
@@ -54,7 +54,7 @@ impl Job<'_> {
 ///
 /// # Errors
 /// Fails if `json` is not an array of jobs.
-pub fn ordered(json: &[u8]) -> Result<Vec<Job<'_>>, Problem> {
+pub fn parse_in_restore_order(json: &[u8]) -> Result<Vec<Job<'_>>, BackupError> {
     let mut jobs = parse(json)?;
     let index_by_name: BTreeMap<&str, usize> =
         jobs.iter().enumerate().map(|(index, job)| (&*job.name, index)).collect();
@@ -85,7 +85,7 @@ pub fn ordered(json: &[u8]) -> Result<Vec<Job<'_>>, Problem> {
 }
 
 /// Parses an array of jobs. Errors only give a position, because serde's messages quote values, which may be passwords.
-fn parse(json: &[u8]) -> Result<Vec<Job<'_>>, Problem> {
+fn parse(json: &[u8]) -> Result<Vec<Job<'_>>, BackupError> {
     let items: Vec<&RawValue> = serde_json::from_slice(json).map_err(|error| {
         unreadable(format!("the job list is not a JSON array (line {}, column {})", error.line(), error.column()))
     })?;
@@ -98,8 +98,8 @@ fn parse(json: &[u8]) -> Result<Vec<Job<'_>>, Problem> {
     Ok(jobs)
 }
 
-fn unreadable(detail: String) -> Problem {
-    Problem::new(diagnostics::COPY_UNREADABLE, detail)
+fn unreadable(detail: String) -> BackupError {
+    BackupError::new(diagnostics::BACKUP_UNREADABLE, detail)
 }
 
 #[cfg(test)]
@@ -118,7 +118,7 @@ mod tests {
                 {"name": "z", "parent_job": "", field: ["c", "a", "b"]},
             ])
             .to_string();
-            let jobs = ordered(list.as_bytes()).unwrap();
+            let jobs = parse_in_restore_order(list.as_bytes()).unwrap();
             let batches: Vec<_> = jobs.iter().map(|job| (&*job.name, job.batch)).collect();
             assert_eq!(batches, [("z", 0), ("c", 1), ("b", 2), ("a", 3)]);
             let body: Value = serde_json::from_slice(&jobs[0].request_body().unwrap()).unwrap();
@@ -129,15 +129,18 @@ mod tests {
     #[test]
     fn keeps_cycles_and_orphans_for_dkron_to_reject() {
         let list = br#"[{"name":"a","parent_job":"b"},{"name":"b","parent_job":"a"},{"name":"c","parent_job":"x"}]"#;
-        assert_eq!(ordered(list).unwrap().len(), 3);
+        assert_eq!(parse_in_restore_order(list).unwrap().len(), 3);
     }
 
     #[test]
     fn rejects_an_invalid_list_without_quoting_it() {
         for list in ["", "{}", r#""hunter2""#, r#"["hunter2"]"#, "[{}]", r#"[{"name":"a","dependent_jobs":"hunter2"}]"#]
         {
-            let error = ordered(list.as_bytes()).unwrap_err();
-            assert!(error.code == diagnostics::COPY_UNREADABLE && !error.detail.contains("hunter2"), "{list}: {error}");
+            let error = parse_in_restore_order(list.as_bytes()).unwrap_err();
+            assert!(
+                error.code == diagnostics::BACKUP_UNREADABLE && !error.detail.contains("hunter2"),
+                "{list}: {error}"
+            );
         }
     }
 }

@@ -17,8 +17,8 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 
 use super::encoding::encode_pem;
-use super::restore::Credential;
-use super::{Pair, provider};
+use super::load::CaInfo;
+use super::{ServingCert, provider};
 
 /// An ordered list of trusted certificates, without duplicates.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -42,12 +42,12 @@ pub enum VerifyError {
 
 impl Bundle {
     /// Parses PEM text, and skips everything that is not a certificate block.
-    pub fn read(pem: &[u8]) -> Self {
+    pub fn from_pem(pem: &[u8]) -> Self {
         CertificateDer::pem_slice_iter(pem).filter_map(Result::ok).collect()
     }
 
     /// Encodes the bundle for `caBundle`. Equal bundles always give the same text.
-    pub fn pem(&self) -> String {
+    pub fn to_pem(&self) -> String {
         self.0.iter().map(encode_pem).collect()
     }
 
@@ -67,7 +67,7 @@ impl Bundle {
     ///
     /// # Errors
     /// Returns the reason why the client would reject the certificate.
-    pub fn vouch(&self, cert: &Pair, host: &str, now: SystemTime) -> Result<(), VerifyError> {
+    pub fn verify(&self, cert: &ServingCert, host: &str, now: SystemTime) -> Result<(), VerifyError> {
         let [leaf, intermediates @ ..] = cert.chain() else { return Err(VerifyError::EmptyBundle) };
         if self.0.is_empty() {
             return Err(VerifyError::EmptyBundle);
@@ -81,7 +81,7 @@ impl Bundle {
         }
         let mut roots = RootCertStore::empty();
         for certificate in &self.0 {
-            if Credential::read(certificate).is_ok_and(|ca| ca.validity.is_valid_at(now)) {
+            if CaInfo::parse(certificate).is_ok_and(|ca| ca.validity.is_valid_at(now)) {
                 // Skip a CA that rustls cannot use as a trust anchor. Another one may still verify the certificate.
                 _ = roots.add(certificate.clone());
             }
@@ -115,15 +115,15 @@ mod tests {
     use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
 
     use super::*;
-    use crate::pki::Authority;
-    use crate::pki::issue::LEAF_LIFE;
+    use crate::pki::CertificateAuthority;
+    use crate::pki::issue::LEAF_LIFETIME;
 
     const CA_LIFETIME: Duration = Duration::from_secs(24 * 60 * 60);
 
-    fn issue(now: SystemTime) -> (Authority, Pair) {
-        let ca = Authority::create("test CA", now, CA_LIFETIME).unwrap();
-        let leaf = ca.sign(&["a.example".to_owned()], now, LEAF_LIFE).unwrap();
-        (ca, Pair::try_from(&leaf).unwrap())
+    fn issue(now: SystemTime) -> (CertificateAuthority, ServingCert) {
+        let ca = CertificateAuthority::create("test CA", now, CA_LIFETIME).unwrap();
+        let leaf = ca.sign_leaf(&["a.example".to_owned()], now, LEAF_LIFETIME).unwrap();
+        (ca, ServingCert::try_from(&leaf).unwrap())
     }
 
     #[test]
@@ -134,12 +134,12 @@ mod tests {
             "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n",
             "-----BEGIN CERTIFICATE-----\n!\n-----END CERTIFICATE-----\n",
         );
-        let bundle = Bundle::read(format!("# a comment\n{garbage}{}", ca.pem()).as_bytes());
-        bundle.vouch(&cert, "a.example", now).unwrap();
-        assert!(bundle.vouch(&cert, "b.example", now).is_err());
-        let only_garbage = Bundle::read(garbage.as_bytes());
-        assert!(matches!(only_garbage.vouch(&cert, "a.example", now), Err(VerifyError::NoValidCa)));
-        assert!(matches!(Bundle::read(b"x").vouch(&cert, "a.example", now), Err(VerifyError::EmptyBundle)));
+        let bundle = Bundle::from_pem(format!("# a comment\n{garbage}{}", ca.certificate_pem()).as_bytes());
+        bundle.verify(&cert, "a.example", now).unwrap();
+        assert!(bundle.verify(&cert, "b.example", now).is_err());
+        let only_garbage = Bundle::from_pem(garbage.as_bytes());
+        assert!(matches!(only_garbage.verify(&cert, "a.example", now), Err(VerifyError::NoValidCa)));
+        assert!(matches!(Bundle::from_pem(b"x").verify(&cert, "a.example", now), Err(VerifyError::EmptyBundle)));
     }
 
     #[test]
@@ -147,13 +147,13 @@ mod tests {
         let now = SystemTime::now();
         let (ca, _) = issue(now - 2 * CA_LIFETIME);
         // The leaf is signed after the CA has expired. The error must blame the CA, not the leaf.
-        let cert = Pair::try_from(&ca.sign(&["a.example".into()], now, CA_LIFETIME).unwrap()).unwrap();
-        let bundle = Bundle::read(ca.pem().as_bytes());
-        assert!(matches!(bundle.vouch(&cert, "a.example", now), Err(VerifyError::NoValidCa)));
-        bundle.vouch(&cert, "a.example", now - 3 * CA_LIFETIME / 2).unwrap_err();
+        let cert = ServingCert::try_from(&ca.sign_leaf(&["a.example".into()], now, CA_LIFETIME).unwrap()).unwrap();
+        let bundle = Bundle::from_pem(ca.certificate_pem().as_bytes());
+        assert!(matches!(bundle.verify(&cert, "a.example", now), Err(VerifyError::NoValidCa)));
+        bundle.verify(&cert, "a.example", now - 3 * CA_LIFETIME / 2).unwrap_err();
         let (other, _) = issue(now);
-        let both = Bundle::read(format!("{}{}", other.pem(), ca.pem()).as_bytes());
-        assert!(both.vouch(&cert, "a.example", now).is_err());
+        let both = Bundle::from_pem(format!("{}{}", other.certificate_pem(), ca.certificate_pem()).as_bytes());
+        assert!(both.verify(&cert, "a.example", now).is_err());
     }
 
     #[test]
@@ -163,12 +163,12 @@ mod tests {
             params.is_ca = is_ca;
             let key = KeyPair::generate().unwrap();
             let pem = params.self_signed(&key).unwrap().pem();
-            let cert = Pair::from_pem(pem.as_bytes(), key.serialize_pem().as_bytes()).unwrap();
-            let bundle = Bundle::read(pem.as_bytes());
-            bundle.vouch(&cert, "a.example", SystemTime::now()).unwrap();
-            assert!(bundle.vouch(&cert, "b.example", SystemTime::now()).is_err());
+            let cert = ServingCert::from_pem(pem.as_bytes(), key.serialize_pem().as_bytes()).unwrap();
+            let bundle = Bundle::from_pem(pem.as_bytes());
+            bundle.verify(&cert, "a.example", SystemTime::now()).unwrap();
+            assert!(bundle.verify(&cert, "b.example", SystemTime::now()).is_err());
             let too_early = SystemTime::UNIX_EPOCH;
-            assert!(matches!(bundle.vouch(&cert, "a.example", too_early), Err(VerifyError::NotValidNow)));
+            assert!(matches!(bundle.verify(&cert, "a.example", too_early), Err(VerifyError::NotValidNow)));
         }
     }
 
@@ -177,10 +177,10 @@ mod tests {
         let now = SystemTime::now();
         let (first, _) = issue(now);
         let (other, _) = issue(now);
-        let text = format!("{}{}{}", first.pem(), other.pem(), first.pem());
-        let bundle = Bundle::read(text.as_bytes());
+        let text = format!("{}{}{}", first.certificate_pem(), other.certificate_pem(), first.certificate_pem());
+        let bundle = Bundle::from_pem(text.as_bytes());
         assert_eq!(bundle.certificates(), [first.certificate().clone(), other.certificate().clone()]);
-        assert_eq!(Bundle::read(bundle.pem().as_bytes()), bundle);
-        assert!(bundle.pem().starts_with("-----BEGIN CERTIFICATE-----\n") && bundle.pem().ends_with("-----\n"));
+        assert_eq!(Bundle::from_pem(bundle.to_pem().as_bytes()), bundle);
+        assert!(bundle.to_pem().starts_with("-----BEGIN CERTIFICATE-----\n") && bundle.to_pem().ends_with("-----\n"));
     }
 }

@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use super::Validity;
-use super::files::{AUTHORITY_FILE, CHAIN_FILE, KEY_FILE};
-use super::issue::{Authority, IssueError};
+use super::files::{CA_FILE, CHAIN_FILE, KEY_FILE};
+use super::issue::{CertificateAuthority, IssueError};
 
 pub const DEFAULT_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 /// Long enough for a development task, and too short for the certificates to be mistaken for production ones.
@@ -29,7 +29,7 @@ pub enum DevelopmentError {
 #[derive(Debug)]
 pub struct WrittenFiles {
     /// The CA certificate, which clients must trust.
-    pub authority: PathBuf,
+    pub ca: PathBuf,
     /// The server's certificate.
     pub chain: PathBuf,
     /// The server's private key, with mode 0600.
@@ -46,12 +46,12 @@ pub struct WrittenFiles {
 pub fn write(dir: &Path, hosts: &[String], now: SystemTime) -> Result<WrittenFiles, DevelopmentError> {
     let default_hosts = DEFAULT_HOSTS.map(str::to_owned);
     let hosts = if hosts.is_empty() { &default_hosts } else { hosts };
-    let ca = Authority::create("dkron-ha development authority", now, LIFETIME)?;
-    let leaf = ca.sign(hosts, now, LIFETIME)?;
+    let ca = CertificateAuthority::create("dkron-ha development authority", now, LIFETIME)?;
+    let leaf = ca.sign_leaf(hosts, now, LIFETIME)?;
 
     fs::create_dir_all(dir).map_err(|error| DevelopmentError::Write { path: dir.to_owned(), error })?;
     Ok(WrittenFiles {
-        authority: write_atomically(dir, AUTHORITY_FILE, ca.pem(), 0o644)?,
+        ca: write_atomically(dir, CA_FILE, ca.certificate_pem(), 0o644)?,
         chain: write_atomically(dir, CHAIN_FILE, &leaf.certificate_pem, 0o644)?,
         key: write_atomically(dir, KEY_FILE, &leaf.key_pem, 0o600)?,
         validity: ca.validity(),
@@ -93,10 +93,10 @@ mod tests {
         let now = SystemTime::now();
         let written = write(&dir, &["web.example".into(), "192.0.2.7".into()], now).unwrap();
         let (files, cert) = CertDir::open(&dir).unwrap();
-        assert_eq!(files.doubt(&cert, now), None);
+        assert_eq!(files.ca_mismatch_warning(&cert, now), None);
         assert_eq!(cert.names(), ["web.example", "192.0.2.7"]);
-        let bundle = fs::read(&written.authority).unwrap();
-        Bundle::read(&bundle).vouch(&cert, "192.0.2.7", now + LIFETIME / 2).unwrap();
+        let bundle = fs::read(&written.ca).unwrap();
+        Bundle::from_pem(&bundle).verify(&cert, "192.0.2.7", now + LIFETIME / 2).unwrap();
         assert_eq!(fs::metadata(&written.key).unwrap().permissions().mode() & 0o777, 0o600);
     }
 
@@ -112,14 +112,14 @@ mod tests {
         assert_eq!(fs::metadata(&key).unwrap().permissions().mode() & 0o777, 0o600);
         let mut names: Vec<_> = fs::read_dir(dir.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
         names.sort();
-        assert_eq!(names, [AUTHORITY_FILE, CHAIN_FILE, KEY_FILE]);
+        assert_eq!(names, [CA_FILE, CHAIN_FILE, KEY_FILE]);
     }
 
     #[test]
     fn does_not_write_the_ca_key() {
         let dir = tempfile::tempdir().unwrap();
         write(dir.path(), &[], SystemTime::now()).unwrap();
-        for file in [AUTHORITY_FILE, CHAIN_FILE] {
+        for file in [CA_FILE, CHAIN_FILE] {
             assert!(!fs::read_to_string(dir.path().join(file)).unwrap().contains("PRIVATE KEY"), "{file}");
         }
         let key = fs::read_to_string(dir.path().join(KEY_FILE)).unwrap();

@@ -10,15 +10,15 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use super::bundle::Bundle;
-use super::serving_cert::{Pair, ServingCertError};
-use super::validity::Standing;
+use super::serving_cert::{ServingCert, ServingCertError};
+use super::validity::ValidityStatus;
 
 /// The certificate chain, with the server's certificate first.
 pub const CHAIN_FILE: &str = "tls.crt";
 /// The private key of the server's certificate.
 pub const KEY_FILE: &str = "tls.key";
 /// The CA certificate. It is optional, and the webhook only uses it to warn if it does not verify the chain.
-pub const AUTHORITY_FILE: &str = "ca.crt";
+pub const CA_FILE: &str = "ca.crt";
 
 /// Kubernetes limits a Secret to 1 MiB, so a larger file is a mistake.
 const MAX_FILE_BYTES: u64 = 1024 * 1024;
@@ -83,7 +83,7 @@ impl CertDir {
     ///
     /// # Errors
     /// Fails if a file is missing or invalid, or if the files keep changing.
-    pub fn open(path: impl Into<PathBuf>) -> Result<(Self, Pair), CertDirError> {
+    pub fn open(path: impl Into<PathBuf>) -> Result<(Self, ServingCert), CertDirError> {
         let path = path.into();
         let loaded = Contents::read(&path)?;
         let cert = loaded.parse(&path)?;
@@ -94,7 +94,7 @@ impl CertDir {
     ///
     /// # Errors
     /// Fails if the files cannot be used. While the same error repeats, only the first call returns it.
-    pub fn next(&mut self, current: &Pair, now: SystemTime) -> Result<Option<Pair>, CertDirError> {
+    pub fn reload(&mut self, current: &ServingCert, now: SystemTime) -> Result<Option<ServingCert>, CertDirError> {
         let result = self.load_if_changed(current, now);
         let error = result.as_ref().err().map(ToString::to_string);
         let is_repeated_error = error.is_some() && error == self.last_error;
@@ -102,16 +102,16 @@ impl CertDir {
         if is_repeated_error { Ok(None) } else { result }
     }
 
-    fn load_if_changed(&mut self, current: &Pair, now: SystemTime) -> Result<Option<Pair>, CertDirError> {
+    fn load_if_changed(&mut self, current: &ServingCert, now: SystemTime) -> Result<Option<ServingCert>, CertDirError> {
         let contents = Contents::read(&self.path)?;
         if contents == self.loaded {
             return Ok(None);
         }
         let cert = contents.parse(&self.path)?;
-        let invalid_status = match cert.validity().at(now) {
-            Standing::Expired(_) => Some("has expired"),
-            Standing::NotYet(_) => Some("is not valid yet"),
-            Standing::Valid => None,
+        let invalid_status = match cert.validity().status_at(now) {
+            ValidityStatus::Expired(_) => Some("has expired"),
+            ValidityStatus::NotYetValid(_) => Some("is not valid yet"),
+            ValidityStatus::Valid => None,
         };
         if let Some(status) = invalid_status
             && current.validity().is_valid_at(now)
@@ -123,7 +123,7 @@ impl CertDir {
     }
 
     /// Returns a warning if the directory's `ca.crt` does not verify `cert`, the certificate that was loaded last.
-    pub fn doubt(&self, cert: &Pair, now: SystemTime) -> Option<String> {
+    pub fn ca_mismatch_warning(&self, cert: &ServingCert, now: SystemTime) -> Option<String> {
         // cert-manager writes an empty `ca.crt` if the issuer has no CA certificate to provide. A certificate outside
         // its validity period is reported by the readiness check.
         if self.loaded.ca.trim_ascii().is_empty() || !cert.validity().is_valid_at(now) {
@@ -131,8 +131,8 @@ impl CertDir {
         }
         // Verification needs a concrete host name, so replace a wildcard with an arbitrary label.
         let host = cert.names().first()?.replacen('*', "host", 1);
-        let error = Bundle::read(&self.loaded.ca).vouch(cert, &host, now).err()?;
-        let file = self.path.join(AUTHORITY_FILE);
+        let error = Bundle::from_pem(&self.loaded.ca).verify(cert, &host, now).err()?;
+        let file = self.path.join(CA_FILE);
         Some(format!("{}: {error}; clients that trust this file will reject the webhook", file.display()))
     }
 }
@@ -152,7 +152,7 @@ impl Contents {
     }
 
     fn read_once(directory: &Path) -> Result<Self, CertDirError> {
-        let ca = match read_file(directory.join(AUTHORITY_FILE)) {
+        let ca = match read_file(directory.join(CA_FILE)) {
             Err(CertDirError::Unreadable { error, .. }) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
             result => result?,
         };
@@ -161,8 +161,8 @@ impl Contents {
         Ok(Self { chain, key, ca })
     }
 
-    fn parse(&self, directory: &Path) -> Result<Pair, CertDirError> {
-        Pair::from_pem(&self.chain, &self.key).map_err(|error| {
+    fn parse(&self, directory: &Path) -> Result<ServingCert, CertDirError> {
+        ServingCert::from_pem(&self.chain, &self.key).map_err(|error| {
             let file = if error.is_key_error() { KEY_FILE } else { CHAIN_FILE };
             CertDirError::Invalid { path: directory.join(file), error }
         })
@@ -183,12 +183,12 @@ mod tests {
     use std::fs;
 
     use super::*;
-    use crate::pki::issue::{AUTHORITY_LIFE, BACKDATE, LEAF_LIFE};
-    use crate::pki::{Authority, Leaf};
+    use crate::pki::issue::{BACKDATE, LEAF_LIFETIME, LONG_CA_LIFETIME};
+    use crate::pki::{CertificateAuthority, Leaf};
 
-    fn issue(host: &str, now: SystemTime) -> (Authority, Leaf) {
-        let ca = Authority::create("test CA", now, AUTHORITY_LIFE).unwrap();
-        let leaf = ca.sign(&[host.to_owned()], now, LEAF_LIFE).unwrap();
+    fn issue(host: &str, now: SystemTime) -> (CertificateAuthority, Leaf) {
+        let ca = CertificateAuthority::create("test CA", now, LONG_CA_LIFETIME).unwrap();
+        let leaf = ca.sign_leaf(&[host.to_owned()], now, LEAF_LIFETIME).unwrap();
         (ca, leaf)
     }
 
@@ -198,7 +198,7 @@ mod tests {
     }
 
     /// Creates a directory with a certificate for `one.example`, and returns it with the CA.
-    fn cert_dir(issued_at: SystemTime) -> (tempfile::TempDir, Authority) {
+    fn cert_dir(issued_at: SystemTime) -> (tempfile::TempDir, CertificateAuthority) {
         let dir = tempfile::tempdir().unwrap();
         let (ca, leaf) = issue("one.example", issued_at);
         write_leaf(dir.path(), &leaf);
@@ -234,15 +234,19 @@ mod tests {
         let now = SystemTime::now();
         let (dir, ca) = cert_dir(now);
         let warning = |ca_pem: &str, time| {
-            fs::write(dir.path().join(AUTHORITY_FILE), ca_pem).unwrap();
+            fs::write(dir.path().join(CA_FILE), ca_pem).unwrap();
             let (files, cert) = CertDir::open(dir.path()).unwrap();
-            files.doubt(&cert, time)
+            files.ca_mismatch_warning(&cert, time)
         };
-        assert_eq!(warning(ca.pem(), now), None);
+        assert_eq!(warning(ca.certificate_pem(), now), None);
         assert_eq!(warning("\n", now), None);
         let other_ca = issue("one.example", now).0;
-        assert!(warning(other_ca.pem(), now).unwrap().contains("ca.crt"));
-        assert_eq!(warning(other_ca.pem(), now + 2 * LEAF_LIFE), None, "expiry is reported by the readiness check");
+        assert!(warning(other_ca.certificate_pem(), now).unwrap().contains("ca.crt"));
+        assert_eq!(
+            warning(other_ca.certificate_pem(), now + 2 * LEAF_LIFETIME),
+            None,
+            "expiry is reported by the readiness check"
+        );
     }
 
     #[test]
@@ -250,11 +254,11 @@ mod tests {
         let now = SystemTime::now();
         let (dir, _) = cert_dir(now);
         let (mut files, first) = CertDir::open(dir.path()).unwrap();
-        assert!(files.next(&first, now).unwrap().is_none());
+        assert!(files.reload(&first, now).unwrap().is_none());
         write_leaf(dir.path(), &issue("two.example", now).1);
-        let second = files.next(&first, now).unwrap().unwrap();
+        let second = files.reload(&first, now).unwrap().unwrap();
         assert_eq!(second.names(), ["two.example"]);
-        assert!(files.next(&second, now).unwrap().is_none());
+        assert!(files.reload(&second, now).unwrap().is_none());
     }
 
     #[test]
@@ -264,11 +268,11 @@ mod tests {
         let (mut files, first) = CertDir::open(dir.path()).unwrap();
         let second = issue("two.example", now).1;
         fs::write(dir.path().join(CHAIN_FILE), &second.certificate_pem).unwrap();
-        let error = files.next(&first, now).unwrap_err();
+        let error = files.reload(&first, now).unwrap_err();
         assert!(error.to_string().contains("does not match"), "{error}");
-        assert!(files.next(&first, now).unwrap().is_none(), "the error is reported only once");
+        assert!(files.reload(&first, now).unwrap().is_none(), "the error is reported only once");
         fs::write(dir.path().join(KEY_FILE), &second.key_pem).unwrap();
-        assert_eq!(files.next(&first, now).unwrap().unwrap().names(), ["two.example"]);
+        assert_eq!(files.reload(&first, now).unwrap().unwrap().names(), ["two.example"]);
     }
 
     #[test]
@@ -278,18 +282,18 @@ mod tests {
         let (mut files, first) = CertDir::open(dir.path()).unwrap();
         let later = now + 2 * BACKDATE;
         write_leaf(dir.path(), &issue("two.example", later).1);
-        assert!(files.next(&first, now).unwrap_err().to_string().contains("not valid yet"));
-        assert!(files.next(&first, now).unwrap().is_none());
-        assert_eq!(files.next(&first, later).unwrap().unwrap().names(), ["two.example"], "loaded once it is valid");
+        assert!(files.reload(&first, now).unwrap_err().to_string().contains("not valid yet"));
+        assert!(files.reload(&first, now).unwrap().is_none());
+        assert_eq!(files.reload(&first, later).unwrap().unwrap().names(), ["two.example"], "loaded once it is valid");
     }
 
     #[test]
     fn loads_an_expired_certificate_and_replaces_it_with_any_new_one() {
         let now = SystemTime::now();
-        let (dir, _) = cert_dir(now - 3 * LEAF_LIFE);
+        let (dir, _) = cert_dir(now - 3 * LEAF_LIFETIME);
         let (mut files, first) = CertDir::open(dir.path()).unwrap();
-        assert!(matches!(first.validity().at(now), Standing::Expired(_)));
-        write_leaf(dir.path(), &issue("two.example", now - 2 * LEAF_LIFE).1);
-        assert!(files.next(&first, now).unwrap().is_some());
+        assert!(matches!(first.validity().status_at(now), ValidityStatus::Expired(_)));
+        write_leaf(dir.path(), &issue("two.example", now - 2 * LEAF_LIFETIME).1);
+        assert!(files.reload(&first, now).unwrap().is_some());
     }
 }

@@ -14,16 +14,16 @@ use rcgen::{
 use rustls::pki_types::{CertificateDer, ServerName};
 use time::OffsetDateTime;
 
-use super::serving_cert::{Pair, ServingCertError};
+use super::serving_cert::{ServingCert, ServingCertError};
 use super::validity::{Validity, unix_seconds};
 
 /// How far `notBefore` is set in the past. A certificate is then accepted even if the issuer's clock is an hour ahead
 /// and the client's is an hour behind.
 pub const BACKDATE: Duration = Duration::from_secs(3 * 60 * 60);
 /// The lifetime of a CA that is never rotated, such as the ephemeral CA.
-pub const AUTHORITY_LIFE: Duration = Duration::from_secs(3_650 * SECONDS_PER_DAY);
+pub const LONG_CA_LIFETIME: Duration = Duration::from_secs(3_650 * SECONDS_PER_DAY);
 /// The lifetime of the leaf certificates that the built-in CA signs.
-pub const LEAF_LIFE: Duration = Duration::from_secs(7 * SECONDS_PER_DAY);
+pub const LEAF_LIFETIME: Duration = Duration::from_secs(7 * SECONDS_PER_DAY);
 
 const SECONDS_PER_DAY: u64 = 24 * 60 * 60;
 
@@ -46,7 +46,7 @@ pub enum IssueError {
 }
 
 /// A CA certificate with its private key.
-pub struct Authority {
+pub struct CertificateAuthority {
     pub(super) issuer: Issuer<'static, KeyPair>,
     pub(super) certificate: CertificateDer<'static>,
     pub(super) certificate_pem: String,
@@ -60,7 +60,7 @@ pub struct Leaf {
     pub key_pem: String,
 }
 
-impl Authority {
+impl CertificateAuthority {
     /// Generates a key and a self-signed CA certificate, valid from [`BACKDATE`] before `now` to `lifetime` after it.
     ///
     /// # Errors
@@ -77,7 +77,7 @@ impl Authority {
     }
 
     /// Returns the CA certificate as PEM, the form that goes into a `caBundle`.
-    pub fn pem(&self) -> &str {
+    pub fn certificate_pem(&self) -> &str {
         &self.certificate_pem
     }
 
@@ -100,7 +100,7 @@ impl Authority {
     ///
     /// # Errors
     /// Fails if `hosts` is empty or contains an invalid host, or if the system provides no randomness.
-    pub fn sign(&self, hosts: &[String], now: SystemTime, lifetime: Duration) -> Result<Leaf, IssueError> {
+    pub fn sign_leaf(&self, hosts: &[String], now: SystemTime, lifetime: Duration) -> Result<Leaf, IssueError> {
         let mut validity = backdated_validity(now, lifetime);
         validity.not_after = validity.not_after.min(self.validity.not_after);
         let mut params = base_params("dkron-ha", validity)?;
@@ -125,9 +125,9 @@ impl Authority {
         hosts: &[String],
         now: SystemTime,
         lifetime: Duration,
-    ) -> Result<Pair, IssueError> {
-        let leaf = self.sign(hosts, now, lifetime)?;
-        Ok(Pair::try_from(&leaf)?)
+    ) -> Result<ServingCert, IssueError> {
+        let leaf = self.sign_leaf(hosts, now, lifetime)?;
+        Ok(ServingCert::try_from(&leaf)?)
     }
 }
 
@@ -165,7 +165,7 @@ fn subject_alt_name(host: &str) -> Result<SanType, IssueError> {
 }
 
 /// Omits the private key.
-impl fmt::Debug for Authority {
+impl fmt::Debug for CertificateAuthority {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("CertificateAuthority").field("validity", &self.validity).finish_non_exhaustive()
     }
@@ -203,10 +203,10 @@ mod tests {
 
     #[test]
     fn sets_validity_key_usages_and_names_explicitly() {
-        let ca = Authority::create("test CA", now(), AUTHORITY_LIFE).unwrap();
-        let leaf = ca.sign(&hosts(&["a.b.svc", "127.0.0.1", "::1"]), now(), LEAF_LIFE).unwrap();
+        let ca = CertificateAuthority::create("test CA", now(), LONG_CA_LIFETIME).unwrap();
+        let leaf = ca.sign_leaf(&hosts(&["a.b.svc", "127.0.0.1", "::1"]), now(), LEAF_LIFETIME).unwrap();
         let leaf_der = der(&leaf.certificate_pem);
-        let ca_der = der(ca.pem());
+        let ca_der = der(ca.certificate_pem());
         let (_, leaf) = X509Certificate::from_der(&leaf_der).unwrap();
         let (_, ca) = X509Certificate::from_der(&ca_der).unwrap();
 
@@ -234,10 +234,10 @@ mod tests {
 
     #[test]
     fn serial_numbers_are_long_and_unique() {
-        let ca = Authority::create("test CA", now(), AUTHORITY_LIFE).unwrap();
+        let ca = CertificateAuthority::create("test CA", now(), LONG_CA_LIFETIME).unwrap();
         let mut seen = std::collections::BTreeSet::new();
         for _ in 0..20 {
-            let leaf = ca.sign(&hosts(&["a"]), now(), LEAF_LIFE).unwrap();
+            let leaf = ca.sign_leaf(&hosts(&["a"]), now(), LEAF_LIFETIME).unwrap();
             let leaf = der(&leaf.certificate_pem);
             let (_, leaf) = X509Certificate::from_der(&leaf).unwrap();
             // RFC 5280, section 4.1.2.2, allows at most 20 bytes.
@@ -248,8 +248,8 @@ mod tests {
 
     #[test]
     fn a_leaf_does_not_outlive_its_ca() {
-        let ca = Authority::create("test CA", now(), Duration::from_secs(3_600)).unwrap();
-        let leaf = ca.sign(&hosts(&["a"]), now(), LEAF_LIFE).unwrap();
+        let ca = CertificateAuthority::create("test CA", now(), Duration::from_secs(3_600)).unwrap();
+        let leaf = ca.sign_leaf(&hosts(&["a"]), now(), LEAF_LIFETIME).unwrap();
         let leaf = der(&leaf.certificate_pem);
         let (_, leaf) = X509Certificate::from_der(&leaf).unwrap();
         assert_eq!(leaf.validity().not_after.timestamp(), ca.validity().not_after);
@@ -257,19 +257,19 @@ mod tests {
 
     #[test]
     fn rejects_an_invalid_host_and_names_it() {
-        let ca = Authority::create("test CA", now(), AUTHORITY_LIFE).unwrap();
+        let ca = CertificateAuthority::create("test CA", now(), LONG_CA_LIFETIME).unwrap();
         for invalid in ["", "with space", "http://a.b", "-", "a..b", "ü.example"] {
-            let error = ca.sign(&hosts(&["good.example", invalid]), now(), LEAF_LIFE).unwrap_err();
+            let error = ca.sign_leaf(&hosts(&["good.example", invalid]), now(), LEAF_LIFETIME).unwrap_err();
             assert!(matches!(&error, IssueError::InvalidHost(host) if host == invalid), "{invalid:?}: {error}");
         }
-        assert!(matches!(ca.sign(&[], now(), LEAF_LIFE), Err(IssueError::NoHost)));
-        assert!(ca.sign(&hosts(&["*.example.org"]), now(), LEAF_LIFE).is_ok());
+        assert!(matches!(ca.sign_leaf(&[], now(), LEAF_LIFETIME), Err(IssueError::NoHost)));
+        assert!(ca.sign_leaf(&hosts(&["*.example.org"]), now(), LEAF_LIFETIME).is_ok());
     }
 
     #[test]
     fn debug_output_omits_private_keys() {
-        let ca = Authority::create("test CA", now(), AUTHORITY_LIFE).unwrap();
-        let leaf = ca.sign(&hosts(&["a"]), now(), LEAF_LIFE).unwrap();
+        let ca = CertificateAuthority::create("test CA", now(), LONG_CA_LIFETIME).unwrap();
+        let leaf = ca.sign_leaf(&hosts(&["a"]), now(), LEAF_LIFETIME).unwrap();
         assert!(leaf.key_pem.contains("PRIVATE KEY"));
         assert!(!format!("{leaf:?}{ca:?}").contains("PRIVATE KEY"));
     }

@@ -21,8 +21,8 @@ pub mod development;
 mod encoding;
 pub mod files;
 pub mod issue;
+pub mod load;
 pub mod resolver;
-pub mod restore;
 pub mod serving_cert;
 pub mod source;
 pub mod validity;
@@ -33,11 +33,11 @@ use rustls::crypto::CryptoProvider;
 
 pub use bundle::Bundle;
 pub use files::CertDir;
-pub use issue::{Authority, IssueError, Leaf};
-pub use resolver::Served;
-pub use serving_cert::{Pair, ServingCertError};
-pub use source::Source;
-pub use validity::{Jitter, Standing, Validity, unix_seconds};
+pub use issue::{CertificateAuthority, IssueError, Leaf};
+pub use resolver::CertResolver;
+pub use serving_cert::{ServingCert, ServingCertError};
+pub use source::CertSource;
+pub use validity::{Jitter, Validity, ValidityStatus, unix_seconds};
 
 /// Returns the crypto provider. Callers pass it to rustls explicitly, so they do not depend on the process default.
 pub fn provider() -> Arc<CryptoProvider> {

@@ -6,28 +6,28 @@ use arc_swap::ArcSwap;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 
-use super::Pair;
+use super::ServingCert;
 
 /// The current serving certificate, shared by the TLS acceptor, the readiness check and the metrics.
 #[derive(Debug)]
-pub struct Served(ArcSwap<Pair>);
+pub struct CertResolver(ArcSwap<ServingCert>);
 
-impl Served {
-    pub fn new(cert: Arc<Pair>) -> Self {
+impl CertResolver {
+    pub fn new(cert: Arc<ServingCert>) -> Self {
         Self(ArcSwap::new(cert))
     }
 
-    pub fn pair(&self) -> Arc<Pair> {
+    pub fn current(&self) -> Arc<ServingCert> {
         self.0.load_full()
     }
 
     /// Serves `cert` to new connections. Open connections are not affected.
-    pub fn replace(&self, cert: Arc<Pair>) {
+    pub fn replace(&self, cert: Arc<ServingCert>) {
         self.0.store(cert);
     }
 }
 
-impl ResolvesServerCert for Served {
+impl ResolvesServerCert for CertResolver {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         Some(Arc::clone(self.0.load().certified_key()))
     }

@@ -52,13 +52,13 @@ impl ServingCertError {
 
 /// A certificate chain and the private key that matches its leaf.
 #[derive(Debug)]
-pub struct Pair {
+pub struct ServingCert {
     certified_key: Arc<CertifiedKey>,
     validity: Validity,
     names: Vec<String>,
 }
 
-impl Pair {
+impl ServingCert {
     /// Loads a chain (leaf first) and a key, and checks that a client could accept them: every certificate parses, the
     /// leaf allows server authentication and names a host, and the key matches the leaf. Does not check the validity
     /// period.
@@ -107,7 +107,7 @@ impl Pair {
     }
 }
 
-impl TryFrom<&Leaf> for Pair {
+impl TryFrom<&Leaf> for ServingCert {
     type Error = ServingCertError;
 
     fn try_from(leaf: &Leaf) -> Result<Self, ServingCertError> {
@@ -172,19 +172,19 @@ mod tests {
     use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, KeyPair};
 
     use super::*;
-    use crate::pki::Authority;
+    use crate::pki::CertificateAuthority;
 
-    fn sign_leaf(ca: &Authority) -> Leaf {
+    fn sign_leaf(ca: &CertificateAuthority) -> Leaf {
         let hosts = ["a.example".to_owned(), "10.0.0.1".to_owned(), "::1".to_owned()];
-        ca.sign(&hosts, SystemTime::now(), Duration::from_secs(3_600)).unwrap()
+        ca.sign_leaf(&hosts, SystemTime::now(), Duration::from_secs(3_600)).unwrap()
     }
 
-    fn new_ca() -> Authority {
-        Authority::create("test CA", SystemTime::now(), Duration::from_secs(3_600)).unwrap()
+    fn new_ca() -> CertificateAuthority {
+        CertificateAuthority::create("test CA", SystemTime::now(), Duration::from_secs(3_600)).unwrap()
     }
 
     fn load_error(chain: &str, key: &str) -> ServingCertError {
-        Pair::from_pem(chain.as_bytes(), key.as_bytes()).unwrap_err()
+        ServingCert::from_pem(chain.as_bytes(), key.as_bytes()).unwrap_err()
     }
 
     fn self_signed(change: impl FnOnce(&mut CertificateParams)) -> (String, String) {
@@ -198,10 +198,10 @@ mod tests {
     fn loads_a_leaf_with_or_without_its_ca_in_the_chain() {
         let ca = new_ca();
         let leaf = sign_leaf(&ca);
-        let leaf_only = Pair::try_from(&leaf).unwrap();
+        let leaf_only = ServingCert::try_from(&leaf).unwrap();
         assert_eq!(leaf_only.names(), ["a.example", "10.0.0.1", "::1"]);
-        let chain = format!("{}{}", leaf.certificate_pem, ca.pem());
-        assert_eq!(Pair::from_pem(chain.as_bytes(), leaf.key_pem.as_bytes()).unwrap().chain().len(), 2);
+        let chain = format!("{}{}", leaf.certificate_pem, ca.certificate_pem());
+        assert_eq!(ServingCert::from_pem(chain.as_bytes(), leaf.key_pem.as_bytes()).unwrap().chain().len(), 2);
     }
 
     #[test]
@@ -210,7 +210,7 @@ mod tests {
         let first = sign_leaf(&ca);
         let second = sign_leaf(&ca);
         assert_eq!(load_error(&first.certificate_pem, &second.key_pem), ServingCertError::KeyMismatch);
-        let wrong_order = format!("{}{}", ca.pem(), first.certificate_pem);
+        let wrong_order = format!("{}{}", ca.certificate_pem(), first.certificate_pem);
         assert_eq!(
             load_error(&wrong_order, &first.key_pem),
             ServingCertError::NoNames,
@@ -251,6 +251,6 @@ mod tests {
         let (chain, key) = self_signed(|params| params.subject_alt_names.clear());
         assert_eq!(load_error(&chain, &key), ServingCertError::NoNames);
         let (chain, key) = self_signed(|_| ());
-        assert!(Pair::from_pem(chain.as_bytes(), key.as_bytes()).is_ok(), "the extended key usage is optional");
+        assert!(ServingCert::from_pem(chain.as_bytes(), key.as_bytes()).is_ok(), "the extended key usage is optional");
     }
 }

@@ -5,30 +5,30 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use super::files::{CertDir, CertDirError};
-use super::issue::{AUTHORITY_LIFE, Authority, IssueError};
-use super::serving_cert::Pair;
+use super::issue::{CertificateAuthority, IssueError, LONG_CA_LIFETIME};
+use super::serving_cert::ServingCert;
 
 /// The certificate to start with, and the directory to reload it from, if any.
-pub struct Source {
-    pub pair: Arc<Pair>,
+pub struct CertSource {
+    pub initial: Arc<ServingCert>,
     /// The directory to poll for new certificates. The built-in CA needs none: its reconciler puts renewed certificates
     /// into the `CertResolver` directly.
     pub files: Option<CertDir>,
 }
 
-impl Source {
+impl CertSource {
     /// Loads the certificate from a directory that contains `tls.crt` and `tls.key`.
     ///
     /// # Errors
     /// Fails if the directory has no usable certificate and key.
-    pub fn directory(path: impl Into<PathBuf>) -> Result<Self, CertDirError> {
+    pub fn from_directory(path: impl Into<PathBuf>) -> Result<Self, CertDirError> {
         let (files, cert) = CertDir::open(path)?;
-        Ok(Self { pair: Arc::new(cert), files: Some(files) })
+        Ok(Self { initial: Arc::new(cert), files: Some(files) })
     }
 
     /// Starts with `cert`, and leaves its renewal to the caller.
-    pub fn kept(cert: Arc<Pair>) -> Self {
-        Self { pair: cert, files: None }
+    pub fn from_cert(cert: Arc<ServingCert>) -> Self {
+        Self { initial: cert, files: None }
     }
 
     /// Issues a certificate from a new CA that is not stored anywhere. Also returns the CA certificate as PEM, which
@@ -37,8 +37,8 @@ impl Source {
     /// # Errors
     /// Fails if a host is invalid, or if the system provides no randomness.
     pub fn ephemeral(hosts: &[String], now: SystemTime) -> Result<(Self, String), IssueError> {
-        let ca = Authority::create("dkron-ha ephemeral authority", now, AUTHORITY_LIFE)?;
-        let cert = ca.issue_serving_cert(hosts, now, AUTHORITY_LIFE)?;
-        Ok((Self::kept(Arc::new(cert)), ca.pem().to_owned()))
+        let ca = CertificateAuthority::create("dkron-ha ephemeral authority", now, LONG_CA_LIFETIME)?;
+        let cert = ca.issue_serving_cert(hosts, now, LONG_CA_LIFETIME)?;
+        Ok((Self::from_cert(Arc::new(cert)), ca.certificate_pem().to_owned()))
     }
 }

@@ -11,38 +11,38 @@ pub struct Validity {
 
 /// Where a point in time lies relative to a validity period.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum ValidityStatus {
     /// The certificate becomes valid after this duration.
-    NotYet(Duration),
+    NotYetValid(Duration),
     Valid,
     /// The certificate expired this long ago.
     Expired(Duration),
 }
 
 impl Validity {
-    pub fn at(&self, now: SystemTime) -> Standing {
+    pub fn status_at(&self, now: SystemTime) -> ValidityStatus {
         let now = unix_seconds(now);
         if now < self.not_before {
-            Standing::NotYet(to_duration(self.not_before.saturating_sub(now)))
+            ValidityStatus::NotYetValid(to_duration(self.not_before.saturating_sub(now)))
         } else if now > self.not_after {
-            Standing::Expired(to_duration(now.saturating_sub(self.not_after)))
+            ValidityStatus::Expired(to_duration(now.saturating_sub(self.not_after)))
         } else {
-            Standing::Valid
+            ValidityStatus::Valid
         }
     }
 
     pub fn is_valid_at(&self, now: SystemTime) -> bool {
-        self.at(now) == Standing::Valid
+        self.status_at(now) == ValidityStatus::Valid
     }
 
     /// Whether the renewal time has come, or the certificate is not valid at `now`, as after a change of the clock.
-    pub fn is_due(&self, now: SystemTime, jitter: Jitter) -> bool {
-        !self.is_valid_at(now) || unix_seconds(now) >= self.due(jitter)
+    pub fn is_renewal_due(&self, now: SystemTime, jitter: Jitter) -> bool {
+        !self.is_valid_at(now) || unix_seconds(now) >= self.renewal_time(jitter)
     }
 
     /// Returns the renewal time in Unix seconds: after two thirds of the lifetime. The jitter brings it forward by up
     /// to a fifteenth of the lifetime.
-    pub fn due(&self, jitter: Jitter) -> i64 {
+    pub fn renewal_time(&self, jitter: Jitter) -> i64 {
         let lifetime = self.not_after.saturating_sub(self.not_before);
         let advance = lifetime / 15 / i64::from(Jitter::MAX) * i64::from(jitter.0);
         self.not_before.saturating_add(lifetime / 3 * 2).saturating_sub(advance)
@@ -60,7 +60,7 @@ impl Jitter {
     pub const MAX: u16 = 1_000;
 
     /// Creates a jitter from any number. Numbers above [`Self::MAX`] wrap around.
-    pub fn of(thousandths: u16) -> Self {
+    pub fn from_thousandths(thousandths: u16) -> Self {
         Self(thousandths % (Self::MAX + 1))
     }
 
@@ -99,28 +99,32 @@ mod tests {
 
     #[test]
     fn both_ends_of_the_period_are_inclusive() {
-        assert_eq!(VALIDITY.at(time(999)), Standing::NotYet(Duration::from_secs(1)));
-        assert_eq!(VALIDITY.at(time(1_000)), Standing::Valid);
-        assert_eq!(VALIDITY.at(time(1_300)), Standing::Valid);
-        assert_eq!(VALIDITY.at(time(1_310)), Standing::Expired(Duration::from_secs(10)));
+        assert_eq!(VALIDITY.status_at(time(999)), ValidityStatus::NotYetValid(Duration::from_secs(1)));
+        assert_eq!(VALIDITY.status_at(time(1_000)), ValidityStatus::Valid);
+        assert_eq!(VALIDITY.status_at(time(1_300)), ValidityStatus::Valid);
+        assert_eq!(VALIDITY.status_at(time(1_310)), ValidityStatus::Expired(Duration::from_secs(10)));
     }
 
     #[test]
     fn jitter_only_brings_the_renewal_forward() {
         let validity = Validity { not_before: 0, not_after: 150_000 };
         assert_eq!(
-            [Jitter::NONE, Jitter::of(500), Jitter::of(1_000)].map(|jitter| validity.due(jitter)),
+            [Jitter::NONE, Jitter::from_thousandths(500), Jitter::from_thousandths(1_000)]
+                .map(|jitter| validity.renewal_time(jitter)),
             [100_000, 95_000, 90_000]
         );
-        assert_eq!(Jitter::of(1_001), Jitter::NONE);
-        assert_eq!(Jitter::of(250).scale(Duration::from_secs(20)), Duration::from_secs(5));
+        assert_eq!(Jitter::from_thousandths(1_001), Jitter::NONE);
+        assert_eq!(Jitter::from_thousandths(250).scale(Duration::from_secs(20)), Duration::from_secs(5));
     }
 
     #[test]
     fn renewal_is_due_at_two_thirds_and_outside_the_validity_period() {
-        assert!(!VALIDITY.is_due(time(1_199), Jitter::NONE));
-        assert!(VALIDITY.is_due(time(1_200), Jitter::NONE));
-        assert!(VALIDITY.is_due(time(2_000), Jitter::NONE));
-        assert!(VALIDITY.is_due(time(500), Jitter::NONE), "a certificate that is not valid yet must be renewed");
+        assert!(!VALIDITY.is_renewal_due(time(1_199), Jitter::NONE));
+        assert!(VALIDITY.is_renewal_due(time(1_200), Jitter::NONE));
+        assert!(VALIDITY.is_renewal_due(time(2_000), Jitter::NONE));
+        assert!(
+            VALIDITY.is_renewal_due(time(500), Jitter::NONE),
+            "a certificate that is not valid yet must be renewed"
+        );
     }
 }

@@ -21,7 +21,7 @@ use axum::response::{IntoResponse, Response};
 use tokio::net::UnixListener;
 use tokio::time::{sleep, timeout};
 
-use super::LabelConfig;
+use super::SidecarConfig;
 
 /// The requests that the wrapper sends to dkron.
 const ALLOWED_REQUESTS: [(Method, &str); 6] = [
@@ -41,22 +41,22 @@ const SOCKET_MODE: u32 = 0o666;
 const UPSTREAM_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Serves the socket forever, and retries if it cannot be bound.
-pub(super) async fn serve(config: LabelConfig) {
+pub(super) async fn serve(config: SidecarConfig) {
     let config = Arc::new(config);
     let router = Router::new().fallback(forward).with_state(Arc::clone(&config));
     loop {
-        match bind(&config.door) {
+        match bind(&config.proxy_socket) {
             Ok(listener) => drop(axum::serve(listener, router.clone()).await),
             Err(error) => {
                 tracing::error!(
-                    path = %config.door.display(),
+                    path = %config.proxy_socket.display(),
                     %error,
                     "failed to bind the API proxy socket, so the wrapper cannot reach the dkron API; \
                      check that the volume is writable"
                 );
             }
         }
-        sleep(config.pace.retry).await;
+        sleep(config.timing.retry_delay).await;
     }
 }
 
@@ -71,7 +71,7 @@ fn bind(path: &Path) -> io::Result<UnixListener> {
     Ok(listener)
 }
 
-async fn forward(State(config): State<Arc<LabelConfig>>, request: Request) -> Response {
+async fn forward(State(config): State<Arc<SidecarConfig>>, request: Request) -> Response {
     let uri = request.uri();
     let allowed = ALLOWED_REQUESTS.iter().find(|(method, path)| method == request.method() && *path == uri.path());
     // The wrapper never sends a query string, so a request with one is not on the list.

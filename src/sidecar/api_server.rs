@@ -14,17 +14,18 @@ use kube::{Client, Config};
 use serde_json::json;
 use tower::service_fn;
 
-use super::LabelError;
+use super::SidecarError;
 use crate::common::names::{env, path};
 
 /// Builds the client configuration from the container's environment and its mounted ServiceAccount files.
-pub(super) async fn in_cluster_config(get_env: impl Fn(&str) -> Option<String>) -> Result<Config, LabelError> {
-    let required = |name| get_env(name).filter(|value| !value.is_empty()).ok_or(LabelError::MissingVariable(name));
+pub(super) async fn in_cluster_config(get_env: impl Fn(&str) -> Option<String>) -> Result<Config, SidecarError> {
+    let required = |name| get_env(name).filter(|value| !value.is_empty()).ok_or(SidecarError::MissingVariable(name));
     let host = required(env::KUBERNETES_HOST)?;
     let port = required(env::KUBERNETES_PORT)?;
     let is_ipv6 = host.contains(':');
     let server = if is_ipv6 { format!("https://[{host}]:{port}") } else { format!("https://{host}:{port}") };
-    let account_dir = PathBuf::from(get_env(env::ACCOUNT).unwrap_or_else(|| path::SERVICE_ACCOUNT.into()));
+    let account_dir =
+        PathBuf::from(get_env(env::SERVICE_ACCOUNT_DIR).unwrap_or_else(|| path::SERVICE_ACCOUNT_DIR.into()));
     let ca_file = account_dir.join("ca.crt");
     let kubeconfig: Kubeconfig = serde_json::from_value(json!({
         "clusters": [{"name": "", "cluster": {"server": server, "certificate-authority": ca_file}}],
@@ -33,7 +34,7 @@ pub(super) async fn in_cluster_config(get_env: impl Fn(&str) -> Option<String>) 
         "current-context": "",
     }))
     .map_err(kube::Error::SerdeError)
-    .map_err(LabelError::Client)?;
+    .map_err(SidecarError::Client)?;
     let mut config = Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await?;
     // This makes kube reload the CA certificate periodically.
     config.root_cert_file = Some(ca_file);

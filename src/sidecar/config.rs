@@ -11,7 +11,7 @@ use super::local_client::{DEFAULT_SERVER_NAME, DkronApi};
 use crate::common::names::{env, path, port};
 
 #[derive(Clone)]
-pub struct LabelConfig {
+pub struct SidecarConfig {
     /// The name of the pod that the sidecar runs in.
     pub pod: String,
     pub namespace: String,
@@ -21,65 +21,65 @@ pub struct LabelConfig {
     /// The sidecar's own port, for the readiness probe and metrics.
     pub port: u16,
     /// The path of `desired.json`, which the sidecar writes and the wrapper reads.
-    pub desired: PathBuf,
+    pub desired_file: PathBuf,
     /// The path of the API proxy's Unix socket. The socket only exists if dkron needs TLS or credentials.
-    pub door: PathBuf,
-    pub api: kube::Config,
-    pub pace: Pace,
+    pub proxy_socket: PathBuf,
+    pub kube_config: kube::Config,
+    pub timing: Timing,
 }
 
 /// The sidecar's intervals and timeouts.
 #[derive(Clone, Copy, Debug)]
-pub struct Pace {
+pub struct Timing {
     /// How often dkron is asked whether it is the leader.
-    pub poll: Duration,
+    pub leader_poll_interval: Duration,
     /// The timeout of one request to dkron or the wrapper.
-    pub ask: Duration,
+    pub local_request_timeout: Duration,
     /// The timeout of one patch, one Event, or one complete read of the StatefulSet and its pods.
-    pub api: Duration,
+    pub api_timeout: Duration,
     /// The delay before a failed patch, read or bind is retried.
-    pub retry: Duration,
+    pub retry_delay: Duration,
     /// How often the StatefulSet and its pods are read while nothing changes. `desired.json` expires after 30 s.
-    pub confirm: Duration,
+    pub resync_interval: Duration,
     /// How long a server must have been the leader before it resets the leader label of other pods.
-    pub reign: Duration,
+    pub stale_label_delay: Duration,
     /// How often the wrapper is polled for notices.
-    pub notices: Duration,
+    pub notice_poll_interval: Duration,
     /// How long a server must have been the leader before its jobs are read. A server that has just started does not
     /// have all jobs until it has applied its Raft log. This is also the retry delay after a transient backup failure.
-    pub settle: Duration,
+    pub backup_start_delay: Duration,
     /// How often the jobs are read from dkron. Each job adds a few milliseconds to this interval.
-    pub jobs: Duration,
+    pub job_poll_interval: Duration,
     /// The minimum time between two job backups, and how long a transient failure may last before it is reported.
-    pub copy: Duration,
+    pub backup_interval: Duration,
     /// How long the sidecar tries to set the leader label to `"false"` before it exits.
-    pub farewell: Duration,
+    pub label_reset_timeout: Duration,
     /// How long the sidecar waits after SIGTERM for the wrapper to exit. The kubelet normally sends SIGKILL sooner.
-    pub outlive: Duration,
+    pub wrapper_exit_timeout: Duration,
 }
 
-impl Default for Pace {
+impl Default for Timing {
     fn default() -> Self {
         Self {
-            poll: Duration::from_millis(500),
-            ask: Duration::from_secs(1),
-            api: Duration::from_secs(3),
-            retry: Duration::from_secs(1),
-            confirm: Duration::from_secs(13),
-            reign: Duration::from_secs(1),
-            notices: Duration::from_secs(2),
-            settle: Duration::from_secs(5),
-            jobs: Duration::from_secs(15),
-            copy: Duration::from_secs(60),
-            farewell: Duration::from_secs(3),
-            outlive: Duration::from_secs(3600),
+            leader_poll_interval: Duration::from_millis(500),
+            local_request_timeout: Duration::from_secs(1),
+            api_timeout: Duration::from_secs(3),
+            retry_delay: Duration::from_secs(1),
+            resync_interval: Duration::from_secs(13),
+            stale_label_delay: Duration::from_secs(1),
+            notice_poll_interval: Duration::from_secs(2),
+            backup_start_delay: Duration::from_secs(5),
+            job_poll_interval: Duration::from_secs(15),
+            backup_interval: Duration::from_secs(60),
+            label_reset_timeout: Duration::from_secs(3),
+            wrapper_exit_timeout: Duration::from_secs(3600),
         }
     }
 }
 
 /// Why the sidecar cannot start.
 #[derive(Debug, thiserror::Error)]
-pub enum LabelError {
+pub enum SidecarError {
     /// A variable that the webhook or the kubelet should have set is missing or empty.
     #[error("environment variable {0} is not set")]
     MissingVariable(&'static str),
@@ -92,12 +92,12 @@ pub enum LabelError {
     Client(#[source] kube::Error),
 }
 
-impl LabelConfig {
+impl SidecarConfig {
     /// Loads the settings from the container's environment and its mounted ServiceAccount files.
     ///
     /// # Errors
     /// Fails if a variable or file is missing or invalid.
-    pub async fn in_cluster(get_env: impl Fn(&str) -> Option<String>) -> Result<Self, LabelError> {
+    pub async fn in_cluster(get_env: impl Fn(&str) -> Option<String>) -> Result<Self, SidecarError> {
         let kube_config = api_server::in_cluster_config(&get_env).await?;
         Self::from_env(get_env, kube_config)
     }
@@ -106,16 +106,16 @@ impl LabelConfig {
     ///
     /// # Errors
     /// Fails if a variable is missing or invalid.
-    pub fn from_env(get_env: impl Fn(&str) -> Option<String>, kube_config: kube::Config) -> Result<Self, LabelError> {
+    pub fn from_env(get_env: impl Fn(&str) -> Option<String>, kube_config: kube::Config) -> Result<Self, SidecarError> {
         let optional = |name| get_env(name).filter(|value| !value.is_empty());
-        let required = |name| optional(name).ok_or(LabelError::MissingVariable(name));
+        let required = |name| optional(name).ok_or(SidecarError::MissingVariable(name));
         let optional_path = |name| optional(name).map(PathBuf::from);
         // Kubernetes sets `<SERVICE>_PORT=tcp://…` for each Service in the namespace. Ignore such a value if a
         // Service's name happens to produce one of our variables.
         let port_or = |name, default| match get_env(name).filter(|value| !value.contains("://")) {
             None => Ok(default),
             Some(value) => match value.parse() {
-                Ok(0) | Err(_) => Err(LabelError::InvalidPort { name, value }),
+                Ok(0) | Err(_) => Err(SidecarError::InvalidPort { name, value }),
                 Ok(port) => Ok(port),
             },
         };
@@ -124,21 +124,21 @@ impl LabelConfig {
             namespace: required(env::STATEFULSET_NAMESPACE)?,
             dkron: DkronApi {
                 pod_ip: get_env(env::POD_IP).and_then(|ip| ip.parse().ok()),
-                authority: optional_path(env::DKRON_AUTHORITY),
-                credentials: optional_path(env::DKRON_CREDENTIALS),
+                ca_file: optional_path(env::DKRON_CA_FILE),
+                credentials_file: optional_path(env::DKRON_CREDENTIALS),
                 server_name: optional(env::DKRON_SERVER_NAME).unwrap_or_else(|| DEFAULT_SERVER_NAME.into()),
                 // The webhook sets the proxy socket's variable for Dkron Pro.
-                pro: optional(env::DOOR).map(|_| Arc::default()),
-                login: optional(env::DKRON_USERNAME)
+                pro_uses_tls: optional(env::API_PROXY_SOCKET).map(|_| Arc::default()),
+                basic_auth: optional(env::DKRON_USERNAME)
                     .map(|username| (username, optional(env::DKRON_PASSWORD).unwrap_or_default())),
-                ..DkronApi::plain(port_or(env::DKRON_HTTP_PORT, port::DKRON_HTTP)?)
+                ..DkronApi::plain_http(port_or(env::DKRON_HTTP_PORT, port::DKRON_HTTP)?)
             },
             wrapper_port: port_or(env::WRAPPER_PORT, port::WRAPPER)?,
-            port: port_or(env::LABEL_PORT, port::LABEL)?,
-            desired: optional_path(env::DESIRED).unwrap_or_else(|| path::DESIRED.into()),
-            door: optional_path(env::DOOR).unwrap_or_else(|| path::DOOR.into()),
-            api: kube_config,
-            pace: Pace::default(),
+            port: port_or(env::SIDECAR_PORT, port::SIDECAR)?,
+            desired_file: optional_path(env::DESIRED_FILE).unwrap_or_else(|| path::DESIRED_FILE.into()),
+            proxy_socket: optional_path(env::API_PROXY_SOCKET).unwrap_or_else(|| path::API_PROXY_SOCKET.into()),
+            kube_config,
+            timing: Timing::default(),
         })
     }
 }
@@ -147,23 +147,23 @@ impl LabelConfig {
 mod tests {
     use super::*;
 
-    fn load(variables: &[(&str, &str)]) -> Result<LabelConfig, LabelError> {
+    fn load(variables: &[(&str, &str)]) -> Result<SidecarConfig, SidecarError> {
         let get_env = |name: &str| variables.iter().find(|(key, _)| *key == name).map(|(_, value)| (*value).into());
-        LabelConfig::from_env(get_env, kube::Config::new("http://localhost".parse().expect("a valid URL")))
+        SidecarConfig::from_env(get_env, kube::Config::new("http://localhost".parse().expect("a valid URL")))
     }
 
     #[test]
     fn rejects_a_missing_or_empty_required_variable() {
-        assert!(matches!(load(&[]), Err(LabelError::MissingVariable(env::POD_NAME))));
+        assert!(matches!(load(&[]), Err(SidecarError::MissingVariable(env::POD_NAME))));
         let empty_namespace = [(env::POD_NAME, "dkron-0"), (env::STATEFULSET_NAMESPACE, "")];
-        assert!(matches!(load(&empty_namespace), Err(LabelError::MissingVariable(env::STATEFULSET_NAMESPACE))));
+        assert!(matches!(load(&empty_namespace), Err(SidecarError::MissingVariable(env::STATEFULSET_NAMESPACE))));
     }
 
     #[test]
     fn rejects_an_invalid_port() {
         for port in ["", "0", "http", "65536"] {
             let result = load(&[(env::POD_NAME, "a"), (env::STATEFULSET_NAMESPACE, "b"), (env::DKRON_HTTP_PORT, port)]);
-            assert!(matches!(result, Err(LabelError::InvalidPort { name: env::DKRON_HTTP_PORT, .. })), "{port}");
+            assert!(matches!(result, Err(SidecarError::InvalidPort { name: env::DKRON_HTTP_PORT, .. })), "{port}");
         }
     }
 
@@ -175,7 +175,7 @@ mod tests {
         assert_eq!((defaults.dkron.port, defaults.wrapper_port, defaults.port), (8080, 8947, 8948));
 
         let mut variables = required.to_vec();
-        variables.extend([(env::DKRON_HTTP_PORT, "1"), (env::WRAPPER_PORT, "2"), (env::LABEL_PORT, "3")]);
+        variables.extend([(env::DKRON_HTTP_PORT, "1"), (env::WRAPPER_PORT, "2"), (env::SIDECAR_PORT, "3")]);
         let overridden = load(&variables).expect("a valid configuration");
         assert_eq!((overridden.dkron.port, overridden.wrapper_port, overridden.port), (1, 2, 3));
     }

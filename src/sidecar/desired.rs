@@ -8,7 +8,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::ResourceExt;
 
 use crate::common::names::{annotation, label};
-use crate::common::protocol::desired::{Desired, DesiredPod};
+use crate::common::protocol::desired::{DesiredPod, DesiredState};
 
 /// The default `podManagementPolicy`, with which a StatefulSet creates its pods one at a time.
 const ORDERED_READY: &str = "OrderedReady";
@@ -43,10 +43,10 @@ fn controlled_pods<'a>(set: &'a StatefulSet, pods: &'a [Pod]) -> impl Iterator<I
 
 /// Returns the desired state for the wrapper in the pod `own_name`. Returns `None` if the StatefulSet does not control
 /// that pod, or has no UID or spec.
-pub(super) fn desired_state(set: &StatefulSet, pods: &[Pod], own_name: &str) -> Option<Desired> {
+pub(super) fn desired_state(set: &StatefulSet, pods: &[Pod], own_name: &str) -> Option<DesiredState> {
     let spec = set.spec.as_ref()?;
     let own_pod = controlled_pods(set, pods).find(|pod| pod.name_any() == own_name)?;
-    Some(Desired {
+    Some(DesiredState {
         // The API server defaults `replicas` to 1.
         replicas: non_negative(spec.replicas.unwrap_or(1)),
         ordinals_start: non_negative(spec.ordinals.as_ref().and_then(|ordinals| ordinals.start).unwrap_or(0)),
@@ -166,7 +166,7 @@ mod tests {
             ),
             pod("dkron-6", &json!({"status": {"podIP": null, "phase": "Pending"}})),
         ];
-        let expected = Desired {
+        let expected = DesiredState {
             replicas: 3,
             ordinals_start: 5,
             set_uid: "set-1".into(),

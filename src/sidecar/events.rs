@@ -19,12 +19,12 @@ use tokio::time::{sleep, timeout};
 
 use super::metrics::Metrics;
 use super::stateful_set::Snapshot;
-use super::{LabelConfig, labels, local_client};
+use super::{SidecarConfig, labels, local_client};
 use crate::common::clock;
 use crate::common::moment::Moment;
 use crate::common::names::{DOMAIN, annotation, injected, path};
 use crate::common::protocol::notices::{Notice, Notices};
-use crate::common::protocol::state::Owner;
+use crate::common::protocol::state::DiskOwner;
 
 /// The `action` field of the Events that are made from notices.
 const EVENT_ACTION: &str = "Watching";
@@ -56,14 +56,14 @@ pub(super) struct WrapperState {
     namespace: String,
     pod: String,
     formed: bool,
-    pub owner: Option<Owner>,
+    pub owner: Option<DiskOwner>,
 }
 
 /// Polls the wrapper and publishes its notices, forever. Events refer to the pod object, so nothing is published before
 /// the first snapshot arrives.
 pub(super) async fn run(
     client: Client,
-    config: LabelConfig,
+    config: SidecarConfig,
     metrics: Arc<Metrics>,
     snapshots: watch::Receiver<Option<Snapshot>>,
 ) {
@@ -73,16 +73,17 @@ pub(super) async fn run(
     let mut wrapper_started = None;
     let mut has_annotated = false;
     loop {
-        sleep(config.pace.notices).await;
+        sleep(config.timing.notice_poll_interval).await;
         let Some(snapshot) = snapshots.borrow().clone() else { continue };
         let lacks_annotation = !has_annotated && !snapshot.has_formed_annotation;
         if lacks_annotation && fetch_wrapper_state(&config).await.is_some_and(|state| state.formed) {
             let metadata = json!({ "annotations": { annotation::FORMED: "true" } });
-            has_annotated = labels::patch_metadata(&pods, &config.pod, metadata, config.pace.api).await.is_ok();
+            has_annotated =
+                labels::patch_metadata(&pods, &config.pod, metadata, config.timing.api_timeout).await.is_ok();
         }
 
         let Some(notices) = fetch_json::<Notices>(&config, path::NOTICES).await else { continue };
-        if !notices.is_of(&config.namespace, &config.pod) {
+        if !notices.is_from(&config.namespace, &config.pod) {
             continue;
         }
         // A restarted wrapper counts its notices from zero again.
@@ -102,7 +103,9 @@ pub(super) async fn run(
                 series.recorder = new_recorder(&client, &config);
             }
             series.count = series.count.max(notice.count.saturating_sub(MAX_BACKLOG));
-            while series.count < notice.count && series.publish(notice, &snapshot, &metrics, config.pace.api).await {
+            while series.count < notice.count
+                && series.publish(notice, &snapshot, &metrics, config.timing.api_timeout).await
+            {
                 series.count += 1;
             }
         }
@@ -124,8 +127,8 @@ impl EventSeries {
 }
 
 /// Creates a recorder that names this sidecar as the reporter of its Events.
-pub(super) fn new_recorder(client: &Client, config: &LabelConfig) -> Recorder {
-    let controller = format!("{DOMAIN}/{}", injected::LABEL_UPDATER);
+pub(super) fn new_recorder(client: &Client, config: &SidecarConfig) -> Recorder {
+    let controller = format!("{DOMAIN}/{}", injected::SIDECAR_CONTAINER);
     Recorder::new(client.clone(), Reporter { controller, instance: Some(config.pod.clone()) })
 }
 
@@ -151,19 +154,19 @@ pub(super) async fn publish(
         }
         _ => "failed",
     };
-    metrics.told(outcome);
+    metrics.record_event(outcome);
     outcome != "failed"
 }
 
 /// Fetches the state of this pod's wrapper.
-pub(super) async fn fetch_wrapper_state(config: &LabelConfig) -> Option<WrapperState> {
+pub(super) async fn fetch_wrapper_state(config: &SidecarConfig) -> Option<WrapperState> {
     // With `hostNetwork`, the port may belong to the wrapper of another pod.
     let is_own_pod = |state: &WrapperState| state.namespace == config.namespace && state.pod == config.pod;
     fetch_json::<WrapperState>(config, path::STATE).await.filter(is_own_pod)
 }
 
 /// Fetches a JSON document from the wrapper. Returns `None` if the request fails or the response cannot be parsed.
-async fn fetch_json<T: DeserializeOwned>(config: &LabelConfig, path: &str) -> Option<T> {
+async fn fetch_json<T: DeserializeOwned>(config: &SidecarConfig, path: &str) -> Option<T> {
     let (status, body) = local_client::get_from_wrapper(config, path).await.ok()?;
     if status == 200 { serde_json::from_str(&body).ok() } else { None }
 }

@@ -14,16 +14,16 @@ use axum::routing::get;
 use tokio::net::TcpListener;
 use tokio::time::sleep;
 
-use super::LabelConfig;
+use super::SidecarConfig;
 use super::local_client;
 use super::metrics::{self, Metrics};
 use crate::common::names::path;
 
 /// Serves forever. A failure to bind is retried and does not stop the sidecar, because the leader label matters more
 /// than this port. With `hostNetwork`, for example, another pod may still hold the port.
-pub(super) async fn serve(config: LabelConfig, metrics: Arc<Metrics>) {
+pub(super) async fn serve(config: SidecarConfig, metrics: Arc<Metrics>) {
     let port = config.port;
-    let retry_delay = config.pace.retry;
+    let retry_delay = config.timing.retry_delay;
     let router = Router::new()
         .route(path::READYZ, get(get_readiness).with_state(Arc::new(config)))
         .route(path::METRICS, get(get_metrics).with_state(metrics));
@@ -45,7 +45,7 @@ pub(super) async fn serve(config: LabelConfig, metrics: Arc<Metrics>) {
     }
 }
 
-async fn get_readiness(State(config): State<Arc<LabelConfig>>) -> Response {
+async fn get_readiness(State(config): State<Arc<SidecarConfig>>) -> Response {
     match local_client::get_from_wrapper(&config, path::PROBE_READY).await {
         Ok((200, body)) => format!("{body}\n").into_response(),
         Ok((status, body)) => {
@@ -56,7 +56,7 @@ async fn get_readiness(State(config): State<Arc<LabelConfig>>) -> Response {
 }
 
 async fn get_metrics(State(metrics): State<Arc<Metrics>>) -> Response {
-    match metrics.text() {
+    match metrics.render() {
         Ok(text) => ([(header::CONTENT_TYPE, metrics::CONTENT_TYPE)], text).into_response(),
         Err(_) => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
     }

@@ -17,11 +17,11 @@ use tokio::time::{sleep, timeout};
 
 use super::metrics::Metrics;
 use super::stateful_set::Snapshot;
-use super::{LabelConfig, events};
+use super::{SidecarConfig, events};
 use crate::common::diagnostics::{self, Code};
 use crate::common::names::{injected, object};
-use crate::job_backup::copies::{Copies, Live, Next, Summary};
-use crate::job_backup::{Problem, dkron, list, order};
+use crate::job_backup::store::{BackupAction, ClusterBackup, ListSummary, LiveCluster};
+use crate::job_backup::{BackupError, dkron, list, order};
 
 /// How often the Secret is read while no job changes. It may have been deleted, and old backups in it expire.
 const SECRET_RESYNC_INTERVAL: Duration = Duration::from_secs(600);
@@ -38,7 +38,7 @@ const SECRET_REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 /// The state of the backup loop. It is discarded when this server loses leadership.
 struct BackupLoop<'a> {
     client: &'a Client,
-    config: &'a LabelConfig,
+    config: &'a SidecarConfig,
     metrics: &'a Metrics,
     /// The number of jobs that were last read from dkron.
     job_count: u32,
@@ -58,7 +58,7 @@ struct LastSync {
 /// Runs the backup loop whenever this server is the leader.
 pub(super) async fn run(
     client: Client,
-    config: LabelConfig,
+    config: SidecarConfig,
     metrics: Arc<Metrics>,
     snapshots: watch::Receiver<Option<Snapshot>>,
     mut is_leader: watch::Receiver<bool>,
@@ -69,39 +69,39 @@ pub(super) async fn run(
             () = BackupLoop::new(&client, &config, &metrics).run(&snapshots) => {}
             _ = is_leader.wait_for(|is_leader| !*is_leader) => {}
         }
-        metrics.copy_problem(None);
+        metrics.set_backup_problem(None);
     }
 }
 
 impl<'a> BackupLoop<'a> {
-    fn new(client: &'a Client, config: &'a LabelConfig, metrics: &'a Metrics) -> Self {
+    fn new(client: &'a Client, config: &'a SidecarConfig, metrics: &'a Metrics) -> Self {
         Self { client, config, metrics, job_count: 0, last_sync: None, warned_at: BTreeMap::new() }
     }
 
     async fn run(mut self, snapshots: &watch::Receiver<Option<Snapshot>>) {
-        let timing = self.config.pace;
-        let mut delay = timing.settle;
+        let timing = self.config.timing;
+        let mut delay = timing.backup_start_delay;
         let mut failing_since = None;
         loop {
             sleep(delay).await;
             let Some(snapshot) = snapshots.borrow().clone().filter(|snapshot| snapshot.backup_enabled) else {
-                self.metrics.copy_problem(None);
+                self.metrics.set_backup_problem(None);
                 continue;
             };
             let problem = self.reconcile(&snapshot).await.err();
             // These two problems occur once and do not persist. Keep them in the metric so that an alert can fire.
-            let recent_restore_problem = [diagnostics::CLUSTER_HAS_JOBS, diagnostics::JOBS_REFUSED]
+            let recent_restore_problem = [diagnostics::CLUSTER_HAS_JOBS, diagnostics::JOBS_REJECTED]
                 .into_iter()
                 .find(|code| self.has_warned_recently(*code));
-            self.metrics.copy_problem(problem.as_ref().map(|problem| problem.code).or(recent_restore_problem));
-            delay = timing.jobs + POLL_DELAY_PER_JOB * self.job_count;
-            let is_transient = problem.as_ref().is_some_and(|problem| problem.code == diagnostics::JOBS_OUT_OF_REACH);
+            self.metrics.set_backup_problem(problem.as_ref().map(|problem| problem.code).or(recent_restore_problem));
+            delay = timing.job_poll_interval + POLL_DELAY_PER_JOB * self.job_count;
+            let is_transient = problem.as_ref().is_some_and(|problem| problem.code == diagnostics::JOBS_INACCESSIBLE);
             failing_since = is_transient.then(|| failing_since.unwrap_or_else(Instant::now));
             match problem {
                 // Retry a transient failure sooner, and publish an Event only if it lasts.
-                Some(problem) if failing_since.is_some_and(|since| since.elapsed() < timing.copy) => {
+                Some(problem) if failing_since.is_some_and(|since| since.elapsed() < timing.backup_interval) => {
                     tracing::info!("{problem}");
-                    delay = timing.settle;
+                    delay = timing.backup_start_delay;
                 }
                 Some(problem) => self.warn(&snapshot, &problem).await,
                 None => {}
@@ -110,46 +110,48 @@ impl<'a> BackupLoop<'a> {
     }
 
     /// Compares dkron's jobs with the Secret, and writes or restores a backup if necessary.
-    async fn reconcile(&mut self, snapshot: &Snapshot) -> Result<(), Problem> {
+    async fn reconcile(&mut self, snapshot: &Snapshot) -> Result<(), BackupError> {
         if let Some(container) = &snapshot.token_shared_with {
             let detail = format!("container {container} mounts the ServiceAccount token");
-            return Err(Problem::new(diagnostics::COPY_EXPOSED, detail));
+            return Err(BackupError::new(diagnostics::BACKUP_EXPOSED_TO_JOBS, detail));
         }
         let state = events::fetch_wrapper_state(self.config).await;
-        let state = state.ok_or_else(|| Problem::failed("failed to read the wrapper's state"))?;
+        let state = state.ok_or_else(|| BackupError::transient("failed to read the wrapper's state"))?;
         // A cluster that is being adopted from plain dkron has no ID yet. It later takes its StatefulSet's UID as its
         // ID, which distinguishes it from a cluster that was bootstrapped on empty disks.
         let Some(owner) = state.owner else { return Ok(()) };
         let Some(cluster_id) = &owner.cluster_id else { return Ok(()) };
         let was_adopted = owner.set_uid.iter().chain(&owner.former).any(|uid| uid == cluster_id);
-        let jobs = dkron::read(&self.config.dkron, list::LONGEST).await?;
-        let live = Live { id: cluster_id.to_string(), bootstrapped: !was_adopted, list: jobs };
-        self.job_count = live.list.names.len().try_into().unwrap_or_default();
-        self.metrics.set_backup_size(live.list.packed.len());
+        let jobs = dkron::read_jobs(&self.config.dkron, list::MAX_JSON_BYTES).await?;
+        let live = LiveCluster { id: cluster_id.to_string(), bootstrapped: !was_adopted, jobs };
+        self.job_count = live.jobs.names.len().try_into().unwrap_or_default();
+        self.metrics.set_backup_size(live.jobs.compressed.len());
 
-        let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one((&live.id, &live.list.packed));
+        let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one((&live.id, &live.jobs.compressed));
         if self.last_sync.is_some_and(|sync| sync.hash == hash && sync.at.elapsed() < SECRET_RESYNC_INTERVAL) {
             return Ok(());
         }
         self.last_sync = None;
         let mut secret = self.read_secret().await?;
         let backups = self.open_backups(&mut secret, &owner.cluster)?;
-        match backups.reconcile(&live, Timestamp::now(), self.config.pace.copy)? {
-            Next::Wait => return Ok(()),
-            Next::Nothing => {}
-            Next::Write(not_restored) => {
+        match backups.reconcile(&live, Timestamp::now(), self.config.timing.backup_interval)? {
+            BackupAction::Wait => return Ok(()),
+            BackupAction::UpToDate => {}
+            BackupAction::Write(not_restored) => {
                 self.write_secret(secret).await?;
                 self.metrics.record_backup();
-                tracing::info!(jobs = self.job_count, "backed up the jobs to Secret {}", object::JOBS);
-                if let Some(Summary { at, jobs }) = not_restored {
+                tracing::info!(jobs = self.job_count, "backed up the jobs to Secret {}", object::JOB_BACKUP_SECRET);
+                if let Some(ListSummary { created_at: at, job_count: jobs }) = not_restored {
                     let detail = format!("the backup of {jobs} jobs from {at:.0} is kept for 7 days");
-                    self.warn(snapshot, &Problem::new(diagnostics::CLUSTER_HAS_JOBS, detail)).await;
+                    self.warn(snapshot, &BackupError::new(diagnostics::CLUSTER_HAS_JOBS, detail)).await;
                 }
             }
-            Next::Restore(json, summary) => {
+            BackupAction::Restore(json, summary) => {
                 // Record the start of the restore first, so that the next leader can finish it.
                 self.write_secret(secret).await?;
-                let rejected = dkron::restore(&self.config.dkron, &order::ordered(&json)?, &live.list.names).await?;
+                let rejected =
+                    dkron::restore_jobs(&self.config.dkron, &order::parse_in_restore_order(&json)?, &live.jobs.names)
+                        .await?;
                 drop(json);
                 return self.finish_restore(snapshot, &owner.cluster, summary, &rejected).await;
             }
@@ -164,18 +166,18 @@ impl<'a> BackupLoop<'a> {
         &mut self,
         snapshot: &Snapshot,
         cluster: &str,
-        backup: Summary,
+        backup: ListSummary,
         rejected: &[String],
-    ) -> Result<(), Problem> {
+    ) -> Result<(), BackupError> {
         // Read the Secret again, because another cluster in the namespace may have written to it during the restore.
         let mut secret = self.read_secret().await?;
-        self.open_backups(&mut secret, cluster)?.restored(rejected.is_empty(), Timestamp::now())?;
+        self.open_backups(&mut secret, cluster)?.finish_restore(rejected.is_empty(), Timestamp::now())?;
         self.write_secret(secret).await?;
-        let restored = backup.jobs.saturating_sub(rejected.len());
-        let note = format!("restored {restored} jobs from the backup taken at {:.0}", backup.at);
+        let restored = backup.job_count.saturating_sub(rejected.len());
+        let note = format!("restored {restored} jobs from the backup taken at {:.0}", backup.created_at);
         tracing::info!("{note}");
         self.publish_event(snapshot, EventType::Normal, "JobsRestored", &note).await;
-        if let Some(problem) = dkron::refusal(rejected) {
+        if let Some(problem) = dkron::rejected_jobs_error(rejected) {
             self.warn(snapshot, &problem).await;
         }
         Ok(())
@@ -185,18 +187,18 @@ impl<'a> BackupLoop<'a> {
         Api::namespaced(self.client.clone(), &self.config.namespace)
     }
 
-    fn open_backups<'s>(&self, secret: &'s mut Secret, cluster: &'s str) -> Result<Copies<'s>, Problem> {
-        Copies::open(secret.data.get_or_insert_default(), &self.config.namespace, cluster)
+    fn open_backups<'s>(&self, secret: &'s mut Secret, cluster: &'s str) -> Result<ClusterBackup<'s>, BackupError> {
+        ClusterBackup::open(secret.data.get_or_insert_default(), &self.config.namespace, cluster)
     }
 
-    async fn read_secret(&self) -> Result<Secret, Problem> {
-        with_timeout(self.secrets().get(object::JOBS)).await
+    async fn read_secret(&self) -> Result<Secret, BackupError> {
+        with_timeout(self.secrets().get(object::JOB_BACKUP_SECRET)).await
     }
 
     /// Replaces the Secret. This fails if its `resourceVersion` has changed since it was read.
-    async fn write_secret(&self, secret: Secret) -> Result<(), Problem> {
-        let params = PostParams { field_manager: Some(injected::LABEL_UPDATER.into()), ..PostParams::default() };
-        with_timeout(self.secrets().replace(object::JOBS, &params, &secret)).await.map(drop)
+    async fn write_secret(&self, secret: Secret) -> Result<(), BackupError> {
+        let params = PostParams { field_manager: Some(injected::SIDECAR_CONTAINER.into()), ..PostParams::default() };
+        with_timeout(self.secrets().replace(object::JOB_BACKUP_SECRET, &params, &secret)).await.map(drop)
     }
 
     fn has_warned_recently(&self, code: Code) -> bool {
@@ -204,14 +206,14 @@ impl<'a> BackupLoop<'a> {
     }
 
     /// Logs the problem and publishes a warning Event, unless a problem with the same code was reported recently.
-    async fn warn(&mut self, snapshot: &Snapshot, problem: &Problem) {
+    async fn warn(&mut self, snapshot: &Snapshot, problem: &BackupError) {
         if self.has_warned_recently(problem.code) {
             return;
         }
         let reason = match problem.code {
-            diagnostics::COPY_EXPOSED | diagnostics::COPY_TOO_LARGE => "JobsNotCopied",
-            diagnostics::CLUSTER_HAS_JOBS | diagnostics::JOBS_REFUSED => "JobsNotRestored",
-            diagnostics::COPY_OF_ANOTHER | diagnostics::COPY_UNREADABLE => "JobsCopyRefused",
+            diagnostics::BACKUP_EXPOSED_TO_JOBS | diagnostics::BACKUP_TOO_LARGE => "JobsNotCopied",
+            diagnostics::CLUSTER_HAS_JOBS | diagnostics::JOBS_REJECTED => "JobsNotRestored",
+            diagnostics::BACKUP_FROM_OTHER_CLUSTER | diagnostics::BACKUP_UNREADABLE => "JobsCopyRefused",
             _ => "JobsCopyFailed",
         };
         tracing::warn!("{problem}");
@@ -227,14 +229,14 @@ impl<'a> BackupLoop<'a> {
         let event = Event { type_, reason: reason.into(), note, action: "CopyingJobs".into(), secondary: None };
         let recorder = events::new_recorder(self.client, self.config);
         let regarding = snapshot.set.as_ref().unwrap_or(&snapshot.pod);
-        events::publish(&recorder, &event, regarding, self.metrics, self.config.pace.api).await
+        events::publish(&recorder, &event, regarding, self.metrics, self.config.timing.api_timeout).await
     }
 }
 
-async fn with_timeout(request: impl Future<Output = kube::Result<Secret>>) -> Result<Secret, Problem> {
+async fn with_timeout(request: impl Future<Output = kube::Result<Secret>>) -> Result<Secret, BackupError> {
     match timeout(SECRET_REQUEST_TIMEOUT, request).await {
         Ok(Ok(secret)) => Ok(secret),
-        Ok(Err(kube::Error::Api(status))) => Err(Problem::failed(status.message)),
-        Ok(Err(_)) | Err(_) => Err(Problem::failed("the API server is not responding")),
+        Ok(Err(kube::Error::Api(status))) => Err(BackupError::transient(status.message)),
+        Ok(Err(_)) | Err(_) => Err(BackupError::transient("the API server is not responding")),
     }
 }

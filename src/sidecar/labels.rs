@@ -9,7 +9,7 @@ use kube::{Api, Client};
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
-use super::LabelConfig;
+use super::SidecarConfig;
 use super::metrics::Metrics;
 use super::stateful_set::Snapshot;
 use crate::common::names::{injected, label};
@@ -28,7 +28,7 @@ pub(super) enum PatchError {
 
 pub(super) struct LeaderLabels<'a> {
     pods: Api<Pod>,
-    config: &'a LabelConfig,
+    config: &'a SidecarConfig,
     metrics: &'a Metrics,
     /// The value of this pod's leader label, or `None` if it is unknown.
     own_label: Option<bool>,
@@ -43,7 +43,7 @@ pub(super) struct LeaderLabels<'a> {
 
 impl<'a> LeaderLabels<'a> {
     /// The label starts as unknown, because a previous sidecar process may have left any value.
-    pub fn new(client: Client, config: &'a LabelConfig, metrics: &'a Metrics) -> Self {
+    pub fn new(client: Client, config: &'a SidecarConfig, metrics: &'a Metrics) -> Self {
         Self {
             pods: Api::namespaced(client, &config.namespace),
             config,
@@ -64,7 +64,7 @@ impl<'a> LeaderLabels<'a> {
             self.own_label = snapshot.leader_label;
             self.own_label_updated = snapshot.read_started;
         }
-        if self.last_failure.is_some_and(|failed_at| failed_at.elapsed() < self.config.pace.retry) {
+        if self.last_failure.is_some_and(|failed_at| failed_at.elapsed() < self.config.timing.retry_delay) {
             return;
         }
         if self.own_label != Some(is_leader) && !self.set_own_label(is_leader).await {
@@ -79,7 +79,7 @@ impl<'a> LeaderLabels<'a> {
     /// `stale_label_delay`, and only from a snapshot that was read after it became the leader.
     async fn reset_stale_labels(&mut self, snapshot: &Snapshot) {
         let Some(leader_since) = self.leader_since else { return };
-        let is_established = leader_since.elapsed() >= self.config.pace.reign;
+        let is_established = leader_since.elapsed() >= self.config.timing.stale_label_delay;
         let is_new_snapshot =
             snapshot.read_started >= leader_since && self.handled_snapshot != Some(snapshot.read_started);
         if !is_established || !is_new_snapshot {
@@ -95,7 +95,7 @@ impl<'a> LeaderLabels<'a> {
 
     /// Sets this pod's label to `"false"`, retrying for up to `label_reset_timeout`.
     pub async fn reset_on_shutdown(&mut self) {
-        let limit = self.config.pace.farewell;
+        let limit = self.config.timing.label_reset_timeout;
         let attempts = async {
             while !self.set_own_label(false).await {
                 sleep(SHUTDOWN_RETRY_DELAY).await;
@@ -109,7 +109,7 @@ impl<'a> LeaderLabels<'a> {
     /// Returns whether the API server confirmed the patch. If it did not, the label's value becomes unknown.
     async fn set_own_label(&mut self, is_leader: bool) -> bool {
         let succeeded = self.set_label(&self.config.pod, is_leader).await;
-        self.metrics.patched(is_leader, succeeded);
+        self.metrics.record_patch(is_leader, succeeded);
         self.own_label = succeeded.then_some(is_leader);
         self.own_label_updated = Instant::now();
         succeeded
@@ -118,7 +118,7 @@ impl<'a> LeaderLabels<'a> {
     /// Returns whether the API server confirmed the patch.
     async fn set_label(&mut self, pod: &str, is_leader: bool) -> bool {
         let metadata = json!({ "labels": { label::LEADER: is_leader.to_string() } });
-        match patch_metadata(&self.pods, pod, metadata, self.config.pace.api).await {
+        match patch_metadata(&self.pods, pod, metadata, self.config.timing.api_timeout).await {
             Ok(()) => {
                 tracing::info!(pod, leader = is_leader, "updated the leader label");
                 self.last_failure = None;
@@ -150,7 +150,7 @@ pub(super) async fn patch_metadata(
     metadata: Value,
     limit: Duration,
 ) -> Result<(), PatchError> {
-    let params = PatchParams { field_manager: Some(injected::LABEL_UPDATER.into()), ..PatchParams::default() };
+    let params = PatchParams { field_manager: Some(injected::SIDECAR_CONTAINER.into()), ..PatchParams::default() };
     let patch = Patch::Merge(json!({ "metadata": metadata }));
     match timeout(limit, pods.patch_metadata(pod, &params, &patch)).await {
         Ok(response) => response.map(drop).map_err(PatchError::Failed),

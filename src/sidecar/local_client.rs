@@ -27,9 +27,9 @@ use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
 use tokio::time::timeout;
 
-use super::LabelConfig;
+use super::SidecarConfig;
 use super::self_signed::unverified_tls_config;
-use crate::job_backup::dkron::Dkron;
+use crate::job_backup::dkron::DkronTransport;
 
 /// The name that dkron's certificate must be valid for, unless another one is configured.
 pub(super) const DEFAULT_SERVER_NAME: &str = "localhost";
@@ -56,36 +56,36 @@ pub struct DkronApi {
     /// The address to try if dkron does not listen on the loopback interface.
     pub pod_ip: Option<IpAddr>,
     /// A PEM file with the CA that issued dkron's certificate. Setting it enables TLS.
-    pub authority: Option<PathBuf>,
+    pub ca_file: Option<PathBuf>,
     /// The name that dkron's certificate must be valid for.
     pub server_name: String,
     /// A file with the value of the `Authorization` header: `Basic …` or `Bearer …`. Unless dkron is Dkron Pro, this
     /// requires `ca_file`, so that the credentials are only sent over TLS.
-    pub credentials: Option<PathBuf>,
+    pub credentials_file: Option<PathBuf>,
     /// `Some` for Dkron Pro, which uses TLS with a self-signed certificate unless it is configured for plain HTTP. The
     /// inner value caches whether it uses TLS. That is detected on first use, and again after a failed request.
-    pub pro: Option<Arc<Mutex<Option<bool>>>>,
+    pub pro_uses_tls: Option<Arc<Mutex<Option<bool>>>>,
     /// The username and password that dkron was started with.
-    pub login: Option<(String, String)>,
+    pub basic_auth: Option<(String, String)>,
 }
 
 impl DkronApi {
     /// Plain HTTP on the loopback interface, without credentials.
-    pub fn plain(port: u16) -> Self {
+    pub fn plain_http(port: u16) -> Self {
         Self {
             port,
             pod_ip: None,
-            authority: None,
+            ca_file: None,
             server_name: DEFAULT_SERVER_NAME.into(),
-            credentials: None,
-            pro: None,
-            login: None,
+            credentials_file: None,
+            pro_uses_tls: None,
+            basic_auth: None,
         }
     }
 
     /// Whether dkron may require TLS or credentials, so that the wrapper has to call it through the API proxy.
     pub fn needs_proxy(&self) -> bool {
-        self.authority.is_some() || self.credentials.is_some() || self.pro.is_some()
+        self.ca_file.is_some() || self.credentials_file.is_some() || self.pro_uses_tls.is_some()
     }
 
     /// Sends a request without a body, and waits for the response headers. The caller must apply a timeout.
@@ -102,7 +102,7 @@ impl DkronApi {
     }
 
     async fn send_to(&self, address: SocketAddr, spec: &RequestSpec<'_>) -> Result<Response<Incoming>, RequestError> {
-        match (&self.authority, &self.pro) {
+        match (&self.ca_file, &self.pro_uses_tls) {
             (Some(ca_file), _) => self.send_https(tls_config_for_ca(ca_file)?, address, spec).await,
             (None, Some(tls_cache)) => {
                 let cached = *tls_cache.lock().unwrap_or_else(PoisonError::into_inner);
@@ -116,7 +116,7 @@ impl DkronApi {
                 response
             }
             // Without TLS, any process that listens on the port would receive the credentials, including a dkron job.
-            (None, None) if self.credentials.is_some() => {
+            (None, None) if self.credentials_file.is_some() => {
                 Err(io::Error::other("credentials are only sent over TLS, but no CA file is configured").into())
             }
             (None, None) => self.send_http(address, spec).await,
@@ -149,7 +149,7 @@ impl DkronApi {
     }
 
     fn add_authorization(&self, request: &mut Request<Full<Bytes>>) -> io::Result<()> {
-        let value = match (&self.credentials, &self.login) {
+        let value = match (&self.credentials_file, &self.basic_auth) {
             (Some(file), _) => fs::read_to_string(file)?.trim().to_owned(),
             (None, Some((username, password))) => {
                 format!("Basic {}", STANDARD.encode(format!("{username}:{password}")))
@@ -163,7 +163,7 @@ impl DkronApi {
     }
 }
 
-impl Dkron for DkronApi {
+impl DkronTransport for DkronApi {
     async fn request(&self, method: Method, path: &str, json: Vec<u8>) -> Result<Response<Body>, String> {
         let response = self.send_with_fallback(&RequestSpec { method, path, json: json.into() }).await;
         response.map(|response| response.map(Body::new)).map_err(|error| error.to_string())
@@ -209,14 +209,14 @@ fn tls_config_for_ca(ca_file: &Path) -> io::Result<ClientConfig> {
 }
 
 /// Sends a GET request to dkron and returns the HTTP status, without reading the body.
-pub(super) async fn get_dkron_status(config: &LabelConfig, path: &str) -> Result<u16, RequestError> {
+pub(super) async fn get_dkron_status(config: &SidecarConfig, path: &str) -> Result<u16, RequestError> {
     let get_status = async { Ok(config.dkron.send(Method::GET, path).await?.status().as_u16()) };
-    with_timeout(config.pace.ask, loopback(config.dkron.port), get_status).await
+    with_timeout(config.timing.local_request_timeout, loopback(config.dkron.port), get_status).await
 }
 
 /// Sends a GET request to the wrapper, and returns the HTTP status and the trimmed body. The body is empty if it is too
 /// large or cannot be read.
-pub(super) async fn get_from_wrapper(config: &LabelConfig, path: &str) -> Result<(u16, String), RequestError> {
+pub(super) async fn get_from_wrapper(config: &SidecarConfig, path: &str) -> Result<(u16, String), RequestError> {
     let address = loopback(config.wrapper_port);
     let get = async {
         let request = RequestSpec::get(path).build("http", address)?;
@@ -226,7 +226,7 @@ pub(super) async fn get_from_wrapper(config: &LabelConfig, path: &str) -> Result
         let text = body.map(|body| String::from_utf8_lossy(&body.to_bytes()).trim().to_owned());
         Ok((status, text.unwrap_or_default()))
     };
-    with_timeout(config.pace.ask, address, get).await
+    with_timeout(config.timing.local_request_timeout, address, get).await
 }
 
 fn loopback(port: u16) -> SocketAddr {

@@ -55,7 +55,7 @@ fn register<M: Metric + Clone + Default>(registry: &mut Registry, name: &str, he
 
 impl Metrics {
     /// Counts a leader poll. `status` is dkron's HTTP status, or `None` if the request failed.
-    pub fn polled(&self, status: Option<u16>) {
+    pub fn record_poll(&self, status: Option<u16>) {
         let answer = match status {
             Some(200) => "leader",
             Some(404) => "follower",
@@ -66,7 +66,7 @@ impl Metrics {
     }
 
     /// Counts an attempt to set this pod's leader label to `is_leader`.
-    pub fn patched(&self, is_leader: bool, succeeded: bool) {
+    pub fn record_patch(&self, is_leader: bool, succeeded: bool) {
         let outcome = if succeeded { "written" } else { "failed" };
         self.patches.get_or_create(&[("outcome", outcome)]).inc();
         if succeeded {
@@ -75,13 +75,13 @@ impl Metrics {
     }
 
     /// Counts an attempt to read the StatefulSet and its pods.
-    pub fn read(&self, succeeded: bool) {
+    pub fn record_read(&self, succeeded: bool) {
         let outcome = if succeeded { "read" } else { "failed" };
         self.reads.get_or_create(&[("outcome", outcome)]).inc();
     }
 
     /// Counts an attempt to publish an Event. `outcome` is `written`, `refused` (not retried) or `failed` (retried).
-    pub fn told(&self, outcome: &'static str) {
+    pub fn record_event(&self, outcome: &'static str) {
         self.events.get_or_create(&[("outcome", outcome)]).inc();
     }
 
@@ -95,7 +95,7 @@ impl Metrics {
     }
 
     /// Sets the problem that currently prevents a backup or restore, replacing the previous one.
-    pub fn copy_problem(&self, code: Option<Code>) {
+    pub fn set_backup_problem(&self, code: Option<Code>) {
         self.backup_problem.clear();
         if let Some(code) = code {
             self.backup_problem.get_or_create(&[("code", code.to_string())]).set(1);
@@ -106,7 +106,7 @@ impl Metrics {
     ///
     /// # Errors
     /// Does not fail in practice, because it only writes to a `String`.
-    pub fn text(&self) -> Result<String, std::fmt::Error> {
+    pub fn render(&self) -> Result<String, std::fmt::Error> {
         let mut text = String::new();
         encode(&mut text, &self.registry)?;
         Ok(text)

@@ -41,7 +41,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
-pub use config::{LabelConfig, LabelError, Pace};
+pub use config::{SidecarConfig, SidecarError, Timing};
 pub use local_client::DkronApi;
 pub use metrics::Metrics;
 
@@ -62,8 +62,8 @@ const WRAPPER_EXIT_THRESHOLD: u32 = 3;
 ///
 /// # Errors
 /// Fails only if the Kubernetes client cannot be created. Later failures never stop the sidecar.
-pub async fn run(config: LabelConfig, shutdown: impl Future<Output = ()>) -> Result<(), LabelError> {
-    let client = api_server::client(config.api.clone()).map_err(LabelError::Client)?;
+pub async fn run(config: SidecarConfig, shutdown: impl Future<Output = ()>) -> Result<(), SidecarError> {
+    let client = api_server::client(config.kube_config.clone()).map_err(SidecarError::Client)?;
     let metrics = Arc::new(Metrics::default());
     let (snapshot_tx, snapshots) = watch::channel(None);
     let is_leader_tx = watch::Sender::new(false);
@@ -81,10 +81,10 @@ pub async fn run(config: LabelConfig, shutdown: impl Future<Output = ()>) -> Res
 
     let mut stop = pin!(async {
         shutdown.await;
-        let _ = timeout(config.pace.outlive, wait_for_wrapper_exit(&config)).await;
+        let _ = timeout(config.timing.wrapper_exit_timeout, wait_for_wrapper_exit(&config)).await;
     });
     let mut labels = LeaderLabels::new(client, &config, &metrics);
-    let mut ticker = interval(config.pace.poll);
+    let mut ticker = interval(config.timing.leader_poll_interval);
     ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         let is_leader = tokio::select! {
@@ -106,17 +106,17 @@ pub async fn run(config: LabelConfig, shutdown: impl Future<Output = ()>) -> Res
 }
 
 /// Asks dkron whether it is the leader. A failed request counts as "no".
-async fn poll_is_leader(config: &LabelConfig, metrics: &Metrics) -> bool {
+async fn poll_is_leader(config: &SidecarConfig, metrics: &Metrics) -> bool {
     let status = local_client::get_dkron_status(config, IS_LEADER_PATH).await;
     if let Err(error) = &status {
         tracing::debug!(%error, "failed to ask dkron whether it is the leader");
     }
-    metrics.polled(status.as_ref().ok().copied());
+    metrics.record_poll(status.as_ref().ok().copied());
     status.is_ok_and(|status| status == 200)
 }
 
 /// Completes once the wrapper's port no longer accepts connections.
-async fn wait_for_wrapper_exit(config: &LabelConfig) {
+async fn wait_for_wrapper_exit(config: &SidecarConfig) {
     let mut failures = 0;
     while failures < WRAPPER_EXIT_THRESHOLD {
         let response = local_client::get_from_wrapper(config, path::PROBE_LIVE).await;

@@ -21,12 +21,12 @@ use kube::{Api, Client, Resource as _};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use super::LabelConfig;
+use super::SidecarConfig;
 use super::desired;
 use super::metrics::Metrics;
-use crate::common::atomic_file::{self, Kind};
+use crate::common::atomic_file::{self, WriteMode};
 use crate::common::clock;
-use crate::common::k8s::watch::pauses;
+use crate::common::k8s::watch::reconnect_backoff;
 use crate::common::moment::Moment;
 use crate::common::names::label;
 use crate::common::protocol::desired_file;
@@ -81,7 +81,7 @@ struct Objects {
 /// Reads the objects, writes `desired.json` and publishes a snapshot, forever.
 pub(super) async fn run(
     client: Client,
-    config: LabelConfig,
+    config: SidecarConfig,
     metrics: Arc<Metrics>,
     snapshots: watch::Sender<Option<Snapshot>>,
 ) {
@@ -93,9 +93,9 @@ pub(super) async fn run(
     let mut last_set = None;
     let mut is_failing = false;
     loop {
-        let result = timeout(config.pace.api, read_objects(&sets, &pods, &mut peers, &config.pod)).await;
+        let result = timeout(config.timing.api_timeout, read_objects(&sets, &pods, &mut peers, &config.pod)).await;
         let result = result.map_err(Into::into).and_then(|read| read.map_err(Box::<dyn Error + Send + Sync>::from));
-        metrics.read(result.is_ok());
+        metrics.record_read(result.is_ok());
         let delay = match result {
             Ok(mut objects) => {
                 objects.set = objects.set.or_else(|| desired::as_deleting(last_set.take()?, &objects.own_pod));
@@ -109,7 +109,7 @@ pub(super) async fn run(
                 write_desired_file(&objects, &config, boot_id.as_deref());
                 snapshots.send_replace(Some(to_snapshot(&objects)));
                 changes = changes.or_else(|| Some(watch_changes(peers.as_ref()?, &client, &config.namespace)));
-                config.pace.confirm
+                config.timing.resync_interval
             }
             Err(error) => {
                 // Log only the first failure of an outage.
@@ -122,7 +122,7 @@ pub(super) async fn run(
                          if this lasts; check the API server, and run dkron-ha check"
                     );
                 }
-                config.pace.retry
+                config.timing.retry_delay
             }
         };
         wait_for_change(changes.as_mut().filter(|_| !is_failing), delay).await;
@@ -198,8 +198,8 @@ fn to_snapshot(objects: &Objects) -> Snapshot {
         read_started: objects.started_instant,
         leader_label: desired::leader_label(own_pod),
         has_formed_annotation: desired::has_formed_annotation(own_pod),
-        backup_enabled: eligibility::wants_copy(own_pod),
-        token_shared_with: eligibility::shares_token_with(own_pod).map(str::to_owned),
+        backup_enabled: eligibility::is_backup_enabled(own_pod),
+        token_shared_with: eligibility::find_container_with_token(own_pod).map(str::to_owned),
         other_labeled_leaders: desired::other_labeled_leaders(objects.set.as_ref(), &objects.pods, own_pod),
         pod: own_pod.object_ref(&()),
         set: objects.set.as_ref().map(|set| set.object_ref(&())),
@@ -207,15 +207,15 @@ fn to_snapshot(objects: &Objects) -> Snapshot {
 }
 
 /// Writes `desired.json`. A failure is only logged, because the wrapper can run without the file.
-fn write_desired_file(objects: &Objects, config: &LabelConfig, boot_id: Option<&str>) {
+fn write_desired_file(objects: &Objects, config: &SidecarConfig, boot_id: Option<&str>) {
     let desired = objects.set.as_ref().and_then(|set| desired::desired_state(set, &objects.pods, &config.pod));
     let Some((desired, boot_id)) = desired.zip(boot_id) else { return };
     let json = desired_file::to_json(&desired, boot_id, objects.started_moment).map_err(Into::into);
-    let result = json.and_then(|json| atomic_file::write(&config.desired, json.as_bytes(), Kind::News));
+    let result = json.and_then(|json| atomic_file::write(&config.desired_file, json.as_bytes(), WriteMode::Transient));
     if let Err(error) = result {
         tracing::warn!(
             %error,
-            path = %config.desired.display(),
+            path = %config.desired_file.display(),
             "failed to write desired.json, so the wrapper will not know the desired number of servers; \
              check whether the volume is full"
         );
@@ -226,11 +226,11 @@ fn write_desired_file(objects: &Objects, config: &LabelConfig, boot_id: Option<&
 fn watch_changes(peers: &PeerSelector, client: &Client, namespace: &str) -> BoxStream<'static, ()> {
     let pod_filter = watcher::Config::default().labels_from(&peers.selector);
     let pods = Api::<PartialObjectMeta<Pod>>::namespaced(client.clone(), namespace);
-    let pod_changes = to_triggers(watcher(pods, pod_filter).backoff(pauses()));
+    let pod_changes = to_triggers(watcher(pods, pod_filter).backoff(reconnect_backoff()));
     let Some(set_name) = &peers.set_name else { return pod_changes };
     let set_filter = watcher::Config::default().fields(&format!("metadata.name={set_name}"));
     let sets = Api::<PartialObjectMeta<StatefulSet>>::namespaced(client.clone(), namespace);
-    select(pod_changes, to_triggers(watcher(sets, set_filter).backoff(pauses()))).boxed()
+    select(pod_changes, to_triggers(watcher(sets, set_filter).backoff(reconnect_backoff()))).boxed()
 }
 
 /// Turns each watch event into a trigger for a read. An error also triggers a read, and the watch resumes by itself.

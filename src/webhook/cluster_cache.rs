@@ -13,19 +13,19 @@ use tokio::time::timeout;
 
 use crate::common::k8s::watch;
 use crate::common::names::label;
-use crate::injection::{Clusters, KnownCluster, KnownClusters};
+use crate::injection::{ClusterLookup, KnownCluster, KnownClusters};
 
 #[derive(Clone, Debug)]
-pub struct Watched(Store<StatefulSet>);
+pub struct ClusterCache(Store<StatefulSet>);
 
-impl Watched {
+impl ClusterCache {
     /// Starts the watch, and waits for the initial list, so that a new replica gives the same responses as an old one.
     /// The wait is limited to `sync_timeout`, because only agents that do not name their cluster need the list.
     ///
     /// Must be called inside a Tokio runtime.
     pub async fn start(client: Client, sync_timeout: Duration) -> Self {
         let injected_only = Config::default().labels(&format!("{}=true", label::INJECTED));
-        let sets = watch::keep(Api::all(client), injected_only);
+        let sets = watch::spawn_reflector(Api::all(client), injected_only);
         if timeout(sync_timeout, sets.wait_until_ready()).await.is_err() {
             tracing::warn!(
                 "timed out waiting for the list of StatefulSets; until it arrives, admission requests for agents that \
@@ -36,13 +36,13 @@ impl Watched {
     }
 }
 
-impl Clusters for Watched {
-    fn of(&self, namespace: &str, name: Option<&str>) -> KnownClusters {
-        if !watch::is_known(&self.0) {
-            return KnownClusters::NotYet;
+impl ClusterLookup for ClusterCache {
+    fn lookup(&self, namespace: &str, name: Option<&str>) -> KnownClusters {
+        if !watch::has_synced(&self.0) {
+            return KnownClusters::NotSynced;
         }
         let in_namespace = self.0.state_filter(|set| set.metadata.namespace.as_deref() == Some(namespace));
-        KnownClusters::among(in_namespace.iter().filter_map(|set| KnownCluster::of(set)), name)
+        KnownClusters::select(in_namespace.iter().filter_map(|set| KnownCluster::from_stateful_set(set)), name)
     }
 }
 
@@ -67,22 +67,22 @@ mod tests {
     #[test]
     fn uses_a_list_only_once_it_is_complete() {
         let (store, mut writer) = reflector::store();
-        let cache = Watched(store);
+        let cache = ClusterCache(store);
         let mut apply = |event| {
             writer.apply_watcher_event(&event);
-            cache.of("billing", None)
+            cache.lookup("billing", None)
         };
         let service = |name: &str| if name == "a" { "s".to_owned() } else { name.to_owned() };
         let cluster = |name: &&str| KnownCluster { name: (*name).to_owned(), service: service(name) };
-        let clusters = |names: &[&str]| KnownClusters::These(names.iter().map(cluster).collect());
-        assert_eq!(apply(Event::Init), KnownClusters::NotYet);
-        assert_eq!(apply(Event::InitApply(set("a", true))), KnownClusters::NotYet);
-        assert_eq!(apply(Event::InitApply(set("workers", false))), KnownClusters::NotYet);
+        let clusters = |names: &[&str]| KnownClusters::Found(names.iter().map(cluster).collect());
+        assert_eq!(apply(Event::Init), KnownClusters::NotSynced);
+        assert_eq!(apply(Event::InitApply(set("a", true))), KnownClusters::NotSynced);
+        assert_eq!(apply(Event::InitApply(set("workers", false))), KnownClusters::NotSynced);
         assert_eq!(apply(Event::InitDone), clusters(&["a"]));
         assert_eq!(apply(Event::Apply(set("b", true))), clusters(&["a", "b"]));
         assert_eq!(apply(Event::Delete(set("a", true))), clusters(&["b"]));
         assert_eq!(apply(Event::Init), clusters(&["b"]), "the old list is used until the new one is complete");
         assert_eq!(apply(Event::InitDone), clusters(&[]));
-        assert_eq!(cache.of("audit", None), clusters(&[]));
+        assert_eq!(cache.lookup("audit", None), clusters(&[]));
     }
 }

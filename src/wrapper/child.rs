@@ -12,7 +12,7 @@ use nix::errno::Errno;
 use nix::sys::wait::{Id, WaitPidFlag, waitid};
 use rustix::process::{Pid, Signal, WaitOptions, getpid, kill_process, set_child_subreaper, waitpid};
 
-use super::command::Prepared;
+use super::command::ChildCommand;
 use super::dkron_cli::RUNNING_PIDS;
 use super::exit::Exit;
 
@@ -46,7 +46,7 @@ pub fn adopt_orphans() -> io::Result<()> {
 }
 
 /// Starts `program`, which inherits the wrapper's working directory, standard streams and process group.
-pub fn start(program: &Path, prepared: &Prepared) -> Result<Pid, StartError> {
+pub fn start(program: &Path, prepared: &ChildCommand) -> Result<Pid, StartError> {
     match build_command(program, prepared).spawn() {
         Ok(child) => Ok(Pid::from_child(&child)),
         Err(source) => Err(StartError { program: program.to_owned(), source }),
@@ -54,19 +54,19 @@ pub fn start(program: &Path, prepared: &Prepared) -> Result<Pid, StartError> {
 }
 
 /// Replaces the current process with `program`. Returns only on failure.
-pub fn exec(program: &Path, prepared: &Prepared) -> StartError {
+pub fn exec(program: &Path, prepared: &ChildCommand) -> StartError {
     StartError { program: program.to_owned(), source: build_command(program, prepared).exec() }
 }
 
-fn build_command(program: &Path, prepared: &Prepared) -> Command {
-    let mut args = prepared.words.iter();
+fn build_command(program: &Path, prepared: &ChildCommand) -> Command {
+    let mut args = prepared.argv.iter();
     let arg0 = args.next().map_or(program.as_os_str(), |arg| arg.as_os_str());
     let mut command = Command::new(program);
     command.arg0(arg0).args(args);
-    for name in &prepared.unset {
+    for name in &prepared.unset_env {
         command.env_remove(name);
     }
-    command.envs(prepared.set.iter().map(|(name, value)| (name, value)));
+    command.envs(prepared.set_env.iter().map(|(name, value)| (name, value)));
     command
 }
 

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use super::state_machine::{Cure, Reason, Why};
-use crate::common::protocol::notices::{AsEvent, Sort};
+use super::state_machine::{Reason, RestartCause, StartMode};
+use crate::common::protocol::notices::{AsEvent, NoticeKind};
 
 /// Every start waits a few seconds for the other servers, so only a wait this long is reported.
 const SERVER_WAIT_EVENT_DELAY: Duration = Duration::from_secs(30);
@@ -13,28 +13,28 @@ const SERVER_WAIT_EVENT_DELAY: Duration = Duration::from_secs(30);
 const NAME_WAIT_EVENT_DELAY: Duration = Duration::from_secs(90);
 
 /// Returns the kind of Event to publish for `reason`, or `None` if the log line is enough.
-pub fn sort(reason: &Reason) -> Option<Sort> {
-    let normal = |reason| Some(Sort { reason, warning: false, after: Duration::ZERO });
-    let warning = |reason| Some(Sort { reason, warning: true, after: Duration::ZERO });
-    let delayed_warning = |reason, delay| Some(Sort { reason, warning: true, after: delay });
+pub fn event_kind(reason: &Reason) -> Option<NoticeKind> {
+    let normal = |reason| Some(NoticeKind { reason, is_warning: false, min_duration: Duration::ZERO });
+    let warning = |reason| Some(NoticeKind { reason, is_warning: true, min_duration: Duration::ZERO });
+    let delayed_warning = |reason, delay| Some(NoticeKind { reason, is_warning: true, min_duration: delay });
     match reason {
-        Reason::Servers(_) | Reason::Members(_) | Reason::Turn(_) => {
+        Reason::WaitingForServers(_) | Reason::WaitingForMembers(_) | Reason::WaitingForFirstServer(_) => {
             delayed_warning("WaitingForServers", SERVER_WAIT_EVENT_DELAY)
         }
-        Reason::NameTaken(_) => delayed_warning("WaitingForName", NAME_WAIT_EVENT_DELAY),
-        Reason::DiskOfAnother(_) => warning("DiskOfAnotherCluster"),
+        Reason::NameConflict(_) => delayed_warning("WaitingForName", NAME_WAIT_EVENT_DELAY),
+        Reason::ForeignRaftState(_) => warning("DiskOfAnotherCluster"),
         Reason::NoLeader(_) => warning("NoLeader"),
-        Reason::Starting(Why::Bootstrap) => normal("FoundingCluster"),
-        Reason::Starting(Why::Vote) => warning("EmptyDiskVotes"),
-        Reason::Starting(Why::Recover(_)) => normal("AddressesReplaced"),
-        Reason::Died(..) => warning("DkronDied"),
-        Reason::DiesAlways(_) => warning("DkronGivenUp"),
-        Reason::Cured(Cure::Empty) => warning("StallCured"),
-        Reason::Cured(Cure::Unseen) => warning("ZombieRestarted"),
-        Reason::Cured(Cure::Unhealthy) => warning("UnhealthyRestarted"),
-        Reason::Surplus(_) => normal("SurplusRemoved"),
-        Reason::Holding(..) => warning("StopHeld"),
-        Reason::GraceOver => warning("StopForced"),
+        Reason::Starting(StartMode::Bootstrap) => normal("FoundingCluster"),
+        Reason::Starting(StartMode::Vote) => warning("EmptyDiskVotes"),
+        Reason::Starting(StartMode::Recover(_)) => normal("AddressesReplaced"),
+        Reason::Crashed { .. } => warning("DkronDied"),
+        Reason::CrashLooping(_) => warning("DkronGivenUp"),
+        Reason::Restarting(RestartCause::EmptyRaft) => warning("StallCured"),
+        Reason::Restarting(RestartCause::UnseenByPeers) => warning("ZombieRestarted"),
+        Reason::Restarting(RestartCause::Unhealthy) => warning("UnhealthyRestarted"),
+        Reason::RemovingSurplus(_) => normal("SurplusRemoved"),
+        Reason::WaitingForQuorum { .. } => warning("StopHeld"),
+        Reason::StopForced => warning("StopForced"),
         Reason::TransferFailed => warning("LeadershipTransferFailed"),
         Reason::Hung => warning("DkronHung"),
         Reason::Killing => warning("DkronKilled"),
@@ -43,8 +43,8 @@ pub fn sort(reason: &Reason) -> Option<Sort> {
 }
 
 impl AsEvent for Reason {
-    fn as_event(&self) -> Option<Sort> {
-        sort(self)
+    fn as_event(&self) -> Option<NoticeKind> {
+        event_kind(self)
     }
 }
 
@@ -68,14 +68,14 @@ mod tests {
 
     #[test]
     fn reports_a_wait_only_after_the_delay() {
-        let waiting = Reason::Turn("dkron-0".into());
+        let waiting = Reason::WaitingForFirstServer("dkron-0".into());
         let mut notices = empty_notices();
         for seconds in [0, 10, 20, 29] {
-            assert!(!notices.hear(&waiting, at(seconds)), "{seconds}");
+            assert!(!notices.record(&waiting, at(seconds)), "{seconds}");
         }
-        assert!(notices.hear(&waiting, at(30)));
-        let latest = Reason::Servers(Vec::new());
-        assert!(notices.hear(&latest, at(40)), "a message with the same Event reason continues the wait");
+        assert!(notices.record(&waiting, at(30)));
+        let latest = Reason::WaitingForServers(Vec::new());
+        assert!(notices.record(&latest, at(40)), "a message with the same Event reason continues the wait");
         assert_eq!(counts_by_reason(&notices), [("WaitingForServers", 2)]);
         assert_eq!(notices.all()[0].text, latest.to_string(), "the notice has the latest message");
         assert_eq!(notices.all()[0].at, at(40).0);
@@ -83,47 +83,47 @@ mod tests {
 
     #[test]
     fn restarts_the_delay_after_a_gap_or_a_different_wait() {
-        let waiting = Reason::Turn("dkron-0".into());
+        let waiting = Reason::WaitingForFirstServer("dkron-0".into());
         let mut notices = empty_notices();
         for seconds in [0, 10, 20] {
-            notices.hear(&waiting, at(seconds));
+            notices.record(&waiting, at(seconds));
         }
-        assert!(!notices.hear(&waiting, at(36)), "a gap of 16 s starts a new wait");
-        assert!(!notices.hear(&waiting, at(50)));
-        assert!(!notices.hear(&Reason::NameTaken([10, 0, 0, 1].into()), at(55)));
-        assert!(!notices.hear(&waiting, at(66)));
+        assert!(!notices.record(&waiting, at(36)), "a gap of 16 s starts a new wait");
+        assert!(!notices.record(&waiting, at(50)));
+        assert!(!notices.record(&Reason::NameConflict([10, 0, 0, 1].into()), at(55)));
+        assert!(!notices.record(&waiting, at(66)));
         assert!(notices.all().is_empty());
     }
 
     #[test]
     fn reports_failures_immediately_and_counts_them() {
         let mut notices = empty_notices();
-        assert!(notices.hear(&Reason::DiskOfAnother("billing/old".into()), at(1)));
-        assert!(notices.hear(&Reason::Died(1, Duration::ZERO), at(2)));
-        assert!(notices.hear(&Reason::Died(2, Duration::ZERO), at(3)));
-        assert!(!notices.hear(&Reason::Serves(Duration::ZERO), at(4)));
+        assert!(notices.record(&Reason::ForeignRaftState("billing/old".into()), at(1)));
+        assert!(notices.record(&Reason::Crashed { code: 1, backoff: Duration::ZERO }, at(2)));
+        assert!(notices.record(&Reason::Crashed { code: 2, backoff: Duration::ZERO }, at(3)));
+        assert!(!notices.record(&Reason::ApiUp(Duration::ZERO), at(4)));
         assert_eq!(counts_by_reason(&notices), [("DiskOfAnotherCluster", 1), ("DkronDied", 2)]);
         assert!(notices.all()[0].text.starts_with("DKHA-301: "), "the code comes first");
-        assert_eq!(notices.all()[1].text, Reason::Died(2, Duration::ZERO).to_string());
+        assert_eq!(notices.all()[1].text, Reason::Crashed { code: 2, backoff: Duration::ZERO }.to_string());
     }
 
     #[test]
     fn notices_belong_to_one_pod_in_one_namespace() {
-        assert!(empty_notices().is_of("n", "a-0"));
-        assert!(!empty_notices().is_of("n", "a-1") && !empty_notices().is_of("m", "a-0"));
+        assert!(empty_notices().is_from("n", "a-0"));
+        assert!(!empty_notices().is_from("n", "a-1") && !empty_notices().is_from("m", "a-0"));
     }
 
     #[test]
     fn event_reasons_follow_kubernetes_conventions() {
         let reasons = [
-            Reason::Cured(Cure::Unseen),
-            Reason::Cured(Cure::Unhealthy),
-            Reason::Holding(1, 2),
-            Reason::GraceOver,
-            Reason::Surplus("dkron-4".into()),
-            Reason::Starting(Why::Bootstrap),
+            Reason::Restarting(RestartCause::UnseenByPeers),
+            Reason::Restarting(RestartCause::Unhealthy),
+            Reason::WaitingForQuorum { remaining: 1, required: 2 },
+            Reason::StopForced,
+            Reason::RemovingSurplus("dkron-4".into()),
+            Reason::Starting(StartMode::Bootstrap),
         ];
-        for Sort { reason, .. } in reasons.iter().filter_map(sort) {
+        for NoticeKind { reason, .. } in reasons.iter().filter_map(event_kind) {
             assert!(reason.len() <= 128 && reason.chars().all(char::is_alphanumeric), "{reason}");
             assert!(reason.starts_with(char::is_uppercase), "{reason}");
         }

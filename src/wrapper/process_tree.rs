@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use rustix::process::{Pid, Signal, getpid};
 
 use super::child;
-use crate::common::dkron_args::AGENT;
+use crate::common::dkron_args::AGENT_SUBCOMMAND;
 
 /// The file names of dkron and of its plugins (`dkron-executor-…`, `dkron-processor-…`) all start with this.
 const DKRON_PREFIX: &[u8] = b"dkron";
@@ -46,7 +46,7 @@ impl Process {
 
     /// Whether this is `dkron agent`, the subcommand that runs both servers and agents.
     fn is_dkron_agent(&self) -> bool {
-        self.is_dkron() && self.argv[1..].iter().any(|arg| arg == AGENT.as_bytes())
+        self.is_dkron() && self.argv[1..].iter().any(|arg| arg == AGENT_SUBCOMMAND.as_bytes())
     }
 
     /// Whether this is a dkron plugin. Jobs do not match, since they are shells and the processes that those start.

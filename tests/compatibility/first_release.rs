@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use dkron_ha::common::moment::Moment;
 use dkron_ha::common::protocol::desired_file;
 use dkron_ha::common::protocol::notices::Notices;
-use dkron_ha::common::protocol::state::{Disk, Phase, State};
-use dkron_ha::wrapper::agent::Seen;
+use dkron_ha::common::protocol::state::{DiskState, Phase, WrapperState};
+use dkron_ha::wrapper::agent::MemberReport;
 use dkron_ha::wrapper::disk::marker;
 
 use serde_json::{Value, json};
@@ -34,15 +34,18 @@ fn marker_files_survive_a_round_trip() {
         let directory = tempfile::tempdir().expect("a directory");
         fs::copy(file(name), directory.path().join(marker::FILE)).expect("a copy");
         let marker = marker::read(directory.path()).expect("no error").expect("a marker");
-        assert_eq!((&*marker.owner.namespace, marker.members.len(), marker.complete), ("billing", members, false));
+        assert_eq!(
+            (&*marker.owner.namespace, marker.members.len(), marker.has_complete_log),
+            ("billing", members, false)
+        );
         assert_same_fields(&serde_json::to_value(&marker).expect("JSON"), &read(name));
     }
 }
 
 #[test]
 fn a_peers_state_is_readable() {
-    let state = serde_json::from_str::<State>(&read("state.json")).expect("a state");
-    assert_eq!((state.protocol, state.phase, state.disk, state.up), (1, Phase::Serving, Disk::State, true));
+    let state = serde_json::from_str::<WrapperState>(&read("state.json")).expect("a state");
+    assert_eq!((state.protocol, state.phase, state.disk, state.up), (1, Phase::Serving, DiskState::HasRaftState, true));
     assert_eq!(state.owner.and_then(|owner| owner.cluster_id).as_deref(), Some("1f0a"));
     assert_eq!((state.raft.map(|raft| raft.len()), state.members.len(), state.reason), (Some(1), 1, None));
 }
@@ -55,6 +58,6 @@ fn desired_state_notices_and_member_reports_are_readable() {
     assert_eq!((desired.replicas, desired.pods.len(), written), (3, 1, Moment(5000)));
     let notices: Notices = serde_json::from_str(&read("notices.json")).expect("notices");
     assert_eq!(serde_json::to_value(notices.all()).expect("JSON")[0]["reason"], json!("WaitingForServers"));
-    let seen = serde_json::from_str::<Seen>(&read("member.json")).expect("an answer");
-    assert!(seen.led && seen.member.is_some());
+    let seen = serde_json::from_str::<MemberReport>(&read("member.json")).expect("an answer");
+    assert!(seen.has_leader && seen.member.is_some());
 }

@@ -86,7 +86,7 @@ fn metrics() {
 #[test]
 fn default_ports() {
     let ports =
-        [port::WEBHOOK, port::ADMIN, port::WRAPPER, port::LABEL, port::DKRON_HTTP, port::DKRON_RPC, port::DKRON_SERF];
+        [port::WEBHOOK, port::ADMIN, port::WRAPPER, port::SIDECAR, port::DKRON_HTTP, port::DKRON_RPC, port::DKRON_SERF];
     assert_nothing_removed("ports.txt", ports.map(|port| port.to_string()));
 }
 

@@ -8,12 +8,12 @@ use dkron_ha::common::k8s::manifest;
 use dkron_ha::common::moment::Moment;
 use dkron_ha::common::protocol::desired_file;
 use dkron_ha::common::protocol::notices::Notices;
-use dkron_ha::common::protocol::state::State;
-use dkron_ha::job_backup::copies::{self, Copies, Live, Next, Version};
-use dkron_ha::job_backup::list::{self, Packer};
-use dkron_ha::pki::ca::authorities::{self, Authorities};
-use dkron_ha::pki::issue::{AUTHORITY_LIFE, Authority};
-use dkron_ha::wrapper::agent::Seen;
+use dkron_ha::common::protocol::state::WrapperState;
+use dkron_ha::job_backup::list::{self, JobListBuilder};
+use dkron_ha::job_backup::store::{self, BackupAction, ClusterBackup, LiveCluster, Version};
+use dkron_ha::pki::ca::ca_set::{self, CaSet};
+use dkron_ha::pki::issue::{CertificateAuthority, LONG_CA_LIFETIME};
+use dkron_ha::wrapper::agent::MemberReport;
 use dkron_ha::wrapper::disk::marker;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -51,8 +51,8 @@ fn the_desired_state_from_the_sidecar() {
 #[test]
 fn the_responses_of_the_wrapper() {
     let [state, member, notices] = ["state.json", "member.json", "notices.json"].map(json_file);
-    assert_keeps(&state, &serde_json::from_value::<State>(state.clone()).expect("a state"));
-    assert_keeps(&member, &serde_json::from_value::<Seen>(member.clone()).expect("a member"));
+    assert_keeps(&state, &serde_json::from_value::<WrapperState>(state.clone()).expect("a state"));
+    assert_keeps(&member, &serde_json::from_value::<MemberReport>(member.clone()).expect("a member"));
     assert_keeps(&notices, &serde_json::from_value::<Notices>(notices.clone()).expect("notices"));
 }
 
@@ -81,38 +81,44 @@ fn the_status_annotation_restores_the_plain_set() {
 /// The keys are generated here, so that the repository holds no private key.
 #[test]
 fn the_secret_with_the_ca() {
-    let create = |name| Arc::new(Authority::create(name, SystemTime::now(), AUTHORITY_LIFE).expect("a CA"));
+    let create =
+        |name| Arc::new(CertificateAuthority::create(name, SystemTime::now(), LONG_CA_LIFETIME).expect("a CA"));
     let [previous, current, next] = ["previous", "current", "next"].map(create);
-    let before = authorities::Data::from([
-        ("ca.crt".to_owned(), current.pem().into()),
+    let before = ca_set::SecretData::from([
+        ("ca.crt".to_owned(), current.certificate_pem().into()),
         ("ca.key".to_owned(), current.key_pem().into()),
-        ("next.crt".to_owned(), next.pem().into()),
+        ("next.crt".to_owned(), next.certificate_pem().into()),
         ("next.key".to_owned(), next.key_pem().into()),
-        ("previous.crt".to_owned(), previous.pem().into()),
+        ("previous.crt".to_owned(), previous.certificate_pem().into()),
     ]);
-    let mut after = authorities::Data::new();
-    Authorities::read(&before).expect("readable").write(&mut after);
+    let mut after = ca_set::SecretData::new();
+    CaSet::from_secret_data(&before).expect("readable").write_to(&mut after);
     assert_eq!(after, before);
 }
 
 #[test]
 fn the_secret_with_the_job_backup() {
-    let mut data: copies::Data = serde_json::from_value(json_file("jobs-secret.json")).expect("the data of a Secret");
+    let mut data: store::SecretData =
+        serde_json::from_value(json_file("jobs-secret.json")).expect("the data of a Secret");
     let names = |json: &[u8]| -> Value {
         let jobs: Vec<Value> = serde_json::from_slice(json).expect("a list of jobs");
         jobs.iter().map(|job| job["name"].clone()).collect()
     };
     for (version, expected) in [(Version::Previous, json!(["invoices"])), (Version::Kept, json!(["deleted"]))] {
-        let unpacked = list::unpack(&data[&copies::key("dkron", version)].0, list::LONGEST).expect("gzip");
+        let unpacked =
+            list::decompress(&data[&store::list_key("dkron", version)].0, list::MAX_JSON_BYTES).expect("gzip");
         assert_eq!(names(&unpacked), expected);
     }
-    let record = |data: &copies::Data| serde_json::from_slice::<Value>(&data["dkron_record.json"].0).expect("JSON");
+    let record =
+        |data: &store::SecretData| serde_json::from_slice::<Value>(&data["dkron_record.json"].0).expect("JSON");
     let mut expected = record(&data);
-    let no_jobs = Packer::new(list::LONGEST).finish().expect("a list");
-    let new_cluster = Live { id: "new".into(), bootstrapped: true, list: no_jobs };
+    let no_jobs = JobListBuilder::new(list::MAX_JSON_BYTES).finish().expect("a list");
+    let new_cluster = LiveCluster { id: "new".into(), bootstrapped: true, jobs: no_jobs };
     let now = "2026-12-25T12:00:00Z".parse().expect("a time");
-    let backup = Copies::open(&mut data, "billing", "dkron").expect("readable");
-    let Ok(Next::Restore(jobs, _)) = backup.reconcile(&new_cluster, now, Duration::ZERO) else { panic!("no restore") };
+    let backup = ClusterBackup::open(&mut data, "billing", "dkron").expect("readable");
+    let Ok(BackupAction::Restore(jobs, _)) = backup.reconcile(&new_cluster, now, Duration::ZERO) else {
+        panic!("no restore")
+    };
     assert_eq!(names(&jobs), json!(["invoices", "reminders"]));
     json_patch::merge(&mut expected, &json!({"clusterId": "new", "restoring": true}));
     assert_keeps(&expected, &record(&data));

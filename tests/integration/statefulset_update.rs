@@ -3,7 +3,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use dkron_ha::common::config::options::{Options, Rollout};
+use dkron_ha::common::config::options::{Options, RolloutMode};
 use dkron_ha::common::config::settings::Settings;
 use dkron_ha::injection::{Engine, NoClusters};
 use dkron_ha::webhook::admission::{Outcome, Reviewer};
@@ -58,7 +58,7 @@ fn admit(engine: &Engine, new: &Value, old: Option<&Value>) -> Admission {
     }
     let warnings = body["response"]["warnings"].as_array().into_iter().flatten();
     let warnings = warnings.filter_map(|line| line.as_str().map(str::to_owned)).collect();
-    Admission { object, outcome: response.tally.outcome, warnings }
+    Admission { object, outcome: response.labels.outcome, warnings }
 }
 
 /// Returns what the API server would store when `set` is created.
@@ -117,8 +117,8 @@ fn scaling_never_changes_the_template() {
 #[test]
 fn changed_webhook_defaults_never_change_the_template() {
     let stored = create(&uninjected_set());
-    let options = Options { grace: Some(900), initial_cluster_size: Some(7), ..Options::default() };
-    let settings = Settings { options: options.over(&Options::builtin()), ..Settings::default() };
+    let options = Options { grace_seconds: Some(900), initial_cluster_size: Some(7), ..Options::default() };
+    let settings = Settings { options: options.with_defaults(&Options::builtin()), ..Settings::default() };
     let upgraded_engine = Engine::new(settings, Box::new(NoClusters));
     for new in [uninjected_set(), stored.clone()] {
         assert_eq!(admit(&upgraded_engine, &new, Some(&stored)).object["spec"]["template"], stored["spec"]["template"]);
@@ -182,8 +182,8 @@ fn a_pod_of_an_uninjected_stateful_set_is_never_rejected() {
             "kind": {"group": "", "version": "v1", "kind": "Pod"}, "object": pod}
     });
     let response = engine().review(review.to_string().as_bytes()).unwrap();
-    assert_eq!(response.tally.outcome, Outcome::Skipped);
-    assert_eq!(response.tally.code.map(|code| code.to_string()).as_deref(), Some("DKHA-108"));
+    assert_eq!(response.labels.outcome, Outcome::Skipped);
+    assert_eq!(response.labels.code.map(|code| code.to_string()).as_deref(), Some("DKHA-108"));
 }
 
 #[test]
@@ -211,7 +211,7 @@ fn leader_last_sets_on_delete_and_keeps_it_on_update() {
     let reapplied = admit(&engine(), &changed, Some(&with_status));
     assert_ne!(reapplied.outcome, Outcome::Rejected, "the controller's status annotation must not count as unknown");
     assert_eq!(reapplied.object, changed);
-    let options = Options { rollout: Some(Rollout::LeaderLast), ..Options::builtin() };
+    let options = Options { rollout: Some(RolloutMode::LeaderLast), ..Options::builtin() };
     let leader_last_engine = Engine::new(Settings { options, ..Settings::default() }, Box::new(NoClusters));
     assert_eq!(
         admit(&leader_last_engine, &uninjected_set(), None).object["spec"]["updateStrategy"],

@@ -3,8 +3,8 @@
 //! The state machine is not modified. Instead, an [`Interceptor`] sits between it and its I/O, and corrupts its inputs
 //! or actions so that one safety rule has no effect.
 
-use dkron_ha::common::protocol::state::{Disk, Name, PROTOCOL, Phase, State, Status};
-use dkron_ha::wrapper::state_machine::{Action, Input, Look, Me, Told};
+use dkron_ha::common::protocol::state::{DiskState, MemberStatus, Name, PROTOCOL_VERSION, Phase, WrapperState};
+use dkron_ha::wrapper::state_machine::{Action, AddressPoll, Input, LocalServer, Reply};
 
 use crate::names::{Slot, ip_addr, ordinal_of, rpc_addr, set_of};
 use crate::world::{Event, World};
@@ -63,9 +63,9 @@ impl Interceptor {
     }
 
     /// Corrupts what the wrapper finds at startup.
-    pub fn corrupt_settings(&self, local: &mut Me) {
+    pub fn corrupt_settings(&self, local: &mut LocalServer) {
         if matches!(self.bug, Bug::IgnoresOwnDisk | Bug::IgnoresAllDisks) {
-            local.disk = Disk::Empty;
+            local.disk = DiskState::Empty;
             local.marker = None;
         }
     }
@@ -79,9 +79,9 @@ impl Interceptor {
             return self.shut_down_immediately(world, slot, input);
         }
         match input {
-            Input::Looked { pod, looks: results, .. } => self.corrupt_peer_poll(world, slot, pod, results),
+            Input::PeerPolled { pod, results, .. } => self.corrupt_peer_poll(world, slot, pod, results),
             // The wrapper recognises a stalled bootstrap by its empty Raft configuration.
-            Input::Raft(_, outcome)
+            Input::RaftListed(_, outcome)
                 if self.bug == Bug::IgnoresStalledBootstrap
                     && outcome.as_ref().is_ok_and(|configuration| configuration.servers.is_empty()) =>
             {
@@ -92,8 +92,8 @@ impl Interceptor {
         true
     }
 
-    fn corrupt_peer_poll(&self, world: &World, slot: Slot, pod: &Name, results: &mut Result<Vec<Look>, Name>) {
-        let wrapper_answered = results.iter().flatten().any(|result| matches!(result.wrapper, Told::Answer(_)));
+    fn corrupt_peer_poll(&self, world: &World, slot: Slot, pod: &Name, results: &mut Result<Vec<AddressPoll>, Name>) {
+        let wrapper_answered = results.iter().flatten().any(|result| matches!(result.wrapper, Reply::Answer(_)));
         let fakes_missing_peers = match self.bug {
             Bug::BootstrapsOnTimeout => world.now > self.wrapper_started_at + 60_000,
             Bug::AssumesMissingPeerIsEmpty => true,
@@ -102,15 +102,15 @@ impl Interceptor {
         let initial_size = world.sets[set_of(slot)].initial_size;
         let is_initial_peer = world.names.find_ordinal(pod).is_some_and(|ordinal| ordinal < initial_size);
         if fakes_missing_peers && !wrapper_answered && is_initial_peer {
-            let wrapper = Told::Answer(fake_empty_peer(world, slot, pod));
-            *results = Ok(vec![Look { ip: ip_addr(0), by_name: true, wrapper, dkron: Told::Silence }]);
+            let wrapper = Reply::Answer(fake_empty_peer(world, slot, pod));
+            *results = Ok(vec![AddressPoll { ip: ip_addr(0), from_dns: true, wrapper, dkron: Reply::NoResponse }]);
         }
         for result in results.iter_mut().flatten() {
-            let Told::Answer(state) = &mut result.wrapper else { continue };
+            let Reply::Answer(state) = &mut result.wrapper else { continue };
             match self.bug {
                 Bug::IgnoresAllDisks => hide_raft_state(state),
-                Bug::AssumesOtherProtocolIsEmpty if state.protocol != PROTOCOL => {
-                    state.protocol = PROTOCOL;
+                Bug::AssumesOtherProtocolIsEmpty if state.protocol != PROTOCOL_VERSION => {
+                    state.protocol = PROTOCOL_VERSION;
                     hide_raft_state(state);
                 }
                 Bug::SkipsIdentityCheck => {
@@ -121,7 +121,7 @@ impl Interceptor {
                 Bug::IgnoresNameConflict if world.dkron[slot].is_some() => {
                     let own_name = &world.names.nodes[ordinal_of(slot)];
                     for member in state.members.iter_mut().filter(|member| member.name == *own_name) {
-                        member.status = Status::Alive;
+                        member.status = MemberStatus::Alive;
                         member.ip = world.pods[slot].as_ref().map_or(member.ip, |pod| ip_addr(pod.ip));
                     }
                 }
@@ -138,8 +138,8 @@ impl Interceptor {
                 self.controls_shutdown = true;
                 if world.dkron[slot].is_some() { Action::Leave } else { Action::Exit(143) }
             }
-            Input::Left(_) if self.controls_shutdown => Action::Term,
-            Input::Ended(code) if self.controls_shutdown => Action::Exit(*code),
+            Input::Left(_) if self.controls_shutdown => Action::Terminate,
+            Input::DkronExited(code) if self.controls_shutdown => Action::Exit(*code),
             _ => return !self.controls_shutdown,
         };
         enqueue_action(world, slot, action);
@@ -155,12 +155,12 @@ impl Interceptor {
             match (self.bug, &*action) {
                 (Bug::LeavesWithoutRemovePeer, Action::RemovePeer { id, .. }) if *id == own_name && is_stopping => {
                     // The simulation ignores the replacement action.
-                    *action = Action::EndPlugins;
+                    *action = Action::KillPlugins;
                     world.enqueue(5, Event::FakeRemoval { slot: slot as u8 });
                 }
-                (Bug::LeaderRemovesItself, Action::HandOver(_)) => {
+                (Bug::LeaderRemovesItself, Action::TransferLeadership(_)) => {
                     if let Some(ip) = world.pods[slot].as_ref().map(|pod| pod.ip) {
-                        *action = Action::RemovePeer { at: rpc_addr(ip), id: own_name.clone() };
+                        *action = Action::RemovePeer { leader: rpc_addr(ip), id: own_name.clone() };
                     }
                 }
                 // This affects about one in seven requests.
@@ -168,7 +168,7 @@ impl Interceptor {
                     let is_running_peer = |peer: &Slot| *peer != slot && world.dkron[*peer].is_some();
                     if let Some(peer) = World::slots(set_of(slot)).find(is_running_peer) {
                         let id = world.names.nodes[ordinal_of(peer)].clone();
-                        enqueue_action(world, slot, Action::RemovePeer { at: *address, id });
+                        enqueue_action(world, slot, Action::RemovePeer { leader: *address, id });
                     }
                 }
                 _ => {}
@@ -183,17 +183,17 @@ fn enqueue_action(world: &mut World, slot: Slot, action: Action) {
     world.enqueue(2, Event::ForceAction { slot: slot as u8, action: Box::new(action) });
 }
 
-fn hide_raft_state(state: &mut State) {
-    state.disk = Disk::Empty;
+fn hide_raft_state(state: &mut WrapperState) {
+    state.disk = DiskState::Empty;
     state.raft = None;
     state.owner = None;
     state.formed = false;
 }
 
 /// Returns the state of a peer that has an empty disk and is waiting for the bootstrap.
-fn fake_empty_peer(world: &World, slot: Slot, pod: &Name) -> State {
-    State {
-        protocol: PROTOCOL,
+fn fake_empty_peer(world: &World, slot: Slot, pod: &Name) -> WrapperState {
+    WrapperState {
+        protocol: PROTOCOL_VERSION,
         version: "0".into(),
         namespace: world.names.namespaces[set_of(slot)].clone(),
         cluster: world.names.cluster.clone(),
@@ -202,7 +202,7 @@ fn fake_empty_peer(world: &World, slot: Slot, pod: &Name) -> State {
         node: pod.clone(),
         ip: None,
         phase: Phase::Waiting,
-        disk: Disk::Empty,
+        disk: DiskState::Empty,
         owner: None,
         formed: false,
         expecting: false,

@@ -4,8 +4,8 @@
 
 use std::net::IpAddr;
 
-use dkron_ha::common::protocol::state::{Name, PROTOCOL, Phase};
-use dkron_ha::wrapper::state_machine::{Input, Look, Told};
+use dkron_ha::common::protocol::state::{Name, PROTOCOL_VERSION, Phase};
+use dkron_ha::wrapper::state_machine::{AddressPoll, Input, Reply};
 
 use crate::coverage::Counter;
 use crate::driver::{Wrapper, node_clock};
@@ -53,24 +53,24 @@ impl World {
     /// Polls a peer at its known address. If the peer does not answer there, also tries the address from DNS.
     fn poll_peer(&mut self, slot: Slot, ordinal: usize, pod: Name, known_ip: Option<IpAddr>) {
         let known_ip = known_ip.and_then(pod_ip);
-        let mut results: Vec<Look> = known_ip.into_iter().map(|ip| self.poll_address(slot, ip, false)).collect();
-        let reached_peer = |result: &Look| match &result.wrapper {
-            Told::Answer(state) => state.pod == pod,
-            _ => matches!(result.dkron, Told::Answer(_)),
+        let mut results: Vec<AddressPoll> = known_ip.into_iter().map(|ip| self.poll_address(slot, ip, false)).collect();
+        let reached_peer = |result: &AddressPoll| match &result.wrapper {
+            Reply::Answer(state) => state.pod == pod,
+            _ => matches!(result.dkron, Reply::Answer(_)),
         };
         if !results.iter().any(reached_peer) {
             let dns_ip = self.resolve_peer(set_of(slot), ordinal).filter(|ip| Some(*ip) != known_ip);
             results.extend(dns_ip.map(|ip| self.poll_address(slot, ip, true)));
         }
-        let timed_out = |result: &&Look| {
-            let wrapper_answered = matches!(result.wrapper, Told::Answer(_));
-            !wrapper_answered && (result.dkron == Told::Silence || result.wrapper == Told::Silence)
+        let timed_out = |result: &&AddressPoll| {
+            let wrapper_answered = matches!(result.wrapper, Reply::Answer(_));
+            !wrapper_answered && (result.dkron == Reply::NoResponse || result.wrapper == Reply::NoResponse)
         };
         let timeout_count = results.iter().filter(timed_out).count() as u64;
         let latency = self.random.between(2, 25) + timeout_count * POLL_TIMEOUT;
         let results = if results.is_empty() { Err(self.names.error.clone()) } else { Ok(results) };
         let started_at = node_clock(slot, self.now).at;
-        self.send_input(slot, latency, Input::Looked { pod, asked: started_at, looks: results });
+        self.send_input(slot, latency, Input::PeerPolled { pod, started_at, results });
     }
 
     fn resolve_peer(&mut self, set: usize, ordinal: usize) -> Option<Ip> {
@@ -79,33 +79,35 @@ impl World {
     }
 
     /// Queries the wrapper at `ip`. dkron is only queried if no wrapper answers with the caller's protocol version.
-    fn poll_address(&mut self, from: Slot, ip: Ip, from_dns: bool) -> Look {
-        let result = |wrapper, dkron| Look { ip: ip_addr(ip), by_name: from_dns, wrapper, dkron };
-        let Some(target) = self.reachable_slot_at(from, ip) else { return result(Told::Silence, Told::Silence) };
+    fn poll_address(&mut self, from: Slot, ip: Ip, from_dns: bool) -> AddressPoll {
+        let result = |wrapper, dkron| AddressPoll { ip: ip_addr(ip), from_dns, wrapper, dkron };
+        let Some(target) = self.reachable_slot_at(from, ip) else {
+            return result(Reply::NoResponse, Reply::NoResponse);
+        };
         let is_same_set = set_of(target) == set_of(from);
         if !is_same_set {
             self.coverage.count(Counter::PolledOtherSet);
         }
         let wrapper_reply = match &self.wrappers[target] {
-            _ if self.network.is_wrapper_port_blocked(from, target) => Told::Silence,
+            _ if self.network.is_wrapper_port_blocked(from, target) => Reply::NoResponse,
             Some(wrapper) => {
                 let mut state = wrapper.machine.state(node_clock(target, self.now));
                 // `OtherProtocol` pods run the current code. Their version is faked by changing it whenever exactly one
                 // side is such a pod, so that two of them still understand each other.
                 let uses_other_protocol = |slot: Slot| self.is_pod_kind(slot, PodKind::OtherProtocol);
                 state.protocol += u32::from(uses_other_protocol(target) != uses_other_protocol(from));
-                let is_incompatible = state.protocol != PROTOCOL;
+                let is_incompatible = state.protocol != PROTOCOL_VERSION;
                 // Knowing who polled it only matters to a wrapper that is waiting to start dkron. The first release
                 // does not identify itself in its polls.
                 if state.phase == Phase::Waiting && is_same_set && !self.is_pod_kind(from, PodKind::FirstRelease) {
-                    self.send_input(target, 1, Input::SeenBy(self.names.nodes[ordinal_of(from)].clone()));
+                    self.send_input(target, 1, Input::PolledBy(self.names.nodes[ordinal_of(from)].clone()));
                 }
                 let dkron_view = self.query_dkron(target).filter(|_| is_incompatible);
-                return result(Told::Answer(state), dkron_view.map_or(Told::Silence, Told::Answer));
+                return result(Reply::Answer(state), dkron_view.map_or(Reply::NoResponse, Reply::Answer));
             }
-            None => Told::Nobody,
+            None => Reply::Refused,
         };
-        result(wrapper_reply, self.query_dkron(target).map_or(Told::Nobody, Told::Answer))
+        result(wrapper_reply, self.query_dkron(target).map_or(Reply::Refused, Reply::Answer))
     }
 
     /// Polls the local dkron, and passes the result to the state machine without delay.
@@ -119,6 +121,6 @@ impl World {
         }
         wrapper.local_timer.reset(now);
         let view = self.query_dkron(slot);
-        self.step_wrapper(slot, Input::Own(view));
+        self.step_wrapper(slot, Input::LocalPolled(view));
     }
 }

@@ -7,10 +7,10 @@ use std::cell::Cell;
 use std::net::IpAddr;
 
 use dkron_ha::common::moment::{Moment, Now};
-use dkron_ha::common::protocol::state::{Name, State};
+use dkron_ha::common::protocol::state::{Name, WrapperState};
 use dkron_ha::wrapper::state_machine::{
-    Action, Configuration, DkronView, Generation, Health, Input, Launch, Look, Me, Pace, PeerName, Prepare, Reason,
-    Storage, Told,
+    Action, AddressPoll, DiskPreparation, DkronVersion, DkronView, Health, Input, Launch, LocalServer, PeerName,
+    PollIntervals, RaftConfiguration, Reason, Reply, Storage,
 };
 use released::init::procedure as old;
 use serde::Serialize;
@@ -35,59 +35,59 @@ fn via_json<A: Serialize, B: DeserializeOwned>(value: &A) -> B {
 }
 
 fn to_old_time(now: Now) -> old::Now {
-    old::Now { at: old::Moment(now.at.0), in_second: now.in_second }
+    old::Now { at: old::Moment(now.at.0), in_second: now.subsec_millis }
 }
 
-fn to_old_reply<A, B>(reply: Told<A>, convert: impl FnOnce(A) -> B) -> old::Told<B> {
+fn to_old_reply<A, B>(reply: Reply<A>, convert: impl FnOnce(A) -> B) -> old::Told<B> {
     match reply {
-        Told::Answer(answer) => old::Told::Answer(convert(answer)),
-        Told::Unreadable => old::Told::Unreadable,
-        Told::Nobody => old::Told::Nobody,
-        Told::Silence => old::Told::Silence,
+        Reply::Answer(answer) => old::Told::Answer(convert(answer)),
+        Reply::Unreadable => old::Told::Unreadable,
+        Reply::Refused => old::Told::Nobody,
+        Reply::NoResponse => old::Told::Silence,
     }
 }
 
 fn to_old_view(view: DkronView) -> old::DkronView {
-    old::DkronView { leader: via_json(&view.leader), leads: view.leads, members: via_json(&view.members) }
+    old::DkronView { leader: via_json(&view.leader), leads: view.is_leader, members: via_json(&view.members) }
 }
 
 /// Converts a peer's state. If the peer runs the first release, its original state is in `version`: see
 /// [`Released::state`].
-fn to_old_state(state: &State) -> old::State {
+fn to_old_state(state: &WrapperState) -> old::State {
     serde_json::from_str(&state.version).unwrap_or_else(|_| via_json(state))
 }
 
-fn to_old_poll_result(result: Look) -> old::Look {
+fn to_old_poll_result(result: AddressPoll) -> old::Look {
     let wrapper = to_old_reply(result.wrapper, |state| old::State { protocol: state.protocol, ..to_old_state(&state) });
-    old::Look { ip: result.ip, by_name: result.by_name, wrapper, dkron: to_old_reply(result.dkron, to_old_view) }
+    old::Look { ip: result.ip, by_name: result.from_dns, wrapper, dkron: to_old_reply(result.dkron, to_old_view) }
 }
 
-fn to_old_version(version: Generation) -> old::Generation {
-    if version == Generation::Three { old::Generation::Three } else { old::Generation::Four }
+fn to_old_version(version: DkronVersion) -> old::Generation {
+    if version == DkronVersion::V3 { old::Generation::Three } else { old::Generation::Four }
 }
 
 fn to_old_input(input: Input) -> old::Input {
     match input {
         // The first release has no equivalent of the last three inputs.
-        Input::Tick | Input::SeenBy(_) | Input::Probed { .. } | Input::Logs(_) => old::Input::Tick,
+        Input::Tick | Input::PolledBy(_) | Input::Probed { .. } | Input::LogPositions(_) => old::Input::Tick,
         Input::Stop => old::Input::Stop,
-        Input::Looked { pod, asked: started_at, looks: results } => {
+        Input::PeerPolled { pod, started_at, results } => {
             let results = results.map(|results| results.into_iter().map(to_old_poll_result).collect());
             old::Input::Looked { pod, asked: old::Moment(started_at.0), looks: results }
         }
-        Input::Own(view) => old::Input::Own(view.map(to_old_view)),
+        Input::LocalPolled(view) => old::Input::Own(view.map(to_old_view)),
         Input::Desired(desired, written_at) => old::Input::Desired(via_json(&desired), old::Moment(written_at.0)),
-        Input::Generation(version) => old::Input::Generation(to_old_version(version)),
-        Input::Ended(code) => old::Input::Ended(code),
-        Input::Raft(address, outcome) => {
+        Input::DkronVersion(version) => old::Input::Generation(to_old_version(version)),
+        Input::DkronExited(code) => old::Input::Ended(code),
+        Input::RaftListed(address, outcome) => {
             let convert =
-                |Configuration { servers, leader }| old::Configuration { servers: via_json(&servers), leader };
+                |RaftConfiguration { servers, leader }| old::Configuration { servers: via_json(&servers), leader };
             old::Input::Raft(address, outcome.map(convert))
         }
-        Input::Removed(id, outcome) => old::Input::Removed(id, outcome),
-        Input::HandedOver(target, outcome) => old::Input::HandedOver(target, outcome),
+        Input::PeerRemoved(id, outcome) => old::Input::Removed(id, outcome),
+        Input::TransferRequested(target, outcome) => old::Input::HandedOver(target, outcome),
         Input::Left(outcome) => old::Input::Left(outcome),
-        Input::Busy(outcome) => old::Input::Busy(outcome.map(|runs| runs.local)),
+        Input::RunsCounted(outcome) => old::Input::Busy(outcome.map(|runs| runs.local)),
     }
 }
 
@@ -95,29 +95,31 @@ fn from_old_action(action: old::Action) -> Action {
     match action {
         old::Action::Start(launch) => {
             let disk = match &launch.disk {
-                old::Prepare::Keep => Prepare::Keep,
-                old::Prepare::MoveAside => Prepare::MoveAside,
-                old::Prepare::Recover(servers) => Prepare::Recover(via_json(servers)),
+                old::Prepare::Keep => DiskPreparation::Keep,
+                old::Prepare::MoveAside => DiskPreparation::MoveAside,
+                old::Prepare::Recover(servers) => DiskPreparation::WritePeersJson(via_json(servers)),
             };
-            Action::Start(Launch { join: launch.join, expect: launch.expect, disk })
+            Action::Start(Launch { join: launch.join, bootstrap_expect: launch.expect, disk })
         }
-        old::Action::Term => Action::Term,
+        old::Action::Term => Action::Terminate,
         old::Action::Kill => Action::Kill,
-        old::Action::EndPlugins => Action::EndPlugins,
+        old::Action::EndPlugins => Action::KillPlugins,
         old::Action::ListRaft(address) => Action::ListRaft(address),
-        old::Action::RemovePeer { at, id } => Action::RemovePeer { at, id },
-        old::Action::HandOver(target) => Action::HandOver(target),
+        old::Action::RemovePeer { at, id } => Action::RemovePeer { leader: at, id },
+        old::Action::HandOver(target) => Action::TransferLeadership(target),
         old::Action::Leave => Action::Leave,
-        old::Action::AskBusy => Action::AskBusy { led_until: Moment::default() },
-        old::Action::Mark(marker) => Action::Mark(via_json(&marker)),
-        old::Action::Look => Action::Look,
-        old::Action::Say(message) => Action::Say(Reason::Failed("released", message.to_string().into())),
+        old::Action::AskBusy => Action::CountRuns { led_until: Moment::default() },
+        old::Action::Mark(marker) => Action::WriteMarker(via_json(&marker)),
+        old::Action::Look => Action::PollNow,
+        old::Action::Say(message) => {
+            Action::Log(Reason::RequestFailed { operation: "released", error: message.to_string().into() })
+        }
         old::Action::Exit(code) => Action::Exit(code),
     }
 }
 
 impl Released {
-    pub fn new(local: Me) -> Self {
+    pub fn new(local: LocalServer) -> Self {
         let size = u32::try_from(local.peers.len()).ok();
         let old_local = old::Me {
             namespace: local.namespace,
@@ -132,12 +134,12 @@ impl Released {
                 Storage::Persistent => old::Storage::Persistent,
                 Storage::Ephemeral => old::Storage::Ephemeral,
             },
-            generation: to_old_version(local.generation),
-            grace: local.grace,
+            generation: to_old_version(local.dkron_version),
+            grace: local.grace_period,
             rpc_port: local.rpc_port,
             disk: via_json(&local.disk),
             marker: local.marker.map(|marker| via_json(&marker)),
-            founding: local.new_id,
+            founding: local.new_cluster_id,
         };
         let machine = old::Procedure::new(old_local);
         Self { machine, now: Cell::default(), start_unconfirmed: false, last_coded_message: None }
@@ -154,7 +156,7 @@ impl Released {
         let actions: Vec<_> = old_actions.into_iter().map(from_old_action).collect();
         self.start_unconfirmed = actions.iter().any(|action| matches!(action, Action::Start(_)));
         for action in &actions {
-            if let Action::Say(reason) = action {
+            if let Action::Log(reason) = action {
                 let message = reason.to_string();
                 if message.contains("DKHA-") {
                     self.last_coded_message = Some(message.into());
@@ -168,9 +170,9 @@ impl Released {
         Moment(self.machine.next(to_old_time(now)).0)
     }
 
-    pub fn poll_intervals(&self) -> Pace {
+    pub fn poll_intervals(&self) -> PollIntervals {
         let intervals = self.machine.pace();
-        Pace { peers: intervals.peers, own: intervals.own }
+        PollIntervals { peers: intervals.peers, local: intervals.own }
     }
 
     pub fn peers(&self) -> Vec<(PeerName, Option<IpAddr>)> {
@@ -180,10 +182,10 @@ impl Released {
 
     /// Returns the state in the current format. The old format has fields that the current one lacks, so the whole old
     /// state is also passed as JSON in `version`, where peers of the first release read it.
-    pub fn state(&self, now: Now) -> State {
+    pub fn state(&self, now: Now) -> WrapperState {
         let state = self.machine.state(to_old_time(now));
         let original_json = serde_json::to_string(&state).expect("protocol types serialize to JSON").into();
-        State { version: original_json, reason: self.last_coded_message.clone(), ..via_json(&state) }
+        WrapperState { version: original_json, reason: self.last_coded_message.clone(), ..via_json(&state) }
     }
 
     pub fn health(&self) -> Health {

@@ -3,15 +3,15 @@
 use std::net::IpAddr;
 
 use dkron_ha::common::moment::{Moment, Now};
-use dkron_ha::common::protocol::state::State;
-use dkron_ha::wrapper::state_machine::{Action, Health, Input, Me, Pace, PeerName, Procedure};
+use dkron_ha::common::protocol::state::WrapperState;
+use dkron_ha::wrapper::state_machine::{Action, Health, Input, LocalServer, PeerName, PollIntervals, StateMachine};
 
 #[cfg(feature = "released")]
 use crate::released::Released;
 
 #[derive(Debug)]
 pub enum VersionedStateMachine {
-    Current(Box<Procedure>),
+    Current(Box<StateMachine>),
     /// The state machine of the first release.
     #[cfg(feature = "released")]
     Released(Box<Released>),
@@ -30,13 +30,13 @@ macro_rules! dispatch {
 
 impl VersionedStateMachine {
     /// `use_first_release` is ignored unless the feature `released` is enabled.
-    pub fn new(local: Me, use_first_release: bool) -> Self {
+    pub fn new(local: LocalServer, use_first_release: bool) -> Self {
         #[cfg(feature = "released")]
         if use_first_release {
             return Self::Released(Box::new(Released::new(local)));
         }
         let _ = use_first_release;
-        Self::Current(Box::new(Procedure::new(local)))
+        Self::Current(Box::new(StateMachine::new(local)))
     }
 
     pub fn step(&mut self, now: Now, input: Input) -> Vec<Action> {
@@ -45,15 +45,15 @@ impl VersionedStateMachine {
 
     pub fn next_tick(&self, now: Now) -> Moment {
         match self {
-            Self::Current(machine) => machine.next(now),
+            Self::Current(machine) => machine.next_tick(now),
             #[cfg(feature = "released")]
             Self::Released(machine) => machine.next_tick(now),
         }
     }
 
-    pub fn poll_intervals(&self) -> Pace {
+    pub fn poll_intervals(&self) -> PollIntervals {
         match self {
-            Self::Current(machine) => machine.pace(),
+            Self::Current(machine) => machine.poll_intervals(),
             #[cfg(feature = "released")]
             Self::Released(machine) => machine.poll_intervals(),
         }
@@ -64,7 +64,7 @@ impl VersionedStateMachine {
         dispatch!(self, machine => machine.peers())
     }
 
-    pub fn state(&self, now: Now) -> State {
+    pub fn state(&self, now: Now) -> WrapperState {
         dispatch!(self, machine => machine.state(now))
     }
 

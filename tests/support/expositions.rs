@@ -3,34 +3,36 @@
 use std::time::Duration;
 
 use dkron_ha::common::diagnostics;
-use dkron_ha::pki::ca::Observer as _;
+use dkron_ha::pki::ca::ReconcileMetrics as _;
 use dkron_ha::sidecar;
-use dkron_ha::webhook::admission::{Outcome, Tally};
+use dkron_ha::webhook::admission::{Outcome, ReviewLabels};
 use dkron_ha::webhook::server;
-use dkron_ha::wrapper::http_server::board::{Counters, Snapshot};
+use dkron_ha::wrapper::http_server::shared_status::{Counters, Snapshot};
 use dkron_ha::wrapper::state_machine::Health;
 use serde_json::json;
 
 pub fn webhook() -> String {
     let metrics = server::Metrics::new();
-    metrics
-        .answered(&Tally { kind: "Pod", operation: "CREATE", outcome: Outcome::Patched, code: None }, Duration::ZERO);
-    metrics.refused(hyper::StatusCode::NOT_FOUND);
-    metrics.handshake_failed("tls");
-    metrics.authority(0);
-    metrics.readiness(None);
-    metrics.asked("read_secret", "done");
-    metrics.text().expect("a text")
+    metrics.record_review(
+        &ReviewLabels { kind: "Pod", operation: "CREATE", outcome: Outcome::Patched, code: None },
+        Duration::ZERO,
+    );
+    metrics.record_http_error(hyper::StatusCode::NOT_FOUND);
+    metrics.record_handshake_failure("tls");
+    metrics.set_ca_expiry(0);
+    metrics.set_readiness(None);
+    metrics.record_api_request("read_secret", "done");
+    metrics.render().expect("a text")
 }
 
 pub fn sidecar() -> String {
     let metrics = sidecar::Metrics::default();
-    metrics.polled(None);
-    metrics.patched(true, true);
-    metrics.read(true);
-    metrics.told("written");
-    metrics.copy_problem(Some(diagnostics::COPY_TOO_LARGE));
-    metrics.text().expect("a text")
+    metrics.record_poll(None);
+    metrics.record_patch(true, true);
+    metrics.record_read(true);
+    metrics.record_event("written");
+    metrics.set_backup_problem(Some(diagnostics::BACKUP_TOO_LARGE));
+    metrics.render().expect("a text")
 }
 
 pub fn wrapper() -> String {
@@ -38,7 +40,7 @@ pub fn wrapper() -> String {
         "protocol": 1, "version": "0", "namespace": "billing", "cluster": "dkron", "pod": "dkron-0", "node": "dkron-0",
         "phase": "serving", "disk": "state", "formed": true, "up": true, "voterFor": 1000, "raft": [],
     });
-    dkron_ha::wrapper::http_server::metrics::text(&Snapshot {
+    dkron_ha::wrapper::http_server::metrics::render(&Snapshot {
         health: Health { live: Ok(String::new()), ready: Ok(String::new()) },
         state: Some(serde_json::from_value(state).expect("a state")),
         counters: Counters::default(),

@@ -9,10 +9,10 @@ use kube::Client;
 use serde_json::Value;
 use tokio::time::timeout;
 
-use crate::cli::check::{ApiError, ApiResult, each, object_name, text};
+use crate::cli::check::{ApiError, ApiResult, array_items, object_name, str_or_empty};
 use crate::cli::status::env_value;
 use crate::common::names::{env, label, port};
-use crate::job_backup::dkron::Dkron;
+use crate::job_backup::dkron::DkronTransport;
 
 /// Without this limit, the API server would wait 30 seconds for a pod on a dead node.
 const POD_TIMEOUT: Duration = Duration::from_secs(4);
@@ -25,7 +25,7 @@ pub struct PodProxy<'a> {
 
 impl<'a> PodProxy<'a> {
     pub fn new(client: &'a Client, pod: &Value, port: &str) -> Self {
-        let namespace = text(&pod["metadata"]["namespace"]);
+        let namespace = str_or_empty(&pod["metadata"]["namespace"]);
         Self { client, base_path: format!("/api/v1/namespaces/{namespace}/pods/{}:{port}/proxy", object_name(pod)) }
     }
 
@@ -47,11 +47,12 @@ impl<'a> PodProxy<'a> {
         let namespace = client.default_namespace();
         let path = format!("/api/v1/namespaces/{namespace}/pods?labelSelector={}", label::SERVER_OF);
         let pods = super::get(client, &path).await?;
-        let clusters = each(&pods["items"]).map(|pod| text(&pod["metadata"]["labels"][label::SERVER_OF])).collect();
+        let clusters =
+            array_items(&pods["items"]).map(|pod| str_or_empty(&pod["metadata"]["labels"][label::SERVER_OF])).collect();
         let description = format!("running dkron cluster in namespace {namespace}");
         let cluster = super::select_cluster(cluster, &clusters, &description)?;
         let is_leader = |labels: &Value| labels[label::SERVER_OF] == cluster && labels[label::LEADER] == "true";
-        let leader = each(&pods["items"])
+        let leader = array_items(&pods["items"])
             .find(|pod| is_leader(&pod["metadata"]["labels"]))
             .with_context(|| format!("cluster {cluster} has no leader; run `dkron-ha status` to see why"))?;
         Ok(Self::to_dkron(client, leader))
@@ -71,7 +72,7 @@ fn port_from_env(pod: &Value, variable: &str) -> Option<u16> {
     env_value(pod, variable)?.parse().ok()
 }
 
-impl Dkron for PodProxy<'_> {
+impl DkronTransport for PodProxy<'_> {
     async fn request(&self, method: Method, path: &str, json: Vec<u8>) -> Result<Response<Body>, String> {
         let path = format!("{}{path}", self.base_path);
         let request = super::build_request(method, &path, json).map_err(|error| error.to_string())?;

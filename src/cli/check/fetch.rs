@@ -12,12 +12,14 @@ use serde_json::{Value, json};
 use crate::cli::api_client::{PodProxy, get, send};
 use crate::cli::check::installation::{FIX_INSTALL_AS_ADMIN, FIX_REINSTALL};
 use crate::cli::check::namespace::{self, NamespaceSnapshot};
-use crate::cli::check::{ApiError, ApiResult, CheckResult, Outcome, installation, list_items, object_name, text};
-use crate::cli::offline::pods_of;
+use crate::cli::check::{
+    ApiError, ApiResult, CheckResult, Outcome, installation, list_items, object_name, str_or_empty,
+};
+use crate::cli::offline::pods_for_workload;
 use crate::cli::status::fetch::with_stateful_set_kind;
 use crate::common::names::object::INSTALLATION;
 use crate::common::names::{label, path};
-use crate::controller::resource;
+use crate::controller::api_resource;
 use crate::injection::uninject::is_injected;
 use crate::install;
 
@@ -54,7 +56,7 @@ pub async fn run_checks(
 async fn check_before_install(client: &Client, install_namespace: &str) -> Vec<CheckResult> {
     let objects = required_objects(install_namespace, &Value::Null);
     let review_create = |object| {
-        let kind = resource(object);
+        let kind = api_resource(object);
         let permission =
             json!({"verb": "create", "group": kind.group, "resource": kind.plural, "namespace": install_namespace});
         review_access(client, None, permission)
@@ -182,7 +184,7 @@ async fn check_namespace(client: &Client, name: &str, install_namespace: &str) -
     };
     // Dry-run one pod per StatefulSet, preferring one that is missing, because Kubernetes will create that one next.
     let pod_to_test = |set: &Value| {
-        let mut pod = pods_of(&with_stateful_set_kind(set)).into_iter().min_by_key(pod_exists)?;
+        let mut pod = pods_for_workload(&with_stateful_set_kind(set)).into_iter().min_by_key(pod_exists)?;
         pod["metadata"]["ownerReferences"][0]["uid"] = set["metadata"]["uid"].clone();
         Some(pod).filter(|pod| pod["metadata"]["labels"][label::INJECT] != "false")
     };
@@ -206,7 +208,7 @@ async fn check_namespace(client: &Client, name: &str, install_namespace: &str) -
 /// default flags.
 fn required_objects(install_namespace: &str, deployment: &Value) -> Vec<Value> {
     let options = installation::minimal_options(install_namespace, deployment);
-    install::installation(&options).into_iter().map(|(_, object)| object).collect()
+    install::installation_objects(&options).into_iter().map(|(_, object)| object).collect()
 }
 
 /// Asks the API server whether `user` has a permission. `None` stands for the user who runs this command.
@@ -226,10 +228,10 @@ fn is_terminating(object: &Value) -> bool {
 
 /// Returns `""` for a cluster-scoped object.
 fn namespace_of(object: &Value) -> &str {
-    text(&object["metadata"]["namespace"])
+    str_or_empty(&object["metadata"]["namespace"])
 }
 
 /// Returns the API path for objects of the same kind as `object`. An empty `namespace` means cluster scope.
 fn collection_path(object: &Value, namespace: &str) -> String {
-    DynamicObject::url_path(&resource(object), Some(namespace).filter(|name| !name.is_empty()))
+    DynamicObject::url_path(&api_resource(object), Some(namespace).filter(|name| !name.is_empty()))
 }

@@ -8,10 +8,10 @@ use serde_json::{Value, json};
 use x509_parser::pem::Pem;
 
 use super::namespace::image_pull_faults;
-use super::{ApiResult, CheckResult, Fault, Findings, each, object_name, optional_object, text};
+use super::{ApiResult, CheckResult, Fault, Findings, array_items, object_name, optional_object, str_or_empty};
 use crate::common::config::settings::Settings;
 use crate::common::diagnostics;
-use crate::install::{Certificates, Guard, Install};
+use crate::install::{Certificates, GuardAction, InstallOptions};
 
 pub const FIX_REINSTALL: &str = "dkron-ha manifests | kubectl apply -f -  # add your usual flags, or use helm upgrade";
 pub const FIX_INSTALL_AS_ADMIN: &str = "install as a cluster administrator";
@@ -29,7 +29,7 @@ const MIN_CA_DAYS: i64 = 6;
 
 /// Checks the response of the API server's `/version`.
 pub fn check_version(version_info: &Value) -> CheckResult {
-    let version = text(&version_info["gitVersion"]);
+    let version = str_or_empty(&version_info["gitVersion"]);
     let mut numbers = version.trim_start_matches('v').split('.').map(|number| number.parse().unwrap_or(0));
     let major_and_minor = numbers.next().zip(numbers.next());
     let minimum = format!("{}.{}", MIN_KUBERNETES_VERSION.0, MIN_KUBERNETES_VERSION.1);
@@ -37,21 +37,21 @@ pub fn check_version(version_info: &Value) -> CheckResult {
     if major_and_minor.is_none_or(|version| version < MIN_KUBERNETES_VERSION) {
         let problem = format!("the API server reports version {version}");
         let fix = format!("upgrade Kubernetes to {minimum} or newer");
-        faults.push(Fault::new(diagnostics::OLD_KUBERNETES, problem, fix));
+        faults.push(Fault::new(diagnostics::KUBERNETES_TOO_OLD, problem, fix));
     }
     CheckResult::new(format!("Kubernetes {version} is {minimum} or newer"), "Kubernetes is too old", Ok(faults))
 }
 
 /// Infers installation options from the flags of the webhook's Deployment. All optional objects are turned off, so the
 /// options produce only the objects that must exist.
-pub fn minimal_options(namespace: &str, deployment: &Value) -> Install {
-    let args = each(&deployment["spec"]["template"]["spec"]["containers"][0]["args"]);
-    let has_flag = |flag| args.clone().any(|arg| text(arg).starts_with(flag));
-    Install {
+pub fn minimal_options(namespace: &str, deployment: &Value) -> InstallOptions {
+    let args = array_items(&deployment["spec"]["template"]["spec"]["containers"][0]["args"]);
+    let has_flag = |flag| args.clone().any(|arg| str_or_empty(arg).starts_with(flag));
+    InstallOptions {
         settings: Settings { namespace: namespace.into(), ..Settings::default() },
         certificates: if has_flag("--cert-dir") { Certificates::Files(None) } else { Certificates::BuiltInCa },
         controller: !has_flag("--controller=never"),
-        guard: Guard::Off,
+        guard: GuardAction::Off,
         replicas: 1,
         network_policy: None,
         priority_class: None,
@@ -64,30 +64,34 @@ pub fn check_objects_exist(objects: &[(&Value, ApiResult)]) -> Findings {
     let mut missing = Vec::new();
     for (desired, response) in objects {
         let Some(stored) = optional_object(response)? else {
-            missing.push(format!("{} {}", text(&desired["kind"]), object_name(desired)));
+            missing.push(format!("{} {}", str_or_empty(&desired["kind"]), object_name(desired)));
             continue;
         };
-        for webhook in each(&desired["webhooks"]) {
-            if !each(&stored["webhooks"]).any(|existing| existing["name"] == webhook["name"]) {
-                missing.push(format!("webhook {}", text(&webhook["name"])));
+        for webhook in array_items(&desired["webhooks"]) {
+            if !array_items(&stored["webhooks"]).any(|existing| existing["name"] == webhook["name"]) {
+                missing.push(format!("webhook {}", str_or_empty(&webhook["name"])));
             }
         }
     }
     if missing.is_empty() {
         return Ok(Vec::new());
     }
-    Ok(vec![Fault::new(diagnostics::NOT_INSTALLED, format!("missing: {}", missing.join(", ")), FIX_REINSTALL)])
+    Ok(vec![Fault::new(
+        diagnostics::INSTALLATION_INCOMPLETE,
+        format!("missing: {}", missing.join(", ")),
+        FIX_REINSTALL,
+    )])
 }
 
 /// Checks that every webhook's `caBundle` has a certificate that is not about to expire. `now` is a Unix timestamp.
 pub fn check_ca_bundle(webhook_configuration: &Value, now: i64) -> CheckResult {
     let latest_expiry = |webhook: &Value| {
-        let pem = STANDARD.decode(text(&webhook["clientConfig"]["caBundle"])).ok()?;
+        let pem = STANDARD.decode(str_or_empty(&webhook["clientConfig"]["caBundle"])).ok()?;
         let certificates = Pem::iter_from_buffer(&pem).map_while(Result::ok);
         certificates.filter_map(|pem| Some(pem.parse_x509().ok()?.validity().not_after.timestamp())).max()
     };
     // `None` sorts first, so a single webhook without a certificate fails the check.
-    let expiry = each(&webhook_configuration["webhooks"]).map(latest_expiry).min().flatten();
+    let expiry = array_items(&webhook_configuration["webhooks"]).map(latest_expiry).min().flatten();
     check_expiry("the webhook's caBundle", expiry, now, MIN_CA_DAYS)
 }
 
@@ -97,7 +101,7 @@ pub fn check_serving_certificate(pod: &Value, metrics: ApiResult, now: i64) -> C
     let parse_expiry = |line: &str| line.strip_prefix("dkron_ha_certificate_expiry_seconds ")?.parse().ok();
     match metrics {
         Ok(metrics) => {
-            let expiry = text(&metrics).lines().find_map(parse_expiry);
+            let expiry = str_or_empty(&metrics).lines().find_map(parse_expiry);
             check_expiry(&subject, expiry, now, MIN_SERVING_CERTIFICATE_DAYS)
         }
         Err(error) => CheckResult::unknown(format!("{subject} is valid"), error),
@@ -119,18 +123,18 @@ fn check_expiry(subject: &str, expiry: Option<i64>, now: i64, min_days: i64) -> 
     CheckResult::new(
         format!("{subject} is valid"),
         format!("{subject} is missing, expired or about to expire"),
-        Ok(vec![Fault::new(diagnostics::CERTIFICATE, problem, fix)]),
+        Ok(vec![Fault::new(diagnostics::CERTIFICATE_MISSING_OR_EXPIRING, problem, fix)]),
     )
 }
 
 /// Finds faults in the webhook's Deployment, given each of its pods and that pod's response to `/readyz`.
 pub fn replica_faults(deployment: &Value, pods: &[(&Value, ApiResult)]) -> Vec<Fault> {
-    let kubectl = format!("kubectl -n {}", text(&deployment["metadata"]["namespace"]));
+    let kubectl = format!("kubectl -n {}", str_or_empty(&deployment["metadata"]["namespace"]));
     let desired = deployment["spec"]["replicas"].as_u64().unwrap_or(0);
     let ready = deployment["status"]["readyReplicas"].as_u64().unwrap_or(0);
     if desired == 0 {
         let fix = format!("{kubectl} scale deployment/{} --replicas=2", object_name(deployment));
-        return vec![Fault::new(diagnostics::WEBHOOK_AWAY, "the Deployment is scaled to 0", fix)];
+        return vec![Fault::new(diagnostics::WEBHOOK_UNAVAILABLE, "the Deployment is scaled to 0", fix)];
     }
     let mut faults = image_pull_faults(pods.iter().map(|(pod, _)| *pod));
     if ready < desired {
@@ -139,7 +143,11 @@ pub fn replica_faults(deployment: &Value, pods: &[(&Value, ApiResult)]) -> Vec<F
             .filter_map(|(pod, readiness)| Some(format!("; {}: {}", object_name(pod), readiness.as_ref().err()?)))
             .collect();
         let problem = format!("{ready} of {desired} replicas are ready{reasons}");
-        faults.push(Fault::new(diagnostics::WEBHOOK_AWAY, problem, format!("{kubectl} describe replicasets,pods")));
+        faults.push(Fault::new(
+            diagnostics::WEBHOOK_UNAVAILABLE,
+            problem,
+            format!("{kubectl} describe replicasets,pods"),
+        ));
     }
     faults
 }
@@ -147,13 +155,13 @@ pub fn replica_faults(deployment: &Value, pods: &[(&Value, ApiResult)]) -> Vec<F
 /// Expands a role's rules into the `resourceAttributes` of access reviews: one per resource, name and verb.
 pub fn role_permissions(role: &Value) -> Vec<Value> {
     let mut permissions = Vec::new();
-    for rule in each(&role["rules"]) {
+    for rule in array_items(&role["rules"]) {
         // A rule without `resourceNames` applies to all objects, which an access review expresses by omitting the name.
         let names = rule["resourceNames"].as_array().map_or(&[Value::Null][..], Vec::as_slice);
-        for resource in each(&rule["resources"]).map(text) {
+        for resource in array_items(&rule["resources"]).map(str_or_empty) {
             let (resource, subresource) = resource.split_once('/').unwrap_or((resource, ""));
             for name in names {
-                permissions.extend(each(&rule["verbs"]).map(|verb| {
+                permissions.extend(array_items(&rule["verbs"]).map(|verb| {
                     json!({
                         "verb": verb,
                         "group": rule["apiGroups"][0],
@@ -176,14 +184,14 @@ pub fn check_permissions(access_reviews: Vec<ApiResult>, fix: &str) -> Findings 
         let review = review?;
         if review["status"]["allowed"] != true {
             let permission = &review["spec"]["resourceAttributes"];
-            denied.push(format!("{} {}", text(&permission["verb"]), text(&permission["resource"])));
+            denied.push(format!("{} {}", str_or_empty(&permission["verb"]), str_or_empty(&permission["resource"])));
         }
     }
     denied.dedup();
     if denied.is_empty() {
         return Ok(Vec::new());
     }
-    Ok(vec![Fault::new(diagnostics::RIGHTS, format!("not allowed to {}", denied.join(", ")), fix)])
+    Ok(vec![Fault::new(diagnostics::MISSING_PERMISSIONS, format!("not allowed to {}", denied.join(", ")), fix)])
 }
 
 #[cfg(test)]

@@ -45,7 +45,7 @@ pub struct Fault {
 
 impl Fault {
     fn new(code: Code, problem: impl Into<String>, fix: impl Into<String>) -> Self {
-        Self { code: code.to_string(), problem: problem.into(), fix: fix.into(), docs_url: code.anchor() }
+        Self { code: code.to_string(), problem: problem.into(), fix: fix.into(), docs_url: code.docs_link() }
     }
 }
 
@@ -133,18 +133,18 @@ impl fmt::Display for CheckResult {
 }
 
 /// Iterates over a JSON array. Any other value counts as an empty array.
-pub fn each(array: &Value) -> impl Iterator<Item = &Value> + Clone {
+pub fn array_items(array: &Value) -> impl Iterator<Item = &Value> + Clone {
     array.as_array().into_iter().flatten()
 }
 
 /// Returns the contents of a JSON string, or `""` for any other value.
-pub fn text(value: &Value) -> &str {
+pub fn str_or_empty(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
 /// Returns `metadata.name`, or `""` if it is not set.
 pub fn object_name(object: &Value) -> &str {
-    text(&object["metadata"]["name"])
+    str_or_empty(&object["metadata"]["name"])
 }
 
 /// Iterates over the objects in the response to a list request.
@@ -152,7 +152,7 @@ pub fn object_name(object: &Value) -> &str {
 /// # Errors
 /// Returns the request's error if it failed.
 pub fn list_items(response: &ApiResult) -> Result<impl Iterator<Item = &Value> + Clone, ApiError> {
-    response.as_ref().map(|list| each(&list["items"])).map_err(ApiError::clone)
+    response.as_ref().map(|list| array_items(&list["items"])).map_err(ApiError::clone)
 }
 
 /// Returns the object in the response to a get request, or `None` for HTTP 404.

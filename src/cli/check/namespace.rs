@@ -7,15 +7,18 @@ use std::collections::BTreeSet;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::{ApiError, ApiResult, CheckResult, Fault, Findings, each, list_items, object_name, optional_object, text};
+use super::{
+    ApiError, ApiResult, CheckResult, Fault, Findings, array_items, list_items, object_name, optional_object,
+    str_or_empty,
+};
 use crate::common::config::options::Options;
 use crate::common::config::settings::Settings;
 use crate::common::diagnostics;
 use crate::common::names::{EXCLUDED_NAMESPACES, annotation, label, object};
-use crate::controller::cluster::clusters;
-use crate::controller::unstamped::why_plain;
-use crate::controller::world::World;
-use crate::controller::{jobs, services};
+use crate::controller::cluster::find_clusters;
+use crate::controller::observed::ObservedState;
+use crate::controller::uninjected::explain_uninjected;
+use crate::controller::{backup_access, services};
 use crate::injection::uninject::is_injected;
 use crate::injection::{Engine, NoClusters};
 
@@ -77,7 +80,7 @@ impl NamespaceSnapshot<'_> {
     /// Whether the namespace is opted in, could not be read, or has injected workloads without being opted in.
     pub fn may_run_dkron(&self) -> bool {
         let may_be_opted_in = self.check_opt_in().unwrap_or_default().is_empty();
-        may_be_opted_in || self.observed_state().is_ok_and(|observed| observed.is_inhabited())
+        may_be_opted_in || self.observed_state().is_ok_and(|observed| observed.has_injected_workloads())
     }
 
     fn check_opt_in(&self) -> Findings {
@@ -100,10 +103,10 @@ impl NamespaceSnapshot<'_> {
 
     /// Returns the injected StatefulSets and pods in the form that the controller uses, so that the checks can reuse
     /// the controller's logic.
-    fn observed_state(&self) -> Result<World, ApiError> {
+    fn observed_state(&self) -> Result<ObservedState, ApiError> {
         let sets = deserialize_all(list_items(&self.stateful_sets)?.filter(|set| is_injected(set)));
         let pods = deserialize_all(list_items(&self.injected_pods)?);
-        Ok(World { sets, pods, ..World::default() })
+        Ok(ObservedState { sets, pods, ..ObservedState::default() })
     }
 
     fn check_service_accounts(&self) -> Findings {
@@ -116,11 +119,15 @@ impl NamespaceSnapshot<'_> {
         let mut required = BTreeSet::from(own_accounts.map(|name| Grant { account: name, role: name }));
         for pod in list_items(&self.injected_pods)? {
             if pod["metadata"]["labels"][label::SERVER_OF].is_string() {
-                let account = text(&pod["spec"]["serviceAccountName"]);
+                let account = str_or_empty(&pod["spec"]["serviceAccountName"]);
                 required.insert(Grant { account, role: object::SERVER_ACCOUNT });
             }
         }
-        required.extend(jobs::readers(&observed).into_iter().map(|account| Grant { account, role: object::JOBS }));
+        required.extend(
+            backup_access::allowed_accounts(&observed)
+                .into_iter()
+                .map(|account| Grant { account, role: object::JOB_BACKUP_SECRET }),
+        );
 
         let namespace = self.name;
         let mut faults = Vec::new();
@@ -129,19 +136,19 @@ impl NamespaceSnapshot<'_> {
             let is_bound = bindings
                 .clone()
                 .filter(|binding| binding["roleRef"]["name"] == role)
-                .flat_map(|binding| each(&binding["subjects"]))
+                .flat_map(|binding| array_items(&binding["subjects"]))
                 .any(|subject| subject["name"] == account);
             if !exists {
                 let problem = format!("ServiceAccount {account} does not exist");
                 let fix = format!("dkron-ha manifests --for-namespace {namespace} | kubectl apply -f -");
-                faults.push(Fault::new(diagnostics::NO_ACCOUNT, problem, fix));
+                faults.push(Fault::new(diagnostics::MISSING_SERVICE_ACCOUNT, problem, fix));
             } else if !is_bound {
                 let problem = format!("ServiceAccount {account} lacks the role {role}");
                 let fix = format!(
                     "kubectl -n {namespace} create rolebinding {role}:{account} --clusterrole={role} \
                      --serviceaccount={namespace}:{account}"
                 );
-                faults.push(Fault::new(diagnostics::NO_ACCOUNT, problem, fix));
+                faults.push(Fault::new(diagnostics::MISSING_SERVICE_ACCOUNT, problem, fix));
             }
         }
         Ok(faults)
@@ -153,29 +160,40 @@ impl NamespaceSnapshot<'_> {
                    dkron-ha.io/jobs-copy: none";
         let fault = |account| {
             Fault::new(
-                diagnostics::COPY_EXPOSED,
+                diagnostics::BACKUP_EXPOSED_TO_JOBS,
                 format!("dkron pods mount the token of ServiceAccount {account}"),
                 fix,
             )
         };
         let observed = self.observed_state()?;
-        Ok(jobs::copying(&observed).difference(&jobs::readers(&observed)).map(fault).collect())
+        Ok(backup_access::requesting_accounts(&observed)
+            .difference(&backup_access::allowed_accounts(&observed))
+            .map(fault)
+            .collect())
     }
 
     /// Checks that each cluster's peer and leader Services exist, and that the peer Service is configured correctly.
     fn check_services(&self) -> Findings {
         let mut faults = Vec::new();
-        for cluster in clusters(&self.observed_state()?) {
-            for name in [&cluster.service, &services::leader_name(&cluster.name)] {
+        for cluster in find_clusters(&self.observed_state()?) {
+            for name in [&cluster.service_name, &services::leader_service_name(&cluster.name)] {
                 match list_items(&self.services)?.find(|service| object_name(service) == name) {
                     None => {
                         let fix = "make sure that the dkron-ha controller is running, or create the Service yourself";
-                        faults.push(Fault::new(diagnostics::SERVICE, format!("Service {name} does not exist"), fix));
+                        faults.push(Fault::new(
+                            diagnostics::SERVICE_MISCONFIGURED,
+                            format!("Service {name} does not exist"),
+                            fix,
+                        ));
                     }
-                    Some(service) if *name == cluster.service => {
+                    Some(service) if *name == cluster.service_name => {
                         let fix = format!("kubectl -n {} edit service {name}", self.name);
-                        for problem in services::faults(service, &cluster) {
-                            faults.push(Fault::new(diagnostics::SERVICE, format!("Service {name}: {problem}"), &fix));
+                        for problem in services::find_problems(service, &cluster) {
+                            faults.push(Fault::new(
+                                diagnostics::SERVICE_MISCONFIGURED,
+                                format!("Service {name}: {problem}"),
+                                &fix,
+                            ));
                         }
                     }
                     Some(_) => {}
@@ -188,10 +206,10 @@ impl NamespaceSnapshot<'_> {
     fn check_sets_are_injected(&self) -> Findings {
         let engine = Engine::new(Settings::default(), Box::new(NoClusters));
         let fault = |set: &Value| {
-            let reason = why_plain(&engine, self.name, &serde_json::from_value(set.clone()).ok()?)?;
+            let reason = explain_uninjected(&engine, self.name, &serde_json::from_value(set.clone()).ok()?)?;
             let problem = format!("StatefulSet {}: {reason}", object_name(set));
             let fix = format!("follow the message, or label the StatefulSet {}=false to opt it out", label::INJECT);
-            Some(Fault::new(diagnostics::SET_NOT_STAMPED, problem, fix))
+            Some(Fault::new(diagnostics::STATEFUL_SET_NOT_INJECTED, problem, fix))
         };
         Ok(list_items(&self.stateful_sets)?.filter(|set| !is_injected(set)).filter_map(fault).collect())
     }
@@ -214,12 +232,14 @@ pub fn image_pull_faults<'a>(pods: impl Iterator<Item = &'a Value>) -> Vec<Fault
     let fix = "correct the image name, or add a pull secret to imagePullSecrets in the pod template";
     let mut faults = Vec::new();
     for pod in pods {
-        let secrets: Vec<_> = each(&pod["spec"]["imagePullSecrets"]).map(|secret| text(&secret["name"])).collect();
+        let secrets: Vec<_> =
+            array_items(&pod["spec"]["imagePullSecrets"]).map(|secret| str_or_empty(&secret["name"])).collect();
         let secrets = if secrets.is_empty() { "none".into() } else { secrets.join(", ") };
-        let statuses = each(&pod["status"]["initContainerStatuses"]).chain(each(&pod["status"]["containerStatuses"]));
-        for status in statuses.filter(|status| text(&status["state"]["waiting"]["reason"]).contains("Image")) {
-            let problem = format!("cannot pull image {} (pull secrets: {secrets})", text(&status["image"]));
-            faults.push(Fault::new(diagnostics::IMAGE, problem, fix));
+        let statuses = array_items(&pod["status"]["initContainerStatuses"])
+            .chain(array_items(&pod["status"]["containerStatuses"]));
+        for status in statuses.filter(|status| str_or_empty(&status["state"]["waiting"]["reason"]).contains("Image")) {
+            let problem = format!("cannot pull image {} (pull secrets: {secrets})", str_or_empty(&status["image"]));
+            faults.push(Fault::new(diagnostics::IMAGE_PULL_FAILED, problem, fix));
         }
     }
     faults
@@ -254,7 +274,7 @@ pub fn sample_pod() -> Value {
 pub fn check_pod_dry_run(response: ApiResult, pod_exists: bool) -> Findings {
     match response {
         Ok(pod) if pod["metadata"]["annotations"][annotation::STATUS].is_null() => Ok(vec![Fault::new(
-            diagnostics::WEBHOOK_AWAY,
+            diagnostics::WEBHOOK_UNAVAILABLE,
             "the pod was admitted without being injected",
             "apply the MutatingWebhookConfiguration again",
         )]),
@@ -267,7 +287,7 @@ pub fn check_pod_dry_run(response: ApiResult, pod_exists: bool) -> Findings {
 /// outcome is unknown.
 pub fn check_webhook_responds(response: ApiResult) -> Findings {
     let mut faults = check_pod_dry_run(response, false)?;
-    match faults.pop_if(|fault| fault.code != diagnostics::WEBHOOK_AWAY.to_string()) {
+    match faults.pop_if(|fault| fault.code != diagnostics::WEBHOOK_UNAVAILABLE.to_string()) {
         Some(unrelated) => Err(ApiError { status: 403, message: unrelated.problem }),
         None => Ok(faults),
     }
@@ -284,15 +304,18 @@ pub fn check_dry_run(response: ApiResult) -> Findings {
     }
     let (code, fix) = if mentions(&["dkron-ha.io\": failed", "dkron-ha.io\": could not", "DKHA-013"]) {
         let fix = "fix any failed installation checks, then make sure that the API server can reach the webhook's port";
-        (diagnostics::WEBHOOK_AWAY, fix)
+        (diagnostics::WEBHOOK_UNAVAILABLE, fix)
     } else if mentions(&["quota", " usage per ", " ratio per "]) {
         let fix = "adjust the ResourceQuota or LimitRange, or annotate the pod template with \
                    dkron-ha.io/cpu-request, cpu-limit, memory-request or memory-limit";
-        (diagnostics::QUOTA, fix)
+        (diagnostics::REJECTED_BY_QUOTA, fix)
     } else if mentions(&["error looking up service account"]) {
-        (diagnostics::NO_ACCOUNT, "create the missing ServiceAccount")
+        (diagnostics::MISSING_SERVICE_ACCOUNT, "create the missing ServiceAccount")
     } else {
-        (diagnostics::POLICY, "change the pod template to satisfy the policy, or add an exception to the policy")
+        (
+            diagnostics::REJECTED_BY_POLICY,
+            "change the pod template to satisfy the policy, or add an exception to the policy",
+        )
     };
     Ok(vec![Fault::new(code, error.message, fix)])
 }

@@ -21,7 +21,7 @@ use tokio_rustls::TlsConnector;
 use crate::common::names::path;
 
 /// A connection to the webhook.
-pub struct Client {
+pub struct WebhookClient {
     sender: SendRequest<Full<Bytes>>,
     host: String,
     tls_version: String,
@@ -44,7 +44,7 @@ pub enum ClientError {
     Status(StatusCode, String),
 }
 
-impl Client {
+impl WebhookClient {
     /// Connects, and verifies the server's certificate for `server_name`. Only the CAs in `ca_pem` are trusted.
     ///
     /// # Errors
@@ -85,7 +85,7 @@ impl Client {
     ///
     /// # Errors
     /// Fails unless the server responds with HTTP 200.
-    pub async fn review(&mut self, request: &str) -> Result<Vec<u8>, ClientError> {
+    pub async fn send_review(&mut self, request: &str) -> Result<Vec<u8>, ClientError> {
         match self.post(Bytes::copy_from_slice(request.as_bytes())).await? {
             (StatusCode::OK, body) => Ok(body.to_vec()),
             (status, body) => Err(ClientError::Status(status, String::from_utf8_lossy(&body).into_owned())),

@@ -18,13 +18,13 @@ use tokio::runtime::Runtime;
 use super::exit::Exit;
 use super::flags::PodFlags;
 use super::inject::read_documents;
-use crate::cli::demo::client::Client;
+use crate::cli::demo::client::WebhookClient;
 use crate::cli::demo::report::ConnectionStats;
-use crate::cli::offline::{Shared, Stage, play};
+use crate::cli::offline::{OfflineCluster, SharedClusters, apply_documents};
 use crate::common::k8s::manifest;
 use crate::common::names::object;
 use crate::injection::Engine;
-use crate::pki::{self, Source, service_names};
+use crate::pki::{self, CertSource, service_names};
 use crate::webhook::server::{Config, Drain, Shutdown};
 
 const EXAMPLE_MANIFEST: &str = include_str!("demo.yaml");
@@ -55,34 +55,35 @@ impl Demo {
         } else {
             read_documents(&self.filename)?
         };
-        let clusters = Shared::default();
+        let clusters = SharedClusters::default();
         let engine = Engine::new(self.settings.to_settings(), Box::new(clusters.clone()));
-        let cluster = Stage { namespace: self.namespace, pods: true, clusters };
+        let cluster =
+            OfflineCluster { default_namespace: self.namespace, preview_pods: true, dkron_clusters: clusters };
 
         let started = Instant::now();
         let runtime = Runtime::new()?;
         let hosts = service_names(object::INSTALLATION, object::INSTALLATION);
         let server_name = hosts.first().cloned().unwrap_or_default();
-        let (certificates, ca_pem) = Source::ephemeral(&hosts, SystemTime::now())?;
+        let (certificates, ca_pem) = CertSource::ephemeral(&hosts, SystemTime::now())?;
         let mut config = Config::new(certificates);
-        config.webhook = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-        config.admin = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-        config.drain = Drain::of(Duration::ZERO);
+        config.webhook_addr = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+        config.admin_addr = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+        config.drain = Drain::with_delay(Duration::ZERO);
         let (shutdown_trigger, shutdown) = Shutdown::channel();
         let server = runtime.block_on(config.bind(Arc::new(engine)))?;
         let address = server.local_addr()?;
         let server_task = runtime.spawn(server.run(shutdown));
-        let mut client = runtime.block_on(Client::connect(address, &server_name, &ca_pem, pki::provider()))?;
+        let mut client = runtime.block_on(WebhookClient::connect(address, &server_name, &ca_pem, pki::provider()))?;
         let startup_time = started.elapsed();
 
         let mut latencies = Vec::new();
         let mut call_webhook = |request: &str| {
             let sent = Instant::now();
-            let response = runtime.block_on(client.review(request));
+            let response = runtime.block_on(client.send_review(request));
             latencies.push(sent.elapsed());
             response
         };
-        let applied = play(&documents, &cluster, &mut call_webhook)?;
+        let applied = apply_documents(&documents, &cluster, &mut call_webhook)?;
         let stats = ConnectionStats {
             address,
             server_name: &server_name,

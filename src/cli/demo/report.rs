@@ -10,7 +10,7 @@ use anstyle::{AnsiColor, Style};
 use super::summary;
 use crate::cli::diff;
 use crate::cli::exit::Exit;
-use crate::cli::offline::{Act, Played};
+use crate::cli::offline::{AdmissionRecord, AppliedDocument};
 use crate::common::k8s::manifest::to_yaml;
 
 /// Details and timings of the demo's connection to the webhook.
@@ -33,7 +33,7 @@ const ERROR: Style = Style::new().fg_color(Some(anstyle::Color::Ansi(AnsiColor::
 pub fn write(
     out: &mut impl Write,
     stats: &ConnectionStats<'_>,
-    applied: &[Played],
+    applied: &[AppliedDocument],
     full: bool,
 ) -> anyhow::Result<Exit> {
     if full {
@@ -42,17 +42,17 @@ pub fn write(
         write_summary(out, stats, applied)?;
     }
     write_latencies(out, stats.latencies)?;
-    let mut records = applied.iter().flat_map(|document| &document.acts);
-    if records.clone().any(|record| record.admitted.refusal.is_some()) {
+    let mut records = applied.iter().flat_map(|document| &document.admissions);
+    if records.clone().any(|record| record.outcome.rejection.is_some()) {
         return Ok(Exit::Failure);
     }
-    let first_injected = records.find(|record| record.admitted.operations > 0);
+    let first_injected = records.find(|record| record.outcome.operations > 0);
     write_next_steps(out, first_injected.map_or("NAMESPACE", |record| &record.namespace))?;
     Ok(Exit::Success)
 }
 
 /// Lists the changes to each object with their reasons. Changes already listed for an earlier object are only counted.
-fn write_summary(out: &mut impl Write, stats: &ConnectionStats<'_>, applied: &[Played]) -> anyhow::Result<()> {
+fn write_summary(out: &mut impl Write, stats: &ConnectionStats<'_>, applied: &[AppliedDocument]) -> anyhow::Result<()> {
     writeln!(out, "Started a local webhook in {} ms. It makes these changes:\n", stats.startup_time.as_millis())?;
     let mut printed_lines = BTreeSet::new();
     let mut printed_warnings = BTreeSet::new();
@@ -60,8 +60,8 @@ fn write_summary(out: &mut impl Write, stats: &ConnectionStats<'_>, applied: &[P
         let Entry::Detailed { record, similar_pods } = entry else { continue };
         let suffix = if similar_pods > 0 { format!(" (and {similar_pods} more like it)") } else { String::new() };
         writeln!(out, "{TITLE}{}{TITLE:#}{suffix}", record.title)?;
-        let before = serde_json::from_str(&record.before.json)?;
-        let after = serde_json::from_str(&record.admitted.json)?;
+        let before = serde_json::from_str(&record.submitted.json)?;
+        let after = serde_json::from_str(&record.outcome.json)?;
         let (new, repeated): (Vec<_>, Vec<_>) =
             summary::describe_changes(&before, &after).into_iter().partition(|line| printed_lines.insert(line.clone()));
         for line in &new {
@@ -69,7 +69,7 @@ fn write_summary(out: &mut impl Write, stats: &ConnectionStats<'_>, applied: &[P
         }
         if !repeated.is_empty() {
             writeln!(out, "  - {} of the changes listed above", repeated.len())?;
-        } else if new.is_empty() && record.admitted.refusal.is_none() {
+        } else if new.is_empty() && record.outcome.rejection.is_none() {
             writeln!(out, "  unchanged")?;
         }
         write_diagnostics(out, record, |warning| printed_warnings.insert(warning.to_owned()))?;
@@ -78,7 +78,7 @@ fn write_summary(out: &mut impl Write, stats: &ConnectionStats<'_>, applied: &[P
     Ok(())
 }
 
-fn write_diffs(out: &mut impl Write, stats: &ConnectionStats<'_>, applied: &[Played]) -> anyhow::Result<()> {
+fn write_diffs(out: &mut impl Write, stats: &ConnectionStats<'_>, applied: &[AppliedDocument]) -> anyhow::Result<()> {
     let ConnectionStats { address, server_name, tls_version, startup_time, .. } = stats;
     writeln!(out, "Started a local webhook at https://{address} in {} ms.", startup_time.as_millis())?;
     writeln!(out, "Connected with {tls_version} and verified its certificate for {server_name}.")?;
@@ -88,7 +88,7 @@ fn write_diffs(out: &mut impl Write, stats: &ConnectionStats<'_>, applied: &[Pla
             Entry::Detailed { record, .. } => write_object_diff(out, record)?,
             Entry::Similar { record, first_title } => {
                 let title = &record.title;
-                let operations = record.admitted.operations;
+                let operations = record.outcome.operations;
                 writeln!(out, "{TITLE}{title}{TITLE:#}: {operations} patch operations, similar to {first_title}\n")?;
             }
         }
@@ -99,21 +99,21 @@ fn write_diffs(out: &mut impl Write, stats: &ConnectionStats<'_>, applied: &[Pla
 /// How to present one admitted object.
 enum Entry<'a> {
     /// Show its changes. `similar_pods` is the number of later pods that refer to this entry.
-    Detailed { record: &'a Act, similar_pods: usize },
+    Detailed { record: &'a AdmissionRecord, similar_pods: usize },
     /// Only refer to the first pod of the same document.
-    Similar { record: &'a Act, first_title: &'a str },
+    Similar { record: &'a AdmissionRecord, first_title: &'a str },
 }
 
 /// The pods of a workload differ only in their names, so only a document's first pod and rejected pods are detailed.
-fn group_similar_pods(applied: &[Played]) -> Vec<Entry<'_>> {
+fn group_similar_pods(applied: &[AppliedDocument]) -> Vec<Entry<'_>> {
     let mut entries = Vec::new();
     for document in applied {
-        let admitted_pods = document.acts.iter().filter(|record| record.is_admitted_pod_preview()).count();
-        let mut first_pod: Option<&Act> = None;
-        for record in &document.acts {
+        let admitted_pods = document.admissions.iter().filter(|record| record.is_admitted_pod_preview()).count();
+        let mut first_pod: Option<&AdmissionRecord> = None;
+        for record in &document.admissions {
             entries.push(match first_pod {
                 Some(first) if record.is_admitted_pod_preview() => Entry::Similar { record, first_title: &first.title },
-                None if record.preview => {
+                None if record.is_pod_preview => {
                     first_pod = Some(record);
                     Entry::Detailed { record, similar_pods: admitted_pods.saturating_sub(1) }
                 }
@@ -124,17 +124,17 @@ fn group_similar_pods(applied: &[Played]) -> Vec<Entry<'_>> {
     entries
 }
 
-fn write_object_diff(out: &mut impl Write, record: &Act) -> anyhow::Result<()> {
-    let origin = if record.preview { " (created by its controller)" } else { "" };
-    let outcome = &record.admitted;
+fn write_object_diff(out: &mut impl Write, record: &AdmissionRecord) -> anyhow::Result<()> {
+    let origin = if record.is_pod_preview { " (created by its controller)" } else { "" };
+    let outcome = &record.outcome;
     write!(out, "{TITLE}{}{TITLE:#}{origin}: ", record.title)?;
-    if outcome.operations == 0 && outcome.refusal.is_none() {
+    if outcome.operations == 0 && outcome.rejection.is_none() {
         writeln!(out, "unchanged (a real cluster only sends dkron workloads to the webhook)")?;
     } else {
         writeln!(out, "{} patch operations", outcome.operations)?;
     }
     write_diagnostics(out, record, |_| true)?;
-    diff::write(out, &to_yaml(&record.before.json)?, &to_yaml(&outcome.json)?)?;
+    diff::write(out, &to_yaml(&record.submitted.json)?, &to_yaml(&outcome.json)?)?;
     writeln!(out)?;
     Ok(())
 }
@@ -142,13 +142,13 @@ fn write_object_diff(out: &mut impl Write, record: &Act) -> anyhow::Result<()> {
 /// Writes the warnings and the rejection that kubectl would print for an object.
 fn write_diagnostics(
     out: &mut impl Write,
-    record: &Act,
+    record: &AdmissionRecord,
     mut include_warning: impl FnMut(&str) -> bool,
 ) -> io::Result<()> {
-    for warning in record.admitted.warnings.iter().filter(|warning| include_warning(warning)) {
+    for warning in record.outcome.warnings.iter().filter(|warning| include_warning(warning)) {
         writeln!(out, "  {WARNING}Warning: {warning}{WARNING:#}")?;
     }
-    if let Some(rejection) = &record.admitted.refusal {
+    if let Some(rejection) = &record.outcome.rejection {
         writeln!(out, "  {ERROR}Rejected: {rejection}{ERROR:#}")?;
     }
     Ok(())

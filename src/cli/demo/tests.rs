@@ -8,20 +8,20 @@ use std::time::Duration;
 use super::report::{self, ConnectionStats};
 use super::{EXAMPLE_MANIFEST, summary};
 use crate::cli::exit::Exit;
-use crate::cli::offline::{Played, Shared, Stage, play};
+use crate::cli::offline::{AppliedDocument, OfflineCluster, SharedClusters, apply_documents};
 use crate::common::config::settings::Settings;
 use crate::common::k8s::manifest;
 use crate::injection::Engine;
 use crate::webhook::admission::{ReviewError, Reviewer};
 
-fn apply_manifest(manifest: &[u8]) -> Vec<Played> {
-    let clusters = Shared::default();
+fn apply_manifest(manifest: &[u8]) -> Vec<AppliedDocument> {
+    let clusters = SharedClusters::default();
     let engine = Engine::new(Settings::default(), Box::new(clusters.clone()));
     let mut call_webhook =
         |request: &str| -> Result<Vec<u8>, ReviewError> { Ok(engine.review(request.as_bytes())?.body) };
-    let cluster = Stage { namespace: "default".into(), pods: true, clusters };
+    let cluster = OfflineCluster { default_namespace: "default".into(), preview_pods: true, dkron_clusters: clusters };
     let documents = manifest::read(manifest).expect("valid YAML or JSON");
-    play(&documents, &cluster, &mut call_webhook).expect("valid webhook responses")
+    apply_documents(&documents, &cluster, &mut call_webhook).expect("valid webhook responses")
 }
 
 /// Returns the output for the built-in example, without color codes.
@@ -78,13 +78,13 @@ fn every_change_matches_a_summary_rule_and_every_rule_is_used() {
     let files = entries.map(|entry| entry.expect("a directory entry").path());
     for file in files.filter(|file| file.extension().is_some_and(|extension| extension != "md")) {
         let applied = apply_manifest(&std::fs::read(&file).expect("a readable file"));
-        for record in applied.iter().flat_map(|document| &document.acts) {
+        for record in applied.iter().flat_map(|document| &document.admissions) {
             let parse = |json: &str| serde_json::from_str(json).expect("valid JSON");
-            let lines = summary::describe_changes(&parse(&record.before.json), &parse(&record.admitted.json));
+            let lines = summary::describe_changes(&parse(&record.submitted.json), &parse(&record.outcome.json));
             let unexplained: Vec<_> =
                 lines.iter().filter(|line| line.starts_with("/spec/") || line.starts_with("/meta")).collect();
             assert!(unexplained.is_empty(), "{}: no summary rule matches {unexplained:?}", file.display());
-            assert_eq!(lines.is_empty(), record.admitted.operations == 0, "{}: {}", file.display(), record.title);
+            assert_eq!(lines.is_empty(), record.outcome.operations == 0, "{}: {}", file.display(), record.title);
             all_lines.extend(lines);
         }
     }

@@ -24,13 +24,13 @@ pub struct AdmissionOutcome {
     /// The warnings that kubectl would print.
     pub warnings: Vec<String>,
     /// The error message if the object was rejected. `json` is then the unchanged input.
-    pub refusal: Option<String>,
+    pub rejection: Option<String>,
 }
 
 impl AdmissionOutcome {
     /// The outcome for an object that is admitted without changes or warnings.
     pub fn unchanged(json: &str) -> Self {
-        Self { json: json.to_owned(), operations: 0, warnings: Vec::new(), refusal: None }
+        Self { json: json.to_owned(), operations: 0, warnings: Vec::new(), rejection: None }
     }
 }
 
@@ -71,9 +71,9 @@ pub fn find_schema_error(object: &Value) -> Option<Rejection> {
         });
         let message = error.inner().to_string();
         Some(match message.rsplit_once("expected ") {
-            Some((_, "i32" | "i64")) => Rejection::misfit(path, "a whole number"),
-            Some((_, expected)) => Rejection::misfit(path, expected),
-            None => Rejection { problem: message, ..Rejection::misfit(path, "") },
+            Some((_, "i32" | "i64")) => Rejection::malformed(path, "a whole number"),
+            Some((_, expected)) => Rejection::malformed(path, expected),
+            None => Rejection { problem: message, ..Rejection::malformed(path, "") },
         })
     }
     let validate = match (object["apiVersion"].as_str()?, object["kind"].as_str()?) {
@@ -181,7 +181,7 @@ pub fn apply_response(json: &str, uid: &str, body: &[u8]) -> Result<AdmissionOut
     let mut outcome = AdmissionOutcome { warnings: response.warnings, ..AdmissionOutcome::unchanged(json) };
     if !response.allowed {
         let status = response.status.unwrap_or_default();
-        outcome.refusal = Some(status["message"].as_str().unwrap_or("denied without a reason").to_owned());
+        outcome.rejection = Some(status["message"].as_str().unwrap_or("denied without a reason").to_owned());
     } else if let Some(patch) = response.patch {
         let patch = STANDARD.decode(patch).map_err(|error| InvalidResponse::Patch(error.to_string()))?;
         let patch: json_patch::Patch = serde_json::from_slice(&patch)?;
@@ -213,7 +213,7 @@ mod tests {
     #[test]
     fn distinguishes_rejections_from_invalid_responses() {
         let rejected = response_body(&json!({"uid": "u", "allowed": false, "status": {"message": "no"}}));
-        assert_eq!(apply_response("{}", "u", &rejected).unwrap().refusal.as_deref(), Some("no"));
+        assert_eq!(apply_response("{}", "u", &rejected).unwrap().rejection.as_deref(), Some("no"));
         assert!(matches!(apply_response("{}", "v", &rejected), Err(InvalidResponse::WrongUid(_))));
         let broken = STANDARD.encode(r#"[{"op":"remove","path":"/x"}]"#);
         let broken = response_body(&json!({"uid": "u", "allowed": true, "patch": broken}));
@@ -252,6 +252,6 @@ mod tests {
         };
         assert_eq!(find_schema_error(&pod(json!({"limits": {"cpu": 2, "memory": "1Gi"}}), json!("3"))), None);
         let error = find_schema_error(&pod(json!({}), json!(3))).unwrap();
-        assert_eq!(error.path.for_people(), "spec.containers[0].env[0].value");
+        assert_eq!(error.path.to_field_path(), "spec.containers[0].env[0].value");
     }
 }

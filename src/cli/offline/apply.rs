@@ -6,50 +6,50 @@ use serde_json::Value;
 use super::admission::{
     AdmissionOutcome, InvalidResponse, apply_response, build_request, find_schema_error, unknown_kind_warning,
 };
-use super::clusters::Shared;
-use super::pods::pods_of;
+use super::clusters::SharedClusters;
+use super::pods::pods_for_workload;
 use crate::common::k8s::manifest::{Document, Format};
 use crate::injection::KnownCluster;
 
 /// The simulated Kubernetes cluster that documents are applied to.
 #[derive(Clone, Debug)]
-pub struct Stage {
+pub struct OfflineCluster {
     /// The namespace for objects that do not specify one, like `kubectl -n`.
-    pub namespace: String,
+    pub default_namespace: String,
     /// Whether to also create and admit the pods of each workload.
-    pub pods: bool,
+    pub preview_pods: bool,
     /// Receives each dkron cluster that is created. The injection engine must read from a clone of this value.
-    pub clusters: Shared,
+    pub dkron_clusters: SharedClusters,
 }
 
 /// One object that went through admission, and the outcome.
 #[derive(Debug)]
-pub struct Act {
+pub struct AdmissionRecord {
     /// `Kind namespace/name`.
     pub title: String,
     pub namespace: String,
     /// The line at which the object's document starts in its file, counting from 1.
     pub line: usize,
     /// Whether the object is a pod that a controller would create, rather than an object from the file.
-    pub preview: bool,
+    pub is_pod_preview: bool,
     /// The object before admission.
-    pub before: Document,
-    pub admitted: AdmissionOutcome,
+    pub submitted: Document,
+    pub outcome: AdmissionOutcome,
 }
 
-impl Act {
+impl AdmissionRecord {
     pub fn is_admitted_pod_preview(&self) -> bool {
-        self.preview && self.admitted.refusal.is_none()
+        self.is_pod_preview && self.outcome.rejection.is_none()
     }
 }
 
 /// The result of applying one document.
 #[derive(Debug)]
-pub struct Played {
+pub struct AppliedDocument {
     /// The document as the API server would store it, or `None` if it was rejected.
-    pub document: Option<Document>,
+    pub stored: Option<Document>,
     /// The admissions of the document's objects and their pods, in order.
-    pub acts: Vec<Act>,
+    pub admissions: Vec<AdmissionRecord>,
 }
 
 /// A webhook failure that aborts the run. `object` is the title of the object that was being admitted.
@@ -76,12 +76,12 @@ pub enum ApplyError<E: std::error::Error> {
 ///
 /// # Errors
 /// Fails at the first admission request that gets no valid response.
-pub fn play<E: std::error::Error>(
+pub fn apply_documents<E: std::error::Error>(
     documents: &[Document],
-    cluster: &Stage,
+    cluster: &OfflineCluster,
     call_webhook: &mut dyn FnMut(&str) -> Result<Vec<u8>, E>,
-) -> Result<Vec<Played>, ApplyError<E>> {
-    let first_pass = Stage { pods: false, ..cluster.clone() };
+) -> Result<Vec<AppliedDocument>, ApplyError<E>> {
+    let first_pass = OfflineCluster { preview_pods: false, ..cluster.clone() };
     for document in documents {
         apply_document(document, &first_pass, call_webhook)?;
     }
@@ -90,9 +90,9 @@ pub fn play<E: std::error::Error>(
 
 fn apply_document<E: std::error::Error>(
     document: &Document,
-    cluster: &Stage,
+    cluster: &OfflineCluster,
     call_webhook: &mut dyn FnMut(&str) -> Result<Vec<u8>, E>,
-) -> Result<Played, ApplyError<E>> {
+) -> Result<AppliedDocument, ApplyError<E>> {
     let mut applier =
         DocumentApplier { cluster, call_webhook, line: document.line, format: document.format, records: Vec::new() };
     let mut object: Value = serde_json::from_str(&document.json).unwrap_or_default();
@@ -110,25 +110,28 @@ fn apply_document<E: std::error::Error>(
         }
         None => applier.apply_object(&document.json)?,
     };
-    Ok(Played { document: stored_json.map(|json| Document { json, ..document.clone() }), acts: applier.records })
+    Ok(AppliedDocument {
+        stored: stored_json.map(|json| Document { json, ..document.clone() }),
+        admissions: applier.records,
+    })
 }
 
 /// Applies the objects of one document, and records each admission.
 struct DocumentApplier<'a, E> {
-    cluster: &'a Stage,
+    cluster: &'a OfflineCluster,
     call_webhook: &'a mut dyn FnMut(&str) -> Result<Vec<u8>, E>,
     line: usize,
     format: Format,
-    records: Vec<Act>,
+    records: Vec<AdmissionRecord>,
 }
 
 impl<E: std::error::Error> DocumentApplier<'_, E> {
     /// Admits an object and, if enabled, its pods. Returns the stored object, or `None` if it was rejected.
     fn apply_object(&mut self, json: &str) -> Result<Option<String>, ApplyError<E>> {
         let Some(stored) = self.admit(json, false)? else { return Ok(None) };
-        if self.cluster.pods {
+        if self.cluster.preview_pods {
             let workload: Value = serde_json::from_str(&stored).unwrap_or_default();
-            for pod in pods_of(&workload) {
+            for pod in pods_for_workload(&workload) {
                 self.admit(&pod.to_string(), true)?;
             }
         }
@@ -139,12 +142,12 @@ impl<E: std::error::Error> DocumentApplier<'_, E> {
     /// the webhook is only recorded if it has a schema error or a warning.
     fn admit(&mut self, json: &str, is_preview: bool) -> Result<Option<String>, ApplyError<E>> {
         let object: Value = serde_json::from_str(json).unwrap_or_default();
-        let namespace = object["metadata"]["namespace"].as_str().unwrap_or(&self.cluster.namespace).to_owned();
+        let namespace = object["metadata"]["namespace"].as_str().unwrap_or(&self.cluster.default_namespace).to_owned();
         let title = object_title(&object, &namespace);
         // The UID only has to match the response to its request.
         let uid = format!("offline-{}-{}", self.line, self.records.len());
         let admission = if let Some(error) = find_schema_error(&object).filter(|_| !is_preview) {
-            AdmissionOutcome { refusal: Some(error.to_string()), ..AdmissionOutcome::unchanged(json) }
+            AdmissionOutcome { rejection: Some(error.to_string()), ..AdmissionOutcome::unchanged(json) }
         } else if let Some(request) = build_request(json, &namespace, &uid) {
             let response = (self.call_webhook)(&request)
                 .map_err(|cause| ApplyError::CallFailed { object: title.clone(), cause })?;
@@ -156,17 +159,17 @@ impl<E: std::error::Error> DocumentApplier<'_, E> {
             return Ok(Some(json.to_owned()));
         };
         let set: Option<StatefulSet> = serde_json::from_str(&admission.json).ok();
-        if let Some(dkron_cluster) = set.as_ref().and_then(KnownCluster::of) {
-            self.cluster.clusters.insert(&namespace, dkron_cluster);
+        if let Some(dkron_cluster) = set.as_ref().and_then(KnownCluster::from_stateful_set) {
+            self.cluster.dkron_clusters.insert(&namespace, dkron_cluster);
         }
-        let stored = admission.refusal.is_none().then(|| admission.json.clone());
-        self.records.push(Act {
+        let stored = admission.rejection.is_none().then(|| admission.json.clone());
+        self.records.push(AdmissionRecord {
             title,
             namespace,
             line: self.line,
-            preview: is_preview,
-            before: Document { json: json.to_owned(), format: self.format, line: self.line },
-            admitted: admission,
+            is_pod_preview: is_preview,
+            submitted: Document { json: json.to_owned(), format: self.format, line: self.line },
+            outcome: admission,
         });
         Ok(stored)
     }

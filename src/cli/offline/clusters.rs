@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
 
-use crate::injection::{Clusters, KnownCluster, KnownClusters};
+use crate::injection::{ClusterLookup, KnownCluster, KnownClusters};
 
 /// dkron clusters by namespace and name. Clones share their contents: the offline run writes, and the engine reads.
 #[derive(Clone, Debug, Default)]
-pub struct Shared(Arc<RwLock<BTreeMap<(String, String), KnownCluster>>>);
+pub struct SharedClusters(Arc<RwLock<BTreeMap<(String, String), KnownCluster>>>);
 
-impl Shared {
+impl SharedClusters {
     pub fn insert(&self, namespace: &str, cluster: KnownCluster) {
         let mut clusters = self.0.write().unwrap_or_else(PoisonError::into_inner);
         clusters.insert((namespace.into(), cluster.name.clone()), cluster);
@@ -21,10 +21,10 @@ impl Shared {
     }
 }
 
-impl Clusters for Shared {
-    fn of(&self, namespace: &str, name: Option<&str>) -> KnownClusters {
+impl ClusterLookup for SharedClusters {
+    fn lookup(&self, namespace: &str, name: Option<&str>) -> KnownClusters {
         let clusters = self.0.read().unwrap_or_else(PoisonError::into_inner);
         let in_namespace = clusters.iter().filter(|((cluster_namespace, _), _)| cluster_namespace == namespace);
-        KnownClusters::among(in_namespace.map(|(_, cluster)| cluster.clone()), name)
+        KnownClusters::select(in_namespace.map(|(_, cluster)| cluster.clone()), name)
     }
 }

@@ -9,6 +9,6 @@ mod clusters;
 mod pods;
 
 pub use admission::{AdmissionOutcome, InvalidResponse};
-pub use apply::{Act, ApplyError, Played, Stage, play};
-pub use clusters::Shared;
-pub use pods::pods_of;
+pub use apply::{AdmissionRecord, AppliedDocument, ApplyError, OfflineCluster, apply_documents};
+pub use clusters::SharedClusters;
+pub use pods::pods_for_workload;

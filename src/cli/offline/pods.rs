@@ -5,7 +5,7 @@ use serde_json::{Map, Value, json};
 const MAX_PODS: u64 = 99;
 
 /// Returns all pods of a StatefulSet (up to `MAX_PODS`), one pod for any other workload, and none for other kinds.
-pub fn pods_of(workload: &Value) -> Vec<Value> {
+pub fn pods_for_workload(workload: &Value) -> Vec<Value> {
     let spec = &workload["spec"];
     match (workload["apiVersion"].as_str(), workload["kind"].as_str()) {
         (Some("apps/v1"), Some("StatefulSet")) => {
@@ -96,7 +96,7 @@ mod tests {
                 "volumeClaimTemplates": [{"metadata": {"name": "data"}}]
             }
         });
-        let pods = pods_of(&set);
+        let pods = pods_for_workload(&set);
         assert_eq!(pods.len(), 2);
         let pod = &pods[1];
         assert_eq!(pod["metadata"]["name"], "d-6");
@@ -113,12 +113,12 @@ mod tests {
         let deployment = json!({
             "apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "d"}, "spec": {"template": template},
         });
-        let pods = pods_of(&deployment);
+        let pods = pods_for_workload(&deployment);
         assert_eq!(pods[0]["metadata"]["generateName"], "d-");
         assert_eq!(pods[0]["metadata"]["ownerReferences"][0]["kind"], "ReplicaSet");
         let cron = json!({"apiVersion": "batch/v1", "kind": "CronJob", "metadata": {"name": "c"},
             "spec": {"jobTemplate": {"spec": {"template": template}}}});
-        assert_eq!(pods_of(&cron)[0]["metadata"]["ownerReferences"][0]["kind"], "Job");
-        assert!(pods_of(&json!({"kind": "Service"})).is_empty());
+        assert_eq!(pods_for_workload(&cron)[0]["metadata"]["ownerReferences"][0]["kind"], "Job");
+        assert!(pods_for_workload(&json!({"kind": "Service"})).is_empty());
     }
 }

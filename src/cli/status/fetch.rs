@@ -7,8 +7,8 @@ use kube::Client;
 use serde_json::{Value, json};
 
 use crate::cli::api_client::{PodProxy, get, select_cluster, strip_kind_prefix};
-use crate::cli::check::{each, object_name};
-use crate::cli::offline::pods_of;
+use crate::cli::check::{array_items, object_name};
+use crate::cli::offline::pods_for_workload;
 use crate::cli::status::{ClusterStatus, ServerStatus};
 use crate::common::names::{label, path};
 
@@ -22,17 +22,18 @@ pub async fn fetch_clusters(client: &Client, requested: Option<&str>) -> anyhow:
     let pod_list = get(client, &format!("/api/v1/namespaces/{namespace}/pods")).await?;
     let sets = &set_list["items"];
     let pods = &pod_list["items"];
-    let templates = each(sets).map(|set| &set["spec"]["template"]);
-    let mut clusters: BTreeSet<_> = templates.chain(each(pods)).filter_map(cluster_of_server).collect();
+    let templates = array_items(sets).map(|set| &set["spec"]["template"]);
+    let mut clusters: BTreeSet<_> = templates.chain(array_items(pods)).filter_map(cluster_of_server).collect();
     if requested.is_some() || clusters.is_empty() {
         // A StatefulSet that predates the namespace's opt-in has no labels, but can still be requested by name.
-        clusters.extend(each(sets).map(object_name).filter(|name| requested.map(strip_kind_prefix) == Some(name)));
+        clusters
+            .extend(array_items(sets).map(object_name).filter(|name| requested.map(strip_kind_prefix) == Some(name)));
         let description = format!("injected dkron cluster in namespace {namespace}");
         let selected = select_cluster(requested, &clusters, &description)?;
         clusters.retain(|cluster| *cluster == selected);
     }
     let find_set =
-        |name| each(sets).find(|set| object_name(set) == name).map(with_stateful_set_kind).unwrap_or_default();
+        |name| array_items(sets).find(|set| object_name(set) == name).map(with_stateful_set_kind).unwrap_or_default();
     Ok(join_all(clusters.iter().map(|cluster| fetch_cluster(client, cluster, find_set(*cluster), pods))).await)
 }
 
@@ -50,8 +51,8 @@ fn cluster_of_server(pod: &Value) -> Option<&str> {
 }
 
 async fn fetch_cluster(client: &Client, cluster: &str, set: Value, pods: &Value) -> ClusterStatus {
-    let desired_pods = pods_of(&set);
-    let existing_pods = each(pods).filter(|pod| cluster_of_server(pod) == Some(cluster));
+    let desired_pods = pods_for_workload(&set);
+    let existing_pods = array_items(pods).filter(|pod| cluster_of_server(pod) == Some(cluster));
     // Sort by length first, so that `dkron-10` comes after `dkron-9`.
     let names: BTreeSet<_> =
         existing_pods.chain(&desired_pods).map(object_name).map(|name| (name.len(), name)).collect();
@@ -61,7 +62,7 @@ async fn fetch_cluster(client: &Client, cluster: &str, set: Value, pods: &Value)
 }
 
 async fn fetch_server(client: &Client, name: &str, pods: &Value) -> ServerStatus {
-    let pod = each(pods).find(|pod| object_name(pod) == name).cloned().unwrap_or_default();
+    let pod = array_items(pods).find(|pod| object_name(pod) == name).cloned().unwrap_or_default();
     let response = match cluster_of_server(&pod) {
         Some(_) => PodProxy::to_wrapper(client, &pod).get(path::STATE).await.map_err(|error| error.message),
         None => Err("the pod is not labelled as an injected server".into()),

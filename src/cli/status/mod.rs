@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::cli::text_wrap::{COLUMNS, wrap};
 use crate::common::names::{annotation, env};
-use crate::common::protocol::state::{Phase, State};
+use crate::common::protocol::state::{Phase, WrapperState};
 
 /// The `Status` of a Serf member that is alive.
 const SERF_STATUS_ALIVE: u8 = 1;
@@ -39,7 +39,7 @@ pub struct ServerStatus {
     /// The Pod object, or null if it does not exist.
     pub pod: Value,
     /// The state that the pod's wrapper reports, or why it could not be fetched.
-    pub state: Result<State, String>,
+    pub state: Result<WrapperState, String>,
 }
 
 impl ClusterStatus {
@@ -59,18 +59,18 @@ impl ClusterStatus {
     }
 
     /// Returns the states of the servers that report themselves as the leader.
-    fn claimed_leaders(&self) -> Vec<&State> {
+    fn claimed_leaders(&self) -> Vec<&WrapperState> {
         self.states().filter(|state| state.leads).collect()
     }
 
-    fn states(&self) -> impl Iterator<Item = &State> {
+    fn states(&self) -> impl Iterator<Item = &WrapperState> {
         self.servers.iter().flat_map(|server| &server.state)
     }
 
     /// Returns the IDs of the Raft voters, preferring the leader's view of the configuration.
     fn voters(&self) -> Vec<&str> {
         let mut leaders_first = self.claimed_leaders().into_iter().chain(self.states());
-        let configuration = leaders_first.find_map(State::configuration).unwrap_or_default();
+        let configuration = leaders_first.find_map(WrapperState::raft_configuration).unwrap_or_default();
         configuration.iter().filter(|server| server.voter).map(|server| &*server.id).collect()
     }
 
@@ -141,7 +141,7 @@ impl ServerStatus {
     fn role(&self) -> &'static str {
         match &self.state {
             Ok(state) if state.leads => "leader",
-            Ok(state) if state.phase.stops() => "stopping",
+            Ok(state) if state.phase.is_stopping() => "stopping",
             Ok(state) if state.phase == Phase::Waiting => "waiting",
             Ok(state) if state.leader.is_some() => "follower",
             Ok(state) if state.up => "electing",

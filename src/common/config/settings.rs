@@ -22,12 +22,12 @@ pub struct Ports {
     /// The wrapper's port in every dkron pod.
     pub wrapper: u16,
     /// The sidecar's port in every dkron server pod.
-    pub label: u16,
+    pub sidecar: u16,
 }
 
 impl Default for Ports {
     fn default() -> Self {
-        Self { webhook: port::WEBHOOK, admin: port::ADMIN, wrapper: port::WRAPPER, label: port::LABEL }
+        Self { webhook: port::WEBHOOK, admin: port::ADMIN, wrapper: port::WRAPPER, sidecar: port::SIDECAR }
     }
 }
 

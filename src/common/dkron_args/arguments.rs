@@ -40,7 +40,7 @@ pub mod flag {
 }
 
 /// The dkron subcommand that runs both servers and agents.
-pub const AGENT: &str = "agent";
+pub const AGENT_SUBCOMMAND: &str = "agent";
 
 /// The file name of the dkron binary in the official images.
 const DKRON_BINARY: &str = "dkron";
@@ -75,7 +75,7 @@ pub fn env_var_name(flag_name: &str) -> String {
 }
 
 /// Whether `env_var` equals `env_var_name(flag_name)`. Does not allocate.
-pub fn is_variable_of(flag_name: &str, env_var: &str) -> bool {
+pub fn is_env_var_for(flag_name: &str, env_var: &str) -> bool {
     env_var.len() == ENV_VAR_PREFIX.len() + flag_name.len() && env_var.bytes().eq(env_var_bytes(flag_name))
 }
 
@@ -85,7 +85,7 @@ fn env_var_bytes(flag_name: &str) -> impl Iterator<Item = u8> {
 }
 
 /// Parses a boolean like Go's `strconv.ParseBool`, which dkron uses for flags and environment variables.
-pub fn truth(text: &str) -> Option<bool> {
+pub fn parse_go_bool(text: &str) -> Option<bool> {
     match text {
         "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),
         "0" | "f" | "F" | "false" | "FALSE" | "False" => Some(false),
@@ -95,16 +95,16 @@ pub fn truth(text: &str) -> Option<bool> {
 
 /// The value of a dkron setting, as far as it can be determined before dkron runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Word<'a> {
+pub enum FlagValue<'a> {
     /// The setting is not configured.
     Absent,
-    Is(&'a str),
+    Known(&'a str),
     /// The value cannot be determined, for example because it depends on a shell variable.
-    Unreadable,
+    Unknown,
 }
 
 /// A placeholder for the part of an argument that only the shell can resolve. No real argument can contain a NUL byte.
-pub const UNKNOWN: &str = "\0";
+pub const UNRESOLVED: &str = "\0";
 
 /// One occurrence of a flag.
 #[derive(Debug)]
@@ -147,24 +147,24 @@ impl Arguments {
     }
 
     /// The value of a flag. If the flag is repeated, the last occurrence wins.
-    pub fn value(&self, name: &str) -> Word<'_> {
-        let Some(flag) = self.last_occurrence(name) else { return Word::Absent };
+    pub fn value(&self, name: &str) -> FlagValue<'_> {
+        let Some(flag) = self.last_occurrence(name) else { return FlagValue::Absent };
         match flag.value.as_deref() {
-            Some(value) if !value.contains(UNKNOWN) => Word::Is(value),
-            _ => Word::Unreadable,
+            Some(value) if !value.contains(UNRESOLVED) => FlagValue::Known(value),
+            _ => FlagValue::Unknown,
         }
     }
 
     /// All values of a repeatable flag, except those that cannot be determined.
     pub fn values<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
         let occurrences = self.flags.iter().filter(move |flag| flag.name == name);
-        occurrences.filter_map(|flag| flag.value.as_deref()).filter(|value| !value.contains(UNKNOWN))
+        occurrences.filter_map(|flag| flag.value.as_deref()).filter(|value| !value.contains(UNRESOLVED))
     }
 
     /// The value of a boolean flag, as text for `parse_go_bool`. A flag without a value is `true`.
-    pub fn bool_value(&self, name: &str) -> Word<'_> {
+    pub fn bool_value(&self, name: &str) -> FlagValue<'_> {
         match self.last_occurrence(name) {
-            Some(ParsedFlag { value: None, .. }) => Word::Is("true"),
+            Some(ParsedFlag { value: None, .. }) => FlagValue::Known("true"),
             _ => self.value(name),
         }
     }
@@ -299,7 +299,8 @@ mod tests {
         ];
         for (line, expected) in cases {
             let argv = split(line);
-            let agent_index = argv.iter().position(|arg| arg == AGENT).expect("the command has an agent subcommand");
+            let agent_index =
+                argv.iter().position(|arg| arg == AGENT_SUBCOMMAND).expect("the command has an agent subcommand");
             assert_eq!(rewrite(&argv, agent_index, &names), split(expected), "{line}");
         }
     }
@@ -316,10 +317,10 @@ mod tests {
     fn uses_the_last_value_of_a_repeated_flag() {
         let argv = split("d agent --bind-addr a --server=false --bind-addr=b --server");
         let arguments = Arguments::parse(&argv, 1);
-        assert_eq!(arguments.value(flag::BIND_ADDR), Word::Is("b"));
-        assert_eq!(arguments.bool_value(flag::SERVER), Word::Is("true"));
-        assert_eq!(arguments.bool_value("ui"), Word::Absent);
-        assert_eq!(arguments.value(flag::JOIN), Word::Absent);
+        assert_eq!(arguments.value(flag::BIND_ADDR), FlagValue::Known("b"));
+        assert_eq!(arguments.bool_value(flag::SERVER), FlagValue::Known("true"));
+        assert_eq!(arguments.bool_value("ui"), FlagValue::Absent);
+        assert_eq!(arguments.value(flag::JOIN), FlagValue::Absent);
     }
 
     #[test]
@@ -338,8 +339,10 @@ mod tests {
         for (flags, expected) in cases {
             let argv = split(&format!("d agent {flags}"));
             let arguments = Arguments::parse(&argv, 1);
-            let Word::Is(value) = arguments.bool_value(flag::SERVER) else { panic!("no value found in {flags}") };
-            assert_eq!(truth(value) == Some(true), expected, "{flags}");
+            let FlagValue::Known(value) = arguments.bool_value(flag::SERVER) else {
+                panic!("no value found in {flags}")
+            };
+            assert_eq!(parse_go_bool(value) == Some(true), expected, "{flags}");
         }
     }
 

@@ -21,10 +21,10 @@ pub struct Environment {
 
 impl Environment {
     /// No variables. Used to parse a command line outside its container, where the environment is not known.
-    pub const UNKNOWN: &Self = &Self { variables: Vec::new(), service_links: Vec::new() };
+    pub const EMPTY: &Self = &Self { variables: Vec::new(), service_links: Vec::new() };
 
     /// Separates service links with the `DKRON_` prefix from the other variables. Skips variables that are not UTF-8.
-    pub fn of(variables: impl IntoIterator<Item = (OsString, OsString)>) -> Self {
+    pub fn from_vars(variables: impl IntoIterator<Item = (OsString, OsString)>) -> Self {
         let mut environment = Self::default();
         for (name, value) in variables {
             let Ok(name) = name.into_string() else { continue };
@@ -64,7 +64,7 @@ mod tests {
             ("OTHER_PORT", "tcp://10.0.0.7:80"),
             ("DKRON_REGION", ""),
         ];
-        let environment = Environment::of(variables.map(|(name, value)| (name.into(), value.into())));
+        let environment = Environment::from_vars(variables.map(|(name, value)| (name.into(), value.into())));
         let links = ["DKRON_RPC_PORT", "DKRON_RPC_PORT_6868_UDP", "DKRON_HA_WRAPPER_PORT"];
         assert_eq!(environment.service_links(), links);
         assert_eq!(environment.get("DKRON_HA_WRAPPER_PORT"), None);

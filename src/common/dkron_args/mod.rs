@@ -11,7 +11,8 @@ mod environment;
 mod shell;
 
 pub use arguments::{
-    AGENT, Arguments, UNKNOWN, Word, env_var_name, flag, is_dkron, is_shell, is_variable_of, split_flag, truth,
+    AGENT_SUBCOMMAND, Arguments, FlagValue, UNRESOLVED, env_var_name, flag, is_dkron, is_env_var_for, is_shell,
+    parse_go_bool, split_flag,
 };
 pub use environment::Environment;
-pub use shell::{Token, commands};
+pub use shell::{Token, tokenize_script};

@@ -3,7 +3,7 @@
 //! It understands enough to find the dkron command in a script and to read its flags. The tokens are never turned back
 //! into a script, so an inaccuracy here cannot change the arguments that the user wrote.
 
-use super::arguments::UNKNOWN;
+use super::arguments::UNRESOLVED;
 use super::environment::Environment;
 
 /// Longer variable values are not expanded. The values that matter are names and paths, and without a limit a script
@@ -22,7 +22,7 @@ pub struct Token {
 /// Splits a script into commands, and each command into words.
 ///
 /// A command ends at `;`, `&`, `|`, a parenthesis or a newline. Empty commands are skipped.
-pub fn commands<'a>(script: &'a str, environment: &'a Environment) -> impl Iterator<Item = Vec<Token>> + 'a {
+pub fn tokenize_script<'a>(script: &'a str, environment: &'a Environment) -> impl Iterator<Item = Vec<Token>> + 'a {
     Tokenizer {
         script,
         environment,
@@ -127,7 +127,7 @@ fn expand(word: &str, script: &str, environment: &Environment) -> String {
             .get(name)
             .filter(|value| value.len() <= MAX_EXPANDED_VALUE_BYTES)
             .filter(|_| !script.contains(&format!("{name}=")));
-        expanded.push_str(value.unwrap_or(UNKNOWN));
+        expanded.push_str(value.unwrap_or(UNRESOLVED));
         expanded.push_str(rest);
     }
     expanded.replace(['\'', '"'], "")
@@ -139,9 +139,9 @@ mod tests {
 
     /// Returns one string for each command, with `|` between its words.
     fn tokenize(script: &str) -> Vec<String> {
-        let environment = Environment::of([("A".into(), "x y".into()), ("B".into(), "b".into())]);
+        let environment = Environment::from_vars([("A".into(), "x y".into()), ("B".into(), "b".into())]);
         let join = |command: Vec<Token>| command.into_iter().map(|token| token.value).collect::<Vec<_>>().join("|");
-        commands(script, &environment).map(join).collect()
+        tokenize_script(script, &environment).map(join).collect()
     }
 
     #[test]

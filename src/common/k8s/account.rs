@@ -2,7 +2,7 @@
 
 /// Identifies a ServiceAccount that dkron-ha manages in a workload namespace.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Account {
+pub struct ServiceAccountRef {
     pub namespace: String,
     /// Either `object::SERVER_ACCOUNT` or `object::AGENT_ACCOUNT` from [`names`](crate::common::names).
     pub name: &'static str,

@@ -19,7 +19,7 @@ const INTERRUPTED_MESSAGE: &str = "watch interrupted, reconnecting; if this keep
 /// Kubernetes clients back off for up to 30 s by default. With that, the webhook could keep rejecting pods for more
 /// than a minute after the API server is back, because the first successful attempt is often followed by a "resource
 /// version too old" error and a second delay.
-pub fn pauses() -> ExponentialBackoff {
+pub fn reconnect_backoff() -> ExponentialBackoff {
     ExponentialBuilder::default()
         .with_min_delay(Duration::from_millis(500))
         .with_factor(2.0)
@@ -34,11 +34,11 @@ pub fn pauses() -> ExponentialBackoff {
 ///
 /// An interrupted watch reconnects, and then delivers the changes that it missed. Of several errors in a row, the first
 /// is logged as a warning and the rest at debug level.
-pub async fn follow<K>(api: Api<K>, config: Config, mut on_event: impl FnMut(&Event<K>))
+pub async fn watch_forever<K>(api: Api<K>, config: Config, mut on_event: impl FnMut(&Event<K>))
 where
     K: Resource<DynamicType = ()> + Clone + Debug + DeserializeOwned + Send + 'static,
 {
-    let mut events = pin!(watcher(api, config).backoff(pauses()));
+    let mut events = pin!(watcher(api, config).backoff(reconnect_backoff()));
     let mut is_interrupted = false;
     while let Some(event) = events.next().await {
         match event {
@@ -58,17 +58,17 @@ where
 /// Spawns a task that caches the objects that `config` selects. The task runs until the Tokio runtime shuts down.
 ///
 /// During a relist, the store keeps its previous contents until the new list is complete.
-pub fn keep<K>(api: Api<K>, config: Config) -> Store<K>
+pub fn spawn_reflector<K>(api: Api<K>, config: Config) -> Store<K>
 where
     K: Resource<DynamicType = ()> + Clone + Debug + DeserializeOwned + Send + Sync + 'static,
 {
     let (store, mut writer) = reflector::store();
-    tokio::spawn(follow(api, config, move |event| writer.apply_watcher_event(event)));
+    tokio::spawn(watch_forever(api, config, move |event| writer.apply_watcher_event(event)));
     store
 }
 
 /// Whether the store has received its first complete list.
-pub fn is_known<K: Resource<DynamicType = ()> + Clone + 'static>(store: &Store<K>) -> bool {
+pub fn has_synced<K: Resource<DynamicType = ()> + Clone + 'static>(store: &Store<K>) -> bool {
     store.wait_until_ready().now_or_never().is_some()
 }
 
@@ -80,7 +80,7 @@ mod tests {
 
     #[test]
     fn backoff_grows_with_jitter_up_to_three_seconds() {
-        let delays: Vec<_> = pauses().take(100).collect();
+        let delays: Vec<_> = reconnect_backoff().take(100).collect();
         assert_eq!(delays.len(), 100, "the backoff should never give up");
         assert!(delays[0] <= Duration::from_secs(1));
         assert!(delays.iter().all(|delay| *delay <= Duration::from_secs(3)));

@@ -10,7 +10,7 @@ use super::state::Name;
 /// The StatefulSet and its pods, as the sidecar writes them to `desired.json`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Desired {
+pub struct DesiredState {
     /// The StatefulSet's `spec.replicas`.
     pub replicas: u32,
     /// The StatefulSet's `spec.ordinals.start`.
@@ -31,9 +31,9 @@ pub struct Desired {
     pub pods: Vec<DesiredPod>,
 }
 
-impl Desired {
+impl DesiredState {
     /// The ordinals of the pods that should exist.
-    pub fn wanted(&self) -> Range<u32> {
+    pub fn ordinals(&self) -> Range<u32> {
         self.ordinals_start..self.ordinals_start.saturating_add(self.replicas)
     }
 }
@@ -56,6 +56,6 @@ pub struct DesiredPod {
 }
 
 /// The IP address that Kubernetes reports for the pod `name`.
-pub fn address_of(pods: &[DesiredPod], name: &str) -> Option<IpAddr> {
+pub fn find_pod_ip(pods: &[DesiredPod], name: &str) -> Option<IpAddr> {
     pods.iter().find(|pod| &*pod.name == name)?.ip
 }

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use crate::common::moment::Moment;
-use crate::common::protocol::desired::Desired;
+use crate::common::protocol::desired::DesiredState;
 
 const BOOT_ID_PATH: &str = "/proc/sys/kernel/random/boot_id";
 
@@ -40,7 +40,7 @@ pub fn boot_id() -> Option<String> {
 ///
 /// # Errors
 /// Passes on serde's error, although these types always serialize.
-pub fn to_json(desired: &Desired, boot_id: &str, now: Moment) -> serde_json::Result<String> {
+pub fn to_json(desired: &DesiredState, boot_id: &str, now: Moment) -> serde_json::Result<String> {
     let written = Timestamp { boot: boot_id.to_owned(), monotonic_ms: now.0 };
     serde_json::to_string(&FileContent { desired, written })
 }
@@ -50,8 +50,9 @@ pub fn to_json(desired: &Desired, boot_id: &str, now: Moment) -> serde_json::Res
 /// # Errors
 /// Fails if the JSON is malformed, or if its timestamp is from another boot or in the future. The message is worded to
 /// follow the path of the file.
-pub fn from_json(json: &str, boot_id: &str, now: Moment) -> Result<(Desired, Moment), String> {
-    let content: FileContent<Desired> = serde_json::from_str(json).map_err(|error| format!("is malformed: {error}"))?;
+pub fn from_json(json: &str, boot_id: &str, now: Moment) -> Result<(DesiredState, Moment), String> {
+    let content: FileContent<DesiredState> =
+        serde_json::from_str(json).map_err(|error| format!("is malformed: {error}"))?;
     if content.written.boot != boot_id {
         return Err("was written before the node rebooted; ignoring it until the sidecar rewrites it".into());
     }
@@ -72,7 +73,7 @@ pub struct DesiredFile {
 }
 
 impl DesiredFile {
-    pub fn at(path: &Path, boot_id: String) -> Self {
+    pub fn new(path: &Path, boot_id: String) -> Self {
         Self { path: path.to_owned(), boot_id, last_read: Ok(String::new()) }
     }
 
@@ -82,7 +83,7 @@ impl DesiredFile {
     /// # Errors
     /// Fails if the file cannot be read or [`from_json`] rejects it. While the problem stays the same, later calls
     /// return `Ok(None)`.
-    pub fn look(&mut self, now: Moment) -> Result<Option<(Desired, Moment)>, String> {
+    pub fn poll(&mut self, now: Moment) -> Result<Option<(DesiredState, Moment)>, String> {
         let current = match fs::read_to_string(&self.path) {
             Ok(json) => Ok(json),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(String::new()),
@@ -105,7 +106,7 @@ mod tests {
     use super::*;
     use crate::common::protocol::desired::DesiredPod;
 
-    fn desired(replicas: u32) -> Desired {
+    fn desired(replicas: u32) -> DesiredState {
         let pod = DesiredPod {
             name: "a-0".into(),
             uid: "u".into(),
@@ -113,7 +114,7 @@ mod tests {
             deleting: true,
             formed: false,
         };
-        Desired {
+        DesiredState {
             replicas,
             ordinals_start: 2,
             set_uid: "s".into(),
@@ -168,20 +169,20 @@ mod tests {
             let temp_path = directory.path().join("new");
             fs::write(&temp_path, content).and_then(|()| fs::rename(&temp_path, &path)).expect("replace the file");
         };
-        let mut file = DesiredFile::at(&path, "boot-1".into());
-        assert_eq!(file.look(Moment(9000)), Ok(None));
+        let mut file = DesiredFile::new(&path, "boot-1".into());
+        assert_eq!(file.poll(Moment(9000)), Ok(None));
         replace_file(&json(3));
-        assert_eq!(file.look(Moment(9000)), Ok(Some((desired(3), Moment(5000)))));
-        assert_eq!(file.look(Moment(9000)), Ok(None));
+        assert_eq!(file.poll(Moment(9000)), Ok(Some((desired(3), Moment(5000)))));
+        assert_eq!(file.poll(Moment(9000)), Ok(None));
         replace_file(&json(4));
-        assert_eq!(file.look(Moment(9000)), Ok(Some((desired(4), Moment(5000)))));
+        assert_eq!(file.poll(Moment(9000)), Ok(Some((desired(4), Moment(5000)))));
         replace_file("{");
-        assert!(file.look(Moment(9000)).is_err());
-        assert_eq!(file.look(Moment(9000)), Ok(None));
+        assert!(file.poll(Moment(9000)).is_err());
+        assert_eq!(file.poll(Moment(9000)), Ok(None));
         fs::remove_file(&path).expect("remove the file");
-        assert_eq!(file.look(Moment(9000)), Ok(None));
+        assert_eq!(file.poll(Moment(9000)), Ok(None));
         replace_file(&json(5));
-        assert_eq!(file.look(Moment(9000)), Ok(Some((desired(5), Moment(5000)))));
+        assert_eq!(file.poll(Moment(9000)), Ok(Some((desired(5), Moment(5000)))));
     }
 
     #[test]
@@ -190,13 +191,13 @@ mod tests {
         // Reading fails because the parent of `desired.json` is a regular file.
         let parent = directory.path().join("parent");
         fs::write(&parent, "a file").expect("write the file");
-        let mut file = DesiredFile::at(&parent.join("desired.json"), "boot-1".into());
-        assert!(file.look(Moment(9000)).is_err_and(|error| error.starts_with("cannot be read: ")));
-        assert_eq!(file.look(Moment(9000)), Ok(None));
+        let mut file = DesiredFile::new(&parent.join("desired.json"), "boot-1".into());
+        assert!(file.poll(Moment(9000)).is_err_and(|error| error.starts_with("cannot be read: ")));
+        assert_eq!(file.poll(Moment(9000)), Ok(None));
 
         fs::remove_file(&parent).and_then(|()| fs::create_dir(&parent)).expect("replace the file with a directory");
         fs::write(parent.join("desired.json"), json(3)).expect("write desired.json");
-        assert_eq!(file.look(Moment(9000)), Ok(Some((desired(3), Moment(5000)))));
+        assert_eq!(file.poll(Moment(9000)), Ok(Some((desired(3), Moment(5000)))));
     }
 
     #[test]

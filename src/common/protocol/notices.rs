@@ -18,19 +18,19 @@ const MAX_REPEAT_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Describes the Event that a log message turns into.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Sort {
+pub struct NoticeKind {
     /// The Event's `reason`.
     pub reason: &'static str,
     /// Whether the Event's type is `Warning` rather than `Normal`.
-    pub warning: bool,
+    pub is_warning: bool,
     /// How long the message must keep repeating before it becomes a notice. With zero, it becomes one immediately.
-    pub after: Duration,
+    pub min_duration: Duration,
 }
 
 /// A log message that may deserve an Event.
 pub trait AsEvent: Display {
     /// The kind of Event, or `None` if the log line is enough.
-    fn as_event(&self) -> Option<Sort>;
+    fn as_event(&self) -> Option<NoticeKind>;
 }
 
 /// The latest message for one Event reason.
@@ -79,7 +79,7 @@ impl Notices {
     }
 
     /// Whether the notices come from the given pod. With `hostNetwork`, another pod may be serving the wrapper's port.
-    pub fn is_of(&self, namespace: &str, pod: &str) -> bool {
+    pub fn is_from(&self, namespace: &str, pod: &str) -> bool {
         *self.namespace == *namespace && *self.pod == *pod
     }
 
@@ -94,11 +94,11 @@ impl Notices {
     }
 
     /// Records a log message. Returns whether that added or updated a notice.
-    pub fn hear(&mut self, message: &impl AsEvent, now: Moment) -> bool {
+    pub fn record(&mut self, message: &impl AsEvent, now: Moment) -> bool {
         let Some(kind) = message.as_event() else { return false };
-        if kind.after > Duration::ZERO {
+        if kind.min_duration > Duration::ZERO {
             let waited = self.track_wait(kind.reason, now);
-            if waited < kind.after {
+            if waited < kind.min_duration {
                 return false;
             }
         }
@@ -108,7 +108,13 @@ impl Notices {
             notice.count = notice.count.saturating_add(1);
             notice.at = now.0;
         } else {
-            self.latest.push(Notice { reason: kind.reason.into(), warning: kind.warning, text, count: 1, at: now.0 });
+            self.latest.push(Notice {
+                reason: kind.reason.into(),
+                warning: kind.is_warning,
+                text,
+                count: 1,
+                at: now.0,
+            });
         }
         true
     }

@@ -6,13 +6,13 @@ use kube::{Resource as _, ResourceExt as _};
 
 use super::{Plan, PlannedEvent, RolloutStatusUpdate};
 use crate::common::names::annotation;
+use crate::controller::observed::{ObservedState, name_of};
 use crate::controller::rollout::{self, RolloutState, Step};
-use crate::controller::world::{World, name_of};
 
 impl Plan {
     /// Plans the next rollout step of an injected StatefulSet. If the StatefulSet does not use leader-last rollouts,
     /// only removes a leftover status annotation.
-    pub(super) fn advance_rollout(&mut self, observed: &World, set: &StatefulSet) {
+    pub(super) fn advance_rollout(&mut self, observed: &ObservedState, set: &StatefulSet) {
         let Some(pods) = set.metadata.uid.as_ref().and_then(|uid| observed.leader_last_pods.get(uid)) else {
             self.set_rollout_status(set, None);
             return;
@@ -83,7 +83,7 @@ mod tests {
 
     /// A namespace in which the StatefulSet `dkron` is rolling out revision `b`. Its two servers have the given
     /// revisions, and `dkron-0` is the leader.
-    fn mid_rollout(current_status: Option<&str>, revisions: [&str; 2]) -> World {
+    fn mid_rollout(current_status: Option<&str>, revisions: [&str; 2]) -> ObservedState {
         let annotations = current_status.map(|status| json!({ (annotation::ROLLOUT_STATUS): status }));
         let set = json!({
             "metadata": { "name": "dkron", "namespace": "billing", "uid": "u-1", "annotations": annotations },
@@ -109,13 +109,13 @@ mod tests {
             });
             serde_json::from_value(pod).expect("a valid Pod")
         };
-        World {
+        ObservedState {
             namespace: "billing".into(),
             opted_in: true,
             sets: vec![serde_json::from_value(set).expect("a valid StatefulSet")],
             leader_last_pods: [("u-1".to_owned(), vec![pod(0), pod(1)])].into(),
             now: "2026-01-01T00:00:00Z".parse().expect("a valid timestamp"),
-            ..World::default()
+            ..ObservedState::default()
         }
     }
 

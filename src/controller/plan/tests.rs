@@ -10,12 +10,12 @@ fn from_json<T: DeserializeOwned>(value: Value) -> T {
     serde_json::from_value(value).expect("a valid Kubernetes object")
 }
 
-fn empty_namespace(opted_in: bool) -> World {
-    World { namespace: "billing".into(), opted_in, ..World::default() }
+fn empty_namespace(opted_in: bool) -> ObservedState {
+    ObservedState { namespace: "billing".into(), opted_in, ..ObservedState::default() }
 }
 
 /// An opted-in namespace with an injected StatefulSet of servers, `dkron`, whose Service is called `peers`.
-fn namespace_with_servers() -> World {
+fn namespace_with_servers() -> ObservedState {
     let labels =
         json!({ "app": "x", (label::INJECTED): "true", (label::CLUSTER): "dkron", (label::SERVER_OF): "dkron" });
     let spec = json!({ "serviceAccountName": object::SERVER_ACCOUNT, "containers": [] });
@@ -25,7 +25,7 @@ fn namespace_with_servers() -> World {
             "serviceName": "peers", "selector": {}, "template": { "metadata": { "labels": labels }, "spec": spec },
         },
     });
-    World { sets: vec![from_json(set)], ..empty_namespace(true) }
+    ObservedState { sets: vec![from_json(set)], ..empty_namespace(true) }
 }
 
 /// A server pod without an owner, in the cluster `solo`.
@@ -48,7 +48,7 @@ fn user_object<K: DeserializeOwned>(name: &str, spec: &Value) -> K {
 }
 
 /// Adds objects to the observed state, as if the API server had stored them.
-fn store(observed: &mut World, objects: Vec<Value>) {
+fn store(observed: &mut ObservedState, objects: Vec<Value>) {
     for object in objects {
         match object["kind"].as_str().unwrap() {
             "Service" => observed.services.push(from_json(object)),
@@ -156,7 +156,7 @@ fn applies_only_objects_that_are_out_of_date() {
 fn warns_about_an_uninjected_stateful_set() {
     let set = from_json(json!({ "metadata": { "name": "old", "uid": "u-2" } }));
     let uninjected_sets = vec![UninjectedSet { set, reason: "the reason".into() }];
-    let plan = plan(&World { uninjected_sets, ..empty_namespace(true) });
+    let plan = plan(&ObservedState { uninjected_sets, ..empty_namespace(true) });
     let [event] = &plan.events[..] else { panic!("expected one Event: {plan:?}") };
     assert_eq!(event.reason, "NotInjected");
     assert!(event.is_warning);
@@ -169,7 +169,7 @@ fn warns_when_the_replaced_default_account_had_permissions() {
     let warning_with_binding_for = |account: &str| {
         let subjects = json!([{ "kind": "ServiceAccount", "name": account }]);
         let binding = from_json(json!({ "metadata": { "name": "deployer" }, "subjects": subjects }));
-        let observed = World { role_bindings: vec![binding], ..namespace_with_servers() };
+        let observed = ObservedState { role_bindings: vec![binding], ..namespace_with_servers() };
         let events = plan(&observed).events.into_iter().filter(|event| event.reason == "AccountReplaced");
         events.map(|event| event.note).collect::<String>()
     };
@@ -231,7 +231,8 @@ fn deletes_the_managed_budget_when_a_user_budget_selects_the_servers() {
 
 #[test]
 fn creates_objects_without_an_owner_for_bare_servers() {
-    let observed = World { pods: vec![from_json(bare_server(object::SERVER_ACCOUNT))], ..empty_namespace(true) };
+    let observed =
+        ObservedState { pods: vec![from_json(bare_server(object::SERVER_ACCOUNT))], ..empty_namespace(true) };
     let plan = plan(&observed);
     assert!(expect_applied(&plan, "Service", "solo")["metadata"].get("ownerReferences").is_none());
     expect_applied(&plan, "Service", "solo-leader");
@@ -244,7 +245,7 @@ fn creates_objects_without_an_owner_for_bare_servers() {
 #[test]
 fn uses_min_available_in_the_budget_of_bare_servers() {
     let budget_spec = |pods: &[Value]| {
-        let observed = World { pods: pods.iter().cloned().map(from_json).collect(), ..empty_namespace(true) };
+        let observed = ObservedState { pods: pods.iter().cloned().map(from_json).collect(), ..empty_namespace(true) };
         expect_applied(&plan(&observed), "PodDisruptionBudget", "solo")["spec"].clone()
     };
     let server = |ordinal: u32| {
@@ -287,10 +288,10 @@ fn cleans_up_an_opted_out_namespace_only_after_its_servers_are_gone() {
         vec![managed_object("a", &Value::Null), user_object("b", &Value::Null)]
     }
 
-    let with_servers = World { opted_in: false, ..namespace_with_servers() };
+    let with_servers = ObservedState { opted_in: false, ..namespace_with_servers() };
     assert_eq!(plan(&with_servers), plan(&namespace_with_servers()));
 
-    let without_servers = World {
+    let without_servers = ObservedState {
         services: managed_and_user(),
         budgets: managed_and_user(),
         role_bindings: managed_and_user(),
@@ -306,7 +307,7 @@ fn cleans_up_an_opted_out_namespace_only_after_its_servers_are_gone() {
 fn the_leader_service_targets_a_custom_http_port() {
     let mut pod = bare_server(object::SERVER_ACCOUNT);
     pod["spec"]["containers"] = json!([{"name": "dkron", "env": [{"name": "DKRON_HA_DKRON_PORT", "value": "9080"}]}]);
-    let plan = plan(&World { pods: vec![from_json(pod)], ..empty_namespace(true) });
+    let plan = plan(&ObservedState { pods: vec![from_json(pod)], ..empty_namespace(true) });
     let http = &expect_applied(&plan, "Service", "solo-leader")["spec"]["ports"][0];
     assert_eq!(http["port"], 8080);
     assert_eq!(http["targetPort"], 9080);

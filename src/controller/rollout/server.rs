@@ -7,7 +7,7 @@ use kube::ResourceExt as _;
 
 use super::STUCK_TIMEOUT;
 use crate::common::names::{annotation, env, label};
-use crate::controller::world::name_of;
+use crate::controller::observed::name_of;
 
 /// A server pod of a StatefulSet.
 #[derive(Clone, Copy, Debug)]

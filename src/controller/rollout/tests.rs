@@ -349,10 +349,10 @@ fn the_annotation_overrides_the_default_rollout_strategy() {
     };
     for (annotation, default, expected) in [
         (Some("leader-last"), None, true),
-        (Some("leader-last"), Some(Rollout::StatefulSet), true),
-        (Some("statefulset"), Some(Rollout::LeaderLast), false),
-        (None, Some(Rollout::LeaderLast), true),
-        (None, Some(Rollout::StatefulSet), false),
+        (Some("leader-last"), Some(RolloutMode::StatefulSet), true),
+        (Some("statefulset"), Some(RolloutMode::LeaderLast), false),
+        (None, Some(RolloutMode::LeaderLast), true),
+        (None, Some(RolloutMode::StatefulSet), false),
     ] {
         assert_eq!(is_leader_last(&annotated(annotation), default), expected, "{annotation:?} {default:?}");
     }

@@ -25,7 +25,7 @@ impl Patch {
     ///
     /// # Errors
     /// Returns the first path that cannot be resolved.
-    pub fn fits(&self, object: &dyn Node) -> Result<(), &str> {
+    pub fn check_applies_to(&self, object: &dyn Node) -> Result<(), &str> {
         // The previous operation's parent is cached, because most operations have the same parent or one below it.
         let mut cached_path = "";
         let mut cached_node = Some(object);
@@ -162,7 +162,7 @@ mod tests {
         for (operation, path) in operations {
             patch.push(*operation, &[path], &["{}"]);
         }
-        patch.fits(&object).is_ok()
+        patch.check_applies_to(&object).is_ok()
     }
 
     #[test]

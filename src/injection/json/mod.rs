@@ -12,8 +12,10 @@ pub use check::Node;
 pub use patch::{Operation, Patch};
 pub use pointer::Pointer;
 pub(crate) use read::objects;
-pub use read::{FromMembers, List, MAX_ITEMS, Presence, Raw, StringMap, Text, WithRaw, deserialize_object, misfit};
-pub use step_counter::{add_steps, steps};
+pub use read::{
+    FromMembers, List, MAX_ITEMS, Presence, Raw, StringMap, Text, WithRaw, deserialize_object, type_mismatch,
+};
+pub use step_counter::{add_steps, step_count};
 
 /// Encodes `text` as a JSON string, including the quotes.
 pub fn quoted(text: &str) -> String {

@@ -14,7 +14,7 @@ impl Pointer {
     }
 
     /// Wraps a pointer that is already escaped, such as `/spec/containers/0`. Does not validate it.
-    pub fn of(pointer: impl Into<Cow<'static, str>>) -> Self {
+    pub fn new(pointer: impl Into<Cow<'static, str>>) -> Self {
         Self(pointer.into())
     }
 
@@ -48,7 +48,7 @@ impl Pointer {
     }
 
     /// Formats the pointer like a field path in a Kubernetes error message: `spec.containers[0].name`.
-    pub fn for_people(&self) -> String {
+    pub fn to_field_path(&self) -> String {
         let mut field_path = String::new();
         for token in self.0.split('/').skip(1).map(|token| token.replace("~1", "/").replace("~0", "~")) {
             let is_index = token.bytes().all(|byte| byte.is_ascii_digit());
@@ -75,13 +75,13 @@ mod tests {
 
     #[test]
     fn escapes_keys_and_unescapes_them_in_field_paths() {
-        let pointer = Pointer::of("/metadata/annotations").key("dkron-ha.io/a~b");
+        let pointer = Pointer::new("/metadata/annotations").key("dkron-ha.io/a~b");
         assert_eq!(pointer.as_str(), "/metadata/annotations/dkron-ha.io~1a~0b");
-        assert_eq!(pointer.for_people(), "metadata.annotations[dkron-ha.io/a~b]");
+        assert_eq!(pointer.to_field_path(), "metadata.annotations[dkron-ha.io/a~b]");
     }
 
     #[test]
     fn field_paths_show_indexes_in_brackets() {
-        assert_eq!(Pointer::of("/spec/containers").index(2).key("env").for_people(), "spec.containers[2].env");
+        assert_eq!(Pointer::new("/spec/containers").index(2).key("env").to_field_path(), "spec.containers[2].env");
     }
 }

@@ -124,12 +124,12 @@ fn prepend_path<E: Error>(path: &Pointer, error: &E) -> E {
 }
 
 /// If `error` is about a value of the wrong type, returns the path of that value and the type that was expected.
-pub fn misfit(error: &serde_json::Error) -> Option<(Pointer, String)> {
+pub fn type_mismatch(error: &serde_json::Error) -> Option<(Pointer, String)> {
     let message = error.to_string();
     let (path, cause) = message.split_once(": ").filter(|_| message.starts_with('/'))?;
     let (_, expected) = cause.strip_prefix("invalid type: ")?.rsplit_once("expected ")?;
     let expected = expected.split(" at line ").next().unwrap_or_default();
-    Some((Pointer::of(path.to_owned()), expected.to_owned()))
+    Some((Pointer::new(path.to_owned()), expected.to_owned()))
 }
 
 /// A JSON string, borrowed from the input unless it contains escapes. Null gives an empty string.
@@ -287,7 +287,7 @@ impl<'a> Raw<'a> {
     }
 
     /// Parses the value. Returns `T::default()` if the value is absent or has another type.
-    pub fn read<T: Deserialize<'a> + Default>(self) -> T {
+    pub fn parse_or_default<T: Deserialize<'a> + Default>(self) -> T {
         // Absent values skip the parser, because creating a parse error is expensive.
         if self.is_absent() { T::default() } else { serde_json::from_str(self.0).unwrap_or_default() }
     }
@@ -295,7 +295,7 @@ impl<'a> Raw<'a> {
     /// Returns the value if it is a string that is not empty.
     pub fn non_empty_string(self) -> Option<Cow<'a, str>> {
         let unquoted = self.0.strip_prefix('"')?.strip_suffix('"')?;
-        let text = if unquoted.contains('\\') { self.read::<Text<'a>>().0 } else { unquoted.into() };
+        let text = if unquoted.contains('\\') { self.parse_or_default::<Text<'a>>().0 } else { unquoted.into() };
         Some(text).filter(|text| !text.is_empty())
     }
 }

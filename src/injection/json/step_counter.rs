@@ -16,7 +16,7 @@ pub fn add_steps(count: usize) {
 }
 
 /// Returns the number of steps that this thread has recorded, or `None` in a release build.
-pub fn steps() -> Option<u64> {
+pub fn step_count() -> Option<u64> {
     #[cfg(debug_assertions)]
     return Some(STEPS.get());
     #[cfg(not(debug_assertions))]

@@ -9,10 +9,10 @@ use kube::api::{DeleteParams, Patch, PatchParams, PostParams, Preconditions};
 use kube::{Api, Client};
 use tokio::time::timeout;
 
-use super::authorities::Data;
+use super::ca_set::SecretData;
 use super::objects;
-use super::registration::RegistrationState;
-use crate::common::names::object::{AUTHORITY_SECRET, BUNDLE_MANAGER, INSTALLATION};
+use super::webhook_config::WebhookConfigState;
+use crate::common::names::object::{CA_BUNDLE_FIELD_MANAGER, CA_SECRET, INSTALLATION};
 
 /// A healthy API server responds within a few milliseconds.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -48,30 +48,30 @@ impl ApiServer {
         Self { webhook_configs: Api::all(client.clone()), secrets: Api::namespaced(client, namespace) }
     }
 
-    pub(super) async fn get_webhook_config(&self) -> Result<RegistrationState, ApiError> {
+    pub(super) async fn get_webhook_config(&self) -> Result<WebhookConfigState, ApiError> {
         let config = with_timeout(self.webhook_configs.get_opt(INSTALLATION)).await?;
-        Ok(config.map(objects::to_webhook_config).map_or(RegistrationState::Absent, RegistrationState::Seen))
+        Ok(config.map(objects::to_webhook_config).map_or(WebhookConfigState::Absent, WebhookConfigState::Present))
     }
 
     pub(super) async fn get_secret(&self) -> Result<Option<Secret>, ApiError> {
-        with_timeout(self.secrets.get_opt(AUTHORITY_SECRET)).await
+        with_timeout(self.secrets.get_opt(CA_SECRET)).await
     }
 
-    pub(super) async fn create_secret(&self, data: Data) -> Result<(), ApiError> {
+    pub(super) async fn create_secret(&self, data: SecretData) -> Result<(), ApiError> {
         with_timeout(self.secrets.create(&PostParams::default(), &objects::new_secret(data))).await.map(drop)
     }
 
     /// Replaces the Secret's data, unless the Secret has changed since `current` was read.
-    pub(super) async fn replace_secret(&self, current: Secret, data: Data) -> Result<(), ApiError> {
+    pub(super) async fn replace_secret(&self, current: Secret, data: SecretData) -> Result<(), ApiError> {
         let secret = objects::with_data(current, data);
-        with_timeout(self.secrets.replace(AUTHORITY_SECRET, &PostParams::default(), &secret)).await.map(drop)
+        with_timeout(self.secrets.replace(CA_SECRET, &PostParams::default(), &secret)).await.map(drop)
     }
 
     /// Deletes the Secret, if it still has this UID and `resourceVersion`.
     pub(super) async fn delete_secret(&self, uid: String, resource_version: String) -> Result<(), ApiError> {
         let preconditions = Some(Preconditions { uid: Some(uid), resource_version: Some(resource_version) });
         let params = DeleteParams { preconditions, ..DeleteParams::default() };
-        with_timeout(self.secrets.delete(AUTHORITY_SECRET, &params)).await.map(drop)
+        with_timeout(self.secrets.delete(CA_SECRET, &params)).await.map(drop)
     }
 
     /// Sets the `caBundle` of the named webhooks, if the webhook configuration still has this `resourceVersion`.
@@ -82,7 +82,7 @@ impl ApiServer {
         bundle: &str,
     ) -> Result<(), ApiError> {
         let patch = Patch::Apply(objects::ca_bundle_patch(resource_version, webhooks, bundle));
-        let params = PatchParams::apply(BUNDLE_MANAGER).force();
+        let params = PatchParams::apply(CA_BUNDLE_FIELD_MANAGER).force();
         with_timeout(self.webhook_configs.patch(INSTALLATION, &params, &patch)).await.map(drop)
     }
 }

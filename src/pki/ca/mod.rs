@@ -22,34 +22,34 @@
 //! | `api_server` | the requests to the API server |
 //! | `objects` | conversions between Kubernetes objects and the types of this module |
 
-pub mod authorities;
+pub mod ca_set;
 pub mod leaf;
 pub mod moment;
-pub mod registration;
 pub mod repair_backoff;
 pub mod rotation;
 pub mod status;
 pub mod step;
 pub mod trust_timer;
+pub mod webhook_config;
 
 mod api_server;
 mod objects;
 mod reconcile;
 
 pub use moment::Moment;
-pub use reconcile::{Reconciler, SelfSigned};
-pub use registration::RegistrationState;
+pub use reconcile::{BuiltInCa, Reconciler};
 pub use rotation::Rotation;
-pub use status::Board;
+pub use status::TrustStatus;
+pub use webhook_config::WebhookConfigState;
 
 /// Records metrics for the [`Reconciler`].
-pub trait Observer: Send + Sync {
+pub trait ReconcileMetrics: Send + Sync {
     /// Records a request to the API server. Both arguments are metric label values.
     ///
     /// `request` is `read_registration` or `write_registration` for the webhook configuration, and `read_secret` or
     /// `write_secret` for the Secret. `outcome` is `done`, `failed`, or `conflict` if another writer changed the object
     /// first.
-    fn asked(&self, request: &'static str, outcome: &'static str);
+    fn record_api_request(&self, request: &'static str, outcome: &'static str);
     /// Records that the serving certificate was replaced.
-    fn swapped(&self);
+    fn record_certificate_swap(&self);
 }

@@ -7,11 +7,11 @@ pub struct Moment {
     /// Used to check validity periods. The wall clock may be wrong, and may jump when it is set.
     pub wall: SystemTime,
     /// Used to measure elapsed time, because the monotonic clock never jumps.
-    pub steady: Instant,
+    pub monotonic: Instant,
 }
 
 impl Moment {
     pub fn now() -> Self {
-        Self { wall: SystemTime::now(), steady: Instant::now() }
+        Self { wall: SystemTime::now(), monotonic: Instant::now() }
     }
 }

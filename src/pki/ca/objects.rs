@@ -12,18 +12,21 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::api::ObjectMeta;
 use serde_json::{Value, json};
 
-use super::authorities::Data;
-use super::registration::{Registration, Webhook};
-use super::step::Stored;
+use super::ca_set::SecretData;
+use super::step::StoredSecret;
+use super::webhook_config::{Webhook, WebhookConfig};
 use crate::common::names::object;
 
-pub(super) fn to_webhook_config(config: MutatingWebhookConfiguration) -> Registration {
+pub(super) fn to_webhook_config(config: MutatingWebhookConfiguration) -> WebhookConfig {
     let webhooks = config.webhooks.into_iter().flatten().map(|webhook| Webhook {
         host: expected_host(&webhook.client_config),
         name: webhook.name,
-        bundle: webhook.client_config.ca_bundle.map(|bundle| bundle.0).unwrap_or_default(),
+        ca_bundle: webhook.client_config.ca_bundle.map(|bundle| bundle.0).unwrap_or_default(),
     });
-    Registration { version: config.metadata.resource_version.unwrap_or_default(), webhooks: webhooks.collect() }
+    WebhookConfig {
+        resource_version: config.metadata.resource_version.unwrap_or_default(),
+        webhooks: webhooks.collect(),
+    }
 }
 
 /// Returns the host that the API server expects in the certificate, or an empty string if `config` names none.
@@ -51,24 +54,24 @@ pub(super) fn ca_bundle_patch(resource_version: &str, webhooks: &[String], bundl
     })
 }
 
-pub(super) fn to_stored_secret(secret: &Secret) -> Stored {
+pub(super) fn to_stored_secret(secret: &Secret) -> StoredSecret {
     let data = secret.data.iter().flatten().map(|(key, value)| (key.clone(), value.0.clone()));
-    Stored {
-        version: secret.metadata.resource_version.clone().unwrap_or_default(),
+    StoredSecret {
+        resource_version: secret.metadata.resource_version.clone().unwrap_or_default(),
         uid: secret.metadata.uid.clone().unwrap_or_default(),
         data: data.collect(),
         immutable: secret.immutable == Some(true),
     }
 }
 
-pub(super) fn new_secret(data: Data) -> Secret {
-    let metadata = ObjectMeta { name: Some(object::AUTHORITY_SECRET.into()), ..ObjectMeta::default() };
+pub(super) fn new_secret(data: SecretData) -> Secret {
+    let metadata = ObjectMeta { name: Some(object::CA_SECRET.into()), ..ObjectMeta::default() };
     with_data(Secret { metadata, type_: Some("Opaque".into()), ..Secret::default() }, data)
 }
 
 /// Replaces the data of `secret`, and keeps its type and metadata. The metadata includes the `resourceVersion`, which
 /// makes an update with the result conditional.
-pub(super) fn with_data(secret: Secret, data: Data) -> Secret {
+pub(super) fn with_data(secret: Secret, data: SecretData) -> Secret {
     let data: BTreeMap<_, _> = data.into_iter().map(|(key, value)| (key, ByteString(value))).collect();
     Secret { data: Some(data), ..secret }
 }
@@ -83,7 +86,7 @@ mod tests {
         });
         let object = json!({ "metadata": { "resourceVersion": "7" }, "webhooks": [webhook] });
         let mut config = to_webhook_config(serde_json::from_value(object).unwrap());
-        assert_eq!(config.version, "7");
+        assert_eq!(config.resource_version, "7");
         config.webhooks.remove(0)
     }
 
@@ -91,7 +94,7 @@ mod tests {
     fn takes_the_host_from_the_service_or_the_url() {
         let service = json!({ "name": "s", "namespace": "n", "path": "/mutate", "port": 443 });
         let webhook = convert_webhook(&json!({ "service": service, "caBundle": "eA==" }));
-        assert_eq!((webhook.host.as_str(), webhook.bundle.as_slice()), ("s.n.svc", b"x" as &[u8]));
+        assert_eq!((webhook.host.as_str(), webhook.ca_bundle.as_slice()), ("s.n.svc", b"x" as &[u8]));
         for (url, host) in [
             ("https://web.example/mutate", "web.example"),
             ("https://127.0.0.1:8443/mutate", "127.0.0.1"),
@@ -100,7 +103,7 @@ mod tests {
         ] {
             assert_eq!(convert_webhook(&json!({ "url": url })).host, host, "{url}");
         }
-        assert_eq!(convert_webhook(&json!({})).bundle, b"");
+        assert_eq!(convert_webhook(&json!({})).ca_bundle, b"");
     }
 
     #[test]
@@ -119,11 +122,11 @@ mod tests {
         });
         let before: Secret = serde_json::from_value(object).unwrap();
         let stored = to_stored_secret(&before);
-        assert_eq!((stored.version.as_str(), stored.uid.as_str(), stored.immutable), ("7", "u", true));
-        assert_eq!(stored.data, Data::from([("ca.crt".to_owned(), b"x".to_vec())]));
-        let after = with_data(before.clone(), Data::from([("ca.crt".to_owned(), b"y".to_vec())]));
+        assert_eq!((stored.resource_version.as_str(), stored.uid.as_str(), stored.immutable), ("7", "u", true));
+        assert_eq!(stored.data, SecretData::from([("ca.crt".to_owned(), b"x".to_vec())]));
+        let after = with_data(before.clone(), SecretData::from([("ca.crt".to_owned(), b"y".to_vec())]));
         assert_eq!((&after.metadata, &after.type_), (&before.metadata, &before.type_));
         assert_eq!(to_stored_secret(&after).data["ca.crt"], b"y");
-        assert_eq!(new_secret(Data::new()).type_.as_deref(), Some("Opaque"));
+        assert_eq!(new_secret(SecretData::new()).type_.as_deref(), Some("Opaque"));
     }
 }

@@ -13,11 +13,11 @@ use tokio::sync::Notify;
 use tokio::time::sleep;
 
 use super::api_server::{ApiError, ApiServer};
-use super::step::{Observed, Secret, Step};
-use super::{Board, Moment, Observer, RegistrationState, Rotation, objects};
+use super::step::{ObservedState, SecretState, Step};
+use super::{Moment, ReconcileMetrics, Rotation, TrustStatus, WebhookConfigState, objects};
 use crate::common::k8s::watch;
 use crate::common::names::object::INSTALLATION;
-use crate::pki::{IssueError, Jitter, Served};
+use crate::pki::{CertResolver, IssueError, Jitter};
 
 /// The interval between reconciles without the built-in CA. The watch reports changes, and this catches missed ones.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(60);
@@ -28,19 +28,19 @@ const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
 const CONFLICT_DELAY: Duration = Duration::from_millis(200);
 
 /// What the reconciler needs to maintain the built-in CA, the `caBundle` and the serving certificate.
-pub struct SelfSigned {
+pub struct BuiltInCa {
     pub rotation: Rotation,
     /// Receives each new serving certificate.
-    pub served: Arc<Served>,
+    pub resolver: Arc<CertResolver>,
 }
 
 /// Tracks the webhook configuration for the readiness check, and maintains the built-in CA if it is in use.
 pub struct Reconciler {
     api: ApiServer,
     client: Client,
-    status: Arc<Board>,
-    built_in_ca: Option<SelfSigned>,
-    observer: Arc<dyn Observer>,
+    status: Arc<TrustStatus>,
+    built_in_ca: Option<BuiltInCa>,
+    observer: Arc<dyn ReconcileMetrics>,
     jitter: Jitter,
     consecutive_failures: u32,
 }
@@ -69,9 +69,9 @@ impl Reconciler {
     pub fn new(
         client: Client,
         namespace: &str,
-        status: Arc<Board>,
-        built_in_ca: Option<SelfSigned>,
-        observer: Arc<dyn Observer>,
+        status: Arc<TrustStatus>,
+        built_in_ca: Option<BuiltInCa>,
+        observer: Arc<dyn ReconcileMetrics>,
         jitter: Jitter,
     ) -> Self {
         let api = ApiServer::new(client.clone(), namespace);
@@ -83,7 +83,7 @@ impl Reconciler {
         let config_changed = Notify::new();
         let webhook_configs = Api::<PartialObjectMeta<MutatingWebhookConfiguration>>::all(self.client.clone());
         let selector = Config::default().fields(&format!("metadata.name={INSTALLATION}"));
-        let watching = watch::follow(webhook_configs, selector, |_| config_changed.notify_one());
+        let watching = watch::watch_forever(webhook_configs, selector, |_| config_changed.notify_one());
         let reconciling = async {
             loop {
                 let requeue = match self.reconcile().await {
@@ -114,12 +114,12 @@ impl Reconciler {
     async fn reconcile(&mut self) -> Result<Requeue, ReconcileError> {
         // The webhook configuration must be read before the Secret. `ObservedState` explains why.
         let config_result = self.api.get_webhook_config().await;
-        self.observer.asked("read_registration", outcome_label(&config_result));
+        self.observer.record_api_request("read_registration", outcome_label(&config_result));
         let (config, config_error) = match config_result {
             Ok(config) => (config, None),
-            Err(error) => (RegistrationState::Unread(error.to_string()), Some(error)),
+            Err(error) => (WebhookConfigState::Unread(error.to_string()), Some(error)),
         };
-        self.status.saw(config);
+        self.status.record_webhook_config(config);
         let Some(built_in_ca) = &mut self.built_in_ca else {
             if let Some(error) = config_error {
                 return Err(error.into());
@@ -128,23 +128,24 @@ impl Reconciler {
             return Ok(Requeue::After(RESYNC_INTERVAL));
         };
         let secret_result = self.api.get_secret().await;
-        self.observer.asked("read_secret", outcome_label(&secret_result));
+        self.observer.record_api_request("read_secret", outcome_label(&secret_result));
         let secret = match &secret_result {
-            Ok(Some(secret)) => Secret::Present(objects::to_stored_secret(secret)),
-            Ok(None) => Secret::Absent,
-            Err(_) => Secret::Unread,
+            Ok(Some(secret)) => SecretState::Present(objects::to_stored_secret(secret)),
+            Ok(None) => SecretState::Absent,
+            Err(_) => SecretState::Unread,
         };
         // Use the last known webhook configuration, so that certificates are renewed even while the API server is down.
-        let observed = Observed { registration: RegistrationState::clone(&self.status.registration()), secret };
-        let step = built_in_ca.rotation.next(&observed, Moment::now())?;
-        self.status.set_ca_validity(built_in_ca.rotation.authority());
+        let observed =
+            ObservedState { webhook_config: WebhookConfigState::clone(&self.status.webhook_config()), secret };
+        let step = built_in_ca.rotation.next_step(&observed, Moment::now())?;
+        self.status.set_ca_validity(built_in_ca.rotation.ca_validity());
         match step {
             Step::Serve(cert) => {
                 let names = cert.names().join(" ");
                 let not_after = cert.validity().not_after;
                 tracing::info!(names, not_after, "serving a new certificate");
-                built_in_ca.served.replace(cert);
-                self.observer.swapped();
+                built_in_ca.resolver.replace(cert);
+                self.observer.record_certificate_swap();
                 Ok(Requeue::Immediately)
             }
             Step::Wait(delay) => {
@@ -161,29 +162,29 @@ impl Reconciler {
     /// Carries out a step that writes to the API server. `secret` is the Secret on which the step was based.
     async fn write(&mut self, step: Step, secret: Option<corev1::Secret>) -> Result<Requeue, ReconcileError> {
         let (request, result, success_message) = match step {
-            Step::Create { data } => {
+            Step::CreateSecret { data } => {
                 let result = self.api.create_secret(data).await;
                 ("write_secret", result, "created the CA Secret with a new CA".to_owned())
             }
-            Step::Replace { version, data, why: reason } => {
+            Step::ReplaceSecret { version, data, reason } => {
                 let result = self.api.replace_secret(secret.unwrap_or_default(), data).await;
                 if let (Err(ApiError::Invalid(_)), Some(built_in_ca)) = (&result, &mut self.built_in_ca) {
-                    built_in_ca.rotation.refused(&version);
+                    built_in_ca.rotation.record_rejected_update(&version);
                 }
                 ("write_secret", result, format!("updated the CA Secret: {reason}"))
             }
-            Step::Discard { uid, version, why: reason } => {
+            Step::DeleteSecret { uid, version, reason } => {
                 let result = self.api.delete_secret(uid, version).await;
                 let message = format!("deleted the CA Secret to recreate it, because it cannot be updated: {reason}");
                 ("write_secret", result, message)
             }
-            Step::Publish { version, webhooks, bundle } => {
+            Step::PublishBundle { version, webhooks, bundle } => {
                 let result = self.api.apply_ca_bundle(&version, &webhooks, &bundle).await;
                 ("write_registration", result, "updated the caBundle of the MutatingWebhookConfiguration".to_owned())
             }
             Step::Serve(_) | Step::Wait(_) => return Ok(Requeue::Immediately),
         };
-        self.observer.asked(request, outcome_label(&result));
+        self.observer.record_api_request(request, outcome_label(&result));
         match result {
             Ok(()) => {
                 tracing::info!("{success_message}");

@@ -43,21 +43,21 @@ use std::time::{Duration, Instant, SystemTime};
 
 use rustls::pki_types::CertificateDer;
 
-use super::authorities::{Authorities, Data};
+use super::ca_set::{CaSet, SecretData};
 use super::leaf::IssuedLeaf;
 use super::moment::Moment;
-use super::registration::{Registration, RegistrationState, required_hosts};
 use super::repair_backoff::RepairBackoff;
-use super::step::{Observed, Secret, Step, Stored, Why};
+use super::step::{ObservedState, SecretState, Step, StoredSecret, UpdateReason};
 use super::trust_timer::TrustTimer;
-use crate::pki::issue::{Authority, IssueError, LEAF_LIFE};
-use crate::pki::restore::Credential;
+use super::webhook_config::{WebhookConfig, WebhookConfigState, required_hosts};
+use crate::pki::issue::{CertificateAuthority, IssueError, LEAF_LIFETIME};
+use crate::pki::load::CaInfo;
 use crate::pki::validity::{Jitter, Validity};
-use crate::pki::{Bundle, Pair, unix_seconds};
+use crate::pki::{Bundle, ServingCert, unix_seconds};
 
 /// The common name of every built-in CA. Replicas recognise these CAs in the `caBundle` by it, so it must not change.
-pub const AUTHORITY_NAME: &str = "dkron-ha authority";
-pub const KEPT_LIFE: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+pub const CA_COMMON_NAME: &str = "dkron-ha authority";
+pub const BUILT_IN_CA_LIFETIME: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
 /// The interval between reconciles while the API server trusts the serving certificate.
 const POLL_INTERVAL: Duration = Duration::from_secs(60);
@@ -71,9 +71,9 @@ pub struct Rotation {
     namespace: String,
     jitter: Jitter,
     /// The CA that this replica generated at startup. It is stored in the Secret only if no other CA is known.
-    startup_ca: Arc<Authority>,
+    startup_ca: Arc<CertificateAuthority>,
     /// The CAs from the last usable version of the Secret.
-    cas: Option<Authorities>,
+    cas: Option<CaSet>,
     serving: IssuedLeaf,
     /// A newer certificate that is waiting to replace `serving`.
     candidate: Option<IssuedLeaf>,
@@ -104,8 +104,8 @@ impl Rotation {
     /// # Errors
     /// Fails if the system provides no randomness.
     pub fn new(service: &str, namespace: &str, now: SystemTime, jitter: Jitter) -> Result<Self, IssueError> {
-        let startup_ca = Arc::new(Authority::create(AUTHORITY_NAME, now, KEPT_LIFE)?);
-        let hosts = required_hosts(service, namespace, &RegistrationState::Absent);
+        let startup_ca = Arc::new(CertificateAuthority::create(CA_COMMON_NAME, now, BUILT_IN_CA_LIFETIME)?);
+        let hosts = required_hosts(service, namespace, &WebhookConfigState::Absent);
         let serving = IssuedLeaf::new(&startup_ca, hosts, now)?;
         Ok(Self {
             service: service.into(),
@@ -128,18 +128,18 @@ impl Rotation {
     }
 
     /// Returns the certificate that this replica should serve.
-    pub fn served(&self) -> &Arc<Pair> {
+    pub fn serving_cert(&self) -> &Arc<ServingCert> {
         &self.serving.cert
     }
 
     /// Returns the validity period of the current CA, once it has been loaded from the Secret.
-    pub fn authority(&self) -> Option<Validity> {
-        self.cas.as_ref().map(|cas| cas.authority().validity())
+    pub fn ca_validity(&self) -> Option<Validity> {
+        self.cas.as_ref().map(|cas| cas.current().validity())
     }
 
     /// Records that the API server rejected an update of this version of the Secret as invalid. The next attempt
     /// deletes the Secret instead.
-    pub fn refused(&mut self, resource_version: &str) {
+    pub fn record_rejected_update(&mut self, resource_version: &str) {
         self.rejected_secret_version = Some(resource_version.into());
     }
 
@@ -148,30 +148,30 @@ impl Rotation {
     ///
     /// # Errors
     /// Fails if a CA or a certificate cannot be issued. The serving certificate is then unchanged.
-    pub fn next(&mut self, observed: &Observed, now: Moment) -> Result<Step, IssueError> {
-        let config = &observed.registration;
-        self.track_secret_changes(&observed.secret, now.steady);
+    pub fn next_step(&mut self, observed: &ObservedState, now: Moment) -> Result<Step, IssueError> {
+        let config = &observed.webhook_config;
+        self.track_secret_changes(&observed.secret, now.monotonic);
         self.track_trust(config, now.wall);
         let update_reason = match &observed.secret {
-            Secret::Present(stored) => self.load_secret(stored, config, now)?,
-            Secret::Unread | Secret::Absent => None,
+            SecretState::Present(stored) => self.load_secret(stored, config, now)?,
+            SecretState::Unread | SecretState::Absent => None,
         };
         self.refresh_candidate(config, now.wall)?;
         if let Some(cert) = self.switch_to_candidate(config, now) {
             return Ok(Step::Serve(cert));
         }
         // Keep publishing a CA that is merely due for rotation, so that a Secret that cannot be written does no harm.
-        let is_secret_usable = matches!(observed.secret, Secret::Present(_))
-            && matches!(update_reason, None | Some(Why::Due | Why::PromoteNext));
+        let is_secret_usable = matches!(observed.secret, SecretState::Present(_))
+            && matches!(update_reason, None | Some(UpdateReason::RenewalDue | UpdateReason::PromoteNext));
         if is_secret_usable
-            && let Some(config) = config.live()
+            && let Some(config) = config.present()
             && !self.is_serving_ca_missing(config, now.wall)
-            && let Some(step) = self.plan_publish(config, now.steady)
+            && let Some(step) = self.plan_publish(config, now.monotonic)
         {
             return Ok(step);
         }
         if let Some(step) = self.plan_secret_write(observed, update_reason, now.wall)?
-            && self.secret_backoff.remaining_delay(now.steady).is_zero()
+            && self.secret_backoff.remaining_delay(now.monotonic).is_zero()
         {
             return Ok(step);
         }
@@ -179,11 +179,11 @@ impl Rotation {
     }
 
     /// Counts every change of the Secret towards its backoff, including its creation and deletion.
-    fn track_secret_changes(&mut self, secret: &Secret, now: Instant) {
+    fn track_secret_changes(&mut self, secret: &SecretState, now: Instant) {
         let version = match secret {
-            Secret::Unread => return,
-            Secret::Absent => String::new(),
-            Secret::Present(stored) => stored.version.clone(),
+            SecretState::Unread => return,
+            SecretState::Absent => String::new(),
+            SecretState::Present(stored) => stored.resource_version.clone(),
         };
         let previous_version = self.last_secret_version.replace(version.clone());
         if previous_version.is_some_and(|previous| previous != version) {
@@ -192,10 +192,10 @@ impl Rotation {
     }
 
     /// Updates `was_ever_trusted` and `initially_trusted` from the webhook configuration.
-    fn track_trust(&mut self, config: &RegistrationState, now: SystemTime) {
-        let Some(config) = config.live() else { return };
-        self.was_ever_trusted |= config.vouch(&self.serving.cert, now).is_ok();
-        let is_valid = |ca: &&CertificateDer<'_>| Credential::read(ca).is_ok_and(|ca| ca.validity.is_valid_at(now));
+    fn track_trust(&mut self, config: &WebhookConfigState, now: SystemTime) {
+        let Some(config) = config.present() else { return };
+        self.was_ever_trusted |= config.verify(&self.serving.cert, now).is_ok();
+        let is_valid = |ca: &&CertificateDer<'_>| CaInfo::parse(ca).is_ok_and(|ca| ca.validity.is_valid_at(now));
         self.initially_trusted
             .get_or_insert_with(|| built_in_cas(config).certificates().iter().filter(is_valid).cloned().collect());
     }
@@ -203,43 +203,43 @@ impl Rotation {
     /// Adopts the Secret's CAs if they are usable. Returns the reason why the Secret needs an update, if it does.
     fn load_secret(
         &mut self,
-        stored: &Stored,
-        config: &RegistrationState,
+        stored: &StoredSecret,
+        config: &WebhookConfigState,
         now: Moment,
-    ) -> Result<Option<Why>, IssueError> {
-        let cas = match Authorities::read(&stored.data) {
+    ) -> Result<Option<UpdateReason>, IssueError> {
+        let cas = match CaSet::from_secret_data(&stored.data) {
             Ok(cas) => cas,
-            Err(error) => return Ok(Some(Why::Unloadable(error))),
+            Err(error) => return Ok(Some(UpdateReason::Unloadable(error))),
         };
-        let is_valid = |ca: &Arc<Authority>| ca.validity().is_valid_at(now.wall);
-        let current = cas.authority();
+        let is_valid = |ca: &Arc<CertificateAuthority>| ca.validity().is_valid_at(now.wall);
+        let current = cas.current();
         if !is_valid(current) {
             // The current CA cannot sign any more, so promote a valid next CA without waiting for it to propagate.
-            let Some(promoted) = cas.promoted().filter(|promoted| is_valid(promoted.authority())) else {
-                return Ok(Some(Why::NotValidNow));
+            let Some(promoted) = cas.promoted().filter(|promoted| is_valid(promoted.current())) else {
+                return Ok(Some(UpdateReason::NotValidNow));
             };
             self.cas = Some(promoted);
-            return Ok(Some(Why::PromoteNext));
+            return Ok(Some(UpdateReason::PromoteNext));
         }
-        let known_ca = self.cas.as_ref().map(|known| known.authority().certificate());
+        let known_ca = self.cas.as_ref().map(|known| known.current().certificate());
         if known_ca != Some(current.certificate()) && self.serving.issuer != *current.certificate() {
             // Users may put their own CA into the Secret. Test an unfamiliar CA with a certificate before adopting it.
             let leaf = IssuedLeaf::new(current, self.hosts(config), now.wall)?;
             if let Err(error) = leaf.verify_against_issuer(now.wall) {
-                return Ok(Some(Why::SignsInvalidCertificates(Arc::new(error))));
+                return Ok(Some(UpdateReason::SignsInvalidCertificates(Arc::new(error))));
             }
             self.candidate = Some(leaf);
         }
         let validity = current.validity();
-        let expires_before_new_leaf = unix_seconds(now.wall + LEAF_LIFE) > validity.not_after;
-        let is_due = expires_before_new_leaf || validity.is_due(now.wall, self.jitter);
+        let expires_before_new_leaf = unix_seconds(now.wall + LEAF_LIFETIME) > validity.not_after;
+        let is_due = expires_before_new_leaf || validity.is_renewal_due(now.wall, self.jitter);
         let next_ca = cas.next().filter(|next| is_valid(next)).map(|next| next.certificate().clone());
         self.cas = Some(cas);
 
-        let Some(next_ca) = next_ca else { return Ok(is_due.then_some(Why::Due)) };
-        if config.live().is_some_and(|config| is_in_every_bundle(config, &next_ca)) {
-            let has_propagated = self.next_ca_trust.record_trusted(&next_ca, now.steady);
-            Ok(has_propagated.then_some(Why::PromoteNext))
+        let Some(next_ca) = next_ca else { return Ok(is_due.then_some(UpdateReason::RenewalDue)) };
+        if config.present().is_some_and(|config| is_in_every_bundle(config, &next_ca)) {
+            let has_propagated = self.next_ca_trust.record_trusted(&next_ca, now.monotonic);
+            Ok(has_propagated.then_some(UpdateReason::PromoteNext))
         } else {
             self.next_ca_trust.reset();
             Ok(None)
@@ -247,9 +247,9 @@ impl Rotation {
     }
 
     /// Issues a candidate if the serving certificate is due for renewal, is from another CA, or has the wrong hosts.
-    fn refresh_candidate(&mut self, config: &RegistrationState, now: SystemTime) -> Result<(), IssueError> {
+    fn refresh_candidate(&mut self, config: &WebhookConfigState, now: SystemTime) -> Result<(), IssueError> {
         let Some(cas) = &self.cas else { return Ok(()) };
-        let ca = cas.authority();
+        let ca = cas.current();
         let hosts = self.hosts(config);
         let is_up_to_date = |leaf: &IssuedLeaf| leaf.is_up_to_date(ca, &hosts, now, self.jitter);
         if is_up_to_date(&self.serving) {
@@ -260,21 +260,21 @@ impl Rotation {
         Ok(())
     }
 
-    fn hosts(&self, config: &RegistrationState) -> Vec<String> {
+    fn hosts(&self, config: &WebhookConfigState) -> Vec<String> {
         required_hosts(&self.service, &self.namespace, config)
     }
 
     /// Makes the candidate the serving certificate and returns it, if the switch is safe now.
-    fn switch_to_candidate(&mut self, config: &RegistrationState, now: Moment) -> Option<Arc<Pair>> {
-        let (Some(candidate), Some(config)) = (&self.candidate, config.live()) else {
+    fn switch_to_candidate(&mut self, config: &WebhookConfigState, now: Moment) -> Option<Arc<ServingCert>> {
+        let (Some(candidate), Some(config)) = (&self.candidate, config.present()) else {
             self.candidate_trust.reset();
             return None;
         };
-        if config.vouch(&candidate.cert, now.wall).is_err() {
+        if config.verify(&candidate.cert, now.wall).is_err() {
             self.candidate_trust.reset();
             return None;
         }
-        let has_propagated = self.candidate_trust.record_trusted(&candidate.issuer, now.steady)
+        let has_propagated = self.candidate_trust.record_trusted(&candidate.issuer, now.monotonic)
             || candidate.issuer == self.serving.issuer;
 
         // A replica can afford to wait for propagation while its serving certificate is still trusted. So can one that
@@ -283,8 +283,8 @@ impl Rotation {
             .initially_trusted
             .as_ref()
             .is_some_and(|initial| !initial.is_empty() && !initial.contains(&candidate.issuer));
-        let is_new_ca = was_added_since_startup || self.cas.as_ref().is_some_and(Authorities::is_current_propagating);
-        let is_serving_trusted = config.vouch(&self.serving.cert, now.wall).is_ok();
+        let is_new_ca = was_added_since_startup || self.cas.as_ref().is_some_and(CaSet::is_current_propagating);
+        let is_serving_trusted = config.verify(&self.serving.cert, now.wall).is_ok();
         let can_wait = is_serving_trusted || (!self.was_ever_trusted && is_new_ca);
         if can_wait && !has_propagated {
             return None;
@@ -295,15 +295,15 @@ impl Rotation {
 
     /// Whether the API server trusts the serving certificate, but the Secret lacks the CA that signed it. Publishing
     /// the Secret's bundle would then make this replica untrusted.
-    fn is_serving_ca_missing(&self, config: &Registration, now: SystemTime) -> bool {
+    fn is_serving_ca_missing(&self, config: &WebhookConfig, now: SystemTime) -> bool {
         let is_missing = self.cas.as_ref().is_some_and(|cas| !cas.bundle().contains(&self.serving.issuer));
-        is_missing && config.vouch(&self.serving.cert, now).is_ok()
+        is_missing && config.verify(&self.serving.cert, now).is_ok()
     }
 
     /// Returns the step that publishes the bundle, unless it is already published or the backoff delays the write.
-    fn plan_publish(&mut self, config: &Registration, now: Instant) -> Option<Step> {
-        let bundle = self.cas.as_ref()?.bundle().pem();
-        if config.carries(&bundle) {
+    fn plan_publish(&mut self, config: &WebhookConfig, now: Instant) -> Option<Step> {
+        let bundle = self.cas.as_ref()?.bundle().to_pem();
+        if config.has_ca_bundle(&bundle) {
             self.published_bundle = Some(bundle);
             return None;
         }
@@ -312,67 +312,67 @@ impl Rotation {
             self.bundle_backoff.record_change(now);
         }
         let webhooks = config.webhooks.iter().map(|webhook| webhook.name.clone()).collect();
-        let step = Step::Publish { version: config.version.clone(), webhooks, bundle };
+        let step = Step::PublishBundle { version: config.resource_version.clone(), webhooks, bundle };
         self.bundle_backoff.remaining_delay(now).is_zero().then_some(step)
     }
 
     /// Returns the step that creates, replaces or deletes the Secret, if one is needed.
     fn plan_secret_write(
         &self,
-        observed: &Observed,
-        update_reason: Option<Why>,
+        observed: &ObservedState,
+        update_reason: Option<UpdateReason>,
         now: SystemTime,
     ) -> Result<Option<Step>, IssueError> {
-        let config = &observed.registration;
+        let config = &observed.webhook_config;
         // Without the `caBundle`, this replica cannot know which CAs must stay trusted.
-        if matches!(config, RegistrationState::Unread(_)) {
+        if matches!(config, WebhookConfigState::Unread(_)) {
             return Ok(None);
         }
         let stored = match &observed.secret {
-            Secret::Unread => return Ok(None),
-            Secret::Absent => {
-                let data = merge_into(&self.cas_with_new_ca(config, now)?, Data::new());
-                return Ok(Some(Step::Create { data }));
+            SecretState::Unread => return Ok(None),
+            SecretState::Absent => {
+                let data = merge_into(&self.cas_with_new_ca(config, now)?, SecretData::new());
+                return Ok(Some(Step::CreateSecret { data }));
             }
-            Secret::Present(stored) => stored,
+            SecretState::Present(stored) => stored,
         };
-        let (desired, reason) = match (update_reason, config.live(), &self.cas) {
-            (Some(Why::PromoteNext), _, Some(cas)) => {
+        let (desired, reason) = match (update_reason, config.present(), &self.cas) {
+            (Some(UpdateReason::PromoteNext), _, Some(cas)) => {
                 // If the current CA was no longer valid, `load_secret` has already promoted the next CA in memory.
-                (cas.promoted().unwrap_or_else(|| cas.clone()), Why::PromoteNext)
+                (cas.promoted().unwrap_or_else(|| cas.clone()), UpdateReason::PromoteNext)
             }
             (Some(reason), ..) => (self.cas_with_new_ca(config, now)?, reason),
             (None, Some(config), Some(cas)) if self.is_serving_ca_missing(config, now) => {
                 let previous = iter::once(&self.serving.issuer).chain(cas.previous()).cloned();
-                let repaired = Authorities::new(Arc::clone(cas.authority()), previous).with_next(cas.next().cloned());
-                (repaired, Why::ServingCaMissing)
+                let repaired = CaSet::new(Arc::clone(cas.current()), previous).with_next(cas.next().cloned());
+                (repaired, UpdateReason::ServingCaMissing)
             }
             _ => return Ok(None),
         };
-        let version = stored.version.clone();
+        let version = stored.resource_version.clone();
         if stored.immutable || self.rejected_secret_version.as_ref() == Some(&version) {
-            return Ok(Some(Step::Discard { uid: stored.uid.clone(), version, why: reason }));
+            return Ok(Some(Step::DeleteSecret { uid: stored.uid.clone(), version, reason }));
         }
-        Ok(Some(Step::Replace { version, data: merge_into(&desired, stored.data.clone()), why: reason }))
+        Ok(Some(Step::ReplaceSecret { version, data: merge_into(&desired, stored.data.clone()), reason }))
     }
 
     /// Builds the Secret's contents with a new CA. It becomes the next CA if this replica knows a valid current CA, and
     /// the current CA otherwise.
-    fn cas_with_new_ca(&self, config: &RegistrationState, now: SystemTime) -> Result<Authorities, IssueError> {
+    fn cas_with_new_ca(&self, config: &WebhookConfigState, now: SystemTime) -> Result<CaSet, IssueError> {
         let is_first_ca = self.cas.is_none() && self.initially_trusted.as_ref().is_none_or(Bundle::is_empty);
         let new_ca = if is_first_ca {
             Arc::clone(&self.startup_ca)
         } else {
-            Arc::new(Authority::create(AUTHORITY_NAME, now, KEPT_LIFE)?)
+            Arc::new(CertificateAuthority::create(CA_COMMON_NAME, now, BUILT_IN_CA_LIFETIME)?)
         };
         let previous = self.cas_to_keep_trusted(config, now);
-        let valid_current = self.cas.as_ref().map(Authorities::authority).filter(|ca| ca.validity().is_valid_at(now));
+        let valid_current = self.cas.as_ref().map(CaSet::current).filter(|ca| ca.validity().is_valid_at(now));
         Ok(match valid_current {
-            Some(current) => Authorities::new(Arc::clone(current), previous).with_next(Some(new_ca)),
-            None if is_first_ca => Authorities::new(new_ca, previous),
+            Some(current) => CaSet::new(Arc::clone(current), previous).with_next(Some(new_ca)),
+            None if is_first_ca => CaSet::new(new_ca, previous),
             // Other replicas may still serve certificates from a CA whose key is lost. Storing the new CA as the next
             // CA too tells replicas that start meanwhile to wait until it has propagated.
-            None => Authorities::new(Arc::clone(&new_ca), previous).with_next(Some(new_ca)),
+            None => CaSet::new(Arc::clone(&new_ca), previous).with_next(Some(new_ca)),
         })
     }
 
@@ -385,29 +385,30 @@ impl Rotation {
     /// 3. the current and previous CAs that this replica knows.
     ///
     /// Expired CAs are included: the local clock may be wrong, and an expired CA in the bundle does no harm.
-    fn cas_to_keep_trusted(&self, config: &RegistrationState, now: SystemTime) -> Vec<CertificateDer<'static>> {
-        let serving_ca = config.vouch(&self.serving.cert, now).is_ok().then(|| self.serving.issuer.clone());
-        let known: Vec<_> = self.cas.iter().flat_map(Authorities::current_and_previous).cloned().collect();
-        let published = config.live().map(built_in_cas).unwrap_or_default();
+    fn cas_to_keep_trusted(&self, config: &WebhookConfigState, now: SystemTime) -> Vec<CertificateDer<'static>> {
+        let serving_ca = config.verify(&self.serving.cert, now).is_ok().then(|| self.serving.issuer.clone());
+        let known: Vec<_> = self.cas.iter().flat_map(CaSet::current_and_previous).cloned().collect();
+        let published = config.present().map(built_in_cas).unwrap_or_default();
         let missed = published.certificates().iter().filter(|ca| !known.contains(ca)).cloned().collect();
         serving_ca.into_iter().chain(sort_newest_first(missed)).chain(known).collect()
     }
 
     /// Returns the time until the next regular poll, or until a renewal, a propagation delay or a backoff needs
     /// attention, whichever comes first.
-    fn next_poll_delay(&self, config: &RegistrationState, now: Moment) -> Duration {
-        let poll_interval = if config.vouch(&self.serving.cert, now.wall).is_ok() {
+    fn next_poll_delay(&self, config: &WebhookConfigState, now: Moment) -> Duration {
+        let poll_interval = if config.verify(&self.serving.cert, now.wall).is_ok() {
             POLL_INTERVAL.saturating_sub(self.jitter.scale(POLL_INTERVAL / 3))
         } else {
             UNTRUSTED_POLL_INTERVAL
         };
-        let seconds_to_renewal = self.serving.cert.validity().due(self.jitter).saturating_sub(unix_seconds(now.wall));
+        let seconds_to_renewal =
+            self.serving.cert.validity().renewal_time(self.jitter).saturating_sub(unix_seconds(now.wall));
         let timers = [
             u64::try_from(seconds_to_renewal).ok().map(Duration::from_secs),
-            self.candidate_trust.remaining(now.steady),
-            self.next_ca_trust.remaining(now.steady),
-            Some(self.secret_backoff.remaining_delay(now.steady)),
-            Some(self.bundle_backoff.remaining_delay(now.steady)),
+            self.candidate_trust.remaining(now.monotonic),
+            self.next_ca_trust.remaining(now.monotonic),
+            Some(self.secret_backoff.remaining_delay(now.monotonic)),
+            Some(self.bundle_backoff.remaining_delay(now.monotonic)),
         ];
         let running_timers = timers.into_iter().flatten().filter(|remaining| !remaining.is_zero());
         running_timers.fold(poll_interval, Duration::min).max(MIN_POLL_INTERVAL)
@@ -415,23 +416,24 @@ impl Rotation {
 }
 
 /// Returns the built-in CAs that are in the `caBundle` of any webhook.
-fn built_in_cas(config: &Registration) -> Bundle {
-    let certificates = config.webhooks.iter().flat_map(|webhook| Bundle::read(&webhook.bundle).certificates().to_vec());
-    certificates.filter(|ca| Credential::read(ca).is_ok_and(|ca| ca.common_name == AUTHORITY_NAME)).collect()
+fn built_in_cas(config: &WebhookConfig) -> Bundle {
+    let certificates =
+        config.webhooks.iter().flat_map(|webhook| Bundle::from_pem(&webhook.ca_bundle).certificates().to_vec());
+    certificates.filter(|ca| CaInfo::parse(ca).is_ok_and(|ca| ca.common_name == CA_COMMON_NAME)).collect()
 }
 
-fn is_in_every_bundle(config: &Registration, ca: &CertificateDer<'_>) -> bool {
-    config.webhooks.iter().all(|webhook| Bundle::read(&webhook.bundle).contains(ca))
+fn is_in_every_bundle(config: &WebhookConfig, ca: &CertificateDer<'_>) -> bool {
+    config.webhooks.iter().all(|webhook| Bundle::from_pem(&webhook.ca_bundle).contains(ca))
 }
 
 /// Sorts CAs by descending `notBefore`. The order is only as accurate as the clocks of the replicas that created them.
 fn sort_newest_first(mut cas: Vec<CertificateDer<'static>>) -> Vec<CertificateDer<'static>> {
-    cas.sort_by_key(|ca| Reverse(Credential::read(ca).map_or(i64::MIN, |ca| ca.validity.not_before)));
+    cas.sort_by_key(|ca| Reverse(CaInfo::parse(ca).map_or(i64::MIN, |ca| ca.validity.not_before)));
     cas
 }
 
 /// Returns the Secret's `data` with `cas` stored in it.
-fn merge_into(cas: &Authorities, mut data: Data) -> Data {
-    cas.write(&mut data);
+fn merge_into(cas: &CaSet, mut data: SecretData) -> SecretData {
+    cas.write_to(&mut data);
     data
 }

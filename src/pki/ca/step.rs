@@ -5,9 +5,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::authorities::{CaSetError, Data};
-use super::registration::RegistrationState;
-use crate::pki::Pair;
+use super::ca_set::{CaSetError, SecretData};
+use super::webhook_config::WebhookConfigState;
+use crate::pki::ServingCert;
 use crate::pki::bundle::VerifyError;
 
 /// The state that one reconcile observed.
@@ -16,28 +16,28 @@ use crate::pki::bundle::VerifyError;
 /// not changed since that read. If another replica has meanwhile published the bundle of a newer Secret, the write
 /// fails with a conflict, so the bundle of an older Secret can never replace that of a newer one.
 #[derive(Clone)]
-pub struct Observed {
+pub struct ObservedState {
     /// The webhook configuration from the last successful read.
-    pub registration: RegistrationState,
-    pub secret: Secret,
+    pub webhook_config: WebhookConfigState,
+    pub secret: SecretState,
 }
 
 /// The result of reading the CA Secret.
 #[derive(Clone)]
-pub enum Secret {
+pub enum SecretState {
     /// The read failed in this reconcile.
     Unread,
     /// The Secret does not exist.
     Absent,
-    Present(Stored),
+    Present(StoredSecret),
 }
 
 /// The fields of an existing CA Secret that the rotation needs.
 #[derive(Clone, Default)]
-pub struct Stored {
-    pub version: String,
+pub struct StoredSecret {
+    pub resource_version: String,
     pub uid: String,
-    pub data: Data,
+    pub data: SecretData,
     pub immutable: bool,
 }
 
@@ -45,14 +45,14 @@ pub struct Stored {
 #[derive(Clone)]
 pub enum Step {
     /// Create the Secret, unless another replica has created it first.
-    Create { data: Data },
+    CreateSecret { data: SecretData },
     /// Replace all of the Secret's data, if the Secret still has this `resourceVersion`.
-    Replace { version: String, data: Data, why: Why },
+    ReplaceSecret { version: String, data: SecretData, reason: UpdateReason },
     /// Delete the Secret, if it still has this UID and `resourceVersion`. The Secret needs an update but does not allow
     /// one, so a later step creates it again.
-    Discard { uid: String, version: String, why: Why },
+    DeleteSecret { uid: String, version: String, reason: UpdateReason },
     /// Set the `caBundle` of every webhook, if the webhook configuration still has this `resourceVersion`.
-    Publish {
+    PublishBundle {
         version: String,
         /// The names of the webhooks.
         webhooks: Vec<String>,
@@ -60,14 +60,14 @@ pub enum Step {
         bundle: String,
     },
     /// Serve this certificate to new connections.
-    Serve(Arc<Pair>),
+    Serve(Arc<ServingCert>),
     /// Reconcile again after this duration, or as soon as the webhook configuration changes.
     Wait(Duration),
 }
 
 /// Why the CA Secret must be updated. The message is logged with the update.
 #[derive(Clone, Debug, thiserror::Error)]
-pub enum Why {
+pub enum UpdateReason {
     /// The current CA cannot be loaded.
     #[error(transparent)]
     Unloadable(CaSetError),
@@ -78,7 +78,7 @@ pub enum Why {
     NotValidNow,
     /// The current CA needs a next CA, and keeps signing until every API server trusts that one.
     #[error("the CA is due for renewal, so its replacement is being added")]
-    Due,
+    RenewalDue,
     /// The next CA has been trusted for long enough, or the current CA is no longer valid.
     #[error("the next CA becomes the current CA")]
     PromoteNext,

@@ -8,10 +8,10 @@ use base64::engine::Simd;
 use base64::engine::general_purpose::PAD;
 use serde_json::json;
 
-use super::{Outcome, ReviewError, Reviewed, Reviewer, Tally};
-use crate::common::diagnostics::{self, QUIET};
-use crate::common::k8s::account::Account;
-use crate::injection::json::{Patch, Pointer, Raw, Text, escaped, misfit, objects};
+use super::{Outcome, ReviewError, ReviewLabels, ReviewResponse, Reviewer};
+use crate::common::diagnostics::{self, INFORMATIONAL};
+use crate::common::k8s::account::ServiceAccountRef;
+use crate::injection::json::{Patch, Pointer, Raw, Text, escaped, objects, type_mismatch};
 use crate::injection::{Decision, Engine, Kind, Object, Rejection, Request, Verdict, Warning};
 
 const API_VERSION: &str = "admission.k8s.io/v1";
@@ -61,7 +61,7 @@ objects! {
 }
 
 impl Reviewer for Engine {
-    fn review(&self, body: &[u8]) -> Result<Reviewed, ReviewError> {
+    fn review(&self, body: &[u8]) -> Result<ReviewResponse, ReviewError> {
         let malformed = |message: &str| ReviewError::Malformed(message.into());
         let text = std::str::from_utf8(body).map_err(|_| malformed("the body is not UTF-8"))?;
         let review: AdmissionReview<'_> = match serde_json::from_str(text) {
@@ -81,14 +81,14 @@ impl Reviewer for Engine {
 
 /// If a field of the object has the wrong type, rejects the object with a message that names the field. Any other parse
 /// error means that the request is malformed.
-fn handle_parse_error(text: &str, error: &serde_json::Error) -> Result<Reviewed, ReviewError> {
+fn handle_parse_error(text: &str, error: &serde_json::Error) -> Result<ReviewResponse, ReviewError> {
     let review = serde_json::from_str::<UidOnlyReview<'_>>(text);
     let review = review.map_err(|error| ReviewError::Malformed(format!("not JSON: {error}")))?;
     let uid = &*review.request.uid;
-    let (path, expected) = misfit(error).ok_or_else(|| ReviewError::Malformed(error.to_string()))?;
+    let (path, expected) = type_mismatch(error).ok_or_else(|| ReviewError::Malformed(error.to_string()))?;
     match path.as_str().strip_prefix("/request/object") {
         Some(path) if !uid.is_empty() => {
-            let rejection = Rejection::misfit(Pointer::of(path.to_owned()), &expected);
+            let rejection = Rejection::malformed(Pointer::new(path.to_owned()), &expected);
             let labels = metric_labels(None, "other", Outcome::Rejected, Some(rejection.code));
             Ok(reject(uid, &rejection, labels))
         }
@@ -97,7 +97,7 @@ fn handle_parse_error(text: &str, error: &serde_json::Error) -> Result<Reviewed,
 }
 
 /// `text` is the request body from which `request` was parsed.
-fn handle_request(engine: &Engine, request: &AdmissionRequest<'_>, text: &str) -> Result<Reviewed, ReviewError> {
+fn handle_request(engine: &Engine, request: &AdmissionRequest<'_>, text: &str) -> Result<ReviewResponse, ReviewError> {
     let uid = &*request.uid;
     let kind = match (&*request.kind.group, &*request.kind.version, &*request.kind.kind) {
         ("", "v1", "Pod") => Some(Kind::Pod),
@@ -117,28 +117,28 @@ fn handle_request(engine: &Engine, request: &AdmissionRequest<'_>, text: &str) -
     };
     let object = request.object.as_deref().ok_or_else(|| ReviewError::Malformed("request.object is missing".into()))?;
     let old = request.old_object.as_deref().filter(|_| operation == "UPDATE");
-    let update = old.map(|_| Raw(text).read::<UpdateReview<'_>>().request);
+    let update = old.map(|_| Raw(text).parse_or_default::<UpdateReview<'_>>().request);
     let templates = update.map(|update| (update.old.spec.template.0, update.new.spec.template.0));
     let Verdict { decision, warnings, account } =
-        engine.decide(&Request { kind, namespace: &request.namespace, object, old, templates });
+        engine.decide(&Request { kind, namespace: &request.namespace, object, old_object: old, templates });
     let response = match decision {
         Decision::Patch(patch) if patch.is_empty() => allow(uid, None, &warnings, labels(Outcome::Unchanged, None)),
         Decision::Patch(patch) => {
             // A patch that does not apply is a bug in dkron-ha. Report it as one before the API server fails on it.
-            patch.fits(object).map_err(|path| {
+            patch.check_applies_to(object).map_err(|path| {
                 let code = diagnostics::PATCH_DOES_NOT_APPLY;
                 ReviewError::Internal(format!("{code}: {path}: the patch refers to a path that does not exist"))
             })?;
             allow(uid, Some(patch), &warnings, labels(Outcome::Patched, None))
         }
         Decision::Skip(code) => allow(uid, None, &warnings, labels(Outcome::Skipped, code)),
-        Decision::NotYet => {
+        Decision::Retry => {
             return Err(ReviewError::Internal("the list of dkron clusters has not arrived yet; try again".into()));
         }
         Decision::Reject(rejection) => reject(uid, &rejection, labels(Outcome::Rejected, Some(rejection.code))),
     };
-    let account = account.map(|name| Account { namespace: request.namespace.to_string(), name });
-    Ok(Reviewed { account, ..response })
+    let account = account.map(|name| ServiceAccountRef { namespace: request.namespace.to_string(), name });
+    Ok(ReviewResponse { required_account: account, ..response })
 }
 
 fn metric_labels(
@@ -146,18 +146,18 @@ fn metric_labels(
     operation: &'static str,
     outcome: Outcome,
     code: Option<diagnostics::Code>,
-) -> Tally {
+) -> ReviewLabels {
     let kind = match kind {
         Some(Kind::Pod) => "Pod",
         Some(Kind::StatefulSet) => "StatefulSet",
         None => "other",
     };
-    Tally { kind, operation, outcome, code }
+    ReviewLabels { kind, operation, outcome, code }
 }
 
 /// Builds a response that allows the object. The JSON is assembled directly, without serde, because most of it is the
 /// base64-encoded patch. That needs no escaping, and can be encoded into the body without another copy.
-fn allow(uid: &str, patch: Option<Patch>, warnings: &[Warning], labels: Tally) -> Reviewed {
+fn allow(uid: &str, patch: Option<Patch>, warnings: &[Warning], labels: ReviewLabels) -> ReviewResponse {
     let patch = patch.map(Patch::into_json).unwrap_or_default();
     let mut body = String::with_capacity(512 + patch.len() * 4 / 3);
     body.push_str(r#"{"apiVersion":"admission.k8s.io/v1","kind":"AdmissionReview","response":{"allowed":true,"uid":"#);
@@ -166,7 +166,8 @@ fn allow(uid: &str, patch: Option<Patch>, warnings: &[Warning], labels: Tally) -
         let to_text = |warning: &Warning| warning.to_string();
         // Quiet warnings only go to the audit log. The API server prefixes the annotation's key with the webhook's
         // name.
-        let shown: Vec<_> = warnings.iter().filter(|warning| !QUIET.contains(&warning.code)).map(to_text).collect();
+        let shown: Vec<_> =
+            warnings.iter().filter(|warning| !INFORMATIONAL.contains(&warning.code)).map(to_text).collect();
         let audit = json!({ "warnings": warnings.iter().map(to_text).collect::<Vec<_>>().join("; ") });
         body.extend([r#","warnings":"#, &json!(shown).to_string(), r#","auditAnnotations":"#, &audit.to_string()]);
     }
@@ -177,7 +178,7 @@ fn allow(uid: &str, patch: Option<Patch>, warnings: &[Warning], labels: Tally) -
         body.push(b'"');
     }
     body.extend(b"}}");
-    Reviewed { body, tally: labels, account: None }
+    ReviewResponse { body, labels, required_account: None }
 }
 
 fn append_base64(output: &mut Vec<u8>, input: &[u8]) {
@@ -192,7 +193,7 @@ fn append_base64(output: &mut Vec<u8>, input: &[u8]) {
 }
 
 /// Builds a response that rejects the object.
-fn reject(uid: &str, rejection: &Rejection, labels: Tally) -> Reviewed {
+fn reject(uid: &str, rejection: &Rejection, labels: ReviewLabels) -> ReviewResponse {
     let response = json!({
         "uid": uid,
         "allowed": false,
@@ -200,7 +201,7 @@ fn reject(uid: &str, rejection: &Rejection, labels: Tally) -> Reviewed {
         "auditAnnotations": {"code": rejection.code.to_string()}
     });
     let review = json!({"apiVersion": API_VERSION, "kind": "AdmissionReview", "response": response});
-    Reviewed { body: review.to_string().into_bytes(), tally: labels, account: None }
+    ReviewResponse { body: review.to_string().into_bytes(), labels, required_account: None }
 }
 
 #[cfg(test)]

@@ -5,21 +5,21 @@
 mod handler;
 
 use crate::common::diagnostics::Code;
-use crate::common::k8s::account::Account;
+use crate::common::k8s::account::ServiceAccountRef;
 
 /// The response to an admission request.
 #[derive(Debug)]
-pub struct Reviewed {
+pub struct ReviewResponse {
     /// The `AdmissionReview` to send back, as JSON.
     pub body: Vec<u8>,
-    pub tally: Tally,
+    pub labels: ReviewLabels,
     /// A ServiceAccount that must exist before the API server can accept the patched object.
-    pub account: Option<Account>,
+    pub required_account: Option<ServiceAccountRef>,
 }
 
 /// The metric labels of one admission request. Each has a small, fixed set of values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Tally {
+pub struct ReviewLabels {
     /// `Pod`, `StatefulSet` or `other`.
     pub kind: &'static str,
     /// `CREATE`, `UPDATE` or `other`.
@@ -59,5 +59,5 @@ pub trait Reviewer: Send + Sync + 'static {
     ///
     /// # Errors
     /// Fails if the body is malformed, or on an internal error.
-    fn review(&self, body: &[u8]) -> Result<Reviewed, ReviewError>;
+    fn review(&self, body: &[u8]) -> Result<ReviewResponse, ReviewError>;
 }

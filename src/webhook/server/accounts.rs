@@ -8,19 +8,19 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::http_error::HttpError;
-use crate::common::k8s::account::Account;
+use crate::common::k8s::account::ServiceAccountRef;
 
 /// The controller creates a ServiceAccount within a fraction of a second, and the API server waits 3 s for a response.
 const MAX_WAIT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 #[derive(Clone)]
-pub struct Accounts(Arc<dyn Fn(&Account) -> bool + Send + Sync>);
+pub struct AccountWaiter(Arc<dyn Fn(&ServiceAccountRef) -> bool + Send + Sync>);
 
-impl Accounts {
+impl AccountWaiter {
     /// `exists` is polled during a wait. It should return `true` if it cannot tell, so that no request waits
     /// needlessly.
-    pub fn new(exists: impl Fn(&Account) -> bool + Send + Sync + 'static) -> Self {
+    pub fn new(exists: impl Fn(&ServiceAccountRef) -> bool + Send + Sync + 'static) -> Self {
         Self(Arc::new(exists))
     }
 
@@ -28,7 +28,7 @@ impl Accounts {
     ///
     /// # Errors
     /// Returns [`HttpError::ServiceAccountMissing`] at `deadline` or after `MAX_WAIT`, whichever comes first.
-    pub async fn wait(&self, account: &Account, deadline: Instant) -> Result<(), HttpError> {
+    pub async fn wait(&self, account: &ServiceAccountRef, deadline: Instant) -> Result<(), HttpError> {
         let deadline = deadline.min(Instant::now() + MAX_WAIT);
         while !(self.0)(account) {
             if Instant::now() >= deadline {
@@ -47,8 +47,8 @@ mod tests {
 
     use super::*;
 
-    fn account(namespace: &str) -> Account {
-        Account { namespace: namespace.into(), name: "dkron-ha-server" }
+    fn account(namespace: &str) -> ServiceAccountRef {
+        ServiceAccountRef { namespace: namespace.into(), name: "dkron-ha-server" }
     }
 
     #[tokio::test]
@@ -56,7 +56,7 @@ mod tests {
         let present = account("a");
         let missing = account("b");
         let existing = Arc::new(Mutex::new(BTreeSet::from([present.clone()])));
-        let waiter = Accounts::new({
+        let waiter = AccountWaiter::new({
             let existing = Arc::clone(&existing);
             move |account| existing.lock().unwrap().contains(account)
         });

@@ -16,16 +16,16 @@ use super::metrics::{self, Metrics};
 use super::phase::Phase;
 use super::readiness::{NotReady, check_readiness};
 use crate::common::names::path;
-use crate::pki::Served;
-use crate::pki::ca::Board;
+use crate::pki::CertResolver;
+use crate::pki::ca::TrustStatus;
 
 /// The state that the admin port's handlers share.
 pub struct AdminState {
     pub metrics: Arc<Metrics>,
     /// The certificate that is currently served.
-    pub served: Arc<Served>,
+    pub served: Arc<CertResolver>,
     /// The last observed state of the CA and the webhook configuration. `None` when running without Kubernetes.
-    pub ca_status: Option<Arc<Board>>,
+    pub ca_status: Option<Arc<TrustStatus>>,
     pub phase: watch::Receiver<Phase>,
 }
 
@@ -44,8 +44,8 @@ pub async fn run(listener: TcpListener, state: AdminState) -> io::Result<()> {
 
 impl AdminState {
     fn readiness(&self) -> Result<(), NotReady> {
-        let webhook_config = self.ca_status.as_ref().map(|status| status.registration());
-        check_readiness(*self.phase.borrow(), &self.served.pair(), webhook_config.as_deref(), SystemTime::now())
+        let webhook_config = self.ca_status.as_ref().map(|status| status.webhook_config());
+        check_readiness(*self.phase.borrow(), &self.served.current(), webhook_config.as_deref(), SystemTime::now())
     }
 }
 
@@ -58,12 +58,12 @@ async fn get_readiness(State(state): State<Arc<AdminState>>) -> Response {
 
 /// Updates the gauges that are computed at scrape time, and renders all metrics.
 async fn get_metrics(State(state): State<Arc<AdminState>>) -> Response {
-    state.metrics.readiness(state.readiness().err().map(|not_ready| not_ready.reason()));
-    state.metrics.set_certificate_expiry(state.served.pair().validity().not_after);
-    if let Some(ca) = state.ca_status.as_ref().and_then(|status| status.authority()) {
-        state.metrics.authority(ca.not_after);
+    state.metrics.set_readiness(state.readiness().err().map(|not_ready| not_ready.reason()));
+    state.metrics.set_certificate_expiry(state.served.current().validity().not_after);
+    if let Some(ca) = state.ca_status.as_ref().and_then(|status| status.ca_validity()) {
+        state.metrics.set_ca_expiry(ca.not_after);
     }
-    match state.metrics.text() {
+    match state.metrics.render() {
         Ok(text) => ([(header::CONTENT_TYPE, metrics::CONTENT_TYPE)], text).into_response(),
         Err(_) => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
     }

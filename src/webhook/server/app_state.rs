@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::Response;
 
-use super::accounts::Accounts;
+use super::accounts::AccountWaiter;
 use super::body::BodyBudget;
 use super::concurrency::ReviewLimiter;
 use super::http_error::HttpError;
@@ -17,7 +17,7 @@ pub struct AppState {
     pub body_budget: BodyBudget,
     pub limiter: ReviewLimiter,
     /// `None` if there is no controller to create a missing ServiceAccount.
-    pub accounts: Option<Accounts>,
+    pub accounts: Option<AccountWaiter>,
     pub metrics: Arc<Metrics>,
 }
 
@@ -25,7 +25,7 @@ impl AppState {
     /// Logs and counts the error, and returns its response.
     pub fn error_response(&self, error: &HttpError) -> Response<Body> {
         error.log();
-        self.metrics.refused(error.status());
+        self.metrics.record_http_error(error.status());
         error.to_response()
     }
 }

@@ -38,9 +38,10 @@ impl BodyBudget {
         let reservation = bytes_to_reserve(body.size_hint().exact(), limits)?;
         let permit = timeout_at(deadline, Arc::clone(&self.0).acquire_many_owned(reservation)).await;
         let Ok(Ok(mut permit)) = permit else { return Err(HttpError::BodyBudgetExhausted) };
-        let read_deadline = deadline.min(Instant::now() + limits.body_read);
-        let bytes =
-            timeout_at(read_deadline, collect(body, limits.body)).await.unwrap_or(Err(HttpError::BodyTimeout))?;
+        let read_deadline = deadline.min(Instant::now() + limits.body_read_timeout);
+        let bytes = timeout_at(read_deadline, collect(body, limits.max_body_bytes))
+            .await
+            .unwrap_or(Err(HttpError::BodyTimeout))?;
         // Return the part of the reservation that the body did not use.
         drop(permit.split(permit.num_permits().saturating_sub(bytes.len())));
         Ok((bytes, permit))
@@ -50,10 +51,10 @@ impl BodyBudget {
 /// Returns how many bytes to reserve before reading a body. A body of unknown length reserves the maximum size, because
 /// requests that grew their reservations later could deadlock.
 fn bytes_to_reserve(content_length: Option<u64>, limits: &Limits) -> Result<u32, HttpError> {
-    match content_length.map_or(Ok(limits.body), u32::try_from) {
-        Ok(length) if length <= limits.small_body.min(limits.body) => Ok(0),
-        Ok(length) if length <= limits.body => Ok(length),
-        _ => Err(HttpError::BodyTooLarge(limits.body)),
+    match content_length.map_or(Ok(limits.max_body_bytes), u32::try_from) {
+        Ok(length) if length <= limits.small_body_bytes.min(limits.max_body_bytes) => Ok(0),
+        Ok(length) if length <= limits.max_body_bytes => Ok(length),
+        _ => Err(HttpError::BodyTooLarge(limits.max_body_bytes)),
     }
 }
 
@@ -84,7 +85,7 @@ mod tests {
     #[tokio::test]
     async fn accepts_a_body_up_to_the_limit() {
         let budget = BodyBudget::new(10);
-        let limits = Limits { body: 5, ..Limits::default() };
+        let limits = Limits { max_body_bytes: 5, ..Limits::default() };
         let read = async |text: &'static str| {
             let deadline = Instant::now() + Duration::from_secs(1);
             budget.read(Body::from(text), &limits, deadline).await.map(|(bytes, _)| bytes)
@@ -101,7 +102,7 @@ mod tests {
 
     #[test]
     fn reserves_memory_only_for_large_bodies_and_unknown_lengths() {
-        let limits = Limits { body: 1_000, small_body: 10, ..Limits::default() };
+        let limits = Limits { max_body_bytes: 1_000, small_body_bytes: 10, ..Limits::default() };
         assert_eq!(bytes_to_reserve(Some(0), &limits), Ok(0));
         assert_eq!(bytes_to_reserve(Some(10), &limits), Ok(0));
         assert_eq!(bytes_to_reserve(Some(11), &limits), Ok(11));
@@ -110,14 +111,14 @@ mod tests {
         for too_large in [1_001, u64::from(u32::MAX) + 1, u64::MAX] {
             assert_eq!(bytes_to_reserve(Some(too_large), &limits), Err(HttpError::BodyTooLarge(1_000)));
         }
-        let tiny = Limits { body: 5, small_body: 10, ..Limits::default() };
+        let tiny = Limits { max_body_bytes: 5, small_body_bytes: 10, ..Limits::default() };
         assert_eq!(bytes_to_reserve(Some(6), &tiny), Err(HttpError::BodyTooLarge(5)));
     }
 
     #[tokio::test]
     async fn fails_at_the_deadline_if_the_budget_is_exhausted() {
         let budget = BodyBudget::new(100);
-        let limits = Limits { body: 100, small_body: 0, ..Limits::default() };
+        let limits = Limits { max_body_bytes: 100, small_body_bytes: 0, ..Limits::default() };
         let deadline = || Instant::now() + Duration::from_millis(20);
         let read = async |length: usize| budget.read(Body::from(vec![b' '; length]), &limits, deadline()).await;
         // A body of unknown length reserves the whole budget, and then keeps only the 40 bytes that it needs.

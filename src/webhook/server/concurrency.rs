@@ -10,7 +10,7 @@ use tokio::time::{Instant, timeout_at};
 use super::Limits;
 use super::body::BodyPermit;
 use super::http_error::HttpError;
-use crate::webhook::admission::{Reviewed, Reviewer};
+use crate::webhook::admission::{ReviewResponse, Reviewer};
 
 /// Runs reviews within the concurrency [`Limits`]. Small and large reviews have separate permits.
 #[derive(Clone)]
@@ -28,9 +28,9 @@ impl ReviewLimiter {
         let new_semaphore = |limit| Arc::new(Semaphore::new(to_usize(limit).min(Semaphore::MAX_PERMITS)));
         Self {
             reviewer,
-            small_permits: new_semaphore(limits.reviews),
-            large_permits: new_semaphore(limits.large_reviews),
-            large_threshold: to_usize(limits.large_review),
+            small_permits: new_semaphore(limits.max_small_reviews),
+            large_permits: new_semaphore(limits.max_large_reviews),
+            large_threshold: to_usize(limits.large_review_bytes),
         }
     }
 
@@ -44,7 +44,7 @@ impl ReviewLimiter {
         body: Vec<u8>,
         body_permit: BodyPermit,
         deadline: Instant,
-    ) -> Result<Reviewed, HttpError> {
+    ) -> Result<ReviewResponse, HttpError> {
         let is_large = body.len() >= self.large_threshold;
         let semaphore = if is_large { &self.large_permits } else { &self.small_permits };
         let Ok(Ok(review_permit)) = timeout_at(deadline, Arc::clone(semaphore).acquire_owned()).await else {
@@ -68,7 +68,7 @@ impl ReviewLimiter {
     }
 }
 
-fn review_catching_panics(reviewer: &dyn Reviewer, body: &[u8]) -> Result<Reviewed, HttpError> {
+fn review_catching_panics(reviewer: &dyn Reviewer, body: &[u8]) -> Result<ReviewResponse, HttpError> {
     match catch_unwind(AssertUnwindSafe(|| reviewer.review(body))) {
         Ok(result) => result.map_err(HttpError::from),
         Err(_) => Err(HttpError::Panicked),

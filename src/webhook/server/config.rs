@@ -5,25 +5,25 @@ use std::net::{Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::accounts::Accounts;
+use super::accounts::AccountWaiter;
 use super::limits::Limits;
 use crate::common::names::port;
-use crate::pki::Source;
-use crate::pki::ca::Board;
+use crate::pki::CertSource;
+use crate::pki::ca::TrustStatus;
 
 pub struct Config {
     /// The address of the HTTPS port. `[::]` also accepts IPv4, and falls back to `0.0.0.0` on hosts without IPv6.
-    pub webhook: SocketAddr,
+    pub webhook_addr: SocketAddr,
     /// The address of the plain HTTP port for probes and metrics.
-    pub admin: SocketAddr,
-    pub certificates: Source,
+    pub admin_addr: SocketAddr,
+    pub certificates: CertSource,
     /// How often the certificate files are checked for changes.
-    pub certificate_poll: Duration,
+    pub certificate_poll_interval: Duration,
     /// The last observed state of the CA and the webhook configuration. Readiness requires that configuration to trust
     /// the served certificate. `None` when running without Kubernetes.
-    pub board: Option<Arc<Board>>,
+    pub ca_status: Option<Arc<TrustStatus>>,
     /// Delays a response until the pod's ServiceAccount exists. `None` if there is no controller to create it.
-    pub accounts: Option<Accounts>,
+    pub accounts: Option<AccountWaiter>,
     pub limits: Limits,
     pub drain: Drain,
 }
@@ -36,9 +36,9 @@ pub struct Drain {
     pub delay: Duration,
     /// How long idle connections stay open after the server becomes unready. An API server may reuse a connection until
     /// it closes it after 90 s. If the webhook closed it first, a request that was just being sent would be lost.
-    pub idle: Duration,
+    pub idle_timeout: Duration,
     /// How long in-flight requests may take to finish after the delay and the idle timeout.
-    pub finish: Duration,
+    pub finish_timeout: Duration,
 }
 
 /// Slightly longer than the 90 s for which an API server keeps an idle connection.
@@ -47,15 +47,15 @@ const DRAIN_IDLE_TIMEOUT: Duration = Duration::from_secs(92);
 impl Drain {
     /// Returns the default timing with the given delay. With a zero delay, the server only waits for in-flight
     /// requests.
-    pub fn of(delay: Duration) -> Self {
+    pub fn with_delay(delay: Duration) -> Self {
         let idle = if delay.is_zero() { Duration::ZERO } else { DRAIN_IDLE_TIMEOUT };
-        Self { delay, idle, finish: Duration::from_secs(10) }
+        Self { delay, idle_timeout: idle, finish_timeout: Duration::from_secs(10) }
     }
 }
 
 impl Default for Drain {
     fn default() -> Self {
-        Self::of(Duration::from_secs(12))
+        Self::with_delay(Duration::from_secs(12))
     }
 }
 
@@ -78,13 +78,13 @@ pub enum ServeError {
 
 impl Config {
     /// Returns the default settings, which listen on all addresses.
-    pub fn new(certificates: Source) -> Self {
+    pub fn new(certificates: CertSource) -> Self {
         Self {
-            webhook: (Ipv6Addr::UNSPECIFIED, port::WEBHOOK).into(),
-            admin: (Ipv6Addr::UNSPECIFIED, port::ADMIN).into(),
+            webhook_addr: (Ipv6Addr::UNSPECIFIED, port::WEBHOOK).into(),
+            admin_addr: (Ipv6Addr::UNSPECIFIED, port::ADMIN).into(),
             certificates,
-            certificate_poll: Duration::from_secs(10),
-            board: None,
+            certificate_poll_interval: Duration::from_secs(10),
+            ca_status: None,
             accounts: None,
             limits: Limits::default(),
             drain: Drain::default(),

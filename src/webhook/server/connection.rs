@@ -49,7 +49,7 @@ pub struct ConnectionContext {
 
 impl ConnectionContext {
     pub fn max_connections(&self) -> usize {
-        usize::try_from(self.limits.connections).unwrap_or(usize::MAX)
+        usize::try_from(self.limits.max_connections).unwrap_or(usize::MAX)
     }
 }
 
@@ -58,7 +58,7 @@ pub async fn run(stream: TcpStream, peer: SocketAddr, context: Arc<ConnectionCon
     let _gauge_guard = context.metrics.track_connection();
     // Responses are written in one piece, so Nagle's algorithm would only add latency.
     let _ = stream.set_nodelay(true);
-    match timeout(context.limits.handshake, context.acceptor.accept(stream)).await {
+    match timeout(context.limits.handshake_timeout, context.acceptor.accept(stream)).await {
         Ok(Ok(stream)) => {
             if let Some(stream) = serve_requests(stream, peer, &context).await {
                 let _ = timeout(context.limits.linger_timeout, linger(stream)).await;
@@ -66,7 +66,7 @@ pub async fn run(stream: TcpStream, peer: SocketAddr, context: Arc<ConnectionCon
         }
         Ok(Err(error)) => report_handshake_failure(peer, &context.metrics, &error),
         Err(_) => {
-            context.metrics.handshake_failed("deadline");
+            context.metrics.record_handshake_failure("deadline");
             tracing::debug!(%peer, "the TLS handshake timed out");
         }
     }
@@ -82,11 +82,11 @@ async fn serve_requests(
     let has_received_request = Arc::new(AtomicBool::new(false));
     let mut connection = http1::Builder::new()
         .timer(TokioTimer::new())
-        .header_read_timeout(context.limits.idle)
+        .header_read_timeout(context.limits.idle_timeout)
         .max_buf_size(BUFFER_BYTES)
         .serve_connection(TokioIo::new(stream), service(context, Arc::clone(&has_received_request)));
 
-    let mut first_request_timer = pin!(sleep(context.limits.first_request));
+    let mut first_request_timer = pin!(sleep(context.limits.first_request_timeout));
     let mut phase = context.phase.clone();
     let mut closing = pin!(async { phase.wait_for(|phase| *phase == Phase::Closing).await.map(drop) });
     // These flags keep `select!` from polling a future again after it has completed.
@@ -154,11 +154,11 @@ async fn linger(mut stream: TlsStream<TcpStream>) {
 fn report_handshake_failure(peer: SocketAddr, metrics: &Metrics, error: &io::Error) {
     let tls_error = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
     let Some(tls_error) = tls_error else {
-        metrics.handshake_failed("closed");
+        metrics.record_handshake_failure("closed");
         tracing::debug!(%peer, %error, "the client disconnected during the TLS handshake");
         return;
     };
-    metrics.handshake_failed("tls");
+    metrics.record_handshake_failure("tls");
     if let rustls::Error::AlertReceived(
         AlertDescription::BadCertificate | AlertDescription::UnknownCA | AlertDescription::CertificateUnknown,
     ) = tls_error

@@ -6,7 +6,7 @@
 use axum::body::Body;
 use axum::http::{HeaderValue, Response, StatusCode, header};
 
-use crate::common::k8s::account::Account;
+use crate::common::k8s::account::ServiceAccountRef;
 use crate::common::names::path;
 use crate::webhook::admission::ReviewError;
 
@@ -44,7 +44,7 @@ pub enum HttpError {
          opted in; try again",
         .0.name, .0.namespace
     )]
-    ServiceAccountMissing(Account),
+    ServiceAccountMissing(ServiceAccountRef),
     /// The reviewer failed through no fault of the request.
     #[error("{0}")]
     Internal(String),

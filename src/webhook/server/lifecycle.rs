@@ -25,7 +25,7 @@ use super::renewal;
 use super::router::router;
 use super::shutdown::Shutdown;
 use super::tls;
-use crate::pki::Served;
+use crate::pki::CertResolver;
 use crate::webhook::admission::Reviewer;
 
 /// A server whose ports are open, but which is not serving yet.
@@ -33,7 +33,7 @@ pub struct Server {
     webhook_listener: TcpListener,
     admin_listener: TcpListener,
     acceptor: TlsAcceptor,
-    served: Arc<Served>,
+    served_certificate: Arc<CertResolver>,
     metrics: Arc<Metrics>,
     reviewer: Arc<dyn Reviewer>,
     config: Config,
@@ -41,11 +41,11 @@ pub struct Server {
 
 /// How a shutdown ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ended {
+pub enum ShutdownOutcome {
     /// All in-flight requests completed.
     Drained,
     /// Open connections were dropped, because of a second signal or because the drain timed out.
-    Cut {
+    Aborted {
         /// The number of connections that were still open.
         connections: usize,
     },
@@ -57,14 +57,22 @@ impl Config {
     /// # Errors
     /// Fails if a port cannot be bound, or TLS cannot be set up.
     pub async fn bind(self, reviewer: Arc<dyn Reviewer>) -> Result<Server, ServeError> {
-        let pair = Arc::clone(&self.certificates.pair);
+        let pair = Arc::clone(&self.certificates.initial);
         renewal::log_certificate(&pair, self.certificates.files.as_ref(), "loaded the serving certificate");
         let metrics = Arc::new(Metrics::new());
-        let served = Arc::new(Served::new(pair));
+        let served = Arc::new(CertResolver::new(pair));
         let acceptor = tls::acceptor(Arc::clone(&served))?;
-        let webhook_listener = listen("webhook", self.webhook).await?;
-        let admin_listener = listen("admin", self.admin).await?;
-        Ok(Server { webhook_listener, admin_listener, acceptor, served, metrics, reviewer, config: self })
+        let webhook_listener = listen("webhook", self.webhook_addr).await?;
+        let admin_listener = listen("admin", self.admin_addr).await?;
+        Ok(Server {
+            webhook_listener,
+            admin_listener,
+            acceptor,
+            served_certificate: served,
+            metrics,
+            reviewer,
+            config: self,
+        })
     }
 }
 
@@ -105,8 +113,8 @@ impl Server {
     }
 
     /// Returns the holder of the served certificate, through which a renewed certificate can be installed.
-    pub fn served(&self) -> Arc<Served> {
-        Arc::clone(&self.served)
+    pub fn served_certificate(&self) -> Arc<CertResolver> {
+        Arc::clone(&self.served_certificate)
     }
 
     /// Serves until `shutdown` is requested, and then shuts down gracefully:
@@ -118,12 +126,21 @@ impl Server {
     ///
     /// # Errors
     /// Returns [`ServeError::TaskExited`] if a background task exits before a shutdown is requested.
-    pub async fn run(self, mut shutdown: Shutdown) -> Result<Ended, ServeError> {
-        let Self { webhook_listener, admin_listener, acceptor, served, metrics, reviewer, config } = self;
-        let Config { certificates, certificate_poll, board, accounts, limits, drain, .. } = config;
+    pub async fn run(self, mut shutdown: Shutdown) -> Result<ShutdownOutcome, ServeError> {
+        let Self { webhook_listener, admin_listener, acceptor, served_certificate: served, metrics, reviewer, config } =
+            self;
+        let Config {
+            certificates,
+            certificate_poll_interval: certificate_poll,
+            ca_status,
+            accounts,
+            limits,
+            drain,
+            ..
+        } = config;
         let (phase_tx, phase) = watch::channel(Phase::Serving);
         let state = AppState {
-            body_budget: BodyBudget::new(limits.body_budget),
+            body_budget: BodyBudget::new(limits.body_budget_bytes),
             limiter: ReviewLimiter::new(reviewer, &limits),
             accounts,
             metrics: Arc::clone(&metrics),
@@ -135,7 +152,7 @@ impl Server {
         let mut connections = Connections::new(webhook_listener, context);
 
         let mut tasks = JoinSet::new();
-        let state = AdminState { metrics: Arc::clone(&metrics), served: Arc::clone(&served), ca_status: board, phase };
+        let state = AdminState { metrics: Arc::clone(&metrics), served: Arc::clone(&served), ca_status, phase };
         tasks.spawn(
             async move { admin::run(admin_listener, state).await.map_err(|error| format!("admin port: {error}")) },
         );
@@ -146,7 +163,7 @@ impl Server {
 
         tracing::info!("serving");
         tokio::select! {
-            () = shutdown.drain() => {}
+            () = shutdown.drain_requested() => {}
             () = connections.serve() => {}
             Some(result) = tasks.join_next() => return Err(ServeError::TaskExited(format!("{result:?}"))),
         }
@@ -155,19 +172,19 @@ impl Server {
         tracing::info!(delay_s = drain.delay.as_secs(), "shutting down: reporting unready, but still serving requests");
         let draining = async {
             _ = timeout_at(drain_started + drain.delay, connections.serve()).await;
-            _ = timeout_at(drain_started + drain.idle, connections.serve_until_empty()).await;
+            _ = timeout_at(drain_started + drain.idle_timeout, connections.serve_until_empty()).await;
         };
         tokio::select! {
             () = draining => {}
             () = shutdown.abort_requested() => {}
         }
         phase_tx.send_replace(Phase::Closing);
-        Ok(finish_connections(connections.close(), drain.finish, &mut shutdown).await)
+        Ok(finish_connections(connections.close(), drain.finish_timeout, &mut shutdown).await)
     }
 }
 
 /// Waits up to `limit` for the open connections to finish, and then drops the rest.
-async fn finish_connections(mut open: JoinSet<()>, limit: Duration, shutdown: &mut Shutdown) -> Ended {
+async fn finish_connections(mut open: JoinSet<()>, limit: Duration, shutdown: &mut Shutdown) -> ShutdownOutcome {
     tokio::select! {
         _ = timeout(limit, async { while open.join_next().await.is_some() {} }) => {}
         () = shutdown.abort_requested() => {}
@@ -175,11 +192,11 @@ async fn finish_connections(mut open: JoinSet<()>, limit: Duration, shutdown: &m
     while open.try_join_next().is_some() {}
     if open.is_empty() {
         tracing::info!("shutdown complete; all in-flight requests finished");
-        return Ended::Drained;
+        return ShutdownOutcome::Drained;
     }
     tracing::warn!(
         connections = open.len(),
         "dropped open connections at the end of the shutdown; any admission requests on them failed"
     );
-    Ended::Cut { connections: open.len() }
+    ShutdownOutcome::Aborted { connections: open.len() }
 }

@@ -6,36 +6,36 @@ use std::time::Duration;
 pub struct Limits {
     /// A larger request body gets HTTP 413. The API server accepts objects of up to 3 MiB, and an UPDATE request
     /// contains two of them. The default adds 64 KiB for the rest of the `AdmissionReview`.
-    pub body: u32,
+    pub max_body_bytes: u32,
     /// The total size of the bodies that are being read or reviewed. Further requests wait, and get HTTP 503 at their
     /// deadline.
-    pub body_budget: u32,
+    pub body_budget_bytes: u32,
     /// A body with a `Content-Length` up to this size does not count against the budget, so ordinary requests never
     /// queue behind large or slow ones. At most `max_connections` such bodies are in memory.
-    pub small_body: u32,
+    pub small_body_bytes: u32,
     /// A body of at least this size is reviewed on a blocking thread and has a separate queue, so that it does not
     /// delay smaller ones.
-    pub large_review: u32,
+    pub large_review_bytes: u32,
     /// The time from accepting a connection to the end of the TLS handshake.
-    pub handshake: Duration,
+    pub handshake_timeout: Duration,
     /// The time from the end of the handshake to the end of the first request's headers.
-    pub first_request: Duration,
+    pub first_request_timeout: Duration,
     /// The time from a response to the end of the next request's headers, and thus how long an idle connection stays
     /// open. Keep this well above 90 s. The API server keeps idle connections for that long, and does not retry a POST
     /// that fails because the connection was closing.
-    pub idle: Duration,
+    pub idle_timeout: Duration,
     /// The time allowed for reading a request body. A slower request gets HTTP 408.
-    pub body_read: Duration,
+    pub body_read_timeout: Duration,
     /// The time from a request's headers to its response, unless the client sets `?timeout=`. A slower request gets
     /// HTTP 503.
-    pub request: Duration,
+    pub request_timeout: Duration,
     /// Further connections wait in the kernel's accept queue.
-    pub connections: u32,
+    pub max_connections: u32,
     /// The number of small reviews that can run concurrently. Further requests wait, and get HTTP 503 at their
     /// deadline. A review of dense JSON needs about 40 times the size of its body in memory.
-    pub reviews: u32,
+    pub max_small_reviews: u32,
     /// The number of large reviews that can run concurrently. Each needs at most 32 MiB of memory.
-    pub large_reviews: u32,
+    pub max_large_reviews: u32,
     /// How long the server keeps reading from a connection that it is closing, so that the client receives the response
     /// instead of a TCP reset.
     pub linger_timeout: Duration,
@@ -44,18 +44,18 @@ pub struct Limits {
 impl Default for Limits {
     fn default() -> Self {
         Self {
-            body: 2 * 3 * 1024 * 1024 + 64 * 1024,
-            body_budget: 64 * 1024 * 1024,
-            small_body: 64 * 1024,
-            large_review: 64 * 1024,
-            handshake: Duration::from_secs(5),
-            first_request: Duration::from_secs(10),
-            idle: Duration::from_secs(130),
-            body_read: Duration::from_secs(5),
-            request: Duration::from_secs(10),
-            connections: 512,
-            reviews: 16,
-            large_reviews: 1,
+            max_body_bytes: 2 * 3 * 1024 * 1024 + 64 * 1024,
+            body_budget_bytes: 64 * 1024 * 1024,
+            small_body_bytes: 64 * 1024,
+            large_review_bytes: 64 * 1024,
+            handshake_timeout: Duration::from_secs(5),
+            first_request_timeout: Duration::from_secs(10),
+            idle_timeout: Duration::from_secs(130),
+            body_read_timeout: Duration::from_secs(5),
+            request_timeout: Duration::from_secs(10),
+            max_connections: 512,
+            max_small_reviews: 16,
+            max_large_reviews: 1,
             linger_timeout: Duration::from_secs(1),
         }
     }
@@ -68,11 +68,11 @@ mod tests {
     #[test]
     fn the_largest_body_fits_into_the_body_budget() {
         let limits = Limits::default();
-        assert!(limits.body <= limits.body_budget);
+        assert!(limits.max_body_bytes <= limits.body_budget_bytes);
     }
 
     #[test]
     fn keeps_idle_connections_longer_than_the_api_server() {
-        assert!(Limits::default().idle >= Duration::from_secs(120));
+        assert!(Limits::default().idle_timeout >= Duration::from_secs(120));
     }
 }

@@ -13,8 +13,8 @@ use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::{Metric, Registry};
 
 use super::readiness::REASONS;
-use crate::pki::ca::Observer;
-use crate::webhook::admission::{Outcome, Tally};
+use crate::pki::ca::ReconcileMetrics;
+use crate::webhook::admission::{Outcome, ReviewLabels};
 
 /// The content type of the `/metrics` response.
 pub const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
@@ -123,7 +123,7 @@ impl Metrics {
     }
 
     /// Counts a request that was answered with an `AdmissionReview`.
-    pub fn answered(&self, review: &Tally, duration: Duration) {
+    pub fn record_review(&self, review: &ReviewLabels, duration: Duration) {
         let code = review.code.map(|code| code.to_string()).unwrap_or_default();
         let labels = [
             ("kind", review.kind.into()),
@@ -136,7 +136,7 @@ impl Metrics {
     }
 
     /// Counts a request that was answered with an HTTP error.
-    pub fn refused(&self, status: StatusCode) {
+    pub fn record_http_error(&self, status: StatusCode) {
         self.http_errors.get_or_create(&[("status", status.as_str().to_owned().into())]).inc();
     }
 
@@ -152,7 +152,7 @@ impl Metrics {
 
     /// Counts a failed TLS handshake. `reason` is `deadline` for a timeout, `tls` for a TLS error on either side, or
     /// `closed` if the client disconnected, as TCP probes do.
-    pub fn handshake_failed(&self, reason: &'static str) {
+    pub fn record_handshake_failure(&self, reason: &'static str) {
         self.handshake_failures.get_or_create(&[("reason", reason.into())]).inc();
     }
 
@@ -162,12 +162,12 @@ impl Metrics {
     }
 
     /// Sets the expiry of the built-in CA, in seconds since the Unix epoch.
-    pub fn authority(&self, not_after: i64) {
+    pub fn set_ca_expiry(&self, not_after: i64) {
         self.ca_expiry.get_or_create(&[]).set(not_after);
     }
 
     /// Sets why this replica is not ready: one of [`REASONS`], or `None` if it is ready.
-    pub fn readiness(&self, not_ready: Option<&str>) {
+    pub fn set_readiness(&self, not_ready: Option<&str>) {
         for reason in REASONS {
             self.not_ready.get_or_create(&[("reason", reason.into())]).set(i64::from(not_ready == Some(reason)));
         }
@@ -183,19 +183,19 @@ impl Metrics {
     ///
     /// # Errors
     /// Does not fail in practice, because it only writes to a `String`.
-    pub fn text(&self) -> Result<String, std::fmt::Error> {
+    pub fn render(&self) -> Result<String, std::fmt::Error> {
         let mut text = String::with_capacity(4 * 1024);
         encode(&mut text, &self.registry)?;
         Ok(text)
     }
 }
 
-impl Observer for Metrics {
-    fn asked(&self, request: &'static str, outcome: &'static str) {
+impl ReconcileMetrics for Metrics {
+    fn record_api_request(&self, request: &'static str, outcome: &'static str) {
         self.kubernetes_requests.get_or_create(&[("request", request.into()), ("outcome", outcome.into())]).inc();
     }
 
-    fn swapped(&self) {
+    fn record_certificate_swap(&self) {
         self.record_reload("swapped");
     }
 }
@@ -224,23 +224,23 @@ mod tests {
     #[test]
     fn renders_every_series_under_its_documented_name() {
         let metrics = Metrics::new();
-        let review = Tally {
+        let review = ReviewLabels {
             kind: "Pod",
             operation: "CREATE",
             outcome: Outcome::Rejected,
             code: Some(diagnostics::UNKNOWN_ANNOTATION),
         };
-        metrics.answered(&review, Duration::from_micros(150));
-        metrics.refused(StatusCode::PAYLOAD_TOO_LARGE);
+        metrics.record_review(&review, Duration::from_micros(150));
+        metrics.record_http_error(StatusCode::PAYLOAD_TOO_LARGE);
         metrics.set_certificate_expiry(1_800_000_000);
-        assert!(!metrics.text().unwrap().contains("dkron_ha_authority_expiry_seconds{"), "no CA expiry has been set");
-        metrics.authority(1_900_000_000);
-        metrics.readiness(Some("untrusted"));
-        metrics.asked("read_secret", "failed");
+        assert!(!metrics.render().unwrap().contains("dkron_ha_authority_expiry_seconds{"), "no CA expiry has been set");
+        metrics.set_ca_expiry(1_900_000_000);
+        metrics.set_readiness(Some("untrusted"));
+        metrics.record_api_request("read_secret", "failed");
         metrics.record_reload("kept");
-        metrics.handshake_failed("deadline");
+        metrics.record_handshake_failure("deadline");
         let open = metrics.track_connection();
-        let text = metrics.text().unwrap();
+        let text = metrics.render().unwrap();
         for line in [
             "dkron_ha_admission_requests_total{kind=\"Pod\",operation=\"CREATE\",\
              outcome=\"rejected\",code=\"DKHA-001\"} 1",
@@ -265,14 +265,14 @@ mod tests {
         }
         assert!(text.ends_with("# EOF\n"));
         drop(open);
-        assert!(metrics.text().unwrap().contains("dkron_ha_connections 0\n"));
+        assert!(metrics.render().unwrap().contains("dkron_ha_connections 0\n"));
     }
 
     #[test]
     fn a_review_without_a_code_has_an_empty_label() {
         let metrics = Metrics::new();
-        let review = Tally { kind: "other", operation: "other", outcome: Outcome::Skipped, code: None };
-        metrics.answered(&review, Duration::ZERO);
-        assert!(metrics.text().unwrap().contains("outcome=\"skipped\",code=\"\"} 1"));
+        let review = ReviewLabels { kind: "other", operation: "other", outcome: Outcome::Skipped, code: None };
+        metrics.record_review(&review, Duration::ZERO);
+        assert!(metrics.render().unwrap().contains("outcome=\"skipped\",code=\"\"} 1"));
     }
 }

@@ -38,9 +38,9 @@ pub mod router;
 pub mod shutdown;
 pub mod tls;
 
-pub use accounts::Accounts;
+pub use accounts::AccountWaiter;
 pub use config::{Config, Drain, ServeError};
-pub use lifecycle::{Ended, Server};
+pub use lifecycle::{Server, ShutdownOutcome};
 pub use limits::Limits;
 pub use metrics::Metrics;
-pub use shutdown::{Shutdown, Trigger};
+pub use shutdown::{Shutdown, ShutdownTrigger};

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::app_state::AppState;
 use super::http_error::HttpError;
 use super::{deadline, metrics};
-use crate::webhook::admission::{Outcome, Reviewed};
+use crate::webhook::admission::{Outcome, ReviewResponse};
 
 pub async fn mutate(State(state): State<Arc<AppState>>, request: Request) -> Response<Body> {
     let started = Instant::now();
@@ -18,7 +18,7 @@ pub async fn mutate(State(state): State<Arc<AppState>>, request: Request) -> Res
     match handle(&state, request, started).await {
         Ok(review) => {
             let duration = started.elapsed();
-            state.metrics.answered(&review.tally, duration);
+            state.metrics.record_review(&review.labels, duration);
             log_review(&review, duration.as_micros());
             let mut response = Response::new(Body::from(review.body));
             response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
@@ -28,21 +28,21 @@ pub async fn mutate(State(state): State<Arc<AppState>>, request: Request) -> Res
     }
 }
 
-async fn handle(state: &AppState, request: Request, started: Instant) -> Result<Reviewed, HttpError> {
+async fn handle(state: &AppState, request: Request, started: Instant) -> Result<ReviewResponse, HttpError> {
     if !is_json(request.headers()) {
         return Err(HttpError::UnsupportedContentType);
     }
-    let deadline = started + deadline::request_timeout(request.uri().query(), state.limits.request);
+    let deadline = started + deadline::request_timeout(request.uri().query(), state.limits.request_timeout);
     let (body, permit) = state.body_budget.read(request.into_body(), &state.limits, deadline).await?;
     let review = state.limiter.review(body, permit, deadline).await?;
-    if let (Some(accounts), Some(account)) = (&state.accounts, &review.account) {
+    if let (Some(accounts), Some(account)) = (&state.accounts, &review.required_account) {
         accounts.wait(account, deadline).await?;
     }
     Ok(review)
 }
 
-fn log_review(review: &Reviewed, micros: u128) {
-    let labels = &review.tally;
+fn log_review(review: &ReviewResponse, micros: u128) {
+    let labels = &review.labels;
     let code = labels.code.map(tracing::field::display);
     let kind = labels.kind;
     let operation = labels.operation;

@@ -3,9 +3,9 @@
 use std::time::{Duration, SystemTime};
 
 use super::phase::Phase;
-use crate::pki::ca::RegistrationState;
-use crate::pki::ca::registration::Untrusted;
-use crate::pki::{Pair, Standing};
+use crate::pki::ca::WebhookConfigState;
+use crate::pki::ca::webhook_config::TrustError;
+use crate::pki::{ServingCert, ValidityStatus};
 
 /// Why this replica is not ready. The message is the body of the `/readyz` response.
 #[derive(Debug, thiserror::Error)]
@@ -18,7 +18,7 @@ pub enum NotReady {
     NotYetValid(Duration),
     /// The API server would reject the certificate, or it is not known whether it would.
     #[error(transparent)]
-    Untrusted(#[from] Untrusted),
+    Untrusted(#[from] TrustError),
 }
 
 /// All values of [`NotReady::reason`].
@@ -39,10 +39,10 @@ impl NotReady {
             Self::ShuttingDown => REASONS[0],
             Self::Expired(_) => REASONS[1],
             Self::NotYetValid(_) => REASONS[2],
-            Self::Untrusted(Untrusted::Unread(_)) => REASONS[3],
-            Self::Untrusted(Untrusted::Absent) => REASONS[4],
-            Self::Untrusted(Untrusted::NoEntries) => REASONS[5],
-            Self::Untrusted(Untrusted::Webhook { .. }) => REASONS[6],
+            Self::Untrusted(TrustError::ConfigUnread(_)) => REASONS[3],
+            Self::Untrusted(TrustError::ConfigAbsent) => REASONS[4],
+            Self::Untrusted(TrustError::NoWebhooks) => REASONS[5],
+            Self::Untrusted(TrustError::Rejected { .. }) => REASONS[6],
         }
     }
 }
@@ -54,42 +54,42 @@ impl NotReady {
 /// Returns the reason why the replica is not ready.
 pub fn check_readiness(
     phase: Phase,
-    served: &Pair,
-    webhook_config: Option<&RegistrationState>,
+    served: &ServingCert,
+    webhook_config: Option<&WebhookConfigState>,
     now: SystemTime,
 ) -> Result<(), NotReady> {
     if phase > Phase::Serving {
         return Err(NotReady::ShuttingDown);
     }
-    match served.validity().at(now) {
-        Standing::Valid => {}
-        Standing::Expired(ago) => return Err(NotReady::Expired(ago)),
-        Standing::NotYet(remaining) => return Err(NotReady::NotYetValid(remaining)),
+    match served.validity().status_at(now) {
+        ValidityStatus::Valid => {}
+        ValidityStatus::Expired(ago) => return Err(NotReady::Expired(ago)),
+        ValidityStatus::NotYetValid(remaining) => return Err(NotReady::NotYetValid(remaining)),
     }
-    webhook_config.map_or(Ok(()), |config| Ok(config.vouch(served, now)?))
+    webhook_config.map_or(Ok(()), |config| Ok(config.verify(served, now)?))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::pki::ca::Rotation;
-    use crate::pki::ca::registration::{Registration, Webhook};
+    use crate::pki::ca::webhook_config::{Webhook, WebhookConfig};
     use crate::pki::issue::BACKDATE;
-    use crate::pki::{Authority, Jitter};
+    use crate::pki::{CertificateAuthority, Jitter};
 
     const LIFETIME: Duration = Duration::from_secs(100);
 
-    fn issue_certificate(now: SystemTime) -> (Authority, Pair) {
-        let ca = Authority::create("test CA", now, LIFETIME).unwrap();
-        let leaf = ca.sign(&["s.n.svc".into()], now, LIFETIME).unwrap();
-        let pair = Pair::try_from(&leaf).unwrap();
+    fn issue_certificate(now: SystemTime) -> (CertificateAuthority, ServingCert) {
+        let ca = CertificateAuthority::create("test CA", now, LIFETIME).unwrap();
+        let leaf = ca.sign_leaf(&["s.n.svc".into()], now, LIFETIME).unwrap();
+        let pair = ServingCert::try_from(&leaf).unwrap();
         (ca, pair)
     }
 
     fn reason(
         phase: Phase,
-        pair: &Pair,
-        webhook_config: Option<&RegistrationState>,
+        pair: &ServingCert,
+        webhook_config: Option<&WebhookConfigState>,
         now: SystemTime,
     ) -> Result<(), &'static str> {
         check_readiness(phase, pair, webhook_config, now).map_err(|not_ready| not_ready.reason())
@@ -110,22 +110,22 @@ mod tests {
         let now = SystemTime::now();
         let (ca, pair) = issue_certificate(now);
         let config_with_bundle = |bundle: &str| {
-            let entry = Webhook { name: "a".into(), host: "s.n.svc".into(), bundle: bundle.into() };
-            RegistrationState::Seen(Registration { version: "1".into(), webhooks: vec![entry] })
+            let entry = Webhook { name: "a".into(), host: "s.n.svc".into(), ca_bundle: bundle.into() };
+            WebhookConfigState::Present(WebhookConfig { resource_version: "1".into(), webhooks: vec![entry] })
         };
         let other_ca = Rotation::new("s", "n", now, Jitter::NONE).unwrap();
         let cases = [
-            (config_with_bundle(ca.pem()), Ok(())),
+            (config_with_bundle(ca.certificate_pem()), Ok(())),
             (config_with_bundle(""), Err("untrusted")),
-            (RegistrationState::Seen(Registration::default()), Err("registration_empty")),
-            (RegistrationState::Absent, Err("registration_absent")),
-            (RegistrationState::Unread("refused".into()), Err("registration_unread")),
+            (WebhookConfigState::Present(WebhookConfig::default()), Err("registration_empty")),
+            (WebhookConfigState::Absent, Err("registration_absent")),
+            (WebhookConfigState::Unread("refused".into()), Err("registration_unread")),
         ];
         for (webhook_config, expected) in cases {
             assert_eq!(reason(Phase::Serving, &pair, Some(&webhook_config), now), expected);
             assert_eq!(reason(Phase::Draining, &pair, Some(&webhook_config), now), Err("shutting_down"));
         }
-        let trusting_config = config_with_bundle(ca.pem());
-        assert_eq!(reason(Phase::Serving, other_ca.served(), Some(&trusting_config), now), Err("untrusted"));
+        let trusting_config = config_with_bundle(ca.certificate_pem());
+        assert_eq!(reason(Phase::Serving, other_ca.serving_cert(), Some(&trusting_config), now), Err("untrusted"));
     }
 }

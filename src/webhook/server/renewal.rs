@@ -7,7 +7,7 @@ use tokio::task::{JoinError, spawn_blocking};
 use tokio::time::sleep;
 
 use super::metrics::Metrics;
-use crate::pki::{CertDir, Pair, Served};
+use crate::pki::{CertDir, CertResolver, ServingCert};
 
 /// Polls `files` until the future is dropped. If a new certificate is unusable, that is logged and counted, and the
 /// current one stays in use.
@@ -16,16 +16,16 @@ use crate::pki::{CertDir, Pair, Served};
 /// Fails if a poll panics.
 pub async fn run(
     mut files: CertDir,
-    served: Arc<Served>,
+    served: Arc<CertResolver>,
     metrics: Arc<Metrics>,
     poll_interval: Duration,
 ) -> Result<(), JoinError> {
     loop {
         sleep(poll_interval).await;
-        let current = served.pair();
+        let current = served.current();
         // Read the files on a blocking thread, because their volume may hang.
         let poll = move || {
-            let reloaded = files.next(&current, SystemTime::now());
+            let reloaded = files.reload(&current, SystemTime::now());
             (files, reloaded)
         };
         let reloaded;
@@ -46,11 +46,11 @@ pub async fn run(
 }
 
 /// Logs the certificate that is served from now on, and warns if the CA file beside it does not verify it.
-pub fn log_certificate(pair: &Pair, files: Option<&CertDir>, message: &str) {
+pub fn log_certificate(pair: &ServingCert, files: Option<&CertDir>, message: &str) {
     let names = pair.names().join(" ");
     let not_after = pair.validity().not_after;
     tracing::info!(names, not_after, "{message}");
-    if let Some(warning) = files.and_then(|files| files.doubt(pair, SystemTime::now())) {
+    if let Some(warning) = files.and_then(|files| files.ca_mismatch_warning(pair, SystemTime::now())) {
         tracing::warn!("{warning}");
     }
 }

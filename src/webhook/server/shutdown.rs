@@ -19,12 +19,12 @@ pub struct Shutdown(watch::Receiver<Requested>);
 
 /// Sends shutdown requests. Dropping the trigger does not request a shutdown.
 #[derive(Debug)]
-pub struct Trigger(watch::Sender<Requested>);
+pub struct ShutdownTrigger(watch::Sender<Requested>);
 
 impl Shutdown {
-    pub fn channel() -> (Trigger, Self) {
+    pub fn channel() -> (ShutdownTrigger, Self) {
         let (sender, receiver) = watch::channel(Requested::Serve);
-        (Trigger(sender), Self(receiver))
+        (ShutdownTrigger(sender), Self(receiver))
     }
 
     /// Installs handlers for SIGTERM and SIGINT. The first signal requests a graceful shutdown, and the second an
@@ -50,7 +50,7 @@ impl Shutdown {
     }
 
     /// Waits until a graceful or an immediate shutdown is requested.
-    pub async fn drain(&mut self) {
+    pub async fn drain_requested(&mut self) {
         self.wait_for(Requested::Drain).await;
     }
 
@@ -67,7 +67,7 @@ impl Shutdown {
     }
 }
 
-impl Trigger {
+impl ShutdownTrigger {
     /// Requests a graceful shutdown, like the first signal. This never overrides a request for an immediate shutdown.
     pub fn drain(&self) {
         self.0.send_if_modified(|current| {
@@ -80,7 +80,7 @@ impl Trigger {
     }
 
     /// Requests an immediate shutdown, like the second signal.
-    pub fn end(&self) {
+    pub fn abort(&self) {
         self.0.send_replace(Requested::Abort);
     }
 }

@@ -6,13 +6,13 @@ use rustls::ServerConfig;
 use rustls::server::NoServerSessionStorage;
 use tokio_rustls::TlsAcceptor;
 
-use crate::pki::{Served, provider};
+use crate::pki::{CertResolver, provider};
 
 /// Returns an acceptor that presents the certificate that `served` holds at the time of each handshake.
 ///
 /// # Errors
 /// Fails if the crypto provider lacks TLS 1.2 or 1.3. The built-in provider supports both.
-pub fn acceptor(served: Arc<Served>) -> Result<TlsAcceptor, rustls::Error> {
+pub fn acceptor(served: Arc<CertResolver>) -> Result<TlsAcceptor, rustls::Error> {
     let mut config = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&rustls::version::TLS13, &rustls::version::TLS12])?
         .with_no_client_auth()

@@ -5,36 +5,36 @@ use std::time::Duration;
 
 /// A log message about an agent. `Display` gives the text.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Saying {
+pub enum AgentMessage {
     /// A server with a leader sees this agent as alive. If the agent had been missing, the value says for how long.
-    Seen(Option<Duration>),
+    SeenByServers(Option<Duration>),
     /// The polled servers have never heard of this agent, so they may not be the ones that it joins.
-    Unknown,
+    UnknownToServers,
     /// The servers have lost this agent, and dkron is restarted.
-    Lost,
+    Restarting,
     /// The servers have lost this agent, but the restart waits because this many jobs are running.
-    HeldUp(usize),
+    RestartPostponed(usize),
     /// The wrapper has received SIGTERM.
     Stopping,
     /// dkron did not exit in time for a restart, and gets SIGKILL.
     Killing,
 }
 
-impl fmt::Display for Saying {
+impl fmt::Display for AgentMessage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Seen(None) => f.write_str("the servers see this agent"),
-            Self::Seen(Some(missing_for)) => {
+            Self::SeenByServers(None) => f.write_str("the servers see this agent"),
+            Self::SeenByServers(Some(missing_for)) => {
                 write!(f, "the servers see this agent again, after {} s", missing_for.as_secs())
             }
-            Self::Unknown => f.write_str(
+            Self::UnknownToServers => f.write_str(
                 "the servers have never heard of this agent: not restarting dkron; \
                  check that it joins the right cluster",
             ),
-            Self::Lost => {
+            Self::Restarting => {
                 f.write_str("the servers do not see this agent and no job is running: restarting dkron to rejoin")
             }
-            Self::HeldUp(jobs) => write!(
+            Self::RestartPostponed(jobs) => write!(
                 f,
                 "the servers do not see this agent: dkron will be restarted when its jobs have finished \
                  ({jobs} running)"

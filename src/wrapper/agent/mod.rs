@@ -16,9 +16,9 @@ use serde::{Deserialize, Serialize};
 
 use super::state_machine::{Health, Outcome};
 use crate::common::moment::Moment;
-use crate::common::protocol::state::{Member, Name, Status};
+use crate::common::protocol::state::{MemberStatus, Name, SerfMember};
 
-pub use message::Saying;
+pub use message::AgentMessage;
 
 /// The interval between polls while the servers see this agent. It is long because an uninjected server can only
 /// answer by listing every agent.
@@ -48,38 +48,38 @@ const IDLE_TICK_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// This agent's identity and settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Me {
+pub struct LocalAgent {
     /// dkron's node name.
     pub node: Name,
     /// The wrapper has names or addresses of servers to poll.
-    pub asks: bool,
+    pub has_servers: bool,
     /// The polled servers are certainly those that dkron joins, according to its own configuration or to the join
     /// setting that the webhook added.
-    pub sure: bool,
+    pub servers_confirmed: bool,
     /// The cluster of the polled servers, if the webhook has named it.
-    pub home: Option<Home>,
+    pub cluster: Option<ClusterRef>,
     /// The pod's termination grace period.
-    pub grace: Duration,
+    pub grace_period: Duration,
 }
 
 /// Identifies a dkron cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Home {
+pub struct ClusterRef {
     pub namespace: Name,
     pub cluster: Name,
 }
 
 /// The response of `/v1/member/NAME`: how one server's Serf sees one member. It is small because every agent polls it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Seen {
+pub struct MemberReport {
     /// The server's cluster. `None` for an uninjected server, which does not know it.
     #[serde(flatten)]
-    pub home: Option<Home>,
+    pub cluster: Option<ClusterRef>,
     /// The server's dkron knows a leader.
     #[serde(rename = "led")]
-    pub led: bool,
+    pub has_leader: bool,
     /// `None` if the server has never heard of the member.
-    pub member: Option<Member>,
+    pub member: Option<SerfMember>,
 }
 
 /// An event for the state machine to process.
@@ -88,11 +88,11 @@ pub enum Input {
     /// Time has passed. The first tick starts dkron.
     Tick,
     /// The servers were asked about this agent. `Err` if none answered.
-    Seen(Outcome<Seen>),
+    ServersPolled(Outcome<MemberReport>),
     /// The response to [`Action::CountJobs`].
-    Jobs(usize),
+    JobsCounted(usize),
     /// dkron exited with this code (128 + n after signal n).
-    Ended(u8),
+    DkronExited(u8),
     /// The wrapper received SIGTERM or SIGINT.
     Stop,
 }
@@ -103,13 +103,13 @@ pub enum Action {
     /// Start dkron. Its exit is reported as `Input::DkronExited`.
     Start,
     /// Send SIGTERM to dkron.
-    Term,
+    Terminate,
     /// Send SIGKILL to dkron.
     Kill,
     /// Count the jobs that are running on this agent. Answered by `Input::JobsCounted`.
     CountJobs,
     /// Log this message.
-    Say(Saying),
+    Log(AgentMessage),
     /// Exit the wrapper with this code, which is dkron's.
     Exit(u8),
 }
@@ -132,7 +132,7 @@ enum Stage {
 /// send [`Input::Tick`] by the time that `next_tick` returns.
 #[derive(Debug)]
 pub struct Agent {
-    local: Me,
+    local: LocalAgent,
     stage: Stage,
     /// When dkron was last started.
     started_at: Moment,
@@ -152,9 +152,9 @@ pub struct Agent {
 
 impl Agent {
     /// Creates the state machine. It starts dkron on the first tick.
-    pub fn new(local: Me) -> Self {
+    pub fn new(local: LocalAgent) -> Self {
         Self {
-            servers_are_ours: local.sure,
+            servers_are_ours: local.servers_confirmed,
             local,
             stage: Stage::NotStarted,
             started_at: Moment::default(),
@@ -174,24 +174,26 @@ impl Agent {
                 self.stage = Stage::Restarting { since: now };
                 self.actions.push(Action::CountJobs);
             }
-            (Input::Seen(response), Stage::Running) => self.on_servers_polled(now, response),
-            (Input::Jobs(jobs), _) => self.on_jobs_counted(now, jobs),
+            (Input::ServersPolled(response), Stage::Running) => self.on_servers_polled(now, response),
+            (Input::JobsCounted(jobs), _) => self.on_jobs_counted(now, jobs),
             // After SIGTERM, dkron takes no new jobs and waits for the running ones by itself.
             (Input::Stop, Stage::Running) => {
-                self.actions.extend([Action::Say(Saying::Stopping), Action::Term]);
+                self.actions.extend([Action::Log(AgentMessage::Stopping), Action::Terminate]);
                 self.stage = Stage::Stopping;
             }
             // dkron has already been sent SIGTERM, and a second signal would change its exit code.
             (Input::Stop, Stage::Restarting { .. }) => self.stage = Stage::Stopping,
-            (Input::Tick, Stage::NotStarted) | (Input::Ended(_), Stage::Restarting { .. }) => self.start_dkron(now),
-            (Input::Ended(code), _) => self.actions.push(Action::Exit(code)),
+            (Input::Tick, Stage::NotStarted) | (Input::DkronExited(_), Stage::Restarting { .. }) => {
+                self.start_dkron(now);
+            }
+            (Input::DkronExited(code), _) => self.actions.push(Action::Exit(code)),
             _ => {}
         }
         mem::take(&mut self.actions)
     }
 
     /// The latest moment at which the next [`Input::Tick`] must be sent.
-    pub fn next(&self, now: Moment) -> Moment {
+    pub fn next_tick(&self, now: Moment) -> Moment {
         match self.stage {
             Stage::Restarting { since } => since + self.exit_timeout(),
             _ => now + IDLE_TICK_INTERVAL,
@@ -199,7 +201,7 @@ impl Agent {
     }
 
     /// How often the servers should be polled in the current state.
-    pub fn pace(&self, now: Moment) -> Duration {
+    pub fn poll_interval(&self, now: Moment) -> Duration {
         if self.is_seen {
             SLOW_POLL_INTERVAL
         } else if now.since(self.started_at) < UNSEEN_TIMEOUT {
@@ -212,7 +214,7 @@ impl Agent {
     /// The results of the container's probes. An agent is always live. It is ready if the servers see it, or if there
     /// are no servers to poll.
     pub fn health(&self) -> Health {
-        let ready = if !self.local.asks {
+        let ready = if !self.local.has_servers {
             Ok("this agent's membership is not checked, because no servers are known".into())
         } else if self.is_seen {
             Ok("the servers see this agent".into())
@@ -225,7 +227,7 @@ impl Agent {
     /// How long a restart waits for dkron to exit. dkron may be waiting for a run that the wrapper cannot see, such as
     /// an HTTP job whose dispatcher has restarted.
     fn exit_timeout(&self) -> Duration {
-        self.local.grace.max(MIN_EXIT_TIMEOUT)
+        self.local.grace_period.max(MIN_EXIT_TIMEOUT)
     }
 
     /// How long the servers must have missed this agent before dkron is restarted.
@@ -242,21 +244,22 @@ impl Agent {
         self.actions.push(Action::Start);
     }
 
-    fn on_servers_polled(&mut self, now: Moment, response: Outcome<Seen>) {
-        let is_from_another_cluster =
-            |report: &Seen| self.local.home.is_some() && report.home.is_some() && report.home != self.local.home;
+    fn on_servers_polled(&mut self, now: Moment, response: Outcome<MemberReport>) {
+        let is_from_another_cluster = |report: &MemberReport| {
+            self.local.cluster.is_some() && report.cluster.is_some() && report.cluster != self.local.cluster
+        };
         let report = response.ok().filter(|report| !is_from_another_cluster(report));
         self.servers_are_ours |= report.as_ref().is_some_and(|report| report.member.is_some());
         // A server without a leader may be partitioned itself, in which case restarting the agent would not help.
-        let Some(report) = report.filter(|report| report.led) else {
+        let Some(report) = report.filter(|report| report.has_leader) else {
             self.missing_since = None;
             return;
         };
 
-        if report.member.is_some_and(|member| member.status == Status::Alive) {
+        if report.member.is_some_and(|member| member.status == MemberStatus::Alive) {
             let missing_for = self.missing_since.take().map(|since| now.since(since));
             if !self.is_seen {
-                self.actions.push(Action::Say(Saying::Seen(missing_for)));
+                self.actions.push(Action::Log(AgentMessage::SeenByServers(missing_for)));
             }
             self.is_seen = true;
             self.start_attempts = 1;
@@ -273,7 +276,7 @@ impl Agent {
         if self.servers_are_ours {
             self.actions.push(Action::CountJobs);
         } else {
-            self.log_skipped_restart(Saying::Unknown);
+            self.log_skipped_restart(AgentMessage::UnknownToServers);
         }
     }
 
@@ -282,19 +285,21 @@ impl Agent {
         match self.stage {
             Stage::Running if jobs == 0 => {
                 self.stage = Stage::Restarting { since: now };
-                self.actions.extend([Action::Say(Saying::Lost), Action::Term]);
+                self.actions.extend([Action::Log(AgentMessage::Restarting), Action::Terminate]);
             }
-            Stage::Running => self.log_skipped_restart(Saying::HeldUp(jobs)),
-            Stage::Restarting { .. } if jobs == 0 => self.actions.extend([Action::Say(Saying::Killing), Action::Kill]),
+            Stage::Running => self.log_skipped_restart(AgentMessage::RestartPostponed(jobs)),
+            Stage::Restarting { .. } if jobs == 0 => {
+                self.actions.extend([Action::Log(AgentMessage::Killing), Action::Kill]);
+            }
             _ => {}
         }
     }
 
     /// Logs why dkron is not restarted, at most once until the servers see this agent again.
-    fn log_skipped_restart(&mut self, message: Saying) {
+    fn log_skipped_restart(&mut self, message: AgentMessage) {
         if !self.has_logged_skipped_restart {
             self.has_logged_skipped_restart = true;
-            self.actions.push(Action::Say(message));
+            self.actions.push(Action::Log(message));
         }
     }
 }

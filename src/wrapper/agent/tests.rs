@@ -12,22 +12,28 @@ struct Harness {
     actions: Vec<Action>,
 }
 
-fn local_agent() -> Me {
-    Me { node: "w-1".into(), asks: true, sure: true, home: Some(cluster_ref("a")), grace: Duration::from_secs(300) }
+fn local_agent() -> LocalAgent {
+    LocalAgent {
+        node: "w-1".into(),
+        has_servers: true,
+        servers_confirmed: true,
+        cluster: Some(cluster_ref("a")),
+        grace_period: Duration::from_secs(300),
+    }
 }
 
-fn cluster_ref(name: &str) -> Home {
-    Home { namespace: "n".into(), cluster: name.into() }
+fn cluster_ref(name: &str) -> ClusterRef {
+    ClusterRef { namespace: "n".into(), cluster: name.into() }
 }
 
 /// The response of a server of cluster `a` that has a leader, and sees the agent with this status.
-fn report(status: Option<Status>) -> Seen {
-    let member = status.map(|status| Member::new("w-1".into(), [10, 0, 0, 9].into(), status));
-    Seen { home: Some(cluster_ref("a")), led: true, member }
+fn report(status: Option<MemberStatus>) -> MemberReport {
+    let member = status.map(|status| SerfMember::new("w-1".into(), [10, 0, 0, 9].into(), status));
+    MemberReport { cluster: Some(cluster_ref("a")), has_leader: true, member }
 }
 
 impl Harness {
-    fn new(local: Me) -> Self {
+    fn new(local: LocalAgent) -> Self {
         let mut harness = Self { agent: Agent::new(local), second: 1000, jobs: 0, actions: Vec::new() };
         harness.send(Input::Tick);
         assert_eq!(harness.take_actions(), [Action::Start]);
@@ -37,8 +43,8 @@ impl Harness {
     /// An agent that its servers have seen as alive.
     fn joined() -> Self {
         let mut harness = Self::new(local_agent());
-        harness.send(Input::Seen(Ok(report(Some(Status::Alive)))));
-        assert_eq!(harness.take_actions(), [Action::Say(Saying::Seen(None))]);
+        harness.send(Input::ServersPolled(Ok(report(Some(MemberStatus::Alive)))));
+        assert_eq!(harness.take_actions(), [Action::Log(AgentMessage::SeenByServers(None))]);
         harness
     }
 
@@ -52,7 +58,7 @@ impl Harness {
         while let Some(input) = inputs.pop() {
             for action in self.agent.step(self.now(), input) {
                 match action {
-                    Action::CountJobs => inputs.push(Input::Jobs(self.jobs)),
+                    Action::CountJobs => inputs.push(Input::JobsCounted(self.jobs)),
                     action => self.actions.push(action),
                 }
             }
@@ -60,14 +66,14 @@ impl Harness {
     }
 
     /// Lets at least `seconds` pass, and answers every poll of the servers with `response`.
-    fn advance(&mut self, seconds: u64, response: &Outcome<Seen>) {
+    fn advance(&mut self, seconds: u64, response: &Outcome<MemberReport>) {
         let end = self.second + seconds;
         while self.second < end {
-            self.second += self.agent.pace(self.now()).as_secs();
-            if self.agent.next(self.now()) <= self.now() {
+            self.second += self.agent.poll_interval(self.now()).as_secs();
+            if self.agent.next_tick(self.now()) <= self.now() {
                 self.send(Input::Tick);
             }
-            self.send(Input::Seen(response.clone()));
+            self.send(Input::ServersPolled(response.clone()));
         }
     }
 
@@ -78,16 +84,16 @@ impl Harness {
 
     /// Removes the actions so far, and returns whether they sent SIGTERM to dkron.
     fn take_restart(&mut self) -> bool {
-        self.take_actions().contains(&Action::Term)
+        self.take_actions().contains(&Action::Terminate)
     }
 }
 
 #[test]
 fn a_healthy_agent_is_polled_slowly_and_never_restarted() {
     let mut harness = Harness::joined();
-    harness.advance(3600, &Ok(report(Some(Status::Alive))));
+    harness.advance(3600, &Ok(report(Some(MemberStatus::Alive))));
     assert_eq!(harness.take_actions(), []);
-    assert_eq!(harness.agent.pace(harness.now()), SLOW_POLL_INTERVAL);
+    assert_eq!(harness.agent.poll_interval(harness.now()), SLOW_POLL_INTERVAL);
     assert!(harness.agent.health().ready.is_ok());
 }
 
@@ -101,10 +107,10 @@ fn restarts_a_lost_agent_and_logs_its_return() {
     }
     // The delay is 15 s, plus up to 15 s of jitter, plus up to 20 s until the first poll and 5 s until the last.
     assert!((15..=55).contains(&(harness.second - start)), "{}", harness.second - start);
-    harness.send(Input::Ended(0));
+    harness.send(Input::DkronExited(0));
     assert_eq!(harness.take_actions(), [Action::Start]);
-    harness.advance(3, &Ok(report(Some(Status::Alive))));
-    assert!(matches!(harness.take_actions()[..], [Action::Say(Saying::Seen(Some(_)))]));
+    harness.advance(3, &Ok(report(Some(MemberStatus::Alive))));
+    assert!(matches!(harness.take_actions()[..], [Action::Log(AgentMessage::SeenByServers(Some(_)))]));
 }
 
 #[test]
@@ -112,7 +118,7 @@ fn postpones_the_restart_while_jobs_run_and_logs_that_once() {
     let mut harness = Harness::joined();
     harness.jobs = 2;
     harness.advance(3600, &Ok(report(None)));
-    assert_eq!(harness.take_actions(), [Action::Say(Saying::HeldUp(2))]);
+    assert_eq!(harness.take_actions(), [Action::Log(AgentMessage::RestartPostponed(2))]);
     harness.jobs = 0;
     harness.advance(10, &Ok(report(None)));
     assert!(harness.take_restart());
@@ -120,8 +126,8 @@ fn postpones_the_restart_while_jobs_run_and_logs_that_once() {
 
 #[test]
 fn does_not_restart_if_the_servers_are_unreachable_leaderless_or_of_another_cluster() {
-    let leaderless = Seen { led: false, ..report(None) };
-    let other_cluster = Seen { home: Some(cluster_ref("b")), ..report(None) };
+    let leaderless = MemberReport { has_leader: false, ..report(None) };
+    let other_cluster = MemberReport { cluster: Some(cluster_ref("b")), ..report(None) };
     for response in [Err("no address".into()), Ok(leaderless), Ok(other_cluster)] {
         let mut harness = Harness::joined();
         harness.advance(3600, &response);
@@ -136,11 +142,15 @@ fn does_not_restart_if_the_servers_are_unreachable_leaderless_or_of_another_clus
 
 #[test]
 fn does_not_restart_until_unconfirmed_servers_have_heard_of_the_agent() {
-    let mut harness = Harness::new(Me { sure: false, ..local_agent() });
-    assert_eq!(harness.agent.pace(Moment(1_001_000)), STARTUP_POLL_INTERVAL);
+    let mut harness = Harness::new(LocalAgent { servers_confirmed: false, ..local_agent() });
+    assert_eq!(harness.agent.poll_interval(Moment(1_001_000)), STARTUP_POLL_INTERVAL);
     harness.advance(3600, &Ok(report(None)));
-    assert_eq!(harness.take_actions(), [Action::Say(Saying::Unknown)], "these could be the servers of another cluster");
-    harness.advance(60, &Ok(report(Some(Status::Failed))));
+    assert_eq!(
+        harness.take_actions(),
+        [Action::Log(AgentMessage::UnknownToServers)],
+        "these could be the servers of another cluster"
+    );
+    harness.advance(60, &Ok(report(Some(MemberStatus::Failed))));
     assert!(harness.take_restart(), "a failed entry proves that these are the agent's servers");
 }
 
@@ -152,7 +162,7 @@ fn backs_off_when_restarts_do_not_help() {
         harness.advance(5, &Ok(report(None)));
         if harness.take_restart() {
             restarts.push(harness.second);
-            harness.send(Input::Ended(0));
+            harness.send(Input::DkronExited(0));
         }
     }
     let pauses: Vec<_> = restarts.windows(2).map(|pair| pair[1] - pair[0]).collect();
@@ -179,10 +189,10 @@ fn forwards_sigterm_immediately_and_only_once() {
     let mut harness = Harness::joined();
     harness.send(Input::Stop);
     harness.send(Input::Stop);
-    assert_eq!(harness.take_actions(), [Action::Say(Saying::Stopping), Action::Term]);
-    harness.advance(3600, &Ok(report(Some(Status::Left))));
+    assert_eq!(harness.take_actions(), [Action::Log(AgentMessage::Stopping), Action::Terminate]);
+    harness.advance(3600, &Ok(report(Some(MemberStatus::Left))));
     assert_eq!(harness.take_actions(), [], "dkron waits for its jobs, and the kubelet for dkron");
-    harness.send(Input::Ended(0));
+    harness.send(Input::DkronExited(0));
     assert_eq!(harness.take_actions(), [Action::Exit(0)]);
 }
 
@@ -192,7 +202,7 @@ fn sigterm_cancels_a_restart() {
     harness.advance(60, &Ok(report(None)));
     assert!(harness.take_restart());
     harness.send(Input::Stop);
-    harness.send(Input::Ended(0));
+    harness.send(Input::DkronExited(0));
     assert_eq!(harness.take_actions(), [Action::Exit(0)]);
 }
 
@@ -211,19 +221,19 @@ fn kills_a_dkron_that_does_not_exit_once_no_job_is_running() {
     harness.jobs = 0;
     harness.second += 301;
     harness.send(Input::Tick);
-    assert_eq!(harness.take_actions(), [Action::Say(Saying::Killing), Action::Kill]);
-    harness.send(Input::Ended(137));
+    assert_eq!(harness.take_actions(), [Action::Log(AgentMessage::Killing), Action::Kill]);
+    harness.send(Input::DkronExited(137));
     assert_eq!(harness.take_actions(), [Action::Start]);
 }
 
 #[test]
 fn exits_when_dkron_exits_by_itself() {
     let mut harness = Harness::joined();
-    harness.send(Input::Ended(1));
+    harness.send(Input::DkronExited(1));
     assert_eq!(harness.take_actions(), [Action::Exit(1)]);
 }
 
 #[test]
 fn is_ready_if_there_are_no_servers_to_poll() {
-    assert!(Harness::new(Me { asks: false, ..local_agent() }).agent.health().ready.is_ok());
+    assert!(Harness::new(LocalAgent { has_servers: false, ..local_agent() }).agent.health().ready.is_ok());
 }

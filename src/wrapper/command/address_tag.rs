@@ -10,9 +10,9 @@
 use std::net::{IpAddr, SocketAddr};
 
 use super::bind_address::bind_addr;
-use super::dkron_command::Reach;
-use super::sources::Said;
-use crate::common::dkron_args::{Word, env_var_name, flag};
+use super::dkron_command::OverrideMethod;
+use super::sources::SettingSources;
+use crate::common::dkron_args::{FlagValue, env_var_name, flag};
 use crate::common::names::port;
 
 const TAG_NAME: &str = "rpc_addr";
@@ -33,12 +33,12 @@ pub enum TagSetting {
 ///
 /// Returns `None` if the address cannot be determined, if the user's tags are in flags that the wrapper cannot change,
 /// or if they are in the configuration file, where a flag would replace all of them.
-pub fn rpc_addr_tag(sources: &Said<'_>, pod_ip: Option<IpAddr>) -> Option<TagSetting> {
+pub fn rpc_addr_tag(sources: &SettingSources<'_>, pod_ip: Option<IpAddr>) -> Option<TagSetting> {
     let tag = format!("{TAG_NAME}={}", advertised_rpc_address(sources, pod_ip)?);
     let as_flag = || TagSetting::Flag(format!("--{}={tag}", flag::TAG));
-    let can_add_flag = sources.form.reach() != Reach::Variables;
+    let can_add_flag = sources.command.override_method() != OverrideMethod::EnvironmentOnly;
 
-    if sources.form.value(flag::TAG) != Word::Absent {
+    if sources.command.value(flag::TAG) != FlagValue::Absent {
         // dkron ignores the environment variable if there is a `--tag` flag.
         return can_add_flag.then(as_flag);
     }
@@ -54,21 +54,23 @@ pub fn rpc_addr_tag(sources: &Said<'_>, pod_ip: Option<IpAddr>) -> Option<TagSet
 }
 
 /// Whether there may be tags in the configuration file or in `DKRON_TAGS`. The wrapper cannot append to those.
-fn may_have_other_tags(sources: &Said<'_>) -> bool {
+fn may_have_other_tags(sources: &SettingSources<'_>) -> bool {
     sources.may_be_in_file(flag::TAG)
         || sources.may_be_in_file(TAG_MAP_KEY)
         || sources.environment.get(&env_var_name(TAG_MAP_KEY)).is_some()
 }
 
 /// The RPC address that dkron will advertise, or `None` if the wrapper cannot predict it.
-fn advertised_rpc_address(sources: &Said<'_>, pod_ip: Option<IpAddr>) -> Option<SocketAddr> {
-    if sources.value(flag::ADVERTISE_ADDR) != Word::Absent {
+fn advertised_rpc_address(sources: &SettingSources<'_>, pod_ip: Option<IpAddr>) -> Option<SocketAddr> {
+    if sources.value(flag::ADVERTISE_ADDR) != FlagValue::Absent {
         return None;
     }
     let ip = bind_addr(sources, pod_ip)?.ip();
     let port = match (sources.value(flag::ADVERTISE_RPC_PORT), sources.value(flag::RPC_PORT)) {
-        (Word::Is(port), _) | (Word::Absent, Word::Is(port)) => port.parse().ok().filter(|port| *port > 0)?,
-        (Word::Absent, Word::Absent) => port::DKRON_RPC,
+        (FlagValue::Known(port), _) | (FlagValue::Absent, FlagValue::Known(port)) => {
+            port.parse().ok().filter(|port| *port > 0)?
+        }
+        (FlagValue::Absent, FlagValue::Absent) => port::DKRON_RPC,
         _ => return None,
     };
     Some(SocketAddr::new(ip, port))
@@ -80,15 +82,18 @@ mod tests {
 
     use super::*;
     use crate::common::dkron_args::Environment;
-    use crate::wrapper::command::dkron_command::Form;
+    use crate::wrapper::command::dkron_command::DkronCommand;
     use crate::wrapper::config::{Value, Values};
 
     /// Returns the added flag, `NAME=value` for an environment variable, or an empty string if the tag is not set.
     fn tag_setting(line: &str, variables: &[(&str, &str)], config: &Values, pod_ip: &str) -> String {
         let argv: Vec<OsString> = line.split_whitespace().map(OsString::from).collect();
-        let environment = Environment::of(variables.iter().map(|(name, value)| (name.into(), value.into())));
-        let command = Form::of(&argv, &environment);
-        match rpc_addr_tag(&Said { form: &command, environment: &environment, config }, pod_ip.parse().ok()) {
+        let environment = Environment::from_vars(variables.iter().map(|(name, value)| (name.into(), value.into())));
+        let command = DkronCommand::parse(&argv, &environment);
+        match rpc_addr_tag(
+            &SettingSources { command: &command, environment: &environment, config },
+            pod_ip.parse().ok(),
+        ) {
             Some(TagSetting::Flag(flag)) => flag,
             Some(TagSetting::EnvVar { name, value }) => format!("{name}={value}"),
             None => String::new(),
@@ -119,7 +124,7 @@ mod tests {
     #[test]
     fn preserves_the_users_tags() {
         let no_file = Values::default();
-        let file_with_tags = Values::new(vec![("tags".into(), Value::Unread)], true);
+        let file_with_tags = Values::new(vec![("tags".into(), Value::Unknown)], true);
         let unparsed_file = Values::unknown();
         let flag = "--tag=rpc_addr=10.0.0.2:6868";
         // (command, environment variable, configuration file, expected setting)

@@ -3,8 +3,8 @@
 use std::net::{IpAddr, SocketAddr};
 
 use super::effective::parse_port;
-use super::sources::Said;
-use crate::common::dkron_args::{Word, flag};
+use super::sources::SettingSources;
+use crate::common::dkron_args::{FlagValue, flag};
 use crate::common::names::port;
 
 /// The address for `--bind-addr`. `None` if the user chose a specific address, if that setting cannot be read, or if
@@ -12,11 +12,11 @@ use crate::common::names::port;
 ///
 /// By default dkron looks for a private IP address, and fails if the pod has none. If it binds to all addresses
 /// instead, the leader does not recognise itself and responds to `/v1/leader` with HTTP 500.
-pub fn bind_addr(sources: &Said<'_>, pod_ip: Option<IpAddr>) -> Option<SocketAddr> {
+pub fn bind_addr(sources: &SettingSources<'_>, pod_ip: Option<IpAddr>) -> Option<SocketAddr> {
     let port = match sources.value(flag::BIND_ADDR) {
-        Word::Absent => port::DKRON_SERF,
-        Word::Is(address) => wildcard_port(address)?,
-        Word::Unreadable => return None,
+        FlagValue::Absent => port::DKRON_SERF,
+        FlagValue::Known(address) => wildcard_port(address)?,
+        FlagValue::Unknown => return None,
     };
     pod_ip.map(|ip| SocketAddr::new(ip, port))
 }

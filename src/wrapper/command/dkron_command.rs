@@ -4,21 +4,23 @@
 
 use std::ffi::{OsStr, OsString};
 
-use crate::common::dkron_args::{AGENT, Arguments, Environment, Token, Word, commands, flag, is_dkron, is_shell};
-use crate::common::names::LONGEST_TEXT;
+use crate::common::dkron_args::{
+    AGENT_SUBCOMMAND, Arguments, Environment, FlagValue, Token, flag, is_dkron, is_shell, tokenize_script,
+};
+use crate::common::names::MAX_ARG_BYTES;
 
 /// The container's command, with the dkron flags that were found in it.
 #[derive(Debug)]
-pub struct Form<'a> {
+pub struct DkronCommand<'a> {
     argv: &'a [OsString],
-    method: Reach,
+    method: OverrideMethod,
     flags: Arguments,
     dkron_arg: Option<OsString>,
 }
 
 /// How the wrapper can override dkron's flags.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reach {
+pub enum OverrideMethod {
     /// By editing the command's arguments. They are passed to dkron directly, or through a program such as `tini`.
     Arguments,
     /// By making an inline shell script start the wrapper in place of dkron. That second wrapper process receives the
@@ -30,20 +32,20 @@ pub enum Reach {
         dkron_offset: usize,
     },
     /// Only through environment variables, because the command is a script file or cannot be understood.
-    Variables,
+    EnvironmentOnly,
 }
 
-impl<'a> Form<'a> {
+impl<'a> DkronCommand<'a> {
     /// Parses a command. `argv` starts with the program.
-    pub fn of(argv: &'a [OsString], environment: &Environment) -> Self {
-        let agent_index = argv.iter().skip(1).position(|arg| arg == AGENT).map(|position| position + 1);
+    pub fn parse(argv: &'a [OsString], environment: &Environment) -> Self {
+        let agent_index = argv.iter().skip(1).position(|arg| arg == AGENT_SUBCOMMAND).map(|position| position + 1);
         let shell_index = argv.iter().position(|arg| is_shell(arg));
         // After a shell, `agent` is a parameter of the script, which may not pass it on to dkron.
         if let Some(agent_index) = agent_index
             && shell_index.is_none_or(|shell_index| agent_index < shell_index)
         {
             let flags = Arguments::parse(argv, agent_index);
-            return Self { argv, method: Reach::Arguments, flags, dkron_arg: find_dkron(argv) };
+            return Self { argv, method: OverrideMethod::Arguments, flags, dkron_arg: find_dkron(argv) };
         }
         shell_index
             .and_then(|shell_index| Self::parse_inline_script(argv, shell_index, environment))
@@ -55,16 +57,16 @@ impl<'a> Form<'a> {
         let script_index = shell_index + argv[shell_index..].iter().position(|arg| is_script_option(arg))? + 1;
         let script = argv.get(script_index)?.to_str()?;
         // The tokenizer does not understand here-documents.
-        if script.len() > LONGEST_TEXT || script.contains("<<") {
+        if script.len() > MAX_ARG_BYTES || script.contains("<<") {
             return None;
         }
-        let mut candidates = commands(script, environment).filter_map(|tokens| {
+        let mut candidates = tokenize_script(script, environment).filter_map(|tokens| {
             let args: Vec<OsString> = tokens.iter().map(|token| OsString::from(&token.value)).collect();
-            let agent_index = args.iter().position(|arg| arg == AGENT)?;
+            let agent_index = args.iter().position(|arg| arg == AGENT_SUBCOMMAND)?;
             let dkron_index = args[..agent_index].iter().rposition(|arg| is_dkron(arg))?;
             Some(Self {
                 argv,
-                method: Reach::InlineScript { script_index, dkron_offset: tokens[dkron_index].offset },
+                method: OverrideMethod::InlineScript { script_index, dkron_offset: tokens[dkron_index].offset },
                 flags: Arguments::parse(&args, agent_index),
                 dkron_arg: args.get(dkron_index).cloned(),
             })
@@ -80,14 +82,19 @@ impl<'a> Form<'a> {
         let args: Vec<OsString> = argv
             .iter()
             .filter_map(|arg| arg.to_str())
-            .filter(|arg| arg.len() <= LONGEST_TEXT)
-            .flat_map(|arg| commands(arg, environment))
+            .filter(|arg| arg.len() <= MAX_ARG_BYTES)
+            .flat_map(|arg| tokenize_script(arg, environment))
             .flatten()
             .flat_map(split_at_whitespace)
             .filter(|arg| arg != "--")
             .collect();
         // Without an `agent` subcommand to start from, all flags after the program are parsed.
-        Self { argv, method: Reach::Variables, flags: Arguments::parse(&args, 0), dkron_arg: find_dkron(argv) }
+        Self {
+            argv,
+            method: OverrideMethod::EnvironmentOnly,
+            flags: Arguments::parse(&args, 0),
+            dkron_arg: find_dkron(argv),
+        }
     }
 
     /// The unmodified command.
@@ -95,22 +102,22 @@ impl<'a> Form<'a> {
         self.argv
     }
 
-    pub fn reach(&self) -> Reach {
+    pub fn override_method(&self) -> OverrideMethod {
         self.method
     }
 
     /// The name or path of the dkron binary, if the command mentions it.
-    pub fn dkron(&self) -> Option<&OsStr> {
+    pub fn dkron_binary(&self) -> Option<&OsStr> {
         self.dkron_arg.as_deref()
     }
 
     /// The value of a flag on the command line.
-    pub fn value(&self, name: &str) -> Word<'_> {
+    pub fn value(&self, name: &str) -> FlagValue<'_> {
         self.flags.value(name)
     }
 
     /// The value of a boolean flag on the command line. A flag without a value is `true`.
-    pub fn bool_value(&self, name: &str) -> Word<'_> {
+    pub fn bool_value(&self, name: &str) -> FlagValue<'_> {
         self.flags.bool_value(name)
     }
 
@@ -121,14 +128,14 @@ impl<'a> Form<'a> {
 
     /// Whether the command line has `--join` or `--retry-join`.
     pub fn has_join_flag(&self) -> bool {
-        [flag::JOIN, flag::RETRY_JOIN].iter().any(|name| self.value(name) != Word::Absent)
+        [flag::JOIN, flag::RETRY_JOIN].iter().any(|name| self.value(name) != FlagValue::Absent)
     }
 
     /// Returns the command without the flags named in `remove`, and with the arguments `append` after the last flag.
     ///
     /// Returns `None` if dkron's flags are not direct arguments of the command.
     pub fn replace_flags(&self, remove: &[&str], append: &[String]) -> Option<Vec<OsString>> {
-        if self.method != Reach::Arguments {
+        if self.method != OverrideMethod::Arguments {
             return None;
         }
         let removed: Vec<usize> = self.flags.indices_of(remove).collect();
@@ -146,8 +153,8 @@ impl<'a> Form<'a> {
     /// The shell then runs the wrapper's `dkron` subcommand, with the original dkron command as its arguments.
     ///
     /// Returns `None` if dkron is not started by an inline script.
-    pub fn started_by(&self, wrapper_path: &str) -> Option<Vec<OsString>> {
-        let Reach::InlineScript { script_index, dkron_offset } = self.method else { return None };
+    pub fn insert_wrapper(&self, wrapper_path: &str) -> Option<Vec<OsString>> {
+        let OverrideMethod::InlineScript { script_index, dkron_offset } = self.method else { return None };
         let mut argv = self.argv.to_vec();
         let (before, after) = argv[script_index].to_str()?.split_at(dkron_offset);
         argv[script_index] = format!("{before}'{wrapper_path}' dkron {after}").into();
@@ -172,8 +179,8 @@ mod tests {
         args.iter().map(OsString::from).collect()
     }
 
-    fn parse(argv: &[OsString]) -> Form<'_> {
-        Form::of(argv, &Environment::default())
+    fn parse(argv: &[OsString]) -> DkronCommand<'_> {
+        DkronCommand::parse(argv, &Environment::default())
     }
 
     #[test]
@@ -188,7 +195,7 @@ mod tests {
             &["/opt/bash/dkron", "agent"],
         ];
         for args in direct {
-            assert_eq!(parse(&to_argv(args)).reach(), Reach::Arguments, "{args:?}");
+            assert_eq!(parse(&to_argv(args)).override_method(), OverrideMethod::Arguments, "{args:?}");
         }
         let inline_scripts: [&[&str]; 5] = [
             &["/bin/sh", "-c", "dkron agent --server"],
@@ -198,7 +205,7 @@ mod tests {
             &["bash", "--login", "-o", "pipefail", "-c", "dkron agent", "agent"],
         ];
         for args in inline_scripts {
-            assert!(matches!(parse(&to_argv(args)).reach(), Reach::InlineScript { .. }), "{args:?}");
+            assert!(matches!(parse(&to_argv(args)).override_method(), OverrideMethod::InlineScript { .. }), "{args:?}");
         }
         let opaque: [&[&str]; 7] = [
             &["sh", "/start.sh", "agent", "--server"],
@@ -210,7 +217,7 @@ mod tests {
             &["dkron", "version"],
         ];
         for args in opaque {
-            assert_eq!(parse(&to_argv(args)).reach(), Reach::Variables, "{args:?}");
+            assert_eq!(parse(&to_argv(args)).override_method(), OverrideMethod::EnvironmentOnly, "{args:?}");
         }
     }
 
@@ -224,24 +231,24 @@ mod tests {
             (&["/start.sh", "agent"], None),
         ];
         for (args, expected) in cases {
-            assert_eq!(parse(&to_argv(args)).dkron(), expected.map(OsStr::new), "{args:?}");
+            assert_eq!(parse(&to_argv(args)).dkron_binary(), expected.map(OsStr::new), "{args:?}");
         }
     }
 
     #[test]
     fn reads_the_flags_in_every_kind_of_command() {
         // (command, value of --server, whether there is a join flag)
-        let cases: [(&[&str], Word<'_>, bool); 10] = [
-            (&["dkron", "agent"], Word::Absent, false),
-            (&["dkron", "agent", "--server", "--retry-join", "a"], Word::Is("true"), true),
-            (&["dkron", "agent", "--server=false", "--join=a"], Word::Is("false"), true),
-            (&["dkron", "agent", "--node-name", "--server"], Word::Absent, false),
-            (&["sh", "-c", "sleep 5;\ndkron agent --server --log-level=debug;"], Word::Is("true"), false),
-            (&["sh", "-c", "exec dkron agent '--server=0' \"--retry-join=$PEERS\""], Word::Is("0"), true),
-            (&["sh", "-c", "exec dkron agent --server=$SERVES"], Word::Unreadable, false),
-            (&["sh", "-c", "(dkron agent --servers)"], Word::Absent, false),
-            (&["sh", "-c", "dkron agent --server=true|tee log"], Word::Is("true"), false),
-            (&["sh", "-c", "su -c 'dkron agent --server --join=a' dkron"], Word::Is("true"), true),
+        let cases: [(&[&str], FlagValue<'_>, bool); 10] = [
+            (&["dkron", "agent"], FlagValue::Absent, false),
+            (&["dkron", "agent", "--server", "--retry-join", "a"], FlagValue::Known("true"), true),
+            (&["dkron", "agent", "--server=false", "--join=a"], FlagValue::Known("false"), true),
+            (&["dkron", "agent", "--node-name", "--server"], FlagValue::Absent, false),
+            (&["sh", "-c", "sleep 5;\ndkron agent --server --log-level=debug;"], FlagValue::Known("true"), false),
+            (&["sh", "-c", "exec dkron agent '--server=0' \"--retry-join=$PEERS\""], FlagValue::Known("0"), true),
+            (&["sh", "-c", "exec dkron agent --server=$SERVES"], FlagValue::Unknown, false),
+            (&["sh", "-c", "(dkron agent --servers)"], FlagValue::Absent, false),
+            (&["sh", "-c", "dkron agent --server=true|tee log"], FlagValue::Known("true"), false),
+            (&["sh", "-c", "su -c 'dkron agent --server --join=a' dkron"], FlagValue::Known("true"), true),
         ];
         for (args, server, has_join_flag) in cases {
             let argv = to_argv(args);
@@ -259,15 +266,15 @@ mod tests {
         let direct = to_argv(&["dkron", "agent", "--join", "a", "--ui"]);
         let expected = to_argv(&["dkron", "agent", "--ui", "--join=b"]);
         assert_eq!(parse(&direct).replace_flags(&remove, &append), Some(expected));
-        assert_eq!(parse(&direct).started_by("/p"), None);
+        assert_eq!(parse(&direct).insert_wrapper("/p"), None);
 
         let script = to_argv(&["sh", "-c", "cd /x; exec gosu a \"./dkron\" agent $JOIN", "x"]);
         let expected = to_argv(&["sh", "-c", "cd /x; exec gosu a '/p' dkron \"./dkron\" agent $JOIN", "x"]);
-        assert_eq!(parse(&script).started_by("/p"), Some(expected));
+        assert_eq!(parse(&script).insert_wrapper("/p"), Some(expected));
         assert_eq!(parse(&script).replace_flags(&remove, &append), None);
 
         let opaque = to_argv(&["/start.sh", "--join", "a"]);
         assert_eq!(parse(&opaque).replace_flags(&remove, &append), None);
-        assert_eq!(parse(&opaque).started_by("/p"), None);
+        assert_eq!(parse(&opaque).insert_wrapper("/p"), None);
     }
 }

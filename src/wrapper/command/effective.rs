@@ -3,8 +3,8 @@
 use std::net::IpAddr;
 use std::path::PathBuf;
 
-use super::sources::Said;
-use crate::common::dkron_args::{Word, flag, truth};
+use super::sources::SettingSources;
+use crate::common::dkron_args::{FlagValue, flag, parse_go_bool};
 use crate::common::names::port;
 
 /// dkron's default data directory. It is relative to the working directory, which the wrapper and dkron share.
@@ -12,11 +12,11 @@ const DEFAULT_DATA_DIR: &str = "dkron.data";
 
 /// dkron's settings after combining its flags, environment, configuration file and defaults.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Effective {
+pub struct EffectiveConfig {
     /// Whether dkron runs as a server, or `None` if that cannot be determined.
-    pub server: Option<bool>,
+    pub is_server: Option<bool>,
     /// The Serf member name and Raft server ID, or `None` if it cannot be determined.
-    pub node: Option<String>,
+    pub node_name: Option<String>,
     /// The directory for the Raft state, or `None` if it cannot be determined.
     pub data_dir: Option<PathBuf>,
     /// The port for gRPC and Raft. If it cannot be determined, dkron's default is assumed.
@@ -25,21 +25,21 @@ pub struct Effective {
     pub http_port: Option<u16>,
 }
 
-impl Effective {
+impl EffectiveConfig {
     /// Resolves the settings. `hostname` is the default for the node name.
-    pub fn read(sources: &Said<'_>, hostname: Option<&str>) -> Self {
+    pub fn resolve(sources: &SettingSources<'_>, hostname: Option<&str>) -> Self {
         let value_or = |name: &str, default| match sources.value(name) {
-            Word::Absent => default,
-            Word::Is(value) => Some(value),
-            Word::Unreadable => None,
+            FlagValue::Absent => default,
+            FlagValue::Known(value) => Some(value),
+            FlagValue::Unknown => None,
         };
         Self {
-            server: match sources.bool_value(flag::SERVER) {
-                Word::Absent => Some(false),
-                Word::Is(value) => Some(truth(value) == Some(true)),
-                Word::Unreadable => None,
+            is_server: match sources.bool_value(flag::SERVER) {
+                FlagValue::Absent => Some(false),
+                FlagValue::Known(value) => Some(parse_go_bool(value) == Some(true)),
+                FlagValue::Unknown => None,
             },
-            node: value_or(flag::NODE_NAME, hostname).map(str::to_owned),
+            node_name: value_or(flag::NODE_NAME, hostname).map(str::to_owned),
             data_dir: value_or(flag::DATA_DIR, Some(DEFAULT_DATA_DIR)).map(PathBuf::from),
             rpc_port: value_or(flag::RPC_PORT, None).and_then(|port| port.parse().ok()).unwrap_or(port::DKRON_RPC),
             http_port: value_or(flag::HTTP_ADDR, None).and_then(parse_port),
@@ -63,14 +63,14 @@ mod tests {
 
     use super::*;
     use crate::common::dkron_args::Environment;
-    use crate::wrapper::command::dkron_command::Form;
+    use crate::wrapper::command::dkron_command::DkronCommand;
     use crate::wrapper::config::{Value, Values};
 
-    fn resolve(argv: &[&str], variables: &[(&str, &str)], config: &Values) -> Effective {
+    fn resolve(argv: &[&str], variables: &[(&str, &str)], config: &Values) -> EffectiveConfig {
         let argv: Vec<OsString> = argv.iter().map(OsString::from).collect();
-        let environment = Environment::of(variables.iter().map(|(name, value)| (name.into(), value.into())));
-        let command = Form::of(&argv, &environment);
-        Effective::read(&Said { form: &command, environment: &environment, config }, Some("host"))
+        let environment = Environment::from_vars(variables.iter().map(|(name, value)| (name.into(), value.into())));
+        let command = DkronCommand::parse(&argv, &environment);
+        EffectiveConfig::resolve(&SettingSources { command: &command, environment: &environment, config }, Some("host"))
     }
 
     fn config_file(entries: &[(&str, &str)]) -> Values {
@@ -80,9 +80,9 @@ mod tests {
 
     #[test]
     fn uses_dkrons_defaults_when_nothing_is_configured() {
-        let expected = Effective {
-            server: Some(false),
-            node: Some("host".into()),
+        let expected = EffectiveConfig {
+            is_server: Some(false),
+            node_name: Some("host".into()),
             data_dir: Some("dkron.data".into()),
             rpc_port: 6868,
             http_port: None,
@@ -92,9 +92,9 @@ mod tests {
 
     #[test]
     fn flags_override_variables_and_variables_override_the_file() {
-        let expected = |name: &str, data_dir: &str, rpc_port, http_port| Effective {
-            server: Some(true),
-            node: Some(name.into()),
+        let expected = |name: &str, data_dir: &str, rpc_port, http_port| EffectiveConfig {
+            is_server: Some(true),
+            node_name: Some(name.into()),
             data_dir: Some(data_dir.into()),
             rpc_port,
             http_port: Some(http_port),
@@ -121,10 +121,10 @@ mod tests {
     fn does_not_guess_values_that_cannot_be_determined() {
         let script = ["sh", "-c", "dkron agent --server=$A --node-name=$B --data-dir=$C --rpc-port=$D"];
         let config = resolve(&script, &[("DKRON_NODE_NAME", "v")], &config_file(&[("server", "true")]));
-        assert_eq!((config.server, config.node, config.data_dir, config.rpc_port), (None, None, None, 6868));
+        assert_eq!((config.is_server, config.node_name, config.data_dir, config.rpc_port), (None, None, None, 6868));
 
         let config = resolve(&["dkron", "agent", "--node-name=a"], &[("DKRON_SERVER", "1")], &Values::unknown());
-        assert_eq!((config.server, config.node.as_deref(), config.data_dir), (Some(true), Some("a"), None));
+        assert_eq!((config.is_server, config.node_name.as_deref(), config.data_dir), (Some(true), Some("a"), None));
     }
 
     #[test]

@@ -6,9 +6,9 @@ use std::path::Path;
 
 use super::address_tag::{TagSetting, rpc_addr_tag};
 use super::bind_address::bind_addr;
-use super::dkron_command::Reach;
-use super::sources::Said;
-use crate::common::dkron_args::{Word, env_var_name, flag};
+use super::dkron_command::OverrideMethod;
+use super::sources::SettingSources;
+use crate::common::dkron_args::{FlagValue, env_var_name, flag};
 use crate::common::names::{env, port};
 use crate::wrapper::state_machine::Launch;
 
@@ -21,26 +21,26 @@ const SERVER_RETRY_INTERVAL: &str = "1s";
 
 /// Passes a server's start parameters through an inline shell script, to the wrapper process that the script starts in
 /// place of dkron. The value is a JSON array of the peers to join and the `--bootstrap-expect` value.
-pub const LAUNCH: &str = "DKRON_HA_LAUNCH";
+pub const LAUNCH_ENV_VAR: &str = "DKRON_HA_LAUNCH";
 
 /// The command for the wrapper's child process, and the changes to the environment that it inherits.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Prepared {
+pub struct ChildCommand {
     /// The program and its arguments.
-    pub words: Vec<OsString>,
+    pub argv: Vec<OsString>,
     /// The names and values of the environment variables to set.
-    pub set: Vec<(String, String)>,
+    pub set_env: Vec<(String, String)>,
     /// The names of the environment variables to remove.
-    pub unset: Vec<String>,
+    pub unset_env: Vec<String>,
 }
 
-impl Prepared {
+impl ChildCommand {
     /// The user's command, unchanged. Only the service links that dkron would mistake for settings are removed.
-    pub fn as_written(sources: &Said<'_>) -> Self {
+    pub fn unmodified(sources: &SettingSources<'_>) -> Self {
         Self {
-            words: sources.form.argv().to_vec(),
-            set: Vec::new(),
-            unset: sources.environment.service_links().to_vec(),
+            argv: sources.command.argv().to_vec(),
+            set_env: Vec::new(),
+            unset_env: sources.environment.service_links().to_vec(),
         }
     }
 
@@ -48,28 +48,39 @@ impl Prepared {
     /// second wrapper process applies the overrides to the expanded arguments, and then executes dkron.
     ///
     /// `launch` is `None` for an agent. Returns `None` if dkron is not started by an inline script.
-    pub fn by_text(sources: &Said<'_>, wrapper_path: &str, launch: Option<&Launch>) -> Option<Self> {
-        let launch_json = launch.and_then(|launch| serde_json::to_string(&(&launch.join, launch.expect)).ok());
-        let variables = launch_json.map(|json| (LAUNCH.to_owned(), json)).into_iter().collect();
-        Some(Self { words: sources.form.started_by(wrapper_path)?, set: variables, ..Self::as_written(sources) })
+    pub fn for_inline_script(
+        sources: &SettingSources<'_>,
+        wrapper_path: &str,
+        launch: Option<&Launch>,
+    ) -> Option<Self> {
+        let launch_json =
+            launch.and_then(|launch| serde_json::to_string(&(&launch.join, launch.bootstrap_expect)).ok());
+        let variables = launch_json.map(|json| (LAUNCH_ENV_VAR.to_owned(), json)).into_iter().collect();
+        Some(Self {
+            argv: sources.command.insert_wrapper(wrapper_path)?,
+            set_env: variables,
+            ..Self::unmodified(sources)
+        })
     }
 
     /// The command for an agent. `default_join` is only used if the user has not configured `join` or `retry-join`.
-    pub fn agent(sources: &Said<'_>, default_join: Option<&str>, pod_ip: Option<IpAddr>) -> Self {
-        let mut child = Self::as_written(sources);
+    pub fn for_agent(sources: &SettingSources<'_>, default_join: Option<&str>, pod_ip: Option<IpAddr>) -> Self {
+        let mut child = Self::unmodified(sources);
         match rpc_addr_tag(sources, pod_ip) {
-            Some(TagSetting::Flag(arg)) => child.words = sources.form.replace_flags(&[], &[arg]).unwrap_or(child.words),
-            Some(TagSetting::EnvVar { name, value }) => child.set.push((name, value)),
+            Some(TagSetting::Flag(arg)) => {
+                child.argv = sources.command.replace_flags(&[], &[arg]).unwrap_or(child.argv);
+            }
+            Some(TagSetting::EnvVar { name, value }) => child.set_env.push((name, value)),
             None => {}
         }
         if let Some(join) = default_join
             && !sources.has_join_setting()
         {
             // A flag would not work: dkron parses flag values as CSV, and rejects the quotes in a label selector.
-            child.set.push((env::DKRON_RETRY_JOIN.into(), join.to_owned()));
+            child.set_env.push((env::DKRON_RETRY_JOIN.into(), join.to_owned()));
         }
-        if sources.value(flag::RETRY_INTERVAL) == Word::Absent {
-            child.set.push((env_var_name(flag::RETRY_INTERVAL), AGENT_RETRY_INTERVAL.to_owned()));
+        if sources.value(flag::RETRY_INTERVAL) == FlagValue::Absent {
+            child.set_env.push((env_var_name(flag::RETRY_INTERVAL), AGENT_RETRY_INTERVAL.to_owned()));
         }
         child
     }
@@ -79,31 +90,36 @@ impl Prepared {
     ///
     /// The user's settings are overridden with flags, or with environment variables if the wrapper cannot change the
     /// flags. In the second case dkron reads the user's own configuration file, because `--config` has no variable.
-    pub fn server(sources: &Said<'_>, launch: &Launch, merged_config: Option<&Path>, pod_ip: Option<IpAddr>) -> Self {
+    pub fn for_server(
+        sources: &SettingSources<'_>,
+        launch: &Launch,
+        merged_config: Option<&Path>,
+        pod_ip: Option<IpAddr>,
+    ) -> Self {
         let overrides = server_overrides(sources, launch, merged_config, pod_ip);
-        let mut child = Self::as_written(sources);
+        let mut child = Self::unmodified(sources);
         let overridden_names: Vec<&str> = overrides.iter().map(|flag| flag.name).collect();
         let mut new_args: Vec<String> = overrides.iter().flat_map(|flag| flag.to_args(sources)).collect();
 
         // A bootstrapping server does not need the tag, because no jobs run before the cluster exists.
-        if launch.expect.is_none() {
+        if launch.bootstrap_expect.is_none() {
             match rpc_addr_tag(sources, pod_ip) {
                 Some(TagSetting::Flag(arg)) => new_args.push(arg),
-                Some(TagSetting::EnvVar { name, value }) => child.set.push((name, value)),
+                Some(TagSetting::EnvVar { name, value }) => child.set_env.push((name, value)),
                 None => {}
             }
         }
 
-        if let Some(argv) = sources.form.replace_flags(&overridden_names, &new_args) {
-            child.words = argv;
+        if let Some(argv) = sources.command.replace_flags(&overridden_names, &new_args) {
+            child.argv = argv;
             // dkron would fall back to the environment variable of a flag that was removed.
-            child.unset.extend(overridden_names.iter().map(|name| env_var_name(name)));
+            child.unset_env.extend(overridden_names.iter().map(|name| env_var_name(name)));
             return child;
         }
         for flag in overrides.into_iter().filter(|flag| flag.name != flag::CONFIG) {
             match flag.to_env_value(sources) {
-                Some(value) => child.set.push((env_var_name(flag.name), value)),
-                None => child.unset.push(env_var_name(flag.name)),
+                Some(value) => child.set_env.push((env_var_name(flag.name), value)),
+                None => child.unset_env.push(env_var_name(flag.name)),
             }
         }
         child
@@ -119,7 +135,7 @@ struct FlagOverride {
 
 impl FlagOverride {
     /// The command-line arguments that apply the override.
-    fn to_args(&self, sources: &Said<'_>) -> Vec<String> {
+    fn to_args(&self, sources: &SettingSources<'_>) -> Vec<String> {
         let to_arg = |value: &str| format!("--{}={value}", self.name);
         if self.values.is_empty() {
             return self.reset_value(sources).map(to_arg).into_iter().collect();
@@ -128,7 +144,7 @@ impl FlagOverride {
     }
 
     /// The value of the environment variable that applies the override, or `None` if the variable should be removed.
-    fn to_env_value(&self, sources: &Said<'_>) -> Option<String> {
+    fn to_env_value(&self, sources: &SettingSources<'_>) -> Option<String> {
         if self.values.is_empty() {
             // dkron treats an empty variable as unset, so that could not override the configuration file.
             return self.reset_value(sources).filter(|value| !value.is_empty()).map(str::to_owned);
@@ -138,7 +154,7 @@ impl FlagOverride {
 
     /// The value that cancels the flag's setting in the configuration file. `None` if the file does not have that
     /// setting, or if the flag has no such value.
-    fn reset_value(&self, sources: &Said<'_>) -> Option<&'static str> {
+    fn reset_value(&self, sources: &SettingSources<'_>) -> Option<&'static str> {
         let value = match self.name {
             flag::BOOTSTRAP_EXPECT | flag::RETRY_MAX => "0",
             flag::JOIN | flag::RETRY_JOIN => "",
@@ -150,20 +166,20 @@ impl FlagOverride {
 
 /// All flags that the wrapper controls for a server.
 fn server_overrides(
-    sources: &Said<'_>,
+    sources: &SettingSources<'_>,
     launch: &Launch,
     merged_config: Option<&Path>,
     pod_ip: Option<IpAddr>,
 ) -> Vec<FlagOverride> {
     let mut overrides = join_overrides(sources, launch, pod_ip);
     overrides.push(FlagOverride { name: flag::RETRY_MAX, values: Vec::new() });
-    let bootstrap_expect = launch.expect.iter().map(ToString::to_string).collect();
+    let bootstrap_expect = launch.bootstrap_expect.iter().map(ToString::to_string).collect();
     overrides.push(FlagOverride { name: flag::BOOTSTRAP_EXPECT, values: bootstrap_expect });
 
     if let Some(address) = bind_addr(sources, pod_ip) {
         let values = vec![address.to_string()];
         // Without `--advertise-addr`, dkron advertises the default Serf port even if it listens on another one.
-        if address.port() != port::DKRON_SERF && sources.value(flag::ADVERTISE_ADDR) == Word::Absent {
+        if address.port() != port::DKRON_SERF && sources.value(flag::ADVERTISE_ADDR) == FlagValue::Absent {
             overrides.push(FlagOverride { name: flag::ADVERTISE_ADDR, values: values.clone() });
         }
         overrides.push(FlagOverride { name: flag::BIND_ADDR, values });
@@ -175,9 +191,9 @@ fn server_overrides(
 }
 
 /// The overrides that make a server join the peers in `launch`, and no others.
-fn join_overrides(sources: &Said<'_>, launch: &Launch, pod_ip: Option<IpAddr>) -> Vec<FlagOverride> {
+fn join_overrides(sources: &SettingSources<'_>, launch: &Launch, pod_ip: Option<IpAddr>) -> Vec<FlagOverride> {
     let mut peers: Vec<String> = launch.join.iter().map(ToString::to_string).collect();
-    if sources.form.reach() != Reach::Variables {
+    if sources.command.override_method() != OverrideMethod::EnvironmentOnly {
         return vec![
             FlagOverride { name: flag::JOIN, values: peers },
             FlagOverride { name: flag::RETRY_JOIN, values: Vec::new() },

@@ -24,10 +24,10 @@ mod settings;
 mod sources;
 mod version;
 
-pub use dkron_command::{Form, Reach};
-pub use effective::Effective;
-pub use launch::{LAUNCH, Prepared};
-pub use peers::{absolute, cluster_domain, joined_hosts, peer_names};
-pub use settings::{SaidRole, Settings};
-pub use sources::Said;
-pub use version::generation;
+pub use dkron_command::{DkronCommand, OverrideMethod};
+pub use effective::EffectiveConfig;
+pub use launch::{ChildCommand, LAUNCH_ENV_VAR};
+pub use peers::{fully_qualify, parse_cluster_domain, parse_join_hosts, peer_names};
+pub use settings::{ConfiguredRole, WrapperSettings};
+pub use sources::SettingSources;
+pub use version::parse_generation;

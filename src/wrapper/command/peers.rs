@@ -12,7 +12,7 @@ const SERVICE_SUFFIX: &str = ".svc";
 /// That keeps the resolver from trying the search list, which would triple the number of queries and can produce an
 /// NXDOMAIN response that is cached for 30 s. IP addresses, names outside the cluster and names that already end in a
 /// dot are returned unchanged, as are all names if the cluster domain is unknown.
-pub fn absolute(name: &str, domain: Option<&str>) -> String {
+pub fn fully_qualify(name: &str, domain: Option<&str>) -> String {
     let Some(domain) = domain else { return name.to_owned() };
     let without_domain = name.strip_suffix(domain).and_then(|name| name.strip_suffix('.')).unwrap_or(name);
     if without_domain.ends_with(SERVICE_SUFFIX) { format!("{without_domain}.{domain}.") } else { name.to_owned() }
@@ -26,14 +26,14 @@ pub fn peer_names(hosts: &[String], domain: Option<&str>) -> Vec<PeerName> {
         Ok(_) => host.into(),
         Err(_) => host.split('.').next().unwrap_or(host).into(),
     };
-    hosts.iter().map(|host| PeerName { pod: pod_name(host), host: absolute(host, domain).into() }).collect()
+    hosts.iter().map(|host| PeerName { pod: pod_name(host), host: fully_qualify(host, domain).into() }).collect()
 }
 
 /// Extracts the hosts, without ports, from values of `--join` and `--retry-join`.
 ///
 /// Skips entries that the wrapper cannot resolve: discovery queries such as `provider=k8s label_selector="a=b,c=d"`,
 /// address templates, and unexpanded variables.
-pub fn joined_hosts(values: &[String]) -> Vec<&str> {
+pub fn parse_join_hosts(values: &[String]) -> Vec<&str> {
     let entries = values.iter().flat_map(|value| value.split(',')).map(str::trim);
     let is_host = |entry: &&str| !entry.is_empty() && !entry.contains(['=', '"', '\'', '$', ' ', '{']);
     entries.filter(is_host).map(strip_port).collect()
@@ -51,7 +51,7 @@ fn strip_port(entry: &str) -> &str {
 }
 
 /// Reads the cluster's DNS domain from `resolv.conf`, where the kubelet puts `svc.<domain>` in the search list.
-pub fn cluster_domain(resolv_conf: &str) -> Option<String> {
+pub fn parse_cluster_domain(resolv_conf: &str) -> Option<String> {
     // The resolver uses the last `search` line.
     let search_list = resolv_conf.lines().rev().find_map(|line| {
         let mut fields = line.split_whitespace();
@@ -78,7 +78,7 @@ mod tests {
             ("fd00::1", Some("cluster.local"), "fd00::1"),
         ];
         for (name, domain, expected) in cases {
-            assert_eq!(absolute(name, domain), expected);
+            assert_eq!(fully_qualify(name, domain), expected);
         }
     }
 
@@ -95,7 +95,7 @@ mod tests {
             "",
         ];
         let values = values.map(str::to_owned);
-        assert_eq!(joined_hosts(&values), ["a.n.svc", "10.0.0.1", "10.0.0.2", "b", "fd00::1", "fd00::2"]);
+        assert_eq!(parse_join_hosts(&values), ["a.n.svc", "10.0.0.1", "10.0.0.2", "b", "fd00::1", "fd00::2"]);
     }
 
     #[test]
@@ -116,7 +116,7 @@ mod tests {
             ("", None),
         ];
         for (resolv_conf, expected) in cases {
-            assert_eq!(cluster_domain(resolv_conf).as_deref(), expected, "{resolv_conf}");
+            assert_eq!(parse_cluster_domain(resolv_conf).as_deref(), expected, "{resolv_conf}");
         }
     }
 

@@ -14,21 +14,21 @@ const HOSTNAME_ENV_VAR: &str = "HOSTNAME";
 
 /// The value of `DKRON_HA_ROLE`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SaidRole {
+pub enum ConfiguredRole {
     Server,
     Agent,
     /// The webhook could not determine the role, so the wrapper derives it from dkron's configuration.
     Auto,
     /// The variable is not set, which means that the webhook did not configure this container.
-    Nothing,
+    Unset,
 }
 
 /// The wrapper's validated settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Settings {
-    pub role: SaidRole,
+pub struct WrapperSettings {
+    pub role: ConfiguredRole,
     /// The number of servers at the first bootstrap.
-    pub size: Option<u32>,
+    pub initial_cluster_size: Option<u32>,
     /// The DNS names or IP addresses of the servers at the first bootstrap, in ordinal order.
     pub peers: Vec<String>,
     pub pod_name: Option<String>,
@@ -42,23 +42,23 @@ pub struct Settings {
     /// The termination grace period: the time between SIGTERM and SIGKILL.
     pub grace: Option<Duration>,
     /// The directory that only the dkron container writes to.
-    pub run: PathBuf,
+    pub run_dir: PathBuf,
     /// The path of `desired.json`, which the sidecar writes.
-    pub desired: PathBuf,
+    pub desired_file: PathBuf,
     /// The DNS domain of the Kubernetes cluster, without leading or trailing dots.
     pub cluster_domain: Option<String>,
     /// The `--retry-join` value for an agent that has no join setting of its own.
-    pub join: Option<String>,
+    pub default_join: Option<String>,
     /// The DNS name at which an agent's wrapper reaches the servers of its cluster.
-    pub servers: Option<String>,
+    pub servers_host: Option<String>,
     /// Whether the wrapper logs JSON instead of text.
     pub json_log: bool,
     /// The port on which the wrapper serves its probes, state and metrics.
     pub wrapper_port: u16,
     /// The port of dkron's HTTP API, in this pod and in its peers.
-    pub dkron_port: u16,
+    pub dkron_http_port: u16,
     /// The socket of the sidecar's API proxy. It is set if dkron's HTTP API requires TLS or authentication.
-    pub door: Option<PathBuf>,
+    pub api_proxy_socket: Option<PathBuf>,
 }
 
 /// An environment variable has an invalid value.
@@ -76,12 +76,12 @@ impl SettingsError {
     }
 }
 
-impl Settings {
+impl WrapperSettings {
     /// Reads and validates the wrapper's environment variables.
     ///
     /// # Errors
     /// Returns a [`SettingsError`] for the first variable with an invalid value.
-    pub fn read(environment: &Environment) -> Result<Self, SettingsError> {
+    pub fn from_env(environment: &Environment) -> Result<Self, SettingsError> {
         let string = |name| environment.get(name).map(str::to_owned);
         let size = |name| read_positive_integer(environment, name, "a positive number of servers");
         let port_or = |name, default| {
@@ -89,14 +89,14 @@ impl Settings {
         };
         Ok(Self {
             role: match environment.get(env::ROLE) {
-                Some("server") => SaidRole::Server,
-                Some("agent") => SaidRole::Agent,
-                Some("auto") => SaidRole::Auto,
-                None => SaidRole::Nothing,
+                Some("server") => ConfiguredRole::Server,
+                Some("agent") => ConfiguredRole::Agent,
+                Some("auto") => ConfiguredRole::Auto,
+                None => ConfiguredRole::Unset,
                 Some(value) => return Err(SettingsError::new(env::ROLE, value, "server, agent or auto")),
             },
             // The webhook sets `DKRON_HA_SIZE` to override the user's own `INITIAL_CLUSTER_SIZE`.
-            size: match size(env::SIZE)? {
+            initial_cluster_size: match size(env::SIZE_OVERRIDE)? {
                 Some(size) => Some(size),
                 None => size(env::INITIAL_CLUSTER_SIZE)?,
             },
@@ -118,19 +118,19 @@ impl Settings {
             },
             grace: read_positive_integer(environment, env::GRACE, "a positive number of seconds")?
                 .map(Duration::from_secs),
-            run: read_absolute_path(environment, env::RUN, path::RUN)?,
-            desired: read_absolute_path(environment, env::DESIRED, path::DESIRED)?,
+            run_dir: read_absolute_path(environment, env::RUN_DIR, path::RUN_DIR)?,
+            desired_file: read_absolute_path(environment, env::DESIRED_FILE, path::DESIRED_FILE)?,
             cluster_domain: environment.get(env::CLUSTER_DOMAIN).map(|domain| domain.trim_matches('.').to_owned()),
-            join: string(env::JOIN),
-            servers: string(env::SERVERS),
+            default_join: string(env::DEFAULT_JOIN),
+            servers_host: string(env::SERVERS_HOST),
             json_log: match environment.get(env::LOG_FORMAT) {
                 None | Some("text") => false,
                 Some("json") => true,
                 Some(value) => return Err(SettingsError::new(env::LOG_FORMAT, value, "text or json")),
             },
             wrapper_port: port_or(env::WRAPPER_PORT, port::WRAPPER)?,
-            dkron_port: port_or(env::DKRON_HTTP_PORT, port::DKRON_HTTP)?,
-            door: string(env::DOOR).map(PathBuf::from),
+            dkron_http_port: port_or(env::DKRON_HTTP_PORT, port::DKRON_HTTP)?,
+            api_proxy_socket: string(env::API_PROXY_SOCKET).map(PathBuf::from),
         })
     }
 }
@@ -168,20 +168,22 @@ fn split_list(value: &str) -> Vec<String> {
 mod tests {
     use super::*;
 
-    fn parse(variables: &[(&str, &str)]) -> Result<Settings, SettingsError> {
-        Settings::read(&Environment::of(variables.iter().map(|(name, value)| (name.into(), value.into()))))
+    fn parse(variables: &[(&str, &str)]) -> Result<WrapperSettings, SettingsError> {
+        WrapperSettings::from_env(&Environment::from_vars(
+            variables.iter().map(|(name, value)| (name.into(), value.into())),
+        ))
     }
 
     #[test]
     fn uses_defaults_for_unset_and_empty_variables() {
         let settings = parse(&[("INITIAL_CLUSTER_SIZE", "")]).expect("valid settings");
-        assert_eq!(settings.role, SaidRole::Nothing);
-        assert_eq!(settings.size, None);
+        assert_eq!(settings.role, ConfiguredRole::Unset);
+        assert_eq!(settings.initial_cluster_size, None);
         assert!(settings.peers.is_empty());
-        assert_eq!((settings.wrapper_port, settings.dkron_port), (8947, 8080));
+        assert_eq!((settings.wrapper_port, settings.dkron_http_port), (8947, 8080));
         assert_eq!((settings.storage, settings.grace), (None, None));
-        assert_eq!(settings.run.to_str(), Some("/dkron-ha-run"));
-        assert_eq!(settings.desired.to_str(), Some("/dkron-ha/desired.json"));
+        assert_eq!(settings.run_dir.to_str(), Some("/dkron-ha-run"));
+        assert_eq!(settings.desired_file.to_str(), Some("/dkron-ha/desired.json"));
         assert_eq!((settings.namespace, settings.cluster), (None, None));
     }
 
@@ -209,9 +211,9 @@ mod tests {
             ("DKRON_HA_DKRON_PORT", "9080"),
             ("DKRON_HA_DOOR", "/dkron-ha/dkron.sock"),
         ]);
-        let expected = Settings {
-            role: SaidRole::Server,
-            size: Some(3),
+        let expected = WrapperSettings {
+            role: ConfiguredRole::Server,
+            initial_cluster_size: Some(3),
             peers: vec!["a-0.a.n.svc".into(), "a-1.a.n.svc".into()],
             pod_name: Some("a-1".into()),
             pod_ip: "fd00::1".parse().ok(),
@@ -219,15 +221,15 @@ mod tests {
             cluster: Some("a".into()),
             storage: Some(Storage::Ephemeral),
             grace: Some(Duration::from_secs(300)),
-            run: "/run/x".into(),
-            desired: "/x/desired.json".into(),
+            run_dir: "/run/x".into(),
+            desired_file: "/x/desired.json".into(),
             cluster_domain: Some("corp.example".into()),
-            join: Some("provider=k8s".into()),
-            servers: Some("s.n.svc".into()),
+            default_join: Some("provider=k8s".into()),
+            servers_host: Some("s.n.svc".into()),
             json_log: true,
             wrapper_port: 9947,
-            dkron_port: 9080,
-            door: Some("/dkron-ha/dkron.sock".into()),
+            dkron_http_port: 9080,
+            api_proxy_socket: Some("/dkron-ha/dkron.sock".into()),
         };
         assert_eq!(parse(&[("STATEFULSET_NAME", "a")]).expect("valid settings").cluster.as_deref(), Some("a"));
         assert_eq!(parse(&[("HOSTNAME", "host")]).expect("valid settings").pod_name.as_deref(), Some("host"));

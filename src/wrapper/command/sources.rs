@@ -1,41 +1,41 @@
 //! Looks up settings with dkron's precedence: flags, then environment variables, then the configuration file.
 
-use super::dkron_command::Form;
-use crate::common::dkron_args::{Environment, Word, env_var_name, flag};
+use super::dkron_command::DkronCommand;
+use crate::common::dkron_args::{Environment, FlagValue, env_var_name, flag};
 use crate::wrapper::config::{Value, Values};
 
 /// The three sources of dkron's settings. All methods identify a setting by its flag name.
 #[derive(Clone, Copy, Debug)]
-pub struct Said<'a> {
-    pub form: &'a Form<'a>,
+pub struct SettingSources<'a> {
+    pub command: &'a DkronCommand<'a>,
     pub environment: &'a Environment,
     /// The contents of the configuration file. Empty if there is no file.
     pub config: &'a Values,
 }
 
-impl<'a> Said<'a> {
+impl<'a> SettingSources<'a> {
     /// The value of a setting, from the source with the highest precedence.
-    pub fn value(&self, name: &str) -> Word<'a> {
-        self.resolve(name, self.form.value(name))
+    pub fn value(&self, name: &str) -> FlagValue<'a> {
+        self.resolve(name, self.command.value(name))
     }
 
     /// The value of a boolean setting, from the source with the highest precedence. A flag without a value is `true`.
-    pub fn bool_value(&self, name: &str) -> Word<'a> {
-        self.resolve(name, self.form.bool_value(name))
+    pub fn bool_value(&self, name: &str) -> FlagValue<'a> {
+        self.resolve(name, self.command.bool_value(name))
     }
 
     /// Returns `flag_value` if the flag is present, and otherwise falls back to the environment and then the file.
-    fn resolve(&self, name: &str, flag_value: Word<'a>) -> Word<'a> {
-        if flag_value != Word::Absent {
+    fn resolve(&self, name: &str, flag_value: FlagValue<'a>) -> FlagValue<'a> {
+        if flag_value != FlagValue::Absent {
             return flag_value;
         }
         if let Some(value) = self.environment.get(&env_var_name(name)) {
-            return Word::Is(value);
+            return FlagValue::Known(value);
         }
         match self.config.get(name) {
-            None | Some(Value::Null) => Word::Absent,
-            Some(Value::Scalar(value)) => Word::Is(value),
-            Some(Value::List(_) | Value::Unread) => Word::Unreadable,
+            None | Some(Value::Null) => FlagValue::Absent,
+            Some(Value::Scalar(value)) => FlagValue::Known(value),
+            Some(Value::List(_) | Value::Unknown) => FlagValue::Unknown,
         }
     }
 
@@ -46,8 +46,8 @@ impl<'a> Said<'a> {
 
     /// The values of a list setting, from the source with the highest precedence. Values are not split at commas.
     pub fn values(&self, name: &str) -> Vec<String> {
-        if self.form.value(name) != Word::Absent {
-            return self.form.values(name);
+        if self.command.value(name) != FlagValue::Absent {
+            return self.command.values(name);
         }
         if let Some(value) = self.environment.get(&env_var_name(name)) {
             return vec![value.to_owned()];
@@ -55,7 +55,7 @@ impl<'a> Said<'a> {
         match self.config.get(name) {
             Some(Value::Scalar(value)) => vec![value.clone()],
             Some(Value::List(values)) => values.clone(),
-            None | Some(Value::Null | Value::Unread) => Vec::new(),
+            None | Some(Value::Null | Value::Unknown) => Vec::new(),
         }
     }
 
@@ -63,6 +63,6 @@ impl<'a> Said<'a> {
     pub fn has_join_setting(&self) -> bool {
         let is_in_env_or_file =
             |name: &str| self.environment.get(&env_var_name(name)).is_some() || self.may_be_in_file(name);
-        self.form.has_join_flag() || is_in_env_or_file(flag::JOIN) || is_in_env_or_file(flag::RETRY_JOIN)
+        self.command.has_join_flag() || is_in_env_or_file(flag::JOIN) || is_in_env_or_file(flag::RETRY_JOIN)
     }
 }

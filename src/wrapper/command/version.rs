@@ -1,6 +1,6 @@
 //! Determines dkron's major version from the output of `dkron version`.
 
-use crate::wrapper::state_machine::Generation;
+use crate::wrapper::state_machine::DkronVersion;
 
 /// The start of the line with the version. It is not always the first line: dkron 3 first logs that it found no
 /// configuration file.
@@ -10,11 +10,11 @@ const VERSION_PREFIX: &str = "Version:";
 ///
 /// A build without a version number, or output that cannot be parsed, counts as dkron 4, because the workarounds for
 /// dkron 3 would harm dkron 4.
-pub fn generation(output: &str) -> Generation {
+pub fn parse_generation(output: &str) -> DkronVersion {
     let version = output.lines().find_map(|line| line.trim().strip_prefix(VERSION_PREFIX));
     let number = version.map(|version| version.trim().trim_start_matches('v'));
     let major = number.and_then(|number| number.split('.').next()?.parse::<u32>().ok());
-    if major.is_some_and(|major| major < 4) { Generation::Three } else { Generation::Four }
+    if major.is_some_and(|major| major < 4) { DkronVersion::V3 } else { DkronVersion::V4 }
 }
 
 #[cfg(test)]
@@ -30,13 +30,13 @@ mod tests {
             )
         };
         for version in ["3.2.7", "v3.1.10", "2.0.6", "3.3.0-beta1", "3"] {
-            assert_eq!(generation(&output(version)), Generation::Three, "{version}");
+            assert_eq!(parse_generation(&output(version)), DkronVersion::V3, "{version}");
         }
         for version in ["4.0.9", "4.1.2", "v4.0.0-beta6", "10.0.0", "devel", ""] {
-            assert_eq!(generation(&output(version)), Generation::Four, "{version}");
+            assert_eq!(parse_generation(&output(version)), DkronVersion::V4, "{version}");
         }
         for output in ["", "Name: Dkron\n", "dkron: not found\n", "Version 3.2.7\n"] {
-            assert_eq!(generation(output), Generation::Four, "{output}");
+            assert_eq!(parse_generation(output), DkronVersion::V4, "{output}");
         }
     }
 }

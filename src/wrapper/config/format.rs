@@ -17,7 +17,7 @@ pub enum Format {
     Json,
     Toml,
     /// A format that dkron may read but the wrapper cannot parse, such as HCL.
-    Foreign,
+    Unsupported,
     /// An extension that dkron does not recognise. dkron then behaves as if there were no file.
     Unrecognised,
 }
@@ -29,7 +29,7 @@ impl Format {
             Some("yaml" | "yml") => Self::Yaml,
             Some("json") => Self::Json,
             Some("toml") => Self::Toml,
-            Some(other) if EXTENSIONS.contains(&other) => Self::Foreign,
+            Some(other) if EXTENSIONS.contains(&other) => Self::Unsupported,
             _ => Self::Unrecognised,
         }
     }
@@ -48,7 +48,7 @@ impl Format {
             }
             Self::Json => serde_json::from_str(text).ok(),
             Self::Toml => toml::from_str(text).ok(),
-            Self::Foreign => return Err("the wrapper only supports YAML, JSON and TOML files"),
+            Self::Unsupported => return Err("the wrapper only supports YAML, JSON and TOML files"),
             Self::Unrecognised => return Err("dkron does not recognise the file's extension"),
         };
         match root {
@@ -61,7 +61,7 @@ impl Format {
     }
 
     /// Parses the top-level settings of a file in this format. If parsing fails, every setting is unknown.
-    pub fn values(self, text: &str) -> Values {
+    pub fn parse_values(self, text: &str) -> Values {
         self.parse(text).map_or_else(|_| Values::unknown(), Values::from)
     }
 }

@@ -5,13 +5,13 @@ use super::format::Format;
 /// The setting for how often dkron's leader checks for servers that have joined, left or changed their address.
 ///
 /// dkron has no flag for it, and the default is 60 s. A rejoining server cannot vote until the next check.
-pub const KEY: &str = "reconcileinterval";
+pub const RECONCILE_INTERVAL_KEY: &str = "reconcileinterval";
 
 /// The value that the wrapper sets for `reconcileinterval`.
 ///
 /// With 2 s, a rejoining server waits up to 2 s to become a voter, and one restart in seven takes longer than 6 s. Each
 /// check costs the leader a few kilobytes of writes and negligible CPU time.
-pub const INTERVAL: &str = "1s";
+pub const RECONCILE_INTERVAL: &str = "1s";
 
 /// The first key of a YAML file can follow a directive and a `---` line, so this many lines are candidates for it.
 const MAX_YAML_CANDIDATE_LINES: usize = 3;
@@ -19,13 +19,13 @@ const MAX_YAML_CANDIDATE_LINES: usize = 3;
 const BYTE_ORDER_MARK: char = '\u{feff}';
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Merged {
+pub enum MergeOutcome {
     /// The new text of the file.
-    Text(String),
+    Added(String),
     /// The user's file already sets `reconcileinterval`.
-    Own,
+    AlreadySet,
     /// The key cannot be added, for the given reason. dkron still works, but rejoining takes up to a minute longer.
-    Refused(&'static str),
+    Unsupported(&'static str),
 }
 
 /// A candidate edit: insert `text` at the byte offset `offset`.
@@ -36,29 +36,32 @@ struct Insertion {
 
 /// A YAML file that only sets `reconcileinterval`, for users who have no configuration file.
 pub fn minimal_config() -> String {
-    format!("{KEY}: {INTERVAL}\n")
+    format!("{RECONCILE_INTERVAL_KEY}: {RECONCILE_INTERVAL}\n")
 }
 
 /// Adds `reconcileinterval` to the text of a configuration file.
 ///
 /// Several positions are tried in turn. A result is only accepted if it parses to the original settings plus the new
 /// one.
-pub fn merge(format: Format, text: &str) -> Merged {
+pub fn add_reconcile_interval(format: Format, text: &str) -> MergeOutcome {
     let mut settings = match format.parse(text) {
         Ok(settings) => settings,
-        Err(reason) => return Merged::Refused(reason),
+        Err(reason) => return MergeOutcome::Unsupported(reason),
     };
     // dkron's keys are case-insensitive.
-    if settings.keys().any(|key| key.to_lowercase() == KEY) {
-        return Merged::Own;
+    if settings.keys().any(|key| key.to_lowercase() == RECONCILE_INTERVAL_KEY) {
+        return MergeOutcome::AlreadySet;
     }
     let insertions = candidate_insertions(format, text, settings.is_empty());
-    settings.insert(KEY.to_owned(), INTERVAL.into());
+    settings.insert(RECONCILE_INTERVAL_KEY.to_owned(), RECONCILE_INTERVAL.into());
     insertions
         .into_iter()
         .map(|insertion| [&text[..insertion.offset], &insertion.text, &text[insertion.offset..]].concat())
         .find(|merged| format.parse(merged).as_ref() == Ok(&settings))
-        .map_or(Merged::Refused("no setting can be added to the file without changing its meaning"), Merged::Text)
+        .map_or(
+            MergeOutcome::Unsupported("no setting can be added to the file without changing its meaning"),
+            MergeOutcome::Added,
+        )
 }
 
 /// The edits that may add the key correctly, the preferred one first. `has_no_keys` is true if the file sets nothing.
@@ -67,12 +70,17 @@ fn candidate_insertions(format: Format, text: &str, has_no_keys: bool) -> Vec<In
     let start = if text.starts_with(BYTE_ORDER_MARK) { BYTE_ORDER_MARK.len_utf8() } else { 0 };
     if format == Format::Toml {
         // In TOML, a top-level key must come before the first table.
-        return vec![Insertion { offset: start, text: format!("{KEY} = \"{INTERVAL}\"{newline}") }];
+        return vec![Insertion {
+            offset: start,
+            text: format!("{RECONCILE_INTERVAL_KEY} = \"{RECONCILE_INTERVAL}\"{newline}"),
+        }];
     }
 
     let comma = if has_no_keys { "" } else { "," };
-    let after_opening_brace =
-        text.find('{').map(|brace| Insertion { offset: brace + 1, text: format!("\"{KEY}\": \"{INTERVAL}\"{comma}") });
+    let after_opening_brace = text.find('{').map(|brace| Insertion {
+        offset: brace + 1,
+        text: format!("\"{RECONCILE_INTERVAL_KEY}\": \"{RECONCILE_INTERVAL}\"{comma}"),
+    });
     if format == Format::Json {
         return after_opening_brace.into_iter().collect();
     }
@@ -85,12 +93,18 @@ fn candidate_insertions(format: Format, text: &str, has_no_keys: bool) -> Vec<In
         let is_blank_or_comment = content.is_empty() || content.starts_with('#');
         if !is_blank_or_comment && insertions.len() < MAX_YAML_CANDIDATE_LINES {
             let indent = &line[..line.len() - content.len()];
-            insertions.push(Insertion { offset, text: format!("{indent}{KEY}: {INTERVAL}{newline}") });
+            insertions.push(Insertion {
+                offset,
+                text: format!("{indent}{RECONCILE_INTERVAL_KEY}: {RECONCILE_INTERVAL}{newline}"),
+            });
         }
         offset += line.len();
     }
     insertions.extend(after_opening_brace);
     let separator = if text.is_empty() || text.ends_with('\n') { "" } else { newline };
-    insertions.push(Insertion { offset: text.len(), text: format!("{separator}{KEY}: {INTERVAL}{newline}") });
+    insertions.push(Insertion {
+        offset: text.len(),
+        text: format!("{separator}{RECONCILE_INTERVAL_KEY}: {RECONCILE_INTERVAL}{newline}"),
+    });
     insertions
 }

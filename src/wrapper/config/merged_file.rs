@@ -6,10 +6,10 @@ use std::io;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf, absolute};
 
-use super::merge::{self, Merged};
+use super::merge::{self, MergeOutcome};
 use super::search::SYSTEM_CONFIG_DIR;
 use super::user_file::{Content, UserFile};
-use crate::common::atomic_file::{self, Kind};
+use crate::common::atomic_file::{self, WriteMode};
 
 /// The file name of the copy, without its extension.
 const FILE_STEM: &str = "dkron";
@@ -34,20 +34,22 @@ pub enum MergedFileError {
 /// # Errors
 /// See [`MergedFileError`]. dkron works without the copy, but with its default `reconcileinterval` a rejoining server
 /// waits up to a minute to become a voter.
-pub fn write(run_dir: &Path, user_file: &UserFile) -> Result<PathBuf, MergedFileError> {
+pub fn write_merged_file(run_dir: &Path, user_file: &UserFile) -> Result<PathBuf, MergedFileError> {
     let yaml = OsStr::new("yaml");
     let (extension, text) = match &user_file.content {
         Content::Unknown(reason) => return Err(MergedFileError::Unsupported(reason)),
         Content::Absent => (yaml, merge::minimal_config()),
-        Content::Text(format, text) => match merge::merge(*format, text) {
-            Merged::Text(merged) => (user_file.path.as_deref().and_then(Path::extension).unwrap_or(yaml), merged),
-            Merged::Own => return Err(MergedFileError::AlreadySet),
-            Merged::Refused(reason) => return Err(MergedFileError::Unsupported(reason)),
+        Content::Text(format, text) => match merge::add_reconcile_interval(*format, text) {
+            MergeOutcome::Added(merged) => {
+                (user_file.path.as_deref().and_then(Path::extension).unwrap_or(yaml), merged)
+            }
+            MergeOutcome::AlreadySet => return Err(MergedFileError::AlreadySet),
+            MergeOutcome::Unsupported(reason) => return Err(MergedFileError::Unsupported(reason)),
         },
     };
     let path = absolute(run_dir)?.join(FILE_STEM).with_extension(extension);
     link_plugins(run_dir, user_file.path.as_deref())?;
-    atomic_file::write(&path, text.as_bytes(), Kind::Private)?;
+    atomic_file::write(&path, text.as_bytes(), WriteMode::Private)?;
     Ok(path)
 }
 

@@ -17,7 +17,7 @@ mod user_file;
 mod values;
 
 pub use format::Format;
-pub use merge::{INTERVAL, KEY, Merged, merge};
-pub use merged_file::{MergedFileError, write};
+pub use merge::{MergeOutcome, RECONCILE_INTERVAL, RECONCILE_INTERVAL_KEY, add_reconcile_interval};
+pub use merged_file::{MergedFileError, write_merged_file};
 pub use user_file::{Content, UserFile};
 pub use values::{Value, Values};

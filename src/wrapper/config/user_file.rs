@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use super::format::Format;
 use super::search::find_config_file;
 use super::values::Values;
-use crate::common::dkron_args::Word;
+use crate::common::dkron_args::FlagValue;
 
 /// The wrapper does not read larger files.
 const MAX_FILE_BYTES: u64 = 1 << 20;
@@ -32,11 +32,11 @@ pub enum Content {
 
 impl UserFile {
     /// Finds and reads the file. `config_flag` is the value of `--config`, and `home` is the value of `$HOME`.
-    pub fn load(config_flag: Word<'_>, home: Option<&str>) -> Self {
+    pub fn load(config_flag: FlagValue<'_>, home: Option<&str>) -> Self {
         let path = match config_flag {
-            Word::Unreadable => return Self::unknown(None, "the wrapper cannot determine the value of --config"),
-            Word::Is(path) if !path.is_empty() => Some(PathBuf::from(path)),
-            Word::Is(_) | Word::Absent => find_config_file(home, Self::is_file),
+            FlagValue::Unknown => return Self::unknown(None, "the wrapper cannot determine the value of --config"),
+            FlagValue::Known(path) if !path.is_empty() => Some(PathBuf::from(path)),
+            FlagValue::Known(_) | FlagValue::Absent => find_config_file(home, Self::is_file),
         };
         let Some(path) = path else { return Self::absent(None) };
         match fs::metadata(&path) {
@@ -53,7 +53,7 @@ impl UserFile {
         }
         let Ok(bytes) = fs::read(&path) else { return Self::absent(Some(path)) };
         let Ok(text) = String::from_utf8(bytes) else { return Self::unknown(Some(path), "the file is not UTF-8") };
-        let values = format.values(&text);
+        let values = format.parse_values(&text);
         Self { path: Some(path), content: Content::Text(format, text), values }
     }
 

@@ -12,7 +12,7 @@ pub enum Value {
     /// An explicit null, for which dkron uses its default.
     Null,
     /// A value that the wrapper cannot determine, such as a map, or a number that dkron may format differently.
-    Unread,
+    Unknown,
 }
 
 /// The top-level keys and values of a configuration file.
@@ -51,7 +51,7 @@ impl Values {
         match self.entries.iter().rev().find(|(candidate, _)| candidate == key) {
             Some((_, value)) => Some(value),
             None if self.is_complete => None,
-            None => Some(&Value::Unread),
+            None => Some(&Value::Unknown),
         }
     }
 }
@@ -68,13 +68,13 @@ impl From<Json> for Value {
             Json::Null => Self::Null,
             Json::Array(items) => {
                 let to_scalar = |item: Json| if let Self::Scalar(text) = item.into() { Some(text) } else { None };
-                items.into_iter().map(to_scalar).collect::<Option<_>>().map_or(Self::Unread, Self::List)
+                items.into_iter().map(to_scalar).collect::<Option<_>>().map_or(Self::Unknown, Self::List)
             }
-            Json::Object(_) => Self::Unread,
+            Json::Object(_) => Self::Unknown,
             Json::String(text) => Self::Scalar(text),
             Json::Bool(boolean) => Self::Scalar(boolean.to_string()),
             // Only non-negative integers are converted, because dkron may format other numbers differently.
-            Json::Number(number) => number.as_u64().map_or(Self::Unread, |number| Self::Scalar(number.to_string())),
+            Json::Number(number) => number.as_u64().map_or(Self::Unknown, |number| Self::Scalar(number.to_string())),
         }
     }
 }
@@ -134,7 +134,7 @@ server = false
         let values = Values::new(entries.to_vec(), true);
         assert_eq!(values.get("server"), Some(&Value::Scalar("true".into())));
         assert_eq!(values.get("join"), None);
-        assert_eq!(Values::new(entries.to_vec(), false).get("join"), Some(&Value::Unread));
+        assert_eq!(Values::new(entries.to_vec(), false).get("join"), Some(&Value::Unknown));
     }
 
     #[test]
@@ -148,11 +148,11 @@ server = false
                 ("node-name", Some(scalar("a'b"))),
                 ("bind-addr", Some(scalar("0.0.0.0:8946"))),
                 ("port", Some(scalar("3"))),
-                ("float", Some(Value::Unread)),
+                ("float", Some(Value::Unknown)),
                 ("nothing", (format == Format::Yaml).then_some(Value::Null)),
                 ("quic", Some(scalar("yes"))),
                 ("retry-join", Some(list(&["a", "b c", "c"]))),
-                ("tags", Some(Value::Unread)),
+                ("tags", Some(Value::Unknown)),
                 ("mail-payload", Some(scalar("server: false\n\n# text\n"))),
                 ("other", None),
             ] {

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use serde::Serialize;
 
 use super::marker::{self, MarkerError};
-use crate::common::atomic_file::{self, Kind};
-use crate::common::protocol::state::{Disk, Server};
+use crate::common::atomic_file::{self, WriteMode};
+use crate::common::protocol::state::{DiskState, RaftServer};
 use crate::wrapper::state_machine::Marker;
 
 /// The subdirectory in which dkron keeps its Raft state.
@@ -35,7 +35,7 @@ struct Peer<'a> {
 /// The result of [`DataDir::inspect`].
 #[derive(Debug)]
 pub struct Contents {
-    pub disk: Disk,
+    pub disk: DiskState,
     pub marker: Option<Marker>,
     /// Why an existing marker file was ignored.
     pub marker_error: Option<MarkerError>,
@@ -63,9 +63,9 @@ impl DataDir {
         let marker_has_members = marker.as_ref().is_some_and(|marker| !marker.members.is_empty());
         match has_raft_state(&self.raft_dir()) {
             // Any marker file describes Raft state that has since been removed.
-            Ok(false) => Contents { disk: Disk::Empty, marker: None, marker_error },
-            Ok(true) if marker_has_members => Contents { disk: Disk::State, marker, marker_error },
-            Ok(true) | Err(_) => Contents { disk: Disk::Unknown, marker, marker_error },
+            Ok(false) => Contents { disk: DiskState::Empty, marker: None, marker_error },
+            Ok(true) if marker_has_members => Contents { disk: DiskState::HasRaftState, marker, marker_error },
+            Ok(true) | Err(_) => Contents { disk: DiskState::Unknown, marker, marker_error },
         }
     }
 
@@ -111,12 +111,12 @@ impl DataDir {
     ///
     /// # Errors
     /// The file cannot be written.
-    pub fn write_peers_json(&self, servers: &[Server]) -> io::Result<()> {
+    pub fn write_peers_json(&self, servers: &[RaftServer]) -> io::Result<()> {
         let peers: Vec<Peer<'_>> = servers
             .iter()
             .map(|server| Peer { id: &server.id, address: &server.address, non_voter: !server.voter })
             .collect();
-        atomic_file::write(&self.raft_dir().join(PEERS_FILE), &serde_json::to_vec(&peers)?, Kind::State)
+        atomic_file::write(&self.raft_dir().join(PEERS_FILE), &serde_json::to_vec(&peers)?, WriteMode::Durable)
     }
 
     fn raft_dir(&self) -> PathBuf {
@@ -159,16 +159,21 @@ fn has_raft_state(raft_dir: &Path) -> io::Result<bool> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::common::protocol::state::Owner;
+    use crate::common::protocol::state::DiskOwner;
 
     fn marker(members: usize) -> Marker {
         let owner =
-            Owner { namespace: "n".into(), cluster: "a".into(), set_uid: None, former: vec![], cluster_id: None };
-        Marker { owner, members: vec![server("a-0", true); members], elsewhere: vec!["a-1".into()], complete: false }
+            DiskOwner { namespace: "n".into(), cluster: "a".into(), set_uid: None, former: vec![], cluster_id: None };
+        Marker {
+            owner,
+            members: vec![server("a-0", true); members],
+            peers_with_state: vec!["a-1".into()],
+            has_complete_log: false,
+        }
     }
 
-    fn server(id: &str, voter: bool) -> Server {
-        Server { id: id.into(), address: "10.0.0.1:6868".into(), voter }
+    fn server(id: &str, voter: bool) -> RaftServer {
+        RaftServer { id: id.into(), address: "10.0.0.1:6868".into(), voter }
     }
 
     #[test]
@@ -198,28 +203,28 @@ mod tests {
 
     #[test]
     fn only_a_disk_without_raft_files_is_empty() {
-        let table: [(&[&str], Disk); 8] = [
-            (&[], Disk::Empty),
-            (&["raft/"], Disk::Empty),
-            (&["raft/snapshots/", "raft/peers.json", "dkron-ha.json"], Disk::Empty),
-            (&["raft.removed-0/raft.db"], Disk::Empty),
-            (&["raft/raft.db"], Disk::State),
+        let table: [(&[&str], DiskState); 8] = [
+            (&[], DiskState::Empty),
+            (&["raft/"], DiskState::Empty),
+            (&["raft/snapshots/", "raft/peers.json", "dkron-ha.json"], DiskState::Empty),
+            (&["raft.removed-0/raft.db"], DiskState::Empty),
+            (&["raft/raft.db"], DiskState::HasRaftState),
             // Another storage engine, which uses a different file name.
-            (&["raft/log.fast"], Disk::State),
-            (&["raft/snapshots/3-17-1/state.bin"], Disk::State),
-            (&["raft"], Disk::Unknown),
+            (&["raft/log.fast"], DiskState::HasRaftState),
+            (&["raft/snapshots/3-17-1/state.bin"], DiskState::HasRaftState),
+            (&["raft"], DiskState::Unknown),
         ];
         for (names, expected) in table {
             let (_directory, data_dir) = data_dir_with(names);
-            let without_members = if expected == Disk::State { Disk::Unknown } else { expected };
+            let without_members = if expected == DiskState::HasRaftState { DiskState::Unknown } else { expected };
             assert_eq!(data_dir.inspect().disk, without_members, "{names:?}");
             for (members, expected) in [(1, expected), (0, without_members)] {
                 data_dir.write_marker(&marker(members)).expect("a marker");
                 let Contents { disk, marker, .. } = data_dir.inspect();
-                assert_eq!((disk, marker.is_some()), (expected, expected != Disk::Empty), "{names:?}");
+                assert_eq!((disk, marker.is_some()), (expected, expected != DiskState::Empty), "{names:?}");
             }
         }
-        assert_eq!(DataDir::new(Path::new("/nowhere/at/all")).inspect().disk, Disk::Empty);
+        assert_eq!(DataDir::new(Path::new("/nowhere/at/all")).inspect().disk, DiskState::Empty);
     }
 
     #[test]
@@ -239,7 +244,7 @@ mod tests {
             fs::write(directory.path().join("raft/raft.db"), "log").expect("written");
             data_dir.move_raft_state_aside().expect("moved");
             assert_eq!(list_names()[1..3], expected);
-            assert_eq!(data_dir.inspect().disk, Disk::Empty);
+            assert_eq!(data_dir.inspect().disk, DiskState::Empty);
         }
         assert_eq!(fs::read(directory.path().join("raft.removed-9/raft.db")).expect("kept"), b"log");
     }

@@ -7,7 +7,7 @@ use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use crate::common::atomic_file::{self, Kind};
+use crate::common::atomic_file::{self, WriteMode};
 use crate::wrapper::state_machine::Marker;
 
 /// The marker file is stored in dkron's data directory, so that it is kept or lost together with the Raft state.
@@ -50,24 +50,24 @@ pub fn read(data_dir: &Path) -> Result<Option<Marker>, MarkerError> {
 pub fn write(data_dir: &Path, marker: &Marker) -> io::Result<()> {
     let mut json = serde_json::to_vec(marker)?;
     json.push(b'\n');
-    atomic_file::write(&data_dir.join(FILE), &json, Kind::State)
+    atomic_file::write(&data_dir.join(FILE), &json, WriteMode::Durable)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::common::protocol::state::{Owner, Server};
+    use crate::common::protocol::state::{DiskOwner, RaftServer};
 
     fn marker(set_uid: &str) -> Marker {
-        let owner = Owner {
+        let owner = DiskOwner {
             namespace: "n".into(),
             cluster: "a".into(),
             set_uid: Some(set_uid.into()),
             former: vec!["older".into()],
             cluster_id: Some("f0".into()),
         };
-        let member = Server { id: "a-0".into(), address: "10.0.0.1:6868".into(), voter: true };
-        Marker { owner, members: vec![member], elsewhere: vec!["a-1".into()], complete: false }
+        let member = RaftServer { id: "a-0".into(), address: "10.0.0.1:6868".into(), voter: true };
+        Marker { owner, members: vec![member], peers_with_state: vec!["a-1".into()], has_complete_log: false }
     }
 
     #[test]

@@ -5,9 +5,9 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use super::http::{self, Endpoint, Method};
 use super::responses::{self, Execution, SerfNode};
-use crate::common::protocol::state::{Leader, Member};
-use crate::wrapper::agent::Seen;
-use crate::wrapper::state_machine::{DkronView, Runs, Told};
+use crate::common::protocol::state::{Leader, SerfMember};
+use crate::wrapper::agent::MemberReport;
+use crate::wrapper::state_machine::{DkronView, Reply, RunCounts};
 
 /// A member list with more servers is rejected. The list includes servers that have left, which Serf keeps for a day.
 const MAX_SERVERS: usize = 1000;
@@ -16,12 +16,16 @@ const MAX_SERVERS: usize = 1000;
 pub fn fetch_view(
     endpoint: impl Into<Endpoint>,
     deadline: Instant,
-    on_member: &mut dyn FnMut(Member),
-) -> Told<DkronView> {
+    on_member: &mut dyn FnMut(SerfMember),
+) -> Reply<DkronView> {
     http::classify(try_fetch_view(&endpoint.into(), deadline, on_member))
 }
 
-fn try_fetch_view(endpoint: &Endpoint, deadline: Instant, on_member: &mut dyn FnMut(Member)) -> io::Result<DkronView> {
+fn try_fetch_view(
+    endpoint: &Endpoint,
+    deadline: Instant,
+    on_member: &mut dyn FnMut(SerfMember),
+) -> io::Result<DkronView> {
     let leader = fetch_leader(endpoint, deadline)?;
     let response = http::request(endpoint, Method::Get, "/v1/isleader", deadline)?;
     let is_leader = responses::parse_is_leader(response.status)?;
@@ -29,7 +33,7 @@ fn try_fetch_view(endpoint: &Endpoint, deadline: Instant, on_member: &mut dyn Fn
     for_each_member(endpoint, deadline, &mut |SerfNode { member, is_server }| {
         if is_server {
             // Keep the servers sorted by name, because Serf lists them in a different order each time.
-            let index = servers.partition_point(|server: &Member| server.name <= member.name);
+            let index = servers.partition_point(|server: &SerfMember| server.name <= member.name);
             servers.insert(index, member.clone());
         }
         on_member(member);
@@ -38,7 +42,7 @@ fn try_fetch_view(endpoint: &Endpoint, deadline: Instant, on_member: &mut dyn Fn
         }
         Ok(())
     })?;
-    Ok(DkronView { leader, leads: is_leader, members: servers, unhealthy: false })
+    Ok(DkronView { leader, is_leader, members: servers, unhealthy: false })
 }
 
 /// Fetches the leader, and confirms it with a second request.
@@ -68,7 +72,7 @@ fn for_each_member(
 ///
 /// # Errors
 /// A socket error, or `InvalidData` if a response is not valid.
-pub fn fetch_membership(endpoint: impl Into<Endpoint>, node: &str, deadline: Instant) -> io::Result<Seen> {
+pub fn fetch_membership(endpoint: impl Into<Endpoint>, node: &str, deadline: Instant) -> io::Result<MemberReport> {
     let endpoint = &endpoint.into();
     let has_leader = fetch_leader(endpoint, deadline)?.is_some();
     let mut found = None;
@@ -79,7 +83,7 @@ pub fn fetch_membership(endpoint: impl Into<Endpoint>, node: &str, deadline: Ins
         Ok(())
     })?;
     // dkron does not know the namespace and name of its cluster.
-    Ok(Seen { home: None, led: has_leader, member: found })
+    Ok(MemberReport { cluster: None, has_leader, member: found })
 }
 
 /// Whether `/health` returns 503, as it does from dkron 4.1 on once a plugin has exited. A failed request does not
@@ -94,8 +98,8 @@ pub fn is_unhealthy(endpoint: &Endpoint, deadline: Instant) -> bool {
 ///
 /// # Errors
 /// A socket error, or `InvalidData` if the response is not a list of executions.
-pub fn count_runs(endpoint: &Endpoint, node: &str, led_until: SystemTime, deadline: Instant) -> io::Result<Runs> {
-    let mut runs = Runs::default();
+pub fn count_runs(endpoint: &Endpoint, node: &str, led_until: SystemTime, deadline: Instant) -> io::Result<RunCounts> {
+    let mut runs = RunCounts::default();
     http::stream_array(endpoint, "/v1/busy", deadline, &mut |execution: Execution| {
         runs.local += usize::from(execution.node_name.as_deref() == Some(node));
         runs.dispatched += usize::from(UNIX_EPOCH + Duration::from_nanos(execution.group) <= led_until);

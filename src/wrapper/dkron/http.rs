@@ -17,7 +17,7 @@ use ureq::unversioned::transport::{NextTimeout, TcpConnector};
 use ureq::{Agent, Error};
 
 use crate::wrapper::deadline::time_left;
-use crate::wrapper::state_machine::Told;
+use crate::wrapper::state_machine::Reply;
 
 /// [`request`] rejects a larger response body.
 const MAX_BODY_SIZE: u64 = 256 * 1024;
@@ -104,13 +104,13 @@ pub fn stream_array<T: DeserializeOwned>(
 
 /// Classifies the result of a request for the state machine, which treats a closed port, an invalid response and a
 /// missing response differently.
-pub fn classify<T>(result: io::Result<T>) -> Told<T> {
+pub fn classify<T>(result: io::Result<T>) -> Reply<T> {
     match result {
-        Ok(response) => Told::Answer(response),
+        Ok(response) => Reply::Answer(response),
         Err(error) => match error.kind() {
-            ErrorKind::ConnectionRefused => Told::Nobody,
-            ErrorKind::InvalidData => Told::Unreadable,
-            _ => Told::Silence,
+            ErrorKind::ConnectionRefused => Reply::Refused,
+            ErrorKind::InvalidData => Reply::Unreadable,
+            _ => Reply::NoResponse,
         },
     }
 }

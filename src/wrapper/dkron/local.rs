@@ -8,8 +8,8 @@ use std::time::{Duration, Instant, SystemTime};
 
 use super::api;
 use super::http::{self, Endpoint, Method};
-use crate::common::protocol::state::{Member, Name};
-use crate::wrapper::state_machine::{DkronView, Outcome, Runs, Told};
+use crate::common::protocol::state::{Name, SerfMember};
+use crate::wrapper::state_machine::{DkronView, Outcome, Reply, RunCounts};
 
 #[derive(Debug)]
 pub struct LocalDkron {
@@ -38,12 +38,12 @@ impl LocalDkron {
     ///
     /// `on_member` is called for every Serf member. It may see a member twice if one endpoint fails midway and the next
     /// one is tried.
-    pub fn fetch_view(&self, timeout: Duration, on_member: &mut dyn FnMut(Member)) -> Option<DkronView> {
+    pub fn fetch_view(&self, timeout: Duration, on_member: &mut dyn FnMut(SerfMember)) -> Option<DkronView> {
         let deadline = Instant::now() + timeout;
         let preferred = self.preferred.load(Ordering::Relaxed);
         for index in (preferred..self.endpoints.len()).chain(0..preferred) {
             let endpoint = &self.endpoints[index];
-            if let Told::Answer(view) = api::fetch_view(endpoint, deadline, on_member) {
+            if let Reply::Answer(view) = api::fetch_view(endpoint, deadline, on_member) {
                 self.preferred.store(index, Ordering::Relaxed);
                 return Some(DkronView { unhealthy: api::is_unhealthy(endpoint, deadline), ..view });
             }
@@ -55,7 +55,7 @@ impl LocalDkron {
     ///
     /// # Errors
     /// `/v1/busy` could not be read.
-    pub fn count_runs(&self, node: &str, led_until: SystemTime, timeout: Duration) -> Outcome<Runs> {
+    pub fn count_runs(&self, node: &str, led_until: SystemTime, timeout: Duration) -> Outcome<RunCounts> {
         stringify_error(api::count_runs(self.preferred_endpoint(), node, led_until, Instant::now() + timeout))
     }
 

@@ -12,8 +12,8 @@
 //! | `raft_output` | parses the output of `dkron raft` | none |
 
 pub mod api;
-pub mod hand_over;
 pub mod http;
+pub mod leadership_transfer;
 pub mod local;
 pub mod log_position;
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Parses the output of `dkron raft list-peers` and `dkron raft remove-peer`.
 
-use crate::common::protocol::state::{Name, Server};
-use crate::wrapper::state_machine::{Configuration, Outcome};
+use crate::common::protocol::state::{Name, RaftServer};
+use crate::wrapper::state_machine::{Outcome, RaftConfiguration};
 
 const TABLE_HEADER: [&str; 5] = ["Node", "ID", "Address", "State", "Voter"];
 
@@ -11,7 +11,7 @@ const HARMLESS_REMOVAL_ERRORS: [&str; 2] =
     ["was not found in the Raft configuration", "leadership lost while committing log"];
 
 struct Row {
-    server: Server,
+    server: RaftServer,
     /// Whether the server that printed the table considers this server the leader.
     is_leader: bool,
 }
@@ -21,7 +21,7 @@ struct Row {
 ///
 /// # Errors
 /// The command failed, or its output contains no valid table.
-pub fn parse_list_peers(exit_code: u8, stdout: &str, stderr: &str) -> Outcome<Configuration> {
+pub fn parse_list_peers(exit_code: u8, stdout: &str, stderr: &str) -> Outcome<RaftConfiguration> {
     if exit_code != 0 {
         return Err(failure_message(exit_code, stderr));
     }
@@ -30,7 +30,7 @@ pub fn parse_list_peers(exit_code: u8, stdout: &str, stderr: &str) -> Outcome<Co
     if lines.next().is_none() {
         return Err("`dkron raft list-peers` printed no table".into());
     }
-    let mut configuration = Configuration::default();
+    let mut configuration = RaftConfiguration::default();
     for line in lines.filter(|line| !line.trim().is_empty()) {
         let Some(Row { server, is_leader }) = parse_row(line) else {
             return Err(format!("`dkron raft list-peers` printed an invalid row: {line}").into());
@@ -64,7 +64,7 @@ fn parse_row(line: &str) -> Option<Row> {
     // Require a port, so that a stray log line is not mistaken for a row.
     let (_, port) = address.rsplit_once(':')?;
     port.parse::<u16>().ok()?;
-    Some(Row { server: Server { id: id.into(), address: address.into(), voter }, is_leader: state == "leader" })
+    Some(Row { server: RaftServer { id: id.into(), address: address.into(), voter }, is_leader: state == "leader" })
 }
 
 /// Returns the `Error:` line that dkron's command-line library (Cobra) printed, or else describes the exit code.
@@ -79,8 +79,8 @@ fn failure_message(exit_code: u8, stderr: &str) -> Name {
 mod tests {
     use super::*;
 
-    fn server(id: &str, address: &str, voter: bool) -> Server {
-        Server { id: id.into(), address: address.into(), voter }
+    fn server(id: &str, address: &str, voter: bool) -> RaftServer {
+        RaftServer { id: id.into(), address: address.into(), voter }
     }
 
     #[test]
@@ -96,11 +96,11 @@ mod tests {
         ];
         let log = "time=\"2026-11-23T18:22:49Z\" level=info \
                    msg=\"No valid config found: Applying default values.\"\n";
-        let expected = Configuration { servers: servers.into(), leader: Some("dkron-2".into()) };
+        let expected = RaftConfiguration { servers: servers.into(), leader: Some("dkron-2".into()) };
         assert_eq!(parse_list_peers(0, table, "").as_ref(), Ok(&expected));
         assert_eq!(parse_list_peers(0, &format!("{log}{table}"), log), Ok(expected));
         let empty = parse_list_peers(0, "Node  ID  Address  State  Voter\n", "");
-        assert_eq!(empty, Ok(Configuration::default()), "an empty configuration");
+        assert_eq!(empty, Ok(RaftConfiguration::default()), "an empty configuration");
         let leaderless = parse_list_peers(0, &table.replace("leader  ", "follower"), "").expect("a table");
         assert_eq!(leaderless.leader, None);
         let name_with_space =
@@ -108,7 +108,7 @@ mod tests {
         let servers = vec![server("my node", "[fd00::1]:6868", true)];
         assert_eq!(
             parse_list_peers(0, name_with_space, ""),
-            Ok(Configuration { servers, leader: Some("my node".into()) })
+            Ok(RaftConfiguration { servers, leader: Some("my node".into()) })
         );
     }
 

@@ -7,7 +7,7 @@ use std::io::{self, ErrorKind};
 
 use serde::Deserialize;
 
-use crate::common::protocol::state::{Leader, Member, Name, Status};
+use crate::common::protocol::state::{Leader, MemberStatus, Name, SerfMember};
 
 const UNEXPECTED_STATUS: &str = "the HTTP status is not one that dkron returns";
 const UNEXPECTED_BODY: &str = "the response body is not the JSON that dkron returns";
@@ -30,20 +30,20 @@ struct Tags {
 }
 
 impl RawMember {
-    fn status(&self) -> Status {
+    fn status(&self) -> MemberStatus {
         match self.status {
-            Some(1) => Status::Alive,
-            Some(2) => Status::Leaving,
-            Some(3) => Status::Left,
-            Some(4) => Status::Failed,
-            _ => Status::Unknown,
+            Some(1) => MemberStatus::Alive,
+            Some(2) => MemberStatus::Leaving,
+            Some(3) => MemberStatus::Left,
+            Some(4) => MemberStatus::Failed,
+            _ => MemberStatus::Unknown,
         }
     }
 }
 
 /// A validated element of `/v1/members`.
 pub struct SerfNode {
-    pub member: Member,
+    pub member: SerfMember,
     pub is_server: bool,
 }
 
@@ -72,7 +72,7 @@ pub fn parse_leader(status: u16, body: &[u8]) -> io::Result<Option<Leader>> {
     }
     let raw: Option<RawMember> = serde_json::from_slice(body).map_err(|_| invalid_data(UNEXPECTED_BODY))?;
     let Some(raw) = raw else { return Ok(None) };
-    let is_alive = raw.status() == Status::Alive;
+    let is_alive = raw.status() == MemberStatus::Alive;
     let rpc_addr = raw.tags.and_then(|tags| tags.rpc_addr).filter(|addr| is_alive && !addr.is_empty());
     Ok(rpc_addr.map(|rpc_addr| Leader { name: raw.name, rpc_addr }))
 }
@@ -99,7 +99,7 @@ pub fn parse_member(raw: RawMember) -> io::Result<Option<SerfNode>> {
     // The tags `port` and `rpc_addr` are not required, because a starting server does not have them yet.
     let is_server = tags.role.as_deref() == Some("dkron") && tags.server.as_deref() == Some("true");
     match raw.addr.and_then(|addr| addr.parse().ok()) {
-        Some(ip) => Ok(Some(SerfNode { member: Member::new(raw.name, ip, status), is_server })),
+        Some(ip) => Ok(Some(SerfNode { member: SerfMember::new(raw.name, ip, status), is_server })),
         None if is_server => Err(invalid_data(UNEXPECTED_BODY)),
         None => Ok(None),
     }
@@ -177,22 +177,22 @@ mod tests {
             let node = deserialize_member(&text).and_then(parse_member).expect("a member");
             node.filter(|node| node.is_server).map(|node| node.member)
         };
-        let expected = |status| Some(Member::new("a-1".into(), "fd00::7".parse().expect("an address"), status));
+        let expected = |status| Some(SerfMember::new("a-1".into(), "fd00::7".parse().expect("an address"), status));
         let started = r#"{"role":"dkron","server":"true","port":"6868","rpc_addr":"[fd00::7]:6868","x":"y"}"#;
         let states = [
-            (1, Status::Alive),
-            (2, Status::Leaving),
-            (3, Status::Left),
-            (4, Status::Failed),
-            (0, Status::Unknown),
-            (5, Status::Unknown),
+            (1, MemberStatus::Alive),
+            (2, MemberStatus::Leaving),
+            (3, MemberStatus::Left),
+            (4, MemberStatus::Failed),
+            (0, MemberStatus::Unknown),
+            (5, MemberStatus::Unknown),
         ];
         for (number, status) in states {
             assert_eq!(parse_server(started, number), expected(status));
         }
         assert_eq!(
             parse_server(r#"{"role":"dkron","server":"true","expect":"3"}"#, 1),
-            expected(Status::Alive),
+            expected(MemberStatus::Alive),
             "a starting server"
         );
         for agent in

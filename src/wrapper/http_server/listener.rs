@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::board::SharedStatus;
 use super::routes::{self, find_head_end};
+use super::shared_status::SharedStatus;
 use crate::wrapper::deadline::read_before;
 use crate::wrapper::threads;
 

@@ -5,8 +5,8 @@
 
 use std::fmt::Write;
 
-use super::board::{Counters, Snapshot};
-use crate::common::protocol::state::{Phase, State, Status};
+use super::shared_status::{Counters, Snapshot};
+use crate::common::protocol::state::{MemberStatus, Phase, WrapperState};
 
 const NAME_PREFIX: &str = "dkron_ha_wrapper_";
 
@@ -15,20 +15,20 @@ const PHASE_LABELS: [(Phase, &str); 6] = [
     (Phase::Starting, "starting"),
     (Phase::Serving, "serving"),
     (Phase::Holding, "holding"),
-    (Phase::Going, "going"),
+    (Phase::AboutToRestart, "going"),
     (Phase::Leaving, "leaving"),
 ];
 
-const STATUS_LABELS: [(Status, &str); 5] = [
-    (Status::Alive, "alive"),
-    (Status::Leaving, "leaving"),
-    (Status::Left, "left"),
-    (Status::Failed, "failed"),
-    (Status::Unknown, "unknown"),
+const STATUS_LABELS: [(MemberStatus, &str); 5] = [
+    (MemberStatus::Alive, "alive"),
+    (MemberStatus::Leaving, "leaving"),
+    (MemberStatus::Left, "left"),
+    (MemberStatus::Failed, "failed"),
+    (MemberStatus::Unknown, "unknown"),
 ];
 
 /// Renders the body of `/metrics`.
-pub fn text(snapshot: &Snapshot) -> String {
+pub fn render(snapshot: &Snapshot) -> String {
     let Snapshot { health, state, counters } = snapshot;
     let mut encoder = Encoder::default();
     encoder.gauge("live", "Whether the liveness probe succeeds.", u64::from(health.live.is_ok()));
@@ -66,7 +66,7 @@ impl Encoder {
         self.counter("leaves_total", "Times that dkron left the cluster at the wrapper's request.", counters.leaves);
     }
 
-    fn server_state(&mut self, state: &State) {
+    fn server_state(&mut self, state: &WrapperState) {
         self.family("info", "gauge", "Always 1. The labels identify this server and the wrapper's version.");
         let labels = [
             ("version", &*state.version),

@@ -10,7 +10,7 @@
 //! | `metrics` | renders the Prometheus metrics | none |
 //! | `listener` | accepts connections and enforces limits | sockets |
 
-pub mod board;
 pub mod listener;
 pub mod metrics;
 pub mod routes;
+pub mod shared_status;

@@ -2,11 +2,11 @@
 
 use serde::Serialize;
 
-use super::board::SharedStatus;
 use super::metrics;
+use super::shared_status::SharedStatus;
 use crate::common::names::path;
-use crate::common::protocol::state::State;
-use crate::wrapper::agent::{Home, Seen};
+use crate::common::protocol::state::WrapperState;
+use crate::wrapper::agent::{ClusterRef, MemberReport};
 
 const TEXT_CONTENT_TYPE: &str = "text/plain; charset=utf-8";
 const METRICS_CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -103,7 +103,7 @@ pub fn handle(request: &[u8], status: &SharedStatus) -> Response {
             None => Response::text(NOT_FOUND, "notices are only available on dkron servers"),
         },
         path::METRICS => {
-            Response { status: OK, content_type: METRICS_CONTENT_TYPE, body: metrics::text(&snapshot).into_bytes() }
+            Response { status: OK, content_type: METRICS_CONTENT_TYPE, body: metrics::render(&snapshot).into_bytes() }
         }
         path::PROBE_READY => probe_response(&snapshot.health.ready),
         // The liveness and startup probes. dkron does not run while the wrapper waits for its peers, so both only check
@@ -114,7 +114,7 @@ pub fn handle(request: &[u8], status: &SharedStatus) -> Response {
 
 /// Handles `/v1/state`. A polling wrapper identifies itself with the query `by=NAMESPACE/POD`, which lets this server
 /// discover peers that it has not heard of from Kubernetes.
-fn get_state(query: &str, state: Option<&State>, status: &SharedStatus) -> Response {
+fn get_state(query: &str, state: Option<&WrapperState>, status: &SharedStatus) -> Response {
     let Some(state) = state else {
         return Response::text(NOT_FOUND, "the state is only available on dkron servers");
     };
@@ -127,15 +127,15 @@ fn get_state(query: &str, state: Option<&State>, status: &SharedStatus) -> Respo
 }
 
 /// Handles `/v1/member/NAME`, with which an agent's wrapper checks whether this server sees the agent.
-fn get_member(name: &str, state: Option<&State>, status: &SharedStatus) -> Response {
+fn get_member(name: &str, state: Option<&WrapperState>, status: &SharedStatus) -> Response {
     let Some(state) = state else {
         return Response::text(NOT_FOUND, "members are only available on dkron servers");
     };
     let Some(member) = status.find_member(name) else {
         return Response::text(NOT_FOUND, "the wrapper has no complete member list; query dkron's /v1/members instead");
     };
-    let cluster = Home { namespace: state.namespace.clone(), cluster: state.cluster.clone() };
-    Response::json(&Seen { home: Some(cluster), led: state.leader.is_some(), member })
+    let cluster = ClusterRef { namespace: state.namespace.clone(), cluster: state.cluster.clone() };
+    Response::json(&MemberReport { cluster: Some(cluster), has_leader: state.leader.is_some(), member })
 }
 
 fn probe_response(result: &Result<String, String>) -> Response {

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use super::{Ports, dns};
 use crate::common::names::path;
 use crate::common::protocol::state::Name;
-use crate::wrapper::agent::Seen;
+use crate::wrapper::agent::MemberReport;
 use crate::wrapper::dkron::{api, http};
 use crate::wrapper::state_machine::Outcome;
 
@@ -40,7 +40,7 @@ impl MembershipChecker {
     ///
     /// # Errors
     /// No server could be resolved or queried.
-    pub fn check(&self) -> Outcome<Seen> {
+    pub fn check(&self) -> Outcome<MemberReport> {
         let mut addresses = Vec::new();
         let mut fallback = Err(Name::from("no server address is known"));
         for host in &self.hosts {
@@ -55,7 +55,7 @@ impl MembershipChecker {
         addresses.rotate_left(first);
         for ip in addresses.into_iter().take(MAX_SERVERS_PER_CHECK) {
             match self.query_server(ip) {
-                Ok(membership) if membership.led => return Ok(membership),
+                Ok(membership) if membership.has_leader => return Ok(membership),
                 Ok(membership) => fallback = Ok(membership),
                 Err(error) if fallback.is_err() => fallback = Err(error.to_string().into()),
                 Err(_) => {}
@@ -65,7 +65,7 @@ impl MembershipChecker {
     }
 
     /// Queries the server's wrapper, whose response is short, and falls back to dkron's full member list.
-    fn query_server(&self, ip: IpAddr) -> io::Result<Seen> {
+    fn query_server(&self, ip: IpAddr) -> io::Result<MemberReport> {
         let deadline = Instant::now() + SERVER_TIMEOUT;
         // Node names that would need percent-encoding are rare, so they simply use the fallback.
         let is_url_safe = self.node.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte));

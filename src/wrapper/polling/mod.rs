@@ -17,8 +17,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::dkron::local::LocalDkron;
-use super::http_server::board::SharedStatus;
-use super::state_machine::{Input, Pace, PeerName};
+use super::http_server::shared_status::SharedStatus;
+use super::state_machine::{Input, PeerName, PollIntervals};
 use super::threads;
 use crate::common::names::path;
 use crate::common::protocol::state::Name;
@@ -107,9 +107,9 @@ impl Poller {
 
     /// Starts the polls that are due, and returns the time until the next one is. Each peer comes with its pod IP, if
     /// Kubernetes has reported one.
-    pub fn poll_due(&mut self, peers: Vec<(PeerName, Option<IpAddr>)>, intervals: Pace) -> Duration {
+    pub fn poll_due(&mut self, peers: Vec<(PeerName, Option<IpAddr>)>, intervals: PollIntervals) -> Duration {
         self.peer_schedules.retain(|pod, _| peers.iter().any(|(peer, _)| peer.pod == *pod));
-        let mut until_next = self.local_schedule.start_if_due(intervals.own, self.local_poll(), self.result_sender());
+        let mut until_next = self.local_schedule.start_if_due(intervals.local, self.local_poll(), self.result_sender());
         for (peer, pod_ip) in peers {
             let poll = self.peer_poll(peer.clone(), pod_ip);
             let on_result = self.result_sender();
@@ -160,7 +160,7 @@ impl Poller {
             if view.is_some() {
                 status.set_members((count <= MAX_CACHED_MEMBERS).then_some(members));
             }
-            Input::Own(view)
+            Input::LocalPolled(view)
         }
     }
 

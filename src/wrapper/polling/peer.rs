@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 
 use super::{Ports, dns};
 use crate::common::clock;
-use crate::common::protocol::state::{Name, PROTOCOL, State};
+use crate::common::protocol::state::{Name, PROTOCOL_VERSION, WrapperState};
 use crate::wrapper::dkron::{api, http};
-use crate::wrapper::state_machine::{Input, Look, PeerName, Told};
+use crate::wrapper::state_machine::{AddressPoll, Input, PeerName, Reply};
 
 /// The timeout for all requests to one address. An unreachable address fails sooner: its two connection attempts take
 /// less than a second together.
@@ -34,33 +34,35 @@ pub fn poll(peer: &PeerName, pod_ip: Option<IpAddr>, ports: Ports, state_path: &
                     observations.push(poll_address(ip, true, ports, state_path));
                 }
             }
-            Err(error) if observations.is_empty() => return Input::Looked { pod, asked: started, looks: Err(error) },
+            Err(error) if observations.is_empty() => {
+                return Input::PeerPolled { pod, started_at: started, results: Err(error) };
+            }
             Err(_) => {}
         }
     }
-    Input::Looked { pod, asked: started, looks: Ok(observations) }
+    Input::PeerPolled { pod, started_at: started, results: Ok(observations) }
 }
 
 /// Whether the response came from the wrapper of `pod`, or from a dkron without a responding wrapper.
-fn is_expected_peer(observation: &Look, pod: &Name) -> bool {
+fn is_expected_peer(observation: &AddressPoll, pod: &Name) -> bool {
     match &observation.wrapper {
-        Told::Answer(state) => state.pod == *pod,
-        _ => matches!(observation.dkron, Told::Answer(_)),
+        Reply::Answer(state) => state.pod == *pod,
+        _ => matches!(observation.dkron, Reply::Answer(_)),
     }
 }
 
-fn poll_address(ip: IpAddr, from_dns: bool, ports: Ports, state_path: &str) -> Look {
+fn poll_address(ip: IpAddr, from_dns: bool, ports: Ports, state_path: &str) -> AddressPoll {
     let deadline = Instant::now() + ADDRESS_TIMEOUT;
     let wrapper = http::classify(fetch_state(SocketAddr::new(ip, ports.wrapper), state_path, deadline));
     let dkron = match wrapper {
-        Told::Answer(ref state) if state.protocol == PROTOCOL => Told::Silence,
+        Reply::Answer(ref state) if state.protocol == PROTOCOL_VERSION => Reply::NoResponse,
         _ => api::fetch_view(SocketAddr::new(ip, ports.dkron), deadline, &mut drop),
     };
-    Look { ip, by_name: from_dns, wrapper, dkron }
+    AddressPoll { ip, from_dns, wrapper, dkron }
 }
 
 /// Fetches a wrapper's state, without checking its protocol version or which pod it describes.
-fn fetch_state(wrapper: SocketAddr, state_path: &str, deadline: Instant) -> io::Result<State> {
+fn fetch_state(wrapper: SocketAddr, state_path: &str, deadline: Instant) -> io::Result<WrapperState> {
     let response = http::request(wrapper, http::Method::Get, state_path, deadline)?;
     let state = if response.status == 200 { serde_json::from_slice(&response.body).ok() } else { None };
     state.ok_or_else(|| io::Error::new(ErrorKind::InvalidData, "the response is not a wrapper's state"))

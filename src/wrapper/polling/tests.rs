@@ -4,9 +4,9 @@ use std::net::TcpListener;
 use std::sync::mpsc::{self, Receiver};
 
 use super::*;
-use crate::common::protocol::state::PROTOCOL;
+use crate::common::protocol::state::PROTOCOL_VERSION;
 use crate::wrapper::dkron::mock_server::{Handler, MockServer, follower, free_port, ip};
-use crate::wrapper::state_machine::{Look, Outcome, Told};
+use crate::wrapper::state_machine::{AddressPoll, Outcome, Reply};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -27,19 +27,19 @@ fn wrapper(line: &str) -> Option<(u16, String)> {
 }
 
 /// Polls `a-0`, whose name resolves to 127.0.0.`dns_host`, and whose pod IP is 127.0.0.`pod_host`.
-fn poll_peer(dns_host: u8, pod_host: Option<u8>, ports: Ports) -> Outcome<Vec<Look>> {
+fn poll_peer(dns_host: u8, pod_host: Option<u8>, ports: Ports) -> Outcome<Vec<AddressPoll>> {
     match peer::poll(&peer("a-0", &ip(dns_host).to_string()), pod_host.map(ip), ports, "/v1/state?by=n/a-0") {
-        Input::Looked { looks: observations, .. } => observations,
+        Input::PeerPolled { results: observations, .. } => observations,
         other => panic!("{other:?}"),
     }
 }
 
 /// Returns each polled address, whether it came from DNS, and whether a wrapper responded there.
-fn summarize(result: &Outcome<Vec<Look>>) -> Vec<(IpAddr, bool, bool)> {
+fn summarize(result: &Outcome<Vec<AddressPoll>>) -> Vec<(IpAddr, bool, bool)> {
     let observations = result.as_deref().expect("an address");
     observations
         .iter()
-        .map(|observation| (observation.ip, observation.by_name, matches!(observation.wrapper, Told::Answer(_))))
+        .map(|observation| (observation.ip, observation.from_dns, matches!(observation.wrapper, Reply::Answer(_))))
         .collect()
 }
 
@@ -50,15 +50,15 @@ fn skips_dkron_if_the_wrapper_has_the_same_protocol() {
         let _wrapper = MockServer::start(1, ports.wrapper, handler);
         let dkron = MockServer::start(1, ports.dkron, follower);
         let observation = poll_peer(1, None, ports).expect("an address").remove(0);
-        let Told::Answer(state) = observation.wrapper else { panic!("{observation:?}") };
-        assert_eq!(matches!(observation.dkron, Told::Answer(_)), !dkron.requests().is_empty());
+        let Reply::Answer(state) = observation.wrapper else { panic!("{observation:?}") };
+        assert_eq!(matches!(observation.dkron, Reply::Answer(_)), !dkron.requests().is_empty());
         (state.protocol, !dkron.requests().is_empty())
     };
     let current_protocol = |line: &str| {
         wrapper(line)
-            .map(|(status, body)| (status, body.replace("\"protocol\":7", &format!("\"protocol\":{PROTOCOL}"))))
+            .map(|(status, body)| (status, body.replace("\"protocol\":7", &format!("\"protocol\":{PROTOCOL_VERSION}"))))
     };
-    assert_eq!(poll_with(current_protocol), (PROTOCOL, false));
+    assert_eq!(poll_with(current_protocol), (PROTOCOL_VERSION, false));
     assert_eq!(poll_with(wrapper), (7, true), "dkron is queried if the protocol version differs");
 }
 
@@ -69,14 +69,14 @@ fn queries_dkron_if_the_wrapper_returns_no_state() {
     let wrapper_result = |handler: Option<Handler>| {
         let _wrapper = handler.map(|handler| MockServer::start(1, ports.wrapper, handler));
         let observation = poll_peer(1, None, ports).expect("an address").remove(0);
-        assert!(matches!(observation.dkron, Told::Answer(_)), "{observation:?}");
+        assert!(matches!(observation.dkron, Reply::Answer(_)), "{observation:?}");
         observation.wrapper
     };
-    assert_eq!(wrapper_result(None), Told::Nobody);
-    assert_eq!(wrapper_result(Some(|_| None)), Told::Silence);
-    assert_eq!(wrapper_result(Some(|_| Some((404, String::new())))), Told::Unreadable);
-    assert_eq!(wrapper_result(Some(|_| Some((200, "{}".into())))), Told::Unreadable);
-    assert_eq!(wrapper_result(Some(|_| Some((503, FUTURE_STATE.into())))), Told::Unreadable);
+    assert_eq!(wrapper_result(None), Reply::Refused);
+    assert_eq!(wrapper_result(Some(|_| None)), Reply::NoResponse);
+    assert_eq!(wrapper_result(Some(|_| Some((404, String::new())))), Reply::Unreadable);
+    assert_eq!(wrapper_result(Some(|_| Some((200, "{}".into())))), Reply::Unreadable);
+    assert_eq!(wrapper_result(Some(|_| Some((503, FUTURE_STATE.into())))), Reply::Unreadable);
 }
 
 #[test]
@@ -99,16 +99,16 @@ fn falls_back_to_dns_if_the_peer_is_not_at_its_pod_ip() {
     );
     let unresolvable = peer("a-0", &format!("{}.", "a".repeat(70)));
     let without_pod_ip = peer::poll(&unresolvable, None, ports, "/v1/state?by=n/a-0");
-    assert!(matches!(without_pod_ip, Input::Looked { looks: Err(_), .. }), "{without_pod_ip:?}");
+    assert!(matches!(without_pod_ip, Input::PeerPolled { results: Err(_), .. }), "{without_pod_ip:?}");
     let with_pod_ip = peer::poll(&unresolvable, Some(ip(9)), ports, "/v1/state?by=n/a-0");
-    assert!(matches!(with_pod_ip, Input::Looked { looks: Ok(_), .. }), "{with_pod_ip:?}");
+    assert!(matches!(with_pod_ip, Input::PeerPolled { results: Ok(_), .. }), "{with_pod_ip:?}");
 }
 
 /// Returns a poller, and a channel that receives the pod name of each finished peer poll.
 fn new_poller(wrapper: u16) -> (Poller, Receiver<Name>) {
     let (sender, finished) = mpsc::channel();
     let send_input: InputSender = Arc::new(move |input| {
-        if let Input::Looked { pod, .. } = input {
+        if let Input::PeerPolled { pod, .. } = input {
             drop(sender.send(pod));
         }
     });
@@ -122,7 +122,7 @@ fn polls_each_peer_at_its_interval_without_overlap() {
     let listener = TcpListener::bind(("127.0.0.7", 0)).expect("a port");
     let (mut poller, finished) = new_poller(listener.local_addr().expect("its address").port());
     let peers = || vec![(peer("a-0", "127.0.0.7"), None), (peer("a-1", "127.0.0.8"), None)];
-    let intervals = |peers| Pace { peers, own: Duration::from_secs(3600) };
+    let intervals = |peers| PollIntervals { peers, local: Duration::from_secs(3600) };
     poller.poll_due(peers(), intervals(Duration::ZERO));
     assert_eq!(&*finished.recv_timeout(TIMEOUT).expect("a poll result"), "a-1", "a-0 does not respond");
     for _ in 0..5 {

@@ -8,14 +8,15 @@ use std::time::Duration;
 
 use super::FatalError;
 use super::requests::read_dkron_version;
-use crate::common::dkron_args::{Environment, Word, flag, is_dkron};
+use crate::common::dkron_args::{Environment, FlagValue, flag, is_dkron};
 use crate::common::names::label;
 use crate::common::protocol::desired_file;
 use crate::common::protocol::desired_file::DesiredFile;
-use crate::common::protocol::state::{Disk, Name};
+use crate::common::protocol::state::{DiskState, Name};
 use crate::wrapper::agent;
 use crate::wrapper::command::{
-    Effective, Form, Prepared, Reach, Said, SaidRole, Settings, absolute, cluster_domain, joined_hosts, peer_names,
+    ChildCommand, ConfiguredRole, DkronCommand, EffectiveConfig, OverrideMethod, SettingSources, WrapperSettings,
+    fully_qualify, parse_cluster_domain, parse_join_hosts, peer_names,
 };
 use crate::wrapper::config::{self, UserFile};
 use crate::wrapper::disk::DataDir;
@@ -23,7 +24,7 @@ use crate::wrapper::exit::Exit;
 use crate::wrapper::find;
 use crate::wrapper::log::{self, info, warn};
 use crate::wrapper::polling::Ports;
-use crate::wrapper::state_machine::{Generation, Launch, Me, Storage};
+use crate::wrapper::state_machine::{DkronVersion, Launch, LocalServer, Storage};
 
 const HOSTNAME_FILE: &str = "/proc/sys/kernel/hostname";
 
@@ -39,7 +40,7 @@ const DEFAULT_GRACE_PERIOD: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 pub struct RunContext {
     /// The settings that the webhook passed as environment variables.
-    pub settings: Settings,
+    pub settings: WrapperSettings,
     /// The executable of the user's command, which may be a shell or a script.
     pub program: PathBuf,
     environment: Environment,
@@ -48,7 +49,7 @@ pub struct RunContext {
     /// dkron's configuration file.
     config_file: UserFile,
     /// dkron's settings, after combining its flags, environment and configuration file.
-    effective: Effective,
+    effective: EffectiveConfig,
     /// The dkron executable, for running subcommands such as `raft list-peers`.
     dkron_executable: Option<PathBuf>,
     /// The DNS domain of the Kubernetes cluster.
@@ -58,16 +59,18 @@ pub struct RunContext {
 impl RunContext {
     /// Reads the environment and dkron's configuration, and locates the command. Also selects the log format.
     pub fn load(find_dkron: bool, args: Vec<OsString>) -> Result<Self, FatalError> {
-        let environment = Environment::of(std::env::vars_os());
-        let settings = Settings::read(&environment).map_err(|error| FatalError::new(Exit::InvalidSettings, &error))?;
+        let environment = Environment::from_vars(std::env::vars_os());
+        let settings =
+            WrapperSettings::from_env(&environment).map_err(|error| FatalError::new(Exit::InvalidSettings, &error))?;
         log::set_json(settings.json_log);
         let (program, argv) = resolve_command(find_dkron, args)?;
-        let form = Form::of(&argv, &environment);
+        let form = DkronCommand::parse(&argv, &environment);
         let config_file = UserFile::load(form.value(flag::CONFIG), environment.get("HOME"));
-        let sources = Said { form: &form, environment: &environment, config: &config_file.values };
-        let effective = Effective::read(&sources, settings.pod_name.as_deref());
+        let sources = SettingSources { command: &form, environment: &environment, config: &config_file.values };
+        let effective = EffectiveConfig::resolve(&sources, settings.pod_name.as_deref());
         let dkron_executable = find_dkron_executable(&form, &program);
-        let domain = settings.cluster_domain.clone().or_else(|| cluster_domain(&fs::read_to_string(RESOLV_CONF).ok()?));
+        let domain =
+            settings.cluster_domain.clone().or_else(|| parse_cluster_domain(&fs::read_to_string(RESOLV_CONF).ok()?));
         Ok(Self { settings, program, environment, argv, config_file, effective, dkron_executable, domain })
     }
 
@@ -81,45 +84,45 @@ impl RunContext {
 
     /// Whether the container runs a dkron server whose peers are known, so that the state machine can manage it.
     pub fn is_managed_server(&self) -> bool {
-        let peers_are_known = !self.settings.peers.is_empty() || self.settings.size == Some(1);
+        let peers_are_known = !self.settings.peers.is_empty() || self.settings.initial_cluster_size == Some(1);
         peers_are_known && self.is_server()
     }
 
     fn is_server(&self) -> bool {
         match self.settings.role {
-            SaidRole::Server => true,
-            SaidRole::Agent => false,
-            SaidRole::Auto | SaidRole::Nothing => self.effective.server == Some(true),
+            ConfiguredRole::Server => true,
+            ConfiguredRole::Agent => false,
+            ConfiguredRole::Auto | ConfiguredRole::Unset => self.effective.is_server == Some(true),
         }
     }
 
     /// Whether the container runs a dkron agent. If the webhook could not determine the role, dkron's settings decide.
     pub fn is_agent(&self) -> bool {
         match self.settings.role {
-            SaidRole::Agent => true,
-            SaidRole::Auto => self.effective.server == Some(false),
-            SaidRole::Server | SaidRole::Nothing => false,
+            ConfiguredRole::Agent => true,
+            ConfiguredRole::Auto => self.effective.is_server == Some(false),
+            ConfiguredRole::Server | ConfiguredRole::Unset => false,
         }
     }
 
     /// Returns the configuration of an agent's state machine, and the hosts of the servers that should see the agent.
-    pub fn agent_config(&self) -> (agent::Me, Vec<Name>) {
+    pub fn agent_config(&self) -> (agent::LocalAgent, Vec<Name>) {
         let settings = &self.settings;
         let user_joins =
             self.with_sources(|sources| [sources.values(flag::RETRY_JOIN), sources.values(flag::JOIN)].concat());
-        let mut hosts = joined_hosts(&user_joins);
+        let mut hosts = parse_join_hosts(&user_joins);
         // Whether `hosts` are certain to be the servers that the agent joins.
         let mut joins_these_hosts = !hosts.is_empty();
         let mut expected_cluster = None;
         if hosts.is_empty()
             && let Some((namespace, cluster)) = settings.namespace.as_deref().zip(settings.cluster.as_deref())
         {
-            hosts.extend(settings.servers.as_deref());
-            expected_cluster = Some(agent::Home { namespace: namespace.into(), cluster: cluster.into() });
+            hosts.extend(settings.servers_host.as_deref());
+            expected_cluster = Some(agent::ClusterRef { namespace: namespace.into(), cluster: cluster.into() });
             // The webhook may have chosen this cluster only because it knew no other. An agent that discovers its
             // servers with a different label selector may join another cluster.
             let selector = format!("{}={cluster}\"", label::SERVER_OF);
-            let injected_join = settings.join.iter().filter(|_| user_joins.is_empty());
+            let injected_join = settings.default_join.iter().filter(|_| user_joins.is_empty());
             joins_these_hosts = user_joins.iter().chain(injected_join).any(|join| join.contains(&selector));
         }
         let node = self.agent_node_name();
@@ -127,20 +130,21 @@ impl RunContext {
             // Without the right node name, every check would report the agent as missing.
             hosts.clear();
         }
-        let hosts: Vec<Name> = hosts.into_iter().map(|host| absolute(host, self.domain.as_deref()).into()).collect();
-        let config = agent::Me {
+        let hosts: Vec<Name> =
+            hosts.into_iter().map(|host| fully_qualify(host, self.domain.as_deref()).into()).collect();
+        let config = agent::LocalAgent {
             node: node.unwrap_or_default(),
-            asks: !hosts.is_empty(),
-            sure: joins_these_hosts,
-            home: expected_cluster,
-            grace: settings.grace.unwrap_or(DEFAULT_GRACE_PERIOD),
+            has_servers: !hosts.is_empty(),
+            servers_confirmed: joins_these_hosts,
+            cluster: expected_cluster,
+            grace_period: settings.grace.unwrap_or(DEFAULT_GRACE_PERIOD),
         };
         (config, hosts)
     }
 
     /// Returns a server's dkron node name, which defaults to the pod name.
     fn server_node_name(&self) -> Name {
-        self.effective.node.as_deref().or(self.settings.pod_name.as_deref()).unwrap_or_default().into()
+        self.effective.node_name.as_deref().or(self.settings.pod_name.as_deref()).unwrap_or_default().into()
     }
 
     /// Returns an agent's dkron node name. dkron defaults to the hostname, which with `hostNetwork` is that of the
@@ -149,10 +153,10 @@ impl RunContext {
     /// Returns `None` if the configured name cannot be determined, or if a script file starts dkron and could pass any
     /// name.
     fn agent_node_name(&self) -> Option<Name> {
-        self.with_sources(|sources| match (sources.form.reach(), sources.value(flag::NODE_NAME)) {
-            (Reach::Variables, _) | (_, Word::Unreadable) => None,
-            (_, Word::Is(name)) => Some(Name::from(name)),
-            (_, Word::Absent) => read_hostname().or_else(|| self.settings.pod_name.as_deref().map(Name::from)),
+        self.with_sources(|sources| match (sources.command.override_method(), sources.value(flag::NODE_NAME)) {
+            (OverrideMethod::EnvironmentOnly, _) | (_, FlagValue::Unknown) => None,
+            (_, FlagValue::Known(name)) => Some(Name::from(name)),
+            (_, FlagValue::Absent) => read_hostname().or_else(|| self.settings.pod_name.as_deref().map(Name::from)),
         })
     }
 
@@ -164,7 +168,7 @@ impl RunContext {
     /// Whether the container's probes may point at the wrapper even if it does not manage a server. For example, the
     /// webhook cannot rule out a server if only dkron's configuration file sets the role.
     pub fn needs_probe_server(&self) -> bool {
-        self.settings.role == SaidRole::Auto || self.is_server()
+        self.settings.role == ConfiguredRole::Auto || self.is_server()
     }
 
     pub fn ports(&self) -> Ports {
@@ -173,7 +177,7 @@ impl RunContext {
 
     /// Returns the port of dkron's HTTP API.
     pub fn http_port(&self) -> u16 {
-        self.effective.http_port.unwrap_or(self.settings.dkron_port)
+        self.effective.http_port.unwrap_or(self.settings.dkron_http_port)
     }
 
     pub fn dkron_executable(&self) -> Option<&Path> {
@@ -187,11 +191,11 @@ impl RunContext {
 
     /// Returns a reader for the sidecar's `desired.json`, or `None` if the node's boot ID cannot be read.
     pub fn desired_file(&self) -> Option<DesiredFile> {
-        Some(DesiredFile::at(&self.settings.desired, desired_file::boot_id()?))
+        Some(DesiredFile::new(&self.settings.desired_file, desired_file::boot_id()?))
     }
 
     /// Inspects the data directory, and returns the configuration of a server's state machine.
-    pub fn server_config(&self, data_dir: Option<&DataDir>) -> Me {
+    pub fn server_config(&self, data_dir: Option<&DataDir>) -> LocalServer {
         let settings = &self.settings;
         let name_or_empty = |text: Option<&String>| Name::from(text.map_or("", String::as_str));
         let (disk, marker) = match data_dir.map(DataDir::inspect) {
@@ -201,11 +205,11 @@ impl RunContext {
                 }
                 (contents.disk, contents.marker)
             }
-            None => (Disk::Unknown, None),
+            None => (DiskState::Unknown, None),
         };
         // Detecting the version takes as long as starting dkron, and it only matters if there may be Raft state.
-        let version = if disk == Disk::Empty { None } else { read_dkron_version(self.dkron_executable()) };
-        Me {
+        let version = if disk == DiskState::Empty { None } else { read_dkron_version(self.dkron_executable()) };
+        LocalServer {
             namespace: name_or_empty(settings.namespace.as_ref()),
             cluster: name_or_empty(settings.cluster.as_ref()),
             node: self.server_node_name(),
@@ -213,50 +217,54 @@ impl RunContext {
             ip: settings.pod_ip,
             peers: peer_names(&settings.peers, self.domain.as_deref()),
             storage: settings.storage.unwrap_or(Storage::Persistent),
-            generation: version.unwrap_or(Generation::Four),
-            grace: settings.grace.unwrap_or(DEFAULT_GRACE_PERIOD),
+            dkron_version: version.unwrap_or(DkronVersion::V4),
+            grace_period: settings.grace.unwrap_or(DEFAULT_GRACE_PERIOD),
             rpc_port: self.effective.rpc_port,
             http_port: self.http_port(),
             disk,
             marker,
-            new_id: fs::read_to_string(RANDOM_UUID_FILE).ok().map(|uuid| uuid.trim().into()),
+            new_cluster_id: fs::read_to_string(RANDOM_UUID_FILE).ok().map(|uuid| uuid.trim().into()),
         }
     }
 
     /// Returns the command that starts a server. The copy of dkron's configuration file is written again for every
     /// start.
-    pub fn server_command(&self, launch: &Launch) -> Prepared {
+    pub fn server_command(&self, launch: &Launch) -> ChildCommand {
         if let Some(command) = self.intercepted_shell_command(Some(launch)) {
             return command;
         }
-        let config_copy = config::write(&self.settings.run, &self.config_file)
+        let config_copy = config::write_merged_file(&self.settings.run_dir, &self.config_file)
             .map_err(|reason| info(format_args!("leaving dkron's configuration unchanged: {reason}")))
             .ok();
-        self.with_sources(|sources| Prepared::server(sources, launch, config_copy.as_deref(), self.settings.pod_ip))
+        self.with_sources(|sources| {
+            ChildCommand::for_server(sources, launch, config_copy.as_deref(), self.settings.pod_ip)
+        })
     }
 
     /// Returns the command that starts an agent, or the user's unchanged command for any other role.
-    pub fn non_server_command(&self) -> Prepared {
+    pub fn non_server_command(&self) -> ChildCommand {
         if !self.is_agent() {
-            return self.with_sources(Prepared::as_written);
+            return self.with_sources(ChildCommand::unmodified);
         }
         if let Some(command) = self.intercepted_shell_command(None) {
             return command;
         }
-        self.with_sources(|sources| Prepared::agent(sources, self.settings.join.as_deref(), self.settings.pod_ip))
+        self.with_sources(|sources| {
+            ChildCommand::for_agent(sources, self.settings.default_join.as_deref(), self.settings.pod_ip)
+        })
     }
 
     /// If an inline shell script starts dkron, returns the command with `dkron-ha-init dkron` in dkron's place. The
     /// wrapper can then rewrite the arguments after the shell has expanded them.
-    fn intercepted_shell_command(&self, launch: Option<&Launch>) -> Option<Prepared> {
+    fn intercepted_shell_command(&self, launch: Option<&Launch>) -> Option<ChildCommand> {
         let wrapper_path = std::env::current_exe().ok()?;
-        self.with_sources(|sources| Prepared::by_text(sources, wrapper_path.to_str()?, launch))
+        self.with_sources(|sources| ChildCommand::for_inline_script(sources, wrapper_path.to_str()?, launch))
     }
 
     /// Calls `read` with the three sources of dkron's settings: command line, environment and configuration file.
-    fn with_sources<T>(&self, read: impl FnOnce(&Said<'_>) -> T) -> T {
-        let form = Form::of(&self.argv, &self.environment);
-        read(&Said { form: &form, environment: &self.environment, config: &self.config_file.values })
+    fn with_sources<T>(&self, read: impl FnOnce(&SettingSources<'_>) -> T) -> T {
+        let form = DkronCommand::parse(&self.argv, &self.environment);
+        read(&SettingSources { command: &form, environment: &self.environment, config: &self.config_file.values })
     }
 }
 
@@ -277,9 +285,9 @@ fn resolve_command(find_dkron: bool, mut args: Vec<OsString>) -> Result<(PathBuf
 }
 
 /// Finds the dkron executable that the command names, or else one in the usual locations.
-fn find_dkron_executable(form: &Form<'_>, program: &Path) -> Option<PathBuf> {
+fn find_dkron_executable(form: &DkronCommand<'_>, program: &Path) -> Option<PathBuf> {
     let search_path = std::env::var_os("PATH");
-    form.dkron()
+    form.dkron_binary()
         .and_then(|name| find::program(name, search_path.as_deref()).ok())
         .or_else(|| is_dkron(program.as_os_str()).then(|| program.to_owned()))
         .or_else(|| find::dkron(search_path.as_deref()).ok())

@@ -21,12 +21,12 @@ use std::fmt::Display;
 use std::sync::mpsc::Sender;
 
 use super::child;
-use super::command::LAUNCH;
+use super::command::LAUNCH_ENV_VAR;
 use super::exit::Exit;
 use super::find;
 use super::log::warn;
 use super::signals;
-use super::state_machine::{Launch, Prepare};
+use super::state_machine::{DiskPreparation, Launch};
 
 use context::RunContext;
 use events::{Event, EventQueue};
@@ -82,12 +82,14 @@ pub fn exec_dkron(args: Vec<OsString>) -> Exit {
 fn try_exec_dkron(args: Vec<OsString>) -> Result<Infallible, FatalError> {
     let context = RunContext::load(false, args)?;
     // For a server, the supervising wrapper passes its start decision in an environment variable.
-    let decision = std::env::var(LAUNCH).ok().and_then(|json| serde_json::from_str(&json).ok());
+    let decision = std::env::var(LAUNCH_ENV_VAR).ok().and_then(|json| serde_json::from_str(&json).ok());
     let mut command = match decision {
-        Some((join, expect)) => context.server_command(&Launch { join, expect, disk: Prepare::Keep }),
+        Some((join, expect)) => {
+            context.server_command(&Launch { join, bootstrap_expect: expect, disk: DiskPreparation::Keep })
+        }
         None => context.non_server_command(),
     };
-    command.unset.push(LAUNCH.to_owned());
+    command.unset_env.push(LAUNCH_ENV_VAR.to_owned());
     Err(child::exec(&context.program, &command).into())
 }
 

@@ -13,10 +13,10 @@ use super::context::RunContext;
 use super::events::{Event, EventQueue};
 use super::{FatalError, server};
 use crate::common::clock;
-use crate::wrapper::agent::{Action, Agent, Input, Me};
+use crate::wrapper::agent::{Action, Agent, Input, LocalAgent};
 use crate::wrapper::child;
 use crate::wrapper::exit::Exit;
-use crate::wrapper::http_server::board::{Counters, SharedStatus, Snapshot};
+use crate::wrapper::http_server::shared_status::{Counters, SharedStatus, Snapshot};
 use crate::wrapper::jobs;
 use crate::wrapper::log::info;
 use crate::wrapper::polling::PollSchedule;
@@ -42,14 +42,15 @@ struct Supervisor<'a> {
 /// Supervises the child until it has exited and will not be restarted.
 pub fn run(context: &RunContext, events: &EventQueue) -> Result<Exit, FatalError> {
     let is_agent = context.is_agent();
-    let (config, server_hosts) = if is_agent { context.agent_config() } else { (Me::default(), Vec::new()) };
-    if is_agent && !config.asks {
+    let (config, server_hosts) = if is_agent { context.agent_config() } else { (LocalAgent::default(), Vec::new()) };
+    if is_agent && !config.has_servers {
         info(
             "cannot check whether the servers see this agent, because their addresses or its node name are unknown; \
              dkron will not be restarted if it loses contact with them",
         );
     }
-    let checker = config.asks.then(|| Arc::new(MembershipChecker::new(server_hosts, context.ports(), &config.node)));
+    let checker =
+        config.has_servers.then(|| Arc::new(MembershipChecker::new(server_hosts, context.ports(), &config.node)));
     let mut check_schedule = PollSchedule::default();
     let state_machine = Agent::new(config);
     let counters = Counters::default();
@@ -72,12 +73,12 @@ pub fn run(context: &RunContext, events: &EventQueue) -> Result<Exit, FatalError
     supervisor.step(Input::Tick)?;
     while supervisor.final_exit.is_none() {
         let now = clock::now().at;
-        let mut timeout = supervisor.state_machine.next(now).since(now);
+        let mut timeout = supervisor.state_machine.next_tick(now).since(now);
         if let Some(checker) = &checker {
             let checker = Arc::clone(checker);
             let sender = events.sender();
-            let on_result = move |result| drop(sender.send(Event::AgentInput(Input::Seen(result))));
-            let interval = supervisor.state_machine.pace(now);
+            let on_result = move |result| drop(sender.send(Event::AgentInput(Input::ServersPolled(result))));
+            let interval = supervisor.state_machine.poll_interval(now);
             timeout = timeout.min(check_schedule.start_if_due(interval, move || checker.check(), on_result));
         }
         supervisor.handle_next_event(events, timeout)?;
@@ -122,10 +123,10 @@ impl Supervisor<'_> {
             for action in self.state_machine.step(clock::now().at, input) {
                 match action {
                     Action::Start => self.start_child()?,
-                    Action::Term => process_tree::signal_dkron(self.child, Signal::TERM),
+                    Action::Terminate => process_tree::signal_dkron(self.child, Signal::TERM),
                     Action::Kill => process_tree::signal_dkron(self.child, Signal::KILL),
-                    Action::CountJobs => inputs.push_back(Input::Jobs(self.count_jobs())),
-                    Action::Say(message) => info(message),
+                    Action::CountJobs => inputs.push_back(Input::JobsCounted(self.count_jobs())),
+                    Action::Log(message) => info(message),
                     Action::Exit(code) => {
                         // Prefer the child's own exit status, which also tells whether a signal killed it.
                         let exit = self.last_child_exit.filter(|exit| exit.code() == code).unwrap_or(Exit::Code(code));
@@ -158,6 +159,6 @@ impl Supervisor<'_> {
     fn reap(&mut self) -> Result<(), FatalError> {
         let Some(exit) = child::reap(&mut self.child, &mut self.counters.orphans_reaped) else { return Ok(()) };
         self.last_child_exit = Some(exit);
-        self.step(Input::Ended(exit.code()))
+        self.step(Input::DkronExited(exit.code()))
     }
 }

@@ -10,12 +10,12 @@ use std::time::{Duration, SystemTime};
 use crate::common::clock;
 use crate::common::moment::Moment;
 use crate::common::protocol::state::Name;
-use crate::wrapper::command::generation;
+use crate::wrapper::command::parse_generation;
 use crate::wrapper::dkron::local::LocalDkron;
-use crate::wrapper::dkron::{hand_over, log_position, raft_output};
+use crate::wrapper::dkron::{leadership_transfer, log_position, raft_output};
 use crate::wrapper::dkron_cli::{self, Output};
 use crate::wrapper::polling::InputSender;
-use crate::wrapper::state_machine::{Generation, Input, Outcome, PROBE_TIMEOUT};
+use crate::wrapper::state_machine::{DkronVersion, Input, Outcome, PROBE_TIMEOUT};
 use crate::wrapper::threads;
 
 /// Longer than the 11 s after which dkron itself gives up on leaving.
@@ -45,12 +45,14 @@ impl Requests {
     /// Reads the log positions of these Raft servers, one after another.
     pub fn read_log_positions(&self, servers: Vec<SocketAddr>) {
         let read = |server| log_position::read(server, LOG_POSITION_TIMEOUT).ok();
-        self.spawn(move || Input::Logs(servers.into_iter().filter_map(read).collect()));
+        self.spawn(move || Input::LogPositions(servers.into_iter().filter_map(read).collect()));
     }
 
     /// Asks the follower at `target` to become the leader.
     pub fn transfer_leadership(&self, target: SocketAddr) {
-        self.spawn(move || Input::HandedOver(target, hand_over::hand_over(target, TRANSFER_REQUEST_TIMEOUT)));
+        self.spawn(move || {
+            Input::TransferRequested(target, leadership_transfer::transfer_leadership(target, TRANSFER_REQUEST_TIMEOUT))
+        });
     }
 
     /// Makes the local dkron leave the cluster.
@@ -66,7 +68,7 @@ impl Requests {
         // dkron reports wall-clock times, while `Moment` is monotonic.
         let age = clock::now().at.since(led_until);
         let led_until = SystemTime::now() - age;
-        self.spawn(move || Input::Busy(dkron.count_runs(&node, led_until, BUSY_TIMEOUT)));
+        self.spawn(move || Input::RunsCounted(dkron.count_runs(&node, led_until, BUSY_TIMEOUT)));
     }
 
     /// Sends one liveness probe to the local dkron.
@@ -81,7 +83,7 @@ impl Requests {
             let args = ["raft", "list-peers", "--rpc-addr", &server.to_string()];
             let result = run_dkron(executable.as_deref(), &args)
                 .and_then(|output| raft_output::parse_list_peers(output.exit.code(), &output.stdout, &output.stderr));
-            Input::Raft(server, result)
+            Input::RaftListed(server, result)
         });
     }
 
@@ -91,13 +93,13 @@ impl Requests {
             let args = ["raft", "remove-peer", "--rpc-addr", &leader.to_string(), "--peer-id", &id];
             let result = run_dkron(executable.as_deref(), &args)
                 .and_then(|output| raft_output::parse_remove_peer(output.exit.code(), &output.stderr));
-            Input::Removed(id, result)
+            Input::PeerRemoved(id, result)
         });
     }
 
     /// Detects dkron's major version in the background.
     pub fn detect_version(&self, executable: Option<PathBuf>) {
-        self.spawn(move || read_dkron_version(executable.as_deref()).map_or(Input::Tick, Input::Generation));
+        self.spawn(move || read_dkron_version(executable.as_deref()).map_or(Input::Tick, Input::DkronVersion));
     }
 
     fn spawn(&self, request: impl FnOnce() -> Input + Send + 'static) {
@@ -107,9 +109,9 @@ impl Requests {
 }
 
 /// Runs `dkron version`, which blocks for about as long as dkron takes to start. Returns `None` if it cannot be run.
-pub fn read_dkron_version(executable: Option<&Path>) -> Option<Generation> {
+pub fn read_dkron_version(executable: Option<&Path>) -> Option<DkronVersion> {
     let output = run_dkron(executable, &["version"]).ok()?;
-    Some(generation(&(output.stdout + &output.stderr)))
+    Some(parse_generation(&(output.stdout + &output.stderr)))
 }
 
 fn run_dkron(executable: Option<&Path>, args: &[&str]) -> Outcome<Output> {

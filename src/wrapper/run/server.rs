@@ -14,13 +14,13 @@ use crate::common::clock;
 use crate::common::dkron_args::is_dkron;
 use crate::common::protocol::desired_file::DesiredFile;
 use crate::common::protocol::notices::Notices;
-use crate::common::protocol::state::{Disk, Name};
+use crate::common::protocol::state::{DiskState, Name};
 use crate::wrapper::child;
 use crate::wrapper::disk::DataDir;
 use crate::wrapper::dkron::local::LocalDkron;
 use crate::wrapper::exit::Exit;
-use crate::wrapper::http_server::board::{Counters, SharedStatus, Snapshot};
 use crate::wrapper::http_server::listener::Listener;
+use crate::wrapper::http_server::shared_status::{Counters, SharedStatus, Snapshot};
 use crate::wrapper::log::{info, warn};
 use crate::wrapper::notices;
 use crate::wrapper::polling::Poller;
@@ -28,13 +28,13 @@ use crate::wrapper::process_tree;
 use crate::wrapper::report;
 use crate::wrapper::signals::{self, CaughtSignal};
 use crate::wrapper::state_machine::{
-    Action, Cure, EVENT_RESERVE, Input, Launch, Prepare, Procedure, Reason, TERMINATED,
+    Action, DiskPreparation, EVENT_RESERVE, Input, Launch, Reason, RestartCause, SIGTERM_EXIT_CODE, StateMachine,
 };
 
 /// Supervises a dkron server until it has exited and will not be restarted.
 pub fn run(context: &RunContext, events: EventQueue) -> Result<Exit, FatalError> {
     let data_dir = context.data_dir();
-    let state_machine = Procedure::new(context.server_config(data_dir.as_ref()));
+    let state_machine = StateMachine::new(context.server_config(data_dir.as_ref()));
     let mut supervisor = Supervisor::new(context, data_dir, state_machine, events)?;
     supervisor.step(Input::Tick)?;
     while supervisor.final_exit.is_none() {
@@ -58,7 +58,7 @@ pub fn start_http_server(context: &RunContext, status: Arc<SharedStatus>) {
 struct Supervisor<'a> {
     context: &'a RunContext,
     events: EventQueue,
-    state_machine: Procedure,
+    state_machine: StateMachine,
     data_dir: Option<DataDir>,
     desired_file: Option<DesiredFile>,
     status: Arc<SharedStatus>,
@@ -83,12 +83,12 @@ impl<'a> Supervisor<'a> {
     fn new(
         context: &'a RunContext,
         data_dir: Option<DataDir>,
-        state_machine: Procedure,
+        state_machine: StateMachine,
         events: EventQueue,
     ) -> Result<Self, FatalError> {
         let now = clock::now();
         let state = state_machine.state(now);
-        let needs_version_check = state.disk == Disk::Empty;
+        let needs_version_check = state.disk == DiskState::Empty;
         let node = Name::clone(&state.node);
         let counters = Counters::default();
         let notices = Notices::new(Name::clone(&state.namespace), Name::clone(&state.pod), now.at);
@@ -99,7 +99,8 @@ impl<'a> Supervisor<'a> {
         start_http_server(context, Arc::clone(&status));
 
         let settings = &context.settings;
-        let dkron = Arc::new(LocalDkron::new(context.http_port(), settings.pod_ip, settings.door.as_deref()));
+        let dkron =
+            Arc::new(LocalDkron::new(context.http_port(), settings.pod_ip, settings.api_proxy_socket.as_deref()));
         let send_input = events.input_sender();
         let poller = Poller::new(context.ports(), Arc::clone(&dkron), Arc::clone(&status), Arc::clone(&send_input));
         let mut supervisor = Self {
@@ -126,8 +127,8 @@ impl<'a> Supervisor<'a> {
     /// Starts the polls that are due and handles one event or tick. Then checks the sources that send no events.
     fn run_iteration(&mut self) -> Result<(), FatalError> {
         let now = clock::now();
-        let until_next_poll = self.poller.poll_due(self.state_machine.peers(), self.state_machine.pace());
-        let until_next_tick = self.state_machine.next(now).since(now.at);
+        let until_next_poll = self.poller.poll_due(self.state_machine.peers(), self.state_machine.poll_intervals());
+        let until_next_tick = self.state_machine.next_tick(now).since(now.at);
         match self.events.next(until_next_poll.min(until_next_tick)) {
             None => self.step(Input::Tick)?,
             Some(Event::ServerInput(input)) => self.step(input)?,
@@ -136,7 +137,7 @@ impl<'a> Supervisor<'a> {
         }
         self.reap()?;
         if let Some(pod) = self.status.take_caller() {
-            self.step(Input::SeenBy(pod))?;
+            self.step(Input::PolledBy(pod))?;
         }
         self.read_desired_file()
     }
@@ -160,11 +161,11 @@ impl<'a> Supervisor<'a> {
 
     fn read_desired_file(&mut self) -> Result<(), FatalError> {
         let Some(file) = &mut self.desired_file else { return Ok(()) };
-        match file.look(clock::now().at) {
+        match file.poll(clock::now().at) {
             Ok(None) => Ok(()),
             Ok(Some((desired, written_at))) => self.step(Input::Desired(desired, written_at)),
             Err(error) => {
-                warn(format_args!("{} {error}", self.context.settings.desired.display()));
+                warn(format_args!("{} {error}", self.context.settings.desired_file.display()));
                 Ok(())
             }
         }
@@ -173,17 +174,17 @@ impl<'a> Supervisor<'a> {
     fn execute(&mut self, action: Action) -> Result<(), FatalError> {
         match action {
             Action::Start(launch) => return self.start_dkron(&launch),
-            Action::Term => process_tree::signal_dkron(self.child, Signal::TERM),
+            Action::Terminate => process_tree::signal_dkron(self.child, Signal::TERM),
             Action::Kill => process_tree::signal_dkron(self.child, Signal::KILL),
-            Action::EndPlugins => process_tree::kill_orphaned_plugins(),
+            Action::KillPlugins => process_tree::kill_orphaned_plugins(),
             Action::ListRaft(server) => self.requests.list_peers(self.dkron_executable(), server),
-            Action::RemovePeer { at: leader, id } => self.requests.remove_peer(self.dkron_executable(), leader, id),
-            Action::ReadLogs(servers) => self.requests.read_log_positions(servers),
-            Action::HandOver(target) => self.requests.transfer_leadership(target),
+            Action::RemovePeer { leader, id } => self.requests.remove_peer(self.dkron_executable(), leader, id),
+            Action::ReadLogPositions(servers) => self.requests.read_log_positions(servers),
+            Action::TransferLeadership(target) => self.requests.transfer_leadership(target),
             Action::Leave => self.requests.leave(),
-            Action::AskBusy { led_until } => self.requests.count_runs(led_until),
+            Action::CountRuns { led_until } => self.requests.count_runs(led_until),
             Action::Probe => self.requests.probe(),
-            Action::Mark(marker) => {
+            Action::WriteMarker(marker) => {
                 if let Some(data_dir) = &self.data_dir
                     && let Err(error) = data_dir.write_marker(&marker)
                 {
@@ -192,13 +193,13 @@ impl<'a> Supervisor<'a> {
                     ));
                 }
             }
-            Action::Look => {
+            Action::PollNow => {
                 // The polls must have a later timestamp than the decision that requested them, and timestamps have a
                 // resolution of one millisecond.
                 std::thread::sleep(Duration::from_millis(1));
                 self.poller.poll_all_now(self.state_machine.peers());
             }
-            Action::Say(reason) => self.report_reason(&reason),
+            Action::Log(reason) => self.report_reason(&reason),
             Action::Exit(code) => self.final_exit = Some(self.resolve_exit(code)),
         }
         Ok(())
@@ -207,23 +208,23 @@ impl<'a> Supervisor<'a> {
     /// Updates the metrics and notices for `reason`, and logs it.
     fn report_reason(&mut self, reason: &Reason) {
         match reason {
-            Reason::Cured(Cure::Empty) => self.counters.stall_restarts += 1,
-            Reason::Cured(Cure::Unseen) => self.counters.zombie_restarts += 1,
-            Reason::Died(..) | Reason::DiesAlways(_) => self.counters.unexpected_exits += 1,
+            Reason::Restarting(RestartCause::EmptyRaft) => self.counters.stall_restarts += 1,
+            Reason::Restarting(RestartCause::UnseenByPeers) => self.counters.zombie_restarts += 1,
+            Reason::Crashed { .. } | Reason::CrashLooping(_) => self.counters.unexpected_exits += 1,
             _ => {}
         }
-        if self.notices.hear(reason, clock::now().at) {
+        if self.notices.record(reason, clock::now().at) {
             self.status.set_notices(&self.notices);
         }
-        let is_warning = notices::sort(reason).is_some_and(|kind| kind.warning);
+        let is_warning = notices::event_kind(reason).is_some_and(|kind| kind.is_warning);
         if is_warning { warn(reason) } else { info(reason) }
     }
 
     /// Updates the metrics for the result of a leadership transfer or a leave.
     fn count_request_result(&mut self, input: &Input) {
         match input {
-            Input::HandedOver(_, Ok(())) => self.counters.transfers_accepted += 1,
-            Input::HandedOver(_, Err(_)) => self.counters.transfers_failed += 1,
+            Input::TransferRequested(_, Ok(())) => self.counters.transfers_accepted += 1,
+            Input::TransferRequested(_, Err(_)) => self.counters.transfers_failed += 1,
             Input::Left(Ok(())) => self.counters.leaves += 1,
             _ => {}
         }
@@ -231,9 +232,9 @@ impl<'a> Supervisor<'a> {
 
     fn start_dkron(&mut self, launch: &Launch) -> Result<(), FatalError> {
         let prepared = match (&self.data_dir, &launch.disk) {
-            (None, _) | (_, Prepare::Keep) => Ok(()),
-            (Some(data_dir), Prepare::MoveAside) => data_dir.move_raft_state_aside(),
-            (Some(data_dir), Prepare::Recover(servers)) => data_dir.write_peers_json(servers),
+            (None, _) | (_, DiskPreparation::Keep) => Ok(()),
+            (Some(data_dir), DiskPreparation::MoveAside) => data_dir.move_raft_state_aside(),
+            (Some(data_dir), DiskPreparation::WritePeersJson(servers)) => data_dir.write_peers_json(servers),
         };
         if let Err(error) = prepared {
             warn(format_args!(
@@ -283,7 +284,7 @@ impl<'a> Supervisor<'a> {
     fn reap(&mut self) -> Result<(), FatalError> {
         let Some(exit) = child::reap(&mut self.child, &mut self.counters.orphans_reaped) else { return Ok(()) };
         self.last_child_exit = Some(exit);
-        self.step(Input::Ended(exit.code()))
+        self.step(Input::DkronExited(exit.code()))
     }
 
     /// Turns the state machine's exit code into the wrapper's exit status, and logs its cause.
@@ -293,7 +294,7 @@ impl<'a> Supervisor<'a> {
                 report::log_dkron_exit(exit, self.counters.orphans_reaped);
                 exit
             }
-            (_, Some(signal)) if self.child.is_none() && code == TERMINATED => {
+            (_, Some(signal)) if self.child.is_none() && code == SIGTERM_EXIT_CODE => {
                 info(format_args!("exiting on {} while dkron is not running", signals::name(signal)));
                 Exit::Signal(signal.as_raw())
             }

@@ -10,9 +10,9 @@
 use std::time::Duration;
 
 use super::action::Action;
-use super::input::{DkronView, Outcome, Runs};
+use super::input::{DkronView, Outcome, RunCounts};
 use super::reason::Reason;
-use super::{Procedure, times};
+use super::{StateMachine, times};
 use crate::common::moment::Moment;
 
 /// What is known about the runs that the current dkron process has dispatched.
@@ -27,25 +27,25 @@ pub struct Dispatches {
     /// When `/v1/busy` was last requested.
     requested: Option<Moment>,
     /// The response to the latest `/v1/busy` request, once it has arrived.
-    response: Option<Outcome<Runs>>,
+    response: Option<Outcome<RunCounts>>,
 }
 
 impl Dispatches {
     /// Records whether dkron leads.
     pub fn observe(&mut self, dkron: &DkronView, now: Moment) {
-        if self.is_leading || dkron.leads {
+        if self.is_leading || dkron.is_leader {
             self.led_until = Some(now);
         }
-        self.is_leading = dkron.leads;
+        self.is_leading = dkron.is_leader;
     }
 
     /// Records the response of `/v1/busy`.
-    pub fn record_runs(&mut self, runs: Outcome<Runs>) {
+    pub fn record_runs(&mut self, runs: Outcome<RunCounts>) {
         self.response = Some(runs);
     }
 }
 
-impl Procedure {
+impl StateMachine {
     /// Advances a drain that began `elapsed` ago. Returns true when there is nothing more to wait for.
     ///
     /// The server may then still be the leader, if the transfer has failed.
@@ -73,14 +73,14 @@ impl Procedure {
                 return true;
             }
             Some(Ok(runs)) => self.set_reason(Reason::WaitingForRuns(runs.dispatched)),
-            Some(Err(error)) => self.set_reason(Reason::Failed("listing the running jobs", error)),
+            Some(Err(error)) => self.set_reason(Reason::RequestFailed { operation: "listing the running jobs", error }),
             None => {}
         }
         false
     }
 
     /// Polls `/v1/busy`, one request at a time. Returns the latest response, or `None` while a request is in flight.
-    pub(super) fn poll_runs(&mut self) -> Option<Outcome<Runs>> {
+    pub(super) fn poll_runs(&mut self) -> Option<Outcome<RunCounts>> {
         let now = self.view.now.at;
         let dispatches = &mut self.dkron.dispatches;
         let led_until = dispatches.led_until?;
@@ -89,7 +89,7 @@ impl Procedure {
             return dispatches.response.clone();
         }
         dispatches.requested = Some(now);
-        self.actions.push(Action::AskBusy { led_until });
+        self.actions.push(Action::CountRuns { led_until });
         dispatches.response.take()
     }
 }

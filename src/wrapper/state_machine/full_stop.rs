@@ -7,7 +7,7 @@
 use super::action::Action;
 use super::cluster_view::{ClusterView, Peer};
 use super::reason::Reason;
-use super::{Procedure, Stage, times};
+use super::{Stage, StateMachine, times};
 use crate::common::moment::Moment;
 use crate::common::protocol::state::Phase;
 
@@ -31,7 +31,7 @@ impl FullStop {
     }
 }
 
-impl Procedure {
+impl StateMachine {
     /// Advances the shutdown. With `out_of_time`, runs are no longer waited for.
     pub(super) fn advance_full_stop(&mut self, out_of_time: bool) {
         let Stage::Stopping(shutdown) = &mut self.stage else { return };
@@ -67,10 +67,10 @@ impl Procedure {
             let was_just_complete =
                 full_stop.log_last_complete.is_some_and(|moment| now.since(moment) < times::PROPAGATION_DELAY);
             // Peers that still have a quorum could commit more entries after this server has exited.
-            view.marker.complete = (view.has_complete_log || was_just_complete) && !peers_have_quorum;
+            view.marker.has_complete_log = (view.has_complete_log || was_just_complete) && !peers_have_quorum;
             self.write_marker();
         }
-        self.terminate_without_leave(Reason::NobodyStays);
+        self.terminate_without_leave(Reason::NoServerRemains);
     }
 }
 

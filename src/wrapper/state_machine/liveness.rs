@@ -4,7 +4,7 @@
 
 use super::action::Action;
 use super::reason::Reason;
-use super::{Procedure, Stage, times};
+use super::{Stage, StateMachine, times};
 use crate::common::moment::Moment;
 
 /// dkron counts as hung after this many probes in a row have timed out. That takes 30 s, like a default Kubernetes
@@ -26,7 +26,7 @@ impl Liveness {
     }
 }
 
-impl Procedure {
+impl StateMachine {
     /// Probes a dkron whose API has stopped answering, and kills one that is hung or out of time.
     pub(super) fn check_liveness(&mut self) {
         if self.dkron.liveness.killed || matches!(self.stage, Stage::Waiting(_) | Stage::Exited) {

@@ -4,7 +4,7 @@
 //! random source, so `tests/simulation` can drive the same code through thousands of failures. Run that simulation
 //! after changing any rule.
 //!
-//! The rules follow five principles, which `docs/procedure.md` explains:
+//! The rules follow five principles, which `docs/lifecycle.md` explains:
 //!
 //! 1. One server bootstraps the cluster alone, and all others join it.
 //! 2. Joining never blocks: dkron starts even if the addresses that it joins do not answer.
@@ -56,15 +56,16 @@ use std::mem;
 use std::net::IpAddr;
 use std::time::Duration;
 
-pub use action::{Action, Launch, Prepare, TERMINATED};
+pub use action::{Action, DiskPreparation, Launch, SIGTERM_EXIT_CODE};
 pub use input::{
-    Configuration, DkronView, Generation, Input, LogPosition, Look, Marker, Me, Outcome, PeerName, Runs, Storage, Told,
+    AddressPoll, DkronVersion, DkronView, Input, LocalServer, LogPosition, Marker, Outcome, PeerName,
+    RaftConfiguration, Reply, RunCounts, Storage,
 };
-pub use reason::{Cure, Reason, Why};
+pub use reason::{Reason, RestartCause, StartMode};
 pub use times::{EVENT_RESERVE, PROBE_TIMEOUT};
 
-use crate::common::moment::{Moment, Now, Since, millis};
-use crate::common::protocol::state::{Name, PROTOCOL, Phase, State};
+use crate::common::moment::{ConditionTimer, Moment, Now, millis};
+use crate::common::protocol::state::{Name, PROTOCOL_VERSION, Phase, WrapperState};
 use cluster_view::{ClusterView, Peer};
 use stop::Shutdown;
 use supervise::DkronProcess;
@@ -72,11 +73,11 @@ use wait::StartupWait;
 
 /// How often the caller should poll, in addition to the polls that `Action::PollNow` requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Pace {
+pub struct PollIntervals {
     /// The interval between two polls of each peer.
     pub peers: Duration,
     /// The interval between two polls of the local dkron.
-    pub own: Duration,
+    pub local: Duration,
 }
 
 /// The results of the container's probes. Each carries the text of the response body.
@@ -122,7 +123,7 @@ impl CurrentReason {
 /// Call [`step`](Self::step) for each input, and carry out the returned actions in order. If no other input arrives,
 /// send [`Input::Tick`] by the time that `next_tick` returns.
 #[derive(Debug)]
-pub struct Procedure {
+pub struct StateMachine {
     view: ClusterView,
     stage: Stage,
     /// The current or most recent dkron process. Replaced at every start.
@@ -141,27 +142,27 @@ pub struct Procedure {
     /// The marker file as this wrapper last wrote it.
     written_marker: Option<Marker>,
     /// Since when this server has been a voter that knows its leader.
-    active_voter: Since,
+    active_voter: ConditionTimer,
     /// The actions that the current step will return.
     actions: Vec<Action>,
 }
 
-impl Procedure {
+impl StateMachine {
     /// Creates the state machine for a wrapper that has just started.
-    pub fn new(local: Me) -> Self {
+    pub fn new(local: LocalServer) -> Self {
         Self {
             view: ClusterView::new(local),
             stage: Stage::Waiting(StartupWait::default()),
             dkron: DkronProcess::default(),
-            current_reason: CurrentReason::new(Reason::Looking, Moment::default()),
+            current_reason: CurrentReason::new(Reason::DiscoveringPeers, Moment::default()),
             signalled_at: None,
             last_restart: None,
             crashes: Vec::new(),
             next_raft_read: None,
             surplus_removal_requested: None,
             written_marker: None,
-            active_voter: Since::default(),
-            actions: vec![Action::Say(Reason::Looking)],
+            active_voter: ConditionTimer::default(),
+            actions: vec![Action::Log(Reason::DiscoveringPeers)],
         }
     }
 
@@ -187,21 +188,23 @@ impl Procedure {
 
     fn handle_input(&mut self, input: Input) {
         match input {
-            Input::Tick | Input::HandedOver(_, Ok(())) => {}
+            Input::Tick | Input::TransferRequested(_, Ok(())) => {}
             Input::Stop => self.begin_shutdown(),
-            Input::Looked { pod, asked: started, looks: polls } => self.view.record_peer_poll(&pod, started, polls),
-            Input::SeenBy(pod) => self.view.record_polled_by(&pod),
-            Input::Own(dkron) => self.on_local_poll(dkron),
+            Input::PeerPolled { pod, started_at: started, results: polls } => {
+                self.view.record_peer_poll(&pod, started, polls);
+            }
+            Input::PolledBy(pod) => self.view.record_polled_by(&pod),
+            Input::LocalPolled(dkron) => self.on_local_poll(dkron),
             Input::Desired(desired, written_at) => self.view.record_desired(desired, written_at),
-            Input::Generation(major_version) => self.view.local.generation = major_version,
-            Input::Ended(code) => self.on_dkron_exited(code),
-            Input::Raft(_, response) if self.is_verifying_removal() => self.finish_removal_check(&response),
-            Input::Raft(source, response) => self.on_raft_listed(source, response),
-            Input::Removed(id, outcome) => self.on_peer_removed(&id, outcome),
-            Input::Logs(logs) => self.dkron.transfer.record_logs(logs, self.view.now.at),
-            Input::HandedOver(_, Err(error)) => self.on_transfer_rejected(error),
+            Input::DkronVersion(major_version) => self.view.local.dkron_version = major_version,
+            Input::DkronExited(code) => self.on_dkron_exited(code),
+            Input::RaftListed(_, response) if self.is_verifying_removal() => self.finish_removal_check(&response),
+            Input::RaftListed(source, response) => self.on_raft_listed(source, response),
+            Input::PeerRemoved(id, outcome) => self.on_peer_removed(&id, outcome),
+            Input::LogPositions(logs) => self.dkron.transfer.record_logs(logs, self.view.now.at),
+            Input::TransferRequested(_, Err(error)) => self.on_transfer_rejected(error),
             Input::Left(outcome) => self.on_leave_returned(outcome.is_ok()),
-            Input::Busy(runs) => self.on_runs_counted(runs),
+            Input::RunsCounted(runs) => self.on_runs_counted(runs),
             Input::Probed { timed_out } => self.dkron.liveness.record_probe(timed_out),
         }
     }
@@ -217,10 +220,10 @@ impl Procedure {
     }
 
     /// The latest moment at which the next [`Input::Tick`] must be sent.
-    pub fn next(&self, now: Now) -> Moment {
+    pub fn next_tick(&self, now: Now) -> Moment {
         let interval = match &self.stage {
             Stage::Stopping(_) => times::SHUTDOWN_POLL_INTERVAL,
-            Stage::Running if self.phase() == Phase::Going => times::SHUTDOWN_POLL_INTERVAL,
+            Stage::Running if self.phase() == Phase::AboutToRestart => times::SHUTDOWN_POLL_INTERVAL,
             Stage::Waiting(_) => times::FAST_POLL_INTERVAL,
             Stage::Running | Stage::Exited => times::SLOW_POLL_INTERVAL,
         };
@@ -228,16 +231,18 @@ impl Procedure {
     }
 
     /// How often the peers and the local dkron should be polled in the current state.
-    pub fn pace(&self) -> Pace {
-        let is_steady = self.active_voter.begun().is_some() && self.dkron.unseen_by_peers.begun().is_none();
+    pub fn poll_intervals(&self) -> PollIntervals {
+        let is_steady = self.active_voter.started_at().is_some() && self.dkron.unseen_by_peers.started_at().is_none();
         match &self.stage {
             // When all servers stop, the followers must exit within Raft's election timeout after the leader has left.
             Stage::Stopping(shutdown) if shutdown.full_stop.is_some() => {
-                Pace { peers: times::LOCAL_POLL_INTERVAL, own: times::LOCAL_POLL_INTERVAL }
+                PollIntervals { peers: times::LOCAL_POLL_INTERVAL, local: times::LOCAL_POLL_INTERVAL }
             }
-            Stage::Running if is_steady => Pace { peers: times::SLOW_POLL_INTERVAL, own: times::SLOW_POLL_INTERVAL },
-            Stage::Waiting(_) => Pace { peers: times::FAST_POLL_INTERVAL, own: times::SLOW_POLL_INTERVAL },
-            _ => Pace { peers: times::FAST_POLL_INTERVAL, own: times::LOCAL_POLL_INTERVAL },
+            Stage::Running if is_steady => {
+                PollIntervals { peers: times::SLOW_POLL_INTERVAL, local: times::SLOW_POLL_INTERVAL }
+            }
+            Stage::Waiting(_) => PollIntervals { peers: times::FAST_POLL_INTERVAL, local: times::SLOW_POLL_INTERVAL },
+            _ => PollIntervals { peers: times::FAST_POLL_INTERVAL, local: times::LOCAL_POLL_INTERVAL },
         }
     }
 
@@ -247,14 +252,14 @@ impl Procedure {
     }
 
     /// The state that this wrapper publishes at `/v1/state`, where the other wrappers read it.
-    pub fn state(&self, now: Now) -> State {
+    pub fn state(&self, now: Now) -> WrapperState {
         let view = &self.view;
         let local = &view.local;
         let local_dkron = view.local_dkron.as_ref();
         let has_raft_state = view.has_raft_state();
         let marker_members = Some(&view.marker.members).filter(|members| !members.is_empty());
-        State {
-            protocol: PROTOCOL,
+        WrapperState {
+            protocol: PROTOCOL_VERSION,
             version: env!("CARGO_PKG_VERSION").into(),
             namespace: local.namespace.clone(),
             cluster: local.cluster.clone(),
@@ -272,7 +277,7 @@ impl Procedure {
             up: local_dkron.is_some(),
             leads: view.is_leader(),
             leader: local_dkron.and_then(|dkron| dkron.leader.clone()),
-            voter_for: self.active_voter.lasts(now.at).map(millis),
+            voter_for: self.active_voter.elapsed(now.at).map(millis),
             raft: view.raft.as_ref().map(|raft| &raft.servers).or(marker_members).cloned(),
             members: view.serf_members(now.at),
         }
@@ -281,7 +286,7 @@ impl Procedure {
     fn phase(&self) -> Phase {
         match &self.stage {
             Stage::Waiting(_) => Phase::Waiting,
-            Stage::Running if self.dkron.restart_announced.begun().is_some() => Phase::Going,
+            Stage::Running if self.dkron.restart_announced.started_at().is_some() => Phase::AboutToRestart,
             Stage::Running if self.view.local_dkron.is_some() && self.signalled_at.is_none() => Phase::Serving,
             Stage::Running => Phase::Starting,
             Stage::Stopping(shutdown) if shutdown.is_still_participating() => Phase::Holding,
@@ -301,7 +306,7 @@ impl Procedure {
     /// ready only if no server has ever known one, or if Kubernetes would otherwise never create the next pod.
     fn is_ready(&self) -> bool {
         let view = &self.view;
-        if self.phase().stops() {
+        if self.phase().is_stopping() {
             return false;
         }
         if view.leader().is_some() {
@@ -322,13 +327,13 @@ impl Procedure {
         let is_repeat_due = reason.repeat_interval().is_some_and(|interval| now.since(current.logged_at) >= interval);
         if current.reason != reason || is_repeat_due {
             self.current_reason = CurrentReason::new(reason.clone(), now);
-            self.actions.push(Action::Say(reason));
+            self.actions.push(Action::Log(reason));
         }
     }
 
     /// Logs a message without changing the current reason.
     fn log(&mut self, reason: Reason) {
-        self.actions.push(Action::Say(reason));
+        self.actions.push(Action::Log(reason));
     }
 
     fn exit(&mut self, code: u8) {

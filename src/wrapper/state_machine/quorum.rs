@@ -5,7 +5,7 @@
 
 use super::cluster_view::{ClusterView, Peer, majority};
 use super::times;
-use crate::common::protocol::state::{Phase, Server, lists};
+use crate::common::protocol::state::{Phase, RaftServer, contains_server};
 
 /// What would happen to the cluster if this server left now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,7 +59,7 @@ impl ClusterView {
             return LeaveImpact::BreaksQuorum { remaining: desired_remaining, required: half_of_desired };
         }
 
-        if !lists(&raft.servers, &self.local.node) {
+        if !contains_server(&raft.servers, &self.local.node) {
             return LeaveImpact::Safe;
         }
         let voters = raft.servers.len();
@@ -78,12 +78,13 @@ impl ClusterView {
 
     /// Without a leader there is no authoritative configuration. This server is then needed for the election if any
     /// known configuration lists it, or if the last leader has just re-added it.
-    fn leave_impact_without_leader(&self, local_configuration: &[Server], was_readded: bool) -> LeaveImpact {
+    fn leave_impact_without_leader(&self, local_configuration: &[RaftServer], was_readded: bool) -> LeaveImpact {
         if was_readded {
             return LeaveImpact::BreaksQuorum { remaining: 0, required: 1 };
         }
         let configurations = self.peers().filter_map(Peer::raft_configuration).chain([local_configuration]);
-        let most_voters = configurations.filter(|servers| lists(servers, &self.local.node)).map(<[Server]>::len).max();
+        let most_voters =
+            configurations.filter(|servers| contains_server(servers, &self.local.node)).map(<[RaftServer]>::len).max();
         match most_voters {
             Some(voters) => LeaveImpact::BreaksQuorum { remaining: 0, required: majority(voters) },
             None => LeaveImpact::Safe,
@@ -97,7 +98,7 @@ impl ClusterView {
 
     /// Whether the cluster keeps its quorum while the local dkron restarts.
     pub fn keeps_quorum_during_restart(&self) -> bool {
-        let is_member = lists(&self.marker.members, &self.local.node);
+        let is_member = contains_server(&self.marker.members, &self.local.node);
         // A peer that has only announced a restart still counts, because `is_peer_restart_ahead` lets just one of the
         // two servers proceed.
         let is_terminating = |peer: &Peer| matches!(peer.phase(), Some(Phase::Holding | Phase::Leaving));
@@ -107,14 +108,14 @@ impl ClusterView {
     /// Whether these peers include a majority of the members in the marker file.
     fn is_member_majority<'a>(&self, peers: impl Iterator<Item = &'a Peer>) -> bool {
         let members = &self.marker.members;
-        peers.filter(|peer| lists(members, peer.node())).count() >= majority(members.len())
+        peers.filter(|peer| contains_server(members, peer.node())).count() >= majority(members.len())
     }
 
     /// Whether a recovery restart must wait for a peer. Servers restart one at a time, the highest ordinal first.
     pub fn is_peer_restart_ahead(&self) -> bool {
         self.peers().any(|peer| match peer.phase() {
             Some(Phase::Starting) => true,
-            Some(Phase::Going) => !self.has_lower_ordinal(peer),
+            Some(Phase::AboutToRestart) => !self.has_lower_ordinal(peer),
             _ => false,
         })
     }
@@ -136,15 +137,15 @@ impl ClusterView {
     }
 
     /// Whether this server is one of the empty voters that `configuration` needs for a quorum.
-    fn lacks_our_vote(&self, configuration: &[Server]) -> bool {
-        let members = || self.peers().filter(|peer| lists(configuration, peer.node()));
+    fn lacks_our_vote(&self, configuration: &[RaftServer]) -> bool {
+        let members = || self.peers().filter(|peer| contains_server(configuration, peer.node()));
         // A member with Raft state that has not started yet may have the newest log.
         let all_with_state_have_started = members().filter(|peer| peer.has_raft_state()).all(has_started_dkron);
         let started = members().filter(|peer| has_started_dkron(peer)).count();
         let empty_before_us =
             members().filter(|peer| peer.is_waiting_with_empty_disk() && self.has_lower_ordinal(peer)).count();
         all_with_state_have_started
-            && lists(configuration, &self.local.node)
+            && contains_server(configuration, &self.local.node)
             && started + empty_before_us < majority(configuration.len())
     }
 }

@@ -5,16 +5,16 @@ use std::time::Duration;
 
 use super::action::Action;
 use super::cluster_view::{ClusterView, Peer, RaftReading, majority};
-use super::input::{Configuration, Outcome};
+use super::input::{Outcome, RaftConfiguration};
 use super::reason::Reason;
-use super::{Procedure, Stage, times};
+use super::{Stage, StateMachine, times};
 use crate::common::moment::Moment;
-use crate::common::protocol::state::{Disk, Name, lists};
+use crate::common::protocol::state::{DiskState, Name, contains_server};
 
 /// The gRPC status when the leader's services have other names than the local dkron expects. dkron 4.0.9 renamed them.
 const UNKNOWN_SERVICE: &str = "Unimplemented";
 
-impl Procedure {
+impl StateMachine {
     /// Requests the Raft configuration if the latest reading has reached `max_age`, or if the local dkron has gained
     /// or lost its leader since.
     ///
@@ -56,11 +56,11 @@ impl Procedure {
     }
 
     /// Handles the response of `source` to [`Action::ListRaft`].
-    pub(super) fn on_raft_listed(&mut self, source: SocketAddr, response: Outcome<Configuration>) {
+    pub(super) fn on_raft_listed(&mut self, source: SocketAddr, response: Outcome<RaftConfiguration>) {
         let now = self.view.now.at;
         let view = &mut self.view;
         self.next_raft_read = response.is_err().then(|| now + times::RAFT_POLL_INTERVAL);
-        let Configuration { servers, leader } = match response {
+        let RaftConfiguration { servers, leader } = match response {
             Ok(configuration) => configuration,
             Err(error) => {
                 if error.contains(UNKNOWN_SERVICE) && view.leader_address() == Some(source) {
@@ -68,7 +68,7 @@ impl Procedure {
                     // The local dkron can be queried instead without delay.
                     self.next_raft_read = None;
                 }
-                return self.log(Reason::Failed("reading the Raft configuration", error));
+                return self.log(Reason::RequestFailed { operation: "reading the Raft configuration", error });
             }
         };
         if let Some(peer) = view.uninjected_peer_at(source) {
@@ -90,7 +90,7 @@ impl Procedure {
         // The leader's configuration says something about this disk only if it lists this server. The local dkron's own
         // configuration proves that there is Raft state unless it is empty.
         let proves_raft_state =
-            if raft.from_leader { lists(&raft.servers, &view.local.node) } else { !raft.servers.is_empty() };
+            if raft.from_leader { contains_server(&raft.servers, &view.local.node) } else { !raft.servers.is_empty() };
         if !proves_raft_state {
             return;
         }
@@ -98,10 +98,10 @@ impl Procedure {
         marker.members.clone_from(&raft.servers);
         if raft.from_leader {
             // A leader can commit new entries, so the flag from the last shutdown no longer applies.
-            marker.complete = false;
+            marker.has_complete_log = false;
             marker.owner.cluster_id = view.leader_cluster_id().or(marker.owner.cluster_id);
         }
-        view.disk = Disk::State;
+        view.disk = DiskState::HasRaftState;
         view.members_confirmed = true;
         view.marker = marker;
         self.write_marker();
@@ -111,11 +111,11 @@ impl Procedure {
     pub(super) fn write_marker(&mut self) {
         let marker = &mut self.view.marker;
         if !marker.members.is_empty() {
-            marker.elsewhere.clear();
+            marker.peers_with_state.clear();
         }
         if self.written_marker.as_ref() != Some(&*marker) {
             self.written_marker = Some(marker.clone());
-            self.actions.push(Action::Mark(marker.clone()));
+            self.actions.push(Action::WriteMarker(marker.clone()));
         }
     }
 
@@ -139,8 +139,8 @@ impl Procedure {
             && let Some(address) = view.local_address()
         {
             self.surplus_removal_requested = Some(now);
-            self.log(Reason::Surplus(id.clone()));
-            self.actions.push(Action::RemovePeer { at: address, id });
+            self.log(Reason::RemovingSurplus(id.clone()));
+            self.actions.push(Action::RemovePeer { leader: address, id });
         }
     }
 
@@ -150,7 +150,7 @@ impl Procedure {
         if let Err(error) = outcome {
             // The server that was asked has probably lost leadership, and its successor needs time to be elected.
             self.next_raft_read = Some(self.view.now.at + times::RAFT_POLL_INTERVAL);
-            self.log(Reason::Failed("removing a server from Raft", error));
+            self.log(Reason::RequestFailed { operation: "removing a server from Raft", error });
         }
         // The cached configuration drops the server even if the request failed. It is marked as stale, so that the
         // real configuration is read before the next decision to leave.
@@ -211,6 +211,6 @@ impl ClusterView {
             return false;
         };
         let members = &self.marker.members;
-        members.iter().filter(|server| !lists(current, &server.id)).count() >= majority(members.len())
+        members.iter().filter(|server| !contains_server(current, &server.id)).count() >= majority(members.len())
     }
 }

@@ -11,58 +11,58 @@ use std::time::Duration;
 use super::cluster_view::Peer;
 use super::times;
 use crate::common::diagnostics::{self, Code};
-use crate::common::protocol::state::{Disk, Name, Server};
+use crate::common::protocol::state::{DiskState, Name, RaftServer};
 
 /// What a server is doing or waiting for. `Display` gives the message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reason {
     /// The wrapper has just started, and is polling its peers.
-    Looking,
+    DiscoveringPeers,
     /// The local disk is empty, and the peers described here prevent a bootstrap.
-    Servers(Vec<Name>),
+    WaitingForServers(Vec<Name>),
     /// The local disk has Raft state, there is no leader, and the start waits for the members described here.
-    Members(Vec<Name>),
+    WaitingForMembers(Vec<Name>),
     /// This pod has to start dkron first.
-    Turn(Name),
+    WaitingForFirstServer(Name),
     /// Serf still reserves this server's node name for this other IP.
-    NameTaken(IpAddr),
+    NameConflict(IpAddr),
     /// DKHA-301: the local Raft state belongs to another cluster. The text describes the mismatch.
-    DiskOfAnother(Name),
+    ForeignRaftState(Name),
     /// DKHA-302: a cluster exists, but this server has had no leader for a minute. The texts describe the servers that
     /// an operator should check.
     NoLeader(Vec<Name>),
     /// dkron is being started.
-    Starting(Why),
+    Starting(StartMode),
     /// dkron's API answered for the first time, this long after the start.
-    Serves(Duration),
+    ApiUp(Duration),
     /// The normal state: this server is a voter under this leader, which may be the server itself.
-    Follows(Name),
+    ActiveVoter(Name),
     /// dkron knows this leader, but the leader's Raft configuration does not list this server.
-    Unlisted(Name),
+    NotInRaft(Name),
     /// Peers report this leader, but the local dkron knows none.
-    Apart(Name),
+    NotFollowingLeader(Name),
     /// Neither the local dkron nor any peer knows a leader.
-    Unled,
+    WaitingForElection,
     /// dkron exited unexpectedly with this code, and is restarted after this delay.
-    Died(u8, Duration),
+    Crashed { code: u8, backoff: Duration },
     /// dkron has crashed too often, most recently with this code, and the wrapper exits.
-    DiesAlways(u8),
+    CrashLooping(u8),
     /// A recovery restart has begun.
-    Cured(Cure),
+    Restarting(RestartCause),
     /// The leader is removing this server, which was scaled away, from the Raft configuration.
-    Surplus(Name),
+    RemovingSurplus(Name),
     /// The wrapper has received SIGTERM.
     Stopping,
-    /// DKHA-304: the shutdown is delayed to preserve quorum. The numbers are the remaining and the required servers.
-    Holding(usize, usize),
+    /// DKHA-304: the shutdown is delayed to preserve quorum.
+    WaitingForQuorum { remaining: usize, required: usize },
     /// The shutdown cannot wait any longer, so dkron is stopped without a leave.
-    GraceOver,
+    StopForced,
     /// No server will remain, so dkron is stopped and this server stays in the Raft configuration.
-    NobodyStays,
+    NoServerRemains,
     /// dkron's API does not answer, so dkron is stopped without a leave.
-    Silent,
+    CannotLeave,
     /// The server at this address has been asked to take over leadership.
-    HandingOver(SocketAddr),
+    TransferringLeadership(SocketAddr),
     /// No follower took over, so this server leaves as the leader.
     TransferFailed,
     /// This many runs that the server dispatched have not ended yet.
@@ -72,20 +72,20 @@ pub enum Reason {
     /// dkron has been asked to leave the cluster.
     Leaving,
     /// The leader re-added this server to Raft while it was leaving, so the shutdown is repeated.
-    TakenUpAgain,
+    ReaddedWhileLeaving,
     /// dkron's API has answered before, but does not now.
-    Unreachable,
+    ApiUnreachable,
     /// dkron has failed its liveness probes.
     Hung,
     /// dkron is still running at the end of the grace period.
     Killing,
-    /// A request to dkron failed. The fields are the operation and the error.
-    Failed(&'static str, Name),
+    /// A request to dkron failed.
+    RequestFailed { operation: &'static str, error: Name },
 }
 
 /// The purpose for which dkron is started.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Why {
+pub enum StartMode {
     /// Join this server, which is the leader or is bootstrapping.
     Join(Name),
     /// Create a new cluster, with this server as its only voter.
@@ -95,18 +95,18 @@ pub enum Why {
     /// DKHA-303: vote with an empty log, because the servers with Raft state are too few for a quorum.
     Vote,
     /// Replace a Raft configuration that cannot reach quorum with these servers.
-    Recover(Vec<Server>),
+    Recover(Vec<RaftServer>),
 }
 
 /// The fault that a recovery restart is meant to fix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Cure {
+pub enum RestartCause {
     /// There is no leader, and the local Raft configuration is empty.
-    Empty,
+    EmptyRaft,
     /// There is no leader, and the Raft configuration can never reach quorum.
-    Stranded,
+    QuorumImpossible,
     /// The peers do not see this server as alive in Serf.
-    Unseen,
+    UnseenByPeers,
     /// `/health` fails, which since dkron 4.1 means that a plugin has exited.
     Unhealthy,
 }
@@ -115,8 +115,11 @@ impl Reason {
     /// How often the message is logged again while the reason lasts. `None` if it is logged only once.
     pub fn repeat_interval(&self) -> Option<Duration> {
         match self {
-            Self::Servers(_) | Self::Members(_) | Self::Turn(_) | Self::NameTaken(_) => Some(times::WAIT_LOG_INTERVAL),
-            Self::DiskOfAnother(_) | Self::NoLeader(_) => Some(times::PROBLEM_LOG_INTERVAL),
+            Self::WaitingForServers(_)
+            | Self::WaitingForMembers(_)
+            | Self::WaitingForFirstServer(_)
+            | Self::NameConflict(_) => Some(times::WAIT_LOG_INTERVAL),
+            Self::ForeignRaftState(_) | Self::NoLeader(_) => Some(times::PROBLEM_LOG_INTERVAL),
             _ => None,
         }
     }
@@ -126,86 +129,88 @@ impl fmt::Display for Reason {
     #[allow(clippy::too_many_lines, reason = "one exhaustive match keeps every message in one place")]
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Looking => f.write_str("looking for the other servers"),
-            Self::Servers(peers) => write!(
+            Self::DiscoveringPeers => f.write_str("looking for the other servers"),
+            Self::WaitingForServers(peers) => write!(
                 f,
                 "waiting for a leader, or for all servers to be up with empty disks so that the cluster can \
                  bootstrap: {}",
                 peers.join(", ")
             ),
-            Self::Members(peers) => {
+            Self::WaitingForMembers(peers) => {
                 write!(f, "waiting for other members with existing Raft state: {}", peers.join(", "))
             }
-            Self::Turn(pod) => write!(f, "waiting for {pod}, which starts first"),
-            Self::NameTaken(ip) => write!(
+            Self::WaitingForFirstServer(pod) => write!(f, "waiting for {pod}, which starts first"),
+            Self::NameConflict(ip) => write!(
                 f,
                 "the other servers still see this node name at {ip}: waiting for Serf to release it; \
                  if this takes much longer than a minute, check whether the pod is running twice"
             ),
-            Self::DiskOfAnother(mismatch) => write_with_code(f, diagnostics::DISK_OF_ANOTHER, mismatch),
+            Self::ForeignRaftState(mismatch) => write_with_code(f, diagnostics::DISK_FROM_OTHER_CLUSTER, mismatch),
             Self::NoLeader(peers) => write_with_code(f, diagnostics::NO_LEADER, &peers.join(", ")),
             Self::Starting(mode) => mode.fmt(f),
-            Self::Serves(elapsed) => write!(f, "dkron's API is up after {:.2} s", elapsed.as_secs_f32()),
-            Self::Follows(leader) => write!(f, "leader: {leader}"),
-            Self::Unlisted(leader) => write!(f, "{leader} is the leader, but has not added this server to Raft yet"),
-            Self::Apart(leader) => write!(
+            Self::ApiUp(elapsed) => write!(f, "dkron's API is up after {:.2} s", elapsed.as_secs_f32()),
+            Self::ActiveVoter(leader) => write!(f, "leader: {leader}"),
+            Self::NotInRaft(leader) => write!(f, "{leader} is the leader, but has not added this server to Raft yet"),
+            Self::NotFollowingLeader(leader) => write!(
                 f,
                 "{leader} is the leader, but the local dkron does not follow it; \
                  if this lasts, check the network between the pods"
             ),
-            Self::Unled => f.write_str("dkron knows no leader: waiting for an election"),
-            Self::Died(code, backoff) if backoff.is_zero() => {
+            Self::WaitingForElection => f.write_str("dkron knows no leader: waiting for an election"),
+            Self::Crashed { code, backoff } if backoff.is_zero() => {
                 write!(f, "dkron exited unexpectedly with code {code}: restarting it; see dkron's log for the cause")
             }
-            Self::Died(code, backoff) => write!(
+            Self::Crashed { code, backoff } => write!(
                 f,
                 "dkron exited unexpectedly with code {code}: restarting it in {} s; see dkron's log for the cause",
                 backoff.as_secs()
             ),
-            Self::DiesAlways(code) => write!(
+            Self::CrashLooping(code) => write!(
                 f,
                 "dkron exited unexpectedly with code {code}, its fifth crash within a minute: exiting the container; \
                  see dkron's log for the cause"
             ),
-            Self::Cured(cause) => cause.fmt(f),
-            Self::Surplus(server) => {
+            Self::Restarting(cause) => cause.fmt(f),
+            Self::RemovingSurplus(server) => {
                 write!(f, "{server} was scaled away and its pod is gone: removing it from the Raft configuration")
             }
             Self::Stopping => f.write_str("stopping"),
-            Self::Holding(remaining, required) => write_with_code(
+            Self::WaitingForQuorum { remaining, required } => write_with_code(
                 f,
-                diagnostics::HOLDING,
+                diagnostics::SHUTDOWN_DELAYED,
                 &format!("{remaining} of the {required} required servers would remain, so dkron keeps running"),
             ),
-            Self::GraceOver => f.write_str(
+            Self::StopForced => f.write_str(
                 "the grace period is almost over: stopping dkron without leaving the cluster, which may lose quorum; \
                  check the other servers with dkron-ha status",
             ),
-            Self::NobodyStays => f.write_str("no server remains: stopping dkron, which stays a Raft voter"),
-            Self::Silent => f.write_str("dkron's API is not answering: stopping dkron without leaving the cluster"),
-            Self::HandingOver(target) => write!(f, "transferring leadership to {target}"),
+            Self::NoServerRemains => f.write_str("no server remains: stopping dkron, which stays a Raft voter"),
+            Self::CannotLeave => {
+                f.write_str("dkron's API is not answering: stopping dkron without leaving the cluster")
+            }
+            Self::TransferringLeadership(target) => write!(f, "transferring leadership to {target}"),
             Self::TransferFailed => {
                 f.write_str("leadership transfer failed: no job starts until the other servers elect a leader")
             }
             Self::WaitingForRuns(count) => write!(f, "waiting for job runs that this server dispatched: {count} left"),
             Self::FinishingRuns => f.write_str("all servers are stopping: waiting for the running jobs to finish"),
             Self::Leaving => f.write_str("leaving the cluster"),
-            Self::TakenUpAgain => f.write_str(
+            Self::ReaddedWhileLeaving => f.write_str(
                 "the leader re-added this server to Raft while it was leaving: restarting dkron to leave again",
             ),
-            Self::Unreachable => f.write_str("dkron's API has stopped answering; if this lasts, check dkron's log"),
+            Self::ApiUnreachable => f.write_str("dkron's API has stopped answering; if this lasts, check dkron's log"),
             Self::Hung => {
                 f.write_str("dkron has not responded for 30 s: killing it; check the pod's CPU and memory limits")
             }
             Self::Killing => f.write_str(
                 "the grace period is over: killing dkron; if a job was running, raise terminationGracePeriodSeconds",
             ),
-            Self::Failed(operation, error) => write!(f, "{operation} failed: {error}"),
+            Self::RequestFailed { operation, error } => write!(f, "{operation} failed: {error}"),
         }
     }
 }
 
-impl fmt::Display for Why {
+impl fmt::Display for StartMode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Join(leader) => write!(f, "starting dkron to join the cluster led by {leader}"),
@@ -230,18 +235,18 @@ impl fmt::Display for Why {
     }
 }
 
-impl fmt::Display for Cure {
+impl fmt::Display for RestartCause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Empty => {
+            Self::EmptyRaft => {
                 "there is no leader and the local Raft configuration is empty: \
                  stopping dkron until it can join or bootstrap a cluster"
             }
-            Self::Stranded => {
+            Self::QuorumImpossible => {
                 "there is no leader and the Raft configuration cannot reach quorum: \
                  restarting dkron to recover with the remaining servers"
             }
-            Self::Unseen => {
+            Self::UnseenByPeers => {
                 "the other servers do not see this server as alive: restarting dkron; \
                  if this repeats, check ports 8946 and 6868 between the pods"
             }
@@ -255,14 +260,14 @@ impl fmt::Display for Cure {
 
 /// Writes a message that starts with an error code and its title, and ends with a link to the code's documentation.
 fn write_with_code(f: &mut fmt::Formatter<'_>, code: Code, details: &str) -> fmt::Result {
-    write!(f, "{code}: {}: {details}; see {}", code.title(), code.anchor())
+    write!(f, "{code}: {}: {details}; see {}", code.title(), code.docs_link())
 }
 
 /// Describes a peer that this server is waiting for. `http_port` is the port at which its dkron was polled.
 pub fn describe_peer(peer: &Peer, http_port: u16) -> Name {
     let pod = &peer.name.pod;
     let description = match peer.state() {
-        Some(state) if state.disk == Disk::Empty => format!("{pod} (empty disk)"),
+        Some(state) if state.disk == DiskState::Empty => format!("{pod} (empty disk)"),
         Some(_) => format!("{pod} (has Raft state)"),
         None if peer.is_reachable() => format!("{pod} (not injected, or its wrapper is incompatible)"),
         None => format!(

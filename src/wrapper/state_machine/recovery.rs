@@ -8,7 +8,7 @@
 use std::net::SocketAddr;
 
 use super::cluster_view::{ClusterView, Peer, majority};
-use crate::common::protocol::state::{Name, Phase, Server, lists};
+use crate::common::protocol::state::{Name, Phase, RaftServer, contains_server};
 
 impl ClusterView {
     /// Whether this is dkron 3, and the marker file does not list this server at its current IP.
@@ -18,12 +18,12 @@ impl ClusterView {
     }
 
     /// Whether the server is known to be at the IP in its Raft entry. This is false for an unreachable peer.
-    fn is_at_raft_address(&self, server: &Server) -> bool {
+    fn is_at_raft_address(&self, server: &RaftServer) -> bool {
         server.address.parse().is_ok_and(|address: SocketAddr| Some(address.ip()) == self.current_ip(&server.id))
     }
 
     /// The servers of a configuration that have not been scaled away. This server always counts.
-    fn survivors<'a>(&'a self, servers: &'a [Server]) -> impl Iterator<Item = &'a Server> {
+    fn survivors<'a>(&'a self, servers: &'a [RaftServer]) -> impl Iterator<Item = &'a RaftServer> {
         servers.iter().filter(|server| server.id == self.local.node || !self.is_scaled_away(&server.id))
     }
 
@@ -36,7 +36,7 @@ impl ClusterView {
             return false;
         }
         // With dkron 3, a survivor counts only if it is still at its old IP and has not lost its disk.
-        let can_vote = |server: &&Server| {
+        let can_vote = |server: &&RaftServer| {
             let has_empty_disk = self.peer(&server.id).is_some_and(Peer::is_waiting_with_empty_disk);
             !self.is_dkron_v3() || (!has_empty_disk && self.is_at_raft_address(server))
         };
@@ -47,30 +47,32 @@ impl ClusterView {
     /// members or is waiting with an empty disk. No server can then have missed a membership change.
     pub fn all_agree_on_members(&self) -> bool {
         let members = &self.marker.members;
-        let has_same_members = |configuration: &[Server]| {
-            configuration.len() == members.len() && configuration.iter().all(|server| lists(members, &server.id))
+        let has_same_members = |configuration: &[RaftServer]| {
+            configuration.len() == members.len()
+                && configuration.iter().all(|server| contains_server(members, &server.id))
         };
         let agrees = |peer: &Peer| {
             peer.is_waiting_with_empty_disk()
                 || (peer.has_raft_state() && peer.raft_configuration().is_some_and(has_same_members))
         };
-        members.len() == self.peers.len() + 1 && self.peers().all(|peer| lists(members, peer.node()) && agrees(peer))
+        members.len() == self.peers.len() + 1
+            && self.peers().all(|peer| contains_server(members, peer.node()) && agrees(peer))
     }
 
     /// The configuration for `peers.json`: the survivors that every peer with Raft state lists, at their current IPs.
     ///
     /// Using the intersection of the configurations makes all survivors arrive at the same list.
-    pub fn recovery_configuration(&self) -> Vec<Server> {
+    pub fn recovery_configuration(&self) -> Vec<RaftServer> {
         let peer_configurations: Vec<_> =
             self.peers().filter(|peer| peer.has_raft_state()).filter_map(Peer::raft_configuration).collect();
-        let with_current_address = |server: &Server| match self.current_ip(&server.id) {
+        let with_current_address = |server: &RaftServer| match self.current_ip(&server.id) {
             Some(ip) => {
-                Server { address: SocketAddr::new(ip, self.local.rpc_port).to_string().into(), ..server.clone() }
+                RaftServer { address: SocketAddr::new(ip, self.local.rpc_port).to_string().into(), ..server.clone() }
             }
             None => server.clone(),
         };
         self.survivors(&self.marker.members)
-            .filter(|server| peer_configurations.iter().all(|configuration| lists(configuration, &server.id)))
+            .filter(|server| peer_configurations.iter().all(|configuration| contains_server(configuration, &server.id)))
             .map(with_current_address)
             .collect()
     }
@@ -83,7 +85,7 @@ impl ClusterView {
     pub fn can_recover(&self) -> bool {
         let recovered = self.recovery_configuration();
         // Raft changes one server at a time, so a configuration may have one survivor that the others do not list.
-        let is_within_one_change = |old: &[Server]| self.survivors(old).count() <= recovered.len() + 1;
+        let is_within_one_change = |old: &[RaftServer]| self.survivors(old).count() <= recovered.len() + 1;
         let agrees = |peer: &Peer| {
             let Some(configuration) = peer.raft_configuration().filter(|_| peer.has_raft_state()) else {
                 return peer.is_waiting_with_empty_disk();
@@ -99,7 +101,7 @@ impl ClusterView {
         let servers_with_state = peers_with_state + 1;
 
         self.keeps_all_committed_entries(&recovered)
-            && lists(&recovered, &self.local.node)
+            && contains_server(&recovered, &self.local.node)
             && is_within_one_change(&self.marker.members)
             && other_ids().all(|id| self.peer(id).is_some_and(agrees))
             && servers_with_state >= majority(recovered.len())
@@ -107,7 +109,7 @@ impl ClusterView {
 
     /// Whether no committed entry can exist only on members that were scaled away. That is so if there are no such
     /// members, or if a server in the `recovered` configuration has a complete log.
-    fn keeps_all_committed_entries(&self, recovered: &[Server]) -> bool {
+    fn keeps_all_committed_entries(&self, recovered: &[RaftServer]) -> bool {
         let reports_complete_log = |id: &Name| self.peer(id).and_then(Peer::state).is_some_and(|state| state.complete);
         let members = &self.marker.members;
         self.has_complete_log

@@ -10,14 +10,14 @@
 
 use std::net::SocketAddr;
 
-use super::action::{Action, Launch, Prepare};
+use super::action::{Action, DiskPreparation, Launch};
 use super::cluster_view::{ClusterView, Peer, ordinal};
 use super::input::Storage;
-use super::reason::{self, Reason, Why};
+use super::reason::{self, Reason, StartMode};
 use super::supervise::DkronProcess;
 use super::wait::StartupWait;
-use super::{Procedure, Stage, times};
-use crate::common::protocol::state::{Disk, Name, Phase, Server, lists};
+use super::{Stage, StateMachine, times};
+use crate::common::protocol::state::{DiskState, Name, Phase, RaftServer, contains_server};
 
 enum StartupDecision {
     /// Keep waiting, and report this reason.
@@ -26,10 +26,10 @@ enum StartupDecision {
     WaitSilently,
     /// Ask the leader at this address to remove this server's old Raft entry.
     RemoveOldEntry(SocketAddr),
-    Start(Why),
+    Start(StartMode),
 }
 
-impl Procedure {
+impl StateMachine {
     /// Starts dkron, or reports what the start is waiting for.
     pub(super) fn advance_startup(&mut self) {
         let Stage::Waiting(wait) = &mut self.stage else { return };
@@ -38,53 +38,53 @@ impl Procedure {
             StartupDecision::Wait(reason) => self.set_reason(reason),
             StartupDecision::RemoveOldEntry(address) => {
                 wait.removal_requested = Some(self.view.now.at);
-                self.actions.push(Action::RemovePeer { at: address, id: self.view.local.node.clone() });
+                self.actions.push(Action::RemovePeer { leader: address, id: self.view.local.node.clone() });
             }
             StartupDecision::Start(mode) => self.start_dkron(mode),
         }
     }
 
-    fn start_dkron(&mut self, mode: Why) {
+    fn start_dkron(&mut self, mode: StartMode) {
         // Only a successful removal allows the Raft state to be discarded. A leader that could not remove this server
         // may have lost its quorum, and may need this server's log.
         let was_removed = matches!(&self.stage, Stage::Waiting(wait) if wait.removal_succeeded == Some(true));
         let view = &mut self.view;
-        let mut launch = Launch { join: view.join_addresses(), expect: None, disk: Prepare::Keep };
+        let mut launch = Launch { join: view.join_addresses(), bootstrap_expect: None, disk: DiskPreparation::Keep };
         match &mode {
-            Why::Bootstrap => {
-                view.marker.owner.cluster_id.clone_from(&view.local.new_id);
+            StartMode::Bootstrap => {
+                view.marker.owner.cluster_id.clone_from(&view.local.new_cluster_id);
                 view.marker.members = vec![view.local_raft_entry()];
-                view.disk = Disk::State;
-                launch.expect = Some(1);
+                view.disk = DiskState::HasRaftState;
+                launch.bootstrap_expect = Some(1);
             }
-            Why::Join(_) if view.has_raft_state() && (was_removed || view.is_raft_state_obsolete()) => {
+            StartMode::Join(_) if view.has_raft_state() && (was_removed || view.is_raft_state_obsolete()) => {
                 view.forget_raft_state();
-                launch.disk = Prepare::MoveAside;
+                launch.disk = DiskPreparation::MoveAside;
             }
-            Why::Recover(servers) => {
+            StartMode::Recover(servers) => {
                 view.marker.members.clone_from(servers);
-                launch.disk = Prepare::Recover(servers.clone());
+                launch.disk = DiskPreparation::WritePeersJson(servers.clone());
             }
-            Why::Join(_) | Why::Elect | Why::Vote => {}
+            StartMode::Join(_) | StartMode::Elect | StartMode::Vote => {}
         }
         if !view.has_raft_state() && view.local.storage == Storage::Persistent {
             // If these peers are scaled away before this server becomes a member, it must not bootstrap a new cluster.
-            view.marker.elsewhere =
+            view.marker.peers_with_state =
                 view.peers().filter(|peer| peer.has_raft_state()).map(|peer| peer.name.pod.clone()).collect();
         }
         // Serving peers may elect a leader and commit entries from now on, with or without this server.
-        let loses_complete_flag = view.marker.complete && view.has_serving_peer();
+        let loses_complete_flag = view.marker.has_complete_log && view.has_serving_peer();
         if loses_complete_flag {
-            view.marker.complete = false;
+            view.marker.has_complete_log = false;
         }
         view.raft = None;
         self.dkron = DkronProcess::new(view.now.at, mode.clone());
 
         // The marker file must be on disk before dkron starts, so that a crash cannot leave the two inconsistent.
-        let must_write_marker = launch.expect.is_some()
-            || launch.disk != Prepare::Keep
+        let must_write_marker = launch.bootstrap_expect.is_some()
+            || launch.disk != DiskPreparation::Keep
             || loses_complete_flag
-            || !view.marker.elsewhere.is_empty();
+            || !view.marker.peers_with_state.is_empty();
         if must_write_marker {
             self.write_marker();
         }
@@ -108,7 +108,7 @@ impl ClusterView {
             return StartupDecision::WaitSilently;
         }
         if let Some(mismatch) = self.foreign_raft_state() {
-            return StartupDecision::Wait(Reason::DiskOfAnother(mismatch));
+            return StartupDecision::Wait(Reason::ForeignRaftState(mismatch));
         }
         if let Some(leader) = self.leader().filter(|leader| leader.name != self.local.node) {
             return self.join_leader(&leader.name, wait);
@@ -130,9 +130,9 @@ impl ClusterView {
             || self.peers().any(Peer::has_raft_state)
             || self.scaled_away_pods_with_state().next().is_some();
         match decision {
-            StartupDecision::Wait(Reason::Servers(descriptions) | Reason::Members(descriptions))
-                if cluster_exists && waited >= times::LEADERLESS_TIMEOUT =>
-            {
+            StartupDecision::Wait(
+                Reason::WaitingForServers(descriptions) | Reason::WaitingForMembers(descriptions),
+            ) if cluster_exists && waited >= times::LEADERLESS_TIMEOUT => {
                 StartupDecision::Wait(Reason::NoLeader(descriptions))
             }
             decision => decision,
@@ -142,7 +142,7 @@ impl ClusterView {
     /// Decides the startup when another server is the leader.
     fn join_leader(&self, leader: &Name, wait: &StartupWait) -> StartupDecision {
         if let Some(ip) = self.name_conflict() {
-            return StartupDecision::Wait(Reason::NameTaken(ip));
+            return StartupDecision::Wait(Reason::NameConflict(ip));
         }
         // Remove our old Raft entry before rejoining. A voter with an empty log could help elect a stale leader, and
         // dkron 3 would keep dialing our previous IP address. If the removal fails or times out, dkron starts anyway.
@@ -156,20 +156,22 @@ impl ClusterView {
                 _ => {}
             }
         }
-        StartupDecision::Start(Why::Join(leader.clone()))
+        StartupDecision::Start(StartMode::Join(leader.clone()))
     }
 
     /// Decides the startup when there is no leader and the local disk has Raft state.
     fn start_with_raft_state(&self, wait: &mut StartupWait) -> StartupDecision {
         let now = self.now.at;
         // A server that was removed from Raft has an older log than the others, so it lets them elect a leader first.
-        let was_removed =
-            self.peers().filter_map(Peer::raft_configuration).any(|servers| !lists(servers, &self.local.node));
+        let was_removed = self
+            .peers()
+            .filter_map(Peer::raft_configuration)
+            .any(|servers| !contains_server(servers, &self.local.node));
         let removed_for = wait.missing_from_peer_raft.track(was_removed, now);
         let defers_to_members = removed_for.is_some_and(|elapsed| elapsed < times::REMOVED_SERVER_START_DELAY);
         let needs_recovery = self.is_quorum_impossible();
         if defers_to_members || (needs_recovery && !self.can_recover()) {
-            return StartupDecision::Wait(Reason::Members(self.describe_missing_members()));
+            return StartupDecision::Wait(Reason::WaitingForMembers(self.describe_missing_members()));
         }
 
         // dkron only joins the peers that are serving when it starts, so servers that start at the same moment would
@@ -182,9 +184,9 @@ impl ClusterView {
         let first = if self.has_serving_peer() { None } else { self.peers().find(starts_before_us) };
         let waited_for_first = wait.peer_starts_first.track(first.is_some(), now);
         match first.filter(|_| waited_for_first < Some(times::STARTUP_TIMEOUT)) {
-            Some(first) => StartupDecision::Wait(Reason::Turn(first.name.pod.clone())),
-            None if needs_recovery => StartupDecision::Start(Why::Recover(self.recovery_configuration())),
-            None => StartupDecision::Start(Why::Elect),
+            Some(first) => StartupDecision::Wait(Reason::WaitingForFirstServer(first.name.pod.clone())),
+            None if needs_recovery => StartupDecision::Start(StartMode::Recover(self.recovery_configuration())),
+            None => StartupDecision::Start(StartMode::Elect),
         }
     }
 
@@ -198,7 +200,7 @@ impl ClusterView {
         // it.
         let is_bootstrapping = |peer: &&Peer| peer.state().is_some_and(|state| state.expecting && state.up);
         if let Some(peer) = self.peers().find(is_bootstrapping) {
-            return StartupDecision::Start(Why::Join(peer.name.pod.clone()));
+            return StartupDecision::Start(StartMode::Join(peer.name.pod.clone()));
         }
 
         // The lowest ordinal bootstraps. Empty uninjected peers are skipped, because they do not follow this rule.
@@ -208,39 +210,39 @@ impl ClusterView {
             self.peers().all(|peer| peer.is_uninjected_and_empty() || peer.is_waiting_with_empty_disk())
                 && self.scaled_away_pods_with_state().next().is_none();
         wait.can_bootstrap.track(is_lowest && all_are_empty && self.is_local_desired(), now);
-        if let Some(since) = wait.can_bootstrap.begun() {
+        if let Some(since) = wait.can_bootstrap.started_at() {
             // Uninjected peers get time for their own bootstrap. After that delay they have elected a leader or have
             // stalled, and they stop trying once a server with Raft state joins them.
             let delay = if has_uninjected_peer { times::ELECTION_WAIT_TIMEOUT } else { times::FAST_POLL_INTERVAL };
             let all_confirmed_twice =
                 self.peers().all(|peer| peer.polled_at.is_some_and(|polled_at| polled_at > since));
             return if all_confirmed_twice && now.since(since) >= delay {
-                StartupDecision::Start(Why::Bootstrap)
+                StartupDecision::Start(StartMode::Bootstrap)
             } else {
                 StartupDecision::WaitSilently
             };
         }
 
         if wait.vote_needed.track(self.is_empty_vote_needed(), now) >= Some(times::ELECTION_WAIT_TIMEOUT) {
-            return StartupDecision::Start(Why::Vote);
+            return StartupDecision::Start(StartMode::Vote);
         }
 
         if all_are_empty
             && !has_uninjected_peer
             && let Some(lowest) = self.peers().min_by_key(|peer| ordinal(&peer.name.pod))
         {
-            return StartupDecision::Wait(Reason::Turn(lowest.name.pod.clone()));
+            return StartupDecision::Wait(Reason::WaitingForFirstServer(lowest.name.pod.clone()));
         }
         let blocking_peers = self.peers().filter(|peer| !peer.is_waiting_with_empty_disk());
         let descriptions = blocking_peers
             .map(|peer| reason::describe_peer(peer, self.local.http_port))
             .chain(self.scaled_away_pods_with_state().map(reason::describe_scaled_away));
-        StartupDecision::Wait(Reason::Servers(descriptions.collect()))
+        StartupDecision::Wait(Reason::WaitingForServers(descriptions.collect()))
     }
 
     /// The pods that had Raft state when this server started with an empty disk, and that are no longer peers.
     fn scaled_away_pods_with_state(&self) -> impl Iterator<Item = &Name> {
-        self.marker.elsewhere.iter().filter(|pod| !self.peers.contains_key(*pod))
+        self.marker.peers_with_state.iter().filter(|pod| !self.peers.contains_key(*pod))
     }
 
     /// Describes, for the log, each other member in the marker file that is not serving.
@@ -255,14 +257,14 @@ impl ClusterView {
     }
 
     /// This server as an entry of a Raft configuration.
-    fn local_raft_entry(&self) -> Server {
+    fn local_raft_entry(&self) -> RaftServer {
         let address = self.local_address().map(|address| address.to_string().into()).unwrap_or_default();
-        Server { id: self.local.node.clone(), address, voter: true }
+        RaftServer { id: self.local.node.clone(), address, voter: true }
     }
 
     /// Treats the local disk as empty from now on. This does not change any file.
     pub fn forget_raft_state(&mut self) {
-        self.disk = Disk::Empty;
+        self.disk = DiskState::Empty;
         self.marker.members.clear();
         self.marker.owner.cluster_id = None;
     }

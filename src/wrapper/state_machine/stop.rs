@@ -18,16 +18,16 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::action::{Action, Launch, Prepare, TERMINATED};
+use super::action::{Action, DiskPreparation, Launch, SIGTERM_EXIT_CODE};
 use super::cluster_view::ClusterView;
 use super::full_stop::FullStop;
-use super::input::{Configuration, Outcome, Runs, Storage};
+use super::input::{Outcome, RaftConfiguration, RunCounts, Storage};
 use super::quorum::LeaveImpact;
-use super::reason::{Reason, Why};
+use super::reason::{Reason, StartMode};
 use super::supervise::DkronProcess;
-use super::{Procedure, Stage, times};
-use crate::common::moment::{Moment, Since};
-use crate::common::protocol::state::{Phase, lists};
+use super::{Stage, StateMachine, times};
+use crate::common::moment::{ConditionTimer, Moment};
+use crate::common::protocol::state::{Phase, contains_server};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum ShutdownStep {
@@ -67,9 +67,9 @@ pub struct Shutdown {
     /// dkron gets SIGTERM at this moment even if its leave has not finished.
     leave_deadline: Moment,
     /// Since when there has been no leader.
-    leaderless: Since,
+    leaderless: ConditionTimer,
     /// Since when dkron's API has not answered.
-    api_unreachable: Since,
+    api_unreachable: ConditionTimer,
     /// Set once it is clear that no server will remain.
     pub full_stop: Option<FullStop>,
 }
@@ -82,7 +82,7 @@ impl Shutdown {
     }
 }
 
-impl Procedure {
+impl StateMachine {
     /// Handles SIGTERM. Further signals are ignored.
     pub(super) fn begin_shutdown(&mut self) {
         let now = self.view.now.at;
@@ -90,7 +90,7 @@ impl Procedure {
             Stage::Stopping(_) | Stage::Exited => {}
             Stage::Waiting(_) => {
                 self.set_reason(Reason::Stopping);
-                self.exit(TERMINATED);
+                self.exit(SIGTERM_EXIT_CODE);
             }
             Stage::Running => {
                 self.set_reason(Reason::Stopping);
@@ -98,7 +98,7 @@ impl Procedure {
                 let step =
                     if self.signalled_at.is_some() { ShutdownStep::Terminate } else { ShutdownStep::WaitUntilSafe };
                 self.stage = Stage::Stopping(Shutdown { since: now, step_started: now, step, ..Shutdown::default() });
-                self.actions.push(Action::Look);
+                self.actions.push(Action::PollNow);
             }
         }
     }
@@ -147,7 +147,7 @@ impl Procedure {
             }
             ShutdownStep::RemoveFromRaft => match self.view.leader_address() {
                 Some(address) => {
-                    self.actions.push(Action::RemovePeer { at: address, id: self.view.local.node.clone() });
+                    self.actions.push(Action::RemovePeer { leader: address, id: self.view.local.node.clone() });
                 }
                 None => self.enter_step(ShutdownStep::WaitUntilSafe),
             },
@@ -194,12 +194,12 @@ impl Procedure {
             return self.advance_full_stop(out_of_time);
         }
         if out_of_time {
-            return self.terminate_without_leave(Reason::GraceOver);
+            return self.terminate_without_leave(Reason::StopForced);
         }
         if let Some(unreachable_for) = shutdown.api_unreachable.track(view.local_dkron.is_none(), now) {
             // A dkron that exits without a leave blocks its node name, so it gets time to start or to recover.
             if unreachable_for >= times::STARTUP_TIMEOUT {
-                self.terminate_without_leave(Reason::Silent);
+                self.terminate_without_leave(Reason::CannotLeave);
             }
             return;
         }
@@ -221,12 +221,12 @@ impl Procedure {
         match impact {
             LeaveImpact::Unknown => return self.refresh_raft(times::RAFT_POLL_INTERVAL),
             LeaveImpact::BreaksQuorum { .. } if elapsed >= self.view.shutdown_wait_limit() => {
-                return self.terminate_without_leave(Reason::GraceOver);
+                return self.terminate_without_leave(Reason::StopForced);
             }
             LeaveImpact::BreaksQuorum { remaining, required } => {
                 // DKHA-304 is not reported at once, because a peer that has just restarted will count in a moment.
                 if elapsed >= times::PROPAGATION_DELAY {
-                    self.set_reason(Reason::Holding(remaining, required));
+                    self.set_reason(Reason::WaitingForQuorum { remaining, required });
                 }
                 // Removing a server that was scaled away can lower the quorum enough for this one to leave.
                 self.remove_surplus_server();
@@ -262,7 +262,7 @@ impl Procedure {
     }
 
     /// Handles the response of `/v1/busy`.
-    pub(super) fn on_runs_counted(&mut self, runs: Outcome<Runs>) {
+    pub(super) fn on_runs_counted(&mut self, runs: Outcome<RunCounts>) {
         // A server that leaves as the leader keeps Raft running until its runs end. SIGTERM would cut that short, and
         // dkron would still wait for its local runs, but drop their results.
         let may_have_local_runs = !runs.as_ref().is_ok_and(|runs| runs.local == 0);
@@ -317,11 +317,12 @@ impl Procedure {
 
     /// Repeats the shutdown with a new dkron process if the leader lists this server again. If the leader does not, or
     /// its configuration could not be read, dkron is stopped for good.
-    pub(super) fn finish_removal_check(&mut self, response: &Outcome<Configuration>) {
+    pub(super) fn finish_removal_check(&mut self, response: &Outcome<RaftConfiguration>) {
         let Stage::Stopping(shutdown) = &mut self.stage else { return };
-        shutdown.was_readded = response.as_ref().is_ok_and(|raft| lists(&raft.servers, &self.view.local.node));
+        shutdown.was_readded =
+            response.as_ref().is_ok_and(|raft| contains_server(&raft.servers, &self.view.local.node));
         if shutdown.was_readded {
-            self.set_reason(Reason::TakenUpAgain);
+            self.set_reason(Reason::ReaddedWhileLeaving);
             self.enter_step(ShutdownStep::Restart);
             self.terminate_dkron();
         } else {
@@ -334,11 +335,11 @@ impl Procedure {
         if !matches!(&self.stage, Stage::Stopping(shutdown) if shutdown.step == ShutdownStep::Restart) {
             return self.exit(code);
         }
-        self.dkron = DkronProcess::new(self.view.now.at, Why::Elect);
+        self.dkron = DkronProcess::new(self.view.now.at, StartMode::Elect);
         self.actions.push(Action::Start(Launch {
             join: self.view.join_addresses(),
-            expect: None,
-            disk: Prepare::Keep,
+            bootstrap_expect: None,
+            disk: DiskPreparation::Keep,
         }));
         self.enter_step(ShutdownStep::WaitUntilSafe);
     }
@@ -379,7 +380,8 @@ impl ClusterView {
         }
         let will_be_recreated = desired_wait_is_over && self.is_local_desired();
         // A peer that has announced a recovery restart is not terminating, and will be back shortly.
-        let all_peers_stop = self.peers().all(|peer| self.is_stopping(peer) && peer.phase() != Some(Phase::Going));
+        let all_peers_stop =
+            self.peers().all(|peer| self.is_stopping(peer) && peer.phase() != Some(Phase::AboutToRestart));
         let election_is_hopeless =
             leaderless_for.is_some_and(|elapsed| !self.has_serving_peer() || elapsed >= times::ELECTION_WAIT_TIMEOUT);
         let keeps_disk = self.local.storage == Storage::Persistent;

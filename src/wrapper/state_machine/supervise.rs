@@ -7,11 +7,11 @@ use super::action::Action;
 use super::cluster_view::{ClusterView, Peer};
 use super::drain::Dispatches;
 use super::liveness::Liveness;
-use super::reason::{self, Cure, Reason, Why};
+use super::reason::{self, Reason, RestartCause, StartMode};
 use super::transfer::Transfer;
 use super::wait::StartupWait;
-use super::{Procedure, Stage, times};
-use crate::common::moment::{Moment, Since};
+use super::{Stage, StateMachine, times};
+use crate::common::moment::{ConditionTimer, Moment};
 
 /// The wrapper exits when dkron has crashed this many times within [`times::CRASH_WINDOW`].
 const CRASH_LIMIT: usize = 5;
@@ -21,43 +21,43 @@ const CRASH_LIMIT: usize = 5;
 pub struct DkronProcess {
     started_at: Moment,
     /// `None` before the first start.
-    start_mode: Option<Why>,
+    start_mode: Option<StartMode>,
     /// The API of this process has answered at least once.
     pub has_served: bool,
     /// This process has known a leader at least once.
     pub has_known_leader: bool,
     /// Since when the peers have not seen this server alive in Serf.
-    pub unseen_by_peers: Since,
+    pub unseen_by_peers: ConditionTimer,
     /// Since when `/health` has been failing.
-    unhealthy: Since,
+    unhealthy: ConditionTimer,
     /// Since when there has been no leader, with a Raft configuration that cannot reach quorum.
-    quorum_impossible: Since,
+    quorum_impossible: ConditionTimer,
     /// Since when this process has known no leader.
-    leaderless: Since,
+    leaderless: ConditionTimer,
     /// Since when there has been no leader, with an empty local Raft configuration.
-    empty_raft: Since,
+    empty_raft: ConditionTimer,
     /// Since when the Raft configuration has listed a server that was scaled away. Only tracked on the leader.
-    pub surplus_server: Since,
+    pub surplus_server: ConditionTimer,
     /// Since when this server's phase has announced a recovery restart to the peers.
-    pub restart_announced: Since,
+    pub restart_announced: ConditionTimer,
     pub transfer: Transfer,
     pub dispatches: Dispatches,
     pub liveness: Liveness,
 }
 
-impl Procedure {
+impl StateMachine {
     /// Checks a running dkron that has not been signalled, and begins a recovery restart if it needs one.
     pub(super) fn supervise(&mut self) {
         let now = self.view.now.at;
         if self.view.local_dkron.is_none() {
             if self.dkron.has_served {
-                self.set_reason(Reason::Unreachable);
+                self.set_reason(Reason::ApiUnreachable);
             }
             return;
         }
         if !self.dkron.has_served {
             self.dkron.has_served = true;
-            self.log(Reason::Serves(now.since(self.dkron.started_at)));
+            self.log(Reason::ApiUp(now.since(self.dkron.started_at)));
         }
         self.dkron.has_known_leader |= self.view.local_knows_leader();
 
@@ -68,19 +68,19 @@ impl Procedure {
         let membership = self.dkron.track_membership(&self.view);
         let restart_cause = self.dkron.check_for_restart(&self.view, self.last_restart);
         // Of the servers that need a restart, only an unhealthy one is still a working member that can forward results.
-        if restart_cause == Some(Cure::Unhealthy) {
+        if restart_cause == Some(RestartCause::Unhealthy) {
             self.retry_lost_election();
-            if !self.drain(self.dkron.restart_announced.lasts(now).unwrap_or_default()) {
+            if !self.drain(self.dkron.restart_announced.elapsed(now).unwrap_or_default()) {
                 return;
             }
         }
         self.set_reason(membership);
         if let Some(cause) = restart_cause {
-            if cause == Cure::Empty {
+            if cause == RestartCause::EmptyRaft {
                 self.view.forget_raft_state();
             }
             self.last_restart = Some(now);
-            self.set_reason(Reason::Cured(cause));
+            self.set_reason(Reason::Restarting(cause));
             self.terminate_dkron();
         }
     }
@@ -88,7 +88,7 @@ impl Procedure {
     /// Sends SIGTERM to dkron. What happens after its exit depends on the stage.
     pub(super) fn terminate_dkron(&mut self) {
         self.signalled_at = Some(self.view.now.at);
-        self.actions.push(Action::Term);
+        self.actions.push(Action::Terminate);
     }
 
     /// Handles the exit of dkron. Unless the wrapper is shutting down or gives up, the startup rules apply again.
@@ -97,7 +97,7 @@ impl Procedure {
         let has_crashed = self.signalled_at.take().is_none();
         self.view.local_dkron = None;
         self.view.raft = None;
-        self.actions.push(Action::EndPlugins);
+        self.actions.push(Action::KillPlugins);
         if matches!(self.stage, Stage::Stopping(_)) {
             return self.on_dkron_exited_during_shutdown(code);
         }
@@ -107,11 +107,11 @@ impl Procedure {
             let earlier_crashes = self.crashes.len() as u64;
             self.crashes.push(now);
             if self.crashes.len() >= CRASH_LIMIT {
-                self.set_reason(Reason::DiesAlways(code));
+                self.set_reason(Reason::CrashLooping(code));
                 return self.exit(code);
             }
             let backoff = Duration::from_secs(2 * earlier_crashes);
-            self.set_reason(Reason::Died(code, backoff));
+            self.set_reason(Reason::Crashed { code, backoff });
             wait.backoff_until = Some(now + backoff);
         }
         self.stage = Stage::Waiting(wait);
@@ -119,13 +119,13 @@ impl Procedure {
 }
 
 impl DkronProcess {
-    pub fn new(started_at: Moment, start_mode: Why) -> Self {
+    pub fn new(started_at: Moment, start_mode: StartMode) -> Self {
         Self { started_at, start_mode: Some(start_mode), ..Self::default() }
     }
 
     /// Whether this process was started to bootstrap a cluster, and has not known a leader yet.
     pub fn is_bootstrapping(&self) -> bool {
-        self.start_mode == Some(Why::Bootstrap) && !self.has_known_leader
+        self.start_mode == Some(StartMode::Bootstrap) && !self.has_known_leader
     }
 
     /// Updates `leaderless`, and returns the reason that describes this server's relation to the leader.
@@ -134,33 +134,33 @@ impl DkronProcess {
         let is_overdue = leaderless_for >= Some(times::LEADERLESS_TIMEOUT);
         match view.leader().map(|leader| leader.name.clone()) {
             Some(leader) if is_overdue => Reason::NoLeader(vec![reason::describe_unfollowed_leader(&leader)]),
-            Some(leader) if leaderless_for.is_some() => Reason::Apart(leader),
-            Some(leader) if view.is_voter() => Reason::Follows(leader),
-            Some(leader) => Reason::Unlisted(leader),
+            Some(leader) if leaderless_for.is_some() => Reason::NotFollowingLeader(leader),
+            Some(leader) if view.is_voter() => Reason::ActiveVoter(leader),
+            Some(leader) => Reason::NotInRaft(leader),
             None if is_overdue => Reason::NoLeader(view.describe_missing_members()),
-            None => Reason::Unled,
+            None => Reason::WaitingForElection,
         }
     }
 
     /// Updates the fault timers, and returns the cause of a recovery restart if one is due now.
     ///
     /// The two faults checked here only occur without a leader, so their restarts need no coordination with the peers.
-    fn check_for_restart(&mut self, view: &ClusterView, last_restart: Option<Moment>) -> Option<Cure> {
+    fn check_for_restart(&mut self, view: &ClusterView, last_restart: Option<Moment>) -> Option<RestartCause> {
         let now = view.now.at;
         // An empty Raft configuration is expected on a server that was started to vote, while a peer with Raft state
         // can still win. It is also fine if there is a leader, which adds this server within a minute.
-        let is_voting = self.start_mode == Some(Why::Vote) && view.serving_peers().any(Peer::has_raft_state);
+        let is_voting = self.start_mode == Some(StartMode::Vote) && view.serving_peers().any(Peer::has_raft_state);
         let is_raft_empty = view.raft.as_ref().is_some_and(|raft| !raft.from_leader && raft.servers.is_empty());
         let is_leaderless = view.leader().is_none();
         let empty_for = self.empty_raft.track(is_raft_empty && !is_voting && is_leaderless, now);
         if empty_for >= Some(times::ELECTION_WAIT_TIMEOUT) {
-            return Some(Cure::Empty);
+            return Some(RestartCause::EmptyRaft);
         }
 
         let impossible_for = self.quorum_impossible.track(is_leaderless && view.is_quorum_impossible(), now);
         let timeout = if view.is_dkron_v3() { times::ELECTION_WAIT_TIMEOUT } else { times::LEADERLESS_TIMEOUT };
         if impossible_for >= Some(timeout) {
-            return Some(Cure::Stranded);
+            return Some(RestartCause::QuorumImpossible);
         }
         self.check_for_coordinated_restart(view, last_restart)
     }
@@ -169,7 +169,11 @@ impl DkronProcess {
     ///
     /// Such a restart must not break the quorum, and happens on one server at a time. It is announced to the peers
     /// first, so that two servers that decide at the same moment notice each other.
-    fn check_for_coordinated_restart(&mut self, view: &ClusterView, last_restart: Option<Moment>) -> Option<Cure> {
+    fn check_for_coordinated_restart(
+        &mut self,
+        view: &ClusterView,
+        last_restart: Option<Moment>,
+    ) -> Option<RestartCause> {
         let now = view.now.at;
         let unseen_for = self.unseen_by_peers.track(view.is_unseen(), now);
         let unhealthy_for = self.unhealthy.track(view.local_dkron.as_ref().is_some_and(|dkron| dkron.unhealthy), now);
@@ -184,9 +188,9 @@ impl DkronProcess {
         let restarts_last = has_raft_leader || view.is_reference_server();
         let unseen_timeout = if restarts_last { times::UNSEEN_TIMEOUT * 2 } else { times::UNSEEN_TIMEOUT };
         let cause = if unseen_for >= Some(unseen_timeout) {
-            Some(Cure::Unseen)
+            Some(RestartCause::UnseenByPeers)
         } else if unhealthy_for >= Some(times::UNHEALTHY_TIMEOUT) {
-            Some(Cure::Unhealthy)
+            Some(RestartCause::Unhealthy)
         } else {
             None
         };

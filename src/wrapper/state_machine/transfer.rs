@@ -16,7 +16,7 @@ use super::action::Action;
 use super::cluster_view::{ClusterView, Peer, majority, ordinal};
 use super::input::LogPosition;
 use super::reason::Reason;
-use super::{Procedure, times};
+use super::{StateMachine, times};
 use crate::common::moment::{Moment, millis};
 use crate::common::protocol::state::Name;
 
@@ -113,7 +113,7 @@ impl Transfer {
     }
 }
 
-impl Procedure {
+impl StateMachine {
     /// Advances the transfer while this server leads. Returns false once it has been given up.
     pub(super) fn transfer_leadership(&mut self) -> bool {
         let now = self.view.now;
@@ -125,7 +125,7 @@ impl Procedure {
         transfer.election = None;
         transfer.followers = self.view.transfer_targets();
         let waited = now.at.since(*transfer.started.get_or_insert(now.at));
-        if !TRANSFER_WINDOW.contains(&now.in_second) {
+        if !TRANSFER_WINDOW.contains(&now.subsec_millis) {
             transfer.pause = None;
             return true;
         }
@@ -168,7 +168,7 @@ impl Procedure {
 
     /// Handles a target that did not accept the request. There is no election to wait for, so the next one is asked.
     pub(super) fn on_transfer_rejected(&mut self, error: Name) {
-        self.log(Reason::Failed("requesting a leadership transfer", error));
+        self.log(Reason::RequestFailed { operation: "requesting a leadership transfer", error });
         let transfer = &mut self.dkron.transfer;
         transfer.election = None;
         transfer.next_round = self.view.now.at + times::FAST_POLL_INTERVAL;
@@ -187,7 +187,8 @@ impl Procedure {
         if now >= transfer.next_read {
             transfer.next_read = now + times::TRANSFER_ROUND_TIMEOUT;
             let servers = transfer.followers.iter().copied().chain(self.view.local_address());
-            self.actions.push(Action::ReadLogs(servers.filter(|server| *server != last).chain([last]).collect()));
+            self.actions
+                .push(Action::ReadLogPositions(servers.filter(|server| *server != last).chain([last]).collect()));
         }
     }
 
@@ -203,8 +204,8 @@ impl Procedure {
         transfer.election =
             transfer.log_position(target).map(|log| Election { candidate: target, term: log.term.saturating_add(1) });
         transfer.next_round = now + times::TRANSFER_ROUND_TIMEOUT;
-        self.set_reason(Reason::HandingOver(target));
-        self.actions.push(Action::HandOver(target));
+        self.set_reason(Reason::TransferringLeadership(target));
+        self.actions.push(Action::TransferLeadership(target));
     }
 }
 

@@ -39,14 +39,14 @@ impl ApiResponse {
 }
 
 /// A blocking API client for one user.
-pub struct Api {
+pub struct ApiClient {
     runtime: Runtime,
     client: kube::Client,
 }
 
-impl Api {
+impl ApiClient {
     /// Creates a client that uses the kubeconfig of `kubectl`.
-    pub fn of(kubectl: &Kubectl) -> Result<Self> {
+    pub fn for_user_of(kubectl: &Kubectl) -> Result<Self> {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
         let kubeconfig = Kubeconfig::read_from(&kubectl.kubeconfig)?;
         let client = runtime.block_on(async {

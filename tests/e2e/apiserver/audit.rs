@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RequestCounts {
     /// Reads and writes other than watches.
-    pub others: u32,
+    pub non_watches: u32,
     pub watches: u32,
 }
 
@@ -61,7 +61,7 @@ impl AuditLog {
             let is_start = entry["stage"] == "ResponseStarted";
             match (is_watch, is_start) {
                 (true, true) => counts.watches += 1,
-                (false, false) => counts.others += 1,
+                (false, false) => counts.non_watches += 1,
                 _ => {}
             }
         }

@@ -23,7 +23,7 @@ use crate::webhook::Webhook;
 
 /// How long to wait for a controller to act, or for a watch to deliver a change. Either takes less than a second on an
 /// idle machine.
-pub const CONTROLLERS_ACT_WITHIN: Duration = Duration::from_secs(30);
+pub const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The control plane and the webhook that all scenarios of a run share.
 ///
@@ -34,7 +34,7 @@ pub struct Cluster {
     webhook: Webhook,
     control_plane: ControlPlane,
     /// A second control plane without dkron-ha, started on first use by a scenario that tests installation.
-    bare: OnceLock<ControlPlane>,
+    bare_control_plane: OnceLock<ControlPlane>,
     assets_dir: PathBuf,
     installation: Installation,
     _directory: TempDir,
@@ -49,19 +49,19 @@ impl Cluster {
         let kubectl = control_plane.kubectl();
         let directory = tempfile::Builder::new().prefix("dkron-ha-installation-").tempdir()?;
         let installation = Installation::apply(kubectl, directory.path()).context("installing dkron-ha")?;
-        let webhook = Webhook::start(&installation.certificates, &installation.kubeconfig)?;
+        let webhook = Webhook::start(&installation.cert_dir, &installation.kubeconfig)?;
         installation.register(kubectl, webhook.port())?;
         let cluster = Self {
             webhook,
             control_plane,
-            bare: OnceLock::new(),
+            bare_control_plane: OnceLock::new(),
             assets_dir: assets_dir.to_owned(),
             installation,
             _directory: directory,
             next_namespace_number: AtomicUsize::default(),
             notes: Mutex::default(),
         };
-        cluster.opted_in("first")?.wait_until_opted_in()?;
+        cluster.new_opted_in_namespace("first")?.wait_until_opted_in()?;
         Ok(cluster)
     }
 
@@ -70,19 +70,19 @@ impl Cluster {
     }
 
     /// A second control plane with nothing installed. A scenario must uninstall whatever it installs there.
-    pub fn bare(&self) -> Result<&ControlPlane> {
-        if let Some(bare) = self.bare.get() {
+    pub fn bare_control_plane(&self) -> Result<&ControlPlane> {
+        if let Some(bare) = self.bare_control_plane.get() {
             return Ok(bare);
         }
         let started =
             ControlPlane::start_additional(&self.assets_dir, "bare").context("starting a bare control plane")?;
-        Ok(self.bare.get_or_init(|| started))
+        Ok(self.bare_control_plane.get_or_init(|| started))
     }
 
     /// Helm, connected to the bare control plane. If Helm was not built, [`crate::main`] skips the chart scenarios.
     pub fn helm(&self) -> Result<Helm> {
         let program = Assets::in_directory(&self.assets_dir)?.helm.context("helm is not in KUBE_ASSETS")?;
-        Ok(Helm::new(program, self.bare()?.kubectl()))
+        Ok(Helm::new(program, self.bare_control_plane()?.kubectl()))
     }
 
     pub fn installation(&self) -> &Installation {
@@ -98,7 +98,7 @@ impl Cluster {
     }
 
     /// Creates a namespace named `<prefix>-<number>` with these labels.
-    pub fn namespace(&self, prefix: &str, labels: &[(&str, &str)]) -> Result<Namespace> {
+    pub fn new_namespace(&self, prefix: &str, labels: &[(&str, &str)]) -> Result<Namespace> {
         let name = format!("{prefix}-{}", self.next_namespace_number.fetch_add(1, Ordering::Relaxed));
         self.create_namespace(&name, labels)?;
         Ok(Namespace { kubectl: self.kubectl().in_namespace(&name)?, name })
@@ -106,9 +106,9 @@ impl Cluster {
 
     /// Creates a namespace named `<prefix>-<number>` that is labelled for injection, and each ServiceAccount that its
     /// dkron pods need.
-    pub fn opted_in(&self, prefix: &str) -> Result<Namespace> {
-        let namespace = self.namespace(prefix, &[(INJECTION, INJECTION_ENABLED)])?;
-        self.create_accounts(&namespace.name)?;
+    pub fn new_opted_in_namespace(&self, prefix: &str) -> Result<Namespace> {
+        let namespace = self.new_namespace(prefix, &[(INJECTION, INJECTION_ENABLED)])?;
+        self.create_service_accounts(&namespace.name)?;
         Ok(namespace)
     }
 
@@ -117,7 +117,7 @@ impl Cluster {
         let labels: BTreeMap<_, _> = labels.iter().copied().collect();
         let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name, "labels": labels}});
         self.kubectl().apply(&namespace.to_string(), &[])?.ok()?;
-        wait_until("the default ServiceAccount of a new namespace", CONTROLLERS_ACT_WITHIN, || {
+        wait_until("the default ServiceAccount of a new namespace", CONTROLLER_TIMEOUT, || {
             self.kubectl().find("serviceaccount", name, "default")
         })?;
         Ok(())
@@ -133,11 +133,11 @@ impl Cluster {
 
     /// Applies the output of `dkron-ha manifests --for-namespace`: each ServiceAccount of dkron pods, with its RBAC
     /// objects.
-    pub fn create_accounts(&self, namespace: &str) -> Result<()> {
+    pub fn create_service_accounts(&self, namespace: &str) -> Result<()> {
         let rendered = dkron_ha(&["manifests", "--for-namespace", namespace], "")?.ok()?.stdout;
         // The dkron-ha controller creates the same objects. If it creates one between kubectl's GET and POST, kubectl
         // fails with AlreadyExists, so apply again.
-        wait_until("the ServiceAccounts to be applied", CONTROLLERS_ACT_WITHIN, || {
+        wait_until("the ServiceAccounts to be applied", CONTROLLER_TIMEOUT, || {
             let applied = self.kubectl().apply(&rendered, &[])?;
             if applied.stderr.contains("(AlreadyExists)") { Ok(None) } else { applied.ok().map(Some) }
         })?;
@@ -151,23 +151,23 @@ impl Cluster {
         self.installation
             .register(self.kubectl(), self.webhook.port())
             .context("restoring the webhook configuration")?;
-        self.opted_in("answered-again")?.wait_until_opted_in()?;
+        self.new_opted_in_namespace("answered-again")?.wait_until_opted_in()?;
         outcome
     }
 
     /// Runs `scenario` with the webhook configuration deleted, so that the API server calls no webhook. Restores the
     /// configuration afterwards, even if the scenario fails.
-    pub fn while_unregistered<T>(&self, scenario: impl FnOnce() -> Result<T>) -> Result<T> {
+    pub fn without_webhook_config<T>(&self, scenario: impl FnOnce() -> Result<T>) -> Result<T> {
         let outcome = self.delete_webhook_config_and_run(scenario);
         self.installation
             .register(self.kubectl(), self.webhook.port())
             .context("restoring the webhook configuration")?;
-        self.opted_in("registered-again")?.wait_until_opted_in()?;
+        self.new_opted_in_namespace("registered-again")?.wait_until_opted_in()?;
         outcome
     }
 
     fn delete_webhook_config_and_run<T>(&self, scenario: impl FnOnce() -> Result<T>) -> Result<T> {
-        let probe = self.opted_in("unregistered")?;
+        let probe = self.new_opted_in_namespace("unregistered")?;
         probe.wait_until_opted_in()?;
         self.kubectl().run(&["delete", "mutatingwebhookconfiguration", "dkron-ha"], None)?.ok()?;
         probe.wait_until_rejected("ValidatingAdmissionPolicy 'dkron-ha-guard'")?;
@@ -175,7 +175,7 @@ impl Cluster {
     }
 
     fn disconnect_webhook_and_run<T>(&self, scenario: impl FnOnce() -> Result<T>) -> Result<T> {
-        let probe = self.opted_in("unanswered")?;
+        let probe = self.new_opted_in_namespace("unanswered")?;
         probe.wait_until_opted_in()?;
         self.kubectl().apply(&self.installation.rendered_webhook_config()?.to_string(), &[])?.ok()?;
         probe.wait_until_rejected("no endpoints available for service")?;
@@ -183,7 +183,7 @@ impl Cluster {
     }
 
     /// Adds a line to the summary that is printed after the last scenario.
-    pub fn note(&self, line: String) {
+    pub fn add_summary_note(&self, line: String) {
         self.notes.lock().unwrap_or_else(PoisonError::into_inner).push(line);
     }
 
@@ -193,7 +193,7 @@ impl Cluster {
 
     /// Stops the webhook and the control planes. Returns how long the shared control plane took to stop.
     pub fn stop(self) -> Result<Duration> {
-        let Self { webhook, control_plane, bare, .. } = self;
+        let Self { webhook, control_plane, bare_control_plane: bare, .. } = self;
         drop(webhook);
         bare.into_inner().map(ControlPlane::stop).transpose()?;
         control_plane.stop()

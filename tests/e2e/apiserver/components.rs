@@ -9,7 +9,7 @@ use anyhow::{Context, Result};
 use rcgen::KeyPair;
 
 use crate::audit::AuditLog;
-use crate::authority::{Authority, Pair, PairFiles};
+use crate::ca::{CertAndKey, CertFiles, TestCa};
 use crate::kubectl::kubeconfig;
 
 const LOOPBACK: Ipv4Addr = Ipv4Addr::LOCALHOST;
@@ -36,7 +36,7 @@ impl Ports {
 pub struct Files {
     directory: PathBuf,
     ca_file: PathBuf,
-    api_server: PairFiles,
+    api_server: CertFiles,
     account_key: PathBuf,
     account_public_key: PathBuf,
     /// Authenticates as a member of `system:masters`.
@@ -46,7 +46,7 @@ pub struct Files {
 
 impl Files {
     pub fn write(directory: &Path, ports: &Ports) -> Result<Self> {
-        let test_ca = Authority::new("control plane of the apiserver suite")?;
+        let test_ca = TestCa::new("control plane of the apiserver suite")?;
         let ca_file = directory.join("ca.crt");
         fs::write(&ca_file, test_ca.certificate()).context("writing the CA certificate")?;
         let api_server =
@@ -60,7 +60,7 @@ impl Files {
             .context("writing the ServiceAccount public key")?;
 
         let server = format!("https://{LOOPBACK}:{}", ports.api_server);
-        let write_kubeconfig = |user: &str, client_cert: Pair| {
+        let write_kubeconfig = |user: &str, client_cert: CertAndKey| {
             let path = directory.join(format!("{user}.kubeconfig"));
             fs::write(&path, kubeconfig(&server, &ca_file, user, &client_cert.write(directory, user)?))
                 .with_context(|| format!("writing the kubeconfig of {user}"))?;

@@ -15,9 +15,9 @@ use crate::assets::Assets;
 use crate::audit::AuditLog;
 use crate::components::{self, Files, Ports};
 use crate::kubectl::Kubectl;
-use crate::process::{Ended, Process};
+use crate::process::{Process, UnexpectedExit};
 use crate::stopwatch::Stopwatch;
-use crate::wait::{Overdue, wait_until};
+use crate::wait::{TimedOut, wait_until};
 
 const READY_TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -56,7 +56,7 @@ impl ControlPlane {
     fn start_with_retries(assets: &Assets, logs: &Path) -> Result<Self> {
         for _ in 1..MAX_START_ATTEMPTS {
             match Self::start_once(assets, logs) {
-                Err(error) if error.downcast_ref().is_some_and(Ended::for_a_taken_port) => {}
+                Err(error) if error.downcast_ref().is_some_and(UnexpectedExit::is_port_conflict) => {}
                 result => return result,
             }
         }
@@ -142,10 +142,10 @@ fn wait_for(processes: &mut [Process], what: &str, mut condition: impl FnMut() -
         Ok(condition()?.then_some(()))
     });
     result.map_err(|error| {
-        if !error.is::<Overdue>() {
+        if !error.is::<TimedOut>() {
             return error;
         }
-        let log_tails: String = processes.iter().map(Process::story).collect();
+        let log_tails: String = processes.iter().map(Process::log_tail).collect();
         anyhow!("{error}\n{log_tails}")
     })
 }

@@ -11,7 +11,7 @@ use serde_json::Value;
 use crate::command::Output;
 use crate::kubectl::Kubectl;
 
-pub const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/manifests");
+pub const CORPUS_DIR: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/manifests");
 
 /// Files that a plain `kubectl apply` refuses because of the very thing that they test, and the command to use instead.
 const SPECIAL_COMMANDS: &[(&str, &[&str])] = &[
@@ -22,7 +22,7 @@ const SPECIAL_COMMANDS: &[(&str, &[&str])] = &[
 ];
 
 /// The only file that the API server rejects, whichever command sends it.
-pub const REFUSED: &str = "reject-number-for-text.yaml";
+pub const INVALID_FILE: &str = "reject-number-for-text.yaml";
 
 /// The kubectl subcommand and flags with which a user would send this file.
 pub fn command_for(file: &Path) -> &'static [&'static str] {
@@ -30,24 +30,24 @@ pub fn command_for(file: &Path) -> &'static [&'static str] {
 }
 
 /// Every file that the API server accepts as valid, sorted by name.
-pub fn files() -> Result<Vec<PathBuf>> {
+pub fn valid_files() -> Result<Vec<PathBuf>> {
     let mut files = Vec::new();
-    for entry in fs::read_dir(FOLDER).with_context(|| format!("reading {FOLDER}"))? {
+    for entry in fs::read_dir(CORPUS_DIR).with_context(|| format!("reading {CORPUS_DIR}"))? {
         let path = entry?.path();
         let is_manifest = path.extension().is_some_and(|extension| extension == "yaml" || extension == "json");
-        if is_manifest && !path.ends_with(REFUSED) {
+        if is_manifest && !path.ends_with(INVALID_FILE) {
             files.push(path);
         }
     }
     files.sort();
     for (name, _) in SPECIAL_COMMANDS {
-        ensure!(files.iter().any(|file| file.ends_with(name)), "{name} is missing from {FOLDER}");
+        ensure!(files.iter().any(|file| file.ends_with(name)), "{name} is missing from {CORPUS_DIR}");
     }
     Ok(files)
 }
 
 /// Parses a manifest with dkron-ha's own parser. A List is replaced by its items.
-pub fn objects(text: &[u8]) -> Result<Vec<Value>> {
+pub fn parse_objects(text: &[u8]) -> Result<Vec<Value>> {
     let mut objects = Vec::new();
     for document in manifest::read(text)? {
         flatten(serde_json::from_str(&document.json)?, &mut objects)?;
@@ -78,7 +78,7 @@ pub fn send(kubectl: &Kubectl, command: &[&str], files: &[impl AsRef<Path>]) -> 
 pub fn namespaces(files: &[PathBuf]) -> Result<BTreeSet<String>> {
     let mut names = BTreeSet::new();
     for file in files {
-        let objects = objects(&fs::read(file)?).with_context(|| file.display().to_string())?;
+        let objects = parse_objects(&fs::read(file)?).with_context(|| file.display().to_string())?;
         names.extend(objects.iter().filter_map(|object| object["metadata"]["namespace"].as_str().map(str::to_owned)));
     }
     Ok(names)

@@ -10,12 +10,12 @@ const SERIES_PREFIX: &str = "dkron_ha_admission_requests_total{";
 /// Counts of admission requests. The API server repeats admission for a PATCH that conflicts with a concurrent change,
 /// so one request from a user may be counted twice.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Counts(BTreeMap<Labels, u64>);
+pub struct AdmissionCounts(BTreeMap<Labels, u64>);
 
 /// Label values by label name.
 type Labels = BTreeMap<String, String>;
 
-impl Counts {
+impl AdmissionCounts {
     /// Parses the body of a `/metrics` response.
     pub fn parse(metrics: &str) -> Result<Self> {
         let series = metrics.lines().filter_map(|line| line.strip_prefix(SERIES_PREFIX));
@@ -45,7 +45,7 @@ impl Counts {
     }
 
     /// The number of requests whose labels have all of these values.
-    pub fn with(&self, selector: &[(&str, &str)]) -> u64 {
+    pub fn matching(&self, selector: &[(&str, &str)]) -> u64 {
         let is_match = |labels: &Labels| {
             selector.iter().all(|(name, value)| labels.get(*name).is_some_and(|found| found == value))
         };
@@ -63,7 +63,7 @@ fn parse_series(rest: &str) -> Result<(Labels, u64)> {
     Ok((pairs.collect::<Result<_>>()?, count.trim().parse()?))
 }
 
-impl fmt::Display for Counts {
+impl fmt::Display for AdmissionCounts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let entries = self.0.iter().map(|(labels, count)| {
             let value = |name: &str| labels.get(name).map_or("?", String::as_str);

@@ -57,19 +57,19 @@ impl FaultProxy {
     }
 
     /// Stops forwarding data but keeps connections open, so that requests hang.
-    pub fn silence(&self) {
+    pub fn stall(&self) {
         self.shared.lock().mode = Mode::Stalled;
     }
 
     /// Closes all current and future connections, so that requests fail at once.
-    pub fn cut(&self) {
+    pub fn disconnect(&self) {
         let mut state = self.shared.lock();
         state.mode = Mode::Disconnected;
         close_all(&mut state.streams);
     }
 
     /// Closes the existing connections, and forwards new ones normally.
-    pub fn mend(&self) {
+    pub fn restore(&self) {
         let mut state = self.shared.lock();
         close_all(&mut state.streams);
         state.mode = Mode::Forwarding;
@@ -79,7 +79,7 @@ impl FaultProxy {
 impl Drop for FaultProxy {
     fn drop(&mut self) {
         self.shared.stopped.store(true, Ordering::SeqCst);
-        self.cut();
+        self.disconnect();
         // Wake the accept loop so that it sees the flag. If this fails, its thread runs until the test program exits.
         let _ = TcpStream::connect((Ipv4Addr::LOCALHOST, self.port));
     }

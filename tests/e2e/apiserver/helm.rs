@@ -36,7 +36,7 @@ impl Helm {
     pub fn template(&self, namespace: &str, values: &[&str]) -> Result<Vec<Value>> {
         let rendered =
             self.run(&[&["template", "dkron-ha", CHART, "--namespace", namespace], values].concat())?.ok()?;
-        let objects = corpus::objects(rendered.stdout.as_bytes())?;
+        let objects = corpus::parse_objects(rendered.stdout.as_bytes())?;
         ensure!(!objects.is_empty(), "helm template rendered no objects");
         Ok(objects)
     }

@@ -18,7 +18,7 @@ pub struct Installation {
     /// The objects in `rendered`, as kubectl parses them.
     pub objects: Vec<Value>,
     /// The directory with the webhook's certificate and key, and the CA that the webhook configuration trusts.
-    pub certificates: PathBuf,
+    pub cert_dir: PathBuf,
     /// Authenticates as the webhook's ServiceAccount.
     pub kubeconfig: PathBuf,
 }
@@ -38,7 +38,7 @@ impl Installation {
         // Give the local webhook process the credentials that its pod would have.
         let token = kubectl.run(&["create", "token", INSTALLATION, "-n", INSTALLATION], None)?.ok()?.stdout;
         let kubeconfig = kubectl.with_token(&token)?.kubeconfig;
-        Ok(Self { rendered, objects, certificates: cert_dir, kubeconfig })
+        Ok(Self { rendered, objects, cert_dir, kubeconfig })
     }
 
     /// The webhook configuration as rendered. It points at the Service, which has no endpoints in this cluster.
@@ -48,7 +48,7 @@ impl Installation {
     }
 
     /// The rendered webhook configuration, changed to call this loopback port instead of the Service.
-    pub fn registration(&self, port: u16) -> Result<Value> {
+    pub fn webhook_config_for_port(&self, port: u16) -> Result<Value> {
         let mut config = self.rendered_webhook_config()?.clone();
         let webhooks = config["webhooks"].as_array_mut().context("the webhook configuration has no webhooks")?;
         for webhook in webhooks {
@@ -62,7 +62,7 @@ impl Installation {
 
     /// Points the webhook configuration at this loopback port. The API server may take a moment to notice the change.
     pub fn register(&self, kubectl: &Kubectl, port: u16) -> Result<()> {
-        kubectl.apply(&self.registration(port)?.to_string(), &[])?.ok()?;
+        kubectl.apply(&self.webhook_config_for_port(port)?.to_string(), &[])?.ok()?;
         Ok(())
     }
 }

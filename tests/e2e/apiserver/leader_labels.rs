@@ -45,12 +45,12 @@ impl LeaderLabels {
     }
 
     /// The labels as of the latest watch event.
-    pub fn now(&self) -> LabelsByPod {
+    pub fn current(&self) -> LabelsByPod {
         self.lock_history().last().map(|latest| latest.labels.clone()).unwrap_or_default()
     }
 
     /// Waits until the latest labels satisfy `condition`. Returns the time of the watch event that reported them.
-    pub fn until(&self, timeout: Duration, condition: impl Fn(&LabelsByPod) -> bool) -> Result<Instant> {
+    pub fn wait_until(&self, timeout: Duration, condition: impl Fn(&LabelsByPod) -> bool) -> Result<Instant> {
         let started = Instant::now();
         loop {
             if let Some(latest) = self.lock_history().last()
@@ -60,14 +60,14 @@ impl LeaderLabels {
             }
             interrupt::check()?;
             if started.elapsed() > timeout {
-                bail!("timed out after {timeout:?} waiting for the leader labels; they are {:?}", self.now());
+                bail!("timed out after {timeout:?} waiting for the leader labels; they are {:?}", self.current());
             }
             thread::sleep(POLL_INTERVAL);
         }
     }
 
     /// The longest continuous period, up to now, in which more than one pod was labelled as the leader.
-    pub fn longest_doubt(&self) -> Duration {
+    pub fn longest_leader_overlap(&self) -> Duration {
         let history = self.lock_history();
         let now = Instant::now();
         let mut longest = Duration::ZERO;

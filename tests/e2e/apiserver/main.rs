@@ -13,29 +13,29 @@ mod components;
 mod control_plane;
 mod corpus;
 mod counts;
-mod difference;
+mod default_install;
 mod fault_proxy;
-mod figures;
 mod helm;
 mod http;
+mod inspect;
 mod installation;
-mod installed;
+mod installed_objects;
 mod interrupt;
-mod kept;
+mod json_diff;
 #[path = "../../support/kubernetes/mod.rs"]
 mod kubernetes;
 mod leader_labels;
 mod lockout;
-mod look;
+mod mock_server;
 mod namespace;
-mod played;
 mod program;
+mod report;
 mod scenarios;
-mod servers;
+mod server_set;
 mod service;
+mod sidecar;
 mod snapshot;
 mod suite;
-mod updater;
 mod webhook;
 
 use std::path::PathBuf;
@@ -44,12 +44,12 @@ use std::sync::Arc;
 
 use libtest_mimic::{Arguments, Failed, Trial};
 
-use crate::kubernetes::{authority, command, kubectl, process, stopwatch, wait};
+use crate::kubernetes::{ca, command, kubectl, process, stopwatch, wait};
 use crate::scenarios::Scenario;
 use crate::suite::Suite;
 
 fn main() -> ExitCode {
-    if let Some(exit_code) = process::become_tied() {
+    if let Some(exit_code) = process::exec_if_launcher() {
         return exit_code;
     }
     // Run the scenarios one at a time on the main thread. The kernel kills a background process when the thread that

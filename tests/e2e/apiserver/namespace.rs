@@ -4,10 +4,10 @@ use anyhow::{Context, Result, bail};
 use dkron_ha::common::names::label::{INJECTION, INJECTION_ENABLED};
 use serde_json::{Value, json};
 
-use crate::cluster::CONTROLLERS_ACT_WITHIN;
+use crate::cluster::CONTROLLER_TIMEOUT;
 use crate::command::Output;
+use crate::inspect::is_injected_pod;
 use crate::kubectl::Kubectl;
-use crate::look::is_injected;
 use crate::wait::wait_until;
 
 /// A namespace whose `default` ServiceAccount exists, so that pods can be created in it.
@@ -34,9 +34,9 @@ impl Namespace {
     }
 
     /// Waits until exactly `count` pods have this `app` label and none of them is terminating. Returns those pods.
-    pub fn pods(&self, app: &str, count: usize) -> Result<Vec<Value>> {
+    pub fn wait_for_pods(&self, app: &str, count: usize) -> Result<Vec<Value>> {
         let mut last_names = Vec::new();
-        let pods = wait_until(&format!("{count} pods of {app}"), CONTROLLERS_ACT_WITHIN, || {
+        let pods = wait_until(&format!("{count} pods of {app}"), CONTROLLER_TIMEOUT, || {
             let mut pods = self.kubectl.list_json("pods", &self.name)?;
             pods.retain(|pod| pod["metadata"]["labels"]["app"] == app);
             let none_terminating = pods.iter().all(|pod| pod["metadata"]["deletionTimestamp"].is_null());
@@ -47,8 +47,8 @@ impl Namespace {
     }
 
     /// Waits until the StatefulSet controller has observed the latest generation, and returns the StatefulSet.
-    pub fn observed_set(&self, name: &str) -> Result<Value> {
-        wait_until("the StatefulSet controller to observe the latest generation", CONTROLLERS_ACT_WITHIN, || {
+    pub fn wait_for_observed_set(&self, name: &str) -> Result<Value> {
+        wait_until("the StatefulSet controller to observe the latest generation", CONTROLLER_TIMEOUT, || {
             let set = self.get("statefulset", name)?;
             Ok((set["status"]["observedGeneration"] == set["metadata"]["generation"]).then_some(set))
         })
@@ -56,7 +56,7 @@ impl Namespace {
 
     /// Counts the StatefulSet's revisions, one for each pod template that it has had. Call
     /// [`Self::wait_for_observed_set`] first, or the latest revision may not exist yet.
-    pub fn revisions(&self, set: &Value) -> Result<usize> {
+    pub fn count_revisions(&self, set: &Value) -> Result<usize> {
         let uid = &set["metadata"]["uid"];
         let revisions = self.kubectl.list_json("controllerrevisions", &self.name)?;
         Ok(revisions.iter().filter(|revision| &revision["metadata"]["ownerReferences"][0]["uid"] == uid).count())
@@ -82,7 +82,7 @@ impl Namespace {
 
     /// Waits until new dkron pods are rejected with an error that contains `message`.
     pub fn wait_until_rejected(&self, message: &str) -> Result<()> {
-        wait_until(&format!("pods to be rejected with this message: {message}"), CONTROLLERS_ACT_WITHIN, || {
+        wait_until(&format!("pods to be rejected with this message: {message}"), CONTROLLER_TIMEOUT, || {
             let output = self.dry_run_server_pod()?;
             Ok((!output.status.success() && output.stderr.contains(message)).then_some(()))
         })
@@ -100,13 +100,13 @@ impl Namespace {
     fn wait_for_injection_state(&self, expect_injected: bool) -> Result<()> {
         let mut last_failure = String::new();
         let what = if expect_injected { "new pods to be injected" } else { "new pods to be left uninjected" };
-        let result = wait_until(what, CONTROLLERS_ACT_WITHIN, || {
+        let result = wait_until(what, CONTROLLER_TIMEOUT, || {
             let output = self.dry_run_server_pod()?;
             if !output.status.success() {
                 last_failure = output.to_string();
                 return Ok(None);
             }
-            Ok((is_injected(&output.json()?) == expect_injected).then_some(()))
+            Ok((is_injected_pod(&output.json()?) == expect_injected).then_some(()))
         });
         match result {
             Err(error) if !last_failure.is_empty() => bail!("{error}; the last failure was: {last_failure}"),

@@ -19,7 +19,7 @@ pub struct Endpoint {
 }
 
 /// Forwards connections until it is dropped.
-pub struct Service {
+pub struct FakeService {
     pub port: u16,
     shared: Arc<Shared>,
 }
@@ -32,7 +32,7 @@ struct Shared {
     stopped: AtomicBool,
 }
 
-impl Service {
+impl FakeService {
     pub fn start() -> Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).context("binding a port for the fake Service")?;
         let port = listener.local_addr()?.port();
@@ -47,17 +47,17 @@ impl Service {
     }
 
     /// Closes every open connection, so that the next admission request needs a new TLS handshake.
-    pub fn cut(&self) {
+    pub fn close_connections(&self) {
         for stream in lock(&self.shared.streams).drain(..) {
             let _ = stream.shutdown(Shutdown::Both); // fails if the connection is already closed
         }
     }
 }
 
-impl Drop for Service {
+impl Drop for FakeService {
     fn drop(&mut self) {
         self.shared.stopped.store(true, Ordering::SeqCst);
-        self.cut();
+        self.close_connections();
         // Wake the accept loop so that it sees the flag. If this fails, its thread runs until the test program exits.
         let _ = TcpStream::connect((Ipv4Addr::LOCALHOST, self.port));
     }

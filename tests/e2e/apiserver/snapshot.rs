@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use anyhow::{Result, ensure};
 use serde_json::Value;
 
-use crate::api::{Api, ApiRequest};
+use crate::api::{ApiClient, ApiRequest};
 
 /// Resources that change even in an idle cluster, and are therefore left out of the snapshot.
 const VOLATILE_RESOURCES: [&str; 2] = ["events", "leases"];
 
 /// Fetches every object in full, including its `resourceVersion`. The key is the resource path, namespace and name.
-pub fn everything(api: &Api) -> Result<BTreeMap<String, Value>> {
+pub fn list_all_objects(api: &ApiClient) -> Result<BTreeMap<String, Value>> {
     let groups = get_all(api, &["/apis".to_owned()])?.remove(0);
     let groups = groups["groups"].as_array().into_iter().flatten();
     let preferred_versions = groups.filter_map(|group| group["preferredVersion"]["groupVersion"].as_str());
@@ -40,7 +40,7 @@ pub fn everything(api: &Api) -> Result<BTreeMap<String, Value>> {
 }
 
 /// Fetches every path, and returns the response bodies in the same order.
-fn get_all(api: &Api, paths: &[String]) -> Result<Vec<Value>> {
+fn get_all(api: &ApiClient, paths: &[String]) -> Result<Vec<Value>> {
     let get_request = |path: &String| ApiRequest {
         method: "GET",
         path: path.clone(),

@@ -8,8 +8,8 @@ use anyhow::{Context, Result, bail};
 
 use crate::cluster::Cluster;
 use crate::control_plane::LOG_DIR;
-use crate::figures;
 use crate::interrupt;
+use crate::report;
 use crate::scenarios::Scenario;
 
 /// The state that all scenarios of a run share.
@@ -66,7 +66,7 @@ impl Suite {
         }
         let total: Duration = durations.iter().map(|(_, duration)| duration).sum();
         println!("{:6.1}s {} scenarios", total.as_secs_f64(), durations.len());
-        figures::print_table()?;
+        report::print_table()?;
         for note in cluster.summary_notes() {
             println!("{note}");
         }

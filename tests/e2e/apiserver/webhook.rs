@@ -9,9 +9,9 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use dkron_ha::common::names::path::{METRICS, READYZ};
 
 use crate::control_plane::LOG_DIR;
-use crate::counts::Counts;
+use crate::counts::AdmissionCounts;
 use crate::http;
-use crate::process::{Ended, Process};
+use crate::process::{Process, UnexpectedExit};
 use crate::program;
 use crate::wait::wait_until;
 
@@ -30,7 +30,7 @@ pub struct Webhook {
     cert_dir: PathBuf,
     kubeconfig: PathBuf,
     /// The admission requests that earlier processes handled, because a restart resets the metrics.
-    earlier_counts: Mutex<Counts>,
+    earlier_counts: Mutex<AdmissionCounts>,
 }
 
 /// The ports of one `dkron-ha serve` process.
@@ -53,7 +53,7 @@ impl Webhook {
     pub fn start(cert_dir: &Path, kubeconfig: &Path) -> Result<Self> {
         for _ in 1..MAX_START_ATTEMPTS {
             match Self::start_once(cert_dir, kubeconfig) {
-                Err(error) if error.downcast_ref().is_some_and(Ended::for_a_taken_port) => {}
+                Err(error) if error.downcast_ref().is_some_and(UnexpectedExit::is_port_conflict) => {}
                 result => return result,
             }
         }
@@ -98,7 +98,7 @@ impl Webhook {
             Ok(http::get(self.ports.admin, READYZ).is_ok_and(|response| response.status == 200).then_some(()))
         });
         if let Err(error) = ready {
-            return Err(if error.is::<Ended>() { error } else { anyhow!("{error}\n{}", process.story()) });
+            return Err(if error.is::<UnexpectedExit>() { error } else { anyhow!("{error}\n{}", process.log_tail()) });
         }
         *lock(&self.process) = Some(process);
         Ok(())
@@ -124,21 +124,21 @@ impl Webhook {
     }
 
     /// The admission requests handled since the first start, across restarts.
-    pub fn counts(&self) -> Result<Counts> {
+    pub fn counts(&self) -> Result<AdmissionCounts> {
         Ok(self.current_process_counts()?.plus(&lock(&self.earlier_counts)))
     }
 
     /// Runs `scenario`, and returns its result with the admission requests that the webhook handled meanwhile.
-    pub fn counting<T>(&self, scenario: impl FnOnce() -> Result<T>) -> Result<(T, Counts)> {
+    pub fn count_during<T>(&self, scenario: impl FnOnce() -> Result<T>) -> Result<(T, AdmissionCounts)> {
         let before = self.counts()?;
         let outcome = scenario()?;
         Ok((outcome, self.counts()?.since(&before)))
     }
 
-    fn current_process_counts(&self) -> Result<Counts> {
+    fn current_process_counts(&self) -> Result<AdmissionCounts> {
         let response = http::get(self.ports.admin, METRICS).context("fetching the webhook's metrics")?;
         ensure!(response.status == 200, "GET {METRICS} returned {}", response.status);
-        Counts::parse(&response.body)
+        AdmissionCounts::parse(&response.body)
     }
 }
 

@@ -39,7 +39,10 @@ fn save_namespace(cluster: &Cluster, namespace: &str, directory: &Path) -> Resul
         let is_server = !pod["metadata"]["labels"][SERVER_OF].is_null();
         let address = pod["status"]["podIP"].as_str().and_then(|address| address.parse().ok());
         if let Some(address) = address.filter(|_| is_server) {
-            fs::write(directory.join(format!("{name}.says.txt")), pod_client::says(&cluster.assets.dkron, address))?;
+            fs::write(
+                directory.join(format!("{name}.says.txt")),
+                pod_client::describe_server(&cluster.assets.dkron, address),
+            )?;
         }
     }
     Ok(())

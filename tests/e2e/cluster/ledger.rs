@@ -68,7 +68,7 @@ pub fn count_ticks(runs: &[Run]) -> Result<Ticks> {
     let last = per_second.last_key_value().map_or(first, |(second, _)| *second);
     let expected = usize::try_from(last - first + 1)?;
     let duplicated_seconds = per_second.values().filter(|count| **count > 1).count();
-    Ok(Ticks { expected, missed: expected - per_second.len(), doubled: duplicated_seconds })
+    Ok(Ticks { expected, missed: expected - per_second.len(), duplicated: duplicated_seconds })
 }
 
 /// Lists the runs that started in the same second as another one, so that they can be found in the logs.

@@ -14,7 +14,6 @@ mod cert_manager;
 mod cluster;
 mod control_plane;
 mod diagnostics;
-mod figures;
 mod images;
 #[path = "../../support/kubernetes/mod.rs"]
 mod kubernetes;
@@ -32,6 +31,7 @@ mod pod_client;
 mod policy_enforcer;
 mod processes;
 mod prometheus;
+mod report;
 mod scenarios;
 mod servers;
 mod shell;
@@ -62,7 +62,7 @@ const PID_FILE: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/cluster.pid");
 const UP_FLAG: &str = "--up";
 
 fn main() -> ExitCode {
-    if let Some(exit_code) = process::become_tied() {
+    if let Some(exit_code) = process::exec_if_launcher() {
         return exit_code;
     }
     let keep_running = std::env::args().nth(1).is_some_and(|argument| argument == UP_FLAG);

@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow};
 
 use crate::kubernetes::process::Process;
-use crate::kubernetes::wait::{Overdue, wait_until};
+use crate::kubernetes::wait::{TimedOut, wait_until};
 
 const READY_TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -47,10 +47,10 @@ impl Processes {
             Ok(is_done()?.then_some(()))
         });
         result.map_err(|error| {
-            if !error.is::<Overdue>() {
+            if !error.is::<TimedOut>() {
                 return error;
             }
-            let log_tails: String = self.running().values().map(Process::story).collect();
+            let log_tails: String = self.running().values().map(Process::log_tail).collect();
             anyhow!("{error}\n{log_tails}")
         })
     }

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use dkron_ha::cli::check::{each, text};
+use dkron_ha::cli::check::{array_items, str_or_empty};
 use dkron_ha::common::k8s::manifest;
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -73,13 +73,16 @@ impl Prometheus {
         let percent_encoded: String = query.bytes().map(|byte| format!("%{byte:02x}")).collect();
         let path = format!("/api/v1/query?query={percent_encoded}");
         let response = pod_client::get((Ipv4Addr::LOCALHOST, self.port), &path, Duration::from_secs(20))?;
-        Ok(each(&response.json()?["data"]["result"]).filter(|series| series["value"][1] != "NaN").cloned().collect())
+        Ok(array_items(&response.json()?["data"]["result"])
+            .filter(|series| series["value"][1] != "NaN")
+            .cloned()
+            .collect())
     }
 
     /// Returns the names of the alerts whose state matches a regular expression.
     pub fn alerts(&self, state_regex: &str) -> Result<BTreeSet<String>> {
         let alerts = self.query(&format!("ALERTS{{alertstate=~'{state_regex}'}}"))?;
-        Ok(alerts.iter().map(|alert| text(&alert["metric"]["alertname"]).to_owned()).collect())
+        Ok(alerts.iter().map(|alert| str_or_empty(&alert["metric"]["alertname"]).to_owned()).collect())
     }
 }
 
@@ -91,13 +94,14 @@ fn scrape_configs(cluster: &Cluster, dkron_namespace: &str) -> Result<Vec<Value>
     {
         let spec = &monitor["spec"];
         let selects_all_namespaces = spec["namespaceSelector"]["any"] == true;
-        let namespace = if selects_all_namespaces { dkron_namespace } else { text(&monitor["metadata"]["namespace"]) };
+        let namespace =
+            if selects_all_namespaces { dkron_namespace } else { str_or_empty(&monitor["metadata"]["namespace"]) };
         let discovery = json!([{
             "role": "pod",
             "kubeconfig_file": cluster.control_plane.credentials.kubeconfig("admin"),
             "namespaces": {"names": [namespace]},
         }]);
-        for endpoint in each(&spec["podMetricsEndpoints"]) {
+        for endpoint in array_items(&spec["podMetricsEndpoints"]) {
             let name = configs.len().to_string();
             let rules = relabel_configs(&spec["selector"], endpoint)?;
             configs.push(json!({"job_name": name, "kubernetes_sd_configs": discovery, "relabel_configs": rules}));
@@ -113,10 +117,10 @@ fn relabel_configs(selector: &Value, endpoint: &Value) -> Result<Value> {
     let keep = |name: &str, value: &str| json!({"action": "keep", "sourceLabels": meta_label(name), "regex": value});
     let mut rules = Vec::new();
     for (key, value) in selector["matchLabels"].as_object().into_iter().flatten() {
-        rules.push(keep(&format!("pod_label_{key}"), text(value)));
+        rules.push(keep(&format!("pod_label_{key}"), str_or_empty(value)));
     }
-    for expression in each(&selector["matchExpressions"]) {
-        rules.push(keep(&format!("pod_labelpresent_{}", text(&expression["key"])), "true"));
+    for expression in array_items(&selector["matchExpressions"]) {
+        rules.push(keep(&format!("pod_labelpresent_{}", str_or_empty(&expression["key"])), "true"));
     }
     if let Some(port) = endpoint["port"].as_str() {
         rules.push(keep("pod_container_port_name", port));
@@ -124,7 +128,7 @@ fn relabel_configs(selector: &Value, endpoint: &Value) -> Result<Value> {
     for (source, target) in [("namespace", "namespace"), ("pod_name", "pod")] {
         rules.push(json!({"sourceLabels": meta_label(source), "targetLabel": target}));
     }
-    rules.extend(each(&endpoint["relabelings"]).cloned());
+    rules.extend(array_items(&endpoint["relabelings"]).cloned());
     // The operator's keys `sourceLabels` and `targetLabel` are `source_labels` and `target_label` in Prometheus.
     Ok(serde_json::from_str(&json!(rules).to_string().replace("Label", "_label"))?)
 }

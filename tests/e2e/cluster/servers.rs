@@ -16,7 +16,7 @@ use crate::cluster::{Cluster, EXAMPLE_NAMESPACE, is_terminating};
 use crate::images::DKRON;
 use crate::kubernetes::command::Output;
 use crate::kubernetes::kubectl::Kubectl;
-use crate::kubernetes::wait::{Overdue, wait_until};
+use crate::kubernetes::wait::{TimedOut, wait_until};
 use crate::network::CONTROL_PLANE_IP;
 use crate::pod_client::jobs::{self, EACH_SECOND, Executions, Ticks};
 use crate::pod_client::{self, raft};
@@ -201,7 +201,7 @@ impl<'c> Servers<'c> {
             Ok(problem.is_none().then_some(()))
         });
         match result {
-            Err(error) if error.is::<Overdue>() => {
+            Err(error) if error.is::<TimedOut>() => {
                 let reasons: Vec<_> = self.list()?.iter().map(Server::state_reason).collect();
                 bail!("{error}: {last_problem}; the servers report {reasons:?}")
             }
@@ -346,7 +346,7 @@ impl<'c> Servers<'c> {
     pub fn count_ticks(&self, job: &str) -> Result<Ticks> {
         let mut executions = Executions::new();
         jobs::executions(self.leader_service()?, job, &mut executions)?;
-        Ticks::of(&executions)
+        Ticks::count(&executions)
     }
 
     /// Waits until the leader Service accepts connections, and returns its cluster IP.

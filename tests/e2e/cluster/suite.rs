@@ -10,7 +10,7 @@ use crate::cluster::Cluster;
 use crate::control_plane::LOG_DIR;
 use crate::namespaces::interrupt;
 use crate::scenarios::Scenario;
-use crate::{diagnostics, figures};
+use crate::{diagnostics, report};
 
 pub struct Suite {
     cluster: Cluster,
@@ -50,7 +50,7 @@ impl Suite {
             println!("{:6.1}s {name}", duration.as_secs_f64());
         }
         println!("{:6.1}s {} scenarios", self.started_at.elapsed().as_secs_f64(), durations.len());
-        figures::print_table()?;
+        report::print_table()?;
         for version in self.cluster.assets.versions() {
             println!("{version}");
         }

@@ -10,17 +10,17 @@
 
 mod cluster;
 mod conformance;
+mod fake_dkron;
 #[path = "../../support/fake_dkron_pro/mod.rs"]
 mod fake_dkron_pro;
-mod figures;
 #[path = "../../support/namespaces/mod.rs"]
 mod namespaces;
 #[path = "../../support/pod_client/mod.rs"]
 mod pod_client;
 mod pro;
+mod report;
 mod scenarios;
 mod self_tests;
-mod standin;
 #[path = "../../support/workload/mod.rs"]
 #[allow(dead_code, reason = "shared with another suite, which uses the rest")]
 mod workload;
@@ -38,7 +38,7 @@ fn main() -> ExitCode {
         if pro::is_installed() {
             return pro::main(std::env::args().skip(1).collect());
         }
-        return standin::main(std::env::args_os().skip(1));
+        return fake_dkron::main(std::env::args_os().skip(1));
     }
     let cli_arguments = Arguments::from_args();
     // With real dkron, scenarios run one at a time so that they do not distort each other's measurements. With the fake
@@ -71,7 +71,7 @@ fn run_scenarios(arguments: &Arguments) -> ExitCode {
     let conclusion = libtest_mimic::run(arguments, scenarios::trials());
     // These run separately, because an election on an overloaded machine loses job results whatever the wrapper does.
     let job_runs = libtest_mimic::run(arguments, scenarios::job_run_trials());
-    if let Err(error) = figures::print_table() {
+    if let Err(error) = report::print_table() {
         eprintln!("{error:#}");
         return ExitCode::FAILURE;
     }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 
-use crate::fake_dkron_pro::End;
+use crate::fake_dkron_pro::ProProxy;
 
 /// Where the fake Pro image has the dkron that runs behind the proxy.
 const INNER_DKRON: &str = "/usr/lib/dkron/dkron";
@@ -65,7 +65,7 @@ fn serve(username: &str, password: &str) -> ExitCode {
         }
         std::process::exit(0);
     });
-    let proxy = End::new(true, username, password, SocketAddr::from((Ipv4Addr::LOCALHOST, INNER_PORT)));
+    let proxy = ProProxy::new(true, username, password, SocketAddr::from((Ipv4Addr::LOCALHOST, INNER_PORT)));
     Runtime::new().expect("a runtime").block_on(async {
         // After a restart, the previous proxy holds the port until it notices that its dkron has exited.
         loop {

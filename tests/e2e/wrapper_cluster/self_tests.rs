@@ -5,9 +5,9 @@ use std::time::Duration;
 use libtest_mimic::{Failed, Trial};
 
 use crate::cluster::Timeline;
-use crate::figures::Times;
 use crate::pod_client::jobs::{Execution, Executions};
 use crate::pod_client::raft;
+use crate::report::Times;
 use crate::workload::Report;
 use crate::workload::jobs::{Job, Schedule, Tag};
 use crate::workload::ledger::Run;

@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
-use dkron_ha::pki::Authority;
-use dkron_ha::pki::ca::authorities::{CERTIFICATE, Data, KEY, PREVIOUS};
-use dkron_ha::pki::ca::registration::{Registration, Webhook};
-use dkron_ha::pki::ca::rotation::{AUTHORITY_NAME, KEPT_LIFE};
-use dkron_ha::pki::issue::LEAF_LIFE;
+use dkron_ha::pki::CertificateAuthority;
+use dkron_ha::pki::ca::ca_set::{CURRENT_CERTIFICATE, CURRENT_KEY, PREVIOUS_CERTIFICATES, SecretData};
+use dkron_ha::pki::ca::rotation::{BUILT_IN_CA_LIFETIME, CA_COMMON_NAME};
+use dkron_ha::pki::ca::webhook_config::{Webhook, WebhookConfig};
+use dkron_ha::pki::issue::LEAF_LIFETIME;
 
 use crate::api_server::{HOST, MockApiServer};
 use crate::cluster::Cluster;
@@ -22,19 +22,22 @@ const REPAIR_TIMEOUT: Duration = Duration::from_secs(90);
 type Damage = fn(&mut Cluster);
 
 /// Creates a CA as of `day_offset` days after the start of the simulation. A negative offset gives an old CA.
-fn create_ca(day_offset: i64) -> Authority {
+fn create_ca(day_offset: i64) -> CertificateAuthority {
     let created_at = wall_clock(Duration::ZERO, day_offset * 24 * 60 * 60);
-    Authority::create(AUTHORITY_NAME, created_at, KEPT_LIFE).expect("failed to create a CA")
+    CertificateAuthority::create(CA_COMMON_NAME, created_at, BUILT_IN_CA_LIFETIME).expect("failed to create a CA")
 }
 
 /// Sets these keys of the Secret, and creates the Secret if it is missing.
 fn write_secret(cluster: &mut Cluster, entries: &[(&str, &str)]) {
-    let data: Data = entries.iter().map(|(key, value)| ((*key).to_owned(), value.as_bytes().to_vec())).collect();
+    let data: SecretData = entries.iter().map(|(key, value)| ((*key).to_owned(), value.as_bytes().to_vec())).collect();
     cluster.edit(|api| api.edit_secret(|secret| secret.data.extend(data)));
 }
 
-fn write_ca(cluster: &mut Cluster, ca: &Authority) {
-    write_secret(cluster, &[(CERTIFICATE, ca.pem()), (KEY, &ca.key_pem()), (PREVIOUS, "")]);
+fn write_ca(cluster: &mut Cluster, ca: &CertificateAuthority) {
+    write_secret(
+        cluster,
+        &[(CURRENT_CERTIFICATE, ca.certificate_pem()), (CURRENT_KEY, &ca.key_pem()), (PREVIOUS_CERTIFICATES, "")],
+    );
 }
 
 fn write_ca_bundles(cluster: &mut Cluster, text: &str) {
@@ -57,21 +60,36 @@ const AT_STARTUP: &[(&str, Damage)] = &[
     ("empty Secret", |cluster| write_secret(cluster, &[])),
     ("Secret with unrelated data", |cluster| write_secret(cluster, &[("password", "x")])),
     ("Secret with garbage", |cluster| {
-        write_secret(cluster, &[(CERTIFICATE, "garbage"), (KEY, "garbage"), (PREVIOUS, "garbage")]);
+        write_secret(
+            cluster,
+            &[(CURRENT_CERTIFICATE, "garbage"), (CURRENT_KEY, "garbage"), (PREVIOUS_CERTIFICATES, "garbage")],
+        );
     }),
-    ("certificate without a key", |cluster| write_secret(cluster, &[(CERTIFICATE, create_ca(0).pem())])),
-    ("key without a certificate", |cluster| write_secret(cluster, &[(KEY, &create_ca(0).key_pem())])),
+    ("certificate without a key", |cluster| {
+        write_secret(cluster, &[(CURRENT_CERTIFICATE, create_ca(0).certificate_pem())]);
+    }),
+    ("key without a certificate", |cluster| write_secret(cluster, &[(CURRENT_KEY, &create_ca(0).key_pem())])),
     ("key of another certificate", |cluster| {
-        write_secret(cluster, &[(CERTIFICATE, create_ca(0).pem()), (KEY, &create_ca(0).key_pem())]);
+        write_secret(
+            cluster,
+            &[(CURRENT_CERTIFICATE, create_ca(0).certificate_pem()), (CURRENT_KEY, &create_ca(0).key_pem())],
+        );
     }),
     ("truncated certificate", |cluster| {
         let ca = create_ca(0);
-        write_secret(cluster, &[(CERTIFICATE, &ca.pem()[..ca.pem().len() / 2]), (KEY, &ca.key_pem())]);
+        write_secret(
+            cluster,
+            &[
+                (CURRENT_CERTIFICATE, &ca.certificate_pem()[..ca.certificate_pem().len() / 2]),
+                (CURRENT_KEY, &ca.key_pem()),
+            ],
+        );
     }),
     ("leaf certificate instead of a CA", |cluster| {
         let now = wall_clock(Duration::ZERO, 0);
-        let leaf = create_ca(0).sign(&[HOST.into()], now, LEAF_LIFE).expect("failed to sign a leaf certificate");
-        write_secret(cluster, &[(CERTIFICATE, &leaf.certificate_pem), (KEY, &leaf.key_pem)]);
+        let leaf =
+            create_ca(0).sign_leaf(&[HOST.into()], now, LEAF_LIFETIME).expect("failed to sign a leaf certificate");
+        write_secret(cluster, &[(CURRENT_CERTIFICATE, &leaf.certificate_pem), (CURRENT_KEY, &leaf.key_pem)]);
     }),
     ("expired CA", |cluster| write_ca(cluster, &create_ca(-400))),
     ("CA that is not valid yet", |cluster| write_ca(cluster, &create_ca(400))),
@@ -79,23 +97,27 @@ const AT_STARTUP: &[(&str, Damage)] = &[
     ("CA that is due for renewal", |cluster| write_ca(cluster, &create_ca(-250))),
     ("garbage in the previous CAs", |cluster| {
         write_ca(cluster, &create_ca(0));
-        write_secret(cluster, &[(PREVIOUS, "-----BEGIN CERTIFICATE-----\ngarbage\n-----END CERTIFICATE-----\n")]);
+        write_secret(
+            cluster,
+            &[(PREVIOUS_CERTIFICATES, "-----BEGIN CERTIFICATE-----\ngarbage\n-----END CERTIFICATE-----\n")],
+        );
     }),
     ("Secret whose type rejects updates", |cluster| {
         write_secret(cluster, &[("tls.crt", "x")]);
         cluster.api.has_typed_secret = true;
     }),
     ("immutable Secret with garbage", |cluster| {
-        write_secret(cluster, &[(KEY, "garbage")]);
+        write_secret(cluster, &[(CURRENT_KEY, "garbage")]);
         cluster.edit(|api| api.edit_secret(|secret| secret.immutable = true));
     }),
     ("caBundle with garbage", |cluster| write_ca_bundles(cluster, "garbage")),
     ("caBundle of an unrelated CA", |cluster| {
         let now = wall_clock(Duration::ZERO, 0);
-        let unrelated = Authority::create("unrelated CA", now, KEPT_LIFE).expect("failed to create a CA");
-        write_ca_bundles(cluster, unrelated.pem());
+        let unrelated =
+            CertificateAuthority::create("unrelated CA", now, BUILT_IN_CA_LIFETIME).expect("failed to create a CA");
+        write_ca_bundles(cluster, unrelated.certificate_pem());
     }),
-    ("caBundle of a CA whose Secret is gone", |cluster| write_ca_bundles(cluster, create_ca(0).pem())),
+    ("caBundle of a CA whose Secret is gone", |cluster| write_ca_bundles(cluster, create_ca(0).certificate_pem())),
     ("webhook configuration created late", |cluster| {
         cluster.start_replicas(2);
         cluster.api.webhook_config = None;
@@ -105,10 +127,12 @@ const AT_STARTUP: &[(&str, Damage)] = &[
     ("webhooks added late to an empty webhook configuration", |cluster| {
         cluster.start_replicas(2);
         let complete = cluster.api.webhook_config.clone();
-        cluster.api.webhook_config = Some(Registration { version: cluster.api.next_version(), webhooks: Vec::new() });
+        cluster.api.webhook_config =
+            Some(WebhookConfig { resource_version: cluster.api.next_version(), webhooks: Vec::new() });
         cluster.run_for(Duration::from_secs(20));
         cluster.edit(|api| {
-            api.webhook_config = complete.map(|config| Registration { version: api.next_version(), ..config });
+            api.webhook_config =
+                complete.map(|config| WebhookConfig { resource_version: api.next_version(), ..config });
         });
     }),
 ];
@@ -122,12 +146,12 @@ const WHILE_RUNNING: &[(&str, Damage)] = &[
             cluster.run_for(Duration::from_secs(2));
         }
     }),
-    ("key in the Secret overwritten", |cluster| write_secret(cluster, &[(KEY, "garbage")])),
+    ("key in the Secret overwritten", |cluster| write_secret(cluster, &[(CURRENT_KEY, "garbage")])),
     ("CA in the Secret replaced", |cluster| write_ca(cluster, &create_ca(0))),
     ("previous CA removed while its certificates are still served", |cluster| {
         cluster.delete_secret();
         cluster.run_for(Duration::from_secs(5));
-        write_secret(cluster, &[(PREVIOUS, "")]);
+        write_secret(cluster, &[(PREVIOUS_CERTIFICATES, "")]);
     }),
     ("caBundle emptied", |cluster| write_ca_bundles(cluster, "")),
     ("caBundle emptied repeatedly", |cluster| {
@@ -160,8 +184,8 @@ const WHILE_RUNNING: &[(&str, Damage)] = &[
         cluster.edit(|api| {
             let version = api.next_version();
             let config = api.webhook_config.as_mut().expect("the webhook configuration is missing");
-            config.version = version;
-            config.webhooks.push(Webhook { name: "more".into(), host: "192.0.2.7".into(), bundle: Vec::new() });
+            config.resource_version = version;
+            config.webhooks.push(Webhook { name: "more".into(), host: "192.0.2.7".into(), ca_bundle: Vec::new() });
         });
     }),
     ("two more replicas start right after the Secret is deleted", |cluster| {

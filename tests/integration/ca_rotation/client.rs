@@ -5,8 +5,8 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use dkron_ha::pki::restore::Credential;
-use dkron_ha::pki::{Bundle, Standing, provider};
+use dkron_ha::pki::load::CaInfo;
+use dkron_ha::pki::{Bundle, ValidityStatus, provider};
 use rustls::pki_types::{ServerName, UnixTime};
 use rustls::time_provider::TimeProvider;
 use rustls::{ClientConfig, RootCertStore};
@@ -38,8 +38,8 @@ impl TlsClient {
     pub fn handshake(&self, acceptor: &TlsAcceptor, ca_bundle: &[u8], now: SystemTime) -> io::Result<()> {
         // Go does not trust a CA outside its validity period. rustls ignores a root's dates, so they are checked here.
         let mut roots = RootCertStore::empty();
-        for certificate in Bundle::read(ca_bundle).certificates() {
-            if Credential::read(certificate).is_ok_and(|ca| ca.validity.at(now) == Standing::Valid) {
+        for certificate in Bundle::from_pem(ca_bundle).certificates() {
+            if CaInfo::parse(certificate).is_ok_and(|ca| ca.validity.status_at(now) == ValidityStatus::Valid) {
                 roots.add(certificate.clone()).map_err(io::Error::other)?;
             }
         }

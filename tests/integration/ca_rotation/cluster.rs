@@ -4,10 +4,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use dkron_ha::pki::Authority;
-use dkron_ha::pki::ca::authorities::Authorities;
-use dkron_ha::pki::ca::rotation::{AUTHORITY_NAME, KEPT_LIFE};
-use dkron_ha::pki::ca::step::{Step, Why};
+use dkron_ha::pki::CertificateAuthority;
+use dkron_ha::pki::ca::ca_set::CaSet;
+use dkron_ha::pki::ca::rotation::{BUILT_IN_CA_LIFETIME, CA_COMMON_NAME};
+use dkron_ha::pki::ca::step::{Step, UpdateReason};
 use rustls::pki_types::CertificateDer;
 
 use crate::api_server::MockApiServer;
@@ -107,12 +107,13 @@ impl Cluster {
         let age_days = i64::try_from(age_days).expect("the age fits into an i64");
         let create_ca = |age_days: i64| {
             let created_at = wall_clock(Duration::ZERO, -age_days * 24 * 60 * 60);
-            Authority::create(AUTHORITY_NAME, created_at, KEPT_LIFE).expect("failed to create a CA")
+            CertificateAuthority::create(CA_COMMON_NAME, created_at, BUILT_IN_CA_LIFETIME)
+                .expect("failed to create a CA")
         };
         let previous =
             (1..).take(previous_count).map(|extra_days| create_ca(age_days + extra_days).certificate().clone());
-        let cas = Authorities::new(Arc::new(create_ca(age_days)), previous);
-        self.edit(|api| api.edit_secret(|secret| cas.write(&mut secret.data)));
+        let cas = CaSet::new(Arc::new(create_ca(age_days)), previous);
+        self.edit(|api| api.edit_secret(|secret| cas.write_to(&mut secret.data)));
     }
 
     /// Starts `count` more replicas, with correct clocks.
@@ -193,20 +194,20 @@ impl Cluster {
     pub fn is_healthy(&self) -> bool {
         let config_state = self.api.read_webhook_config();
         let true_time = wall_clock(self.now, 0);
-        let (Some(cas), Some(config)) = (self.api.stored_cas(), config_state.live()) else { return false };
-        let ca_bundle = cas.bundle().pem();
-        config.carries(&ca_bundle)
+        let (Some(cas), Some(config)) = (self.api.stored_cas(), config_state.present()) else { return false };
+        let ca_bundle = cas.bundle().to_pem();
+        config.has_ca_bundle(&ca_bundle)
             && self.replicas.iter().all(|replica| {
                 replica.is_ready(self.now)
-                    && config.vouch(&replica.certificate(), true_time).is_ok()
+                    && config.verify(&replica.certificate(), true_time).is_ok()
                     && self.client.handshake(&replica.acceptor, ca_bundle.as_bytes(), true_time).is_ok()
             })
     }
 
     /// Returns the `resourceVersion` of the Secret and of the webhook configuration. Every write changes one of them.
     pub fn resource_versions(&self) -> (Option<String>, Option<String>) {
-        let secret_version = self.api.secret.as_ref().map(|secret| secret.version.clone());
-        let config_version = self.api.webhook_config.as_ref().map(|config| config.version.clone());
+        let secret_version = self.api.secret.as_ref().map(|secret| secret.resource_version.clone());
+        let config_version = self.api.webhook_config.as_ref().map(|config| config.resource_version.clone());
         (secret_version, config_version)
     }
 
@@ -254,15 +255,15 @@ impl Cluster {
             Effect::Wrote(step) => step,
         };
         let action = match &step {
-            Step::Create { .. } => "creates the Secret".to_owned(),
-            Step::Replace { why: cause, .. } => format!("replaces the Secret: {cause}"),
-            Step::Discard { why: cause, .. } => format!("deletes the Secret: {cause}"),
-            Step::Publish { .. } => "publishes the caBundle".to_owned(),
+            Step::CreateSecret { .. } => "creates the Secret".to_owned(),
+            Step::ReplaceSecret { reason: cause, .. } => format!("replaces the Secret: {cause}"),
+            Step::DeleteSecret { reason: cause, .. } => format!("deletes the Secret: {cause}"),
+            Step::PublishBundle { .. } => "publishes the caBundle".to_owned(),
             Step::Serve(_) | Step::Wait(_) => return,
         };
         self.log(&format!("replica {index} {action}"));
         self.count_ca_rotation(&step);
-        if let Step::Publish { .. } = step {
+        if let Step::PublishBundle { .. } = step {
             self.record_trust_losses(index, &api_before);
             self.propagate_webhook_config();
         }
@@ -271,10 +272,10 @@ impl Cluster {
     /// Counts a rotation if `step` made a CA current for the first time. The cluster's first CA is not a rotation.
     fn count_ca_rotation(&mut self, step: &Step) {
         let Some(cas) = self.api.stored_cas() else { return };
-        if let (Step::Replace { why: Why::Due, .. }, Some(next_ca)) = (step, cas.next()) {
+        if let (Step::ReplaceSecret { reason: UpdateReason::RenewalDue, .. }, Some(next_ca)) = (step, cas.next()) {
             self.renewal_cas.push(next_ca.certificate().clone());
         }
-        let current_ca = cas.authority().certificate();
+        let current_ca = cas.current().certificate();
         if self.used_cas.contains(current_ca) {
             return;
         }
@@ -289,7 +290,7 @@ impl Cluster {
         let true_time = wall_clock(self.now, 0);
         for (index, replica) in self.replicas.iter().enumerate() {
             let is_trusted =
-                |api: &MockApiServer| api.read_webhook_config().vouch(&replica.certificate(), true_time).is_ok();
+                |api: &MockApiServer| api.read_webhook_config().verify(&replica.certificate(), true_time).is_ok();
             if is_trusted(api_before) && !is_trusted(&self.api) {
                 self.trust_losses.push(format!(
                     "at {:?}, replica {publisher} published a caBundle that no longer trusts replica {index}: {}",

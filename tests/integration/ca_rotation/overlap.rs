@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use dkron_ha::pki::Jitter;
-use dkron_ha::pki::ca::authorities::MOST_PREVIOUS;
-use dkron_ha::pki::ca::step::{Observed, Secret, Step, Stored};
-use dkron_ha::pki::ca::{RegistrationState, Rotation};
+use dkron_ha::pki::ca::ca_set::MAX_PREVIOUS_CAS;
+use dkron_ha::pki::ca::step::{ObservedState, SecretState, Step, StoredSecret};
+use dkron_ha::pki::ca::{Rotation, WebhookConfigState};
 
 use crate::api_server::{MockApiServer, NAMESPACE, SERVICE};
 use crate::cluster::Cluster;
@@ -16,7 +16,7 @@ const MINUTE: Duration = Duration::from_secs(60);
 /// Starts a healthy cluster whose bundle already has the maximum number of previous CAs.
 fn start_with_full_bundle(replicas: usize) -> Cluster {
     let mut cluster = Cluster::new(MockApiServer::freshly_installed(), 3, 1);
-    cluster.store_aged_ca(1, MOST_PREVIOUS);
+    cluster.store_aged_ca(1, MAX_PREVIOUS_CAS);
     cluster.start_replicas(replicas);
     cluster.run_until_healthy(MINUTE).expect("the cluster did not become healthy at startup");
     cluster
@@ -64,17 +64,17 @@ fn a_wall_clock_jump_does_not_promote_the_next_ca_early() {
 
 #[test]
 fn does_not_write_the_secret_before_reading_the_webhook_configuration() {
-    for secret in [Secret::Absent, Secret::Present(Stored::default())] {
+    for secret in [SecretState::Absent, SecretState::Present(StoredSecret::default())] {
         let now = Duration::ZERO;
         let mut rotation = Rotation::new(SERVICE, NAMESPACE, wall_clock(now, 0), Jitter::NONE)
             .expect("failed to generate the initial certificate");
         let mut choose_step = |config| {
-            let observed = Observed { registration: config, secret: secret.clone() };
-            rotation.next(&observed, read_clocks(now, 0)).expect("the rotation failed to choose a step")
+            let observed = ObservedState { webhook_config: config, secret: secret.clone() };
+            rotation.next_step(&observed, read_clocks(now, 0)).expect("the rotation failed to choose a step")
         };
-        let unread = RegistrationState::Unread("the API server is down".into());
+        let unread = WebhookConfigState::Unread("the API server is down".into());
         assert!(matches!(choose_step(unread), Step::Wait(_)));
         let installed = MockApiServer::freshly_installed().read_webhook_config();
-        assert!(matches!(choose_step(installed), Step::Create { .. } | Step::Replace { .. }));
+        assert!(matches!(choose_step(installed), Step::CreateSecret { .. } | Step::ReplaceSecret { .. }));
     }
 }

@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use dkron_ha::pki::ca::authorities::KEY;
+use dkron_ha::pki::ca::ca_set::CURRENT_KEY;
 
 use crate::api_server::MockApiServer;
 use crate::cluster::{Cluster, Timing};
@@ -71,7 +71,8 @@ fn inject_random_fault(cluster: &mut Cluster) {
         }
         1 => {
             cluster.log("the CA's key is overwritten");
-            cluster.edit(|api| api.edit_secret(|secret| _ = secret.data.insert(KEY.into(), b"garbage".to_vec())));
+            cluster
+                .edit(|api| api.edit_secret(|secret| _ = secret.data.insert(CURRENT_KEY.into(), b"garbage".to_vec())));
         }
         2 => {
             cluster.log(&format!("replica {victim} restarts"));

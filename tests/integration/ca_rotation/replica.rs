@@ -6,9 +6,9 @@
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use dkron_ha::pki::ca::step::{Observed, Secret, Step};
-use dkron_ha::pki::ca::{Board, Moment, RegistrationState, Rotation};
-use dkron_ha::pki::{Jitter, Pair, Served};
+use dkron_ha::pki::ca::step::{ObservedState, SecretState, Step};
+use dkron_ha::pki::ca::{Moment, Rotation, TrustStatus, WebhookConfigState};
+use dkron_ha::pki::{CertResolver, Jitter, ServingCert};
 use dkron_ha::webhook::server::tls;
 use tokio_rustls::TlsAcceptor;
 
@@ -29,14 +29,14 @@ pub fn wall_clock(now: Duration, skew_seconds: i64) -> SystemTime {
 /// Returns the wall clock and the monotonic clock at the simulated time `now`. Skew affects only the wall clock.
 pub fn read_clocks(now: Duration, skew_seconds: i64) -> Moment {
     static MONOTONIC_START: LazyLock<Instant> = LazyLock::new(Instant::now);
-    Moment { wall: wall_clock(now, skew_seconds), steady: *MONOTONIC_START + now }
+    Moment { wall: wall_clock(now, skew_seconds), monotonic: *MONOTONIC_START + now }
 }
 
 /// The next stage of a reconcile. Other replicas can act between two stages.
 enum Stage {
     ReadWebhookConfig,
     /// Read the Secret, and choose a step from it and this earlier read of the webhook configuration.
-    ReadSecret(RegistrationState),
+    ReadSecret(WebhookConfigState),
     /// The chosen write arrives at the API server.
     Write(Step),
 }
@@ -44,8 +44,8 @@ enum Stage {
 pub struct Replica {
     pub rotation: Rotation,
     pub acceptor: TlsAcceptor,
-    resolver: Arc<Served>,
-    trust_status: Board,
+    resolver: Arc<CertResolver>,
+    trust_status: TrustStatus,
     stage: Stage,
     /// The simulated time at which the next stage runs.
     pub wakes_at: Duration,
@@ -70,16 +70,16 @@ pub enum Effect {
 
 impl Replica {
     pub fn start(now: Duration, skew_seconds: i64, random: &mut Random) -> Self {
-        let jitter = Jitter::of(u16::try_from(random.below(1_001)).expect("the jitter fits into a u16"));
+        let jitter = Jitter::from_thousandths(u16::try_from(random.below(1_001)).expect("the jitter fits into a u16"));
         let rotation = Rotation::new(SERVICE, NAMESPACE, wall_clock(now, skew_seconds), jitter)
             .expect("failed to generate the initial certificate");
-        let resolver = Arc::new(Served::new(Arc::clone(rotation.served())));
+        let resolver = Arc::new(CertResolver::new(Arc::clone(rotation.serving_cert())));
         let acceptor = tls::acceptor(Arc::clone(&resolver)).expect("failed to create the TLS acceptor");
         Self {
             rotation,
             acceptor,
             resolver,
-            trust_status: Board::new(),
+            trust_status: TrustStatus::new(),
             stage: Stage::ReadWebhookConfig,
             wakes_at: now,
             skew_seconds,
@@ -102,20 +102,20 @@ impl Replica {
         match std::mem::replace(&mut self.stage, Stage::ReadWebhookConfig) {
             Stage::ReadWebhookConfig => {
                 let config = if self.is_partitioned {
-                    RegistrationState::Unread("network partition".into())
+                    WebhookConfigState::Unread("network partition".into())
                 } else {
                     api.read_webhook_config()
                 };
-                self.trust_status.saw(config);
-                self.stage = Stage::ReadSecret(RegistrationState::clone(&self.trust_status.registration()));
+                self.trust_status.record_webhook_config(config);
+                self.stage = Stage::ReadSecret(WebhookConfigState::clone(&self.trust_status.webhook_config()));
                 self.wakes_at = now + latency(random);
             }
             Stage::ReadSecret(config) => {
-                let secret = if self.is_partitioned { Secret::Unread } else { api.read_secret() };
+                let secret = if self.is_partitioned { SecretState::Unread } else { api.read_secret() };
                 let is_unreachable = self.is_partitioned || api.is_down;
-                let observed = Observed { registration: config, secret };
+                let observed = ObservedState { webhook_config: config, secret };
                 let clocks = read_clocks(now, self.skew_seconds);
-                match self.rotation.next(&observed, clocks).expect("the rotation failed to choose a step") {
+                match self.rotation.next_step(&observed, clocks).expect("the rotation failed to choose a step") {
                     Step::Serve(certificate) => {
                         let change = self.classify_leaf_change(now);
                         self.resolver.replace(certificate);
@@ -139,8 +139,8 @@ impl Replica {
                     }
                     Err(WriteError::Conflict) => {}
                     Err(WriteError::Invalid) => {
-                        if let Step::Replace { version, .. } = step {
-                            self.rotation.refused(&version);
+                        if let Step::ReplaceSecret { version, .. } = step {
+                            self.rotation.record_rejected_update(&version);
                         }
                     }
                     Err(WriteError::Unavailable) => self.wakes_at = now + self.backoff(),
@@ -155,14 +155,14 @@ impl Replica {
         if self.failed_probes.is_none() {
             return LeafChange::Initial;
         }
-        let is_due = self.certificate().validity().is_due(wall_clock(now, self.skew_seconds), self.jitter);
+        let is_due = self.certificate().validity().is_renewal_due(wall_clock(now, self.skew_seconds), self.jitter);
         if is_due { LeafChange::RenewalDue } else { LeafChange::NewCa }
     }
 
     /// Returns the Unix time, in seconds, by which this replica will renew either its leaf certificate or the CA.
     pub fn next_renewal_time(&self) -> i64 {
-        let ca_renewal = self.rotation.authority().map(|validity| validity.due(self.jitter));
-        let leaf_renewal = self.certificate().validity().due(Jitter::NONE);
+        let ca_renewal = self.rotation.ca_validity().map(|validity| validity.renewal_time(self.jitter));
+        let leaf_renewal = self.certificate().validity().renewal_time(Jitter::NONE);
         ca_renewal.map_or(leaf_renewal, |ca_renewal| ca_renewal.min(leaf_renewal))
     }
 
@@ -181,7 +181,7 @@ impl Replica {
 
     /// Whether the webhook configuration, as this replica last read it, trusts the served certificate.
     pub fn is_ready(&self, now: Duration) -> bool {
-        self.trust_status.registration().vouch(&self.certificate(), wall_clock(now, self.skew_seconds)).is_ok()
+        self.trust_status.webhook_config().verify(&self.certificate(), wall_clock(now, self.skew_seconds)).is_ok()
     }
 
     /// Runs one of the kubelet's readiness probes.
@@ -195,8 +195,8 @@ impl Replica {
     }
 
     /// Returns the certificate that the replica is serving.
-    pub fn certificate(&self) -> Arc<Pair> {
-        self.resolver.pair()
+    pub fn certificate(&self) -> Arc<ServingCert> {
+        self.resolver.current()
     }
 }
 

@@ -6,11 +6,11 @@
 //! deleted.
 //!
 //! The Secret is deleted at most once per round, and a partition lasts for one round. A partitioned replica thus never
-//! misses more CAs than the bundle keeps ([`MOST_PREVIOUS`]).
+//! misses more CAs than the bundle keeps ([`MAX_PREVIOUS_CAS`]).
 
 use std::time::{Duration, Instant};
 
-use dkron_ha::pki::ca::authorities::MOST_PREVIOUS;
+use dkron_ha::pki::ca::ca_set::MAX_PREVIOUS_CAS;
 
 use crate::api_server::MockApiServer;
 use crate::cluster::{Cluster, Timing};
@@ -71,7 +71,7 @@ fn simulate_installation(seed: u64, disturbances: &mut Disturbances) -> Cluster 
     let ca_age_days = cluster.random.between(212, 230);
     let has_full_bundle = cluster.random.one_in(2);
     disturbances.full_bundles += usize::from(has_full_bundle);
-    cluster.store_aged_ca(ca_age_days, if has_full_bundle { MOST_PREVIOUS } else { 0 });
+    cluster.store_aged_ca(ca_age_days, if has_full_bundle { MAX_PREVIOUS_CAS } else { 0 });
     cluster.start_replicas(3);
     cluster.skew_clocks(HOUR_SECONDS);
     cluster.run_until_healthy(SETTLE_TIMEOUT).expect("the cluster did not become healthy at startup");

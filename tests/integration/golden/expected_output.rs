@@ -3,7 +3,7 @@
 use crate::{expects_rejection, file_stem, manifest_files};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use dkron_ha::cli::offline::{Act, Shared, Stage, play};
+use dkron_ha::cli::offline::{AdmissionRecord, OfflineCluster, SharedClusters, apply_documents};
 use dkron_ha::common::config::settings::Settings;
 use dkron_ha::common::k8s::manifest;
 use dkron_ha::injection::Engine;
@@ -56,9 +56,10 @@ fn admission_results_match_the_golden_files() {
 /// pod.
 fn describe_admissions(file: &Path) -> String {
     let documents = manifest::read(&std::fs::read(file).expect("a readable file")).expect("valid YAML or JSON");
-    let known_clusters = Shared::default();
+    let known_clusters = SharedClusters::default();
     let engine = Engine::new(Settings::default(), Box::new(known_clusters.clone()));
-    let cluster = Stage { namespace: "default".into(), pods: true, clusters: known_clusters };
+    let cluster =
+        OfflineCluster { default_namespace: "default".into(), preview_pods: true, dkron_clusters: known_clusters };
     // An offline run keeps neither the patch nor the audit annotations, so the raw responses are collected here.
     let mut responses_by_object = BTreeMap::new();
     let mut call_webhook = |request: &str| -> Result<Vec<u8>, ReviewError> {
@@ -68,17 +69,17 @@ fn describe_admissions(file: &Path) -> String {
         responses_by_object.insert(review["request"]["object"].to_string(), reply["response"].clone());
         Ok(body)
     };
-    let applied = play(&documents, &cluster, &mut call_webhook).expect("a response to every request");
+    let applied = apply_documents(&documents, &cluster, &mut call_webhook).expect("a response to every request");
     let mut text = String::new();
     for document in &applied {
         let mut previous_pod_prefix = None;
-        for record in &document.acts {
+        for record in &document.admissions {
             // The pods of one workload have the same title, apart from the ordinal.
             let prefix = record.title.trim_end_matches(|character: char| character.is_ascii_digit());
-            if record.preview && previous_pod_prefix.replace(prefix) == Some(prefix) {
+            if record.is_pod_preview && previous_pod_prefix.replace(prefix) == Some(prefix) {
                 continue;
             }
-            let submitted: Value = serde_json::from_str(&record.before.json).expect("valid JSON");
+            let submitted: Value = serde_json::from_str(&record.submitted.json).expect("valid JSON");
             let response = responses_by_object.get(&submitted.to_string()).unwrap_or(&Value::Null);
             write_admission(&mut text, record, response).expect("writing to a String cannot fail");
         }
@@ -89,25 +90,25 @@ fn describe_admissions(file: &Path) -> String {
     text
 }
 
-fn write_admission(text: &mut String, record: &Act, response: &Value) -> std::fmt::Result {
-    let origin = if record.preview { " (created by its controller)" } else { "" };
+fn write_admission(text: &mut String, record: &AdmissionRecord, response: &Value) -> std::fmt::Result {
+    let origin = if record.is_pod_preview { " (created by its controller)" } else { "" };
     writeln!(text, "{}{origin}", record.title)?;
-    if let Some(rejection) = &record.admitted.refusal {
+    if let Some(rejection) = &record.outcome.rejection {
         writeln!(text, "  rejected: {rejection}")?;
     }
-    for warning in &record.admitted.warnings {
+    for warning in &record.outcome.warnings {
         writeln!(text, "  warning: {warning}")?;
     }
     // Warnings that need no action appear only in the audit annotation, where they are joined with "; ".
     let parts = response["auditAnnotations"]["warnings"].as_str().unwrap_or_default().split("; DKHA-");
     let audit_warnings = parts.map(|part| format!("DKHA-{}", part.trim_start_matches("DKHA-")));
     for warning in audit_warnings.filter(|warning| warning.len() > "DKHA-".len()) {
-        if !record.admitted.warnings.contains(&warning) {
+        if !record.outcome.warnings.contains(&warning) {
             writeln!(text, "  audit: {warning}")?;
         }
     }
     match response["patch"].as_str() {
-        None if record.admitted.refusal.is_none() => text.push_str("  unchanged\n"),
+        None if record.outcome.rejection.is_none() => text.push_str("  unchanged\n"),
         None => {}
         Some(encoded) => {
             let decoded = STANDARD.decode(encoded).expect("valid base64");

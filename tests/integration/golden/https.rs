@@ -6,7 +6,7 @@ use crate::server::TestServer;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use dkron_ha::cli::demo::client::ClientError;
-use dkron_ha::cli::offline::{Played, Shared, Stage, play};
+use dkron_ha::cli::offline::{AppliedDocument, OfflineCluster, SharedClusters, apply_documents};
 use dkron_ha::common::k8s::manifest;
 use serde_json::Value;
 use std::process::Command;
@@ -15,7 +15,7 @@ use tokio::runtime::Runtime;
 #[test]
 fn inject_prints_the_same_objects_as_the_https_webhook() {
     let runtime = Runtime::new().expect("a Tokio runtime");
-    let known_clusters = Shared::default();
+    let known_clusters = SharedClusters::default();
     let server = runtime.block_on(TestServer::start(known_clusters.clone()));
     let mut client = runtime.block_on(server.connect());
     let mut compared = 0;
@@ -23,20 +23,24 @@ fn inject_prints_the_same_objects_as_the_https_webhook() {
         let documents = manifest::read(&std::fs::read(&file).expect("a readable file")).expect("valid YAML or JSON");
         // Agents must not see the dkron clusters that an earlier file defined.
         known_clusters.clear();
-        let cluster = Stage { namespace: "default".into(), pods: true, clusters: known_clusters.clone() };
+        let cluster = OfflineCluster {
+            default_namespace: "default".into(),
+            preview_pods: true,
+            dkron_clusters: known_clusters.clone(),
+        };
         let mut patched_by_crate = Vec::new();
         let mut call_webhook = |request: &str| -> Result<Vec<u8>, ClientError> {
-            let response = runtime.block_on(client.review(request))?;
+            let response = runtime.block_on(client.send_review(request))?;
             patched_by_crate.push(apply_with_json_patch_crate(request, &response));
             Ok(response)
         };
-        let applied = play(&documents, &cluster, &mut call_webhook).expect("a response to every request");
+        let applied = apply_documents(&documents, &cluster, &mut call_webhook).expect("a response to every request");
         if patched_by_crate.is_empty() {
             // The file has no object that an API server would send to the webhook.
             continue;
         }
-        let records = applied.iter().flat_map(|document| &document.acts);
-        let patched_by_us: Vec<Value> = records.map(|record| parse_json(&record.admitted.json)).collect();
+        let records = applied.iter().flat_map(|document| &document.admissions);
+        let patched_by_us: Vec<Value> = records.map(|record| parse_json(&record.outcome.json)).collect();
         // An offline run makes two passes. The first only discovers dkron clusters, so its requests are ignored here.
         let second_pass = patched_by_crate.split_off(patched_by_crate.len() - patched_by_us.len());
         assert_eq!(patched_by_us, second_pass, "{}", file.display());
@@ -58,10 +62,10 @@ fn inject_prints_the_same_objects_as_the_https_webhook() {
 }
 
 /// What an API server would store for one document: the document itself, then its pods, without rejected objects.
-fn stored_objects(applied: &Played) -> Vec<Value> {
-    let document = applied.document.iter().map(|document| parse_json(&document.json));
-    let pods = applied.acts.iter().filter(|record| record.preview && record.admitted.refusal.is_none());
-    document.chain(pods.map(|record| parse_json(&record.admitted.json))).collect()
+fn stored_objects(applied: &AppliedDocument) -> Vec<Value> {
+    let document = applied.stored.iter().map(|document| parse_json(&document.json));
+    let pods = applied.admissions.iter().filter(|record| record.is_pod_preview && record.outcome.rejection.is_none());
+    document.chain(pods.map(|record| parse_json(&record.outcome.json))).collect()
 }
 
 /// Returns the object of an admission request, with the patch of the response applied by the json-patch crate.

@@ -2,7 +2,7 @@
 //! must go on serving normal requests.
 
 use crate::server::TestServer;
-use dkron_ha::cli::offline::Shared;
+use dkron_ha::cli::offline::SharedClusters;
 use hyper::StatusCode;
 use hyper::body::Bytes;
 use serde_json::{Value, json};
@@ -115,7 +115,7 @@ fn set_many_labels(request: &mut Value) {
 #[test]
 fn every_body_gets_a_clear_response_and_the_server_keeps_working() {
     let runtime = Runtime::new().expect("a Tokio runtime");
-    let server = runtime.block_on(TestServer::start(Shared::default()));
+    let server = runtime.block_on(TestServer::start(SharedClusters::default()));
     // This connection only carries valid requests. Each case opens its own, because the server closes a connection
     // after refusing a body.
     let mut healthy_client = runtime.block_on(server.connect());

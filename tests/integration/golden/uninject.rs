@@ -1,7 +1,7 @@
 //! Checks that `uninject` restores every fixture object to what it was before injection.
 
 use crate::manifest_files;
-use dkron_ha::cli::offline::{Shared, Stage, play};
+use dkron_ha::cli::offline::{OfflineCluster, SharedClusters, apply_documents};
 use dkron_ha::common::config::settings::Settings;
 use dkron_ha::common::k8s::manifest;
 use dkron_ha::common::names::annotation::{LAST_APPLIED, STATUS};
@@ -22,13 +22,14 @@ fn admit_all_fixtures() -> Vec<Admission> {
     let mut admissions = Vec::new();
     for file in manifest_files() {
         let documents = manifest::read(&std::fs::read(file).expect("a readable file")).expect("valid YAML or JSON");
-        let known_clusters = Shared::default();
+        let known_clusters = SharedClusters::default();
         let engine = Engine::new(Settings::default(), Box::new(known_clusters.clone()));
-        let cluster = Stage { namespace: "default".into(), pods: true, clusters: known_clusters };
+        let cluster =
+            OfflineCluster { default_namespace: "default".into(), preview_pods: true, dkron_clusters: known_clusters };
         let mut call_webhook = |request: &str| engine.review(request.as_bytes()).map(|response| response.body);
-        let applied = play(&documents, &cluster, &mut call_webhook).expect("a response to every request");
-        for record in applied.iter().flat_map(|document| &document.acts) {
-            admissions.push(Admission { before: parse(&record.before.json), after: parse(&record.admitted.json) });
+        let applied = apply_documents(&documents, &cluster, &mut call_webhook).expect("a response to every request");
+        for record in applied.iter().flat_map(|document| &document.admissions) {
+            admissions.push(Admission { before: parse(&record.submitted.json), after: parse(&record.outcome.json) });
         }
     }
     // An object that was already injected has no original to compare with. Pods are kept even if they have the

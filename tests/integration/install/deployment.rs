@@ -2,7 +2,7 @@
 
 use dkron_ha::common::config::settings::Settings;
 use dkron_ha::common::names::{object, path, port};
-use dkron_ha::install::{API_SERVER_PORTS, CERT_DIR, Certificates, Install, TLS_SECRET, installation};
+use dkron_ha::install::{API_SERVER_PORTS, CERT_DIR, Certificates, InstallOptions, TLS_SECRET, installation_objects};
 use dkron_ha::webhook::server::Drain;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -67,7 +67,7 @@ fn a_replica_stays_available_during_a_rollout_or_node_drain() {
     let pod = deployment.pointer("/spec/template/spec").expect("a pod spec");
     assert_eq!(pod["terminationGracePeriodSeconds"], 110);
     let drain = Drain::default();
-    let longest_shutdown = drain.delay.max(drain.idle) + drain.finish;
+    let longest_shutdown = drain.delay.max(drain.idle_timeout) + drain.finish_timeout;
     assert!(longest_shutdown < Duration::from_secs(110), "a replica must exit within its grace period");
     assert_eq!(pod["topologySpreadConstraints"][0]["topologyKey"], "kubernetes.io/hostname");
     assert_eq!(pod["topologySpreadConstraints"][0]["whenUnsatisfiable"], "ScheduleAnyway");
@@ -110,10 +110,10 @@ fn the_only_volume_is_the_tls_secret_at_the_cert_dir() {
 
 #[test]
 fn a_single_replica_has_no_disruption_budget_and_the_priority_class_is_applied() {
-    let single = Install { replicas: 1, ..default_options() };
+    let single = InstallOptions { replicas: 1, ..default_options() };
     assert_eq!(only_object_of_kind(&single, "Deployment")["spec"]["replicas"], 1);
-    assert!(installation(&single).iter().all(|(file_stem, _)| *file_stem != "poddisruptionbudget"));
-    let prioritized = Install { priority_class: Some("system-cluster-critical".into()), ..default_options() };
+    assert!(installation_objects(&single).iter().all(|(file_stem, _)| *file_stem != "poddisruptionbudget"));
+    let prioritized = InstallOptions { priority_class: Some("system-cluster-critical".into()), ..default_options() };
     assert_eq!(
         only_object_of_kind(&prioritized, "Deployment")["spec"]["template"]["spec"]["priorityClassName"],
         "system-cluster-critical"
@@ -137,19 +137,19 @@ fn the_network_policy_allows_ingress_to_both_ports_and_egress_to_api_servers_and
     let [api_servers, dns] = list_at(&policy, "/spec/egress") else { panic!("expected two egress rules") };
     assert_eq!(rule_ports(api_servers), API_SERVER_PORTS.map(Value::from));
     assert_eq!(rule_ports(dns), [json!(53), json!(53)]);
-    let custom_port = Install { network_policy: Some(vec![7443]), ..default_options() };
+    let custom_port = InstallOptions { network_policy: Some(vec![7443]), ..default_options() };
     assert_eq!(
         rule_ports(&list_at(&only_object_of_kind(&custom_port, "NetworkPolicy"), "/spec/egress")[0]),
         [json!(7443)]
     );
-    let disabled = Install { network_policy: None, ..default_options() };
-    assert!(installation(&disabled).iter().all(|(file_stem, _)| *file_stem != "networkpolicy"));
+    let disabled = InstallOptions { network_policy: None, ..default_options() };
+    assert!(installation_objects(&disabled).iter().all(|(file_stem, _)| *file_stem != "networkpolicy"));
 }
 
 #[test]
 fn cert_manager_issues_a_certificate_for_the_service_into_the_mounted_secret() {
     let settings = Settings { namespace: "platform".into(), ..Settings::default() };
-    let options = Install { settings, certificates: Certificates::CertManager, ..default_options() };
+    let options = InstallOptions { settings, certificates: Certificates::CertManager, ..default_options() };
     let objects = objects_with_name_prefix(&options, object::INSTALLATION);
     let certificate = objects
         .iter()

@@ -3,15 +3,15 @@
 
 use dkron_ha::common::config::settings::Settings;
 use dkron_ha::common::names::{label, object, path};
-use dkron_ha::install::{Guard, Install};
+use dkron_ha::install::{GuardAction, InstallOptions};
 use serde_json::{Value, json};
 
 use crate::webhook_configuration::webhooks;
 use crate::{default_options, list_at, objects_with_name_prefix};
 
 /// Returns the guard's policy, followed by its bindings.
-fn guard_objects(options: &Install) -> Vec<Value> {
-    objects_with_name_prefix(options, object::GUARD)
+fn guard_objects(options: &InstallOptions) -> Vec<Value> {
+    objects_with_name_prefix(options, object::GUARD_POLICY)
 }
 
 #[test]
@@ -36,22 +36,24 @@ fn matches_exactly_the_same_pods_as_the_webhook() {
 
 #[test]
 fn the_action_is_configurable_and_defaults_to_deny() {
-    assert_eq!(default_options().guard, Guard::Deny);
-    for (action, validation_actions) in [(Guard::Deny, json!(["Deny"])), (Guard::Warn, json!(["Warn", "Audit"]))] {
-        let objects = guard_objects(&Install { guard: action, ..default_options() });
+    assert_eq!(default_options().guard, GuardAction::Deny);
+    for (action, validation_actions) in
+        [(GuardAction::Deny, json!(["Deny"])), (GuardAction::Warn, json!(["Warn", "Audit"]))]
+    {
+        let objects = guard_objects(&InstallOptions { guard: action, ..default_options() });
         assert_eq!(objects.len(), 3);
         for binding in &objects[1..] {
             assert_eq!(binding["spec"]["policyName"], objects[0]["metadata"]["name"]);
             assert_eq!(binding["spec"]["validationActions"], validation_actions);
         }
     }
-    assert!(guard_objects(&Install { guard: Guard::Off, ..default_options() }).is_empty());
+    assert!(guard_objects(&InstallOptions { guard: GuardAction::Off, ..default_options() }).is_empty());
 }
 
 #[test]
 fn allows_pods_if_an_expression_fails_or_dkron_ha_is_uninstalled() {
     let settings = Settings { namespace: "platform".into(), ..Settings::default() };
-    let objects = guard_objects(&Install { settings, ..default_options() });
+    let objects = guard_objects(&InstallOptions { settings, ..default_options() });
     assert_eq!(objects[0]["spec"]["failurePolicy"], "Ignore");
     // The policy's parameter is dkron-ha's own ServiceAccount. Once that is deleted, the policy allows every pod.
     assert_eq!(objects[0]["spec"]["paramKind"], json!({"apiVersion": "v1", "kind": "ServiceAccount"}));

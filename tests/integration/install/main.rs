@@ -8,40 +8,41 @@ mod webhook_configuration;
 
 use dkron_ha::common::config::settings::{Ports, Settings};
 use dkron_ha::common::names::object;
-use dkron_ha::install::{Certificates, Install, for_namespace, installation};
+use dkron_ha::install::{Certificates, InstallOptions, installation_objects, namespace_objects};
 use serde_json::Value;
 
 use webhook_configuration::{excluded_namespaces, webhooks};
 
-fn default_options() -> Install {
-    Install::default()
+fn default_options() -> InstallOptions {
+    InstallOptions::default()
 }
 
 /// Options for an installation whose TLS Secret the user provides.
-fn options_with_cert_files() -> Install {
-    Install { certificates: Certificates::Files(None), ..Install::default() }
+fn options_with_cert_files() -> InstallOptions {
+    InstallOptions { certificates: Certificates::Files(None), ..InstallOptions::default() }
 }
 
-fn options_without_controller() -> Install {
-    Install { controller: false, ..Install::default() }
+fn options_without_controller() -> InstallOptions {
+    InstallOptions { controller: false, ..InstallOptions::default() }
 }
 
-fn only_object_of_kind(options: &Install, kind: &str) -> Value {
-    let mut found = installation(options).into_iter().map(|(_, object)| object).filter(|object| object["kind"] == kind);
+fn only_object_of_kind(options: &InstallOptions, kind: &str) -> Value {
+    let mut found =
+        installation_objects(options).into_iter().map(|(_, object)| object).filter(|object| object["kind"] == kind);
     let object = found.next().unwrap_or_else(|| panic!("the installation has no {kind}"));
     assert!(found.next().is_none(), "the installation has more than one {kind}");
     object
 }
 
 /// Returns the matching objects in the order in which they are applied.
-fn objects_with_name_prefix(options: &Install, prefix: &str) -> Vec<Value> {
+fn objects_with_name_prefix(options: &InstallOptions, prefix: &str) -> Vec<Value> {
     let has_prefix = |object: &Value| object["metadata"]["name"].as_str().is_some_and(|name| name.starts_with(prefix));
-    installation(options).into_iter().map(|(_, object)| object).filter(has_prefix).collect()
+    installation_objects(options).into_iter().map(|(_, object)| object).filter(has_prefix).collect()
 }
 
-fn find_object(options: &Install, kind: &str, name: &str) -> Value {
+fn find_object(options: &InstallOptions, kind: &str, name: &str) -> Value {
     let is_match = |object: &Value| object["kind"] == kind && object["metadata"]["name"] == name;
-    installation(options)
+    installation_objects(options)
         .into_iter()
         .map(|(_, object)| object)
         .find(is_match)
@@ -54,7 +55,8 @@ fn list_at<'a>(value: &'a Value, pointer: &str) -> &'a [Value] {
 
 #[test]
 fn objects_are_listed_in_apply_order() {
-    let file_stems: Vec<_> = installation(&default_options()).into_iter().map(|(file_stem, _)| file_stem).collect();
+    let file_stems: Vec<_> =
+        installation_objects(&default_options()).into_iter().map(|(file_stem, _)| file_stem).collect();
     assert_eq!(
         file_stems,
         [
@@ -85,14 +87,16 @@ fn objects_are_listed_in_apply_order() {
 
 #[test]
 fn rendering_is_deterministic() {
-    let render =
-        || serde_json::to_string(&(installation(&default_options()), for_namespace("jobs"))).expect("valid JSON");
+    let render = || {
+        serde_json::to_string(&(installation_objects(&default_options()), namespace_objects("jobs")))
+            .expect("valid JSON")
+    };
     assert_eq!(render(), render());
 }
 
 #[test]
 fn objects_have_the_recommended_labels() {
-    for (file_stem, object) in installation(&default_options()).into_iter().chain(for_namespace("jobs")) {
+    for (file_stem, object) in installation_objects(&default_options()).into_iter().chain(namespace_objects("jobs")) {
         let labels = &object["metadata"]["labels"];
         assert_eq!(labels["app.kubernetes.io/name"], object::INSTALLATION, "{file_stem}");
         assert_eq!(labels["app.kubernetes.io/part-of"], object::INSTALLATION, "{file_stem}");
@@ -111,8 +115,8 @@ fn custom_namespace_and_ports_reach_every_object_that_uses_them() {
         ports: Ports { webhook: 10_443, admin: 10_090, ..Ports::default() },
         ..Settings::default()
     };
-    let options = Install { settings, ..default_options() };
-    for (file_stem, object) in installation(&options) {
+    let options = InstallOptions { settings, ..default_options() };
+    for (file_stem, object) in installation_objects(&options) {
         let metadata = &object["metadata"];
         assert!(metadata.get("namespace").is_none_or(|namespace| namespace == "platform"), "{file_stem}");
     }

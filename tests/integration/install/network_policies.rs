@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use dkron_ha::common::k8s::manifest;
-use dkron_ha::install::for_namespace;
+use dkron_ha::install::namespace_objects;
 use serde_json::{Value, json};
 
 use crate::list_at;
@@ -31,7 +31,7 @@ fn ports(rule: &Value) -> Vec<String> {
 
 #[test]
 fn policies_are_opt_in_and_cover_only_the_requested_direction() {
-    let controller_objects: Vec<Value> = for_namespace("jobs").into_iter().map(|(_, object)| object).collect();
+    let controller_objects: Vec<Value> = namespace_objects("jobs").into_iter().map(|(_, object)| object).collect();
     assert!(controller_objects.iter().all(|object| object["kind"] != "NetworkPolicy"));
     assert_eq!(run_manifests(&[]).expect("the namespace's objects"), controller_objects);
 

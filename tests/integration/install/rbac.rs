@@ -1,7 +1,7 @@
 //! Checks the exact permissions of the webhook, the controller and injected pods.
 
 use dkron_ha::common::names::{annotation, label, object};
-use dkron_ha::install::for_namespace;
+use dkron_ha::install::namespace_objects;
 use serde_json::{Value, json};
 
 use crate::{
@@ -78,7 +78,10 @@ fn the_cluster_role_grants_exactly_what_the_webhook_and_controller_need() {
             .iter()
             .find(|rule| rule["verbs"] == json!(["bind"]))
             .expect("a rule with the verb bind");
-        assert_eq!(bind["resourceNames"], json!([object::SERVER_ACCOUNT, object::AGENT_ACCOUNT, object::JOBS]));
+        assert_eq!(
+            bind["resourceNames"],
+            json!([object::SERVER_ACCOUNT, object::AGENT_ACCOUNT, object::JOB_BACKUP_SECRET])
+        );
     }
     let role = find_object(&options_without_controller(), "ClusterRole", object::INSTALLATION);
     let expected =
@@ -109,7 +112,7 @@ fn the_role_grants_access_to_at_most_one_lease_and_one_secret() {
             let name = match rule["resources"][0].as_str() {
                 _ if rule["verbs"] == json!(["create"]) => json!(null),
                 Some("leases") => json!([object::INSTALLATION]),
-                _ => json!([object::AUTHORITY_SECRET]),
+                _ => json!([object::CA_SECRET]),
             };
             assert_eq!(
                 rule["resourceNames"], name,
@@ -128,7 +131,7 @@ fn the_role_grants_access_to_at_most_one_lease_and_one_secret() {
 
 #[test]
 fn dkron_service_accounts_get_minimal_permissions_in_their_own_namespace() {
-    let objects: Vec<Value> = for_namespace("jobs").into_iter().map(|(_, object)| object).collect();
+    let objects: Vec<Value> = namespace_objects("jobs").into_iter().map(|(_, object)| object).collect();
     assert!(objects.iter().all(|object| object["metadata"]["namespace"] == "jobs"));
     let find = |kind: &str, name: &str| {
         let is_match = |object: &&Value| object["kind"] == kind && object["metadata"]["name"] == name;
@@ -145,12 +148,12 @@ fn dkron_service_accounts_get_minimal_permissions_in_their_own_namespace() {
     let role = |name: &str| granted_permissions(&find_object(&default_options(), "ClusterRole", name));
     assert_eq!(role(object::SERVER_ACCOUNT), permissions(server_rules));
     assert_eq!(role(object::AGENT_ACCOUNT), permissions(&[("", "pods", &["list"])]));
-    assert_eq!(role(object::JOBS), permissions(&[("", "secrets", &["get", "update"])]));
+    assert_eq!(role(object::JOB_BACKUP_SECRET), permissions(&[("", "secrets", &["get", "update"])]));
     assert_eq!(
-        find_object(&default_options(), "ClusterRole", object::JOBS)["rules"][0]["resourceNames"],
-        json!([object::JOBS])
+        find_object(&default_options(), "ClusterRole", object::JOB_BACKUP_SECRET)["rules"][0]["resourceNames"],
+        json!([object::JOB_BACKUP_SECRET])
     );
-    assert!(find("Secret", object::JOBS).get("data").is_none());
+    assert!(find("Secret", object::JOB_BACKUP_SECRET).get("data").is_none());
     assert_eq!(find("ServiceAccount", object::SERVER_ACCOUNT)["automountServiceAccountToken"], false);
     assert!(find("ServiceAccount", object::AGENT_ACCOUNT).get("automountServiceAccountToken").is_none());
     for name in [object::SERVER_ACCOUNT, object::AGENT_ACCOUNT] {

@@ -1,12 +1,12 @@
 //! Checks the `MutatingWebhookConfiguration`, which decides what the API server sends to the webhook.
 
 use dkron_ha::common::names::{EXCLUDED_NAMESPACES, annotation, label, object, path};
-use dkron_ha::install::{Certificates, Install, Pem};
+use dkron_ha::install::{Certificates, InstallOptions, PemFiles};
 use serde_json::{Value, json};
 
 use crate::{default_options, list_at, only_object_of_kind, options_with_cert_files};
 
-pub fn webhooks(options: &Install) -> Vec<Value> {
+pub fn webhooks(options: &InstallOptions) -> Vec<Value> {
     only_object_of_kind(options, "MutatingWebhookConfiguration")["webhooks"].as_array().expect("a list").clone()
 }
 
@@ -150,8 +150,8 @@ fn ca_bundle_is_the_base64_of_the_ca_and_is_omitted_without_one() {
         assert!(webhooks(&options).iter().all(|webhook| webhook["clientConfig"].get("caBundle").is_none()));
     }
     let ca_pem = "-----BEGIN CERTIFICATE-----\n".to_owned();
-    let pem = Pem { authority: ca_pem, chain: "chain".into(), key: "key".into() };
-    let options = Install { certificates: Certificates::Files(Some(pem)), ..default_options() };
+    let pem = PemFiles { ca: ca_pem, chain: "chain".into(), key: "key".into() };
+    let options = InstallOptions { certificates: Certificates::Files(Some(pem)), ..default_options() };
     for webhook in webhooks(&options) {
         assert_eq!(webhook["clientConfig"]["caBundle"], "LS0tLS1CRUdJTiBDRVJUSUZJQ0FURS0tLS0tCg==");
     }

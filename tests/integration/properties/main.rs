@@ -62,7 +62,7 @@ fn admit(engine: &Engine, workload: &Workload, object: &Value) -> Admission {
         let length = warning.as_str().expect("a string").chars().count();
         assert!(length <= 120, "a warning has {length} characters, but the limit is 120: {warning}");
     }
-    Admission { outcome: reviewed.tally.outcome, response: response.clone(), patch }
+    Admission { outcome: reviewed.labels.outcome, response: response.clone(), patch }
 }
 
 /// Returns `object` with `patch` applied by the json-patch crate.

@@ -9,7 +9,7 @@ use std::cmp::Reverse;
 
 use allocation_counter::{AllocationInfo, measure};
 use dkron_ha::common::config::settings::Settings;
-use dkron_ha::injection::json::{MAX_ITEMS, steps};
+use dkron_ha::injection::json::{MAX_ITEMS, step_count};
 use dkron_ha::injection::{Engine, MAX_CONTAINERS, NoClusters};
 use dkron_ha::webhook::admission::{ReviewError, Reviewer as _};
 use dkron_ha::webhook::server::Limits;
@@ -31,7 +31,7 @@ struct Measurement {
 
 fn measure_request(body: &str) -> Measurement {
     let engine = Engine::new(Settings::default(), Box::new(NoClusters));
-    let read_step_counter = || steps().expect("steps are only counted in a build with debug assertions");
+    let read_step_counter = || step_count().expect("steps are only counted in a build with debug assertions");
     let steps_before = read_step_counter();
     let mut response = Vec::new();
     let memory = measure(|| match engine.review(body.as_bytes()) {
@@ -82,8 +82,9 @@ struct Peak {
 #[test]
 fn the_worst_case_of_concurrent_requests_fits_into_the_memory_limit() {
     let limits = Limits::default();
-    let small_bytes = usize::try_from(limits.large_review.min(limits.small_body)).expect("the limit fits into a usize");
-    let large_bytes = usize::try_from(limits.body).expect("the limit fits into a usize") - 4096;
+    let small_bytes =
+        usize::try_from(limits.large_review_bytes.min(limits.small_body_bytes)).expect("the limit fits into a usize");
+    let large_bytes = usize::try_from(limits.max_body_bytes).expect("the limit fits into a usize") - 4096;
     let measure_small = |&padding: &Padding| {
         let measurement = measure_request(&padded_request(&[(padding, small_bytes)]));
         Peak { bytes: measurement.memory.bytes_max, padding }
@@ -105,9 +106,11 @@ fn the_worst_case_of_concurrent_requests_fits_into_the_memory_limit() {
     });
     let large_peak = large_peaks.max_by_key(|peak| peak.bytes).expect("there are no paddings");
 
-    let body_bytes = u64::from(limits.body_budget) + u64::from(limits.connections) * u64::from(limits.small_body);
-    let total_bytes =
-        body_bytes + u64::from(limits.reviews) * small_peak.bytes + u64::from(limits.large_reviews) * large_peak.bytes;
+    let body_bytes =
+        u64::from(limits.body_budget_bytes) + u64::from(limits.max_connections) * u64::from(limits.small_body_bytes);
+    let total_bytes = body_bytes
+        + u64::from(limits.max_small_reviews) * small_peak.bytes
+        + u64::from(limits.max_large_reviews) * large_peak.bytes;
     println!("request bodies: {} MiB", body_bytes >> 20);
     println!("worst small request: {} bytes ({:?})", small_peak.bytes, small_peak.padding);
     println!("worst large request: {} bytes ({:?})", large_peak.bytes, large_peak.padding);

@@ -104,8 +104,8 @@ impl Fixture {
         fs::write(&proxy_socket, "").expect("write the stale file");
         let wrapper_port = free_port().await;
         let mut config = test_config(dkron.address.port(), wrapper_port, kubernetes.address, directory.path()).await;
-        config.dkron.authority = Some(path("ca.crt"));
-        config.dkron.credentials = Some(path("credentials"));
+        config.dkron.ca_file = Some(path("ca.crt"));
+        config.dkron.credentials_file = Some(path("credentials"));
         let sidecar = TestSidecar::with_config(config);
         Self { kubernetes, dkron, sidecar, proxy_socket, directory }
     }

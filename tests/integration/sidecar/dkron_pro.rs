@@ -9,7 +9,7 @@ use rustix::process::Signal;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::fake_dkron_pro::End;
+use crate::fake_dkron_pro::ProProxy;
 use crate::fake_kubernetes::{FakeKubernetes, server_pod};
 use crate::net::{free_port, listen_on_loopback};
 use crate::sidecar::{TestSidecar, test_config};
@@ -68,16 +68,16 @@ async fn assert_labelled_and_ready(use_tls: bool) {
     let wrapper_port = free_port().await;
     let dkron_port = free_port().await;
     let (api_listener, api_address) = listen_on_loopback().await;
-    let pro_proxy = End::new(use_tls, USERNAME, PASSWORD, api_address);
+    let pro_proxy = ProProxy::new(use_tls, USERNAME, PASSWORD, api_address);
     let pro_listener = TcpListener::bind((Ipv4Addr::LOCALHOST, dkron_port)).await.expect("bind dkron's port");
     let dkron = tokio::spawn(async { tokio::join!(serve_dkron_api(api_listener), pro_proxy.serve(pro_listener)) });
     let kubernetes = FakeKubernetes::start(vec![server_pod("dkron-0", "127.0.0.1", false)]).await;
     kubernetes.state().stateful_set["spec"]["replicas"] = 1.into();
 
     let mut config = test_config(dkron_port, wrapper_port, kubernetes.address, directory.path()).await;
-    config.dkron.pro = Some(Arc::default());
-    config.dkron.login = Some((USERNAME.into(), PASSWORD.into()));
-    let proxy_socket = config.door.clone();
+    config.dkron.pro_uses_tls = Some(Arc::default());
+    config.dkron.basic_auth = Some((USERNAME.into(), PASSWORD.into()));
+    let proxy_socket = config.proxy_socket.clone();
     let sidecar = TestSidecar::with_config(config);
 
     let mut command = wrapper_command(directory.path(), DKRON_SCRIPT, wrapper_port, dkron_port);

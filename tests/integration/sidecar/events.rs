@@ -10,7 +10,7 @@ use axum::http::StatusCode;
 use axum::routing::get;
 use dkron_ha::common::clock;
 use dkron_ha::common::protocol::notices::Notices;
-use dkron_ha::wrapper::state_machine::{Cure, Reason};
+use dkron_ha::wrapper::state_machine::{Reason, RestartCause};
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::time::sleep;
@@ -44,7 +44,7 @@ impl Fixture {
     }
 
     fn queue_notice(&self, reason: &Reason) {
-        assert!(self.notices.lock().expect("an unpoisoned lock").hear(reason, clock::now().at));
+        assert!(self.notices.lock().expect("an unpoisoned lock").record(reason, clock::now().at));
     }
 
     /// Waits until at least `count` Events exist, and returns all of them.
@@ -69,7 +69,7 @@ async fn serve_notices(notices: Arc<Mutex<Notices>>) -> SocketAddr {
 #[tokio::test]
 async fn event_carries_the_notice_and_refers_to_the_pod_and_stateful_set() {
     let fixture = Fixture::start().await;
-    let reason = Reason::Holding(1, 2);
+    let reason = Reason::WaitingForQuorum { remaining: 1, required: 2 };
     fixture.queue_notice(&reason);
     let event = fixture.wait_for_events(1).await.remove(0);
     assert_eq!(event["reason"], "StopHeld");
@@ -90,7 +90,7 @@ async fn event_carries_the_notice_and_refers_to_the_pod_and_stateful_set() {
 #[tokio::test]
 async fn publishes_a_repeated_notice_as_one_event() {
     let fixture = Fixture::start().await;
-    let crash = Reason::Died(1, Duration::ZERO);
+    let crash = Reason::Crashed { code: 1, backoff: Duration::ZERO };
     for _ in 0..5 {
         fixture.queue_notice(&crash);
     }
@@ -108,10 +108,10 @@ async fn publishes_a_repeated_notice_as_one_event() {
 #[tokio::test]
 async fn publishes_a_notice_after_the_api_server_recovers() {
     let fixture = Fixture::start().await;
-    fixture.queue_notice(&Reason::Cured(Cure::Empty));
+    fixture.queue_notice(&Reason::Restarting(RestartCause::EmptyRaft));
     fixture.wait_for_events(1).await;
     fixture.kubernetes.state().is_unresponsive = true;
-    fixture.queue_notice(&Reason::Cured(Cure::Unseen));
+    fixture.queue_notice(&Reason::Restarting(RestartCause::UnseenByPeers));
     sleep(Duration::from_millis(800)).await;
     fixture.kubernetes.state().is_unresponsive = false;
     let events = fixture.wait_for_events(2).await;
@@ -124,7 +124,7 @@ async fn retries_an_event_after_a_temporary_error() {
     for status in [StatusCode::INTERNAL_SERVER_ERROR, StatusCode::SERVICE_UNAVAILABLE, StatusCode::TOO_MANY_REQUESTS] {
         let fixture = Fixture::start().await;
         fixture.kubernetes.state().next_event_failure = Some(status);
-        fixture.queue_notice(&Reason::Cured(Cure::Unseen));
+        fixture.queue_notice(&Reason::Restarting(RestartCause::UnseenByPeers));
         assert_eq!(fixture.wait_for_events(1).await[0]["reason"], "ZombieRestarted", "{status}");
         assert_eq!(fixture.kubernetes.state().next_event_failure, None, "the first attempt must have failed");
         fixture.sidecar.stop().await;
@@ -135,7 +135,7 @@ async fn retries_an_event_after_a_temporary_error() {
 #[tokio::test]
 async fn ignores_notices_from_the_wrapper_of_another_pod() {
     let fixture = Fixture::with_wrapper_of("dkron-1").await;
-    fixture.queue_notice(&Reason::Cured(Cure::Empty));
+    fixture.queue_notice(&Reason::Restarting(RestartCause::EmptyRaft));
     sleep(Duration::from_millis(500)).await;
     assert!(fixture.kubernetes.state().events.is_empty());
     fixture.sidecar.stop().await;

@@ -145,7 +145,7 @@ impl Fixture {
     fn backup_job_count(&self, version: &str) -> Option<usize> {
         let data = self.secret_data();
         let compressed = STANDARD.decode(data[format!("dkron_{version}.json.gz")].as_str()?).expect("valid base64");
-        let json = list::unpack(&compressed, list::LONGEST).expect("valid gzip");
+        let json = list::decompress(&compressed, list::MAX_JSON_BYTES).expect("valid gzip");
         Some(serde_json::from_slice::<Vec<Value>>(&json).expect("a JSON array").len())
     }
 
@@ -228,7 +228,7 @@ async fn restores_the_other_jobs_when_dkron_rejects_one() {
     fixture.dkron().jobs.insert("a".into(), json!({"name": "a", "schedule": "invalid"}));
     fixture.wait_for_backup(21).await;
     fixture.replace_dkron(FakeDkron::empty("second")).await;
-    let only_job_a_rejected = format!("DKHA-406: {}: a;", diagnostics::JOBS_REFUSED.title());
+    let only_job_a_rejected = format!("DKHA-406: {}: a;", diagnostics::JOBS_REJECTED.title());
     fixture.wait_for_event("JobsNotRestored", &only_job_a_rejected).await;
     fixture.wait_for_backup(20).await;
     assert_eq!(fixture.backup_job_count("kept"), Some(21));
@@ -292,7 +292,7 @@ async fn makes_no_backup_if_disabled_or_if_jobs_can_read_the_token() {
 /// Returns how many jobs are read from a dkron that deletes jobs after each page, or `None` if the read fails.
 async fn count_read_jobs(jobs: BTreeMap<String, Value>, deletions_per_page: usize) -> Option<usize> {
     let (_, port) = serve(FakeDkron { jobs, deletions_per_page, ..FakeDkron::default() }).await;
-    let job_list = dkron::read(&DkronApi::plain(port), list::LONGEST).await.ok()?;
+    let job_list = dkron::read_jobs(&DkronApi::plain_http(port), list::MAX_JSON_BYTES).await.ok()?;
     Some(job_list.names.len())
 }
 

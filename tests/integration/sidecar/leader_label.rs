@@ -98,7 +98,7 @@ async fn retries_a_failed_patch_after_a_delay() {
     api_server.set_behaviour(ACCEPT_PATCH);
     api_server.wait_for_requests(5).await;
     let attempts: Vec<_> = api_server.requests().iter().map(|patch| patch.handled_at).collect();
-    assert!(attempts.windows(2).all(|pair| pair[1] - pair[0] >= fast_timing().retry), "{attempts:?}");
+    assert!(attempts.windows(2).all(|pair| pair[1] - pair[0] >= fast_timing().retry_delay), "{attempts:?}");
     dkron.wait_for_requests(dkron.request_count() + 5).await;
     assert_eq!(api_server.patched_labels(), ["true"; 5], "no patch may follow the one that was accepted");
     sidecar.stop().await;

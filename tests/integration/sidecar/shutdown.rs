@@ -39,7 +39,7 @@ async fn retries_the_final_patch() {
 async fn gives_up_on_an_unresponsive_api_server() {
     let reset_timeout = Duration::from_millis(700);
     let mut timing = fast_timing();
-    timing.farewell = reset_timeout;
+    timing.label_reset_timeout = reset_timeout;
     let dkron = MockServer::start(LEADER).await;
     let api_server = MockServer::start(ACCEPT_PATCH).await;
     let sidecar = TestSidecar::start(dkron.address, dkron.address, api_server.address, timing).await;
@@ -53,7 +53,7 @@ async fn gives_up_on_an_unresponsive_api_server() {
 #[tokio::test]
 async fn final_patch_does_not_overtake_a_patch_in_flight() {
     let mut timing = fast_timing();
-    timing.api = Duration::from_secs(5);
+    timing.api_timeout = Duration::from_secs(5);
     let dkron = MockServer::start(LEADER).await;
     let api_server = MockServer::start(Behaviour::RespondAfter(Duration::from_secs(1), 200)).await;
     let sidecar = TestSidecar::start(dkron.address, dkron.address, api_server.address, timing).await;
@@ -68,7 +68,7 @@ async fn final_patch_does_not_overtake_a_patch_in_flight() {
 #[tokio::test]
 async fn does_not_wait_for_a_dkron_that_hangs() {
     let mut timing = fast_timing();
-    timing.ask = Duration::from_secs(5);
+    timing.local_request_timeout = Duration::from_secs(5);
     let dkron = MockServer::start(Behaviour::Hang).await;
     let api_server = MockServer::start(ACCEPT_PATCH).await;
     let sidecar = TestSidecar::start(dkron.address, dkron.address, api_server.address, timing).await;
@@ -82,7 +82,7 @@ async fn does_not_wait_for_a_dkron_that_hangs() {
 #[tokio::test]
 async fn keeps_updating_the_label_until_the_wrapper_exits() {
     let mut timing = fast_timing();
-    timing.outlive = Duration::from_secs(60);
+    timing.wrapper_exit_timeout = Duration::from_secs(60);
     let dkron = MockServer::start(LEADER).await;
     let api_server = MockServer::start(ACCEPT_PATCH).await;
     let wrapper = MockServer::start(Behaviour::Respond(200, "alive")).await;

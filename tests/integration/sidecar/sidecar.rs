@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use dkron_ha::sidecar::{DkronApi, LabelConfig, LabelError, Pace, run};
+use dkron_ha::sidecar::{DkronApi, SidecarConfig, SidecarError, Timing, run};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
@@ -14,42 +14,47 @@ use crate::wait::DEFAULT_TIMEOUT;
 
 /// Returns much shorter intervals and timeouts than the defaults. Those that a test waits for, or that must not expire
 /// during a test, are shortened less or not at all.
-pub fn fast_timing() -> Pace {
-    Pace {
-        poll: Duration::from_millis(50),
-        ask: Duration::from_millis(300),
-        api: Duration::from_millis(500),
-        retry: Duration::from_millis(100),
-        confirm: Duration::from_secs(2),
-        reign: Duration::from_millis(200),
-        notices: Duration::from_millis(20),
-        settle: Duration::from_millis(100),
-        jobs: Duration::from_millis(50),
-        copy: Duration::from_millis(300),
+pub fn fast_timing() -> Timing {
+    Timing {
+        leader_poll_interval: Duration::from_millis(50),
+        local_request_timeout: Duration::from_millis(300),
+        api_timeout: Duration::from_millis(500),
+        retry_delay: Duration::from_millis(100),
+        resync_interval: Duration::from_secs(2),
+        stale_label_delay: Duration::from_millis(200),
+        notice_poll_interval: Duration::from_millis(20),
+        backup_start_delay: Duration::from_millis(100),
+        job_poll_interval: Duration::from_millis(50),
+        backup_interval: Duration::from_millis(300),
         // A fake wrapper never exits, so the sidecar must not wait for that.
-        outlive: Duration::ZERO,
-        farewell: Pace::default().farewell,
+        wrapper_exit_timeout: Duration::ZERO,
+        label_reset_timeout: Timing::default().label_reset_timeout,
     }
 }
 
 /// Returns a configuration with [`fast_timing`] and a free port, for a dkron that needs neither TLS nor credentials.
 /// The sidecar creates `desired.json` and its socket in `directory`.
-pub async fn test_config(dkron_port: u16, wrapper_port: u16, api_server: SocketAddr, directory: &Path) -> LabelConfig {
-    LabelConfig {
+pub async fn test_config(
+    dkron_port: u16,
+    wrapper_port: u16,
+    api_server: SocketAddr,
+    directory: &Path,
+) -> SidecarConfig {
+    SidecarConfig {
         pod: "dkron-0".into(),
         namespace: "jobs".into(),
-        dkron: DkronApi::plain(dkron_port),
+        dkron: DkronApi::plain_http(dkron_port),
         wrapper_port,
         port: free_port().await,
-        desired: directory.join("desired.json"),
-        door: directory.join("dkron.sock"),
-        api: kube::Config::new(format!("http://{api_server}").parse().expect("a valid URL")),
-        pace: fast_timing(),
+        desired_file: directory.join("desired.json"),
+        proxy_socket: directory.join("dkron.sock"),
+        kube_config: kube::Config::new(format!("http://{api_server}").parse().expect("a valid URL")),
+        timing: fast_timing(),
     }
 }
 
 /// Like [`test_config`], for tests that do not use the sidecar's files. The directory for those files does not exist.
-pub async fn config_without_files(dkron: SocketAddr, wrapper: SocketAddr, api_server: SocketAddr) -> LabelConfig {
+pub async fn config_without_files(dkron: SocketAddr, wrapper: SocketAddr, api_server: SocketAddr) -> SidecarConfig {
     let missing_directory = std::env::temp_dir().join("dkron-ha-sidecar-tests/missing");
     test_config(dkron.port(), wrapper.port(), api_server, &missing_directory).await
 }
@@ -59,18 +64,18 @@ pub struct TestSidecar {
     /// The port for the readiness probe and metrics.
     pub port: u16,
     stop_sender: oneshot::Sender<()>,
-    task: JoinHandle<Result<(), LabelError>>,
+    task: JoinHandle<Result<(), SidecarError>>,
 }
 
 impl TestSidecar {
     /// Starts a sidecar with [`config_without_files`] and the given timing.
-    pub async fn start(dkron: SocketAddr, wrapper: SocketAddr, api_server: SocketAddr, timing: Pace) -> Self {
+    pub async fn start(dkron: SocketAddr, wrapper: SocketAddr, api_server: SocketAddr, timing: Timing) -> Self {
         let mut config = config_without_files(dkron, wrapper, api_server).await;
-        config.pace = timing;
+        config.timing = timing;
         Self::with_config(config)
     }
 
-    pub fn with_config(config: LabelConfig) -> Self {
+    pub fn with_config(config: SidecarConfig) -> Self {
         let port = config.port;
         let (stop_sender, stop_receiver) = oneshot::channel();
         let task = tokio::spawn(run(config, async {

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use dkron_ha::common::clock;
 use dkron_ha::common::moment::Moment;
-use dkron_ha::common::protocol::desired::Desired;
+use dkron_ha::common::protocol::desired::DesiredState;
 use dkron_ha::common::protocol::desired_file;
-use dkron_ha::sidecar::Pace;
+use dkron_ha::sidecar::Timing;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
@@ -27,19 +27,19 @@ struct Fixture {
 }
 
 impl Fixture {
-    async fn start(dkron_behaviour: Behaviour, pods: Vec<Value>, timing: Pace) -> Self {
+    async fn start(dkron_behaviour: Behaviour, pods: Vec<Value>, timing: Timing) -> Self {
         let kubernetes = FakeKubernetes::start(pods).await;
         let dkron = MockServer::start(dkron_behaviour).await;
         let directory = tempfile::tempdir().expect("a temporary directory");
         let port = dkron.address.port();
         let mut config = test_config(port, port, kubernetes.address, directory.path()).await;
-        config.pace = timing;
+        config.timing = timing;
         let sidecar = TestSidecar::with_config(config);
         Self { kubernetes, dkron, sidecar, directory }
     }
 
     /// Reads `desired.json` as the wrapper would. Returns its state and its timestamp, or `None` if it does not exist.
-    fn read_desired_file(&self) -> Option<(Desired, Moment)> {
+    fn read_desired_file(&self) -> Option<(DesiredState, Moment)> {
         let text = fs::read_to_string(self.directory.path().join("desired.json")).ok()?;
         let boot_id = desired_file::boot_id().expect("the boot ID");
         Some(desired_file::from_json(&text, &boot_id, clock::now().at).expect("a valid desired.json"))
@@ -50,7 +50,7 @@ impl Fixture {
         timestamp
     }
 
-    async fn wait_for_desired_state(&self, description: &str, condition: impl Fn(&Desired) -> bool) {
+    async fn wait_for_desired_state(&self, description: &str, condition: impl Fn(&DesiredState) -> bool) {
         let is_met = || self.read_desired_file().is_some_and(|(desired, _)| condition(&desired));
         wait_until(&format!("desired.json to show {description}"), is_met).await;
     }
@@ -85,8 +85,8 @@ fn three_servers() -> Vec<Value> {
 }
 
 /// Returns a timing without periodic reads, so that the sidecar can only learn of a change from a watch.
-fn timing_without_resync() -> Pace {
-    Pace { confirm: Duration::from_secs(3600), ..fast_timing() }
+fn timing_without_resync() -> Timing {
+    Timing { resync_interval: Duration::from_secs(3600), ..fast_timing() }
 }
 
 #[tokio::test]
@@ -128,14 +128,14 @@ async fn finds_uninjected_servers_among_many_unrelated_pods() {
 
     let fixture = Fixture::start(FOLLOWER, pods, fast_timing()).await;
     let lists_only_servers =
-        |desired: &Desired| desired.pods.iter().map(|pod| &*pod.name).eq(["dkron-0", "dkron-1", "dkron-2"]);
+        |desired: &DesiredState| desired.pods.iter().map(|pod| &*pod.name).eq(["dkron-0", "dkron-1", "dkron-2"]);
     fixture.wait_for_desired_state("exactly the three servers", lists_only_servers).await;
     fixture.sidecar.stop().await;
 }
 
 #[tokio::test]
 async fn desired_file_has_the_timestamp_of_the_last_successful_read() {
-    let timing = Pace { confirm: Duration::from_millis(200), ..fast_timing() };
+    let timing = Timing { resync_interval: Duration::from_millis(200), ..fast_timing() };
     let fixture = Fixture::start(FOLLOWER, three_servers(), timing).await;
     fixture.wait_for_desired_state("all pods", |desired| desired.pods.len() == 3).await;
     let first = fixture.desired_timestamp();
@@ -216,8 +216,8 @@ async fn annotates_the_pod_once_its_own_wrapper_reports_a_formed_cluster() {
 async fn idle_sidecar_makes_fewer_than_ten_api_requests_per_minute() {
     // One read of the StatefulSet, and one of its pods.
     const MAX_REQUESTS_PER_RESYNC: usize = 2;
-    let resync_interval = Pace::default().confirm;
-    let fixture = Fixture::start(FOLLOWER, three_servers(), Pace::default()).await;
+    let resync_interval = Timing::default().resync_interval;
+    let fixture = Fixture::start(FOLLOWER, three_servers(), Timing::default()).await;
     fixture.wait_for_desired_state("all pods", |desired| desired.pods.len() == 3).await;
     // Let the requests of the startup finish, and then count those of one interval.
     sleep(Duration::from_secs(2)).await;

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use dkron_ha::pki::{Authority, Source};
+use dkron_ha::pki::{CertSource, CertificateAuthority};
 use dkron_ha::webhook::server::ServeError;
 
 use crate::support::raw::{self, RawResponse};
@@ -49,13 +49,13 @@ async fn the_admin_port_serves_probes_but_not_admission_requests() {
 #[tokio::test]
 async fn an_expired_certificate_fails_readiness_but_not_liveness() {
     let long_ago = SystemTime::now() - Duration::from_secs(100 * DAY_SECONDS);
-    let ca = Authority::create("test CA", long_ago, Duration::from_secs(60)).unwrap();
-    let leaf = ca.sign(&[HOST.to_owned()], long_ago, Duration::from_secs(60)).unwrap();
+    let ca = CertificateAuthority::create("test CA", long_ago, Duration::from_secs(60)).unwrap();
+    let leaf = ca.sign_leaf(&[HOST.to_owned()], long_ago, Duration::from_secs(60)).unwrap();
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("tls.crt"), leaf.certificate_pem).unwrap();
     std::fs::write(dir.path().join("tls.key"), leaf.key_pem).unwrap();
-    let config = config_with_certificates(Source::directory(dir.path()).unwrap());
-    let server = TestServer::start_from_config(config, ca.pem().to_owned()).await;
+    let config = config_with_certificates(CertSource::from_directory(dir.path()).unwrap());
+    let server = TestServer::start_from_config(config, ca.certificate_pem().to_owned()).await;
     let readiness = raw::get(server.admin_address, "/readyz").await.unwrap();
     assert_eq!(readiness.status, 503);
     assert!(readiness.text.contains("expired"), "{}", readiness.text);
@@ -66,21 +66,21 @@ async fn an_expired_certificate_fails_readiness_but_not_liveness() {
 async fn startup_errors_name_the_address_or_the_missing_file() {
     let server = TestServer::start().await;
     let (mut config, _) = test_config();
-    config.webhook = server.address;
+    config.webhook_addr = server.address;
     let Err(error) = config.bind(MockReviewer::new()).await else {
         panic!("the server started on a port that is in use");
     };
     assert!(matches!(&error, ServeError::Listen { purpose: "webhook", .. }), "{error}");
     assert!(error.to_string().contains(&server.address.to_string()), "{error}");
 
-    let message = Source::directory("/nowhere/at/all").err().unwrap().to_string();
+    let message = CertSource::from_directory("/nowhere/at/all").err().unwrap().to_string();
     assert!(message.contains("/nowhere/at/all/tls.crt") && message.contains("kubernetes.io/tls"), "{message}");
 }
 
 #[tokio::test]
 async fn the_ipv6_wildcard_address_also_accepts_ipv4() {
     let (mut config, _) = test_config();
-    config.webhook = "[::]:0".parse().unwrap();
+    config.webhook_addr = "[::]:0".parse().unwrap();
     let server = config.bind(MockReviewer::new()).await.unwrap();
     let port = server.local_addr().unwrap().port();
     tokio::net::TcpStream::connect(("127.0.0.1", port)).await.unwrap();

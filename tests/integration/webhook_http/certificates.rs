@@ -5,7 +5,7 @@ use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
-use dkron_ha::pki::{Authority, Leaf, Source};
+use dkron_ha::pki::{CertSource, CertificateAuthority, Leaf};
 
 use crate::support::client::{connect_tls, tls_config};
 use crate::support::server::{HOST, TestServer, config_with_certificates};
@@ -16,23 +16,23 @@ const ONE_SUCCESSFUL_RELOAD: &str = "dkron_ha_certificate_reloads_total{result=\
 const ONE_FAILED_RELOAD: &str = "dkron_ha_certificate_reloads_total{result=\"kept\"} 1";
 const NO_FAILED_RELOAD: &str = "dkron_ha_certificate_reloads_total{result=\"kept\"} 0";
 
-fn create_ca() -> Authority {
-    Authority::create("test CA", SystemTime::now(), LIFETIME).unwrap()
+fn create_ca() -> CertificateAuthority {
+    CertificateAuthority::create("test CA", SystemTime::now(), LIFETIME).unwrap()
 }
 
-fn issue_leaf(ca: &Authority) -> Leaf {
-    ca.sign(&[HOST.to_owned()], SystemTime::now(), LIFETIME).unwrap()
+fn issue_leaf(ca: &CertificateAuthority) -> Leaf {
+    ca.sign_leaf(&[HOST.to_owned()], SystemTime::now(), LIFETIME).unwrap()
 }
 
-fn write_new_certificate(dir: &Path, ca: &Authority) {
+fn write_new_certificate(dir: &Path, ca: &CertificateAuthority) {
     let leaf = issue_leaf(ca);
     fs::write(dir.join("tls.crt"), &leaf.certificate_pem).unwrap();
     fs::write(dir.join("tls.key"), &leaf.key_pem).unwrap();
 }
 
-async fn start_server(dir: &Path, ca: &Authority) -> TestServer {
-    let config = config_with_certificates(Source::directory(dir).unwrap());
-    TestServer::start_from_config(config, ca.pem().to_owned()).await
+async fn start_server(dir: &Path, ca: &CertificateAuthority) -> TestServer {
+    let config = config_with_certificates(CertSource::from_directory(dir).unwrap());
+    TestServer::start_from_config(config, ca.certificate_pem().to_owned()).await
 }
 
 #[tokio::test]
@@ -119,6 +119,6 @@ async fn reloads_a_certificate_from_a_different_ca() {
     let server = start_server(dir.path(), &old_ca).await;
     write_new_certificate(dir.path(), &new_ca);
     server.wait_for_metric(ONE_SUCCESSFUL_RELOAD).await;
-    assert!(connect_tls(server.address, tls_config(old_ca.pem()), HOST).await.is_err());
-    assert!(connect_tls(server.address, tls_config(new_ca.pem()), HOST).await.is_ok());
+    assert!(connect_tls(server.address, tls_config(old_ca.certificate_pem()), HOST).await.is_err());
+    assert!(connect_tls(server.address, tls_config(new_ca.certificate_pem()), HOST).await.is_ok());
 }

@@ -9,8 +9,8 @@ use crate::support::server::TestServer;
 /// Starts a server that runs every review on a blocking thread, so that a blocked review does not block the runtime.
 async fn start_server(permits: u32) -> TestServer {
     TestServer::start_with(|config| {
-        config.limits.large_reviews = permits;
-        config.limits.large_review = 0;
+        config.limits.max_large_reviews = permits;
+        config.limits.large_review_bytes = 0;
     })
     .await
 }
@@ -63,7 +63,7 @@ async fn a_review_that_is_still_running_at_the_deadline_fails_with_503() {
 async fn a_panic_fails_only_the_request_that_caused_it() {
     // With 0, every review runs on a blocking thread. With the maximum, none does.
     for threshold in [0, u32::MAX] {
-        let server = TestServer::start_with(|config| config.limits.large_review = threshold).await;
+        let server = TestServer::start_with(|config| config.limits.large_review_bytes = threshold).await;
         let mut client = server.connect().await;
         for _ in 0..3 {
             let response = client.mutate("panic").await;

@@ -19,7 +19,7 @@ fn spawn_request(server: &TestServer, body: &'static str) -> JoinHandle<StatusCo
 
 #[tokio::test]
 async fn a_connection_over_the_limit_waits_until_another_one_closes() {
-    let server = TestServer::start_with(|config| config.limits.connections = 4).await;
+    let server = TestServer::start_with(|config| config.limits.max_connections = 4).await;
     let mut connected = Vec::new();
     for _ in 0..4 {
         connected.push(server.connect().await);
@@ -37,7 +37,7 @@ async fn a_connection_over_the_limit_waits_until_another_one_closes() {
 
 #[tokio::test]
 async fn serves_all_of_many_more_clients_than_the_connection_limit() {
-    let server = TestServer::start_with(|config| config.limits.connections = 8).await;
+    let server = TestServer::start_with(|config| config.limits.max_connections = 8).await;
     let requests: Vec<_> = (0..100).map(|_| spawn_request(&server, "a")).collect();
     for request in requests {
         assert_eq!(wait_for("a client to be served", request).await.unwrap(), 200);
@@ -49,8 +49,8 @@ async fn serves_all_of_many_more_clients_than_the_connection_limit() {
 #[tokio::test]
 async fn closes_an_idle_connection_at_the_idle_timeout_and_not_at_the_first_request_timeout() {
     let server = TestServer::start_with(|config| {
-        config.limits.first_request = Duration::from_millis(500);
-        config.limits.idle = Duration::from_secs(3);
+        config.limits.first_request_timeout = Duration::from_millis(500);
+        config.limits.idle_timeout = Duration::from_secs(3);
     })
     .await;
     let mut client = server.connect().await;

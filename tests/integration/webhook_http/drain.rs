@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use dkron_ha::webhook::server::{Drain, Ended};
+use dkron_ha::webhook::server::{Drain, ShutdownOutcome};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
@@ -14,7 +14,7 @@ use crate::support::{poll_until, raw, wait_for};
 const LONG: Duration = Duration::from_secs(20);
 
 /// A shutdown that waits only for in-flight requests.
-const IMMEDIATE: Drain = Drain { delay: Duration::ZERO, idle: Duration::ZERO, finish: LONG };
+const IMMEDIATE: Drain = Drain { delay: Duration::ZERO, idle_timeout: Duration::ZERO, finish_timeout: LONG };
 
 const ONE_IN_FLIGHT: &str = "dkron_ha_admission_in_flight 1";
 
@@ -22,7 +22,7 @@ async fn start_server(drain: Drain) -> TestServer {
     TestServer::start_with(|config| {
         config.drain = drain;
         // Run every review on a blocking thread, so that a blocked review does not block the test's runtime.
-        config.limits.large_review = 0;
+        config.limits.large_review_bytes = 0;
     })
     .await
 }
@@ -54,7 +54,7 @@ async fn a_draining_server_is_unready_and_closes_each_connection_after_respondin
     }
 
     let address = server.address;
-    assert_eq!(server.wait_for_exit().await, Ended::Drained);
+    assert_eq!(server.wait_for_exit().await, ShutdownOutcome::Drained);
     assert!(TcpStream::connect(address).await.is_err(), "the port is still open after the shutdown");
 }
 
@@ -75,7 +75,7 @@ async fn finishes_an_in_flight_request() {
         server.reviewer.release();
     };
     tokio::join!(request, shutdown);
-    assert_eq!(server.wait_for_exit().await, Ended::Drained);
+    assert_eq!(server.wait_for_exit().await, ShutdownOutcome::Drained);
 }
 
 #[tokio::test]
@@ -91,7 +91,7 @@ async fn a_partly_sent_request_can_be_completed_after_the_listener_closes() {
     let response = raw::read_response(&mut stream).await.unwrap();
     assert_eq!((response.status, response.text.as_str()), (200, "{\"length\":4}"));
     drop(stream);
-    assert_eq!(server.wait_for_exit().await, Ended::Drained);
+    assert_eq!(server.wait_for_exit().await, ShutdownOutcome::Drained);
 }
 
 #[tokio::test]
@@ -100,7 +100,7 @@ async fn idle_connections_do_not_delay_a_shutdown_without_an_idle_timeout() {
     let mut idle_client = server.connect().await;
     idle_client.mutate("a").await;
     let mut unused_stream = server.connect_raw().await;
-    assert_eq!(server.shut_down().await, Ended::Drained);
+    assert_eq!(server.shut_down().await, ShutdownOutcome::Drained);
     idle_client.wait_until_closed().await;
     let mut received = Vec::new();
     wait_for("the server to close the TLS session", unused_stream.read_to_end(&mut received)).await.unwrap();
@@ -109,7 +109,7 @@ async fn idle_connections_do_not_delay_a_shutdown_without_an_idle_timeout() {
 
 #[tokio::test]
 async fn keeps_idle_connections_open_until_their_clients_use_or_close_them() {
-    let server = start_server(Drain { idle: LONG, ..IMMEDIATE }).await;
+    let server = start_server(Drain { idle_timeout: LONG, ..IMMEDIATE }).await;
     let mut active_client = server.connect().await;
     let mut idle_client = server.connect().await;
     active_client.mutate("a").await;
@@ -129,31 +129,31 @@ async fn keeps_idle_connections_open_until_their_clients_use_or_close_them() {
 
     assert!(!server.task.is_finished());
     drop(idle_client);
-    assert_eq!(server.wait_for_exit().await, Ended::Drained);
+    assert_eq!(server.wait_for_exit().await, ShutdownOutcome::Drained);
 }
 
 #[tokio::test]
 async fn closes_an_idle_connection_after_the_idle_timeout() {
-    let server = start_server(Drain { idle: Duration::from_millis(200), ..IMMEDIATE }).await;
+    let server = start_server(Drain { idle_timeout: Duration::from_millis(200), ..IMMEDIATE }).await;
     let mut idle_client = server.connect().await;
     idle_client.mutate("a").await;
-    assert_eq!(server.shut_down().await, Ended::Drained);
+    assert_eq!(server.shut_down().await, ShutdownOutcome::Drained);
     idle_client.wait_until_closed().await;
 }
 
 #[tokio::test]
 async fn aborts_and_counts_connections_that_exceed_the_finish_timeout() {
-    let server = start_server(Drain { finish: Duration::from_millis(200), ..IMMEDIATE }).await;
+    let server = start_server(Drain { finish_timeout: Duration::from_millis(200), ..IMMEDIATE }).await;
     let mut stream = server.connect_raw().await;
     stream.write_all(raw::head_with_length(4).as_bytes()).await.unwrap();
     server.wait_for_metric(ONE_IN_FLIGHT).await;
-    assert_eq!(server.shut_down().await, Ended::Cut { connections: 1 });
+    assert_eq!(server.shut_down().await, ShutdownOutcome::Aborted { connections: 1 });
     assert!(raw::read_response(&mut stream).await.is_none());
 }
 
 #[tokio::test]
 async fn a_second_shutdown_request_aborts_at_once() {
-    let server = start_server(Drain { delay: LONG, idle: LONG, finish: LONG }).await;
+    let server = start_server(Drain { delay: LONG, idle_timeout: LONG, finish_timeout: LONG }).await;
     let mut stream = server.connect_raw().await;
     stream.write_all(raw::head_with_length(4).as_bytes()).await.unwrap();
     server.wait_for_metric(ONE_IN_FLIGHT).await;
@@ -161,7 +161,7 @@ async fn a_second_shutdown_request_aborts_at_once() {
     server.wait_until_unready().await;
     assert!(!server.task.is_finished());
     let aborted_at = Instant::now();
-    server.trigger.end();
-    assert_eq!(server.wait_for_exit().await, Ended::Cut { connections: 1 });
+    server.trigger.abort();
+    assert_eq!(server.wait_for_exit().await, ShutdownOutcome::Aborted { connections: 1 });
     assert!(aborted_at.elapsed() < LONG / 2, "the server waited for the drain delay or the finish timeout");
 }

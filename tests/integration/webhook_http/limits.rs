@@ -88,7 +88,7 @@ async fn accepts_a_small_chunked_body() {
 
 #[tokio::test]
 async fn times_out_waiting_for_the_body() {
-    let server = TestServer::start_with(|config| config.limits.body_read = Duration::from_millis(200)).await;
+    let server = TestServer::start_with(|config| config.limits.body_read_timeout = Duration::from_millis(200)).await;
     let mut stream = server.connect_raw().await;
     stream.write_all(head_with_length(100).as_bytes()).await.unwrap();
     stream.write_all(b"the beginning").await.unwrap();
@@ -108,7 +108,8 @@ async fn the_timeout_parameter_limits_the_wait_for_the_body() {
 
 #[tokio::test]
 async fn times_out_waiting_for_the_headers() {
-    let server = TestServer::start_with(|config| config.limits.first_request = Duration::from_millis(200)).await;
+    let server =
+        TestServer::start_with(|config| config.limits.first_request_timeout = Duration::from_millis(200)).await;
     let mut silent_stream = server.connect_raw().await;
     let mut slow_stream = server.connect_raw().await;
     slow_stream.write_all(b"POST /mutate HTTP/1.1\r\nhost: ").await.unwrap();
@@ -119,7 +120,7 @@ async fn times_out_waiting_for_the_headers() {
 
 #[tokio::test]
 async fn times_out_waiting_for_the_tls_handshake() {
-    let server = TestServer::start_with(|config| config.limits.handshake = Duration::from_millis(200)).await;
+    let server = TestServer::start_with(|config| config.limits.handshake_timeout = Duration::from_millis(200)).await;
     let _silent_stream = TcpStream::connect(server.address).await.unwrap();
     server.wait_for_metric("dkron_ha_handshake_failures_total{reason=\"deadline\"} 1").await;
     assert_eq!(server.connect().await.mutate("a").await.status, 200);
@@ -169,7 +170,7 @@ async fn invalid_http_affects_only_its_own_connection() {
 
 #[tokio::test]
 async fn rejects_large_bodies_but_accepts_small_ones_while_the_body_budget_is_exhausted() {
-    let server = TestServer::start_with(|config| config.limits.body_budget = config.limits.body).await;
+    let server = TestServer::start_with(|config| config.limits.body_budget_bytes = config.limits.max_body_bytes).await;
     // This unfinished request reserves nearly the whole budget.
     let mut slow_stream = server.connect_raw().await;
     slow_stream.write_all(head_with_length(6 * MIB).as_bytes()).await.unwrap();

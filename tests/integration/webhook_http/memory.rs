@@ -25,9 +25,9 @@ const BUDGET_BYTES: usize = 8 * 1024 * 1024;
 async fn send_large_bodies_concurrently() {
     let budget: u32 = std::env::var(BUDGET_VARIABLE).unwrap().parse().unwrap();
     let server = TestServer::start_with(|config| {
-        config.limits.body_budget = budget;
-        config.limits.request = Duration::from_secs(10);
-        config.limits.body_read = Duration::from_secs(10);
+        config.limits.body_budget_bytes = budget;
+        config.limits.request_timeout = Duration::from_secs(10);
+        config.limits.body_read_timeout = Duration::from_secs(10);
     })
     .await;
     // Warm up, so that threads, buffers and the allocator's arenas do not count as growth.

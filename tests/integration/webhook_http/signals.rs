@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use dkron_ha::webhook::server::{Drain, Ended, Shutdown};
+use dkron_ha::webhook::server::{Drain, Shutdown, ShutdownOutcome};
 use rustix::process::Signal;
 
 use crate::support::child::ChildTest;
@@ -17,12 +17,13 @@ const DRAIN_DELAY_VARIABLE: &str = "DKRON_HA_TEST_DELAY_SECONDS";
 async fn serve_until_signalled() {
     let delay_seconds = std::env::var(DRAIN_DELAY_VARIABLE).unwrap().parse().unwrap();
     let (mut config, _) = test_config();
-    config.drain = Drain { finish: Duration::from_secs(5), ..Drain::of(Duration::from_secs(delay_seconds)) };
+    config.drain =
+        Drain { finish_timeout: Duration::from_secs(5), ..Drain::with_delay(Duration::from_secs(delay_seconds)) };
     let server = config.bind(MockReviewer::new()).await.unwrap();
     let shutdown = Shutdown::on_signals().unwrap();
     println!("\nlistening");
     let outcome = wait_for("a signal", server.run(shutdown)).await.unwrap();
-    assert_eq!(outcome, Ended::Drained);
+    assert_eq!(outcome, ShutdownOutcome::Drained);
     println!("\nstopped");
 }
 

@@ -19,7 +19,7 @@ pub const SERVICE_HOST: &str = "dkron-ha.dkron-ha.svc";
 pub fn generate(directory: &Path) -> Result<TlsConnector> {
     let files = development::write(directory, &[SERVICE_HOST.to_owned()], SystemTime::now())?;
     let mut roots = RootCertStore::empty();
-    for certificate in CertificateDer::pem_file_iter(&files.authority)? {
+    for certificate in CertificateDer::pem_file_iter(&files.ca)? {
         roots.add(certificate?)?;
     }
     let mut config = ClientConfig::builder_with_provider(pki::provider())

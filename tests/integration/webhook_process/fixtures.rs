@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
-use dkron_ha::cli::offline::{Shared, Stage, play};
+use dkron_ha::cli::offline::{OfflineCluster, SharedClusters, apply_documents};
 use dkron_ha::common::config::settings::Settings;
 use dkron_ha::common::k8s::manifest;
 use dkron_ha::injection::{Engine, NoClusters};
@@ -33,8 +33,13 @@ pub fn load_all() -> Result<Vec<Fixture>> {
         let file = entry?.path();
         if file.extension().is_some_and(|extension| extension == "yaml" || extension == "json") {
             let documents = manifest::read(&std::fs::read(&file)?)?;
-            let cluster = Stage { namespace: "default".into(), pods: true, clusters: Shared::default() };
-            play(&documents, &cluster, &mut review_and_record).with_context(|| file.display().to_string())?;
+            let cluster = OfflineCluster {
+                default_namespace: "default".into(),
+                preview_pods: true,
+                dkron_clusters: SharedClusters::default(),
+            };
+            apply_documents(&documents, &cluster, &mut review_and_record)
+                .with_context(|| file.display().to_string())?;
         }
     }
     ensure!(fixtures.len() > 100, "the manifests produced only {} admission requests", fixtures.len());

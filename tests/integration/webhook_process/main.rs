@@ -27,7 +27,7 @@ use anyhow::Result;
 use libtest_mimic::{Arguments, Failed, Trial};
 
 fn main() -> ExitCode {
-    if let Some(exit_code) = kill_with_parent::become_tied().or_else(seccomp::exec_if_filter_launcher) {
+    if let Some(exit_code) = kill_with_parent::exec_if_launcher().or_else(seccomp::exec_if_filter_launcher) {
         return exit_code;
     }
     // Run the scenarios one at a time on this thread. A child process is killed when the thread that started it ends.

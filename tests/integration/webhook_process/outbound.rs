@@ -47,7 +47,7 @@ pub fn makes_no_outbound_calls() -> Result<()> {
         let status = replica.wait_for_exit().await?;
         ensure!(status.success(), "the webhook exited with {status}:\n{}", replica.log());
         Row::new("outbound calls forbidden", "every request succeeds, and the webhook shuts down gracefully")
-            .shows("requests", PASSES * fixtures.len())
+            .measure("requests", PASSES * fixtures.len())
             .finish()
     })
 }

@@ -9,15 +9,15 @@ pub use shared::{Row, Times};
 
 impl Row {
     pub fn new(scenario: &str, expected_result: &str) -> Self {
-        Self::of(vec![scenario.to_owned(), expected_result.to_owned()], true)
+        Self::with_cells(vec![scenario.to_owned(), expected_result.to_owned()], true)
     }
 
     /// Prints the row and adds it to the table. Fails if any of its checks failed.
     pub fn finish(self) -> Result<()> {
         if let [scenario, _] = &self.cells[..] {
-            println!("    {scenario} | {} | {}", self.shown.join("; "), self.verdict());
+            println!("    {scenario} | {} | {}", self.measurements.join("; "), self.verdict());
         }
-        self.keep()
+        self.record()
     }
 }
 

@@ -123,10 +123,10 @@ pub fn with_sigkill() -> Result<()> {
     let row = Row::new("SIGKILL", "only requests to the killed replica fail, and only until the proxies remove it");
     outcome
         .add_measurements(row)
-        .shows("interrupted", count(FailureKind::Interrupted))
-        .shows("failed to connect", count(FailureKind::ConnectFailed))
-        .claim(failed.iter().all(is_expected), &outcome.describe_failures())
-        .claim(count(FailureKind::ConnectFailed) > 0, "no new connection went to the killed replica")
+        .measure("interrupted", count(FailureKind::Interrupted))
+        .measure("failed to connect", count(FailureKind::ConnectFailed))
+        .check(failed.iter().all(is_expected), &outcome.describe_failures())
+        .check(count(FailureKind::ConnectFailed) > 0, "no new connection went to the killed replica")
         .finish()
 }
 
@@ -134,22 +134,22 @@ fn expect_no_failures(scenario: &str, timing: &Timing, restarts: usize) -> Resul
     let outcome = restart_under_load(timing, restarts)?;
     let closed_connections = outcome.stats.closed_connections.load(Ordering::Relaxed);
     let opened_during_drain = outcome.stats.opened_during_drain.load(Ordering::Relaxed);
-    let row =
-        Row::new(scenario, "no request fails; every replica exits within the grace period").shows("restarts", restarts);
+    let row = Row::new(scenario, "no request fails; every replica exits within the grace period")
+        .measure("restarts", restarts);
     outcome
         .add_measurements(row)
-        .shows("connections closed by a response", closed_connections)
-        .shows("of these opened during a drain", opened_during_drain)
+        .measure("connections closed by a response", closed_connections)
+        .measure("of these opened during a drain", opened_during_drain)
         .at_most(outcome.shutdown_times.longest(), TERMINATION_GRACE_PERIOD, "a shutdown")
-        .claim(outcome.stats.failed_requests().is_empty(), &outcome.describe_failures())
-        .claim(opened_during_drain > 0, "no new connection went to a draining replica")
+        .check(outcome.stats.failed_requests().is_empty(), &outcome.describe_failures())
+        .check(opened_during_drain > 0, "no new connection went to a draining replica")
         .finish()
 }
 
 fn expect_failures(scenario: &str, timing: &Timing) -> Result<()> {
     let outcome = restart_under_load(timing, 1)?;
-    let row = outcome.add_measurements(Row::new(scenario, "the test detects failed requests").shows("restarts", 1));
-    row.claim(!outcome.stats.failed_requests().is_empty(), "no request failed").finish()
+    let row = outcome.add_measurements(Row::new(scenario, "the test detects failed requests").measure("restarts", 1));
+    row.check(!outcome.stats.failed_requests().is_empty(), "no request failed").finish()
 }
 
 fn restart_under_load(timing: &Timing, restarts: usize) -> Result<Outcome> {
@@ -176,10 +176,10 @@ struct Outcome {
 impl Outcome {
     fn add_measurements(&self, row: Row) -> Row {
         let row = row
-            .shows("requests", self.stats.completed.load(Ordering::Relaxed))
-            .shows("failed", self.stats.failed_requests().len())
-            .shows("endpoint lag", &self.proxy_lags);
-        if self.shutdown_times.0.is_empty() { row } else { row.shows("shutdown", &self.shutdown_times) }
+            .measure("requests", self.stats.completed.load(Ordering::Relaxed))
+            .measure("failed", self.stats.failed_requests().len())
+            .measure("endpoint lag", &self.proxy_lags);
+        if self.shutdown_times.0.is_empty() { row } else { row.measure("shutdown", &self.shutdown_times) }
     }
 
     fn describe_failures(&self) -> String {

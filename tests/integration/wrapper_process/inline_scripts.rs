@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::Command;
 
 use dkron_ha::common::dkron_args::Environment;
-use dkron_ha::wrapper::command::{Form, LAUNCH};
+use dkron_ha::wrapper::command::{DkronCommand, LAUNCH_ENV_VAR};
 
 use crate::fakes::write_fake_dkron;
 use crate::wrapper::CARGO_BUILT_WRAPPER;
@@ -58,7 +58,7 @@ fn run_script(directory: &Path, script: &str) -> ScriptResult {
         .env("SIZE", "2")
         .env("CALLS", &calls_path)
         .env("DKRON_HA_ROLE", "server")
-        .env(LAUNCH, r#"[["10.0.0.7"],null]"#)
+        .env(LAUNCH_ENV_VAR, r#"[["10.0.0.7"],null]"#)
         .output()
         .expect("run sh");
     let dkron_calls = fs::read_to_string(calls_path).unwrap_or_else(|_| panic!("dkron was not run: {output:?}"));
@@ -82,7 +82,8 @@ fn rewritten_script_passes_the_replaced_flags_to_dkron() {
     ];
     for (script, kept_args) in cases {
         let argv = ["/bin/sh", "-c", script].map(OsString::from);
-        let rewritten_argv = Form::of(&argv, &Environment::default()).started_by(CARGO_BUILT_WRAPPER).expect(script);
+        let rewritten_argv =
+            DkronCommand::parse(&argv, &Environment::default()).insert_wrapper(CARGO_BUILT_WRAPPER).expect(script);
         let rewritten_script = rewritten_argv[2].to_str().expect("a UTF-8 script");
         let original = run_script(directory.path(), script);
         let rewritten = run_script(directory.path(), rewritten_script);

@@ -8,7 +8,9 @@ use std::cell::RefCell;
 use std::ops::Range;
 
 use dkron_ha::common::k8s::manifest;
-use dkron_ha::wrapper::config::{Format, INTERVAL, KEY, Merged, Value, merge};
+use dkron_ha::wrapper::config::{
+    Format, MergeOutcome, RECONCILE_INTERVAL, RECONCILE_INTERVAL_KEY, Value, add_reconcile_interval,
+};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -189,7 +191,7 @@ fn matches_reference(value: &Value, reference: &Json) -> bool {
         _ => false,
     };
     match (value, reference) {
-        (Value::Unread, _) | (Value::Null, Json::Null) => true,
+        (Value::Unknown, _) | (Value::Null, Json::Null) => true,
         (Value::Scalar(text), reference) => scalar_matches(text, reference),
         (Value::List(items), Json::Array(references)) => {
             items.len() == references.len()
@@ -214,8 +216,8 @@ enum Outcome {
 /// Has the wrapper read and merge a text, and panics if the result disagrees with the reference parser.
 fn check_against_parser(format: Format, text: &str) -> Outcome {
     // Run the wrapper's code first, so that it also sees the invalid texts.
-    let values = format.values(text);
-    let merge_outcome = merge(format, text);
+    let values = format.parse_values(text);
+    let merge_outcome = add_reconcile_interval(format, text);
     let Some(original) = parse_with_reference(format, text) else { return Outcome::Invalid };
     for name in original.keys() {
         let key = name.to_lowercase();
@@ -226,14 +228,20 @@ fn check_against_parser(format: Format, text: &str) -> Outcome {
         assert!(is_correct, "the wrapper misread {key} as {value:?} in\n{text}");
     }
     match merge_outcome {
-        Merged::Refused(_) => Outcome::Unsupported,
-        Merged::Own => {
-            assert!(original.keys().any(|name| name.to_lowercase() == KEY), "{KEY} is not actually set in\n{text}");
+        MergeOutcome::Unsupported(_) => Outcome::Unsupported,
+        MergeOutcome::AlreadySet => {
+            assert!(
+                original.keys().any(|name| name.to_lowercase() == RECONCILE_INTERVAL_KEY),
+                "{RECONCILE_INTERVAL_KEY} is not actually set in\n{text}"
+            );
             Outcome::AlreadySet
         }
-        Merged::Text(merged) => {
+        MergeOutcome::Added(merged) => {
             let mut expected = original;
-            assert!(expected.insert(KEY.to_owned(), INTERVAL.into()).is_none(), "{KEY} is set twice in\n{merged}");
+            assert!(
+                expected.insert(RECONCILE_INTERVAL_KEY.to_owned(), RECONCILE_INTERVAL.into()).is_none(),
+                "{RECONCILE_INTERVAL_KEY} is set twice in\n{merged}"
+            );
             let mut actual =
                 parse_with_reference(format, &merged).unwrap_or_else(|| panic!("the result is invalid:\n{merged}"));
             expected.sort_keys();
@@ -329,7 +337,7 @@ fn adds_the_interval_to_typical_files() {
         (Format::Toml, "\u{feff}a = 1\n", "\u{feff}reconcileinterval = \"1s\"\na = 1\n"),
     ];
     for (format, text, expected) in cases {
-        assert_eq!(merge(format, text), Merged::Text(expected.to_owned()), "{text}");
+        assert_eq!(add_reconcile_interval(format, text), MergeOutcome::Added(expected.to_owned()), "{text}");
         check_against_parser(format, text);
     }
 }
@@ -342,9 +350,12 @@ fn gives_a_reason_when_a_file_cannot_be_merged_safely() {
         (Format::Json, "[]"),
         (Format::Json, "{\"a\": 1,}"),
         (Format::Toml, "a\nreconcileinterval = 1\n"),
-        (Format::Foreign, "server = true\n"),
+        (Format::Unsupported, "server = true\n"),
     ];
     for (format, text) in cases {
-        assert!(matches!(merge(format, text), Merged::Refused(reason) if !reason.is_empty()), "{text}");
+        assert!(
+            matches!(add_reconcile_interval(format, text), MergeOutcome::Unsupported(reason) if !reason.is_empty()),
+            "{text}"
+        );
     }
 }

@@ -6,9 +6,9 @@ use std::net::{Ipv4Addr, TcpListener};
 use std::path::PathBuf;
 
 use dkron_ha::common::clock;
-use dkron_ha::common::protocol::desired::{Desired, DesiredPod};
+use dkron_ha::common::protocol::desired::{DesiredPod, DesiredState};
 use dkron_ha::common::protocol::desired_file::{boot_id, to_json};
-use dkron_ha::common::protocol::state::PROTOCOL;
+use dkron_ha::common::protocol::state::PROTOCOL_VERSION;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -30,7 +30,7 @@ pub fn unresolvable_name(pod: &str) -> String {
 pub fn peer_state(ordinal: u8, overrides: Value) -> Value {
     let pod = format!("a-{ordinal}");
     let mut state = json!({
-        "protocol": PROTOCOL, "version": "0.0.0", "namespace": "n", "cluster": "a", "pod": pod, "node": pod,
+        "protocol": PROTOCOL_VERSION, "version": "0.0.0", "namespace": "n", "cluster": "a", "pod": pod, "node": pod,
         "ip": pod_ip(ordinal), "phase": "waiting", "disk": "empty", "formed": false, "up": false,
     });
     let (Value::Object(fields), Value::Object(overrides)) = (&mut state, overrides) else {
@@ -160,7 +160,7 @@ impl TestPod {
             deleting: false,
             formed: false,
         };
-        let desired = Desired {
+        let desired = DesiredState {
             replicas,
             ordinals_start: 0,
             set_uid: "s".into(),

@@ -1,7 +1,7 @@
 //! The responses of dkron's HTTP API and of `dkron raft list-peers`.
 
-use dkron_ha::common::protocol::state::{Leader, Member, Server, Status};
-use dkron_ha::wrapper::state_machine::{Configuration, DkronView};
+use dkron_ha::common::protocol::state::{Leader, MemberStatus, RaftServer, SerfMember};
+use dkron_ha::wrapper::state_machine::{DkronView, RaftConfiguration};
 
 use crate::names::{Slot, ip_addr, ordinal_of, set_of, slot_of};
 use crate::world::World;
@@ -16,16 +16,16 @@ impl World {
         let members = process.serf.members.iter().enumerate().filter_map(|(ordinal, entry)| {
             let status = match entry.status {
                 SerfStatus::Unknown => return None,
-                SerfStatus::Alive => Status::Alive,
-                SerfStatus::Leaving => Status::Leaving,
-                SerfStatus::Left => Status::Left,
-                SerfStatus::Failed => Status::Failed,
+                SerfStatus::Alive => MemberStatus::Alive,
+                SerfStatus::Leaving => MemberStatus::Leaving,
+                SerfStatus::Left => MemberStatus::Left,
+                SerfStatus::Failed => MemberStatus::Failed,
             };
-            Some(Member::new(self.names.nodes[ordinal].clone(), ip_addr(entry.ip), status))
+            Some(SerfMember::new(self.names.nodes[ordinal].clone(), ip_addr(entry.ip), status))
         });
         Some(DkronView {
             leader: self.reported_leader(slot),
-            leads: process.raft.is_leader,
+            is_leader: process.raft.is_leader,
             members: members.collect(),
             unhealthy: false,
         })
@@ -47,7 +47,7 @@ impl World {
     }
 
     /// Returns the result of running `dkron raft list-peers` against `slot`.
-    pub fn list_peers(&self, slot: Slot) -> Option<Configuration> {
+    pub fn list_peers(&self, slot: Slot) -> Option<RaftConfiguration> {
         let process = self.dkron[slot].as_ref().filter(|process| process.raft.running)?;
         let voters = self.volumes[slot].log.voters;
         // dkron identifies the leader by its address, so it does not mark a leader that has moved.
@@ -58,12 +58,12 @@ impl World {
         };
         let leader = process.raft.leader.filter(is_at_configured_ip);
         let leader = leader.map(|leader| self.names.nodes[ordinal_of(leader)].clone());
-        Some(Configuration { servers: self.to_raft_servers(&voters), leader })
+        Some(RaftConfiguration { servers: self.to_raft_servers(&voters), leader })
     }
 
     /// Converts the model's Raft configuration to the wrapper's format.
-    pub fn to_raft_servers(&self, voters: &Voters) -> Vec<Server> {
-        let to_server = |ordinal: usize| Server {
+    pub fn to_raft_servers(&self, voters: &Voters) -> Vec<RaftServer> {
+        let to_server = |ordinal: usize| RaftServer {
             id: self.names.nodes[ordinal].clone(),
             address: self.names.rpc_addrs[usize::from(voters.ips[ordinal])].clone(),
             voter: true,

@@ -1,6 +1,6 @@
 //! A model of the sidecar, which passes the StatefulSet's state to the wrapper in `desired.json`.
 
-use dkron_ha::common::protocol::desired::{Desired, DesiredPod};
+use dkron_ha::common::protocol::desired::{DesiredPod, DesiredState};
 
 use crate::names::{Slot, ip_addr, ordinal_of, set_of};
 use crate::world::{Event, World};
@@ -48,7 +48,7 @@ impl World {
         }
     }
 
-    fn desired_state(&mut self, slot: Slot) -> Desired {
+    fn desired_state(&mut self, slot: Slot) -> DesiredState {
         let set = &self.sets[set_of(slot)];
         let mut pods = Vec::with_capacity(set.replicas);
         for pod_slot in Self::slots(set_of(slot)) {
@@ -62,7 +62,7 @@ impl World {
             });
         }
         let is_terminating = self.pods[slot].as_ref().is_some_and(Pod::is_terminating);
-        Desired {
+        DesiredState {
             replicas: set.replicas as u32,
             ordinals_start: set.first_ordinal as u32,
             set_uid: self.names.uids[set.uid as usize].clone(),

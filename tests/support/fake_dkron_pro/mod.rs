@@ -16,7 +16,7 @@ use tokio_rustls::TlsAcceptor;
 /// The first byte of a TLS handshake.
 const TLS_HANDSHAKE: u8 = 0x16;
 
-pub struct End {
+pub struct ProProxy {
     /// `None` imitates `--disable-http-tls`.
     acceptor: Option<TlsAcceptor>,
     /// The only `Authorization` header that is accepted.
@@ -25,7 +25,7 @@ pub struct End {
     dkron: SocketAddr,
 }
 
-impl End {
+impl ProProxy {
     pub fn new(tls: bool, name: &str, password: &str, dkron: SocketAddr) -> Self {
         let authorization = format!("Basic {}", STANDARD.encode(format!("{name}:{password}")));
         Self { acceptor: tls.then(self_signed_acceptor), authorization, dkron }

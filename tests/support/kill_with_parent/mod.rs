@@ -22,7 +22,7 @@ pub fn command(program: &Path) -> Result<Command> {
 }
 
 /// Call this first in `main`. If this process is a launcher, it executes the real program, and returns only on failure.
-pub fn become_tied() -> Option<ExitCode> {
+pub fn exec_if_launcher() -> Option<ExitCode> {
     let mut arguments = std::env::args_os().skip(1);
     if arguments.next()? != LAUNCHER_FLAG {
         return None;

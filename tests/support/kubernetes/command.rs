@@ -70,7 +70,7 @@ impl Output {
     }
 
     /// Returns the standard error of a command that is expected to fail. Fails if the command succeeded.
-    pub fn refused(self) -> Result<String> {
+    pub fn expect_failure(self) -> Result<String> {
         if self.status.success() {
             bail!("this command should have failed: {self}");
         }

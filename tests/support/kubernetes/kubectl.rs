@@ -7,14 +7,14 @@ use std::process::{Child, Command, Stdio};
 use anyhow::{Context, Result, bail};
 use serde_json::{Value, json};
 
-use super::authority::PairFiles;
+use super::ca::CertFiles;
 use super::command::{self, Output};
 
 /// How often `kubectl replace` is repeated after it has lost a race with a controller.
 const REPLACE_RETRIES: usize = 10;
 
 /// A kubeconfig with one context, for one user of the API server at `server`. `kubectl` accepts it as JSON.
-pub fn kubeconfig(server: &str, authority: &Path, user: &str, pair: &PairFiles) -> String {
+pub fn kubeconfig(server: &str, authority: &Path, user: &str, pair: &CertFiles) -> String {
     json!({
         "apiVersion": "v1",
         "kind": "Config",

@@ -14,7 +14,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use super::wait::wait_until;
 
-pub use kill_with_parent::become_tied;
+pub use kill_with_parent::exec_if_launcher;
 
 const TAIL_LINES: usize = 25;
 
@@ -28,16 +28,16 @@ pub struct Process {
 /// A background program exited unexpectedly.
 #[derive(Debug, thiserror::Error)]
 #[error("{name} exited with {status}; the last lines of {}:\n{tail}", log.display())]
-pub struct Ended {
+pub struct UnexpectedExit {
     name: &'static str,
     status: ExitStatus,
     log: PathBuf,
     tail: String,
 }
 
-impl Ended {
+impl UnexpectedExit {
     /// Whether the program failed because another one took its port after the port was chosen.
-    pub fn for_a_taken_port(&self) -> bool {
+    pub fn is_port_conflict(&self) -> bool {
         self.tail.to_ascii_lowercase().contains("address already in use")
     }
 }
@@ -71,7 +71,9 @@ impl Process {
     pub fn check(&mut self) -> Result<()> {
         match self.child.try_wait().with_context(|| format!("checking the status of {}", self.name))? {
             None => Ok(()),
-            Some(status) => Err(Ended { name: self.name, status, log: self.log.clone(), tail: self.tail() }.into()),
+            Some(status) => {
+                Err(UnexpectedExit { name: self.name, status, log: self.log.clone(), tail: self.tail() }.into())
+            }
         }
     }
 
@@ -87,7 +89,7 @@ impl Process {
     }
 
     /// The last lines of the program's log, with a heading that names the file.
-    pub fn story(&self) -> String {
+    pub fn log_tail(&self) -> String {
         format!("the last lines of {}:\n{}\n", self.log.display(), self.tail())
     }
 

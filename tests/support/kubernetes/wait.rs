@@ -12,7 +12,7 @@ const MIN_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 #[derive(Debug, thiserror::Error)]
 #[error("timed out after {timeout:?} waiting for {what}")]
-pub struct Overdue {
+pub struct TimedOut {
     what: String,
     timeout: Duration,
 }
@@ -26,7 +26,7 @@ pub fn wait_until<T>(what: &str, timeout: Duration, mut poll: impl FnMut() -> Re
         }
         interrupt::check()?;
         if started.elapsed() >= timeout {
-            return Err(Overdue { what: what.to_owned(), timeout }.into());
+            return Err(TimedOut { what: what.to_owned(), timeout }.into());
         }
         // Polling takes CPU time from the system under test, so back off. This adds at most 2% to a measured time.
         thread::sleep((started.elapsed() / 50).clamp(MIN_POLL_INTERVAL, 20 * MIN_POLL_INTERVAL));

@@ -7,13 +7,13 @@ use anyhow::{Context, Result, ensure};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGQUIT, SIGTERM};
 use signal_hook::flag;
 
-pub const ENDING: [i32; 4] = [SIGHUP, SIGINT, SIGQUIT, SIGTERM];
+pub const TERMINATION_SIGNALS: [i32; 4] = [SIGHUP, SIGINT, SIGQUIT, SIGTERM];
 
 static INTERRUPTED: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
 
 /// Installs handlers that record a termination signal instead of exiting.
 pub fn install() -> Result<()> {
-    for signal in ENDING {
+    for signal in TERMINATION_SIGNALS {
         flag::register(signal, Arc::clone(&INTERRUPTED)).context("installing a signal handler")?;
     }
     Ok(())

@@ -65,7 +65,7 @@ fn check_support() -> Result<()> {
 }
 
 fn run_inner_process(variables: &[(&str, &str)]) -> Result<ExitCode> {
-    let mut signals = Signals::new(interrupt::ENDING).context("installing signal handlers")?;
+    let mut signals = Signals::new(interrupt::TERMINATION_SIGNALS).context("installing signal handlers")?;
     let mut inside = unshare()
         .arg(std::env::current_exe().context("finding this program")?)
         .args(std::env::args_os().skip(1).collect::<Vec<OsString>>())

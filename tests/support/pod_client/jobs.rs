@@ -35,7 +35,7 @@ pub const EACH_SECOND: &str = "* * * * * *";
 
 /// A schedule that fires two seconds from now. dkron's "run now" request is no substitute, because it blocks until the
 /// job ends.
-pub fn soon() -> Result<String> {
+pub fn in_two_seconds() -> Result<String> {
     let due = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs() + 2;
     Ok(format!("{} {} {} * * *", due % 60, due / 60 % 60, due / 3600 % 24))
 }
@@ -82,7 +82,7 @@ pub fn executions(at: Ipv4Addr, name: &str, known: &mut Executions) -> Result<()
 }
 
 /// Whether there is exactly one execution, and it succeeded.
-pub fn are_one_success(executions: &Executions) -> bool {
+pub fn succeeded_exactly_once(executions: &Executions) -> bool {
     executions.len() == 1 && executions.values().all(|execution| execution.finished && execution.success)
 }
 
@@ -90,12 +90,12 @@ pub fn are_one_success(executions: &Executions) -> bool {
 pub struct Ticks {
     pub expected: usize,
     pub missed: usize,
-    pub doubled: usize,
+    pub duplicated: usize,
 }
 
 impl Ticks {
     /// Counts the runs between the first and the last recorded execution.
-    pub fn of(executions: &Executions) -> Result<Self> {
+    pub fn count(executions: &Executions) -> Result<Self> {
         let mut per_second: BTreeMap<u64, usize> = BTreeMap::new();
         for execution in executions.values() {
             *per_second.entry(execution.due).or_default() += 1;
@@ -103,8 +103,8 @@ impl Ticks {
         let (first, _) = per_second.first_key_value().context("the job never ran")?;
         let (last, _) = per_second.last_key_value().context("the job never ran")?;
         let expected = usize::try_from(last - first + 1)?;
-        let doubled = per_second.values().filter(|count| **count > 1).count();
-        Ok(Self { expected, missed: expected - per_second.len(), doubled })
+        let duplicated = per_second.values().filter(|count| **count > 1).count();
+        Ok(Self { expected, missed: expected - per_second.len(), duplicated })
     }
 
     /// Whether at most `percent` of the runs were missed. Fewer than 100 runs are allowed as many misses as 100 runs.

@@ -1,8 +1,8 @@
 //! A minimal HTTP client for calling dkron and the wrapper at a pod's address.
 
+mod diagnostics;
 pub mod jobs;
 pub mod raft;
-mod says;
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
@@ -12,14 +12,14 @@ use anyhow::{Context, Result, ensure};
 use dkron_ha::common::names::port::DKRON_HTTP;
 use serde_json::Value;
 
-pub use says::says;
+pub use diagnostics::describe_server;
 
-pub struct Answer {
+pub struct HttpResponse {
     pub status: u16,
     pub body: Vec<u8>,
 }
 
-impl Answer {
+impl HttpResponse {
     /// Parses the body as JSON. Fails unless the status is 2xx.
     pub fn json(&self) -> Result<Value> {
         ensure!((200..300).contains(&self.status), "status {}: {}", self.status, String::from_utf8_lossy(&self.body));
@@ -27,16 +27,22 @@ impl Answer {
     }
 }
 
-pub fn get(at: (Ipv4Addr, u16), path: &str, timeout: Duration) -> Result<Answer> {
+pub fn get(at: (Ipv4Addr, u16), path: &str, timeout: Duration) -> Result<HttpResponse> {
     request(at, "GET", path, None, timeout)
 }
 
-pub fn post(at: (Ipv4Addr, u16), path: &str, body: &Value, timeout: Duration) -> Result<Answer> {
+pub fn post(at: (Ipv4Addr, u16), path: &str, body: &Value, timeout: Duration) -> Result<HttpResponse> {
     request(at, "POST", path, Some(&body.to_string()), timeout)
 }
 
 /// Sends one request. It uses HTTP/1.0, so that the response is not chunked and ends when the connection closes.
-fn request(at: (Ipv4Addr, u16), method: &str, path: &str, body: Option<&str>, timeout: Duration) -> Result<Answer> {
+fn request(
+    at: (Ipv4Addr, u16),
+    method: &str,
+    path: &str,
+    body: Option<&str>,
+    timeout: Duration,
+) -> Result<HttpResponse> {
     let end = Instant::now() + timeout;
     let mut stream = TcpStream::connect_timeout(&SocketAddr::from(at), timeout)?;
     stream.set_write_timeout(Some(timeout))?;
@@ -59,7 +65,7 @@ fn request(at: (Ipv4Addr, u16), method: &str, path: &str, body: Option<&str>, ti
     let head_end = received.windows(4).position(|four| four == b"\r\n\r\n").context("not an HTTP response")?;
     let head = String::from_utf8_lossy(&received[..head_end]).into_owned();
     let status = head.split(' ').nth(1).context("no HTTP status")?.parse()?;
-    Ok(Answer { status, body: received.split_off(head_end + 4) })
+    Ok(HttpResponse { status, body: received.split_off(head_end + 4) })
 }
 
 /// The leader's name according to `/v1/leader`, provided that it is alive in Serf and has an RPC address.

@@ -51,35 +51,35 @@ impl fmt::Display for Times {
 pub struct Row {
     /// The leading columns, such as the scenario and its expected result.
     pub cells: Vec<String>,
-    pub shown: Vec<String>,
+    pub measurements: Vec<String>,
     /// The checks that failed.
-    pub faults: Vec<String>,
+    pub failures: Vec<String>,
     /// Why the row proves nothing about real dkron, even if all its checks pass.
-    pub reservation: Option<&'static str>,
+    pub caveat: Option<&'static str>,
     /// The factor by which time limits are extended.
-    pub slack: u32,
+    pub time_factor: u32,
 }
 
 impl Row {
     /// A row with these leading columns. `real` says whether the scenario used real dkron.
-    pub fn of(cells: Vec<String>, real: bool) -> Self {
-        let (reservation, slack) =
+    pub fn with_cells(cells: Vec<String>, real: bool) -> Self {
+        let (caveat, time_factor) =
             if real { (None, 1) } else { (Some("passed with the fake dkron"), FAKE_DKRON_TIME_FACTOR) };
-        Self { cells, shown: Vec::new(), faults: Vec::new(), reservation, slack }
+        Self { cells, measurements: Vec::new(), failures: Vec::new(), caveat, time_factor }
     }
 
     /// Adds a measurement.
     #[must_use]
-    pub fn shows(mut self, what: &str, value: impl fmt::Display) -> Self {
-        self.shown.push(format!("{what} {value}"));
+    pub fn measure(mut self, what: &str, value: impl fmt::Display) -> Self {
+        self.measurements.push(format!("{what} {value}"));
         self
     }
 
     /// Records `failure` unless `passed` is true.
     #[must_use]
-    pub fn claim(mut self, passed: bool, failure: &str) -> Self {
+    pub fn check(mut self, passed: bool, failure: &str) -> Self {
         if !passed {
-            self.faults.push(failure.to_owned());
+            self.failures.push(failure.to_owned());
         }
         self
     }
@@ -87,14 +87,14 @@ impl Row {
     /// Records a failure if `time` exceeds `limit`.
     #[must_use]
     pub fn at_most(self, time: Duration, limit: Duration, what: &str) -> Self {
-        let limit = limit * self.slack;
+        let limit = limit * self.time_factor;
         let text = format!("{what} took {:.2} s, more than {:.2} s", time.as_secs_f64(), limit.as_secs_f64());
-        self.claim(time <= limit, &text)
+        self.check(time <= limit, &text)
     }
 
     /// Adds the row to the table, and fails if any of its checks failed.
-    pub fn keep(self) -> Result<()> {
-        let faults = self.faults.join("; ");
+    pub fn record(self) -> Result<()> {
+        let faults = self.failures.join("; ");
         rows().push(self);
         if !faults.is_empty() {
             bail!("{faults}");
@@ -103,11 +103,11 @@ impl Row {
     }
 
     pub fn verdict(&self) -> &'static str {
-        if self.faults.is_empty() { self.reservation.unwrap_or("passed") } else { "FAILED" }
+        if self.failures.is_empty() { self.caveat.unwrap_or("passed") } else { "FAILED" }
     }
 
     fn line(&self) -> String {
-        format!("| {} | {} | {} |\n", self.cells.join(" | "), self.shown.join("; "), self.verdict())
+        format!("| {} | {} | {} |\n", self.cells.join(" | "), self.measurements.join("; "), self.verdict())
     }
 }
 

@@ -14,9 +14,9 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, ensure};
 
-use crate::figures::Row;
 use crate::namespaces::interrupt;
 use crate::pod_client;
+use crate::report::Row;
 
 use history::History;
 use jobs::{Job, Schedule};
@@ -121,14 +121,15 @@ impl Row {
     /// For a crash or a partition, in which dkron itself loses runs: shows the counts, and allows no duplicate.
     #[must_use]
     pub fn no_run_duplicated(self, report: &Report) -> Self {
-        self.shows("runs:", report).claim(report.duplicated.is_empty(), &format!("duplicated {:?}", report.duplicated))
+        self.measure("runs:", report)
+            .check(report.duplicated.is_empty(), &format!("duplicated {:?}", report.duplicated))
     }
 
     /// For a planned outage: runs may be missed, but every run that starts must end and be recorded.
     #[must_use]
     pub fn no_run_damaged(self, report: &Report) -> Self {
         let damage = report.damage();
-        self.shows("runs:", report).claim(damage.is_none(), &damage.unwrap_or_default())
+        self.measure("runs:", report).check(damage.is_none(), &damage.unwrap_or_default())
     }
 
     /// For a graceful restart: no run is damaged, and scheduling continues throughout.

@@ -6,10 +6,12 @@
 
 mod values;
 
-pub use values::{JobsCopy, Role, Rollout, SidecarMode, Storage, cluster_size, is_cluster_size, is_name};
+pub use values::{
+    JobBackupMode, Role, RolloutMode, SidecarMode, Storage, is_dns_name, is_valid_cluster_size, parse_cluster_size,
+};
 
 use crate::common::k8s::quantity;
-use crate::common::names::LONGEST_TEXT;
+use crate::common::names::MAX_ARG_BYTES;
 use values::{
     OptionValue, parse_command, parse_domain, parse_grace_seconds, parse_image, parse_name, parse_pull_policy,
     parse_quantity,
@@ -17,7 +19,7 @@ use values::{
 
 /// The definition of one option.
 #[derive(Debug)]
-pub struct Row {
+pub struct OptionSpec {
     /// The name in the annotation and the flag, without a prefix.
     pub name: &'static str,
     /// A description of the valid values, for error messages, `--help` and the reference manual.
@@ -41,7 +43,7 @@ macro_rules! options {
         }
 
         /// All options, in the order in which the documentation lists them.
-        pub static TABLE: &[Row] = &[$(Row {
+        pub static TABLE: &[OptionSpec] = &[$(OptionSpec {
             name: $name,
             allowed: $allowed,
             help: $help,
@@ -52,7 +54,7 @@ macro_rules! options {
         impl Options {
             /// Layers these options over `defaults`: every option that is not set takes its value from there.
             #[must_use]
-            pub fn over(self, defaults: &Self) -> Self {
+            pub fn with_defaults(self, defaults: &Self) -> Self {
                 Self { $($field: self.$field.or_else(|| defaults.$field.clone()),)* }
             }
         }
@@ -66,7 +68,7 @@ options! {
     role: Role = Role::parse, "role",
         "server | agent",
         "whether dkron runs as a server or as an agent";
-    initial_cluster_size: u32 = cluster_size, "initial-cluster-size",
+    initial_cluster_size: u32 = parse_cluster_size, "initial-cluster-size",
         "an integer from 1 to 99",
         "the number of servers when the cluster is first bootstrapped";
     cluster: String = parse_name, "cluster",
@@ -84,13 +86,13 @@ options! {
     storage: Storage = Storage::parse, "storage",
         "persistent | ephemeral",
         "whether dkron's data directory outlives the pod";
-    grace: u32 = parse_grace_seconds, "grace",
+    grace_seconds: u32 = parse_grace_seconds, "grace",
         "a number of seconds from 30 to 86400",
         "the minimum terminationGracePeriodSeconds of the pod";
-    rollout: Rollout = Rollout::parse, "rollout",
+    rollout: RolloutMode = RolloutMode::parse, "rollout",
         "statefulset | leader-last",
         "how server pods are replaced when the pod template changes";
-    jobs_copy: JobsCopy = JobsCopy::parse, "jobs-copy",
+    job_backup: JobBackupMode = JobBackupMode::parse, "jobs-copy",
         "secret | none",
         "where dkron's jobs are backed up";
     sidecar_mode: SidecarMode = SidecarMode::parse, "sidecar-mode",
@@ -119,24 +121,24 @@ options! {
 /// A value is not valid for the given option. The message describes the valid values.
 #[derive(Debug, thiserror::Error)]
 #[error("allowed: {}", .0.allowed)]
-pub struct NotAllowed(pub &'static Row);
+pub struct InvalidOptionValue(pub &'static OptionSpec);
 
-impl Row {
+impl OptionSpec {
     /// Parses `text` and stores the value in this option's field of `options`.
     ///
     /// # Errors
     /// Fails if `text` is not a valid value for this option. In that case `options` is unchanged.
-    pub fn read(&'static self, options: &mut Options, text: &str) -> Result<(), NotAllowed> {
-        if text.len() <= LONGEST_TEXT && (self.setter)(options, text) { Ok(()) } else { Err(NotAllowed(self)) }
+    pub fn parse_into(&'static self, options: &mut Options, text: &str) -> Result<(), InvalidOptionValue> {
+        if text.len() <= MAX_ARG_BYTES && (self.setter)(options, text) { Ok(()) } else { Err(InvalidOptionValue(self)) }
     }
 
     /// Formats this option's value in `options` the way a user would write it. Returns `None` if it is not set.
-    pub fn written(&self, options: &Options) -> Option<String> {
+    pub fn format_value(&self, options: &Options) -> Option<String> {
         (self.getter)(options)
     }
 
     /// The name of the environment variable that sets this option's default for all workloads.
-    pub fn variable(&self) -> String {
+    pub fn env_var_name(&self) -> String {
         format!("DKRON_HA_{}", self.name.to_uppercase().replace('-', "_"))
     }
 }
@@ -147,8 +149,8 @@ impl Options {
         let repository = option_env!("DKRON_HA_RELEASE_IMAGE").unwrap_or("dkron-ha");
         Self {
             // 270 s for running jobs to finish, and 30 s for the graceful shutdown.
-            grace: Some(300),
-            rollout: Some(Rollout::StatefulSet),
+            grace_seconds: Some(300),
+            rollout: Some(RolloutMode::StatefulSet),
             sidecar_mode: Some(SidecarMode::Native),
             image: Some(format!("{repository}:{}", env!("CARGO_PKG_VERSION"))),
             image_pull_policy: Some("IfNotPresent".into()),
@@ -161,7 +163,7 @@ impl Options {
     }
 
     /// Returns an error message if a resource request exceeds its limit. The API server would reject such a pod.
-    pub fn above_its_limit(&self) -> Option<String> {
+    pub fn find_request_above_limit(&self) -> Option<String> {
         let check = |resource: &str, request: Option<&str>, limit: Option<&str>| {
             let (request, limit) = request.zip(limit)?;
             let exceeds_limit = quantity::parse(request)? > quantity::parse(limit)?;
@@ -176,10 +178,10 @@ impl Options {
 mod tests {
     use super::*;
 
-    fn parse(name: &str, text: &str) -> Result<Options, NotAllowed> {
+    fn parse(name: &str, text: &str) -> Result<Options, InvalidOptionValue> {
         let mut options = Options::default();
         let spec = TABLE.iter().find(|spec| spec.name == name).expect("the option exists");
-        spec.read(&mut options, text).map(|()| options)
+        spec.parse_into(&mut options, text).map(|()| options)
     }
 
     #[test]
@@ -224,16 +226,16 @@ mod tests {
     #[test]
     fn detects_a_request_above_its_limit() {
         let options = Options { memory_request: Some("128Mi".into()), ..Options::default() };
-        let message = options.over(&Options::builtin()).above_its_limit();
+        let message = options.with_defaults(&Options::builtin()).find_request_above_limit();
         assert_eq!(message.as_deref(), Some("memory-request 128Mi is above memory-limit 64Mi"));
-        assert_eq!(Options::builtin().above_its_limit(), None);
+        assert_eq!(Options::builtin().find_request_above_limit(), None);
     }
 
     #[test]
     fn explicit_values_override_the_defaults() {
-        let explicit = Options { grace: Some(600), ..Options::default() };
-        let merged = explicit.over(&Options::builtin());
-        assert_eq!(merged.grace, Some(600));
-        assert_eq!(merged.rollout, Some(Rollout::StatefulSet));
+        let explicit = Options { grace_seconds: Some(600), ..Options::default() };
+        let merged = explicit.with_defaults(&Options::builtin());
+        assert_eq!(merged.grace_seconds, Some(600));
+        assert_eq!(merged.rollout, Some(RolloutMode::StatefulSet));
     }
 }

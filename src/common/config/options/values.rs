@@ -84,7 +84,7 @@ keyword_enums! {
     }
 
     /// How server pods are replaced when the pod template changes.
-    Rollout {
+    RolloutMode {
         /// The StatefulSet controller replaces them as usual.
         StatefulSet = "statefulset",
         /// dkron-ha's controller replaces the followers first and the leader last, using `updateStrategy: OnDelete`.
@@ -92,7 +92,7 @@ keyword_enums! {
     }
 
     /// Where dkron's jobs are backed up.
-    JobsCopy {
+    JobBackupMode {
         /// In a Secret in the workload's namespace.
         Secret = "secret",
         /// Job backup is disabled.
@@ -109,16 +109,16 @@ keyword_enums! {
 }
 
 /// Parses a number of servers from an annotation, an environment variable or a flag.
-pub fn cluster_size(text: &str) -> Option<u32> {
-    parse_digits(text).filter(|size| is_cluster_size(*size))
+pub fn parse_cluster_size(text: &str) -> Option<u32> {
+    parse_digits(text).filter(|size| is_valid_cluster_size(*size))
 }
 
-pub fn is_cluster_size(size: u32) -> bool {
+pub fn is_valid_cluster_size(size: u32) -> bool {
     (1..=99).contains(&size)
 }
 
 /// Whether `text` is an RFC 1123 label or subdomain, as Kubernetes requires for container and object names.
-pub fn is_name(text: &str) -> bool {
+pub fn is_dns_name(text: &str) -> bool {
     let is_label = |label: &[u8]| {
         let has_valid_characters = label.iter().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'));
         has_valid_characters && label.len() <= 63 && !matches!(label, [] | [b'-', ..] | [.., b'-'])
@@ -136,7 +136,7 @@ pub(super) fn parse_grace_seconds(text: &str) -> Option<u32> {
 }
 
 pub(super) fn parse_name(text: &str) -> Option<String> {
-    is_name(text).then(|| text.into())
+    is_dns_name(text).then(|| text.into())
 }
 
 /// Parses a DNS domain, and removes its trailing dot if it has one.

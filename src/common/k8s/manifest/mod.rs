@@ -67,7 +67,7 @@ pub enum WriteError {
 /// # Errors
 /// Returns the first problem in the file, with its position.
 pub fn read(bytes: &[u8]) -> Result<Vec<Document>, ReadError> {
-    let text = &*decoded(bytes)?;
+    let text = &*decode_text(bytes)?;
     let documents = match parse_json_stream(text) {
         Some(documents) => documents,
         None => yaml::parse(text).map_err(|error| explain_syntax_error(text, error))?,
@@ -115,7 +115,7 @@ fn has_misparsed_keys(document: &Document) -> bool {
 ///
 /// # Errors
 /// Returns [`ReadError::InvalidEncoding`] if the bytes are in neither encoding.
-pub fn decoded(bytes: &[u8]) -> Result<Cow<'_, str>, ReadError> {
+pub fn decode_text(bytes: &[u8]) -> Result<Cow<'_, str>, ReadError> {
     if let Some(text) = decode_utf16(bytes) {
         return Ok(Cow::Owned(text));
     }

@@ -2,9 +2,9 @@
 
 use super::*;
 use crate::common::dkron_args::Environment;
-use crate::wrapper::command::dkron_command::Form;
+use crate::wrapper::command::dkron_command::DkronCommand;
 use crate::wrapper::config::{Value, Values};
-use crate::wrapper::state_machine::Prepare;
+use crate::wrapper::state_machine::DiskPreparation;
 
 fn split(line: &str) -> Vec<OsString> {
     line.split_whitespace().map(OsString::from).collect()
@@ -24,20 +24,24 @@ struct Setup<'a> {
     pod_ip: &'a str,
 }
 
-fn with_sources<T>(argv: &[OsString], setup: &Setup<'_>, run: impl FnOnce(&Said<'_>) -> T) -> T {
-    let environment = Environment::of(setup.variables.iter().map(|(name, value)| (name.into(), value.into())));
-    let command = Form::of(argv, &environment);
-    run(&Said { form: &command, environment: &environment, config: &setup.config })
+fn with_sources<T>(argv: &[OsString], setup: &Setup<'_>, run: impl FnOnce(&SettingSources<'_>) -> T) -> T {
+    let environment = Environment::from_vars(setup.variables.iter().map(|(name, value)| (name.into(), value.into())));
+    let command = DkronCommand::parse(argv, &environment);
+    run(&SettingSources { command: &command, environment: &environment, config: &setup.config })
 }
 
-fn server(argv: &[OsString], launch: &Launch, setup: &Setup<'_>) -> Prepared {
+fn server(argv: &[OsString], launch: &Launch, setup: &Setup<'_>) -> ChildCommand {
     with_sources(argv, setup, |sources| {
-        Prepared::server(sources, launch, setup.merged_config.map(Path::new), setup.pod_ip.parse().ok())
+        ChildCommand::for_server(sources, launch, setup.merged_config.map(Path::new), setup.pod_ip.parse().ok())
     })
 }
 
 fn launch(join: &[&str], expect: Option<u32>) -> Launch {
-    Launch { join: join.iter().map(|peer| (*peer).into()).collect(), expect, disk: Prepare::Keep }
+    Launch {
+        join: join.iter().map(|peer| (*peer).into()).collect(),
+        bootstrap_expect: expect,
+        disk: DiskPreparation::Keep,
+    }
 }
 
 fn bootstrapping() -> Launch {
@@ -67,28 +71,29 @@ fn replaces_the_flags_of_a_direct_command() {
     let bootstrapped = server(&split(line), &bootstrapping(), &setup);
     let expected = "dkron agent --server --log-level=info --join=a-0. --join=a-2. --bootstrap-expect=3 \
                     --bind-addr=10.0.0.2:8946";
-    assert_eq!(bootstrapped.words, split(expected));
-    assert_eq!(bootstrapped.set, []);
+    assert_eq!(bootstrapped.argv, split(expected));
+    assert_eq!(bootstrapped.set_env, []);
 
     let joined = server(&split(line), &joining(), &setup);
     let expected = "dkron agent --server --log-level=info --join=a-0. --join=a-2. --bind-addr=10.0.0.2:8946 \
                     --tag=rpc_addr=10.0.0.2:6868";
-    assert_eq!(joined.words, split(expected));
+    assert_eq!(joined.argv, split(expected));
 }
 
 #[test]
 fn makes_an_inline_script_start_the_wrapper_in_place_of_dkron() {
     let argv = ["sh", "-c", "exec dkron agent --server $JOINS; exit 1", "x"].map(OsString::from);
     let setup = Setup { variables: &[("DKRON_RPC_PORT", "tcp://10.0.0.9:80")], ..Setup::default() };
-    let for_script =
-        |argv: &[OsString], launch| with_sources(argv, &setup, |sources| Prepared::by_text(sources, "/init", launch));
+    let for_script = |argv: &[OsString], launch| {
+        with_sources(argv, &setup, |sources| ChildCommand::for_inline_script(sources, "/init", launch))
+    };
     let launch = joining();
     let server = for_script(&argv, Some(&launch)).expect("an inline script");
     let script = "exec '/init' dkron dkron agent --server $JOINS; exit 1";
-    assert_eq!(server.words, ["sh", "-c", script, "x"].map(OsString::from));
-    assert_eq!(server.set, env_vars(&[(LAUNCH, r#"[["a-0.","a-2."],null]"#)]));
-    assert_eq!(server.unset, ["DKRON_RPC_PORT"]);
-    assert_eq!(for_script(&argv, None).expect("an inline script").set, []);
+    assert_eq!(server.argv, ["sh", "-c", script, "x"].map(OsString::from));
+    assert_eq!(server.set_env, env_vars(&[(LAUNCH_ENV_VAR, r#"[["a-0.","a-2."],null]"#)]));
+    assert_eq!(server.unset_env, ["DKRON_RPC_PORT"]);
+    assert_eq!(for_script(&argv, None).expect("an inline script").set_env, []);
     assert_eq!(for_script(&split("dkron agent"), None), None);
 }
 
@@ -97,32 +102,32 @@ fn removes_the_variables_of_overridden_flags() {
     let setup = Setup { variables: &[("DKRON_BOOTSTRAP_EXPECT", "3")], ..Setup::default() };
     let joined = server(&split("dkron agent --server"), &joining(), &setup);
     for name in ["DKRON_BOOTSTRAP_EXPECT", "DKRON_JOIN", "DKRON_RETRY_JOIN", "DKRON_RETRY_MAX"] {
-        assert!(joined.unset.iter().any(|removed| removed == name), "{name}");
+        assert!(joined.unset_env.iter().any(|removed| removed == name), "{name}");
     }
 }
 
 #[test]
 fn passes_no_peers_to_a_single_server() {
     let child = server(&split("dkron agent --server --retry-join=a"), &launch(&[], Some(1)), &Setup::default());
-    assert_eq!(child.words, split("dkron agent --server --bootstrap-expect=1"));
+    assert_eq!(child.argv, split("dkron agent --server --bootstrap-expect=1"));
 }
 
 #[test]
 fn overrides_an_opaque_command_through_variables() {
     let setup = Setup { variables: &[("DKRON_JOIN", "x")], pod_ip: "10.0.0.2", ..Setup::default() };
     let bootstrapped = server(&opaque(), &bootstrapping(), &setup);
-    assert_eq!(bootstrapped.words, opaque());
+    assert_eq!(bootstrapped.argv, opaque());
     let expected_env = [
         ("DKRON_RETRY_JOIN", "a-0.,a-2."),
         ("DKRON_RETRY_INTERVAL", "1s"),
         ("DKRON_BOOTSTRAP_EXPECT", "3"),
         ("DKRON_BIND_ADDR", "10.0.0.2:8946"),
     ];
-    assert_eq!(bootstrapped.set, env_vars(&expected_env));
-    assert_eq!(bootstrapped.unset, ["DKRON_JOIN", "DKRON_RETRY_MAX"]);
+    assert_eq!(bootstrapped.set_env, env_vars(&expected_env));
+    assert_eq!(bootstrapped.unset_env, ["DKRON_JOIN", "DKRON_RETRY_MAX"]);
 
     let joined = server(&opaque(), &joining(), &Setup::default());
-    assert!(joined.unset.contains(&"DKRON_BOOTSTRAP_EXPECT".to_owned()));
+    assert!(joined.unset_env.contains(&"DKRON_BOOTSTRAP_EXPECT".to_owned()));
 }
 
 #[test]
@@ -134,13 +139,13 @@ fn replaces_the_users_config_file_with_the_merged_copy() {
         ("dkron --config /etc/a.yml agent --server", "dkron agent --server --config=/run/dkron.yml"),
     ];
     for (line, expected) in cases {
-        assert_eq!(server(&split(line), &launch(&[], None), &setup).words, split(expected), "{line}");
+        assert_eq!(server(&split(line), &launch(&[], None), &setup).argv, split(expected), "{line}");
     }
     let opaque_child = server(&opaque(), &launch(&[], None), &setup);
-    assert_eq!(opaque_child.words, opaque());
-    assert!(!opaque_child.unset.contains(&"DKRON_CONFIG".to_owned()), "dkron has no variable for --config");
+    assert_eq!(opaque_child.argv, opaque());
+    assert!(!opaque_child.unset_env.contains(&"DKRON_CONFIG".to_owned()), "dkron has no variable for --config");
     let unmerged = server(&split("dkron agent --config a.hcl"), &launch(&[], None), &Setup::default());
-    assert_eq!(unmerged.words, split("dkron agent --config a.hcl"));
+    assert_eq!(unmerged.argv, split("dkron agent --config a.hcl"));
 }
 
 #[test]
@@ -156,7 +161,7 @@ fn overrides_settings_in_the_config_file() {
     let alone = server(&split("dkron agent --server"), &launch(&[], None), &setup);
     let expected = "dkron agent --server --join= --retry-join= --retry-max=0 --bootstrap-expect=0 \
                     --bind-addr=10.0.0.2:8946 --tag=rpc_addr=10.0.0.2:6868";
-    assert_eq!(alone.words, split(expected));
+    assert_eq!(alone.argv, split(expected));
 
     let opaque_child = server(&opaque(), &launch(&[], None), &setup);
     let expected_env = [
@@ -167,8 +172,8 @@ fn overrides_settings_in_the_config_file() {
         ("DKRON_BOOTSTRAP_EXPECT", "0"),
         ("DKRON_BIND_ADDR", "10.0.0.2:8946"),
     ];
-    assert_eq!(opaque_child.set, env_vars(&expected_env));
-    let joined = server(&opaque(), &joining(), &setup).set;
+    assert_eq!(opaque_child.set_env, env_vars(&expected_env));
+    let joined = server(&opaque(), &joining(), &setup).set_env;
     assert!(joined.contains(&("DKRON_RETRY_JOIN".into(), "a-0.,a-2.".into())), "{joined:?}");
 }
 
@@ -178,7 +183,7 @@ fn overrides_a_config_file_that_cannot_be_parsed() {
     let joined = server(&split("dkron agent --server"), &joining(), &setup);
     // The file may contain a deliberate `bind-addr`, so that setting is not overridden.
     let expected = "dkron agent --server --join=a-0. --join=a-2. --retry-join= --retry-max=0 --bootstrap-expect=0";
-    assert_eq!(joined.words, split(expected));
+    assert_eq!(joined.argv, split(expected));
 }
 
 #[test]
@@ -209,13 +214,13 @@ fn binds_to_the_pod_ip_unless_the_user_chose_an_address() {
             if in_file.is_empty() { Values::default() } else { config_file(&[("bind-addr", scalar(in_file))]) };
         let setup = Setup { variables: &[("DKRON_BIND_ADDR", variable)], config, pod_ip, ..Setup::default() };
         let child = server(&split(&format!("dkron agent {flag}")), &joining(), &setup);
-        let bind_addr = with_sources(&child.words, &Setup::default(), |sources| match sources.value("bind-addr") {
-            Word::Is(address) => Some(address.to_owned()),
+        let bind_addr = with_sources(&child.argv, &Setup::default(), |sources| match sources.value("bind-addr") {
+            FlagValue::Known(address) => Some(address.to_owned()),
             _ => None,
         });
         assert_eq!(bind_addr.as_deref(), expected, "{flag} {variable} {in_file} {pod_ip}");
         // `DKRON_BIND_ADDR` is only removed if the wrapper overrides the address.
-        let is_removed = child.unset.iter().any(|name| name == "DKRON_BIND_ADDR");
+        let is_removed = child.unset_env.iter().any(|name| name == "DKRON_BIND_ADDR");
         let has_specific_flag = flag.contains("10.9") || flag.contains("{{");
         assert_eq!(is_removed, expected.is_some() && !has_specific_flag && !pod_ip.is_empty());
     }
@@ -226,14 +231,14 @@ fn advertises_a_non_default_serf_port() {
     let setup = Setup { pod_ip: "10.0.0.2", ..Setup::default() };
     // (flags, expected `--advertise-addr`)
     let cases = [
-        ("--bind-addr=0.0.0.0:9000", Word::Is("10.0.0.2:9000")),
-        ("--bind-addr=0.0.0.0:9000 --advertise-addr=1.2.3.4", Word::Is("1.2.3.4")),
-        ("--bind-addr=0.0.0.0", Word::Absent),
-        ("--bind-addr=10.0.0.9:9000", Word::Absent),
+        ("--bind-addr=0.0.0.0:9000", FlagValue::Known("10.0.0.2:9000")),
+        ("--bind-addr=0.0.0.0:9000 --advertise-addr=1.2.3.4", FlagValue::Known("1.2.3.4")),
+        ("--bind-addr=0.0.0.0", FlagValue::Absent),
+        ("--bind-addr=10.0.0.9:9000", FlagValue::Absent),
     ];
     for (flags, expected) in cases {
         let child = server(&split(&format!("dkron agent {flags}")), &joining(), &setup);
-        with_sources(&child.words, &setup, |sources| assert_eq!(sources.value("advertise-addr"), expected, "{flags}"));
+        with_sources(&child.argv, &setup, |sources| assert_eq!(sources.value("advertise-addr"), expected, "{flags}"));
     }
 }
 
@@ -242,7 +247,7 @@ fn uses_the_default_join_only_if_the_agent_has_none() {
     let join = "provider=k8s label_selector=\"a=b\"";
     let agent_env = |argv: &[OsString], variables: &[(&str, &str)], config: Values| {
         let setup = Setup { variables, config, ..Setup::default() };
-        with_sources(argv, &setup, |sources| Prepared::agent(sources, Some(join), None)).set
+        with_sources(argv, &setup, |sources| ChildCommand::for_agent(sources, Some(join), None)).set_env
     };
     let interval_only = env_vars(&[("DKRON_RETRY_INTERVAL", "5s")]);
     let join_and_interval = env_vars(&[("DKRON_RETRY_JOIN", join), ("DKRON_RETRY_INTERVAL", "5s")]);
@@ -255,7 +260,7 @@ fn uses_the_default_join_only_if_the_agent_has_none() {
     assert_eq!(agent_env(&agent, &[("DKRON_JOIN", "a")], Values::default()), interval_only);
     assert_eq!(agent_env(&agent, &[], config_file(&[("retry-join", scalar("a"))])), interval_only);
     assert_eq!(
-        with_sources(&agent, &Setup::default(), |sources| Prepared::agent(sources, None, None)).set,
+        with_sources(&agent, &Setup::default(), |sources| ChildCommand::for_agent(sources, None, None)).set_env,
         interval_only
     );
     assert_eq!(agent_env(&split("dkron agent --join=a --retry-interval 9s"), &[], Values::default()), []);
@@ -264,13 +269,16 @@ fn uses_the_default_join_only_if_the_agent_has_none() {
 #[test]
 fn sets_the_rpc_addr_tag_of_an_agent() {
     let agent = |argv: &[OsString]| {
-        with_sources(argv, &Setup::default(), |sources| Prepared::agent(sources, None, "10.0.0.2".parse().ok()))
+        with_sources(argv, &Setup::default(), |sources| ChildCommand::for_agent(sources, None, "10.0.0.2".parse().ok()))
     };
     let flags = split("dkron agent --tag=a=b -- x");
-    assert_eq!(agent(&flags).words, split("dkron agent --tag=a=b --tag=rpc_addr=10.0.0.2:6868 -- x"));
+    assert_eq!(agent(&flags).argv, split("dkron agent --tag=a=b --tag=rpc_addr=10.0.0.2:6868 -- x"));
     let opaque_child = agent(&opaque());
-    assert_eq!(opaque_child.words, opaque());
-    assert_eq!(opaque_child.set, env_vars(&[("DKRON_TAG", "rpc_addr=10.0.0.2:6868"), ("DKRON_RETRY_INTERVAL", "5s")]));
+    assert_eq!(opaque_child.argv, opaque());
+    assert_eq!(
+        opaque_child.set_env,
+        env_vars(&[("DKRON_TAG", "rpc_addr=10.0.0.2:6868"), ("DKRON_RETRY_INTERVAL", "5s")])
+    );
 }
 
 #[test]
@@ -278,12 +286,12 @@ fn always_removes_service_links() {
     let setup = Setup { variables: &[("DKRON_RPC_PORT", "tcp://10.0.0.9:80")], ..Setup::default() };
     let argv = split("dkron agent");
     let children = [
-        with_sources(&argv, &setup, Prepared::as_written),
-        with_sources(&argv, &setup, |sources| Prepared::agent(sources, None, None)),
+        with_sources(&argv, &setup, ChildCommand::unmodified),
+        with_sources(&argv, &setup, |sources| ChildCommand::for_agent(sources, None, None)),
         server(&argv, &bootstrapping(), &setup),
         server(&opaque(), &bootstrapping(), &setup),
     ];
     for child in children {
-        assert!(child.unset.contains(&"DKRON_RPC_PORT".to_owned()));
+        assert!(child.unset_env.contains(&"DKRON_RPC_PORT".to_owned()));
     }
 }

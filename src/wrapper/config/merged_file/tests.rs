@@ -3,7 +3,7 @@
 use std::os::unix::fs::PermissionsExt;
 
 use super::*;
-use crate::common::dkron_args::Word;
+use crate::common::dkron_args::FlagValue;
 use crate::wrapper::config::format::Format;
 use crate::wrapper::config::values::Value;
 
@@ -35,7 +35,7 @@ impl Fixture {
 }
 
 fn load(path: &Path) -> UserFile {
-    UserFile::load(Word::Is(path.to_str().expect("the path is UTF-8")), None)
+    UserFile::load(FlagValue::Known(path.to_str().expect("the path is UTF-8")), None)
 }
 
 fn read(path: &Path) -> String {
@@ -53,7 +53,7 @@ fn writes_a_private_copy_with_the_same_extension() {
         let user_file = fixture.user_file(name, text);
         // The second write has to replace the first copy.
         for _ in 0..2 {
-            let copy = write(&fixture.run_dir, &user_file).expect("write the copy");
+            let copy = write_merged_file(&fixture.run_dir, &user_file).expect("write the copy");
             assert_eq!(copy, fixture.run_dir.join(name.replace('a', "dkron")));
             assert_eq!(read(&copy), expected);
             assert_eq!(copy.metadata().expect("read the metadata").permissions().mode() & 0o777, 0o600);
@@ -73,7 +73,10 @@ fn writes_a_minimal_file_if_dkron_would_read_none() {
     for user_file in user_files {
         assert_eq!(user_file.content, Content::Absent);
         assert_eq!(user_file.values.get("server"), None);
-        assert_eq!(read(&write(&fixture.run_dir, &user_file).expect("write the copy")), "reconcileinterval: 1s\n");
+        assert_eq!(
+            read(&write_merged_file(&fixture.run_dir, &user_file).expect("write the copy")),
+            "reconcileinterval: 1s\n"
+        );
     }
 }
 
@@ -81,24 +84,28 @@ fn writes_a_minimal_file_if_dkron_would_read_none() {
 fn reports_why_a_file_is_not_copied() {
     let fixture = Fixture::new();
     let with_interval = fixture.user_file("own.yaml", "ReconcileInterval: 5s\n");
-    assert!(matches!(write(&fixture.run_dir, &with_interval), Err(MergedFileError::AlreadySet)));
+    assert!(matches!(write_merged_file(&fixture.run_dir, &with_interval), Err(MergedFileError::AlreadySet)));
 
     for (name, text) in [("a.hcl", "server = true"), ("a.env", "SERVER=true"), ("a.yaml", "- server\n")] {
         let user_file = fixture.user_file(name, text);
-        assert_eq!(user_file.values.get("server"), Some(&Value::Unread), "{name}");
-        assert!(matches!(write(&fixture.run_dir, &user_file), Err(MergedFileError::Unsupported(_))), "{name}");
+        assert_eq!(user_file.values.get("server"), Some(&Value::Unknown), "{name}");
+        assert!(
+            matches!(write_merged_file(&fixture.run_dir, &user_file), Err(MergedFileError::Unsupported(_))),
+            "{name}"
+        );
     }
 
     let latin1_path = fixture.directory.path().join("latin.yaml");
     fs::write(&latin1_path, b"node-name: \xe9\n").expect("write the user's file");
-    let error = write(&fixture.run_dir, &load(&latin1_path)).expect_err("the file is not UTF-8");
+    let error = write_merged_file(&fixture.run_dir, &load(&latin1_path)).expect_err("the file is not UTF-8");
     assert!(error.to_string().contains("UTF-8"), "{error}");
 
-    let unknown_path = UserFile::load(Word::Unreadable, None);
-    assert!(matches!(write(&fixture.run_dir, &unknown_path), Err(MergedFileError::Unsupported(_))));
+    let unknown_path = UserFile::load(FlagValue::Unknown, None);
+    assert!(matches!(write_merged_file(&fixture.run_dir, &unknown_path), Err(MergedFileError::Unsupported(_))));
 
     let missing_dir = fixture.directory.path().join("missing");
-    let error = write(&missing_dir, &fixture.simple_user_file()).expect_err("the run directory does not exist");
+    let error =
+        write_merged_file(&missing_dir, &fixture.simple_user_file()).expect_err("the run directory does not exist");
     assert!(error.to_string().starts_with("failed to write a copy"), "{error}");
 }
 
@@ -106,7 +113,7 @@ fn reports_why_a_file_is_not_copied() {
 fn links_the_users_plugins_next_to_the_copy() {
     let fixture = Fixture::new();
     let user_file = fixture.simple_user_file();
-    write(&fixture.run_dir, &user_file).expect("write the copy");
+    write_merged_file(&fixture.run_dir, &user_file).expect("write the copy");
     // The plugin directory may be created after the link.
     let plugins = fixture.directory.path().join("plugins");
     fs::create_dir(&plugins).expect("create the plugin directory");
@@ -114,7 +121,7 @@ fn links_the_users_plugins_next_to_the_copy() {
     assert!(fixture.run_dir.join("plugins/dkron-executor-x").exists());
 
     let without_path = UserFile { path: None, ..user_file };
-    write(&fixture.run_dir, &without_path).expect("write the copy");
+    write_merged_file(&fixture.run_dir, &without_path).expect("write the copy");
     let target = fs::read_link(fixture.run_dir.join("plugins")).expect("read the link");
     assert_eq!(target, Path::new("/etc/dkron/plugins"));
 }

@@ -5,23 +5,25 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use super::*;
-use crate::common::protocol::state::{Leader, Status};
+use crate::common::protocol::state::{Leader, MemberStatus};
 use crate::wrapper::dkron::local::LocalDkron;
 use crate::wrapper::dkron::mock_server::{Handler, MockServer, follower, free_port, ip, member_json, server_tags};
 use crate::wrapper::state_machine::Outcome;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-fn view_of(handler: Handler) -> Told<DkronView> {
+fn view_of(handler: Handler) -> Reply<DkronView> {
     fetch_view(MockServer::start(1, 0, handler).address, Instant::now() + TIMEOUT, &mut drop)
 }
 
 #[test]
 fn fetches_the_leader_and_the_servers() {
     let leader = Leader { name: "a-1".into(), rpc_addr: "127.0.0.3:6868".into() };
-    let members =
-        vec![Member::new("a-0".into(), ip(2), Status::Failed), Member::new("a-1".into(), ip(3), Status::Alive)];
-    assert_eq!(view_of(follower), Told::Answer(DkronView { leader: Some(leader), members, ..DkronView::default() }));
+    let members = vec![
+        SerfMember::new("a-0".into(), ip(2), MemberStatus::Failed),
+        SerfMember::new("a-1".into(), ip(3), MemberStatus::Alive),
+    ];
+    assert_eq!(view_of(follower), Reply::Answer(DkronView { leader: Some(leader), members, ..DkronView::default() }));
 }
 
 #[test]
@@ -31,7 +33,7 @@ fn status_500_means_no_leader() {
         "GET /v1/members" => Some((200, "[]".into())),
         _ => follower(line),
     };
-    assert_eq!(view_of(leaderless), Told::Answer(DkronView::default()));
+    assert_eq!(view_of(leaderless), Reply::Answer(DkronView::default()));
 }
 
 #[test]
@@ -41,20 +43,24 @@ fn ignores_a_leader_that_a_starting_dkron_names_only_once() {
         "GET /v1/leader" if ALREADY_REQUESTED.swap(true, Ordering::Relaxed) => Some((500, "null".into())),
         _ => follower(line),
     };
-    assert!(matches!(view_of(starting), Told::Answer(DkronView { leader: None, .. })));
+    assert!(matches!(view_of(starting), Reply::Answer(DkronView { leader: None, .. })));
 }
 
 #[test]
 fn an_incomplete_or_invalid_response_gives_no_view() {
     let no_members = |line: &str| if line.contains("members") { None } else { follower(line) };
-    assert_eq!(view_of(no_members), Told::Silence, "an empty member list would wrongly mean that all names are free");
+    assert_eq!(
+        view_of(no_members),
+        Reply::NoResponse,
+        "an empty member list would wrongly mean that all names are free"
+    );
     let truncated = |line: &str| if line.contains("members") { Some((200, "[".into())) } else { follower(line) };
-    assert_eq!(view_of(truncated), Told::Unreadable);
+    assert_eq!(view_of(truncated), Reply::Unreadable);
     let not_dkron = |_: &str| Some((200, "<html></html>".into()));
-    assert_eq!(view_of(not_dkron), Told::Unreadable);
+    assert_eq!(view_of(not_dkron), Reply::Unreadable);
     let unauthorized = |_: &str| Some((401, "null".into()));
-    assert_eq!(view_of(unauthorized), Told::Unreadable);
-    assert_eq!(fetch_view(SocketAddr::from((ip(1), free_port())), Instant::now() + TIMEOUT, &mut drop), Told::Nobody);
+    assert_eq!(view_of(unauthorized), Reply::Unreadable);
+    assert_eq!(fetch_view(SocketAddr::from((ip(1), free_port())), Instant::now() + TIMEOUT, &mut drop), Reply::Refused);
 }
 
 #[test]
@@ -66,14 +72,14 @@ fn accepts_thousands_of_agents_but_rejects_too_many_servers() {
         if line.contains("members") { Some((200, format!("[{members}]"))) } else { follower(line) }
     };
     match view_of(many_agents) {
-        Told::Answer(view) => assert_eq!(view.members.len(), 1),
+        Reply::Answer(view) => assert_eq!(view.members.len(), 1),
         other => panic!("{other:?}"),
     }
     let servers = |line: &str| {
         let members = vec![member_json("a-0", "10.0.0.2", &server_tags("10.0.0.2"), 1); MAX_SERVERS + 1].join(",");
         if line.contains("members") { Some((200, format!("[{members}]"))) } else { follower(line) }
     };
-    assert_eq!(view_of(servers), Told::Unreadable);
+    assert_eq!(view_of(servers), Reply::Unreadable);
 }
 
 #[test]
@@ -84,8 +90,8 @@ fn finds_the_local_dkron_on_loopback_or_the_pod_ip() {
     let server = MockServer::start(18, port, follower);
     assert!(dkron.fetch_view(TIMEOUT, &mut drop).is_some_and(|view| view.leader.is_some()));
     let led_until = |nanos| UNIX_EPOCH + Duration::from_nanos(nanos);
-    assert_eq!(dkron.count_runs("a-0", led_until(9), TIMEOUT), Ok(Runs { dispatched: 3, local: 2 }));
-    assert_eq!(dkron.count_runs("a-9", led_until(8), TIMEOUT), Ok(Runs { dispatched: 2, local: 0 }));
+    assert_eq!(dkron.count_runs("a-0", led_until(9), TIMEOUT), Ok(RunCounts { dispatched: 3, local: 2 }));
+    assert_eq!(dkron.count_runs("a-9", led_until(8), TIMEOUT), Ok(RunCounts { dispatched: 2, local: 0 }));
     assert_eq!(dkron.leave(TIMEOUT), Ok(()));
     assert_eq!(server.requests().last().map(String::as_str), Some("POST /v1/leave"));
     drop(server);

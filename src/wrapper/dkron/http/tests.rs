@@ -48,12 +48,12 @@ fn classifies_refused_missing_and_invalid_responses() {
         TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|listener| listener.local_addr()).expect("a port");
     let status_of =
         |address| classify(request(address, Method::Get, "/", generous_deadline()).map(|response| response.status));
-    assert_eq!(status_of(closed), Told::Nobody);
-    assert_eq!(status_of(serve_once(|stream, _| drop(stream))), Told::Silence);
-    assert_eq!(status_of(serve_once(|mut stream, _| drop(stream.write_all(b"220 mail\r\n")))), Told::Unreadable);
+    assert_eq!(status_of(closed), Reply::Refused);
+    assert_eq!(status_of(serve_once(|stream, _| drop(stream))), Reply::NoResponse);
+    assert_eq!(status_of(serve_once(|mut stream, _| drop(stream.write_all(b"220 mail\r\n")))), Reply::Unreadable);
     assert_eq!(
         status_of(serve_once(|mut stream, _| drop(stream.write_all(b"HTTP/1.0 404 X\r\n\r\n")))),
-        Told::Answer(404)
+        Reply::Answer(404)
     );
 }
 
@@ -66,7 +66,7 @@ fn gives_up_on_a_hanging_or_endless_response() {
     let started = Instant::now();
     let error =
         request(hanging_server, Method::Get, "/", started + Duration::from_millis(200)).expect_err("no response");
-    assert_eq!(classify::<()>(Err(error)), Told::Silence);
+    assert_eq!(classify::<()>(Err(error)), Reply::NoResponse);
     assert!(started.elapsed() >= Duration::from_millis(190), "{:?}", started.elapsed());
     assert!(started.elapsed() < Duration::from_secs(4), "{:?}", started.elapsed());
 
@@ -87,7 +87,7 @@ fn gives_up_on_a_hanging_or_endless_response() {
             sum += element;
             Ok(())
         });
-    assert_eq!(classify(error), Told::Silence);
+    assert_eq!(classify(error), Reply::NoResponse);
     assert!(sum > 0);
     let stopped = stream_array::<u64>(serve_once(endless_array), "/", generous_deadline(), &mut |_| {
         Err(io::Error::other("too many"))

@@ -7,7 +7,7 @@ use crate::wrapper::http_server::routes::tests::snapshot;
 
 #[test]
 fn every_sample_follows_a_single_declaration_of_its_family() {
-    let page = text(&snapshot());
+    let page = render(&snapshot());
     assert!(page.ends_with('\n'));
     let mut family = String::new();
     let mut families = BTreeSet::new();
@@ -34,7 +34,7 @@ fn every_sample_follows_a_single_declaration_of_its_family() {
 #[test]
 fn renders_the_counters_and_the_state() {
     let mut snapshot = snapshot();
-    let page = text(&snapshot);
+    let page = render(&snapshot);
     let expected = [
         "live 1",
         "ready 1",
@@ -60,6 +60,6 @@ fn renders_the_counters_and_the_state() {
     }
     snapshot.state = None;
     snapshot.health.ready = Err("no".into());
-    let page = text(&snapshot);
+    let page = render(&snapshot);
     assert!(page.contains("\ndkron_ha_wrapper_ready 0\n") && !page.contains("phase"), "{page}");
 }

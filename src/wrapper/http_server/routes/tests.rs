@@ -3,19 +3,21 @@
 use super::*;
 use crate::common::moment::Moment;
 use crate::common::protocol::notices::Notices;
-use crate::common::protocol::state::{Disk, Leader, Member, PROTOCOL, Phase, Server, State, Status};
-use crate::wrapper::agent::{Home, Seen};
-use crate::wrapper::http_server::board::{Counters, Snapshot};
-use crate::wrapper::state_machine::{Cure, Health, Reason};
+use crate::common::protocol::state::{
+    DiskState, Leader, MemberStatus, PROTOCOL_VERSION, Phase, RaftServer, SerfMember, WrapperState,
+};
+use crate::wrapper::agent::{ClusterRef, MemberReport};
+use crate::wrapper::http_server::shared_status::{Counters, Snapshot};
+use crate::wrapper::state_machine::{Health, Reason, RestartCause};
 
 /// Returns the snapshot of a ready follower.
 pub fn snapshot() -> Snapshot {
-    let member = |name: &str, host, status| Member::new(name.into(), [10, 0, 0, host].into(), status);
-    let server = |id: &str, voter| Server { id: id.into(), address: "10.0.0.2:6868".into(), voter };
+    let member = |name: &str, host, status| SerfMember::new(name.into(), [10, 0, 0, host].into(), status);
+    let server = |id: &str, voter| RaftServer { id: id.into(), address: "10.0.0.2:6868".into(), voter };
     Snapshot {
         health: Health { live: Ok("alive".into()), ready: Ok("leader: a-1".into()) },
-        state: Some(State {
-            protocol: PROTOCOL,
+        state: Some(WrapperState {
+            protocol: PROTOCOL_VERSION,
             version: "0.1.0".into(),
             namespace: "n".into(),
             cluster: "a".into(),
@@ -24,7 +26,7 @@ pub fn snapshot() -> Snapshot {
             node: "the \"first\" \\ of\nall".into(),
             ip: Some([10, 0, 0, 2].into()),
             phase: Phase::Serving,
-            disk: Disk::State,
+            disk: DiskState::HasRaftState,
             owner: None,
             formed: true,
             expecting: false,
@@ -35,7 +37,7 @@ pub fn snapshot() -> Snapshot {
             leads: false,
             voter_for: Some(61_500),
             raft: Some(vec![server("a-0", true), server("a-1", true), server("a-2", false)]),
-            members: vec![member("a-0", 2, Status::Alive), member("a-1", 3, Status::Left)],
+            members: vec![member("a-0", 2, MemberStatus::Alive), member("a-1", 3, MemberStatus::Left)],
         }),
         counters: Counters {
             dkron_starts: 2,
@@ -113,7 +115,7 @@ fn serves_the_state_as_json_on_servers_only() {
     let mut snapshot = snapshot();
     let response = get("/v1/state", &snapshot);
     assert_eq!(response.content_type, "application/json");
-    assert_eq!(serde_json::from_slice::<State>(&response.body).ok(), snapshot.state);
+    assert_eq!(serde_json::from_slice::<WrapperState>(&response.body).ok(), snapshot.state);
     snapshot.state = None;
     assert_eq!(get("/v1/state", &snapshot).status, "404 Not Found", "an agent");
     assert_eq!(get("/metrics", &snapshot).status, "200 OK");
@@ -136,32 +138,33 @@ fn records_state_callers_from_the_same_namespace() {
 #[test]
 fn serves_a_serf_member_with_the_cluster_identity() {
     let status = SharedStatus::new(snapshot());
-    let members = ["w-2", "w-1", "w-10"].map(|name| Member::new(name.into(), [10, 0, 1, 1].into(), Status::Failed));
+    let members =
+        ["w-2", "w-1", "w-10"].map(|name| SerfMember::new(name.into(), [10, 0, 1, 1].into(), MemberStatus::Failed));
     status.set_members(Some(members.to_vec()));
     let get_member = |name: &str| {
         let response = get_from(&format!("/v1/member/{name}"), &status);
         assert_eq!(response.content_type, "application/json");
-        serde_json::from_slice::<Seen>(&response.body).expect("valid JSON")
+        serde_json::from_slice::<MemberReport>(&response.body).expect("valid JSON")
     };
-    let home = Some(Home { namespace: "n".into(), cluster: "a".into() });
-    let expected = Seen { home, led: true, member: Some(members[1].clone()) };
+    let cluster = Some(ClusterRef { namespace: "n".into(), cluster: "a".into() });
+    let expected = MemberReport { cluster, has_leader: true, member: Some(members[1].clone()) };
     assert_eq!(get_member("w-1"), expected);
     assert_eq!(get_member("w-10").member.as_ref(), Some(&members[2]));
-    assert_eq!(get_member("w"), Seen { member: None, ..expected.clone() });
+    assert_eq!(get_member("w"), MemberReport { member: None, ..expected.clone() });
     status.set_members(None);
     assert_eq!(get_from("/v1/member/w", &status).status, "404 Not Found", "the member list is incomplete");
     status.set_members(Some(members.to_vec()));
     let mut leaderless = snapshot();
     leaderless.state.as_mut().expect("a server").leader = None;
     status.set_snapshot(leaderless);
-    assert_eq!(get_member("w-1"), Seen { led: false, ..expected });
+    assert_eq!(get_member("w-1"), MemberReport { has_leader: false, ..expected });
 }
 
 #[test]
 fn serves_the_notices_as_json() {
     let now = Moment(5000);
     let mut notices = empty_notices();
-    assert!(notices.hear(&Reason::Cured(Cure::Unseen), now));
+    assert!(notices.record(&Reason::Restarting(RestartCause::UnseenByPeers), now));
     let status = SharedStatus::new(snapshot());
     assert_eq!(get_from("/v1/notices", &status).status, "404 Not Found", "an agent");
     status.set_notices(&notices);

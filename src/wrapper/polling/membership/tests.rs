@@ -1,8 +1,8 @@
 //! Tests of an agent's membership check against mock servers.
 
 use super::*;
-use crate::common::protocol::state::{Member, Status};
-use crate::wrapper::agent::Home;
+use crate::common::protocol::state::{MemberStatus, SerfMember};
+use crate::wrapper::agent::ClusterRef;
 use crate::wrapper::dkron::mock_server::{Handler, MockServer, follower, free_port, ip};
 
 fn ports() -> Ports {
@@ -19,8 +19,8 @@ fn unknown_agent(line: &str, has_leader: &str) -> Option<(u16, String)> {
     (line == "GET /v1/member/b-0").then_some((200, text))
 }
 
-fn cluster() -> Home {
-    Home { namespace: "n".into(), cluster: "a".into() }
+fn cluster() -> ClusterRef {
+    ClusterRef { namespace: "n".into(), cluster: "a".into() }
 }
 
 #[test]
@@ -29,8 +29,8 @@ fn queries_the_wrapper_and_falls_back_to_dkron() {
     let dkron = MockServer::start(1, ports.dkron, follower);
     let checker = new_checker(&[1], ports, "b-0");
     let from_dkron = checker.check().expect("a response from dkron");
-    let agent = Member::new("b-0".into(), ip(9), Status::Alive);
-    assert_eq!(from_dkron, Seen { home: None, led: true, member: Some(agent) });
+    let agent = SerfMember::new("b-0".into(), ip(9), MemberStatus::Alive);
+    assert_eq!(from_dkron, MemberReport { cluster: None, has_leader: true, member: Some(agent) });
     let requests_before = dkron.requests().len();
     let without_route: Handler = |_| Some((404, "try one of /v1/state".into()));
     let old_wrapper = MockServer::start(1, ports.wrapper, without_route);
@@ -42,7 +42,7 @@ fn queries_the_wrapper_and_falls_back_to_dkron() {
     assert!(checker.check().is_err(), "the wrapper is at its connection limit");
     drop(busy);
     let _wrapper = MockServer::start(1, ports.wrapper, |line| unknown_agent(line, "true"));
-    assert_eq!(checker.check(), Ok(Seen { home: Some(cluster()), led: true, member: None }));
+    assert_eq!(checker.check(), Ok(MemberReport { cluster: Some(cluster()), has_leader: true, member: None }));
     assert_eq!(dkron.requests().len(), requests_after);
 }
 
@@ -53,11 +53,11 @@ fn tries_another_server_if_one_is_down_or_leaderless() {
     let with_leader = MockServer::start(3, ports.wrapper, |line| unknown_agent(line, "true"));
     let checker = new_checker(&[1, 2, 3], ports, "b-0");
     for _ in 0..6 {
-        assert_eq!(checker.check().map(|membership| membership.led), Ok(true));
+        assert_eq!(checker.check().map(|membership| membership.has_leader), Ok(true));
     }
     assert!(!leaderless.requests().is_empty());
     drop(with_leader);
-    assert_eq!(checker.check().map(|membership| membership.led), Ok(false));
+    assert_eq!(checker.check().map(|membership| membership.has_leader), Ok(false));
     drop(leaderless);
     assert!(checker.check().is_err());
 }

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use super::{ClusterView, Peer, TrackedMember, ordinal};
 use crate::common::moment::{Moment, millis};
-use crate::common::protocol::state::{Member, Name, Status};
+use crate::common::protocol::state::{MemberStatus, Name, SerfMember};
 use crate::wrapper::state_machine::input::DkronView;
 use crate::wrapper::state_machine::times;
 
@@ -24,21 +24,21 @@ impl ClusterView {
     }
 
     /// The servers in the local Serf member list, each with the time since its entry last changed.
-    pub fn serf_members(&self, now: Moment) -> Vec<Member> {
+    pub fn serf_members(&self, now: Moment) -> Vec<SerfMember> {
         self.serf_members
             .values()
-            .map(|tracked| Member { seen_for: Some(millis(now.since(tracked.since))), ..tracked.member.clone() })
+            .map(|tracked| SerfMember { seen_for: Some(millis(now.since(tracked.since))), ..tracked.member.clone() })
             .collect()
     }
 
     pub(super) fn is_alive_in_local_serf(&self, node: &Name) -> bool {
-        self.serf_members.get(node).is_some_and(|tracked| tracked.member.status == Status::Alive)
+        self.serf_members.get(node).is_some_and(|tracked| tracked.member.status == MemberStatus::Alive)
     }
 
     /// Whether Raft lists exactly the servers that are alive in Serf, so that the leader has no change to make.
     pub fn is_raft_in_sync_with_serf(&self) -> bool {
         let Some(raft) = &self.raft else { return false };
-        let alive = self.serf_members.values().filter(|tracked| tracked.member.status == Status::Alive).count();
+        let alive = self.serf_members.values().filter(|tracked| tracked.member.status == MemberStatus::Alive).count();
         raft.servers.len() == alive && raft.servers.iter().all(|server| self.is_alive_in_local_serf(&server.id))
     }
 
@@ -53,9 +53,9 @@ impl ClusterView {
         }
         let local_ip = self.local.ip?;
         let reserves_name = |entry: &&TrackedMember| match entry.member.status {
-            Status::Alive | Status::Leaving => true,
-            Status::Failed => now.since(entry.since) < times::NAME_RELEASE_DELAY,
-            Status::Left | Status::Unknown => false,
+            MemberStatus::Alive | MemberStatus::Leaving => true,
+            MemberStatus::Failed => now.since(entry.since) < times::NAME_RELEASE_DELAY,
+            MemberStatus::Left | MemberStatus::Unknown => false,
         };
         self.peers()
             .filter_map(|peer| peer.our_serf_entry.as_ref())
@@ -98,7 +98,7 @@ impl ClusterView {
     /// Whether the peer's Serf shows this server as alive at its current IP.
     fn is_seen_by(&self, peer: &Peer) -> bool {
         peer.our_serf_entry.as_ref().is_some_and(|TrackedMember { member, .. }| {
-            member.status == Status::Alive && self.local.ip.is_none_or(|ip| ip == member.ip)
+            member.status == MemberStatus::Alive && self.local.ip.is_none_or(|ip| ip == member.ip)
         })
     }
 
@@ -114,8 +114,7 @@ impl ClusterView {
 
 /// Whether the Serf member list of `dkron` shows the peer as alive at the IP at which the peer last answered.
 fn sees_alive(dkron: &DkronView, peer: &Peer) -> bool {
-    dkron
-        .members
-        .iter()
-        .any(|member| member.name == *peer.node() && member.status == Status::Alive && Some(member.ip) == peer.ip())
+    dkron.members.iter().any(|member| {
+        member.name == *peer.node() && member.status == MemberStatus::Alive && Some(member.ip) == peer.ip()
+    })
 }

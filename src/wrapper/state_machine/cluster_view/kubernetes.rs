@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use super::{ClusterView, DesiredSnapshot, Peer, ordinal, set_name};
 use crate::common::moment::Moment;
-use crate::common::protocol::desired::{Desired, address_of};
+use crate::common::protocol::desired::{DesiredState, find_pod_ip};
 use crate::common::protocol::state::Name;
 use crate::wrapper::state_machine::times;
 
 impl ClusterView {
     /// Records a new `desired.json`. Afterwards the peers are exactly the other pods that exist or are desired.
-    pub fn record_desired(&mut self, desired: Desired, written_at: Moment) {
+    pub fn record_desired(&mut self, desired: DesiredState, written_at: Moment) {
         if self.has_desired_newer_than(written_at) {
             return;
         }
@@ -22,7 +22,7 @@ impl ClusterView {
 
         let mut pods: Vec<Name> = desired.pods.iter().map(|pod| pod.name.clone()).collect();
         if let Some(set) = set_name(&self.local.pod) {
-            pods.extend(desired.wanted().map(|ordinal| Name::from(format!("{set}-{ordinal}"))));
+            pods.extend(desired.ordinals().map(|ordinal| Name::from(format!("{set}-{ordinal}"))));
         }
         self.peers.retain(|pod, _| pods.contains(pod));
         for pod in &pods {
@@ -40,7 +40,7 @@ impl ClusterView {
     }
 
     /// The desired state, unless it is stale.
-    pub fn fresh_desired(&self) -> Option<&Desired> {
+    pub fn fresh_desired(&self) -> Option<&DesiredState> {
         let snapshot = self.desired.as_ref()?;
         (self.now.at.since(snapshot.written_at) < times::DESIRED_STATE_MAX_AGE).then_some(&snapshot.desired)
     }
@@ -58,14 +58,14 @@ impl ClusterView {
 
     /// The pod's IP according to the latest `desired.json`, however old.
     pub fn pod_ip(&self, pod: &Name) -> Option<IpAddr> {
-        address_of(&self.desired.as_ref()?.desired.pods, pod)
+        find_pod_ip(&self.desired.as_ref()?.desired.pods, pod)
     }
 
     /// Whether the pod's ordinal is within the replicas of the latest `desired.json`, however old. Before the first
     /// one arrives, the servers that the StatefulSet was created with count as desired.
     pub fn is_desired(&self, pod: &Name) -> bool {
         match &self.desired {
-            Some(snapshot) => ordinal(pod).is_some_and(|ordinal| snapshot.desired.wanted().contains(&ordinal)),
+            Some(snapshot) => ordinal(pod).is_some_and(|ordinal| snapshot.desired.ordinals().contains(&ordinal)),
             None => self.local.peers.iter().any(|name| name.pod == *pod),
         }
     }
@@ -87,8 +87,8 @@ impl ClusterView {
 
     /// The fresh desired state, if it was written after the last change to this node in the local Serf member list.
     /// For a node that is not in the list, it must have been written after the local dkron began serving.
-    fn desired_newer_than_gossip(&self, node: &Name) -> Option<&Desired> {
-        let changed_at = self.serf_members.get(node).map(|tracked| tracked.since).or(self.local_serving.begun());
+    fn desired_newer_than_gossip(&self, node: &Name) -> Option<&DesiredState> {
+        let changed_at = self.serf_members.get(node).map(|tracked| tracked.since).or(self.local_serving.started_at());
         self.fresh_desired().filter(|_| changed_at.is_none_or(|changed_at| self.has_desired_newer_than(changed_at)))
     }
 
@@ -104,7 +104,7 @@ impl ClusterView {
     /// The best available source decides: the peer's wrapper, then Kubernetes, then the peer's last response.
     pub fn is_stopping(&self, peer: &Peer) -> bool {
         if let Some(phase) = peer.phase() {
-            return phase.stops();
+            return phase.is_stopping();
         }
         let pod = &peer.name.pod;
         let Some(desired) = self.desired_newer_than_gossip(pod) else { return peer.announced_shutdown };
@@ -120,7 +120,7 @@ impl ClusterView {
         };
         let Some(local_ordinal) = ordinal(&self.local.pod) else { return false };
         let pod_exists = |number| desired.pods.iter().any(|pod| ordinal(&pod.name) == Some(number));
-        desired.wanted().any(|number| number > local_ordinal && !pod_exists(number))
+        desired.ordinals().any(|number| number > local_ordinal && !pod_exists(number))
     }
 
     /// How long a stopping server may wait for quorum or for runs. The rest of the grace period is for leaving.
@@ -132,6 +132,6 @@ impl ClusterView {
     /// The time between the kubelet's SIGTERM and SIGKILL. A deletion can override the value in the pod's spec.
     pub fn grace_period(&self) -> Duration {
         let deletion_grace_seconds = self.fresh_desired().and_then(|desired| desired.grace_seconds);
-        deletion_grace_seconds.map_or(self.local.grace, Duration::from_secs)
+        deletion_grace_seconds.map_or(self.local.grace_period, Duration::from_secs)
     }
 }

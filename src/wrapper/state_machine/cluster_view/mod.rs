@@ -15,10 +15,10 @@ mod peer;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
-use super::input::{DkronView, Generation, Marker, Me};
-use crate::common::moment::{Moment, Now, Since};
-use crate::common::protocol::desired::Desired;
-use crate::common::protocol::state::{Disk, Leader, Member, Name, Owner, Server, lists};
+use super::input::{DkronVersion, DkronView, LocalServer, Marker};
+use crate::common::moment::{ConditionTimer, Moment, Now};
+use crate::common::protocol::desired::DesiredState;
+use crate::common::protocol::state::{DiskOwner, DiskState, Leader, Name, RaftServer, SerfMember, contains_server};
 
 use peer::set_name;
 pub use peer::{Peer, ordinal};
@@ -30,11 +30,11 @@ pub struct ClusterView {
     pub now: Now,
     /// The time of the wrapper's first step.
     pub wrapper_started: Option<Moment>,
-    pub local: Me,
+    pub local: LocalServer,
     /// The other servers that exist or are desired, by pod name.
     pub peers: BTreeMap<Name, Peer>,
     /// What the local disk currently contains.
-    pub disk: Disk,
+    pub disk: DiskState,
     /// The contents of the marker file, including changes that have not been written yet.
     pub marker: Marker,
     /// The local Raft log has every committed entry. See [`Self::update_log_completeness`].
@@ -45,7 +45,7 @@ pub struct ClusterView {
     /// The latest response of the local dkron, or `None` if it is not serving.
     pub local_dkron: Option<DkronView>,
     /// Since when the local dkron has been serving.
-    local_serving: Since,
+    local_serving: ConditionTimer,
     /// The latest Raft configuration that was read since dkron started.
     pub raft: Option<RaftReading>,
     /// A leader that rejected a gRPC call from the local dkron binary because its services have other names.
@@ -61,7 +61,7 @@ pub struct ClusterView {
 /// A Raft configuration, and where and when it was read.
 #[derive(Debug)]
 pub struct RaftReading {
-    pub servers: Vec<Server>,
+    pub servers: Vec<RaftServer>,
     pub read_at: Moment,
     /// The configuration is the current leader's. Otherwise it is the local dkron's own, which may be out of date.
     pub from_leader: bool,
@@ -72,13 +72,13 @@ pub struct RaftReading {
 /// A Serf member, and since when it has had its current address and status.
 #[derive(Debug)]
 pub struct TrackedMember {
-    member: Member,
+    member: SerfMember,
     since: Moment,
 }
 
 #[derive(Debug)]
 struct DesiredSnapshot {
-    desired: Desired,
+    desired: DesiredState,
     written_at: Moment,
 }
 
@@ -89,30 +89,34 @@ pub fn majority(voters: usize) -> usize {
 
 impl ClusterView {
     /// Creates the initial view, in which no peer has been polled.
-    pub fn new(local: Me) -> Self {
+    pub fn new(local: LocalServer) -> Self {
         // dkron creates its Raft database even if it never joins a cluster. If the database exists, the marker file
         // therefore decides whether it contains anything.
         let disk = match &local.marker {
-            _ if local.disk == Disk::Empty => Disk::Empty,
-            Some(marker) if !marker.members.is_empty() => Disk::State,
+            _ if local.disk == DiskState::Empty => DiskState::Empty,
+            Some(marker) if !marker.members.is_empty() => DiskState::HasRaftState,
             // This server was joining a cluster, and may have become a member before the marker file was updated.
-            Some(marker) if !marker.elsewhere.is_empty() => Disk::Unknown,
-            Some(_) => Disk::Empty,
-            None => Disk::Unknown,
+            Some(marker) if !marker.peers_with_state.is_empty() => DiskState::Unknown,
+            Some(_) => DiskState::Empty,
+            None => DiskState::Unknown,
         };
-        let marker = local.marker.clone().filter(|_| disk != Disk::Empty).unwrap_or_else(|| Marker {
-            owner: Owner { namespace: local.namespace.clone(), cluster: local.cluster.clone(), ..Owner::default() },
+        let marker = local.marker.clone().filter(|_| disk != DiskState::Empty).unwrap_or_else(|| Marker {
+            owner: DiskOwner {
+                namespace: local.namespace.clone(),
+                cluster: local.cluster.clone(),
+                ..DiskOwner::default()
+            },
             ..Marker::default()
         });
         let mut view = Self {
             now: Now::default(),
             wrapper_started: None,
             disk,
-            has_complete_log: marker.complete,
+            has_complete_log: marker.has_complete_log,
             marker,
             members_confirmed: false,
             local_dkron: None,
-            local_serving: Since::default(),
+            local_serving: ConditionTimer::default(),
             raft: None,
             incompatible_leader: None,
             peers: BTreeMap::new(),
@@ -136,7 +140,7 @@ impl ClusterView {
         let members = &self.marker.members;
         let unaccounted_members = self
             .peers()
-            .filter(|peer| lists(members, peer.node()))
+            .filter(|peer| contains_server(members, peer.node()))
             .filter(|peer| !peer.is_reachable() && !peer.announced_shutdown)
             .count();
         let may_have_hidden_leader = self.local_dkron.is_some() && unaccounted_members >= majority(members.len());
@@ -146,7 +150,7 @@ impl ClusterView {
 
     /// Whether the local disk has Raft state, or may have.
     pub fn has_raft_state(&self) -> bool {
-        self.disk != Disk::Empty
+        self.disk != DiskState::Empty
     }
 
     /// All other servers, reachable or not, in the order of their pod names.
@@ -179,7 +183,7 @@ impl ClusterView {
         self.peers()
             .filter_map(Peer::dkron)
             .filter(|dkron| dkron.leader.as_ref().is_some_and(|leader| leader.name != self.local.node))
-            .max_by_key(|dkron| dkron.leads)
+            .max_by_key(|dkron| dkron.is_leader)
             .and_then(|dkron| dkron.leader.as_ref())
     }
 
@@ -198,7 +202,7 @@ impl ClusterView {
 
     /// Whether the local dkron is the leader.
     pub fn is_leader(&self) -> bool {
-        self.local_dkron.as_ref().is_some_and(|dkron| dkron.leads)
+        self.local_dkron.as_ref().is_some_and(|dkron| dkron.is_leader)
     }
 
     /// The gRPC and Raft address of the local dkron.
@@ -213,7 +217,7 @@ impl ClusterView {
 
     /// Whether the leader's Raft configuration lists this server.
     pub fn is_voter(&self) -> bool {
-        self.raft.as_ref().is_some_and(|raft| raft.from_leader && lists(&raft.servers, &self.local.node))
+        self.raft.as_ref().is_some_and(|raft| raft.from_leader && contains_server(&raft.servers, &self.local.node))
     }
 
     /// Whether this server is a voter and the local dkron knows the leader, which may be this server.
@@ -223,7 +227,7 @@ impl ClusterView {
 
     /// Whether this is dkron 3 or older, whose Raft keeps dialing the addresses in its configuration.
     pub fn is_dkron_v3(&self) -> bool {
-        self.local.generation == Generation::Three
+        self.local.dkron_version == DkronVersion::V3
     }
 
     /// If the local Raft state belongs to a different cluster, describes the mismatch for DKHA-301.
@@ -234,7 +238,7 @@ impl ClusterView {
         if !self.has_raft_state() {
             return None;
         }
-        let Owner { namespace, cluster, cluster_id, .. } = &self.marker.owner;
+        let DiskOwner { namespace, cluster, cluster_id, .. } = &self.marker.owner;
         if *namespace != self.local.namespace || *cluster != self.local.cluster {
             return Some(format!("the volume belongs to cluster {namespace}/{cluster}").into());
         }

@@ -5,8 +5,8 @@ use std::net::{IpAddr, SocketAddr};
 
 use super::{ClusterView, TrackedMember};
 use crate::common::moment::Moment;
-use crate::common::protocol::state::{Disk, Member, Name, PROTOCOL, Phase, Server, State};
-use crate::wrapper::state_machine::input::{DkronView, Look, Outcome, PeerName, Told};
+use crate::common::protocol::state::{DiskState, Name, PROTOCOL_VERSION, Phase, RaftServer, SerfMember, WrapperState};
+use crate::wrapper::state_machine::input::{AddressPoll, DkronView, Outcome, PeerName, Reply};
 
 /// Another server of the StatefulSet.
 #[derive(Debug)]
@@ -19,7 +19,7 @@ pub struct Peer {
     /// The peer was stopping when it last answered. The flag is kept while the peer is unreachable.
     pub announced_shutdown: bool,
     /// The Raft configuration of an uninjected peer, which is read from its dkron directly.
-    pub uninjected_raft: Option<Vec<Server>>,
+    pub uninjected_raft: Option<Vec<RaftServer>>,
     /// The entry for this server's node name in the peer's Serf member list.
     pub our_serf_entry: Option<TrackedMember>,
 }
@@ -29,7 +29,7 @@ pub struct Peer {
 struct PeerResponse {
     ip: IpAddr,
     /// The wrapper's state. `None` if there is no wrapper, or one with another protocol version.
-    state: Option<State>,
+    state: Option<WrapperState>,
     /// `None` if the peer's dkron is not serving.
     dkron: Option<DkronView>,
 }
@@ -57,7 +57,7 @@ impl Peer {
     }
 
     /// The state that the peer's wrapper reports. `None` if the peer is unreachable or has no compatible wrapper.
-    pub fn state(&self) -> Option<&State> {
+    pub fn state(&self) -> Option<&WrapperState> {
         self.response.as_ref()?.state.as_ref()
     }
 
@@ -82,13 +82,13 @@ impl Peer {
 
     /// Whether the peer's wrapper reports that its disk is empty and that it is waiting to start dkron.
     pub fn is_waiting_with_empty_disk(&self) -> bool {
-        self.state().is_some_and(|state| state.disk == Disk::Empty && state.phase == Phase::Waiting && !state.up)
+        self.state().is_some_and(|state| state.disk == DiskState::Empty && state.phase == Phase::Waiting && !state.up)
     }
 
     /// Whether the peer's wrapper reports Raft state. This is false for an unreachable or uninjected peer, so false
     /// does not prove that the disk is empty.
     pub fn has_raft_state(&self) -> bool {
-        self.state().is_some_and(|state| state.disk != Disk::Empty)
+        self.state().is_some_and(|state| state.disk != DiskState::Empty)
     }
 
     /// The ID of the cluster that the peer's Raft state belongs to.
@@ -97,9 +97,9 @@ impl Peer {
     }
 
     /// The peer's Raft configuration, unless it is unknown or empty.
-    pub fn raft_configuration(&self) -> Option<&[Server]> {
+    pub fn raft_configuration(&self) -> Option<&[RaftServer]> {
         match self.state() {
-            Some(state) => state.configuration(),
+            Some(state) => state.raft_configuration(),
             None => self.uninjected_raft.as_deref().filter(|servers| !servers.is_empty()),
         }
     }
@@ -113,7 +113,7 @@ impl Peer {
     /// Whether the peer confirms that it has never known a leader.
     pub fn has_never_known_leader(&self) -> bool {
         match self.state() {
-            Some(state) => !state.formed && state.disk == Disk::Empty,
+            Some(state) => !state.formed && state.disk == DiskState::Empty,
             None => self.is_uninjected_and_empty(),
         }
     }
@@ -130,7 +130,7 @@ impl Peer {
         let Some(member) = dkron.members.iter().find(|member| member.name == *local_node).cloned() else { return };
         // A wrapper reports the age of the entry. For an uninjected peer, the age counts from our first sighting.
         let reported_since = member.seen_for.map(|age| Moment(now.0.saturating_sub(age)));
-        let is_unchanged = |Member { ip, status, .. }: &Member| *ip == member.ip && *status == member.status;
+        let is_unchanged = |SerfMember { ip, status, .. }: &SerfMember| *ip == member.ip && *status == member.status;
         let observed_since = previous.filter(|previous| is_unchanged(&previous.member)).map(|previous| previous.since);
         let since = reported_since.or(observed_since).unwrap_or(now);
         self.our_serf_entry = Some(TrackedMember { member, since });
@@ -162,7 +162,7 @@ impl ClusterView {
     }
 
     /// Records the results of a poll of `pod` that began at `started`.
-    pub fn record_peer_poll(&mut self, pod: &Name, started: Moment, polls: Outcome<Vec<Look>>) {
+    pub fn record_peer_poll(&mut self, pod: &Name, started: Moment, polls: Outcome<Vec<AddressPoll>>) {
         let response = polls.into_iter().flatten().find_map(|poll| self.verify_response(pod, poll));
         let Some(peer) = self.peers.get_mut(pod) else { return };
         // Polls can finish out of order. An older one must not replace a newer one.
@@ -176,7 +176,7 @@ impl ClusterView {
             peer.uninjected_raft = None;
         }
         if peer.is_reachable() {
-            peer.announced_shutdown = peer.phase().is_some_and(Phase::stops);
+            peer.announced_shutdown = peer.phase().is_some_and(Phase::is_stopping);
         }
     }
 
@@ -184,22 +184,26 @@ impl ClusterView {
     ///
     /// A wrapper must report the expected pod, namespace and cluster. A dkron without a wrapper counts only if
     /// Kubernetes reports that the pod has this IP.
-    fn verify_response(&self, pod: &Name, poll: Look) -> Option<PeerResponse> {
+    fn verify_response(&self, pod: &Name, poll: AddressPoll) -> Option<PeerResponse> {
         let ip = poll.ip;
-        let direct_dkron = if let Told::Answer(dkron) = poll.dkron { Some(dkron) } else { None };
-        let Told::Answer(mut state) = poll.wrapper else {
+        let direct_dkron = if let Reply::Answer(dkron) = poll.dkron { Some(dkron) } else { None };
+        let Reply::Answer(mut state) = poll.wrapper else {
             let is_verified = direct_dkron.is_some() && self.pod_ip(pod) == Some(ip);
             return is_verified.then_some(PeerResponse { ip, state: None, dkron: direct_dkron });
         };
         if state.pod != *pod || state.namespace != self.local.namespace || state.cluster != self.local.cluster {
             return None;
         }
-        if state.protocol != PROTOCOL {
+        if state.protocol != PROTOCOL_VERSION {
             return Some(PeerResponse { ip, state: None, dkron: direct_dkron });
         }
         let members = mem::take(&mut state.members);
-        let dkron =
-            state.up.then(|| DkronView { leader: state.leader.clone(), leads: state.leads, members, unhealthy: false });
+        let dkron = state.up.then(|| DkronView {
+            leader: state.leader.clone(),
+            is_leader: state.leads,
+            members,
+            unhealthy: false,
+        });
         Some(PeerResponse { ip, state: Some(state), dkron })
     }
 

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use crate::common::protocol::desired::{Desired, DesiredPod};
-use crate::common::protocol::state::{Disk, Leader, Member, Owner, Server, Status};
+use crate::common::protocol::desired::{DesiredPod, DesiredState};
+use crate::common::protocol::state::{DiskOwner, DiskState, Leader, MemberStatus, RaftServer, SerfMember};
 use crate::wrapper::state_machine::*;
 
 const POLL_INTERVAL_MILLIS: u64 = 250;
@@ -24,11 +24,11 @@ pub fn name(ordinal: u32) -> Name {
     format!("a-{ordinal}").into()
 }
 
-pub fn server(ordinal: u32) -> Server {
-    Server { id: name(ordinal), address: rpc_address(ordinal).to_string().into(), voter: true }
+pub fn server(ordinal: u32) -> RaftServer {
+    RaftServer { id: name(ordinal), address: rpc_address(ordinal).to_string().into(), voter: true }
 }
 
-pub fn servers(ordinals: &[u32]) -> Vec<Server> {
+pub fn servers(ordinals: &[u32]) -> Vec<RaftServer> {
     ordinals.iter().copied().map(server).collect()
 }
 
@@ -36,33 +36,33 @@ pub fn leader(ordinal: u32) -> Leader {
     Leader { name: name(ordinal), rpc_addr: server(ordinal).address }
 }
 
-fn alive_members(ordinals: &[u32]) -> Vec<Member> {
-    ordinals.iter().map(|ordinal| Member::new(name(*ordinal), ip(*ordinal), Status::Alive)).collect()
+fn alive_members(ordinals: &[u32]) -> Vec<SerfMember> {
+    ordinals.iter().map(|ordinal| SerfMember::new(name(*ordinal), ip(*ordinal), MemberStatus::Alive)).collect()
 }
 
 /// The marker file of a cluster with these members.
 pub fn marker(members: &[u32]) -> Marker {
-    let owner = Owner {
+    let owner = DiskOwner {
         namespace: "n".into(),
         cluster: "a".into(),
         set_uid: Some("set".into()),
         former: Vec::new(),
         cluster_id: Some("id".into()),
     };
-    Marker { owner, members: servers(members), elsewhere: Vec::new(), complete: false }
+    Marker { owner, members: servers(members), peers_with_state: Vec::new(), has_complete_log: false }
 }
 
 /// The state of a peer that is waiting to start dkron with an empty disk.
-pub fn empty_peer(ordinal: u32) -> State {
+pub fn empty_peer(ordinal: u32) -> WrapperState {
     let mut machine = Harness::new(ordinal, 3, None).machine;
     machine.step(Now::default(), Input::Tick);
     machine.state(Now::default())
 }
 
 /// The state of a peer that is waiting to start dkron with Raft state that lists `members`.
-pub fn peer_with_state(ordinal: u32, members: &[u32]) -> State {
-    State {
-        disk: Disk::State,
+pub fn peer_with_state(ordinal: u32, members: &[u32]) -> WrapperState {
+    WrapperState {
+        disk: DiskState::HasRaftState,
         formed: true,
         owner: Some(marker(members).owner),
         raft: Some(servers(members)),
@@ -71,8 +71,8 @@ pub fn peer_with_state(ordinal: u32, members: &[u32]) -> State {
 }
 
 /// The state of a peer that is serving, has a leader, and sees all `members` as alive.
-pub fn healthy_peer(ordinal: u32, leader_ordinal: u32, members: &[u32]) -> State {
-    State {
+pub fn healthy_peer(ordinal: u32, leader_ordinal: u32, members: &[u32]) -> WrapperState {
+    WrapperState {
         phase: Phase::Serving,
         up: true,
         leads: ordinal == leader_ordinal,
@@ -86,7 +86,7 @@ pub fn healthy_peer(ordinal: u32, leader_ordinal: u32, members: &[u32]) -> State
 /// Sends SIGTERM, checks the immediate reaction, and lets `millis` pass.
 pub fn after_sigterm(mut harness: Harness, millis: u64) -> Harness {
     harness.send(Input::Stop);
-    assert_eq!(harness.take_actions(), [Action::Look]);
+    assert_eq!(harness.take_actions(), [Action::PollNow]);
     assert!(!harness.is_ready());
     harness.advance(millis);
     harness
@@ -94,22 +94,22 @@ pub fn after_sigterm(mut harness: Harness, millis: u64) -> Harness {
 
 /// The server under test and its environment. Tests change the public fields to script what the server observes.
 pub struct Harness {
-    pub machine: Procedure,
+    pub machine: StateMachine,
     pub now: Now,
     /// The states that the peers' wrappers report, by ordinal. A peer without an entry is unreachable.
-    pub peers: BTreeMap<u32, State>,
+    pub peers: BTreeMap<u32, WrapperState>,
     /// What the local dkron reports. `None` if it is not serving.
     pub local_dkron: Option<DkronView>,
     /// The Raft configuration that every server reports.
-    pub raft: Vec<Server>,
+    pub raft: Vec<RaftServer>,
     /// The contents of `desired.json`.
-    pub desired: Option<Desired>,
+    pub desired: Option<DesiredState>,
     /// If set, gRPC calls to any other IP fail as they do between incompatible dkron versions.
     pub only_compatible_ip: Option<IpAddr>,
     /// Every message that the server has logged.
     pub logged: Vec<Reason>,
     /// The response of `/v1/busy`.
-    pub runs: Outcome<Runs>,
+    pub runs: Outcome<RunCounts>,
     pub probes_time_out: bool,
     /// The Raft term of every server.
     pub term: u64,
@@ -126,7 +126,7 @@ impl Harness {
     /// A wrapper that has just started in a StatefulSet with `replicas` pods. Without a marker file its disk is empty.
     pub fn new(ordinal: u32, replicas: u32, marker: Option<Marker>) -> Self {
         let peer_name = |pod: Name| PeerName { host: format!("{pod}.a.n.svc.").into(), pod };
-        let local = Me {
+        let local = LocalServer {
             namespace: "n".into(),
             cluster: "a".into(),
             pod: name(ordinal),
@@ -134,24 +134,24 @@ impl Harness {
             ip: Some(ip(ordinal)),
             peers: (0..replicas).map(name).map(peer_name).collect(),
             storage: Storage::Persistent,
-            generation: Generation::Four,
-            grace: Duration::from_secs(300),
+            dkron_version: DkronVersion::V4,
+            grace_period: Duration::from_secs(300),
             rpc_port: 6868,
             http_port: 8080,
-            disk: if marker.is_some() { Disk::State } else { Disk::Empty },
+            disk: if marker.is_some() { DiskState::HasRaftState } else { DiskState::Empty },
             marker,
-            new_id: Some("new".into()),
+            new_cluster_id: Some("new".into()),
         };
         let mut harness = Self {
-            machine: Procedure::new(local),
-            now: Now { at: Moment(1_000_000), in_second: 700 },
+            machine: StateMachine::new(local),
+            now: Now { at: Moment(1_000_000), subsec_millis: 700 },
             peers: BTreeMap::new(),
             local_dkron: None,
             raft: Vec::new(),
             desired: None,
             only_compatible_ip: None,
             logged: Vec::new(),
-            runs: Ok(Runs::default()),
+            runs: Ok(RunCounts::default()),
             probes_time_out: false,
             term: 1,
             last_index: 100,
@@ -181,7 +181,7 @@ impl Harness {
     pub fn serve(&mut self, leader_ordinal: Option<u32>, alive: &[u32]) {
         self.local_dkron = Some(DkronView {
             leader: leader_ordinal.map(leader),
-            leads: leader_ordinal == Some(self.ordinal),
+            is_leader: leader_ordinal == Some(self.ordinal),
             members: alive_members(alive),
             unhealthy: false,
         });
@@ -196,7 +196,7 @@ impl Harness {
             deleting: false,
             formed: false,
         };
-        self.desired = Some(Desired {
+        self.desired = Some(DesiredState {
             replicas,
             ordinals_start: 0,
             set_uid: "set".into(),
@@ -212,24 +212,24 @@ impl Harness {
         let actions = self.machine.step(self.now, input);
         for action in &actions {
             match action {
-                Action::ListRaft(address) => self.send(Input::Raft(*address, self.list_raft(*address))),
-                Action::AskBusy { .. } => self.send(Input::Busy(self.runs.clone())),
-                Action::ReadLogs(servers) => {
-                    self.send(Input::Logs(servers.iter().map(|server| self.log_position(*server)).collect()));
+                Action::ListRaft(address) => self.send(Input::RaftListed(*address, self.list_raft(*address))),
+                Action::CountRuns { .. } => self.send(Input::RunsCounted(self.runs.clone())),
+                Action::ReadLogPositions(servers) => {
+                    self.send(Input::LogPositions(servers.iter().map(|server| self.log_position(*server)).collect()));
                 }
                 Action::Probe => self.send(Input::Probed { timed_out: self.probes_time_out }),
-                Action::Say(reason) => self.logged.push(reason.clone()),
+                Action::Log(reason) => self.logged.push(reason.clone()),
                 _ => {}
             }
         }
         self.actions.extend(actions);
     }
 
-    fn list_raft(&self, address: SocketAddr) -> Outcome<Configuration> {
+    fn list_raft(&self, address: SocketAddr) -> Outcome<RaftConfiguration> {
         if self.only_compatible_ip.is_some_and(|compatible| compatible != address.ip()) {
             return Err("rpc error: code = Unimplemented desc = unknown service types.v1.Dkron".into());
         }
-        Ok(Configuration { servers: self.raft.clone(), leader: None })
+        Ok(RaftConfiguration { servers: self.raft.clone(), leader: None })
     }
 
     fn log_position(&self, server: SocketAddr) -> LogPosition {
@@ -247,16 +247,16 @@ impl Harness {
             }
             for (peer, pod_ip) in self.machine.peers() {
                 let state = cluster_view::ordinal(&peer.pod).and_then(|ordinal| self.peers.get(&ordinal)).cloned();
-                let poll = |state| Look {
+                let poll = |state| AddressPoll {
                     ip: pod_ip.unwrap_or(ip(99)),
-                    by_name: true,
-                    wrapper: Told::Answer(state),
-                    dkron: Told::Silence,
+                    from_dns: true,
+                    wrapper: Reply::Answer(state),
+                    dkron: Reply::NoResponse,
                 };
                 let polls = state.map(|state| vec![poll(state)]).ok_or("no address".into());
-                self.send(Input::Looked { pod: peer.pod, asked: self.now.at, looks: polls });
+                self.send(Input::PeerPolled { pod: peer.pod, started_at: self.now.at, results: polls });
             }
-            self.send(Input::Own(self.local_dkron.clone()));
+            self.send(Input::LocalPolled(self.local_dkron.clone()));
             self.send(Input::Tick);
         }
     }
@@ -266,7 +266,11 @@ impl Harness {
         let is_read_only = |action: &Action| {
             matches!(
                 action,
-                Action::Say(_) | Action::ListRaft(_) | Action::ReadLogs(_) | Action::AskBusy { .. } | Action::Probe
+                Action::Log(_)
+                    | Action::ListRaft(_)
+                    | Action::ReadLogPositions(_)
+                    | Action::CountRuns { .. }
+                    | Action::Probe
             )
         };
         std::mem::take(&mut self.actions).into_iter().filter(|action| !is_read_only(action)).collect()
@@ -274,7 +278,7 @@ impl Harness {
 
     /// Removes the actions so far, and returns the last marker file that they wrote.
     pub fn take_marker(&mut self) -> Option<Marker> {
-        let written = |action| if let Action::Mark(marker) = action { Some(marker) } else { None };
+        let written = |action| if let Action::WriteMarker(marker) = action { Some(marker) } else { None };
         self.take_actions().into_iter().rev().find_map(written)
     }
 

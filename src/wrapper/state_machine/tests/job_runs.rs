@@ -4,19 +4,19 @@ use super::harness::{Harness, after_sigterm, healthy_peer, leader, rpc_address};
 use crate::wrapper::state_machine::*;
 
 const ALL: [u32; 3] = [0, 1, 2];
-const REMOTE_RUN: Outcome<Runs> = Ok(Runs { dispatched: 1, local: 0 });
-const LOCAL_RUN: Outcome<Runs> = Ok(Runs { dispatched: 1, local: 1 });
-const NEW_RUNS_ONLY: Outcome<Runs> = Ok(Runs { dispatched: 0, local: 3 });
+const REMOTE_RUN: Outcome<RunCounts> = Ok(RunCounts { dispatched: 1, local: 0 });
+const LOCAL_RUN: Outcome<RunCounts> = Ok(RunCounts { dispatched: 1, local: 1 });
+const NEW_RUNS_ONLY: Outcome<RunCounts> = Ok(RunCounts { dispatched: 0, local: 3 });
 
 fn elect_server_1(harness: &mut Harness) {
     harness.peers = [1, 2].map(|peer| (peer, healthy_peer(peer, 1, &ALL))).into();
     let dkron = harness.local_dkron.as_mut().expect("dkron is serving");
     dkron.leader = Some(leader(1));
-    dkron.leads = false;
+    dkron.is_leader = false;
     harness.advance(500);
 }
 
-fn former_leader(runs: Outcome<Runs>) -> Harness {
+fn former_leader(runs: Outcome<RunCounts>) -> Harness {
     let mut harness = Harness::in_cluster(0, 0, &ALL);
     harness.runs = runs;
     elect_server_1(&mut harness);
@@ -55,7 +55,7 @@ fn the_wait_is_bounded_and_a_failed_request_does_not_count_as_idle() {
 #[test]
 fn one_failed_poll_does_not_end_a_long_wait() {
     let mut harness = after_sigterm(former_leader(REMOTE_RUN), 60_000);
-    harness.send(Input::Own(None));
+    harness.send(Input::LocalPolled(None));
     harness.advance(1_000);
     assert_eq!(harness.take_actions(), []);
 }
@@ -66,7 +66,7 @@ fn after_sigterm_dkron_has_the_rest_of_the_grace_period() {
     harness.send(Input::Left(Ok(())));
     harness.serve(None, &ALL);
     harness.advance(295_000);
-    assert_eq!(harness.take_actions(), [Action::Leave, Action::Term]);
+    assert_eq!(harness.take_actions(), [Action::Leave, Action::Terminate]);
     assert_eq!(harness.machine.state(harness.now).members, [], "peers must not see its outdated member list");
     harness.advance(3_000);
     assert_eq!(harness.take_actions(), [Action::Kill]);
@@ -82,7 +82,7 @@ fn a_server_that_leaves_as_the_leader_waits_long_only_for_local_runs() {
     assert_eq!(harness.take_actions().last(), Some(&Action::Leave));
     harness.runs = REMOTE_RUN;
     harness.advance(4_000);
-    assert_eq!(harness.take_actions(), [Action::Term]);
+    assert_eq!(harness.take_actions(), [Action::Terminate]);
 }
 
 #[test]
@@ -93,20 +93,20 @@ fn a_single_server_finishes_its_runs_before_sigterm() {
     assert_eq!(harness.reason(), &Reason::FinishingRuns);
     harness.serve(None, &[0]);
     harness.advance(250);
-    assert_eq!(harness.take_actions().last(), Some(&Action::Term));
+    assert_eq!(harness.take_actions().last(), Some(&Action::Terminate));
 }
 
 #[test]
 fn when_all_stop_the_followers_keep_the_quorum_for_the_leaders_runs() {
     let mut harness = Harness::in_cluster(2, 1, &ALL);
     harness.set_desired(0, &ALL);
-    let leaving = State { phase: Phase::Leaving, ..healthy_peer(1, 1, &ALL) };
+    let leaving = WrapperState { phase: Phase::Leaving, ..healthy_peer(1, 1, &ALL) };
     harness.peers.insert(1, leaving.clone());
     let mut harness = after_sigterm(harness, 60_000);
     assert_eq!(harness.take_actions(), []);
-    harness.peers.insert(1, State { leads: false, leader: None, ..leaving });
+    harness.peers.insert(1, WrapperState { leads: false, leader: None, ..leaving });
     harness.advance(250);
-    assert_eq!(harness.take_actions(), [Action::Term]);
+    assert_eq!(harness.take_actions(), [Action::Terminate]);
 }
 
 #[test]
@@ -115,13 +115,13 @@ fn an_unhealthy_leader_is_drained_before_its_restart() {
     harness.runs = REMOTE_RUN;
     harness.local_dkron.as_mut().expect("dkron is serving").unhealthy = true;
     harness.advance(32_000);
-    assert_eq!(harness.take_actions(), [Action::HandOver(rpc_address(1))]);
+    assert_eq!(harness.take_actions(), [Action::TransferLeadership(rpc_address(1))]);
     elect_server_1(&mut harness);
     harness.advance(60_000);
     assert_eq!(harness.take_actions(), []);
     harness.runs = NEW_RUNS_ONLY;
     harness.advance(290_000);
-    assert_eq!(harness.take_actions(), [Action::Term]);
+    assert_eq!(harness.take_actions(), [Action::Terminate]);
     harness.advance(10_000);
     assert_eq!(harness.take_actions(), [Action::Kill]);
 }

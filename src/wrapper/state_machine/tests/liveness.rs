@@ -8,7 +8,7 @@ fn frozen() -> Harness {
     let mut harness = Harness::in_cluster(0, 1, &[0, 1, 2]);
     harness.local_dkron = None;
     harness.probes_time_out = true;
-    harness.send(Input::Own(None));
+    harness.send(Input::LocalPolled(None));
     harness
 }
 
@@ -17,18 +17,18 @@ fn a_hung_dkron_is_killed_and_started_again() {
     let mut harness = frozen();
     harness.advance(24_000);
     assert_eq!(harness.take_actions(), []);
-    assert_eq!(harness.reason(), &Reason::Unreachable);
+    assert_eq!(harness.reason(), &Reason::ApiUnreachable);
     harness.advance(7_000);
     assert_eq!(harness.take_actions(), [Action::Kill]);
     assert_eq!(harness.reason(), &Reason::Hung);
-    harness.send(Input::Ended(137));
+    harness.send(Input::DkronExited(137));
     harness.advance(1_000);
     assert!(harness.take_launch().is_some());
 }
 
 #[test]
 fn a_hung_dkron_does_not_use_up_the_grace_period() {
-    assert_eq!(after_sigterm(frozen(), 31_000).take_actions(), [Action::Term, Action::Kill]);
+    assert_eq!(after_sigterm(frozen(), 31_000).take_actions(), [Action::Terminate, Action::Kill]);
 }
 
 #[test]

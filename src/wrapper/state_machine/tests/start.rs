@@ -3,13 +3,13 @@
 use super::harness::{
     Harness, empty_peer, healthy_peer, ip, marker, name, peer_with_state, rpc_address, server, servers,
 };
-use crate::common::protocol::state::{Member, Server, Status};
+use crate::common::protocol::state::{MemberStatus, RaftServer, SerfMember};
 use crate::wrapper::state_machine::*;
 
 /// An ordinary start that joins the servers with these ordinals.
 fn joining(ordinals: &[u32]) -> Launch {
     let join = ordinals.iter().map(|ordinal| ip(*ordinal).to_string().into()).collect();
-    Launch { join, expect: None, disk: Prepare::Keep }
+    Launch { join, bootstrap_expect: None, disk: DiskPreparation::Keep }
 }
 
 #[test]
@@ -20,11 +20,11 @@ fn lowest_ordinal_bootstraps_alone_once_all_disks_are_confirmed_empty() {
     assert_eq!(harness.take_actions(), [], "every peer must be polled twice first");
     harness.advance(500);
     let actions = harness.take_actions();
-    let [Action::Mark(marker), Action::Start(launch)] = &actions[..] else { panic!("{actions:?}") };
+    let [Action::WriteMarker(marker), Action::Start(launch)] = &actions[..] else { panic!("{actions:?}") };
     assert_eq!(marker.members, servers(&[0]));
     assert_eq!(marker.owner.cluster_id.as_deref(), Some("new"));
-    assert_eq!(*launch, Launch { join: Vec::new(), expect: Some(1), disk: Prepare::Keep });
-    assert_eq!(*harness.reason(), Reason::Starting(Why::Bootstrap));
+    assert_eq!(*launch, Launch { join: Vec::new(), bootstrap_expect: Some(1), disk: DiskPreparation::Keep });
+    assert_eq!(*harness.reason(), Reason::Starting(StartMode::Bootstrap));
 }
 
 #[test]
@@ -33,8 +33,8 @@ fn higher_ordinals_wait_for_the_bootstrap_and_join_as_soon_as_it_serves() {
     harness.peers = [0, 2].map(|peer| (peer, empty_peer(peer))).into();
     harness.advance(60_000);
     assert_eq!(harness.take_actions(), []);
-    assert_eq!(harness.reason(), &Reason::Turn(name(0)));
-    let bootstrapping = State { phase: Phase::Serving, up: true, expecting: true, ..peer_with_state(0, &[0]) };
+    assert_eq!(harness.reason(), &Reason::WaitingForFirstServer(name(0)));
+    let bootstrapping = WrapperState { phase: Phase::Serving, up: true, expecting: true, ..peer_with_state(0, &[0]) };
     harness.peers.insert(0, bootstrapping);
     harness.advance(250);
     assert_eq!(harness.take_launch(), Some(joining(&[0])));
@@ -42,7 +42,7 @@ fn higher_ordinals_wait_for_the_bootstrap_and_join_as_soon_as_it_serves() {
 
 #[test]
 fn does_not_bootstrap_while_a_peer_is_unreachable_or_incompatible_or_has_raft_state() {
-    let incompatible = State { protocol: PROTOCOL + 1, ..empty_peer(2) };
+    let incompatible = WrapperState { protocol: PROTOCOL_VERSION + 1, ..empty_peer(2) };
     for peer in [None, Some(peer_with_state(2, &[0, 1, 2])), Some(incompatible)] {
         let mut harness = Harness::new(0, 3, None);
         harness.peers.insert(1, empty_peer(1));
@@ -50,7 +50,10 @@ fn does_not_bootstrap_while_a_peer_is_unreachable_or_incompatible_or_has_raft_st
         harness.advance(600_000);
         assert_eq!(harness.take_actions(), []);
         let reason = harness.reason();
-        assert!(matches!(reason, Reason::Servers(peers) | Reason::NoLeader(peers) if peers.len() == 1), "{reason:?}");
+        assert!(
+            matches!(reason, Reason::WaitingForServers(peers) | Reason::NoLeader(peers) if peers.len() == 1),
+            "{reason:?}"
+        );
         assert!(reason.to_string().contains("a-2 ("), "the message must name the peer: {reason}");
     }
 }
@@ -58,7 +61,7 @@ fn does_not_bootstrap_while_a_peer_is_unreachable_or_incompatible_or_has_raft_st
 #[test]
 fn ignores_a_server_of_another_namespace_at_a_peers_address() {
     let mut harness = Harness::new(0, 2, None);
-    harness.peers.insert(1, State { namespace: "m".into(), ..healthy_peer(1, 1, &[1]) });
+    harness.peers.insert(1, WrapperState { namespace: "m".into(), ..healthy_peer(1, 1, &[1]) });
     harness.advance(20_000);
     assert_eq!(harness.take_actions(), []);
 }
@@ -84,15 +87,15 @@ fn joins_a_leader_at_once_with_raft_state_and_after_a_removal_with_an_empty_disk
     kept_disk.advance(250);
     assert_eq!(kept_disk.take_launch(), Some(joining(&[1, 2])));
     lost_disk.advance(250);
-    assert_eq!(lost_disk.take_actions(), [Action::RemovePeer { at: rpc_address(1), id: name(0) }]);
-    lost_disk.send(Input::Removed(name(0), Ok(())));
+    assert_eq!(lost_disk.take_actions(), [Action::RemovePeer { leader: rpc_address(1), id: name(0) }]);
+    lost_disk.send(Input::PeerRemoved(name(0), Ok(())));
     assert_eq!(lost_disk.take_launch(), Some(joining(&[1, 2])));
 }
 
 #[test]
 fn starts_even_if_the_leader_does_not_answer_the_removal() {
     let mut harness = Harness::new(0, 2, None);
-    harness.peers.insert(1, State { members: Vec::new(), ..healthy_peer(1, 1, &[1]) });
+    harness.peers.insert(1, WrapperState { members: Vec::new(), ..healthy_peer(1, 1, &[1]) });
     harness.advance(2_000);
     assert_eq!(harness.take_launch(), None);
     harness.advance(2_000);
@@ -110,8 +113,8 @@ fn one_server_with_raft_state_starts_first_and_the_others_join_it() {
     second.peers = [0, 2].map(|peer| (peer, peer_with_state(peer, members))).into();
     second.advance(5_000);
     assert_eq!(second.take_launch(), None);
-    assert_eq!(second.reason(), &Reason::Turn(name(0)));
-    second.peers.insert(0, State { phase: Phase::Serving, up: true, ..peer_with_state(0, members) });
+    assert_eq!(second.reason(), &Reason::WaitingForFirstServer(name(0)));
+    second.peers.insert(0, WrapperState { phase: Phase::Serving, up: true, ..peer_with_state(0, members) });
     second.advance(250);
     assert_eq!(second.take_launch(), Some(joining(&[0])));
 }
@@ -129,11 +132,11 @@ fn a_server_that_was_removed_from_raft_starts_after_the_others() {
 #[test]
 fn waits_until_serf_releases_its_node_name() {
     let mut harness = Harness::new(0, 2, Some(marker(&[0, 1])));
-    let old_entry = Member { seen_for: Some(5_000), ..Member::new(name(0), ip(50), Status::Failed) };
-    harness.peers.insert(1, State { members: vec![old_entry], ..healthy_peer(1, 1, &[0, 1]) });
+    let old_entry = SerfMember { seen_for: Some(5_000), ..SerfMember::new(name(0), ip(50), MemberStatus::Failed) };
+    harness.peers.insert(1, WrapperState { members: vec![old_entry], ..healthy_peer(1, 1, &[0, 1]) });
     harness.advance(1_000);
     assert_eq!(harness.take_launch(), None);
-    assert_eq!(harness.reason(), &Reason::NameTaken(ip(50)));
+    assert_eq!(harness.reason(), &Reason::NameConflict(ip(50)));
     if let Some(peer) = harness.peers.get_mut(&1) {
         peer.members[0].seen_for = Some(35_000);
     }
@@ -153,7 +156,7 @@ fn refuses_to_start_with_raft_state_of_another_cluster() {
     ];
     for (marker, expected) in cases {
         let mut harness = Harness::new(0, 2, Some(marker));
-        harness.peers.insert(1, State { members: Vec::new(), ..healthy_peer(1, 1, &[0, 1]) });
+        harness.peers.insert(1, WrapperState { members: Vec::new(), ..healthy_peer(1, 1, &[0, 1]) });
         harness.advance(600_000);
         assert_eq!(harness.take_actions(), []);
         let reason = harness.reason().to_string();
@@ -164,7 +167,7 @@ fn refuses_to_start_with_raft_state_of_another_cluster() {
 #[test]
 fn only_as_many_empty_servers_vote_as_the_quorum_lacks() {
     let members = &[0, 1, 2, 3, 4];
-    let survivor = State { phase: Phase::Serving, up: true, ..peer_with_state(0, members) };
+    let survivor = WrapperState { phase: Phase::Serving, up: true, ..peer_with_state(0, members) };
     let starts_dkron = |ordinal: u32| {
         let mut harness = Harness::new(ordinal, 5, None);
         harness.peers = (1..5).filter(|peer| *peer != ordinal).map(|peer| (peer, empty_peer(peer))).collect();
@@ -182,15 +185,15 @@ fn does_not_bootstrap_after_the_peers_that_it_was_joining_are_scaled_away() {
     let mut harness = Harness::new(0, 3, None);
     harness.peers = [1, 2].map(|peer| (peer, healthy_peer(peer, 1, &[1, 2]))).into();
     harness.advance(250);
-    harness.send(Input::Removed(name(0), Ok(())));
+    harness.send(Input::PeerRemoved(name(0), Ok(())));
     harness.advance(250);
     assert_eq!(
-        harness.take_marker().map(|marker| (marker.members, marker.elsewhere)),
+        harness.take_marker().map(|marker| (marker.members, marker.peers_with_state)),
         Some((vec![], vec![name(1), name(2)]))
     );
     harness.peers.clear();
     harness.set_desired(1, &[0]);
-    harness.send(Input::Ended(1));
+    harness.send(Input::DkronExited(1));
     harness.advance(61_000);
     assert_eq!(harness.take_launch(), None);
     let reason = harness.reason().to_string();
@@ -205,7 +208,7 @@ fn without_desired_state_learns_of_new_peers_from_their_polls() {
     alone.peers = peers().into();
     alone.advance(5_000);
     assert_eq!(
-        alone.take_launch().and_then(|launch| launch.expect),
+        alone.take_launch().and_then(|launch| launch.bootstrap_expect),
         Some(1),
         "nothing reveals that there are other servers"
     );
@@ -213,30 +216,30 @@ fn without_desired_state_learns_of_new_peers_from_their_polls() {
     polled.desired = None;
     polled.peers = peers().into();
     for stranger in ["b-1", "a-x", "a"] {
-        polled.send(Input::SeenBy(stranger.into()));
+        polled.send(Input::PolledBy(stranger.into()));
     }
     assert_eq!(polled.machine.peers(), []);
-    polled.send(Input::SeenBy(name(1)));
+    polled.send(Input::PolledBy(name(1)));
     polled.advance(250);
-    polled.send(Input::Removed(name(0), Ok(())));
+    polled.send(Input::PeerRemoved(name(0), Ok(())));
     polled.advance(250);
-    assert_eq!(polled.take_launch().map(|launch| (launch.expect, launch.join.len())), Some((None, 1)));
+    assert_eq!(polled.take_launch().map(|launch| (launch.bootstrap_expect, launch.join.len())), Some((None, 1)));
 }
 
 #[test]
 fn clears_the_complete_flag_before_starting_next_to_serving_peers() {
-    let mut harness = Harness::new(0, 3, Some(Marker { complete: true, ..marker(&[0, 1, 2]) }));
-    let electing = |peer| State { phase: Phase::Serving, up: true, ..peer_with_state(peer, &[0, 1, 2]) };
+    let mut harness = Harness::new(0, 3, Some(Marker { has_complete_log: true, ..marker(&[0, 1, 2]) }));
+    let electing = |peer| WrapperState { phase: Phase::Serving, up: true, ..peer_with_state(peer, &[0, 1, 2]) };
     harness.peers = [1, 2].map(|peer| (peer, electing(peer))).into();
     harness.advance(500);
     let actions = harness.take_actions();
-    let [Action::Mark(written), Action::Start(_)] = &actions[..] else { panic!("{actions:?}") };
-    assert!(!written.complete, "after a crash, this server could lack entries that the peers commit");
+    let [Action::WriteMarker(written), Action::Start(_)] = &actions[..] else { panic!("{actions:?}") };
+    assert!(!written.has_complete_log, "after a crash, this server could lack entries that the peers commit");
 }
 
 /// The only server that remains after a scale-down from three, once it has been without quorum for a minute.
 fn sole_survivor(has_complete_log: bool) -> Harness {
-    let mut harness = Harness::new(0, 3, Some(Marker { complete: has_complete_log, ..marker(&[0, 1, 2]) }));
+    let mut harness = Harness::new(0, 3, Some(Marker { has_complete_log, ..marker(&[0, 1, 2]) }));
     harness.set_desired(1, &[0]);
     harness.raft = servers(&[0, 1, 2]);
     harness.advance(500);
@@ -248,18 +251,18 @@ fn sole_survivor(has_complete_log: bool) -> Harness {
 #[test]
 fn a_survivor_with_a_complete_log_recovers_without_the_scaled_away_members() {
     let mut harness = sole_survivor(true);
-    assert_eq!(harness.take_actions().last(), Some(&Action::Term));
+    assert_eq!(harness.take_actions().last(), Some(&Action::Terminate));
     harness.local_dkron = None;
-    harness.send(Input::Ended(0));
+    harness.send(Input::DkronExited(0));
     harness.advance(250);
-    assert_eq!(harness.take_launch().map(|launch| launch.disk), Some(Prepare::Recover(vec![server(0)])));
+    assert_eq!(harness.take_launch().map(|launch| launch.disk), Some(DiskPreparation::WritePeersJson(vec![server(0)])));
 }
 
 #[test]
 fn a_survivor_with_an_incomplete_log_waits_and_names_the_missing_members() {
     let mut harness = sole_survivor(false);
     harness.local_dkron = None;
-    harness.send(Input::Ended(0));
+    harness.send(Input::DkronExited(0));
     harness.take_actions();
     harness.advance(61_000);
     assert_eq!(harness.take_launch(), None);
@@ -273,14 +276,14 @@ fn dkron_3_recovers_at_once_if_all_ips_changed_and_all_agree_on_the_members() {
     for (server, address) in moved.members.iter_mut().zip(["10.0.0.77:6868", "10.0.0.78:6868"]) {
         server.address = address.into();
     }
-    let preparation = |peer_raft: &[Server]| {
+    let preparation = |peer_raft: &[RaftServer]| {
         let mut harness = Harness::new(0, 2, Some(moved.clone()));
-        harness.send(Input::Generation(Generation::Three));
-        harness.peers.insert(1, State { raft: Some(peer_raft.to_vec()), ..peer_with_state(1, &[0, 1]) });
+        harness.send(Input::DkronVersion(DkronVersion::V3));
+        harness.peers.insert(1, WrapperState { raft: Some(peer_raft.to_vec()), ..peer_with_state(1, &[0, 1]) });
         harness.advance(1_000);
         harness.take_launch().map(|launch| launch.disk)
     };
-    assert_eq!(preparation(&moved.members), Some(Prepare::Recover(servers(&[0, 1]))));
+    assert_eq!(preparation(&moved.members), Some(DiskPreparation::WritePeersJson(servers(&[0, 1]))));
     assert_eq!(preparation(&moved.members[1..]), None, "one server may have missed the last membership change");
 }
 
@@ -289,9 +292,9 @@ fn dkron_3_rejoins_with_an_empty_log_after_its_ip_changed() {
     let mut moved = marker(&[0, 1]);
     moved.members[0].address = "10.0.0.77:6868".into();
     let mut harness = Harness::new(0, 2, Some(moved));
-    harness.send(Input::Generation(Generation::Three));
-    harness.peers.insert(1, State { members: Vec::new(), ..healthy_peer(1, 1, &[0, 1]) });
+    harness.send(Input::DkronVersion(DkronVersion::V3));
+    harness.peers.insert(1, WrapperState { members: Vec::new(), ..healthy_peer(1, 1, &[0, 1]) });
     harness.advance(250);
-    harness.send(Input::Removed(name(0), Ok(())));
-    assert_eq!(harness.take_launch().map(|launch| launch.disk), Some(Prepare::MoveAside));
+    harness.send(Input::PeerRemoved(name(0), Ok(())));
+    assert_eq!(harness.take_launch().map(|launch| launch.disk), Some(DiskPreparation::MoveAside));
 }

@@ -6,8 +6,8 @@ use crate::wrapper::state_machine::*;
 /// Lets dkron exit, and checks that the wrapper exits too.
 fn assert_exits_with_dkron(mut harness: Harness) {
     harness.local_dkron = None;
-    harness.send(Input::Ended(0));
-    assert_eq!(harness.take_actions(), [Action::EndPlugins, Action::Exit(0)]);
+    harness.send(Input::DkronExited(0));
+    assert_eq!(harness.take_actions(), [Action::KillPlugins, Action::Exit(0)]);
 }
 
 #[test]
@@ -15,7 +15,7 @@ fn exits_at_once_if_dkron_has_not_started() {
     let mut harness = Harness::new(0, 3, None);
     harness.advance(500);
     harness.send(Input::Stop);
-    assert_eq!(harness.take_actions(), [Action::Exit(TERMINATED)]);
+    assert_eq!(harness.take_actions(), [Action::Exit(SIGTERM_EXIT_CODE)]);
 }
 
 #[test]
@@ -23,20 +23,20 @@ fn a_follower_leaves_and_exits() {
     let mut harness = after_sigterm(Harness::in_cluster(0, 1, &[0, 1, 2]), 1_000);
     assert_eq!(harness.take_actions(), [Action::Leave]);
     harness.send(Input::Left(Ok(())));
-    assert_eq!(harness.take_actions(), [Action::Term]);
+    assert_eq!(harness.take_actions(), [Action::Terminate]);
     assert_exits_with_dkron(harness);
 }
 
 #[test]
 fn a_leader_transfers_leadership_to_the_oldest_voter_and_then_leaves() {
     let mut harness = Harness::in_cluster(0, 0, &[0, 1, 2]);
-    harness.peers.insert(2, State { voter_for: Some(9_000), ..healthy_peer(2, 0, &[0, 1, 2]) });
-    harness.now.in_second = 100;
+    harness.peers.insert(2, WrapperState { voter_for: Some(9_000), ..healthy_peer(2, 0, &[0, 1, 2]) });
+    harness.now.subsec_millis = 100;
     let mut harness = after_sigterm(harness, 2_000);
     assert_eq!(harness.take_actions(), [], "no transfer early in the second, when dkron starts jobs");
-    harness.now.in_second = 700;
+    harness.now.subsec_millis = 700;
     harness.advance(500);
-    assert_eq!(harness.take_actions(), [Action::HandOver(rpc_address(2))]);
+    assert_eq!(harness.take_actions(), [Action::TransferLeadership(rpc_address(2))]);
     harness.peers = [1, 2].map(|peer| (peer, healthy_peer(peer, 2, &[0, 1, 2]))).into();
     harness.serve(Some(2), &[0, 1, 2]);
     harness.advance(1_000);
@@ -49,10 +49,10 @@ fn a_server_that_the_quorum_needs_stays_until_the_grace_period_is_almost_over() 
     harness.peers.remove(&2);
     let mut harness = after_sigterm(harness, 200_000);
     assert_eq!(harness.take_actions(), []);
-    assert_eq!(harness.reason(), &Reason::Holding(1, 2));
+    assert_eq!(harness.reason(), &Reason::WaitingForQuorum { remaining: 1, required: 2 });
     harness.advance(71_000);
-    assert_eq!(harness.take_actions(), [Action::Term]);
-    assert_eq!(harness.reason(), &Reason::GraceOver);
+    assert_eq!(harness.take_actions(), [Action::Terminate]);
+    assert_eq!(harness.reason(), &Reason::StopForced);
     assert_exits_with_dkron(harness);
 }
 
@@ -61,26 +61,26 @@ fn one_of_two_voters_is_removed_before_it_leaves_and_restarts_if_it_was_readded(
     let mut harness = Harness::in_cluster(0, 1, &[0, 1]);
     harness.send(Input::Stop);
     harness.advance(1_000);
-    assert_eq!(harness.take_actions()[1..], [Action::RemovePeer { at: rpc_address(1), id: name(0) }]);
+    assert_eq!(harness.take_actions()[1..], [Action::RemovePeer { leader: rpc_address(1), id: name(0) }]);
     harness.raft = servers(&[1]);
-    harness.send(Input::Removed(name(0), Ok(())));
+    harness.send(Input::PeerRemoved(name(0), Ok(())));
     harness.advance(500);
     harness.raft = servers(&[0, 1]);
     harness.advance(500);
     assert_eq!(
         harness.take_actions(),
-        [Action::RemovePeer { at: rpc_address(1), id: name(0) }],
+        [Action::RemovePeer { leader: rpc_address(1), id: name(0) }],
         "the leader's reconcile re-added it"
     );
     harness.raft = servers(&[1]);
-    harness.send(Input::Removed(name(0), Ok(())));
+    harness.send(Input::PeerRemoved(name(0), Ok(())));
     assert_eq!(harness.take_actions(), [Action::Leave], "the leave follows the second removal at once");
     harness.raft = servers(&[0, 1]);
     harness.send(Input::Left(Ok(())));
-    assert_eq!(harness.take_actions(), [Action::Term]);
-    assert_eq!(harness.reason(), &Reason::TakenUpAgain);
+    assert_eq!(harness.take_actions(), [Action::Terminate]);
+    assert_eq!(harness.reason(), &Reason::ReaddedWhileLeaving);
     harness.local_dkron = None;
-    harness.send(Input::Ended(0));
+    harness.send(Input::DkronExited(0));
     assert!(harness.take_launch().is_some(), "dkron must restart, because the leader needs its vote");
 }
 
@@ -92,9 +92,9 @@ fn all_servers_stay_voters_when_scaled_to_zero() {
     assert_eq!(harness.take_actions(), [], "the highest ordinal must exit first");
     harness.peers.remove(&2);
     harness.advance(250);
-    let complete = Marker { complete: true, ..marker(&[0, 1, 2]) };
-    assert_eq!(harness.take_actions(), [Action::Mark(complete), Action::Term]);
-    assert_eq!(*harness.reason(), Reason::NobodyStays);
+    let complete = Marker { has_complete_log: true, ..marker(&[0, 1, 2]) };
+    assert_eq!(harness.take_actions(), [Action::WriteMarker(complete), Action::Terminate]);
+    assert_eq!(*harness.reason(), Reason::NoServerRemains);
     assert_exits_with_dkron(harness);
 }
 
@@ -102,10 +102,10 @@ fn all_servers_stay_voters_when_scaled_to_zero() {
 fn does_not_claim_a_complete_log_if_it_exits_while_the_peers_have_quorum() {
     let mut highest = Harness::in_cluster(2, 1, &[0, 1, 2]);
     highest.set_desired(0, &[0, 1, 2]);
-    assert_eq!(after_sigterm(highest, 500).take_actions(), [Action::Term], "the marker file must not change");
+    assert_eq!(after_sigterm(highest, 500).take_actions(), [Action::Terminate], "the marker file must not change");
     let mut lowest = Harness::in_cluster(0, 1, &[0, 1, 2]);
     lowest.set_desired(0, &[0, 1, 2]);
-    assert_eq!(after_sigterm(lowest, 4_500).take_actions(), [Action::Term], "the peers still have a quorum");
+    assert_eq!(after_sigterm(lowest, 4_500).take_actions(), [Action::Terminate], "the peers still have a quorum");
 }
 
 #[test]
@@ -114,11 +114,11 @@ fn a_server_that_has_just_joined_saves_the_members_only_if_raft_lists_it() {
         let mut harness = Harness::new(1, 3, None);
         harness.peers = [0, 2].map(|peer| (peer, healthy_peer(peer, 0, &[0, 2]))).into();
         harness.advance(500);
-        harness.send(Input::Removed(name(1), Ok(())));
+        harness.send(Input::PeerRemoved(name(1), Ok(())));
         harness.advance(500);
         assert!(harness.take_launch().is_some());
         harness.serve(Some(0), &[0, 1, 2]);
-        harness.send(Input::Own(harness.local_dkron.clone()));
+        harness.send(Input::LocalPolled(harness.local_dkron.clone()));
         harness.raft = servers(raft);
         harness.set_desired(0, &[0, 1, 2]);
         after_sigterm(harness, 500).take_marker().map(|marker| marker.members)
@@ -139,18 +139,18 @@ fn a_newly_elected_leader_records_a_complete_log_in_a_full_stop() {
     harness.peers = [1, 2].map(|peer| (peer, healthy_peer(peer, 0, &[0, 1, 2]))).into();
     harness.set_desired(0, &[0, 1, 2]);
     harness.send(Input::Stop);
-    harness.send(Input::Own(harness.local_dkron.clone()));
+    harness.send(Input::LocalPolled(harness.local_dkron.clone()));
     harness.peers.remove(&2);
     harness.advance(500);
     harness.send(Input::Left(Ok(())));
     let written = harness.take_marker().expect("a marker");
-    assert!(written.complete, "the flag lets this server recover alone");
+    assert!(written.has_complete_log, "the flag lets this server recover alone");
 }
 
 #[test]
 fn a_scaled_away_server_waits_for_the_restarting_one() {
     let mut harness = Harness::in_cluster(1, 1, &[0, 1]);
-    harness.peers.insert(0, State { phase: Phase::Leaving, ..healthy_peer(0, 1, &[0, 1]) });
+    harness.peers.insert(0, WrapperState { phase: Phase::Leaving, ..healthy_peer(0, 1, &[0, 1]) });
     harness.set_desired(1, &[0, 1]);
     let mut harness = after_sigterm(harness, 60_000);
     assert_eq!(harness.take_actions(), []);
@@ -165,8 +165,8 @@ fn terminates_a_dkron_that_is_not_serving_and_kills_one_that_does_not_exit() {
     let mut harness = after_sigterm(harness, 9_000);
     assert_eq!(harness.take_actions(), []);
     harness.advance(2_000);
-    assert_eq!(harness.take_actions(), [Action::Term]);
-    assert_eq!(harness.reason(), &Reason::Silent);
+    assert_eq!(harness.take_actions(), [Action::Terminate]);
+    assert_eq!(harness.reason(), &Reason::CannotLeave);
     harness.advance(285_000);
     assert_eq!(harness.take_actions(), []);
     harness.advance(2_000);
@@ -181,7 +181,7 @@ fn uses_the_grace_period_from_the_desired_state() {
     let mut harness = after_sigterm(harness, 14_000);
     assert_eq!(harness.take_actions(), []);
     harness.advance(2_000);
-    assert_eq!(harness.take_actions(), [Action::Term]);
+    assert_eq!(harness.take_actions(), [Action::Terminate]);
     assert_eq!(harness.machine.peers().len(), 2);
     assert_eq!(harness.machine.state(harness.now).ip, Some(ip(0)));
 }

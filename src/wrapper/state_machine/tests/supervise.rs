@@ -3,18 +3,18 @@
 use super::harness::{
     Harness, empty_peer, healthy_peer, ip, leader, marker, name, peer_with_state, rpc_address, servers,
 };
-use crate::common::protocol::state::{Disk, Leader};
+use crate::common::protocol::state::{DiskState, Leader};
 use crate::wrapper::state_machine::*;
 
 #[test]
 fn the_marker_file_follows_the_leaders_configuration() {
     let mut harness = Harness::in_cluster(0, 1, &[0, 1]);
-    assert_eq!(harness.reason(), &Reason::Follows(name(1)));
+    assert_eq!(harness.reason(), &Reason::ActiveVoter(name(1)));
     assert!(harness.is_ready());
     harness.raft = servers(&[0, 1, 2]);
     harness.advance(11_000);
     let expected = Marker { members: servers(&[0, 1, 2]), ..marker(&[]) };
-    assert_eq!(harness.take_actions(), [Action::Mark(expected)]);
+    assert_eq!(harness.take_actions(), [Action::WriteMarker(expected)]);
 }
 
 #[test]
@@ -42,11 +42,11 @@ fn stops_a_leaderless_dkron_with_an_empty_raft_configuration() {
     harness.advance(500);
     harness.serve(None, &[0]);
     harness.advance(10_000);
-    assert!(!harness.take_actions().contains(&Action::Term));
+    assert!(!harness.take_actions().contains(&Action::Terminate));
     harness.advance(2_000);
-    assert_eq!(harness.take_actions(), [Action::Term]);
-    assert_eq!(harness.reason(), &Reason::Cured(Cure::Empty));
-    assert_eq!(harness.machine.state(harness.now).disk, Disk::Empty);
+    assert_eq!(harness.take_actions(), [Action::Terminate]);
+    assert_eq!(harness.reason(), &Reason::Restarting(RestartCause::EmptyRaft));
+    assert_eq!(harness.machine.state(harness.now).disk, DiskState::Empty);
 }
 
 /// A follower that has disappeared from the Serf member lists of its peers.
@@ -61,16 +61,16 @@ fn announces_the_restart_of_an_unseen_server_and_then_restarts_it() {
     let mut harness = unseen_follower(&[0, 1, 2]);
     harness.advance(15_500);
     assert_eq!(harness.take_actions(), []);
-    assert_eq!(harness.machine.state(harness.now).phase, Phase::Going);
+    assert_eq!(harness.machine.state(harness.now).phase, Phase::AboutToRestart);
     harness.advance(1_000);
-    assert_eq!(harness.take_actions(), [Action::Term]);
-    assert_eq!(harness.reason(), &Reason::Cured(Cure::Unseen));
+    assert_eq!(harness.take_actions(), [Action::Terminate]);
+    assert_eq!(harness.reason(), &Reason::Restarting(RestartCause::UnseenByPeers));
 }
 
 #[test]
 fn restarts_one_server_at_a_time() {
     let mut harness = unseen_follower(&[0, 1, 2]);
-    harness.peers.insert(2, State { phase: Phase::Going, ..healthy_peer(2, 1, &[1, 2]) });
+    harness.peers.insert(2, WrapperState { phase: Phase::AboutToRestart, ..healthy_peer(2, 1, &[1, 2]) });
     harness.advance(60_000);
     assert_eq!(harness.take_actions(), []);
 }
@@ -86,8 +86,8 @@ fn restarts_an_unhealthy_dkron_unless_the_quorum_needs_it() {
         harness
     };
     let mut harness = unhealthy_for_32_s(&[0, 1, 2]);
-    assert_eq!(harness.take_actions(), [Action::Term]);
-    assert_eq!(harness.reason(), &Reason::Cured(Cure::Unhealthy));
+    assert_eq!(harness.take_actions(), [Action::Terminate]);
+    assert_eq!(harness.reason(), &Reason::Restarting(RestartCause::Unhealthy));
     assert_eq!(unhealthy_for_32_s(&[0, 1]).take_actions(), [], "with two voters, the quorum needs both");
 }
 
@@ -96,12 +96,12 @@ fn restarts_a_crashed_dkron_with_backoff_and_gives_up_at_the_fifth_crash() {
     let mut harness = Harness::in_cluster(0, 1, &[0, 1, 2]);
     for backoff in [0, 2, 4, 6] {
         harness.local_dkron = None;
-        harness.send(Input::Ended(1));
-        assert!(harness.logged.contains(&Reason::Died(1, Duration::from_secs(backoff))));
+        harness.send(Input::DkronExited(1));
+        assert!(harness.logged.contains(&Reason::Crashed { code: 1, backoff: Duration::from_secs(backoff) }));
         harness.advance(backoff * 1_000 + 500);
         assert!(harness.take_launch().is_some());
     }
-    harness.send(Input::Ended(7));
+    harness.send(Input::DkronExited(7));
     assert_eq!(harness.take_actions().last(), Some(&Action::Exit(7)));
 }
 
@@ -116,7 +116,7 @@ fn the_leader_removes_a_server_that_was_scaled_away() {
     harness.advance(2_000);
     assert_eq!(harness.take_actions(), [], "a-2 could have joined a moment ago");
     harness.advance(2_000);
-    assert_eq!(harness.take_actions(), [Action::RemovePeer { at: rpc_address(0), id: name(2) }]);
+    assert_eq!(harness.take_actions(), [Action::RemovePeer { leader: rpc_address(0), id: name(2) }]);
 }
 
 #[test]
@@ -125,7 +125,7 @@ fn reports_dkha_302_after_a_minute_without_a_leader() {
     harness.peers.clear();
     harness.serve(None, &[0]);
     harness.advance(59_000);
-    assert_eq!(harness.reason(), &Reason::Unled);
+    assert_eq!(harness.reason(), &Reason::WaitingForElection);
     assert!(!harness.is_ready());
     harness.advance(2_000);
     let reason = harness.reason().to_string();
@@ -168,6 +168,6 @@ fn uses_the_local_raft_configuration_if_the_leader_is_incompatible() {
     harness.advance(500);
     harness.serve(Some(1), members);
     harness.advance(1_000);
-    assert_eq!(harness.reason(), &Reason::Follows(name(1)));
+    assert_eq!(harness.reason(), &Reason::ActiveVoter(name(1)));
     assert!(harness.is_ready());
 }

@@ -8,7 +8,7 @@ const ALL: [u32; 3] = [0, 1, 2];
 /// Server 0 has asked server 1 to take over, and has stepped down.
 fn during_election(members: &[u32]) -> Harness {
     let mut harness = after_sigterm(Harness::in_cluster(0, 0, members), 750);
-    assert_eq!(harness.take_actions(), [Action::HandOver(rpc_address(1))]);
+    assert_eq!(harness.take_actions(), [Action::TransferLeadership(rpc_address(1))]);
     harness.term += 1;
     harness.serve(None, members);
     harness
@@ -17,9 +17,9 @@ fn during_election(members: &[u32]) -> Harness {
 #[test]
 fn among_settled_followers_the_one_that_a_rollout_replaces_last_is_preferred() {
     let mut harness = Harness::in_cluster(2, 2, &ALL);
-    harness.peers.insert(0, State { voter_for: Some(100_000), ..healthy_peer(0, 2, &ALL) });
-    harness.peers.insert(1, State { voter_for: Some(200_000), ..healthy_peer(1, 2, &ALL) });
-    assert_eq!(after_sigterm(harness, 750).take_actions(), [Action::HandOver(rpc_address(0))]);
+    harness.peers.insert(0, WrapperState { voter_for: Some(100_000), ..healthy_peer(0, 2, &ALL) });
+    harness.peers.insert(1, WrapperState { voter_for: Some(200_000), ..healthy_peer(1, 2, &ALL) });
+    assert_eq!(after_sigterm(harness, 750).take_actions(), [Action::TransferLeadership(rpc_address(0))]);
 }
 
 #[test]
@@ -30,7 +30,7 @@ fn the_transfer_waits_until_the_follower_has_the_whole_log() {
     assert_eq!(harness.take_actions(), []);
     harness.lag.remove(&1);
     harness.advance(250);
-    assert_eq!(harness.take_actions(), [Action::HandOver(rpc_address(1))]);
+    assert_eq!(harness.take_actions(), [Action::TransferLeadership(rpc_address(1))]);
 }
 
 #[test]
@@ -42,14 +42,14 @@ fn the_transfer_waits_until_the_leader_has_stopped_writing() {
     }
     assert_eq!(harness.take_actions(), []);
     harness.advance(250);
-    assert_eq!(harness.take_actions(), [Action::HandOver(rpc_address(1))]);
+    assert_eq!(harness.take_actions(), [Action::TransferLeadership(rpc_address(1))]);
 }
 
 #[test]
 fn if_the_logs_never_match_a_follower_that_can_win_is_asked() {
     let mut harness = Harness::in_cluster(0, 0, &ALL);
     harness.lag = [(1, 5), (2, 1)].into();
-    assert_eq!(after_sigterm(harness, 21_000).take_actions(), [Action::HandOver(rpc_address(2))]);
+    assert_eq!(after_sigterm(harness, 21_000).take_actions(), [Action::TransferLeadership(rpc_address(2))]);
 }
 
 #[test]
@@ -66,7 +66,7 @@ fn after_a_lost_election_the_former_leader_stands_again_at_once() {
         let mut harness = during_election(members);
         harness.lag = [(1, 1)].into();
         harness.advance(250);
-        assert_eq!(harness.take_actions(), [Action::HandOver(rpc_address(0))]);
+        assert_eq!(harness.take_actions(), [Action::TransferLeadership(rpc_address(0))]);
     }
 }
 
@@ -76,12 +76,12 @@ fn a_few_lost_elections_do_not_end_the_transfer() {
     for _ in 0..4 {
         harness.lag = [(1, 1)].into();
         harness.advance(250);
-        assert_eq!(harness.take_actions(), [Action::HandOver(rpc_address(0))]);
+        assert_eq!(harness.take_actions(), [Action::TransferLeadership(rpc_address(0))]);
         harness.term += 1;
         harness.lag.clear();
         harness.serve(Some(0), &ALL);
         harness.advance(3_000);
-        assert_eq!(harness.take_actions(), [Action::HandOver(rpc_address(1))]);
+        assert_eq!(harness.take_actions(), [Action::TransferLeadership(rpc_address(1))]);
         harness.term += 1;
         harness.serve(None, &ALL);
     }
@@ -109,8 +109,8 @@ fn a_transfer_that_has_no_effect_is_given_up() {
 fn a_rejected_transfer_goes_to_the_next_follower() {
     let mut harness = after_sigterm(Harness::in_cluster(0, 0, &ALL), 750);
     for target in [1, 2] {
-        assert_eq!(harness.take_actions(), [Action::HandOver(rpc_address(target))]);
-        harness.send(Input::HandedOver(rpc_address(target), Err("raft closed the connection".into())));
+        assert_eq!(harness.take_actions(), [Action::TransferLeadership(rpc_address(target))]);
+        harness.send(Input::TransferRequested(rpc_address(target), Err("raft closed the connection".into())));
     }
     assert_eq!(harness.take_actions(), [], "a leader does not ask itself");
 }

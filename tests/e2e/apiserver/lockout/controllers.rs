@@ -5,10 +5,10 @@ use serde_json::{Value, json};
 
 use super::fixture::{INJECTED_SET, OPTED_IN, UNINJECTED_SET};
 use super::requests::{collection_path, container, create, pod, pod_spec, template};
-use super::{ApiRequest, Stage};
+use super::{ApiRequest, Fixture};
 
 /// Objects other than StatefulSets whose pod templates run dkron. The webhook sees only their pods, never the objects.
-pub fn workloads(_: &Stage) -> Vec<ApiRequest> {
+pub fn workloads(_: &Fixture) -> Vec<ApiRequest> {
     let containers = [
         super::dkron::server(),
         container("dkron/dkron:4.0.9", &[], &["agent"]),
@@ -56,7 +56,7 @@ fn create_each_kind(container: &Value) -> [ApiRequest; 8] {
 
 /// dkron pods with each kind of owner. The webhook would leave the pods of an uninjected StatefulSet unchanged, but the
 /// API server cannot know that, and must call it for them too.
-pub fn owned_pods(_: &Stage) -> Vec<ApiRequest> {
+pub fn owned_pods(_: &Fixture) -> Vec<ApiRequest> {
     let owners = [
         ("apps/v1", "StatefulSet", INJECTED_SET),
         ("apps/v1", "StatefulSet", UNINJECTED_SET),

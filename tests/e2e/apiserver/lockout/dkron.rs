@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::fixture::{INJECTION_DISABLED, OPTED_IN, OPTED_OUT, UNLABELLED};
 use super::requests::{collection_path, container, create, create_pod_and_set, merge_patch, pod, stateful_set};
-use super::{ApiRequest, Stage};
+use super::{ApiRequest, Fixture};
 
 const DIGEST: &str = "sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
 
@@ -64,7 +64,7 @@ pub fn server() -> Value {
     container("dkron/dkron:4.0.9", &[], &["agent", "--server"])
 }
 
-pub fn by_image(_: &Stage) -> Vec<ApiRequest> {
+pub fn by_image(_: &Fixture) -> Vec<ApiRequest> {
     let pods = collection_path("v1", OPTED_IN, "pods");
     let requests_for_image = |image: &String| {
         ANY_COMMANDS.map(|(command, args)| create(&pods, pod("dkron-20", &container(image, command, args))))
@@ -72,7 +72,7 @@ pub fn by_image(_: &Stage) -> Vec<ApiRequest> {
     images().iter().flat_map(requests_for_image).collect()
 }
 
-pub fn by_command(_: &Stage) -> Vec<ApiRequest> {
+pub fn by_command(_: &Fixture) -> Vec<ApiRequest> {
     let pods = collection_path("v1", OPTED_IN, "pods");
     let mut requests = Vec::new();
     for image in ["registry.example/scheduler:1", "debian", "registry.example/dkron-base:1"] {
@@ -98,7 +98,7 @@ pub fn by_command(_: &Stage) -> Vec<ApiRequest> {
 }
 
 /// Objects that request injection with a label on the pod, on the StatefulSet or on its pod template.
-pub fn by_label(_: &Stage) -> Vec<ApiRequest> {
+pub fn by_label(_: &Fixture) -> Vec<ApiRequest> {
     let mut requests = Vec::new();
     for image in ["registry.example/web:1", "registry.example/scheduler:2", "dkron-ha:0.1.0", "dkron/dkron:4.0.9"] {
         let mut labelled_pod = pod("asked-0", &container(image, &[], &["serve"]));
@@ -114,7 +114,7 @@ pub fn by_label(_: &Stage) -> Vec<ApiRequest> {
     requests
 }
 
-pub fn new_sets(_: &Stage) -> Vec<ApiRequest> {
+pub fn new_sets(_: &Fixture) -> Vec<ApiRequest> {
     let sets = collection_path("apps/v1", OPTED_IN, "statefulsets");
     let by_image = images().into_iter().map(|image| container(&image, &[], &["agent", "--server"]));
     let by_command =
@@ -124,7 +124,7 @@ pub fn new_sets(_: &Stage) -> Vec<ApiRequest> {
 }
 
 /// dkron objects that opt out with a label on the pod, on the StatefulSet or on its pod template.
-pub fn opted_out(_: &Stage) -> Vec<ApiRequest> {
+pub fn opted_out(_: &Fixture) -> Vec<ApiRequest> {
     let pods = collection_path("v1", OPTED_IN, "pods");
     let sets = collection_path("apps/v1", OPTED_IN, "statefulsets");
     let mut requests = Vec::new();
@@ -149,7 +149,7 @@ pub fn opted_out(_: &Stage) -> Vec<ApiRequest> {
 }
 
 /// dkron objects in namespaces that never opted in: those without the injection label, and one where it is `disabled`.
-pub fn in_other_namespaces(_: &Stage) -> Vec<ApiRequest> {
+pub fn in_other_namespaces(_: &Fixture) -> Vec<ApiRequest> {
     let mut requests = Vec::new();
     for namespace in [UNLABELLED, INJECTION_DISABLED, "default"] {
         for image in images() {
@@ -170,7 +170,7 @@ pub fn in_other_namespaces(_: &Stage) -> Vec<ApiRequest> {
 }
 
 /// Once a namespace has opted out, new dkron objects there are not sent to the webhook.
-pub fn new_after_opt_out(_: &Stage) -> Vec<ApiRequest> {
+pub fn new_after_opt_out(_: &Fixture) -> Vec<ApiRequest> {
     let mut requests = Vec::new();
     for image in images() {
         requests.extend(create_pod_and_set(OPTED_OUT, "new", &container(&image, &[], &["agent", "--server"])));
@@ -179,7 +179,7 @@ pub fn new_after_opt_out(_: &Stage) -> Vec<ApiRequest> {
 }
 
 /// The pods of an injected StatefulSet must never start uninjected, even after their namespace has opted out.
-pub fn injected_after_opt_out(_: &Stage) -> Vec<ApiRequest> {
+pub fn injected_after_opt_out(_: &Fixture) -> Vec<ApiRequest> {
     let mut requests = Vec::new();
     for image in images() {
         for args in [&["agent"][..], &["agent", "--server"]] {
@@ -193,7 +193,7 @@ pub fn injected_after_opt_out(_: &Stage) -> Vec<ApiRequest> {
 
 /// The API server evaluates match conditions before it validates an object. The conditions must let these objects pass,
 /// so that the user gets Kubernetes' own, clearer, validation error.
-pub fn without_containers(_: &Stage) -> Vec<ApiRequest> {
+pub fn without_containers(_: &Fixture) -> Vec<ApiRequest> {
     let pods = collection_path("v1", OPTED_IN, "pods");
     let sets = collection_path("apps/v1", OPTED_IN, "statefulsets");
     let mut requests = Vec::new();

@@ -8,10 +8,10 @@ use super::fixture::{INJECTED_SET, OPTED_IN, OPTED_OUT, UNINJECTED_SET};
 use super::requests::{
     apply, collection_path, container, create, delete, get, merge_patch, pod, replace, strategic_patch,
 };
-use super::{ApiRequest, Stage};
+use super::{ApiRequest, Fixture};
 
 /// Mirror pods, which a kubelet creates to represent its static pods in the API.
-pub fn mirror_pods(_: &Stage) -> Vec<ApiRequest> {
+pub fn mirror_pods(_: &Fixture) -> Vec<ApiRequest> {
     let mirror = |container: Value| {
         let mut mirror = pod("dkron-node-1", &container);
         mirror["metadata"]["annotations"] = json!({MIRROR_POD: "1d0a6b5c"});
@@ -24,7 +24,7 @@ pub fn mirror_pods(_: &Stage) -> Vec<ApiRequest> {
 }
 
 /// Operations on injected dkron pods, on an uninjected one, and on a pod that does not run dkron.
-pub fn pods(fixture: &Stage) -> Vec<ApiRequest> {
+pub fn pods(fixture: &Fixture) -> Vec<ApiRequest> {
     let mut requests = Vec::new();
     for (namespace, name) in
         [(OPTED_IN, "dkron-0"), (OPTED_IN, "dkron-2"), (OPTED_IN, "old-0"), (OPTED_IN, "web-0"), (OPTED_OUT, "dkron-0")]
@@ -63,7 +63,7 @@ const SETS: [(&str, &str); 4] =
     [(OPTED_IN, INJECTED_SET), (OPTED_IN, "nightly"), (OPTED_OUT, INJECTED_SET), (OPTED_IN, UNINJECTED_SET)];
 
 /// Operations on StatefulSets that leave the `spec` unchanged, or change it only through the `scale` subresource.
-pub fn non_spec_updates(fixture: &Stage) -> Vec<ApiRequest> {
+pub fn non_spec_updates(fixture: &Fixture) -> Vec<ApiRequest> {
     let mut requests = Vec::new();
     for (namespace, name) in SETS {
         let sets = collection_path("apps/v1", namespace, "statefulsets");
@@ -103,7 +103,7 @@ pub fn non_spec_updates(fixture: &Stage) -> Vec<ApiRequest> {
 }
 
 /// Updates that change the `spec` of a StatefulSet.
-pub fn spec_updates(fixture: &Stage) -> Vec<ApiRequest> {
+pub fn spec_updates(fixture: &Fixture) -> Vec<ApiRequest> {
     let mut requests = Vec::new();
     for (namespace, name) in SETS {
         let path = format!("{}/{name}", collection_path("apps/v1", namespace, "statefulsets"));

@@ -11,8 +11,8 @@ use dkron_ha::common::names::label::{INJECTION, INJECTION_ENABLED};
 use serde_json::{Value, json};
 
 use super::requests::{container, pod, stateful_set};
-use crate::cluster::{CONTROLLERS_ACT_WITHIN, Cluster};
-use crate::look::{is_injected, is_stamped, is_untouched};
+use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
+use crate::inspect::{is_injected_pod, is_injected_set, is_untouched};
 use crate::namespace::Namespace;
 use crate::wait::wait_until;
 
@@ -41,9 +41,9 @@ const NODE_NAME: &str = "lockout";
 const CSR_NAME: &str = "lockout";
 
 /// The existing objects from which the lockout requests are built.
-pub struct Stage {
+pub struct Fixture {
     /// Whether the webhook configuration exists while the requests are sent.
-    pub registered: bool,
+    pub has_webhook_config: bool,
     pub node_name: &'static str,
     pub csr_name: &'static str,
     /// A value for `spec.request` of a certificate signing request: base64-encoded PEM.
@@ -65,9 +65,9 @@ impl ObjectKey {
     }
 }
 
-impl Stage {
+impl Fixture {
     /// Creates the objects, and waits for the StatefulSets' pods. The webhook must be running.
-    pub fn build(cluster: &Cluster) -> Result<Self> {
+    pub fn create(cluster: &Cluster) -> Result<Self> {
         let opted_in = cluster.ensure_namespace(OPTED_IN)?;
         let opted_out = cluster.ensure_namespace(OPTED_OUT)?;
         let unlabelled = cluster.ensure_namespace(UNLABELLED)?;
@@ -75,10 +75,10 @@ impl Stage {
         let server = super::dkron::server;
         opted_in.apply(&stateful_set(UNINJECTED_SET, &server()).to_string())?;
         // An uninjected StatefulSet starts its pods in order. No pod becomes ready here, so only the first is created.
-        opted_in.pods(UNINJECTED_SET, 1)?;
+        opted_in.wait_for_pods(UNINJECTED_SET, 1)?;
         unlabelled.apply(&stateful_set("dkron", &server()).to_string())?;
         for namespace in [&opted_in, &opted_out] {
-            cluster.create_accounts(&namespace.name)?;
+            cluster.create_service_accounts(&namespace.name)?;
             namespace.opt_in()?;
             namespace.apply(&stateful_set(INJECTED_SET, &server()).to_string())?;
         }
@@ -104,20 +104,20 @@ impl Stage {
         let mut objects = BTreeMap::new();
         for (namespace, name) in sets {
             let expect_injected = namespace.name != UNLABELLED && ![UNINJECTED_SET, "web"].contains(&name);
-            for pod in namespace.pods(name, if expect_injected { 3 } else { 1 })? {
+            for pod in namespace.wait_for_pods(name, if expect_injected { 3 } else { 1 })? {
                 ensure!(
-                    is_injected(&pod) == expect_injected,
+                    is_injected_pod(&pod) == expect_injected,
                     "expected injected={expect_injected} for this pod: {pod}"
                 );
                 objects.insert(ObjectKey::for_object(&namespace.name, "pods", &pod), pod);
             }
-            let set = namespace.observed_set(name)?;
-            let is_as_expected = is_stamped(&set) == expect_injected && (expect_injected || is_untouched(&set));
+            let set = namespace.wait_for_observed_set(name)?;
+            let is_as_expected = is_injected_set(&set) == expect_injected && (expect_injected || is_untouched(&set));
             ensure!(is_as_expected, "expected injected={expect_injected} for this StatefulSet: {set}");
             objects.insert(ObjectKey::for_object(&namespace.name, "statefulsets", &set), set);
         }
         opted_out.opt_out()?;
-        Ok(Self { registered: true, node_name: NODE_NAME, csr_name: CSR_NAME, csr_pem, objects })
+        Ok(Self { has_webhook_config: true, node_name: NODE_NAME, csr_name: CSR_NAME, csr_pem, objects })
     }
 
     /// A pod or StatefulSet as it was when the fixture was created, or null if there is none.
@@ -127,7 +127,7 @@ impl Stage {
     }
 
     /// Removes what could affect other scenarios. The objects in the fixture's own namespaces are left in place.
-    pub fn clear(cluster: &Cluster) -> Result<()> {
+    pub fn clean_up(cluster: &Cluster) -> Result<()> {
         for name in EXCLUDED_NAMESPACES {
             set_injection_label(cluster, name, "")?;
         }
@@ -171,7 +171,7 @@ fn create_custom_resources(cluster: &Cluster, namespace: &Namespace) -> Result<(
     for (plural, kind) in LOOKALIKE_KINDS {
         let object =
             json!({"apiVersion": LOOKALIKE_API, "kind": kind, "metadata": {"name": "dkron"}, "spec": {"replicas": 3}});
-        wait_until(&format!("the API server to serve {plural} in {LOOKALIKE_API}"), CONTROLLERS_ACT_WITHIN, || {
+        wait_until(&format!("the API server to serve {plural} in {LOOKALIKE_API}"), CONTROLLER_TIMEOUT, || {
             let applied = namespace.kubectl.apply(&object.to_string(), &["--validate=false"])?;
             Ok(applied.status.success().then_some(()))
         })?;

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::dkron::{COMMANDS, images, server};
 use super::fixture::{INJECTED_SET, OPTED_IN, OPTED_OUT, UNINJECTED_SET};
 use super::requests::{collection_path, container, create, pod, stateful_set};
-use super::{ApiRequest, Stage};
+use super::{ApiRequest, Fixture};
 
 /// Pairs of `command` and `args` that visibly run a dkron server, whatever the image is.
 const SERVER_COMMANDS: [(&[&str], &[&str]); 10] = [
@@ -28,7 +28,7 @@ fn create_bare_pod(container: &Value) -> ApiRequest {
     create(&collection_path("v1", OPTED_IN, "pods"), pod("bare-0", container))
 }
 
-pub fn agents(_: &Stage) -> Vec<ApiRequest> {
+pub fn agents(_: &Fixture) -> Vec<ApiRequest> {
     let by_image = images().into_iter().map(|image| container(&image, &[], &["agent", "--tag=role:server"]));
     let to_agent = |(command, args): (&[&str], &[&str])| {
         let without_server_flag =
@@ -50,7 +50,7 @@ pub fn agents(_: &Stage) -> Vec<ApiRequest> {
     requests
 }
 
-pub fn other_commands(_: &Stage) -> Vec<ApiRequest> {
+pub fn other_commands(_: &Fixture) -> Vec<ApiRequest> {
     let commands: [(&[&str], &[&str]); 12] = [
         (&[], &[]),
         (&[], &["version"]),
@@ -75,7 +75,7 @@ pub fn other_commands(_: &Stage) -> Vec<ApiRequest> {
 }
 
 /// Servers that already run the wrapper. Another tool may have put its own entry point in front of the wrapper.
-pub fn wrapped_servers(_: &Stage) -> Vec<ApiRequest> {
+pub fn wrapped_servers(_: &Fixture) -> Vec<ApiRequest> {
     let prefixes: [&[&str]; 3] = [
         &[path::WRAPPER, "run", "--"],
         &["/vault/vault-env", path::WRAPPER, "run", "--"],
@@ -99,7 +99,7 @@ pub fn wrapped_servers(_: &Stage) -> Vec<ApiRequest> {
 
 /// Server pods that the webhook would not inject either: those of an uninjected StatefulSet, those of any other kind of
 /// owner, and Windows pods.
-pub fn never_injected(_: &Stage) -> Vec<ApiRequest> {
+pub fn never_injected(_: &Fixture) -> Vec<ApiRequest> {
     let mut requests = Vec::new();
     for (api, kind, name) in [
         ("apps/v1", "StatefulSet", UNINJECTED_SET),
@@ -125,14 +125,14 @@ pub fn never_injected(_: &Stage) -> Vec<ApiRequest> {
     requests
 }
 
-pub fn stateful_sets(fixture: &Stage) -> Vec<ApiRequest> {
+pub fn stateful_sets(fixture: &Fixture) -> Vec<ApiRequest> {
     let mut requests = super::dkron::new_sets(fixture);
     requests.extend(super::existing::spec_updates(fixture));
     requests.push(create(&collection_path("apps/v1", OPTED_IN, "statefulsets"), stateful_set("new", &server())));
     requests
 }
 
-pub fn servers_by_image(_: &Stage) -> Vec<ApiRequest> {
+pub fn servers_by_image(_: &Fixture) -> Vec<ApiRequest> {
     let by_image = images().into_iter().flat_map(|image| {
         let flags: [&[&str]; 3] =
             [&["agent", "--server"], &["agent", "--server=true"], &["agent", "--data-dir", "/data", "--server"]];
@@ -141,7 +141,7 @@ pub fn servers_by_image(_: &Stage) -> Vec<ApiRequest> {
     by_image.collect()
 }
 
-pub fn servers_by_command(_: &Stage) -> Vec<ApiRequest> {
+pub fn servers_by_command(_: &Fixture) -> Vec<ApiRequest> {
     let images = ["registry.example/scheduler:1", "debian", "dkron/dkron:4.0.9"];
     let requests_for_image =
         |image| SERVER_COMMANDS.map(|(command, args)| create_bare_pod(&container(image, command, args)));
@@ -149,7 +149,7 @@ pub fn servers_by_command(_: &Stage) -> Vec<ApiRequest> {
 }
 
 /// Pods that are servers because of `DKRON_SERVER`, the role annotation, or their second container.
-pub fn other_servers(_: &Stage) -> Vec<ApiRequest> {
+pub fn other_servers(_: &Fixture) -> Vec<ApiRequest> {
     let agent = || container("dkron/dkron:4.0.9", &[], &["agent"]);
     let mut with_variable = agent();
     with_variable["env"] = json!([{"name": "DKRON_SERVER", "value": "true"}]);
@@ -164,7 +164,7 @@ pub fn other_servers(_: &Stage) -> Vec<ApiRequest> {
 }
 
 /// The labels of an injected StatefulSet identify its pods as servers, even if their command line has no `--server`.
-pub fn pods_of_injected_sets(_: &Stage) -> Vec<ApiRequest> {
+pub fn pods_of_injected_sets(_: &Fixture) -> Vec<ApiRequest> {
     let by_image = images().into_iter().map(|image| container(&image, &[], &["agent"]));
     let by_command =
         SERVER_COMMANDS.into_iter().map(|(command, args)| container("registry.example/scheduler:1", command, args));

@@ -10,7 +10,7 @@ use super::requests::{
     api_root, collection_path, container, create, create_pod_and_set, delete, merge_patch, pod, stateful_set,
     strategic_patch,
 };
-use super::{ApiRequest, Stage};
+use super::{ApiRequest, Fixture};
 
 /// dkron pods and StatefulSets for a namespace that is excluded from injection. Some have no labels, some request
 /// injection, and some are labelled as injected.
@@ -33,7 +33,7 @@ fn create_dkron_in(namespace: &str) -> Vec<ApiRequest> {
     requests
 }
 
-pub fn system_namespaces(_: &Stage) -> Vec<ApiRequest> {
+pub fn system_namespaces(_: &Fixture) -> Vec<ApiRequest> {
     let mut requests: Vec<ApiRequest> = EXCLUDED_NAMESPACES.into_iter().flat_map(create_dkron_in).collect();
     for namespace in EXCLUDED_NAMESPACES {
         for image in ["registry.k8s.io/coredns/coredns:v1.12.1", "registry.k8s.io/kube-proxy:v1.34.4"] {
@@ -43,7 +43,7 @@ pub fn system_namespaces(_: &Stage) -> Vec<ApiRequest> {
     requests
 }
 
-pub fn webhook_namespace(_: &Stage) -> Vec<ApiRequest> {
+pub fn webhook_namespace(_: &Fixture) -> Vec<ApiRequest> {
     let mut requests = create_dkron_in(INSTALLATION);
     let deployment = format!("{}/{INSTALLATION}", collection_path("apps/v1", INSTALLATION, "deployments"));
     let restarted = json!({"kubectl.kubernetes.io/restartedAt": "2026-01-01T00:00:00Z"});
@@ -61,7 +61,7 @@ pub fn webhook_namespace(_: &Stage) -> Vec<ApiRequest> {
     requests
 }
 
-pub fn nodes(fixture: &Stage) -> Vec<ApiRequest> {
+pub fn nodes(fixture: &Fixture) -> Vec<ApiRequest> {
     let nodes = format!("{}/nodes", api_root("v1"));
     let leases = collection_path("coordination.k8s.io/v1", "kube-node-lease", "leases");
     let mut requests = Vec::new();
@@ -96,7 +96,7 @@ pub fn nodes(fixture: &Stage) -> Vec<ApiRequest> {
     requests
 }
 
-pub fn signing_requests(fixture: &Stage) -> Vec<ApiRequest> {
+pub fn signing_requests(fixture: &Fixture) -> Vec<ApiRequest> {
     let collection = format!("{}/certificatesigningrequests", api_root("certificates.k8s.io/v1"));
     let csr = |name: &str, signer: &str, usages: Value| {
         json!({
@@ -122,7 +122,7 @@ pub fn signing_requests(fixture: &Stage) -> Vec<ApiRequest> {
 }
 
 /// A broken dkron-ha must never block an attempt to uninstall it, or to opt a namespace out.
-pub fn uninstall_and_opt_out(fixture: &Stage) -> Vec<ApiRequest> {
+pub fn uninstall_and_opt_out(fixture: &Fixture) -> Vec<ApiRequest> {
     let admission = api_root("admissionregistration.k8s.io/v1");
     let mut requests = Vec::new();
     for plural in ["validatingadmissionpolicies", "validatingadmissionpolicybindings"] {
@@ -130,7 +130,7 @@ pub fn uninstall_and_opt_out(fixture: &Stage) -> Vec<ApiRequest> {
         requests.push(merge_patch(&path, json!({"metadata": {"annotations": {"team": "a"}}})));
         requests.push(delete(&path));
     }
-    if fixture.registered {
+    if fixture.has_webhook_config {
         let webhook_config = format!("{admission}/mutatingwebhookconfigurations/{INSTALLATION}");
         requests.push(merge_patch(&webhook_config, json!({"metadata": {"annotations": {"team": "a"}}})));
         requests.push(merge_patch(&webhook_config, json!({"metadata": {"labels": {INJECT: "true"}}})));

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::fixture::OPTED_IN;
 use super::requests::{collection_path, container, create, merge_patch, pod, replace, stateful_set, strategic_patch};
-use super::{ApiRequest, Stage};
+use super::{ApiRequest, Fixture};
 
 /// Images that are not dkron.
 const IMAGES: [&str; 26] = [
@@ -65,7 +65,7 @@ const COMMANDS: [(&[&str], &[&str]); 24] = [
     (&["consul", "agent", "-node=dkron"], &[]),
 ];
 
-pub fn images_and_commands(_: &Stage) -> Vec<ApiRequest> {
+pub fn images_and_commands(_: &Fixture) -> Vec<ApiRequest> {
     let pods = collection_path("v1", OPTED_IN, "pods");
     let mut requests = Vec::new();
     for image in IMAGES {
@@ -82,7 +82,7 @@ pub fn images_and_commands(_: &Stage) -> Vec<ApiRequest> {
 }
 
 /// Pods that mention dkron anywhere but in the image or the command of a regular container.
-pub fn other_fields(_: &Stage) -> Vec<ApiRequest> {
+pub fn other_fields(_: &Fixture) -> Vec<ApiRequest> {
     let init_container = || {
         let mut init = super::dkron::server();
         init["name"] = "before".into();
@@ -146,7 +146,7 @@ fn set_at_pointer(object: &mut Value, pointer: &str, value: Value) {
 }
 
 /// New StatefulSets that do not run dkron, and updates to the existing one named `web`.
-pub fn stateful_sets(_: &Stage) -> Vec<ApiRequest> {
+pub fn stateful_sets(_: &Fixture) -> Vec<ApiRequest> {
     let sets = collection_path("apps/v1", OPTED_IN, "statefulsets");
     let web = format!("{sets}/web");
     let mut requests: Vec<ApiRequest> = IMAGES

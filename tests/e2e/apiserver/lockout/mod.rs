@@ -18,64 +18,64 @@ mod requests;
 
 use anyhow::Result;
 
-use crate::api::{Api, ApiRequest, ApiResponse};
-pub use fixture::Stage;
+use crate::api::{ApiClient, ApiRequest, ApiResponse};
+pub use fixture::Fixture;
 
 /// How the API server responds to a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Expected {
+pub enum Outcome {
     /// The request succeeds.
     Accepted,
     /// The request fails because the webhook cannot be reached, or because the guard denies it.
-    Refused,
+    Rejected,
     /// The request fails Kubernetes' own validation.
     Invalid,
 }
 
-impl Expected {
+impl Outcome {
     fn as_str(self) -> &'static str {
         match self {
             Self::Accepted => "accepted",
-            Self::Refused => "rejected",
+            Self::Rejected => "rejected",
             Self::Invalid => "invalid",
         }
     }
 }
 
-type BuildRequests = fn(&Stage) -> Vec<ApiRequest>;
+type BuildRequests = fn(&Fixture) -> Vec<ApiRequest>;
 
 /// A group of requests that must all have the same outcome.
-pub struct Class {
+pub struct RequestClass {
     /// The first column of the table in `README.md`, which must be updated when this changes.
     pub name: &'static str,
-    pub expected: Expected,
+    pub expected: Outcome,
     build_requests: BuildRequests,
 }
 
 /// The outcomes of the requests of one class.
-pub struct Fared {
-    pub class: &'static Class,
+pub struct ClassResult {
+    pub class: &'static RequestClass,
     pub requests: usize,
     pub accepted: usize,
     pub rejected: usize,
     /// A description of each request whose outcome was not the expected one.
-    pub surprises: Vec<String>,
+    pub mismatches: Vec<String>,
 }
 
-const fn accepted(name: &'static str, build_requests: BuildRequests) -> Class {
-    Class { name, expected: Expected::Accepted, build_requests }
+const fn accepted(name: &'static str, build_requests: BuildRequests) -> RequestClass {
+    RequestClass { name, expected: Outcome::Accepted, build_requests }
 }
 
-const fn rejected(name: &'static str, build_requests: BuildRequests) -> Class {
-    Class { name, expected: Expected::Refused, build_requests }
+const fn rejected(name: &'static str, build_requests: BuildRequests) -> RequestClass {
+    RequestClass { name, expected: Outcome::Rejected, build_requests }
 }
 
-const fn invalid(name: &'static str, build_requests: BuildRequests) -> Class {
-    Class { name, expected: Expected::Invalid, build_requests }
+const fn invalid(name: &'static str, build_requests: BuildRequests) -> RequestClass {
+    RequestClass { name, expected: Outcome::Invalid, build_requests }
 }
 
 /// The expected outcomes while the webhook configuration exists, but no webhook replica is ready.
-pub const UNANSWERED: &[Class] = &[
+pub const WEBHOOK_DOWN_CLASSES: &[RequestClass] = &[
     accepted("dkron in kube-system, kube-public and kube-node-lease, even if opted in", kubernetes::system_namespaces),
     accepted("the webhook's own namespace: dkron, and the webhook's Deployment", kubernetes::webhook_namespace),
     accepted("nodes, their status and their Leases", kubernetes::nodes),
@@ -110,7 +110,7 @@ pub const UNANSWERED: &[Class] = &[
 
 /// The expected outcomes while the webhook configuration is missing, so that only the guard applies. Every class that
 /// [`WEBHOOK_DOWN_CLASSES`] expects to be accepted must be accepted then, too.
-pub const GUARDED: &[Class] = &[
+pub const GUARD_CLASSES: &[RequestClass] = &[
     accepted("agent pods, however they are started", guard::agents),
     accepted("dkron images that run another command", guard::other_commands),
     accepted("servers that run the wrapper, even behind another tool's entry point", guard::wrapped_servers),
@@ -128,30 +128,30 @@ const WEBHOOK_CALL_FAILED: &str = "failed calling webhook \"";
 /// How much of a request's body is shown when its outcome is unexpected.
 const MAX_BODY_CHARS: usize = 300;
 
-impl Class {
+impl RequestClass {
     /// Sends the requests of the class, and compares each outcome with the expected one.
-    pub fn play(&'static self, api: &Api, fixture: &Stage) -> Result<Fared> {
-        self.play_expecting(self.expected, api, fixture)
+    pub fn run(&'static self, api: &ApiClient, fixture: &Fixture) -> Result<ClassResult> {
+        self.run_expecting(self.expected, api, fixture)
     }
 
     /// Sends the requests of the class, and compares each outcome with `expected` instead of the class's own.
-    pub fn play_expecting(&'static self, expected: Expected, api: &Api, fixture: &Stage) -> Result<Fared> {
+    pub fn run_expecting(&'static self, expected: Outcome, api: &ApiClient, fixture: &Fixture) -> Result<ClassResult> {
         let requests = (self.build_requests)(fixture);
         let responses = api.send(&requests)?;
         let mut result =
-            Fared { class: self, requests: requests.len(), accepted: 0, rejected: 0, surprises: Vec::new() };
+            ClassResult { class: self, requests: requests.len(), accepted: 0, rejected: 0, mismatches: Vec::new() };
         for (request, response) in requests.iter().zip(&responses) {
             let outcome = classify(response);
-            result.accepted += usize::from(outcome == Some(Expected::Accepted));
-            result.rejected += usize::from(outcome == Some(Expected::Refused));
+            result.accepted += usize::from(outcome == Some(Outcome::Accepted));
+            result.rejected += usize::from(outcome == Some(Outcome::Rejected));
             // Older Kubernetes versions accept StatefulSets without containers.
-            let is_invalid_but_accepted = expected == Expected::Invalid && outcome == Some(Expected::Accepted);
-            if outcome != Some(expected) && !(is_invalid_but_accepted && is_another_kubernetes()) {
+            let is_invalid_but_accepted = expected == Outcome::Invalid && outcome == Some(Outcome::Accepted);
+            if outcome != Some(expected) && !(is_invalid_but_accepted && is_kubernetes_version_overridden()) {
                 let ApiRequest { method, path, body, .. } = request;
                 let body: String = body.to_string().chars().take(MAX_BODY_CHARS).collect();
                 let message = response.message();
                 result
-                    .surprises
+                    .mismatches
                     .push(format!("{}: {method} {path} {body}\n  {} {message}", self.name, response.status));
             }
         }
@@ -160,41 +160,41 @@ impl Class {
 }
 
 /// Whether `DKRON_HA_KUBERNETES` selects the Kubernetes version. The tables in `README.md` apply to the default one.
-pub fn is_another_kubernetes() -> bool {
+pub fn is_kubernetes_version_overridden() -> bool {
     std::env::var_os("DKRON_HA_KUBERNETES").is_some()
 }
 
 /// The outcome that a response shows, or `None` if the request failed for an unrelated reason.
-fn classify(response: &ApiResponse) -> Option<Expected> {
+fn classify(response: &ApiResponse) -> Option<Outcome> {
     let message = response.message();
     let is_webhook_failure = message.contains(WEBHOOK_CALL_FAILED) && message.contains(".dkron-ha.io\"");
     let is_guard_denial = message.contains("ValidatingAdmissionPolicy 'dkron-ha-guard'");
     match response.status {
-        200..300 => Some(Expected::Accepted),
-        500 if is_webhook_failure => Some(Expected::Refused),
-        403 if is_guard_denial => Some(Expected::Refused),
-        422 => Some(Expected::Invalid),
+        200..300 => Some(Outcome::Accepted),
+        500 if is_webhook_failure => Some(Outcome::Rejected),
+        403 if is_guard_denial => Some(Outcome::Rejected),
+        422 => Some(Outcome::Invalid),
         _ => None,
     }
 }
 
 /// Renders the results as a Markdown table with a row of totals. `README.md` must contain exactly this text.
-pub fn table(results: &[Fared]) -> String {
+pub fn render_table(results: &[ClassResult]) -> String {
     let mut rows = vec!["| class | expected | requests | accepted | rejected | mismatches |".to_owned()];
     rows.push("| --- | --- | --- | --- | --- | --- |".to_owned());
     for result in results {
-        let Fared { class, requests, accepted, rejected, .. } = result;
+        let ClassResult { class, requests, accepted, rejected, .. } = result;
         let expected = class.expected.as_str();
-        let mismatches = result.surprises.len();
+        let mismatches = result.mismatches.len();
         rows.push(format!("| {} | {expected} | {requests} | {accepted} | {rejected} | {mismatches} |", class.name));
     }
-    let total = |column: fn(&Fared) -> usize| results.iter().map(column).sum::<usize>();
+    let total = |column: fn(&ClassResult) -> usize| results.iter().map(column).sum::<usize>();
     rows.push(format!(
         "| total | | {} | {} | {} | {} |",
         total(|result| result.requests),
         total(|result| result.accepted),
         total(|result| result.rejected),
-        total(|result| result.surprises.len()),
+        total(|result| result.mismatches.len()),
     ));
     rows.join("\n") + "\n"
 }

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::fixture::{LOOKALIKE_API, OPTED_IN, OPTED_OUT, UNLABELLED};
 use super::requests::{api_root, collection_path, create, delete, get, merge_patch, pod_spec, stateful_set, template};
-use super::{ApiRequest, Stage};
+use super::{ApiRequest, Fixture};
 
 /// An object with the given top-level fields, and with labels that would select a pod for injection.
 fn labelled_object(api: &str, kind: &str, fields: Value) -> Value {
@@ -20,7 +20,7 @@ fn labelled_object(api: &str, kind: &str, fields: Value) -> Value {
 }
 
 #[allow(clippy::too_many_lines, reason = "mostly a list of test objects")]
-pub fn cluster_scoped(_: &Stage) -> Vec<ApiRequest> {
+pub fn cluster_scoped(_: &Fixture) -> Vec<ApiRequest> {
     let rbac = "rbac.authorization.k8s.io/v1";
     let admission = "admissionregistration.k8s.io/v1";
     let role = json!({"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "view"});
@@ -105,7 +105,7 @@ pub fn cluster_scoped(_: &Stage) -> Vec<ApiRequest> {
 }
 
 #[allow(clippy::too_many_lines, reason = "mostly a list of test objects")]
-pub fn namespaced(_: &Stage) -> Vec<ApiRequest> {
+pub fn namespaced(_: &Fixture) -> Vec<ApiRequest> {
     let selector = json!({"matchLabels": {"app": "dkron"}});
     let port = json!([{"name": "dkron", "port": 8080}]);
     let rbac = "rbac.authorization.k8s.io/v1";
@@ -179,7 +179,7 @@ pub fn namespaced(_: &Stage) -> Vec<ApiRequest> {
 }
 
 /// The webhook's rules for `pods` and `statefulsets` must not match resources of the same name in another API group.
-pub fn custom_resources(_: &Stage) -> Vec<ApiRequest> {
+pub fn custom_resources(_: &Fixture) -> Vec<ApiRequest> {
     let mut requests = Vec::new();
     for namespace in [OPTED_IN, OPTED_OUT, UNLABELLED] {
         let spec = stateful_set("dkron", &super::dkron::server())["spec"].take();
@@ -207,7 +207,7 @@ pub fn custom_resources(_: &Stage) -> Vec<ApiRequest> {
     requests
 }
 
-pub fn reads(_: &Stage) -> Vec<ApiRequest> {
+pub fn reads(_: &Fixture) -> Vec<ApiRequest> {
     let mut requests = Vec::new();
     for (api, plural) in [("v1", "pods"), ("apps/v1", "statefulsets"), ("v1", "events"), ("v1", "secrets")] {
         for namespace in [OPTED_IN, OPTED_OUT, "kube-system", INSTALLATION] {

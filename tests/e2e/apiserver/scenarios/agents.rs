@@ -7,35 +7,35 @@ use dkron_ha::common::names::{annotation, env, injected, label, path};
 use serde_json::{Value, json};
 
 use super::samples::{SERVERS, agent_deployment, agent_pod, agent_template, servers_with_name};
-use crate::cluster::{CONTROLLERS_ACT_WITHIN, Cluster};
-use crate::look::{is_injected, named, names, same, variable};
+use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
+use crate::inspect::{ensure_json_eq, env_value, find_named, is_injected_pod, item_names};
 use crate::namespace::Namespace;
 use crate::wait::wait_until;
 
 /// Agents join the cluster that their `dkron-ha.io/cluster` annotation names, even if it does not exist yet. Only their
 /// pods are sent to the webhook, not their Deployment or ReplicaSet.
 pub fn join_the_cluster_in_their_annotation(cluster: &Cluster) -> Result<()> {
-    let namespace = cluster.opted_in("agents-named")?;
-    let ((), counts) = cluster.webhook().counting(|| {
+    let namespace = cluster.new_opted_in_namespace("agents-named")?;
+    let ((), counts) = cluster.webhook().count_during(|| {
         namespace.apply(&agent_deployment("{dkron-ha.io/cluster: nightly}"))?;
         ensure_agents_join(&namespace, 2, "nightly")
     })?;
-    ensure!(counts.with(&[("kind", "Pod"), ("outcome", "patched")]) == 2, "expected 2 patched pods: {counts}");
-    ensure!(counts.with(&[("kind", "Pod")]) == counts.total(), "only pods should reach the webhook: {counts}");
+    ensure!(counts.matching(&[("kind", "Pod"), ("outcome", "patched")]) == 2, "expected 2 patched pods: {counts}");
+    ensure!(counts.matching(&[("kind", "Pod")]) == counts.total(), "only pods should reach the webhook: {counts}");
     Ok(())
 }
 
 /// An agent without the annotation is rejected while the namespace has no cluster. Once there is exactly one, agents of
 /// a Deployment, a Job and a bare pod all join it.
 pub fn join_the_only_cluster_in_the_namespace(cluster: &Cluster) -> Result<()> {
-    let namespace = cluster.opted_in("agents-one")?;
-    let error = namespace.kubectl.apply(&agent_pod("bare"), &[])?.refused()?;
-    let code = diagnostics::WHICH_CLUSTER.to_string();
+    let namespace = cluster.new_opted_in_namespace("agents-one")?;
+    let error = namespace.kubectl.apply(&agent_pod("bare"), &[])?.expect_failure()?;
+    let code = diagnostics::AMBIGUOUS_CLUSTER.to_string();
     ensure!(error.contains(&code), "the rejection lacks {code}: {error}");
 
     namespace.apply(SERVERS)?;
-    namespace.pods("dkron", 3)?;
-    wait_until("the webhook to discover the cluster", CONTROLLERS_ACT_WITHIN, || {
+    namespace.wait_for_pods("dkron", 3)?;
+    wait_until("the webhook to discover the cluster", CONTROLLER_TIMEOUT, || {
         let dry_run = namespace.kubectl.apply(&agent_pod("bare"), &["--dry-run=server"])?;
         Ok(dry_run.status.success().then_some(()))
     })?;
@@ -52,17 +52,17 @@ pub fn join_the_only_cluster_in_the_namespace(cluster: &Cluster) -> Result<()> {
 /// In a namespace with several clusters, an agent is rejected unless its annotation names one. The webhook must not
 /// guess, because an agent that joined more than one cluster would merge them permanently.
 pub fn are_rejected_if_the_cluster_is_ambiguous(cluster: &Cluster) -> Result<()> {
-    let namespace = cluster.opted_in("agents-several")?;
+    let namespace = cluster.new_opted_in_namespace("agents-several")?;
     namespace.apply(&format!("{SERVERS}---{}", servers_with_name("nightly")))?;
-    namespace.pods("dkron", 3)?;
-    namespace.pods("nightly", 3)?;
-    wait_until("the webhook to discover both clusters", CONTROLLERS_ACT_WITHIN, || {
+    namespace.wait_for_pods("dkron", 3)?;
+    namespace.wait_for_pods("nightly", 3)?;
+    wait_until("the webhook to discover both clusters", CONTROLLER_TIMEOUT, || {
         let dry_run = namespace.kubectl.apply(&agent_pod("ambiguous"), &["--dry-run=server"])?;
         Ok(dry_run.stderr.contains("several dkron clusters: dkron, nightly").then_some(()))
     })?;
-    let error = namespace.kubectl.apply(&agent_pod("ambiguous"), &[])?.refused()?;
-    let code = diagnostics::WHICH_CLUSTER;
-    for part in [&code.to_string(), "annotation dkron-ha.io/cluster", &code.anchor()] {
+    let error = namespace.kubectl.apply(&agent_pod("ambiguous"), &[])?.expect_failure()?;
+    let code = diagnostics::AMBIGUOUS_CLUSTER;
+    for part in [&code.to_string(), "annotation dkron-ha.io/cluster", &code.docs_link()] {
         ensure!(error.contains(part), "the rejection lacks {part:?}: {error}");
     }
     ensure!(namespace.kubectl.find("pod", &namespace.name, "ambiguous")?.is_none(), "the rejected pod was stored");
@@ -74,7 +74,7 @@ pub fn are_rejected_if_the_cluster_is_ambiguous(cluster: &Cluster) -> Result<()>
 
 /// Waits for `count` agent pods, and fails unless each is injected to join `dkron_cluster`.
 fn ensure_agents_join(namespace: &Namespace, count: usize, dkron_cluster: &str) -> Result<()> {
-    for pod in namespace.pods("agents", count)? {
+    for pod in namespace.wait_for_pods("agents", count)? {
         ensure_agent_joins(&pod, &namespace.name, dkron_cluster).with_context(|| pod.to_string())?;
     }
     Ok(())
@@ -83,23 +83,27 @@ fn ensure_agents_join(namespace: &Namespace, count: usize, dkron_cluster: &str) 
 fn ensure_agent_joins(pod: &Value, namespace: &str, dkron_cluster: &str) -> Result<()> {
     let metadata = &pod["metadata"];
     let spec = &pod["spec"];
-    ensure!(is_injected(pod), "the pod is not injected");
-    let container = named(&spec["containers"], "dkron");
-    same("the command", &container["command"], json!([path::WRAPPER, "run", "--", "/usr/local/bin/dkron"]))?;
+    ensure!(is_injected_pod(pod), "the pod is not injected");
+    let container = find_named(&spec["containers"], "dkron");
+    ensure_json_eq("the command", &container["command"], json!([path::WRAPPER, "run", "--", "/usr/local/bin/dkron"]))?;
     let discovery =
         format!("provider=k8s namespace={namespace} label_selector=\"{}={dkron_cluster}\"", label::SERVER_OF);
-    same("the join address", variable(container, env::DKRON_RETRY_JOIN), discovery)?;
-    same("the cluster name", variable(container, env::CLUSTER), dkron_cluster)?;
-    same("the role", variable(container, env::ROLE), "agent")?;
-    same("the ServiceAccount", &spec["serviceAccountName"], AGENT_ACCOUNT)?;
-    same("the list of init containers", &json!(names(&spec["initContainers"])), json!([injected::INSTALL]))?;
+    ensure_json_eq("the join address", env_value(container, env::DKRON_RETRY_JOIN), discovery)?;
+    ensure_json_eq("the cluster name", env_value(container, env::CLUSTER), dkron_cluster)?;
+    ensure_json_eq("the role", env_value(container, env::ROLE), "agent")?;
+    ensure_json_eq("the ServiceAccount", &spec["serviceAccountName"], AGENT_ACCOUNT)?;
+    ensure_json_eq(
+        "the list of init containers",
+        &json!(item_names(&spec["initContainers"])),
+        json!([injected::INSTALL_CONTAINER]),
+    )?;
 
     // An agent's dkron lists the server pods itself, so unlike a server's dkron it keeps the ServiceAccount token.
     let mounts = container["volumeMounts"].as_array().into_iter().flatten();
-    let token_mounts = mounts.filter(|mount| mount["mountPath"] == path::SERVICE_ACCOUNT).count();
+    let token_mounts = mounts.filter(|mount| mount["mountPath"] == path::SERVICE_ACCOUNT_DIR).count();
     ensure!(token_mounts == 1, "dkron has {token_mounts} token mounts, expected 1");
 
     // An agent must not look like a server, or other pods would discover it as one.
-    same("the server-of label", &metadata["labels"][label::SERVER_OF], Value::Null)?;
-    same("the initial cluster size", &metadata["annotations"][annotation::INITIAL_CLUSTER_SIZE], Value::Null)
+    ensure_json_eq("the server-of label", &metadata["labels"][label::SERVER_OF], Value::Null)?;
+    ensure_json_eq("the initial cluster size", &metadata["annotations"][annotation::INITIAL_CLUSTER_SIZE], Value::Null)
 }

@@ -5,8 +5,8 @@
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
-use crate::cluster::{CONTROLLERS_ACT_WITHIN, Cluster};
-use crate::look::is_injected;
+use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
+use crate::inspect::is_injected_pod;
 use crate::namespace::Namespace;
 use crate::wait::wait_until;
 
@@ -28,7 +28,7 @@ const CONTAINER_RULES: [&str; 3] = [
 
 /// The policy accepts an injected server pod, and a pod made from the webhook Deployment's template.
 pub fn injected_pods_and_webhook_pods_are_accepted(cluster: &Cluster) -> Result<()> {
-    let namespace = cluster.opted_in("assigned")?;
+    let namespace = cluster.new_opted_in_namespace("assigned")?;
     let name = format!("restricted-v2-{}", namespace.name);
     let all_containers = "(object.spec.containers + object.spec.?initContainers.orValue([]))";
     let container_rules = CONTAINER_RULES.iter().map(|rule| format!("{all_containers}.all(c, {rule})"));
@@ -61,12 +61,12 @@ pub fn injected_pods_and_webhook_pods_are_accepted(cluster: &Cluster) -> Result<
 fn ensure_pods_are_accepted(cluster: &Cluster, namespace: &Namespace) -> Result<()> {
     let server_pod = SERVER_POD.replace("namespace: team, ", "");
     let pod_with_wrong_user = server_pod.replace("runAsUser: 1000920000", "runAsUser: 1000");
-    wait_until("the admission policy to take effect", CONTROLLERS_ACT_WITHIN, || {
+    wait_until("the admission policy to take effect", CONTROLLER_TIMEOUT, || {
         let dry_run = namespace.kubectl.apply(&pod_with_wrong_user, &["--dry-run=server"])?;
         Ok((!dry_run.status.success() && dry_run.stderr.contains("restricted-v2")).then_some(()))
     })?;
     namespace.apply(&server_pod)?;
-    ensure!(is_injected(&namespace.get("pod", "trial-0")?), "the server pod is not injected");
+    ensure!(is_injected_pod(&namespace.get("pod", "trial-0")?), "the server pod is not injected");
 
     let deployment = cluster.installation().objects.iter().find(|object| object["kind"] == "Deployment");
     let deployment = deployment.context("the manifests contain no Deployment")?;

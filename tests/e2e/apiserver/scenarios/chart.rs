@@ -11,7 +11,7 @@ use super::rendered::{manifests_objects, manifests_yaml};
 use crate::cluster::Cluster;
 use crate::corpus;
 use crate::helm::{CHART, Helm};
-use crate::installed::{Objects, by_name, compare, live, normal};
+use crate::installed_objects::{ObjectsByName, compare, fetch_live, index_by_name, normalize};
 
 /// The name of the chart, the release and the default namespace.
 const DKRON_HA: &str = "dkron-ha";
@@ -83,7 +83,7 @@ pub fn monitoring_objects_match_kustomize(cluster: &Cluster) -> Result<()> {
     let rendered = cluster.helm()?.template(DKRON_HA, &[values])?;
     let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/monitoring");
     let kustomized = cluster.kubectl().run(&["kustomize", directory], None)?.ok()?.stdout;
-    let expected = corpus::objects(kustomized.replace(":8947", ":7000").as_bytes())?;
+    let expected = corpus::parse_objects(kustomized.replace(":8947", ":7000").as_bytes())?;
     ensure!(expected.len() == 4, "deploy/monitoring has {} objects, expected 4", expected.len());
     let missing: Vec<_> = expected.iter().filter(|object| !rendered.contains(object)).collect();
     ensure!(missing.is_empty(), "the chart lacks these objects: {missing:?}");
@@ -93,7 +93,7 @@ pub fn monitoring_objects_match_kustomize(cluster: &Cluster) -> Result<()> {
 /// With the user's own certificates, the `caBundle` value sets the CA that the API server trusts. The result equals
 /// that of `--cert-dir`, except that the chart leaves it to the user to create the TLS Secret.
 pub fn ca_bundle_value_matches_the_cert_dir_flag(cluster: &Cluster) -> Result<()> {
-    let cert_dir = &cluster.installation().certificates;
+    let cert_dir = &cluster.installation().cert_dir;
     let ca_file = cert_dir.join("ca.crt");
     let ca_bundle_flag = format!("--set-file=caBundle={}", ca_file.display());
     let from_chart = render_chart(&cluster.helm()?, DKRON_HA, &["--set=certificates=files", &ca_bundle_flag])?;
@@ -139,7 +139,7 @@ pub fn passes_lint_and_rejects_invalid_values(cluster: &Cluster) -> Result<()> {
         "image.digest=sha256:12",
         "caBundle=LS0tLS1",
     ] {
-        let error = helm.run(&["template", DKRON_HA, CHART, "--set", invalid_value])?.refused()?;
+        let error = helm.run(&["template", DKRON_HA, CHART, "--set", invalid_value])?.expect_failure()?;
         ensure!(
             error.contains("values don't meet the specifications of the schema"),
             "{invalid_value} was rejected, but not by the schema: {error}"
@@ -152,7 +152,7 @@ pub fn passes_lint_and_rejects_invalid_values(cluster: &Cluster) -> Result<()> {
 /// its values affect, and keeps the `caBundle`. A rollback reverts the upgrade, and an uninstall leaves no objects.
 pub fn release_installs_upgrades_rolls_back_and_uninstalls(cluster: &Cluster) -> Result<()> {
     let helm = cluster.helm()?;
-    let kubectl = cluster.bare()?.kubectl();
+    let kubectl = cluster.bare_control_plane()?.kubectl();
     kubectl.apply(&manifests_yaml(&[])?, &[])?.ok()?;
     let mut from_kubectl = stored_installation(kubectl)?;
     from_kubectl.remove("Namespace dkron-ha");
@@ -161,8 +161,8 @@ pub fn release_installs_upgrades_rolls_back_and_uninstalls(cluster: &Cluster) ->
     let run_helm =
         |command: &[&str], values: &[&str]| helm.run(&[command, &["--namespace", DKRON_HA], values].concat())?.ok();
     let stored_release = |values: &[&str]| {
-        let stored = live(kubectl, &helm.template(DKRON_HA, values)?)?;
-        anyhow::Ok(by_name(&stored.into_iter().map(normal).collect::<Vec<_>>()))
+        let stored = fetch_live(kubectl, &helm.template(DKRON_HA, values)?)?;
+        anyhow::Ok(index_by_name(&stored.into_iter().map(normalize).collect::<Vec<_>>()))
     };
     run_helm(&["install", DKRON_HA, CHART, "--create-namespace"], &[])?;
     let differences = compare(&stored_release(&[])?, &from_kubectl);
@@ -194,19 +194,19 @@ pub fn release_installs_upgrades_rolls_back_and_uninstalls(cluster: &Cluster) ->
 
     disable_admission(kubectl)?;
     run_helm(&["uninstall", DKRON_HA, "--wait"], &[])?;
-    let remaining = live(kubectl, &helm.template(DKRON_HA, &[])?)?;
+    let remaining = fetch_live(kubectl, &helm.template(DKRON_HA, &[])?)?;
     ensure!(remaining.is_empty(), "helm uninstall left these objects: {remaining:?}");
     // Helm does not delete the namespace.
     uninstall(kubectl)
 }
 
-fn render_chart(helm: &Helm, namespace: &str, values: &[&str]) -> Result<Objects> {
-    Ok(by_name(&sort_container_args(helm.template(namespace, values)?)))
+fn render_chart(helm: &Helm, namespace: &str, values: &[&str]) -> Result<ObjectsByName> {
+    Ok(index_by_name(&sort_container_args(helm.template(namespace, values)?)))
 }
 
 /// The objects that `dkron-ha manifests` prints, without the Namespace.
-fn render_manifests(flags: &[&str]) -> Result<Objects> {
-    let mut objects = by_name(&sort_container_args(manifests_objects(flags)?));
+fn render_manifests(flags: &[&str]) -> Result<ObjectsByName> {
+    let mut objects = index_by_name(&sort_container_args(manifests_objects(flags)?));
     objects.retain(|name, _| !name.starts_with("Namespace "));
     Ok(objects)
 }

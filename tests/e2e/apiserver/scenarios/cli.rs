@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 use super::samples::SERVERS;
 use crate::cluster::Cluster;
 use crate::command::Output;
+use crate::inspect::is_injected_pod;
 use crate::kubectl::Kubectl;
-use crate::look::is_injected;
 use crate::namespace::Namespace;
 use crate::program::dkron_ha;
 
@@ -22,7 +22,7 @@ fn run_cli(kubectl: &Kubectl, arguments: &[&str]) -> Result<Output> {
 /// The command takes the original values from the status annotation, which must survive `kubectl replace`. If that
 /// annotation is missing, it falls back on kubectl's last applied configuration.
 pub fn uninject_restores_the_original_set(cluster: &Cluster) -> Result<()> {
-    let not_opted_in = cluster.namespace("uninject", &[])?;
+    let not_opted_in = cluster.new_namespace("uninject", &[])?;
     not_opted_in.apply(SERVERS)?;
     let mut expected_spec = not_opted_in.get("statefulset", "dkron")?["spec"].take();
     let remaining_changes = json!({
@@ -34,11 +34,11 @@ pub fn uninject_restores_the_original_set(cluster: &Cluster) -> Result<()> {
     let replace_set = ["replace", "-f", "-"];
     let remove_status_annotation = ["annotate", "statefulset/dkron", "dkron-ha.io/status-"];
     for (command, has_status_annotation) in [(replace_set, true), (remove_status_annotation, false)] {
-        let namespace = cluster.opted_in("uninject")?;
+        let namespace = cluster.new_opted_in_namespace("uninject")?;
         namespace.apply(SERVERS)?;
         let stdin = (command == replace_set).then_some(SERVERS);
         namespace.kubectl.run(&command, stdin)?.ok()?;
-        namespace.pods("dkron", 3)?;
+        namespace.wait_for_pods("dkron", 3)?;
         uninject_and_verify(&namespace, has_status_annotation, &expected_spec)?;
     }
     Ok(())
@@ -47,9 +47,9 @@ pub fn uninject_restores_the_original_set(cluster: &Cluster) -> Result<()> {
 fn uninject_and_verify(namespace: &Namespace, has_status_annotation: bool, expected_spec: &Value) -> Result<()> {
     run_cli(&namespace.kubectl, &["uninject", "dkron", "--dry-run"])?.ok()?;
     // The StatefulSet has no `--retry-join`, so the command refuses to run without `--force`.
-    let error = run_cli(&namespace.kubectl, &["uninject", "dkron"])?.refused()?;
+    let error = run_cli(&namespace.kubectl, &["uninject", "dkron"])?.expect_failure()?;
     ensure!(error.contains("--force"), "the error does not mention --force: {error}");
-    let before = namespace.observed_set("dkron")?;
+    let before = namespace.wait_for_observed_set("dkron")?;
     ensure!(before["metadata"]["generation"] == 1, "the dry run or the refused command changed the StatefulSet");
     ensure!(
         before["metadata"]["annotations"]["dkron-ha.io/status"].is_string() == has_status_annotation,
@@ -67,8 +67,11 @@ fn uninject_and_verify(namespace: &Namespace, has_status_annotation: bool, expec
     ensure!(difference.is_empty(), "the uninjected spec differs from the expected one: {difference}");
 
     namespace.run(&["scale", "statefulset/dkron", "--replicas=4"])?;
-    ensure!(!namespace.pods("dkron", 4)?.iter().all(is_injected), "a pod created after uninject is injected");
-    let error = run_cli(&namespace.kubectl, &["uninject", "dkron"])?.refused()?;
+    ensure!(
+        !namespace.wait_for_pods("dkron", 4)?.iter().all(is_injected_pod),
+        "a pod created after uninject is injected"
+    );
+    let error = run_cli(&namespace.kubectl, &["uninject", "dkron"])?.expect_failure()?;
     ensure!(error.contains("is not injected"), "a second uninject failed for an unexpected reason: {error}");
     Ok(())
 }
@@ -76,7 +79,7 @@ fn uninject_and_verify(namespace: &Namespace, has_status_annotation: bool, expec
 /// `dkron-ha check` exits with 0 if all checks pass and with 1 if one fails. A check that the user lacks the permission
 /// to run is reported as unknown, with exit code 3.
 pub fn check_distinguishes_failed_from_unknown(cluster: &Cluster) -> Result<()> {
-    let namespace = cluster.opted_in("check")?;
+    let namespace = cluster.new_opted_in_namespace("check")?;
     let admin = cluster.kubectl();
     let token = namespace.run(&["create", "token", "default"])?.stdout;
     let unprivileged = namespace.kubectl.with_token(token.trim())?;

@@ -10,8 +10,8 @@ use dkron_ha::common::names::object::{AGENT_ACCOUNT, CONTROLLER, INSTALLATION, S
 use serde_json::{Value, json};
 
 use super::samples::{SERVERS, server_pod, servers_with_name};
-use crate::cluster::{CONTROLLERS_ACT_WITHIN, Cluster};
-use crate::look::is_injected;
+use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
+use crate::inspect::is_injected_pod;
 use crate::namespace::Namespace;
 use crate::wait::wait_until;
 use crate::webhook::Webhook;
@@ -39,9 +39,9 @@ pub fn one_apply_creates_a_complete_cluster(cluster: &Cluster) -> Result<()> {
     let servers = SERVERS.replace("  name: dkron\n", &format!("  name: dkron\n  namespace: {name}\n"));
     cluster.kubectl().apply(&format!("{}\n---{servers}", labelled_namespace_manifest(name)), &[])?.ok()?;
     let namespace = Namespace { kubectl: cluster.kubectl().in_namespace(name)?, name: name.to_owned() };
-    let pods = namespace.pods("dkron", 3)?;
+    let pods = namespace.wait_for_pods("dkron", 3)?;
     let elapsed = started.elapsed();
-    ensure!(pods.iter().all(is_injected), "not all pods are injected: {pods:?}");
+    ensure!(pods.iter().all(is_injected_pod), "not all pods are injected: {pods:?}");
     for pod in &pods {
         ensure!(pod["spec"]["serviceAccountName"] == SERVER_ACCOUNT, "the pod has the wrong ServiceAccount: {pod}");
     }
@@ -52,11 +52,11 @@ pub fn one_apply_creates_a_complete_cluster(cluster: &Cluster) -> Result<()> {
         let owner_uid = &object["metadata"]["ownerReferences"][0]["uid"];
         ensure!(owner_uid == set_uid, "the StatefulSet does not own this object: {object}");
     }
-    wait_until("an Event that lists the created objects", CONTROLLERS_ACT_WITHIN, || {
+    wait_until("an Event that lists the created objects", CONTROLLER_TIMEOUT, || {
         let description = namespace.run(&["describe", "statefulset", "dkron"])?.stdout;
         Ok(description.contains("created Service dkron-peers, Service dkron-leader, PodDisruptionBudget").then_some(()))
     })?;
-    cluster.note(format!(
+    cluster.add_summary_note(format!(
         "one `kubectl apply` of a namespace and a plain StatefulSet created three injected pods in {:.2} s",
         elapsed.as_secs_f64()
     ));
@@ -71,7 +71,7 @@ pub fn bare_pod_waits_for_its_service_account(cluster: &Cluster) -> Result<()> {
         let pod = server_pod("x-0").replace("  name: x-0\n", &format!("  name: x-0\n  namespace: {name}\n"));
         cluster.kubectl().apply(&format!("{}\n---{pod}", labelled_namespace_manifest(&name)), &[])?.ok()?;
         let stored = cluster.kubectl().get_json("pod", &name, "x-0")?;
-        ensure!(is_injected(&stored), "the pod is not injected: {stored}");
+        ensure!(is_injected_pod(&stored), "the pod is not injected: {stored}");
     }
     Ok(())
 }
@@ -87,7 +87,7 @@ pub fn restores_deleted_and_modified_objects(cluster: &Cluster) -> Result<()> {
     wait_for_all_managed(&namespace)?;
     let patch = json!({"spec": {"publishNotReadyAddresses": false}}).to_string();
     namespace.run(&["patch", "service", "dkron-peers", "--type=merge", "-p", &patch])?;
-    wait_until("the change to the Service to be reverted", CONTROLLERS_ACT_WITHIN, || {
+    wait_until("the change to the Service to be reverted", CONTROLLER_TIMEOUT, || {
         let service = namespace.get("service", "dkron-peers")?;
         Ok((service["spec"]["publishNotReadyAddresses"] == true).then_some(()))
     })
@@ -110,9 +110,9 @@ pub fn does_not_modify_user_objects(cluster: &Cluster) -> Result<()> {
     )?;
     let service_before = namespace.get("service", "dkron-peers")?;
     namespace.apply(SERVERS)?;
-    namespace.pods("dkron", 3)?;
+    namespace.wait_for_pods("dkron", 3)?;
     wait_for_managed(&namespace, "service", "dkron-leader")?;
-    let description = wait_until("a ServiceCannotWork Event", CONTROLLERS_ACT_WITHIN, || {
+    let description = wait_until("a ServiceCannotWork Event", CONTROLLER_TIMEOUT, || {
         let description = namespace.run(&["describe", "statefulset", "dkron"])?.stdout;
         Ok(description.contains("ServiceCannotWork").then_some(description))
     })?;
@@ -133,7 +133,7 @@ pub fn cleans_up_after_opt_out(cluster: &Cluster) -> Result<()> {
     let namespace = new_controller_managed_namespace(cluster, "controller-cleanup")?;
     namespace.apply(SERVERS)?;
     namespace.apply("apiVersion: v1\nkind: ServiceAccount\nmetadata: {name: user-owned}\n")?;
-    namespace.pods("dkron", 3)?;
+    namespace.wait_for_pods("dkron", 3)?;
     wait_for_all_managed(&namespace)?;
     namespace.opt_out()?;
     thread::sleep(QUIET_PERIOD);
@@ -142,7 +142,7 @@ pub fn cleans_up_after_opt_out(cluster: &Cluster) -> Result<()> {
     }
     namespace.run(&["delete", "statefulset", "dkron"])?;
     let selector = format!("{MANAGED_BY}={CONTROLLER}");
-    wait_until("all managed objects to be deleted", CONTROLLERS_ACT_WITHIN, || {
+    wait_until("all managed objects to be deleted", CONTROLLER_TIMEOUT, || {
         let kinds = "serviceaccounts,rolebindings,services,poddisruptionbudgets";
         let remaining = namespace.run(&["get", kinds, "-l", &selector, "-o", "name"])?.stdout;
         Ok(remaining.trim().is_empty().then_some(()))
@@ -154,14 +154,14 @@ pub fn cleans_up_after_opt_out(cluster: &Cluster) -> Result<()> {
 /// A StatefulSet that is older than its namespace's opt-in gets one Event, which explains how to inject it. Another
 /// reconcile does not repeat the Event, and a StatefulSet that is opted out gets none.
 pub fn warns_once_about_a_set_created_before_opt_in(cluster: &Cluster) -> Result<()> {
-    let namespace = cluster.namespace("controller-before", &[])?;
+    let namespace = cluster.new_namespace("controller-before", &[])?;
     namespace.apply(SERVERS)?;
     let opted_out =
         servers_with_name("opted-out").replace("      labels: {app", "      labels: {dkron-ha.io/inject: 'false', app");
     namespace.apply(&opted_out)?;
     namespace.opt_in()?;
     let list_events = || namespace.run(&["get", "events", "--field-selector=reason=NotInjected", "-o", "json"])?.json();
-    let events = wait_until("a NotInjected Event", CONTROLLERS_ACT_WITHIN, || {
+    let events = wait_until("a NotInjected Event", CONTROLLER_TIMEOUT, || {
         Ok(list_events()?["items"].as_array().filter(|events| !events.is_empty()).cloned())
     })?;
     // Changing the namespace triggers another reconcile.
@@ -184,20 +184,20 @@ pub fn warns_once_about_a_set_created_before_opt_in(cluster: &Cluster) -> Result
 pub fn only_one_replica_holds_the_lease(cluster: &Cluster) -> Result<()> {
     let first_holder = lease_holder(cluster)?;
     let installation = cluster.installation();
-    let second_replica = Webhook::start(&installation.certificates, &installation.kubeconfig)?;
+    let second_replica = Webhook::start(&installation.cert_dir, &installation.kubeconfig)?;
     thread::sleep(QUIET_PERIOD);
     ensure!(lease_holder(cluster)? == first_holder, "the second replica took the Lease from a running replica");
     let takeover_time = cluster.webhook().while_down(|| {
         let stopped_at = Instant::now();
-        wait_until("the second replica to acquire the Lease", CONTROLLERS_ACT_WITHIN, || {
+        wait_until("the second replica to acquire the Lease", CONTROLLER_TIMEOUT, || {
             Ok((lease_holder(cluster)? != first_holder).then_some(()))
         })?;
-        let namespace = cluster.namespace("controller-second", &[(INJECTION, INJECTION_ENABLED)])?;
+        let namespace = cluster.new_namespace("controller-second", &[(INJECTION, INJECTION_ENABLED)])?;
         wait_for_managed(&namespace, "serviceaccount", SERVER_ACCOUNT)?;
         Ok(stopped_at.elapsed())
     })?;
     drop(second_replica);
-    cluster.note(format!(
+    cluster.add_summary_note(format!(
         "a second replica took over as the controller {:.2} s after the first one exited",
         takeover_time.as_secs_f64()
     ));
@@ -206,7 +206,7 @@ pub fn only_one_replica_holds_the_lease(cluster: &Cluster) -> Result<()> {
 
 /// Creates a namespace that is labelled for injection, and leaves it to the controller to create its service accounts.
 pub fn new_controller_managed_namespace(cluster: &Cluster, prefix: &str) -> Result<Namespace> {
-    let namespace = cluster.namespace(prefix, &[(INJECTION, INJECTION_ENABLED)])?;
+    let namespace = cluster.new_namespace(prefix, &[(INJECTION, INJECTION_ENABLED)])?;
     wait_for_managed(&namespace, "serviceaccount", SERVER_ACCOUNT)?;
     namespace.wait_until_opted_in()?;
     Ok(namespace)
@@ -231,7 +231,7 @@ fn wait_for_managed(namespace: &Namespace, kind: &str, name: &str) -> Result<()>
         let metadata = &object["metadata"];
         metadata["deletionTimestamp"].is_null() && metadata["labels"][MANAGED_BY] == CONTROLLER
     };
-    wait_until(&format!("the controller to create {kind} {name}"), CONTROLLERS_ACT_WITHIN, || {
+    wait_until(&format!("the controller to create {kind} {name}"), CONTROLLER_TIMEOUT, || {
         Ok(namespace.kubectl.find(kind, &namespace.name, name)?.filter(is_live_and_managed).map(drop))
     })
 }

@@ -7,7 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-use dkron_ha::cli::offline::pods_of;
+use dkron_ha::cli::offline::pods_for_workload;
 use dkron_ha::common::names::object::{AGENT_ACCOUNT, SERVER_ACCOUNT};
 use serde_json::{Value, json};
 
@@ -15,7 +15,7 @@ use super::normalize::normalize_injected;
 use crate::cluster::Cluster;
 use crate::command::Output;
 use crate::corpus::{self, command_for};
-use crate::difference::differences;
+use crate::json_diff::differences;
 use crate::kubectl::Kubectl;
 use crate::namespace::Namespace;
 use crate::program::dkron_ha;
@@ -46,13 +46,13 @@ struct Workload {
 /// have the same codes. The webhook must also patch as many objects as `inject` changes, which shows that the webhook
 /// configuration's match conditions filter out nothing that needs injection.
 pub fn webhook_and_inject_command_agree(cluster: &Cluster) -> Result<()> {
-    let namespace = cluster.opted_in("corpus")?;
-    let files = corpus::files()?;
+    let namespace = cluster.new_opted_in_namespace("corpus")?;
+    let files = corpus::valid_files()?;
     for name in corpus::namespaces(&files)? {
         prepare_namespace(cluster, &name)?;
     }
     let excluded_namespace = cluster.ensure_namespace(EXCLUDED_NAMESPACE)?;
-    cluster.create_accounts(EXCLUDED_NAMESPACE)?;
+    cluster.create_service_accounts(EXCLUDED_NAMESPACE)?;
 
     let mut cases = Vec::new();
     let mut failures = Vec::new();
@@ -72,7 +72,9 @@ pub fn webhook_and_inject_command_agree(cluster: &Cluster) -> Result<()> {
     }
     let object_count: usize = cases.iter().map(|case| case.from_api_server.len()).sum();
     let case_count = cases.len();
-    cluster.note(format!("corpus: compared {object_count} StatefulSets and pods of {case_count} files and workloads"));
+    cluster.add_summary_note(format!(
+        "corpus: compared {object_count} StatefulSets and pods of {case_count} files and workloads"
+    ));
     failures.extend(compare_objects(&excluded_namespace.kubectl, cases)?);
     ensure!(failures.is_empty(), "{} mismatches:\n{}", failures.len(), failures.join("\n"));
     Ok(())
@@ -85,7 +87,7 @@ fn file_name(file: &Path) -> String {
 /// Creates a namespace with its service accounts, and opts it in unless it is a system namespace.
 fn prepare_namespace(cluster: &Cluster, name: &str) -> Result<()> {
     let namespace = cluster.ensure_namespace(name)?;
-    cluster.create_accounts(name)?;
+    cluster.create_service_accounts(name)?;
     if name.starts_with("kube-") {
         return Ok(());
     }
@@ -99,7 +101,7 @@ fn run_file(cluster: &Cluster, namespace: &Namespace, file: &Path) -> Result<Cas
     let file_flag = format!("--filename={}", file.display());
     let dry_run = || namespace.kubectl.run(&["create", "--dry-run=server", "-o=json", validate_flag, &file_flag], None);
     let inject_output = dkron_ha(&["inject", "-n", &namespace.name, &file_flag], "")?;
-    compare_outcomes(cluster, &corpus::objects(&fs::read(file)?)?, dry_run, &inject_output, file_name(file))
+    compare_outcomes(cluster, &corpus::parse_objects(&fs::read(file)?)?, dry_run, &inject_output, file_name(file))
 }
 
 /// Passes the pods, as one List, to both kubectl and `dkron-ha inject`.
@@ -119,7 +121,7 @@ fn compare_outcomes(
     inject_output: &Output,
     title: String,
 ) -> Result<Case> {
-    let (kubectl_output, counts) = cluster.webhook().counting(dry_run)?;
+    let (kubectl_output, counts) = cluster.webhook().count_during(dry_run)?;
     let inject_codes = find_codes(&inject_output.stderr);
     let webhook_codes = find_codes(&kubectl_output.stderr);
     ensure!(
@@ -132,12 +134,12 @@ fn compare_outcomes(
     );
 
     let inputs: Vec<_> = inputs.iter().filter(|object| is_pod_or_stateful_set(object)).collect();
-    let mut from_inject = corpus::objects(inject_output.stdout.as_bytes())?;
+    let mut from_inject = corpus::parse_objects(inject_output.stdout.as_bytes())?;
     from_inject.retain(is_pod_or_stateful_set);
     let rejected = inputs.len() - from_inject.len();
     let changed = from_inject.iter().filter(|object| !inputs.contains(object)).count();
-    let patched_by_webhook = counts.with(&[("outcome", "patched")]);
-    let rejected_by_webhook = counts.with(&[("outcome", "rejected")]);
+    let patched_by_webhook = counts.matching(&[("outcome", "patched")]);
+    let rejected_by_webhook = counts.matching(&[("outcome", "rejected")]);
     ensure!(
         patched_by_webhook == changed as u64 && rejected_by_webhook == rejected as u64,
         "inject changed {changed} objects and rejected {rejected}, but the webhook counted: {counts}"
@@ -207,7 +209,7 @@ fn collect_workloads(files: &[PathBuf], cases: &[Case]) -> Result<Vec<Workload>>
         }
     }
     for file in files {
-        for object in corpus::objects(&fs::read(file)?)?.iter().filter(|object| !is_pod_or_stateful_set(object)) {
+        for object in corpus::parse_objects(&fs::read(file)?)?.iter().filter(|object| !is_pod_or_stateful_set(object)) {
             add(&file_name(file), object);
         }
     }
@@ -216,7 +218,7 @@ fn collect_workloads(files: &[PathBuf], cases: &[Case]) -> Result<Vec<Workload>>
 
 /// Builds the first and the last pod of a workload. The pods between them differ only in their ordinal.
 fn first_and_last_pod(workload: &Value) -> Vec<Value> {
-    let mut pods = pods_of(workload);
+    let mut pods = pods_for_workload(workload);
     if pods.len() > 2 {
         pods.drain(1..pods.len() - 1);
     }

@@ -8,18 +8,18 @@ use serde_json::Value;
 
 use super::samples::{SERVERS, WEB_SET, agent_deployment, server_pod, web_pod};
 use crate::cluster::Cluster;
-use crate::look::is_untouched;
+use crate::inspect::is_untouched;
 use crate::namespace::Namespace;
 
 /// dkron workloads are not sent if their namespace lacks the injection label, or if that label has another value.
 pub fn skips_namespaces_that_are_not_opted_in(cluster: &Cluster) -> Result<()> {
     for labels in [&[][..], &[(INJECTION, "disabled")]] {
-        let namespace = cluster.namespace("not-opted-in", labels)?;
+        let namespace = cluster.new_namespace("not-opted-in", labels)?;
         ensure_no_admission_requests(cluster, || {
             namespace.apply(&format!("{SERVERS}---{}---{}", server_pod("x-0"), agent_deployment("{}")))?;
             // Only `x-0` and `dkron-0` exist, because with `OrderedReady`, `dkron-1` waits for `dkron-0` to be ready.
-            ensure_untouched(&namespace.pods("dkron", 2)?)?;
-            ensure_untouched(&namespace.pods("agents", 2)?)?;
+            ensure_untouched(&namespace.wait_for_pods("dkron", 2)?)?;
+            ensure_untouched(&namespace.wait_for_pods("agents", 2)?)?;
             namespace.run(&["set", "image", "statefulset/dkron", "dkron=dkron/dkron:4.0.8"])?;
             ensure_untouched(&[namespace.get("statefulset", "dkron")?])
         })?;
@@ -29,31 +29,31 @@ pub fn skips_namespaces_that_are_not_opted_in(cluster: &Cluster) -> Result<()> {
 
 /// In an opted-in namespace, workloads that do not run dkron are not sent.
 pub fn skips_workloads_other_than_dkron(cluster: &Cluster) -> Result<()> {
-    let namespace = cluster.opted_in("not-dkron")?;
+    let namespace = cluster.new_opted_in_namespace("not-dkron")?;
     ensure_no_admission_requests(cluster, || {
         namespace.apply(&format!("{WEB_SET}---{}", web_pod("standalone")))?;
         namespace.run(&["create", "deployment", "front", "--image=registry.example/dkron-exporter:1"])?;
         namespace.run(&["set", "image", "statefulset/web", "web=registry.example/web:2"])?;
-        ensure_untouched(&namespace.pods("web", 1)?)?;
-        ensure_untouched(&namespace.pods("front", 1)?)?;
+        ensure_untouched(&namespace.wait_for_pods("web", 1)?)?;
+        ensure_untouched(&namespace.wait_for_pods("front", 1)?)?;
         ensure_untouched(&[namespace.get("statefulset", "web")?, namespace.get("pod", "standalone")?])
     })?;
     // Send one dkron pod, to show that the counts would have revealed a request.
-    let (_, counts) = cluster.webhook().counting(|| namespace.apply(&server_pod("x-0")))?;
+    let (_, counts) = cluster.webhook().count_during(|| namespace.apply(&server_pod("x-0")))?;
     ensure!(counts.total() == 1, "expected one admission request: {counts}");
     Ok(())
 }
 
 /// A pod with the opt-out label is not sent, and neither is a StatefulSet that has it on itself and on its template.
 pub fn skips_opted_out_objects(cluster: &Cluster) -> Result<()> {
-    let namespace = cluster.opted_in("opted-out")?;
+    let namespace = cluster.new_opted_in_namespace("opted-out")?;
     let opt_out = |manifest: &str| {
         manifest.replace("labels: {app: dkron}", &format!("labels: {{app: dkron, {INJECT}: 'false'}}"))
     };
     ensure_no_admission_requests(cluster, || {
         namespace.apply(&format!("{}---{}", opt_out(SERVERS), opt_out(&server_pod("x-0"))))?;
         namespace.run(&["set", "image", "statefulset/dkron", "dkron=dkron/dkron:4.0.8"])?;
-        let pods = namespace.pods("dkron", 2)?;
+        let pods = namespace.wait_for_pods("dkron", 2)?;
         let set = namespace.get("statefulset", "dkron")?;
         for object in pods.into_iter().chain([set]) {
             ensure_untouched(&[without_opt_out_label(object)])?;
@@ -71,7 +71,7 @@ pub fn skips_system_namespaces(cluster: &Cluster) -> Result<()> {
         let namespace = Namespace { name: name.to_owned(), kubectl: kubectl.in_namespace(name)? };
         ensure_no_admission_requests(cluster, || {
             namespace.apply(&format!("{SERVERS}---{}", server_pod("x-0")))?;
-            ensure_untouched(&namespace.pods("dkron", 2)?)?;
+            ensure_untouched(&namespace.wait_for_pods("dkron", 2)?)?;
             ensure_untouched(&[namespace.get("statefulset", "dkron")?])?;
             namespace.run(&["delete", "statefulset/dkron", "pod/x-0"])
         })?;
@@ -82,7 +82,7 @@ pub fn skips_system_namespaces(cluster: &Cluster) -> Result<()> {
 
 /// Mirror pods are not sent. Injecting one would have no effect, because the kubelet runs its static pod from a file.
 pub fn skips_mirror_pods(cluster: &Cluster) -> Result<()> {
-    let namespace = cluster.opted_in("mirror")?;
+    let namespace = cluster.new_opted_in_namespace("mirror")?;
     let mirror_pod = server_pod("dkron-node-1")
         .replace("labels:", &format!("annotations: {{{}: '1d0a6b5c'}}\n  labels:", annotation::MIRROR_POD))
         .replace("spec:", "spec:\n  nodeName: node-1");
@@ -94,7 +94,7 @@ pub fn skips_mirror_pods(cluster: &Cluster) -> Result<()> {
 
 /// Runs `action`, and fails if the webhook receives any admission request meanwhile.
 fn ensure_no_admission_requests<T>(cluster: &Cluster, action: impl FnOnce() -> Result<T>) -> Result<()> {
-    let (_, counts) = cluster.webhook().counting(action)?;
+    let (_, counts) = cluster.webhook().count_during(action)?;
     ensure!(counts.total() == 0, "expected no admission requests: {counts}");
     Ok(())
 }

@@ -8,34 +8,34 @@ use serde_json::{Value, json};
 
 use super::rendered::manifests_objects;
 use super::samples::{SERVERS, server_pod};
-use crate::cluster::{CONTROLLERS_ACT_WITHIN, Cluster};
-use crate::look::{is_injected, is_untouched};
+use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
+use crate::inspect::{is_injected_pod, is_untouched};
 use crate::wait::wait_until;
 
 /// While the webhook configuration is missing, a deleted server pod is not recreated, an Event on the StatefulSet gives
 /// the reason, and the other pods are unaffected. Once the configuration is back, the pod is created and injected.
 pub fn blocks_a_server_until_the_webhook_config_is_restored(cluster: &Cluster) -> Result<()> {
-    let namespace = cluster.opted_in("guarded")?;
+    let namespace = cluster.new_opted_in_namespace("guarded")?;
     namespace.apply(SERVERS)?;
-    namespace.pods("dkron", 3)?;
-    cluster.while_unregistered(|| {
+    namespace.wait_for_pods("dkron", 3)?;
+    cluster.without_webhook_config(|| {
         namespace.run(&["delete", "pod/dkron-1"])?;
         let code = SERVER_WITHOUT_WRAPPER.to_string();
         let reports_denial = |event: &Value| {
             event["involvedObject"]["name"] == "dkron"
                 && event["message"].as_str().is_some_and(|message| message.contains(&code))
         };
-        wait_until("an Event that reports the guard's denial", CONTROLLERS_ACT_WITHIN, || {
+        wait_until("an Event that reports the guard's denial", CONTROLLER_TIMEOUT, || {
             let events = namespace.kubectl.list_json("events", &namespace.name)?;
             Ok(events.iter().any(reports_denial).then_some(()))
         })?;
-        for pod in namespace.pods("dkron", 2)? {
-            ensure!(is_injected(&pod), "the pod is not injected: {pod}");
+        for pod in namespace.wait_for_pods("dkron", 2)? {
+            ensure!(is_injected_pod(&pod), "the pod is not injected: {pod}");
         }
         Ok(())
     })?;
-    for pod in namespace.pods("dkron", 3)? {
-        ensure!(is_injected(&pod), "the pod is not injected: {pod}");
+    for pod in namespace.wait_for_pods("dkron", 3)? {
+        ensure!(is_injected_pod(&pod), "the pod is not injected: {pod}");
     }
     Ok(())
 }
@@ -43,18 +43,18 @@ pub fn blocks_a_server_until_the_webhook_config_is_restored(cluster: &Cluster) -
 /// An uninjected server is rejected with `--guard=deny`, accepted with a warning with `--guard=warn`, and accepted
 /// silently with `--guard=off`. A pod with the opt-out label is accepted silently even with `deny`.
 pub fn denies_warns_or_allows_as_configured(cluster: &Cluster) -> Result<()> {
-    let namespace = cluster.opted_in("guarded")?;
+    let namespace = cluster.new_opted_in_namespace("guarded")?;
     let code = SERVER_WITHOUT_WRAPPER.to_string();
     let dry_run = |manifest: &str| namespace.kubectl.apply(manifest, &["--dry-run=server", "-o=json"]);
-    let outcome = cluster.while_unregistered(|| {
-        let error = dry_run(&server_pod("x-0"))?.refused()?;
-        ensure!(error.contains(&SERVER_WITHOUT_WRAPPER.anchor()), "the denial has no documentation link: {error}");
+    let outcome = cluster.without_webhook_config(|| {
+        let error = dry_run(&server_pod("x-0"))?.expect_failure()?;
+        ensure!(error.contains(&SERVER_WITHOUT_WRAPPER.docs_link()), "the denial has no documentation link: {error}");
         let opted_out = server_pod("x-0").replace("labels: {", &format!("labels: {{{INJECT}: 'false', "));
         let accepted = dry_run(&opted_out)?.ok()?;
         ensure!(accepted.stderr.is_empty(), "an opted-out pod caused a warning: {accepted}");
 
         run_on_guard_objects(cluster, "apply", "warn")?;
-        let warned = wait_until("the guard to accept server pods", CONTROLLERS_ACT_WITHIN, || {
+        let warned = wait_until("the guard to accept server pods", CONTROLLER_TIMEOUT, || {
             let output = dry_run(&server_pod("x-0"))?;
             Ok(output.status.success().then_some(output))
         })?;
@@ -66,7 +66,7 @@ pub fn denies_warns_or_allows_as_configured(cluster: &Cluster) -> Result<()> {
 
         ensure!(guard_objects("off")?.is_empty(), "--guard=off still renders guard objects");
         run_on_guard_objects(cluster, "delete", "warn")?;
-        wait_until("the guard's warning to stop", CONTROLLERS_ACT_WITHIN, || {
+        wait_until("the guard's warning to stop", CONTROLLER_TIMEOUT, || {
             let output = dry_run(&server_pod("x-0"))?.ok()?;
             Ok(output.stderr.is_empty().then_some(()))
         })

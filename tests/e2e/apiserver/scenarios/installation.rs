@@ -34,7 +34,7 @@ pub fn reapplying_the_manifests_changes_nothing(cluster: &Cluster) -> Result<()>
         "kubectl reported {reported_objects} of {object_count} objects: {dry_run}"
     );
 
-    let webhook_config = installation.registration(cluster.webhook().port())?.to_string();
+    let webhook_config = installation.webhook_config_for_port(cluster.webhook().port())?.to_string();
     let applied = cluster.kubectl().apply(&webhook_config, &[])?.ok()?;
     ensure!(applied.stdout.ends_with(" unchanged\n"), "the webhook configuration changed: {applied}");
     let diff = cluster.kubectl().run(&["diff", "-f=-"], Some(&webhook_config))?.ok()?;
@@ -45,7 +45,7 @@ pub fn reapplying_the_manifests_changes_nothing(cluster: &Cluster) -> Result<()>
 /// The rendered webhook configuration leaves no field for the API server to default, so a tool that compares it with
 /// the stored one sees no difference.
 pub fn stored_webhook_config_equals_the_rendered_one(cluster: &Cluster) -> Result<()> {
-    let rendered = cluster.installation().registration(cluster.webhook().port())?;
+    let rendered = cluster.installation().webhook_config_for_port(cluster.webhook().port())?;
     let mut stored = cluster.kubectl().get_json("mutatingwebhookconfiguration", "", "dkron-ha")?;
     let metadata = stored["metadata"].as_object_mut().context("the webhook configuration has no metadata")?;
     metadata.retain(|field, _| !SERVER_SET_FIELDS.contains(&field.as_str()));
@@ -58,7 +58,7 @@ pub fn stored_webhook_config_equals_the_rendered_one(cluster: &Cluster) -> Resul
 
 /// Applying the output of `dkron-ha manifests --for-namespace` a second time reports every object as unchanged.
 pub fn reapplying_namespace_objects_changes_nothing(cluster: &Cluster) -> Result<()> {
-    let namespace = cluster.opted_in("accounts")?;
+    let namespace = cluster.new_opted_in_namespace("accounts")?;
     let applied = namespace.apply(&manifests_yaml(&["--for-namespace", &namespace.name])?)?;
     ensure!(
         applied.stdout.lines().count() == 6 && applied.stdout.lines().all(|line| line.ends_with(" unchanged")),

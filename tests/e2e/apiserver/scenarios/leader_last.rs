@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::controller::QUIET_PERIOD;
 use super::samples::SERVERS;
-use crate::cluster::{CONTROLLERS_ACT_WITHIN, Cluster};
+use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
 use crate::namespace::Namespace;
 use crate::wait::wait_until;
 
@@ -43,7 +43,7 @@ pub fn replaces_followers_one_at_a_time_and_the_leader_last(cluster: &Cluster) -
 
     let updated_uids = set.pod_uids()?;
     set.namespace.run(&["scale", "statefulset/dkron", "--replicas=2"])?;
-    set.namespace.pods("dkron", 2)?;
+    set.namespace.wait_for_pods("dkron", 2)?;
     thread::sleep(QUIET_PERIOD);
     ensure!(set.pod_uids()? == updated_uids[..2], "scaling down replaced a remaining pod");
     Ok(())
@@ -77,7 +77,7 @@ pub fn removing_the_annotation_restores_rolling_updates(cluster: &Cluster) -> Re
     set.wait_for_rollout_status("waiting", "dkron-2 is not ready yet")?;
     set.namespace.apply(SERVERS)?;
     set.ensure_update_strategy("RollingUpdate")?;
-    wait_until("the rollout status annotation to be removed", CONTROLLERS_ACT_WITHIN, || {
+    wait_until("the rollout status annotation to be removed", CONTROLLER_TIMEOUT, || {
         Ok((!set.has_rollout_status()?).then_some(()))
     })
 }
@@ -97,12 +97,12 @@ struct LeaderLastSet {
 impl LeaderLastSet {
     /// Applies the StatefulSet, and marks all its pods as ready, with `dkron-1` as the leader.
     fn create(cluster: &Cluster, namespace_prefix: &str) -> Result<Self> {
-        let namespace = cluster.opted_in(namespace_prefix)?;
+        let namespace = cluster.new_opted_in_namespace(namespace_prefix)?;
         let plain_template = "      labels: {app: dkron}\n    spec:";
         let annotated_template = plain_template
             .replace("    spec:", &format!("      annotations: {{{}: leader-last}}\n    spec:", annotation::ROLLOUT));
         namespace.apply(&SERVERS.replace(plain_template, &annotated_template))?;
-        namespace.pods("dkron", 3)?;
+        namespace.wait_for_pods("dkron", 3)?;
         let set = Self { namespace };
         set.ensure_update_strategy("OnDelete")?;
         for (ordinal, role) in [(0, Role::Follower), (1, Role::Leader), (2, Role::Follower)] {
@@ -140,7 +140,7 @@ impl LeaderLastSet {
 
     /// Waits until all three pods exist, and the one with this ordinal no longer has its UID from `old_uids`.
     fn wait_until_replaced(&self, ordinal: usize, old_uids: &[Value]) -> Result<()> {
-        wait_until(&format!("dkron-{ordinal} to be replaced"), CONTROLLERS_ACT_WITHIN, || {
+        wait_until(&format!("dkron-{ordinal} to be replaced"), CONTROLLER_TIMEOUT, || {
             let uids = self.pod_uids()?;
             Ok((uids.len() == 3 && uids[ordinal] != old_uids[ordinal]).then_some(()))
         })
@@ -175,7 +175,7 @@ impl LeaderLastSet {
 
     /// Waits until the StatefulSet's rollout status annotation has exactly this step and note.
     fn wait_for_rollout_status(&self, step: &str, note: &str) -> Result<()> {
-        wait_until(&format!("the rollout status {step:?} with the note {note:?}"), CONTROLLERS_ACT_WITHIN, || {
+        wait_until(&format!("the rollout status {step:?} with the note {note:?}"), CONTROLLER_TIMEOUT, || {
             let set = self.fetch()?;
             let text = set["metadata"]["annotations"][annotation::ROLLOUT_STATUS].as_str().unwrap_or("{}");
             let status: Value = serde_json::from_str(text)?;

@@ -3,9 +3,12 @@
 
 use anyhow::{Result, ensure};
 
-use crate::api::Api;
+use crate::api::ApiClient;
 use crate::cluster::Cluster;
-use crate::lockout::{Class, Expected, Fared, GUARDED, Stage, UNANSWERED, is_another_kubernetes, table};
+use crate::lockout::{
+    ClassResult, Fixture, GUARD_CLASSES, Outcome, RequestClass, WEBHOOK_DOWN_CLASSES, is_kubernetes_version_overridden,
+    render_table,
+};
 
 /// Must contain the tables of results that these scenarios produce.
 const README: &str = include_str!("../lockout/README.md");
@@ -16,8 +19,8 @@ const MIN_REQUESTS: usize = 1_000;
 /// While no webhook replica is ready, the API server rejects only dkron pods and StatefulSets, and only if they are in
 /// an opted-in namespace or already injected.
 pub fn only_dkron_is_rejected_while_no_replica_is_ready(cluster: &Cluster) -> Result<()> {
-    let results: Vec<Fared> = with_fixture(cluster, |api, fixture| {
-        cluster.while_no_replica_is_ready(|| UNANSWERED.iter().map(|class| class.play(api, fixture)).collect())
+    let results: Vec<ClassResult> = with_fixture(cluster, |api, fixture| {
+        cluster.while_no_replica_is_ready(|| WEBHOOK_DOWN_CLASSES.iter().map(|class| class.run(api, fixture)).collect())
     })?;
     let requests: usize = results.iter().map(|result| result.requests).sum();
     ensure!(requests >= MIN_REQUESTS, "sent only {requests} requests, expected at least {MIN_REQUESTS}");
@@ -29,12 +32,12 @@ pub fn only_dkron_is_rejected_while_no_replica_is_ready(cluster: &Cluster) -> Re
 pub fn only_servers_are_rejected_without_a_webhook_config(cluster: &Cluster) -> Result<()> {
     let (guard_results, other_results) = with_fixture(cluster, |api, fixture| {
         ensure_guard_accepts_injected_servers(api, fixture)?;
-        fixture.registered = false;
-        cluster.while_unregistered(|| {
-            let run_class = |class: &'static Class| class.play(api, fixture);
-            let other_classes = UNANSWERED.iter().filter(|class| class.expected == Expected::Accepted);
+        fixture.has_webhook_config = false;
+        cluster.without_webhook_config(|| {
+            let run_class = |class: &'static RequestClass| class.run(api, fixture);
+            let other_classes = WEBHOOK_DOWN_CLASSES.iter().filter(|class| class.expected == Outcome::Accepted);
             let other_results: Result<Vec<_>> = other_classes.map(run_class).collect();
-            let guard_results: Result<Vec<_>> = GUARDED.iter().map(run_class).collect();
+            let guard_results: Result<Vec<_>> = GUARD_CLASSES.iter().map(run_class).collect();
             Ok((guard_results?, other_results?))
         })
     })?;
@@ -44,35 +47,35 @@ pub fn only_servers_are_rejected_without_a_webhook_config(cluster: &Cluster) -> 
 
 /// Sends the requests that the guard should reject, but while the webhook works. All must succeed, because the webhook
 /// injects the pods before the guard sees them.
-fn ensure_guard_accepts_injected_servers(api: &Api, fixture: &Stage) -> Result<()> {
-    let classes = GUARDED.iter().filter(|class| class.expected == Expected::Refused);
-    let results: Result<Vec<_>> = classes.map(|class| class.play_expecting(Expected::Accepted, api, fixture)).collect();
+fn ensure_guard_accepts_injected_servers(api: &ApiClient, fixture: &Fixture) -> Result<()> {
+    let classes = GUARD_CLASSES.iter().filter(|class| class.expected == Outcome::Rejected);
+    let results: Result<Vec<_>> = classes.map(|class| class.run_expecting(Outcome::Accepted, api, fixture)).collect();
     ensure_no_mismatches(&results?)
 }
 
 /// Creates the objects that the requests refer to, runs `scenario`, and cleans up even if the scenario fails.
-fn with_fixture<T>(cluster: &Cluster, scenario: impl FnOnce(&Api, &mut Stage) -> Result<T>) -> Result<T> {
-    let mut fixture = Stage::build(cluster)?;
-    let outcome = scenario(&Api::of(cluster.kubectl())?, &mut fixture);
-    Stage::clear(cluster)?;
+fn with_fixture<T>(cluster: &Cluster, scenario: impl FnOnce(&ApiClient, &mut Fixture) -> Result<T>) -> Result<T> {
+    let mut fixture = Fixture::create(cluster)?;
+    let outcome = scenario(&ApiClient::for_user_of(cluster.kubectl())?, &mut fixture);
+    Fixture::clean_up(cluster)?;
     outcome
 }
 
 /// Adds the table of results to the summary. Fails if a request had an unexpected outcome or, with the default
 /// Kubernetes version, if the README does not contain the table.
-fn ensure_results_match_readme(cluster: &Cluster, heading: &str, results: &[Fared]) -> Result<()> {
-    let markdown = table(results);
-    cluster.note(format!("{heading}:\n{markdown}"));
+fn ensure_results_match_readme(cluster: &Cluster, heading: &str, results: &[ClassResult]) -> Result<()> {
+    let markdown = render_table(results);
+    cluster.add_summary_note(format!("{heading}:\n{markdown}"));
     ensure_no_mismatches(results)?;
     ensure!(
-        is_another_kubernetes() || README.contains(&markdown),
+        is_kubernetes_version_overridden() || README.contains(&markdown),
         "lockout/README.md is out of date; replace its table with:\n{markdown}"
     );
     Ok(())
 }
 
-fn ensure_no_mismatches(results: &[Fared]) -> Result<()> {
-    let mismatches: Vec<&str> = results.iter().flat_map(|result| &result.surprises).map(String::as_str).collect();
+fn ensure_no_mismatches(results: &[ClassResult]) -> Result<()> {
+    let mismatches: Vec<&str> = results.iter().flat_map(|result| &result.mismatches).map(String::as_str).collect();
     ensure!(
         mismatches.is_empty(),
         "{} requests had an unexpected outcome:\n{}",

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use super::samples::SERVERS;
 use crate::cluster::Cluster;
 use crate::corpus::{self, command_for, send};
-use crate::difference::differences;
+use crate::json_diff::differences;
 use crate::program::dkron_ha;
 
 /// Pairs of a text in [`SERVERS`] and its replacement. The first seven put a value of the wrong type into a field. The
@@ -28,12 +28,12 @@ const TYPE_EDITS: [(&str, &str); 9] = [
 /// Every file of the corpus passes a server-side dry run, in a new namespace or in the namespaces that it specifies.
 /// None of those is opted in yet, so this tests only Kubernetes' own validation.
 pub fn api_server_accepts_the_corpus(cluster: &Cluster) -> Result<()> {
-    let files = corpus::files()?;
-    let kubectl = cluster.namespace("manifests", &[])?.kubectl;
+    let files = corpus::valid_files()?;
+    let kubectl = cluster.new_namespace("manifests", &[])?.kubectl;
     for name in corpus::namespaces(&files)? {
         cluster.ensure_namespace(&name)?;
         // Some pods in the corpus refer to the ServiceAccounts of dkron-ha.
-        cluster.create_accounts(&name)?;
+        cluster.create_service_accounts(&name)?;
     }
     let dry_run = |files: &[PathBuf]| send(&kubectl, &[command_for(&files[0]), &["--dry-run=server"]].concat(), files);
     let (batch, mut individual): (Vec<_>, Vec<_>) = files.into_iter().partition(|file| command_for(file) == ["apply"]);
@@ -54,12 +54,12 @@ pub fn api_server_accepts_the_corpus(cluster: &Cluster) -> Result<()> {
 
 /// dkron-ha and kubectl parse every file of the corpus into the same objects.
 pub fn corpus_is_parsed_like_kubectl_parses_it(cluster: &Cluster) -> Result<()> {
-    let files = corpus::files()?;
+    let files = corpus::valid_files()?;
     let output = send(cluster.kubectl(), &["create", "--dry-run=client", "-o=json"], &files)?.ok()?;
     let mut kubectl_objects = output.json_stream()?.into_iter();
     let mut mismatches = Vec::new();
     for file in &files {
-        for parsed in corpus::objects(&fs::read(file)?).with_context(|| file.display().to_string())? {
+        for parsed in corpus::parse_objects(&fs::read(file)?).with_context(|| file.display().to_string())? {
             let mut expected = kubectl_objects
                 .next()
                 .with_context(|| format!("kubectl found fewer objects than dkron-ha, up to {}", file.display()))?;
@@ -82,9 +82,9 @@ pub fn corpus_is_parsed_like_kubectl_parses_it(cluster: &Cluster) -> Result<()> 
 
 /// `dkron-ha inject` rejects a value of the wrong type exactly if a server-side dry run with kubectl does.
 pub fn inject_rejects_the_same_values_as_the_api_server(cluster: &Cluster) -> Result<()> {
-    let namespace = cluster.namespace("values", &[])?;
+    let namespace = cluster.new_namespace("values", &[])?;
     let edited_manifests = TYPE_EDITS.iter().map(|(from, to)| SERVERS.replace(from, to));
-    let invalid_corpus_file = fs::read_to_string(Path::new(corpus::FOLDER).join(corpus::REFUSED))?;
+    let invalid_corpus_file = fs::read_to_string(Path::new(corpus::CORPUS_DIR).join(corpus::INVALID_FILE))?;
     let mut accepted = 0;
     let mut rejected = 0;
     for manifest in edited_manifests.chain([invalid_corpus_file]) {

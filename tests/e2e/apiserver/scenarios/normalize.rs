@@ -67,7 +67,7 @@ fn summarize_status(status: &Value) -> Value {
     let added = status["added"].as_array().into_iter().flatten().filter_map(Value::as_str);
     let replaced = status["was"].as_object().into_iter().flat_map(|originals| originals.keys()).map(String::as_str);
     let is_set_by_api_server = |field: &str| {
-        field.ends_with(path::SERVICE_ACCOUNT) || ["volumes/kube-api-access", "serviceAccount"].contains(&field)
+        field.ends_with(path::SERVICE_ACCOUNT_DIR) || ["volumes/kube-api-access", "serviceAccount"].contains(&field)
     };
     let fields: BTreeSet<_> = added.chain(replaced).filter(|field| !is_set_by_api_server(field)).collect();
     json!({"version": status["version"], "container": status["container"], "fields": fields})

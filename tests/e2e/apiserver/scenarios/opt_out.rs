@@ -6,49 +6,52 @@ use serde_json::json;
 
 use super::samples::{SERVERS, servers_with_name};
 use crate::cluster::Cluster;
-use crate::look::{is_injected, is_stamped, is_untouched};
+use crate::inspect::{is_injected_pod, is_injected_set, is_untouched};
 
 /// The StatefulSet stays injected through a restart, and its new pods are injected too, until its template gets the
 /// opt-out label. A new StatefulSet in the namespace is not sent to the webhook.
 pub fn injected_set_stays_injected(cluster: &Cluster) -> Result<()> {
-    let namespace = cluster.opted_in("opt-out")?;
+    let namespace = cluster.new_opted_in_namespace("opt-out")?;
     namespace.apply(SERVERS)?;
-    namespace.pods("dkron", 3)?;
+    namespace.wait_for_pods("dkron", 3)?;
     namespace.opt_out()?;
 
-    let (_, counts) = cluster.webhook().counting(|| namespace.run(&["rollout", "restart", "statefulset/dkron"]))?;
-    let set_updates = counts.with(&[("kind", "StatefulSet"), ("operation", "UPDATE")]);
+    let (_, counts) = cluster.webhook().count_during(|| namespace.run(&["rollout", "restart", "statefulset/dkron"]))?;
+    let set_updates = counts.matching(&[("kind", "StatefulSet"), ("operation", "UPDATE")]);
     ensure!(set_updates > 0, "the restart did not reach the webhook: {counts}");
-    let set = namespace.observed_set("dkron")?;
-    ensure!(is_stamped(&set), "the StatefulSet is no longer injected: {set}");
-    ensure!(namespace.revisions(&set)? == 2, "expected 2 revisions: {set}");
+    let set = namespace.wait_for_observed_set("dkron")?;
+    ensure!(is_injected_set(&set), "the StatefulSet is no longer injected: {set}");
+    ensure!(namespace.count_revisions(&set)? == 2, "expected 2 revisions: {set}");
 
-    let ((), counts) = cluster.webhook().counting(|| {
+    let ((), counts) = cluster.webhook().count_during(|| {
         // The rollout has replaced one pod and waits for it to be ready, which never happens here.
         namespace.run(&["delete", "pods", "--selector=app=dkron"])?;
         namespace.run(&["scale", "statefulset/dkron", "--replicas=4"])?;
-        for pod in namespace.pods("dkron", 4)? {
-            ensure!(is_injected(&pod), "the pod is not injected: {pod}");
+        for pod in namespace.wait_for_pods("dkron", 4)? {
+            ensure!(is_injected_pod(&pod), "the pod is not injected: {pod}");
             let revision = &pod["metadata"]["labels"]["controller-revision-hash"];
             ensure!(*revision == set["status"]["updateRevision"], "the pod has the old revision: {pod}");
         }
         Ok(())
     })?;
-    ensure!(counts.with(&[("kind", "Pod"), ("outcome", "patched")]) >= 4, "expected at least 4 patched pods: {counts}");
+    ensure!(
+        counts.matching(&[("kind", "Pod"), ("outcome", "patched")]) >= 4,
+        "expected at least 4 patched pods: {counts}"
+    );
 
-    let (_, counts) = cluster.webhook().counting(|| {
+    let (_, counts) = cluster.webhook().count_during(|| {
         namespace.apply(&servers_with_name("fresh"))?;
-        namespace.pods("fresh", 1)
+        namespace.wait_for_pods("fresh", 1)
     })?;
     ensure!(counts.total() == 0, "a new StatefulSet caused admission requests: {counts}");
     ensure!(is_untouched(&namespace.get("statefulset", "fresh")?), "dkron-ha modified a new StatefulSet");
 
     let opt_out_patch = json!({"spec": {"template": {"metadata": {"labels": {(INJECT): "false"}}}}}).to_string();
-    let ((), counts) = cluster.webhook().counting(|| {
+    let ((), counts) = cluster.webhook().count_during(|| {
         namespace.run(&["patch", "statefulset/dkron", "-p", &opt_out_patch])?;
         namespace.run(&["delete", "pods", "--selector=app=dkron"])?;
-        for pod in namespace.pods("dkron", 4)? {
-            ensure!(!is_injected(&pod), "the pod is injected despite the opt-out label: {pod}");
+        for pod in namespace.wait_for_pods("dkron", 4)? {
+            ensure!(!is_injected_pod(&pod), "the pod is injected despite the opt-out label: {pod}");
         }
         Ok(())
     })?;

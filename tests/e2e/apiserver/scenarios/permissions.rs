@@ -7,9 +7,9 @@ use dkron_ha::common::names::object::{AGENT_ACCOUNT, INSTALLATION, SERVER_ACCOUN
 use dkron_ha::common::names::{annotation, injected, label, path};
 
 use super::samples::{SERVERS, server_pod};
-use crate::cluster::{CONTROLLERS_ACT_WITHIN, Cluster};
+use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
 use crate::command::Output;
-use crate::look::named;
+use crate::inspect::find_named;
 use crate::namespace::Namespace;
 use crate::wait::wait_until;
 
@@ -23,7 +23,7 @@ pub const LEASE_RULE: Rule = ("leases.coordination.k8s.io", "create get update")
 
 /// Each ServiceAccount has exactly the documented permissions, both in its own namespace and in another one.
 pub fn service_accounts_have_only_the_documented_permissions(cluster: &Cluster) -> Result<()> {
-    let namespace = cluster.opted_in("permissions")?;
+    let namespace = cluster.new_opted_in_namespace("permissions")?;
 
     let server = user_name(&namespace.name, SERVER_ACCOUNT);
     let server_rules = [
@@ -81,10 +81,10 @@ pub fn ensure_permissions(cluster: &Cluster, user: &str, namespace: &str, expect
 /// RBAC lets the servers' ServiceAccount patch pods, but an admission policy limits it to the leader label and the
 /// `formed` annotation. The agents' ServiceAccount cannot patch pods at all.
 pub fn sidecar_may_change_only_its_label_and_annotation(cluster: &Cluster) -> Result<()> {
-    let namespace = cluster.opted_in("permissions")?;
+    let namespace = cluster.new_opted_in_namespace("permissions")?;
     namespace.apply(&server_pod("x-0"))?;
     let change_app_label = metadata_patch("labels", "app", "\"other\"");
-    wait_until("the admission policy to take effect", CONTROLLERS_ACT_WITHIN, || {
+    wait_until("the admission policy to take effect", CONTROLLER_TIMEOUT, || {
         let dry_run = patch_pod_as(&namespace, SERVER_ACCOUNT, &change_app_label, &["--dry-run=server"])?;
         Ok((!dry_run.status.success()).then_some(()))
     })?;
@@ -110,14 +110,14 @@ pub fn sidecar_may_change_only_its_label_and_annotation(cluster: &Cluster) -> Re
         r#"{"spec":{"activeDeadlineSeconds":1}}"#.to_owned(),
     ];
     for patch in denied_patches {
-        let error = patch_pod_as(&namespace, SERVER_ACCOUNT, &patch, &[])?.refused()?;
+        let error = patch_pod_as(&namespace, SERVER_ACCOUNT, &patch, &[])?.expect_failure()?;
         ensure!(
             error.contains("ValidatingAdmissionPolicy 'dkron-ha-server'"),
             "the patch {patch} failed, but not because of the admission policy: {error}"
         );
     }
     let set_leader_label = metadata_patch("labels", label::LEADER, "\"true\"");
-    let error = patch_pod_as(&namespace, AGENT_ACCOUNT, &set_leader_label, &[])?.refused()?;
+    let error = patch_pod_as(&namespace, AGENT_ACCOUNT, &set_leader_label, &[])?.expect_failure()?;
     ensure!(error.contains("Forbidden"), "the agent's patch failed, but not for lack of permission: {error}");
     // The policy does not restrict other users.
     namespace.run(&["label", "--overwrite", "pod/x-0", "app=other"])?;
@@ -127,16 +127,19 @@ pub fn sidecar_may_change_only_its_label_and_annotation(cluster: &Cluster) -> Re
 /// Jobs run in the dkron container. In the stored pod, that container must have no access to the sidecar's token, and
 /// must be unable to write `desired.json`, in which the sidecar passes the StatefulSet's state to the wrapper.
 pub fn dkron_container_has_no_token_and_cannot_write_the_shared_volume(cluster: &Cluster) -> Result<()> {
-    let namespace = cluster.opted_in("permissions")?;
+    let namespace = cluster.new_opted_in_namespace("permissions")?;
     namespace.apply(&format!("{SERVERS}---{}", server_pod("x-0")))?;
-    let mut pods = namespace.pods("dkron", 4)?;
+    let mut pods = namespace.wait_for_pods("dkron", 4)?;
     pods.sort_by_key(|pod| pod["metadata"]["name"].to_string());
     for pod in &pods {
         let name = &pod["metadata"]["name"];
-        let dkron = named(&pod["spec"]["containers"], "dkron");
+        let dkron = find_named(&pod["spec"]["containers"], "dkron");
         let mounts = &dkron["volumeMounts"];
-        ensure!(named(mounts, injected::VOLUME)["readOnly"] == true, "{name}: dkron can write desired.json: {mounts}");
-        ensure!(named(mounts, injected::TOKEN_VOLUME).is_null(), "{name}: dkron mounts the token: {mounts}");
+        ensure!(
+            find_named(mounts, injected::SHARED_VOLUME)["readOnly"] == true,
+            "{name}: dkron can write desired.json: {mounts}"
+        );
+        ensure!(find_named(mounts, injected::TOKEN_VOLUME).is_null(), "{name}: dkron mounts the token: {mounts}");
 
         let volumes = pod["spec"]["volumes"].as_array().into_iter().flatten();
         let token_volumes = volumes.filter(|volume| volume["projected"].to_string().contains("serviceAccountToken"));
@@ -146,10 +149,10 @@ pub fn dkron_container_has_no_token_and_cannot_write_the_shared_volume(cluster: 
         // A privileged container could get around both restrictions.
         ensure!(dkron["securityContext"]["privileged"] != true, "{name}: dkron is privileged: {dkron}");
 
-        let sidecar = named(&pod["spec"]["initContainers"], injected::LABEL_UPDATER);
-        let shared_mount = named(&sidecar["volumeMounts"], injected::VOLUME);
+        let sidecar = find_named(&pod["spec"]["initContainers"], injected::SIDECAR_CONTAINER);
+        let shared_mount = find_named(&sidecar["volumeMounts"], injected::SHARED_VOLUME);
         ensure!(
-            shared_mount["mountPath"] == path::SHARED && shared_mount["readOnly"] != true,
+            shared_mount["mountPath"] == path::SHARED_DIR && shared_mount["readOnly"] != true,
             "{name}: the sidecar cannot write the shared volume: {sidecar}"
         );
     }

@@ -26,8 +26,8 @@ const SSA_DIFF: Command = &["diff", "--server-side"];
 /// namespace that is not opted in.
 pub fn plain_manifest_changes_nothing(cluster: &Cluster) -> Result<()> {
     for manifest in [&servers_without_claims(), SERVERS] {
-        let opted_in = cluster.opted_in("reapply")?;
-        let not_opted_in = cluster.namespace("reapply-without", &[])?;
+        let opted_in = cluster.new_opted_in_namespace("reapply")?;
+        let not_opted_in = cluster.new_namespace("reapply-without", &[])?;
         for namespace in [&opted_in, &not_opted_in] {
             send(namespace, APPLY, manifest)?.ok()?;
         }
@@ -50,7 +50,7 @@ pub fn plain_manifest_changes_nothing(cluster: &Cluster) -> Result<()> {
 /// kubectl reports a plain manifest as unchanged, and shows no diff. This uses a manifest without volume claim
 /// templates, because the defaults that Kubernetes adds to those always count as a change.
 pub fn plain_manifest_is_reported_as_unchanged(cluster: &Cluster) -> Result<()> {
-    let namespace = cluster.opted_in("reapply")?;
+    let namespace = cluster.new_opted_in_namespace("reapply")?;
     let manifest = servers_without_claims();
     send(&namespace, APPLY, &manifest)?.ok()?;
     let before = settled_state(&namespace)?;
@@ -73,7 +73,7 @@ pub fn plain_manifest_is_reported_as_unchanged(cluster: &Cluster) -> Result<()> 
 /// values from the start or gained them later.
 pub fn conflicting_manifest_changes_nothing(cluster: &Cluster) -> Result<()> {
     for first_manifest in [conflicting_manifest(), servers_without_claims()] {
-        let namespace = cluster.opted_in("reapply")?;
+        let namespace = cluster.new_opted_in_namespace("reapply")?;
         send(&namespace, APPLY, &first_manifest)?.ok()?;
         let before = settled_state(&namespace)?;
         for command in [APPLY, DIFF, DRY_RUN, SSA_FORCE, SSA, SSA_DRY_RUN, DIFF, REPLACE, APPLY, DIFF] {
@@ -89,7 +89,7 @@ pub fn conflicting_manifest_changes_nothing(cluster: &Cluster) -> Result<()> {
 /// needs no `--force-conflicts`, and changes nothing.
 pub fn repeated_server_side_apply_changes_nothing(cluster: &Cluster) -> Result<()> {
     for manifest in [servers_without_claims(), conflicting_manifest()] {
-        let namespace = cluster.opted_in("reapply")?;
+        let namespace = cluster.new_opted_in_namespace("reapply")?;
         send(&namespace, SSA, &manifest)?.ok()?;
         let before = settled_state(&namespace)?;
         for command in [SSA, SSA_DRY_RUN, SSA, SSA_DIFF] {
@@ -105,12 +105,12 @@ pub fn repeated_server_side_apply_changes_nothing(cluster: &Cluster) -> Result<(
 /// `--force-conflicts` fails, because the API server checks for conflicts before it calls any webhook. The error lists
 /// the fields that dkron-ha set, and the StatefulSet does not change.
 pub fn conflicting_manifest_needs_force_to_switch_to_server_side_apply(cluster: &Cluster) -> Result<()> {
-    let namespace = cluster.opted_in("reapply")?;
+    let namespace = cluster.new_opted_in_namespace("reapply")?;
     send(&namespace, APPLY, &conflicting_manifest())?.ok()?;
     let before = settled_state(&namespace)?;
     let output = send(&namespace, SSA, &conflicting_manifest())?;
     ensure_unchanged(&namespace, &before, &output)?;
-    let error = output.refused()?;
+    let error = output.expect_failure()?;
     let expected_fields =
         ["podManagementPolicy", "template.spec.serviceAccountName", "template.spec.terminationGracePeriodSeconds"];
     let listed_fields: Vec<_> = error.lines().filter_map(|line| line.strip_prefix("- .spec.")).collect();
@@ -129,7 +129,7 @@ pub fn gitops_tools_see_only_the_documented_drift(cluster: &Cluster) -> Result<(
     let with_all_conflicts = conflicting_manifest()
         .replace("      serviceAccountName", "      automountServiceAccountToken: true\n      serviceAccountName");
     for (manifest, expected_paths) in [(servers_without_claims(), &[][..]), (with_all_conflicts, &documented_paths)] {
-        let argo = cluster.opted_in("argo")?;
+        let argo = cluster.new_opted_in_namespace("argo")?;
         let applied = send(&argo, APPLY, &manifest)?.ok()?;
         let expect_drift = !expected_paths.is_empty();
         ensure!(
@@ -148,7 +148,7 @@ pub fn gitops_tools_see_only_the_documented_drift(cluster: &Cluster) -> Result<(
         ensure!(paths == expected_paths, "expected drift at {expected_paths:?}: {drift}");
 
         // Flux uses a server-side dry run, which passes through the webhook. `kubectl diff` fails if it finds drift.
-        let flux = cluster.opted_in("flux")?;
+        let flux = cluster.new_opted_in_namespace("flux")?;
         send(&flux, SSA_FORCE, &manifest)?.ok()?;
         settled_state(&flux)?;
         send(&flux, &["diff", "--server-side", "--force-conflicts"], &manifest)?.ok()?;
@@ -179,15 +179,15 @@ fn ensure_unchanged(namespace: &Namespace, before: &Value, output: &Output) -> R
 /// Waits for the StatefulSet controller, and returns the state that must not change: the StatefulSet's spec, generation
 /// and revisions, and the UIDs of its pods.
 fn settled_state(namespace: &Namespace) -> Result<Value> {
-    let set = namespace.observed_set("dkron")?;
-    let pods = namespace.pods("dkron", 3)?;
+    let set = namespace.wait_for_observed_set("dkron")?;
+    let pods = namespace.wait_for_pods("dkron", 3)?;
     let pod_uids: Vec<_> = pods.iter().map(|pod| &pod["metadata"]["uid"]).collect();
     let spec = serde_json::to_string(&set["spec"]).context("serializing the spec")?;
     Ok(json!({
         "spec": spec,
         "generation": set["metadata"]["generation"],
         "revision": set["status"]["updateRevision"],
-        "revisions": namespace.revisions(&set)?,
+        "revisions": namespace.count_revisions(&set)?,
         "pods": pod_uids,
     }))
 }

@@ -10,7 +10,7 @@ use crate::namespace::Namespace;
 /// A misspelled annotation is rejected with an error that names it and suggests the correct name. This applies to a new
 /// StatefulSet, a bare pod and a StatefulSet update, and nothing is stored.
 pub fn unknown_annotation_suggests_the_closest_name(cluster: &Cluster) -> Result<()> {
-    let namespace = cluster.opted_in("rejections")?;
+    let namespace = cluster.new_opted_in_namespace("rejections")?;
     let key = "dkron-ha.io/initial-cluster-siz";
     let invalid_set = set_with_annotation(key, "3");
     let expected_parts = ["did you mean dkron-ha.io/initial-cluster-size?", key];
@@ -19,7 +19,7 @@ pub fn unknown_annotation_suggests_the_closest_name(cluster: &Cluster) -> Result
     ensure_nothing_is_stored(&namespace)?;
 
     namespace.apply(SERVERS)?;
-    namespace.pods("dkron", 3)?;
+    namespace.wait_for_pods("dkron", 3)?;
     let spec_before = namespace.get("statefulset", "dkron")?["spec"].clone();
     ensure_rejected(&namespace, &invalid_set, diagnostics::UNKNOWN_ANNOTATION, &expected_parts)?;
     ensure!(namespace.get("statefulset", "dkron")?["spec"] == spec_before, "the rejected update changed the spec");
@@ -29,7 +29,7 @@ pub fn unknown_annotation_suggests_the_closest_name(cluster: &Cluster) -> Result
 /// An annotation with an invalid value is rejected with an error that names the annotation, the value and the allowed
 /// values. This applies to a StatefulSet and a bare pod, and nothing is stored.
 pub fn invalid_annotation_lists_the_allowed_values(cluster: &Cluster) -> Result<()> {
-    let namespace = cluster.opted_in("rejections")?;
+    let namespace = cluster.new_opted_in_namespace("rejections")?;
     let key = "dkron-ha.io/role";
     let expected_parts = ["invalid value \"leader\"", "allowed: server | agent", key];
     for manifest in [set_with_annotation(key, "leader"), pod_with_annotation(key, "leader")] {
@@ -51,8 +51,8 @@ fn pod_with_annotation(key: &str, value: &str) -> String {
 /// documentation link, and all of `expected_parts`.
 fn ensure_rejected(namespace: &Namespace, manifest: &str, code: Code, expected_parts: &[&str]) -> Result<()> {
     for flags in [&[][..], &["--dry-run=server"]] {
-        let error = namespace.kubectl.apply(manifest, flags)?.refused()?;
-        for part in [&[code.to_string().as_str(), code.anchor().as_str()], expected_parts].concat() {
+        let error = namespace.kubectl.apply(manifest, flags)?.expect_failure()?;
+        for part in [&[code.to_string().as_str(), code.docs_link().as_str()], expected_parts].concat() {
             ensure!(error.contains(part), "the rejection lacks {part:?}: {error}");
         }
     }

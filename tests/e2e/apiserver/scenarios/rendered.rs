@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use crate::cluster::Cluster;
 use crate::corpus;
-use crate::installed::{by_name, compare};
+use crate::installed_objects::{compare, index_by_name};
 use crate::kubectl::Kubectl;
 use crate::program::dkron_ha;
 
@@ -21,8 +21,8 @@ const KUSTOMIZATIONS: [(&str, &[&str]); 3] = [
 /// The base and each overlay render exactly the objects that `dkron-ha manifests` prints with the equivalent flags.
 pub fn kustomize_output_matches_the_manifests_command(cluster: &Cluster) -> Result<()> {
     for (directory, flags) in KUSTOMIZATIONS {
-        let from_kustomize = by_name(&kustomize(cluster.kubectl(), directory)?);
-        let from_manifests = by_name(&manifests_objects(flags)?);
+        let from_kustomize = index_by_name(&kustomize(cluster.kubectl(), directory)?);
+        let from_manifests = index_by_name(&manifests_objects(flags)?);
         let differences = compare(&from_kustomize, &from_manifests);
         ensure!(
             differences.is_empty(),
@@ -40,10 +40,10 @@ pub fn manifests_yaml(flags: &[&str]) -> Result<String> {
 
 /// The objects that `dkron-ha manifests` prints with these flags.
 pub fn manifests_objects(flags: &[&str]) -> Result<Vec<Value>> {
-    corpus::objects(manifests_yaml(flags)?.as_bytes())
+    corpus::parse_objects(manifests_yaml(flags)?.as_bytes())
 }
 
 fn kustomize(kubectl: &Kubectl, directory: &str) -> Result<Vec<Value>> {
     let output = kubectl.run(&["kustomize", &format!("{DEPLOY_DIR}/{directory}")], None)?.ok()?;
-    corpus::objects(output.stdout.as_bytes())
+    corpus::parse_objects(output.stdout.as_bytes())
 }

@@ -6,25 +6,25 @@ use serde_json::Value;
 
 use super::samples::SERVERS;
 use crate::cluster::Cluster;
-use crate::counts::Counts;
-use crate::look::{is_injected, named, same, variable};
+use crate::counts::AdmissionCounts;
+use crate::inspect::{ensure_json_eq, env_value, find_named, is_injected_pod};
 use crate::namespace::Namespace;
 
 /// `kubectl scale` uses the `scale` subresource, which is never sent to the webhook. Only the new pods are.
 pub fn kubectl_scale_sends_only_new_pods_to_the_webhook(cluster: &Cluster) -> Result<()> {
-    let namespace = cluster.opted_in("scale")?;
+    let namespace = cluster.new_opted_in_namespace("scale")?;
     let template = create_set(&namespace)?;
     for (replicas, new_pods) in [(5, 2), (0, 0), (3, 3)] {
-        let ((), counts) = cluster.webhook().counting(|| {
+        let ((), counts) = cluster.webhook().count_during(|| {
             namespace.run(&["scale", "statefulset/dkron", &format!("--replicas={replicas}")])?;
             ensure_scaled_without_rollout(&namespace, replicas, &template)
         })?;
         ensure!(
-            counts.with(&[("kind", "StatefulSet")]) == 0,
+            counts.matching(&[("kind", "StatefulSet")]) == 0,
             "scaling to {replicas} sent the StatefulSet to the webhook: {counts}"
         );
         ensure!(
-            counts.with(&[("kind", "Pod"), ("outcome", "patched")]) == new_pods,
+            counts.matching(&[("kind", "Pod"), ("outcome", "patched")]) == new_pods,
             "scaling to {replicas} should have patched {new_pods} pods: {counts}"
         );
     }
@@ -34,17 +34,19 @@ pub fn kubectl_scale_sends_only_new_pods_to_the_webhook(cluster: &Cluster) -> Re
 /// Changing `replicas` with `kubectl apply` or `kubectl edit` sends the StatefulSet to the webhook, which leaves the
 /// pod template as it is.
 pub fn changing_replicas_keeps_the_template(cluster: &Cluster) -> Result<()> {
-    let namespace = cluster.opted_in("scale")?;
+    let namespace = cluster.new_opted_in_namespace("scale")?;
     let template = create_set(&namespace)?;
-    let has_set_update = |counts: &Counts| counts.with(&[("kind", "StatefulSet"), ("operation", "UPDATE")]) > 0;
+    let has_set_update =
+        |counts: &AdmissionCounts| counts.matching(&[("kind", "StatefulSet"), ("operation", "UPDATE")]) > 0;
 
     let five_servers = SERVERS.replace("replicas: 3", "replicas: 5");
-    let (_, counts) = cluster.webhook().counting(|| namespace.apply(&five_servers))?;
+    let (_, counts) = cluster.webhook().count_during(|| namespace.apply(&five_servers))?;
     ensure!(has_set_update(&counts), "kubectl apply did not reach the webhook: {counts}");
     ensure_scaled_without_rollout(&namespace, 5, &template)?;
 
     let editor = "sed -i 's/replicas: 5/replicas: 1/'";
-    let (edited, counts) = cluster.webhook().counting(|| namespace.kubectl.edit("statefulset/dkron", editor)?.ok())?;
+    let (edited, counts) =
+        cluster.webhook().count_during(|| namespace.kubectl.edit("statefulset/dkron", editor)?.ok())?;
     ensure!(edited.stdout == "statefulset.apps/dkron edited\n", "unexpected output: {edited}");
     ensure!(has_set_update(&counts), "kubectl edit did not reach the webhook: {counts}");
     ensure_scaled_without_rollout(&namespace, 1, &template)?;
@@ -60,17 +62,17 @@ pub fn changing_replicas_keeps_the_template(cluster: &Cluster) -> Result<()> {
 fn create_set(namespace: &Namespace) -> Result<String> {
     namespace.apply(SERVERS)?;
     wait_for_injected_pods(namespace, 3)?;
-    template_json(&namespace.observed_set("dkron")?)
+    template_json(&namespace.wait_for_observed_set("dkron")?)
 }
 
 /// Waits for `replicas` pods, and fails unless the StatefulSet still has its original template and only one revision.
 fn ensure_scaled_without_rollout(namespace: &Namespace, replicas: usize, original_template: &str) -> Result<()> {
     wait_for_injected_pods(namespace, replicas)?;
-    let set = namespace.observed_set("dkron")?;
-    same("spec.replicas", &set["spec"]["replicas"], replicas)?;
+    let set = namespace.wait_for_observed_set("dkron")?;
+    ensure_json_eq("spec.replicas", &set["spec"]["replicas"], replicas)?;
     let template = template_json(&set)?;
     ensure!(template == original_template, "the template changed from {original_template} to {template}");
-    ensure!(namespace.revisions(&set)? == 1, "the StatefulSet has a second revision: {set}");
+    ensure!(namespace.count_revisions(&set)? == 1, "the StatefulSet has a second revision: {set}");
     Ok(())
 }
 
@@ -80,10 +82,10 @@ fn template_json(set: &Value) -> Result<String> {
 
 /// Waits for `count` pods, and fails unless each is injected with the original initial cluster size of 3.
 fn wait_for_injected_pods(namespace: &Namespace, count: usize) -> Result<()> {
-    for pod in namespace.pods("dkron", count)? {
-        ensure!(is_injected(&pod), "the pod is not injected: {pod}");
-        let container = named(&pod["spec"]["containers"], "dkron");
-        same("the initial cluster size", variable(container, env::INITIAL_CLUSTER_SIZE), "3")?;
+    for pod in namespace.wait_for_pods("dkron", count)? {
+        ensure!(is_injected_pod(&pod), "the pod is not injected: {pod}");
+        let container = find_named(&pod["spec"]["containers"], "dkron");
+        ensure_json_eq("the initial cluster size", env_value(container, env::INITIAL_CLUSTER_SIZE), "3")?;
     }
     Ok(())
 }

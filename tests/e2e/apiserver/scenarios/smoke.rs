@@ -3,8 +3,8 @@
 use anyhow::{Context, Result, ensure};
 use dkron_ha::common::names::label::{INJECTION, INJECTION_ENABLED};
 
-use crate::cluster::{CONTROLLERS_ACT_WITHIN, Cluster};
-use crate::look::is_controlled_by;
+use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
+use crate::inspect::is_controlled_by;
 use crate::wait::wait_until;
 
 /// Contains the `go.mod` files that pin the versions of `k8s.io/kubernetes` that the suite builds.
@@ -48,7 +48,7 @@ pub fn kubectl_and_api_server_have_the_pinned_version(cluster: &Cluster) -> Resu
 
 /// A namespace that the harness creates is active and has the requested labels.
 pub fn namespace_is_created_with_its_labels(cluster: &Cluster) -> Result<()> {
-    let namespace = cluster.namespace("labelled", &[(INJECTION, INJECTION_ENABLED)])?;
+    let namespace = cluster.new_namespace("labelled", &[(INJECTION, INJECTION_ENABLED)])?;
     let stored = cluster.kubectl().get_json("namespace", "", &namespace.name)?;
     ensure!(stored["status"]["phase"] == "Active", "the namespace is not active: {stored}");
     ensure!(stored["metadata"]["labels"][INJECTION] == INJECTION_ENABLED, "the namespace lacks its label: {stored}");
@@ -57,12 +57,12 @@ pub fn namespace_is_created_with_its_labels(cluster: &Cluster) -> Result<()> {
 
 /// The StatefulSet controller creates pods. They stay unscheduled, because the control plane has no scheduler.
 pub fn stateful_set_controller_creates_pods(cluster: &Cluster) -> Result<()> {
-    let namespace = cluster.namespace("stateful-set", &[])?;
+    let namespace = cluster.new_namespace("stateful-set", &[])?;
     let applied = namespace.kubectl.apply(TWO_SERVERS, &[])?.ok()?;
     ensure!(applied.stdout == "statefulset.apps/dkron created\n", "unexpected output: {applied}");
 
     let set = namespace.kubectl.get_json("statefulset", &namespace.name, "dkron")?;
-    let pods = wait_until("the StatefulSet's two pods", CONTROLLERS_ACT_WITHIN, || {
+    let pods = wait_until("the StatefulSet's two pods", CONTROLLER_TIMEOUT, || {
         let pods = namespace.kubectl.list_json("pods", &namespace.name)?;
         Ok((pods.len() == 2).then_some(pods))
     })?;

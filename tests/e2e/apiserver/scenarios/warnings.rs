@@ -2,12 +2,12 @@
 
 use anyhow::{Result, ensure};
 use dkron_ha::common::diagnostics::{self, Code};
-use dkron_ha::injection::WARNING_LENGTH;
+use dkron_ha::injection::MAX_WARNING_LENGTH;
 
 use super::samples::{SERVERS, server_pod};
 use crate::cluster::Cluster;
 use crate::command::Output;
-use crate::look::is_stamped;
+use crate::inspect::is_injected_set;
 
 /// The most common ways to deploy dkron, each with a description and a manifest.
 const COMMON_MANIFESTS: [(&str, &str); 6] = [
@@ -22,7 +22,7 @@ const COMMON_MANIFESTS: [(&str, &str); 6] = [
 /// A manifest that needs no action from the user causes no warning.
 pub fn common_manifests_cause_no_warning(cluster: &Cluster) -> Result<()> {
     for (description, manifest) in COMMON_MANIFESTS {
-        let namespace = cluster.opted_in("ordinary")?;
+        let namespace = cluster.new_opted_in_namespace("ordinary")?;
         let applied = namespace.apply(&move_to_namespace(manifest, &namespace.name))?;
         ensure!(applied.stderr.is_empty(), "{description} caused a warning: {applied}");
     }
@@ -40,13 +40,13 @@ fn move_to_namespace(manifest: &str, namespace: &str) -> String {
 /// An even number of servers causes a warning in a dry run and on creation, but not when the manifest is reapplied. The
 /// StatefulSet is injected nevertheless.
 pub fn even_number_of_servers_warns_once(cluster: &Cluster) -> Result<()> {
-    let namespace = cluster.opted_in("warnings")?;
+    let namespace = cluster.new_opted_in_namespace("warnings")?;
     let manifest = SERVERS.replace("replicas: 3", "replicas: 4");
     let dry_run = namespace.kubectl.apply(&manifest, &["--dry-run=server"])?.ok()?;
     ensure_warning(&dry_run, diagnostics::EVEN_SIZE)?;
     ensure_warning(&namespace.apply(&manifest)?, diagnostics::EVEN_SIZE)?;
-    namespace.pods("dkron", 4)?;
-    ensure!(is_stamped(&namespace.get("statefulset", "dkron")?), "the StatefulSet is not injected");
+    namespace.wait_for_pods("dkron", 4)?;
+    ensure!(is_injected_set(&namespace.get("statefulset", "dkron")?), "the StatefulSet is not injected");
     let reapplied = namespace.apply(&manifest)?;
     ensure!(reapplied.stderr.is_empty(), "the second apply caused a warning: {reapplied}");
     Ok(())
@@ -55,17 +55,17 @@ pub fn even_number_of_servers_warns_once(cluster: &Cluster) -> Result<()> {
 /// A StatefulSet whose image merely has "dkron" in its name is not injected. It still reaches the webhook, so that a
 /// warning can explain how to opt it in.
 pub fn derived_image_causes_a_warning_and_is_not_injected(cluster: &Cluster) -> Result<()> {
-    let namespace = cluster.opted_in("warnings")?;
+    let namespace = cluster.new_opted_in_namespace("warnings")?;
     let manifest = SERVERS.replace("dkron/dkron:4.0.9", "registry.example/etl/dkron-python:3");
     ensure_warning(&namespace.apply(&manifest)?, diagnostics::NO_AGENT_COMMAND)?;
-    ensure!(!is_stamped(&namespace.get("statefulset", "dkron")?), "the StatefulSet was injected");
+    ensure!(!is_injected_set(&namespace.get("statefulset", "dkron")?), "the StatefulSet was injected");
     Ok(())
 }
 
 /// A bare pod's `preStop` hook that runs `dkron leave` is removed without a warning. That hook would make the server
 /// leave the cluster before the wrapper has transferred leadership.
 pub fn leave_hook_is_removed_without_a_warning(cluster: &Cluster) -> Result<()> {
-    let namespace = cluster.opted_in("warnings")?;
+    let namespace = cluster.new_opted_in_namespace("warnings")?;
     let hook_and_args = "    lifecycle: {preStop: {exec: {command: [dkron, leave]}}}\n    args:";
     let applied = namespace.apply(&server_pod("x-0").replace("    args:", hook_and_args))?;
     ensure!(applied.stderr.is_empty(), "the hook caused a warning: {applied}");
@@ -80,6 +80,6 @@ fn ensure_warning(output: &Output, code: Code) -> Result<()> {
     let prefix = format!("Warning: {code}: ");
     ensure!(output.stderr.lines().any(|line| line.starts_with(&prefix)), "expected {prefix:?}: {output}");
     let longest = output.stderr.lines().map(|line| line.trim_start_matches("Warning: ").chars().count()).max();
-    ensure!(longest <= Some(WARNING_LENGTH), "a warning is too long: {output}");
+    ensure!(longest <= Some(MAX_WARNING_LENGTH), "a warning is too long: {output}");
     Ok(())
 }

@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 
 use super::samples::{SERVERS, WEB_SET, agent_deployment, server_pod, servers_with_name, web_pod};
 use crate::cluster::Cluster;
-use crate::look::{is_injected, is_stamped};
+use crate::inspect::{is_injected_pod, is_injected_set};
 use crate::namespace::Namespace;
 
 /// Part of the API server's error message when it cannot reach a webhook.
@@ -13,15 +13,15 @@ const WEBHOOK_CALL_FAILED: &str = "failed calling webhook";
 /// While the webhook is down, only new dkron pods, new dkron StatefulSets and changes to their spec fail, and only
 /// where dkron-ha would inject them. Afterwards, the Kubernetes controllers create the pods that were blocked.
 pub fn blocks_only_dkron_workloads(cluster: &Cluster) -> Result<()> {
-    let opted_in = cluster.opted_in("down")?;
+    let opted_in = cluster.new_opted_in_namespace("down")?;
     opted_in.apply(&format!("{SERVERS}---{}---{WEB_SET}", servers_with_name("other")))?;
-    opted_in.pods("dkron", 3)?;
-    opted_in.pods("other", 3)?;
-    opted_in.pods("web", 1)?;
-    let never_opted_in = cluster.namespace("down-unlabelled", &[])?;
-    let opted_out = cluster.opted_in("down-opted-out")?;
+    opted_in.wait_for_pods("dkron", 3)?;
+    opted_in.wait_for_pods("other", 3)?;
+    opted_in.wait_for_pods("web", 1)?;
+    let never_opted_in = cluster.new_namespace("down-unlabelled", &[])?;
+    let opted_out = cluster.new_opted_in_namespace("down-opted-out")?;
     opted_out.apply(SERVERS)?;
-    opted_out.pods("dkron", 3)?;
+    opted_out.wait_for_pods("dkron", 3)?;
     opted_out.opt_out()?;
 
     cluster.webhook().while_down(|| {
@@ -32,13 +32,16 @@ pub fn blocks_only_dkron_workloads(cluster: &Cluster) -> Result<()> {
         ensure_dkron_changes_succeed(&never_opted_in)
     })?;
 
-    for pod in opted_in.pods("dkron", 5)? {
-        ensure!(is_injected(&pod), "the pod is not injected: {pod}");
+    for pod in opted_in.wait_for_pods("dkron", 5)? {
+        ensure!(is_injected_pod(&pod), "the pod is not injected: {pod}");
     }
-    opted_in.pods("agents", 2)?;
+    opted_in.wait_for_pods("agents", 2)?;
     opted_in.apply(&servers_with_name("late"))?;
-    opted_in.pods("late", 3)?;
-    ensure!(is_stamped(&opted_in.get("statefulset", "late")?), "a new StatefulSet is not injected after the outage");
+    opted_in.wait_for_pods("late", 3)?;
+    ensure!(
+        is_injected_set(&opted_in.get("statefulset", "late")?),
+        "a new StatefulSet is not injected after the outage"
+    );
     Ok(())
 }
 
@@ -53,7 +56,7 @@ fn ensure_dkron_changes_are_blocked(namespace: &Namespace) -> Result<()> {
 
 /// Runs kubectl, and fails unless the API server rejects the request because it cannot reach the webhook.
 fn ensure_blocked(namespace: &Namespace, arguments: &[&str], stdin: &str) -> Result<()> {
-    let error = namespace.kubectl.run(arguments, Some(stdin))?.refused()?;
+    let error = namespace.kubectl.run(arguments, Some(stdin))?.expect_failure()?;
     ensure!(error.contains(WEBHOOK_CALL_FAILED), "kubectl {arguments:?} failed for another reason: {error}");
     Ok(())
 }
@@ -76,16 +79,16 @@ fn ensure_other_changes_succeed(namespace: &Namespace) -> Result<()> {
 
     // A Deployment of agents is accepted, but neither its pods nor the missing server pods can be created.
     namespace.apply(&agent_deployment("{dkron-ha.io/cluster: dkron}"))?;
-    namespace.pods("dkron", 2)?;
-    namespace.pods("other", 0)?;
-    namespace.pods("agents", 0)?;
+    namespace.wait_for_pods("dkron", 2)?;
+    namespace.wait_for_pods("other", 0)?;
+    namespace.wait_for_pods("agents", 0)?;
     Ok(())
 }
 
 fn ensure_dkron_changes_succeed(namespace: &Namespace) -> Result<()> {
     namespace.apply(&format!("{SERVERS}---{}---{}", server_pod("x-0"), agent_deployment("{}")))?;
     namespace.run(&["set", "image", "statefulset/dkron", "dkron=dkron/dkron:4.0.8"])?;
-    namespace.pods("dkron", 2)?;
-    namespace.pods("agents", 2)?;
+    namespace.wait_for_pods("dkron", 2)?;
+    namespace.wait_for_pods("agents", 2)?;
     Ok(())
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 
-use crate::kubernetes::authority::PairFiles;
+use crate::kubernetes::ca::CertFiles;
 use crate::network::{CONTROL_PLANE_IP, POD_CIDR, SERVICE_CIDR};
 
 use super::credentials::Credentials;
@@ -98,7 +98,7 @@ fn corefile(credentials: &Credentials) -> String {
     )
 }
 
-fn cert_flags(certificate_flag: &str, key_flag: &str, files: &PairFiles) -> [String; 2] {
+fn cert_flags(certificate_flag: &str, key_flag: &str, files: &CertFiles) -> [String; 2] {
     [flag(certificate_flag, files.certificate.display()), flag(key_flag, files.key.display())]
 }
 

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use rcgen::KeyPair;
 
-use crate::kubernetes::authority::{Authority, PairFiles};
+use crate::kubernetes::ca::{CertFiles, TestCa};
 use crate::kubernetes::kubectl::kubeconfig;
 use crate::network::{API_SERVICE_IP, CONTROL_PLANE_IP};
 
@@ -30,18 +30,18 @@ const CLIENTS: [Client; 5] = [
 /// The paths of the credential files, and the CA that issues further certificates.
 pub struct Credentials {
     directory: PathBuf,
-    ca: Authority,
+    ca: TestCa,
     pub ca_file: PathBuf,
-    pub api_server: PairFiles,
+    pub api_server: CertFiles,
     /// The client certificate with which the API server calls kubelets.
-    pub kubelet_client: PairFiles,
+    pub kubelet_client: CertFiles,
     pub service_account_key: PathBuf,
     pub service_account_public_key: PathBuf,
 }
 
 impl Credentials {
     pub fn write(directory: &Path) -> Result<Self> {
-        let ca = Authority::new("cluster suite CA")?;
+        let ca = TestCa::new("cluster suite CA")?;
         let ca_file = directory.join("ca.crt");
         fs::write(&ca_file, ca.certificate()).context("writing the CA certificate")?;
         let address = CONTROL_PLANE_IP.to_string();
@@ -83,7 +83,7 @@ impl Credentials {
     }
 
     /// Issues and writes a server certificate that is valid for `hosts`.
-    pub fn write_server_cert(&self, name: &str, hosts: &[&str], directory: &Path) -> Result<PairFiles> {
+    pub fn write_server_cert(&self, name: &str, hosts: &[&str], directory: &Path) -> Result<CertFiles> {
         self.ca.server(name, hosts)?.write(directory, &format!("{name}-server"))
     }
 }

@@ -10,11 +10,11 @@ use anyhow::{Context, Result, bail, ensure};
 use serde_json::json;
 
 use crate::cluster::{Cluster, EXAMPLE_NAMESPACE};
-use crate::figures::Row;
-use crate::kubernetes::wait::{Overdue, wait_until};
+use crate::kubernetes::wait::{TimedOut, wait_until};
 use crate::leader_watcher::LeaderWatcher;
 use crate::markdown;
 use crate::pod_client::{self, jobs};
+use crate::report::Row;
 use crate::servers::{REQUEST_TIMEOUT, Server, Servers, is_leader, is_serving, job_names};
 
 use super::{IDLE_SCHEDULE, STARTUP_TIMEOUT, seconds};
@@ -101,11 +101,11 @@ fn test_opt_in(cluster: &Cluster, manifest: &str, variant: &str) -> Result<()> {
     Row::new(cluster, &format!("a running cluster is opted in: {variant}"), expected)
         .measure_time("three injected voters after", rollout_time)
         .measure_time("longest leader gap", stats.longest_gap)
-        .shows("leader changes", stats.leader_changes())
-        .shows("jobs", format!("{jobs_kept} of {IDLE_JOB_COUNT}"))
+        .measure("leader changes", stats.leader_changes())
+        .measure("jobs", format!("{jobs_kept} of {IDLE_JOB_COUNT}"))
         .at_most(rollout_time, ROLLOUT_LIMIT, "the rollout")
         .at_most(stats.longest_gap, seconds(5), "the longest gap without a leader")
-        .claim(jobs_kept == IDLE_JOB_COUNT, "jobs were lost")
+        .check(jobs_kept == IDLE_JOB_COUNT, "jobs were lost")
         // The pods that stop are still plain, so they lose runs as plain dkron does.
         .no_run_duplicated(&workload.report()?)
         .finish()
@@ -173,7 +173,9 @@ pub fn opts_out(cluster: &Cluster) -> Result<()> {
 pub fn opts_out_with_kubernetes_discovery(cluster: &Cluster) -> Result<()> {
     let variant = "dkron discovers its servers with `provider=k8s`";
     if !cluster.assets.is_real_dkron {
-        return opt_out_row(cluster, variant).shows("skipped:", "the fake dkron has no Kubernetes discovery").finish();
+        return opt_out_row(cluster, variant)
+            .measure("skipped:", "the fake dkron has no Kubernetes discovery")
+            .finish();
     }
     let join_by_name = concat!(
         "        - --retry-join=dkron-0.dkron\n",
@@ -211,9 +213,9 @@ fn test_opt_out(cluster: &Cluster, manifest: &str, variant: &str) -> Result<()> 
     opt_out_row(cluster, variant)
         .measure_time("three plain servers after", rollout_time)
         .measure_time("longest leader gap", stats.longest_gap)
-        .shows("jobs", format!("{jobs_kept} of {IDLE_JOB_COUNT}"))
+        .measure("jobs", format!("{jobs_kept} of {IDLE_JOB_COUNT}"))
         .at_most(rollout_time, ROLLOUT_LIMIT, "the rollout")
-        .claim(jobs_kept == IDLE_JOB_COUNT, "jobs were lost")
+        .check(jobs_kept == IDLE_JOB_COUNT, "jobs were lost")
         .finish()
 }
 
@@ -227,7 +229,7 @@ pub fn opts_in_a_stalled_cluster(cluster: &Cluster) -> Result<()> {
         "a leader <= 120 s after the first injected pod; three injected servers <= 300 s",
     );
     let Some(attempts) = restart_until_stalled(&servers)? else {
-        return row.shows("skipped:", format!("none of {MAX_STALL_ATTEMPTS} plain starts stalled")).finish();
+        return row.measure("skipped:", format!("none of {MAX_STALL_ATTEMPTS} plain starts stalled")).finish();
     };
     let started_at = Instant::now();
     run_documented_commands(&servers, "opt-in")?;
@@ -242,7 +244,7 @@ pub fn opts_in_a_stalled_cluster(cluster: &Cluster) -> Result<()> {
     servers.wait_for_rollout(ROLLOUT_LIMIT)?;
     servers.wait_until_healthy(3, ROLLOUT_LIMIT)?;
     let rollout_time = started_at.elapsed();
-    row.shows("starts until one stalled", attempts)
+    row.measure("starts until one stalled", attempts)
         .measure_time("from the first injected pod to a leader", election_time)
         .measure_time("three injected voters after", rollout_time)
         .at_most(election_time, seconds(120), "electing the first leader")
@@ -292,7 +294,7 @@ fn is_stalled(servers: &Servers<'_>) -> Result<bool> {
     })?;
     match wait_for_leader(servers, seconds(12)) {
         Ok(_) => Ok(false),
-        Err(error) if error.is::<Overdue>() => Ok(true),
+        Err(error) if error.is::<TimedOut>() => Ok(true),
         Err(error) => bail!(error),
     }
 }

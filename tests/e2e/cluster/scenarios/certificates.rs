@@ -6,14 +6,14 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use dkron_ha::common::names::object::INSTALLATION;
 use dkron_ha::common::names::port::ADMIN;
-use dkron_ha::pki::Pair;
+use dkron_ha::pki::ServingCert;
 use serde_json::Value;
 
 use crate::admission_probe::{self, AdmissionProbe};
 use crate::cert_manager::{CertManager, InjectorMode, decode_base64, read_secret};
 use crate::cluster::{Cluster, is_terminating};
-use crate::figures::Row;
 use crate::kubernetes::wait::wait_until;
+use crate::report::Row;
 use crate::{images, markdown, pod_client, shell};
 
 use super::seconds;
@@ -61,9 +61,9 @@ pub fn cert_manager_and_back(cluster: &Cluster) -> Result<()> {
     )
     .measure_time("first certificate served after", times.first_certificate)
     .measure_time("renewed certificate served after", times.renewed_certificate)
-    .shows("requests rejected", &stats)
-    .shows("during the switch back", &switch_back_stats)
-    .claim(stats.rejected == 0, &failure)
+    .measure("requests rejected", &stats)
+    .measure("during the switch back", &switch_back_stats)
+    .check(stats.rejected == 0, &failure)
     .at_most(switch_back_stats.rejection_period, seconds(10), "the outage during the switch back")
     .finish()
 }
@@ -107,7 +107,7 @@ fn run_documented_commands(cluster: &Cluster, marker: &str) -> Result<()> {
 /// Waits until both replicas serve the certificate in the Secret, according to the expiry time in their metrics.
 fn wait_until_served(cluster: &Cluster) -> Result<()> {
     let read = |key| read_secret(cluster, SERVING_SECRET, key);
-    let certificate = Pair::from_pem(&read("tls.crt")?, &read("tls.key")?)?;
+    let certificate = ServingCert::from_pem(&read("tls.crt")?, &read("tls.key")?)?;
     let expected = format!("dkron_ha_certificate_expiry_seconds {}", certificate.validity().not_after);
     wait_until("both replicas to serve the certificate in the Secret", SECRET_PROPAGATION_TIMEOUT, || {
         let pods = cluster.kubectl().list_json("pods", INSTALLATION)?;

@@ -1,13 +1,13 @@
 //! Breaks a healthy cluster in many ways, and verifies that `dkron-ha check` reports each fault.
 
 use anyhow::{Context, Result, ensure};
-use dkron_ha::cli::check::{each, text};
+use dkron_ha::cli::check::{array_items, str_or_empty};
 use serde_json::Value;
 
 use crate::cluster::Cluster;
-use crate::figures::Row;
 use crate::images::{self, DKRON};
 use crate::kubernetes::wait::wait_until;
+use crate::report::Row;
 use crate::servers::Servers;
 
 use super::{PLAIN_MANIFEST, STARTUP_TIMEOUT, seconds};
@@ -265,7 +265,7 @@ pub fn reports_each_fault(cluster: &Cluster) -> Result<()> {
     cluster.reinstall(images::DKRON_HA)?;
     result?;
     Row::new(cluster, "`dkron-ha check`", "reports each fault, but not before it is caused")
-        .shows("faults reported", CASES_WITH_WEBHOOK.len() + CASES_WITHOUT_WEBHOOK.len())
+        .measure("faults reported", CASES_WITH_WEBHOOK.len() + CASES_WITHOUT_WEBHOOK.len())
         .finish()
 }
 
@@ -299,7 +299,7 @@ fn find_fix(servers: &Servers<'_>, case: &Case) -> Result<Option<String>> {
     // Failed and inconclusive checks are expected here. Only exit code 2 is an error.
     let report: Value = serde_json::from_str(&run_script(servers, "dkron-ha check -n $NS -o json || [ $? != 2 ]")?)?;
     let code = format!("DKHA-{}", case.code);
-    let mut faults = each(&report["checks"]).flat_map(|check| each(&check["faults"]));
-    let fault = faults.find(|fault| fault["code"] == code && text(&fault["found"]).contains(case.message));
-    Ok(fault.map(|fault| text(&fault["mend"]).to_owned()))
+    let mut faults = array_items(&report["checks"]).flat_map(|check| array_items(&check["faults"]));
+    let fault = faults.find(|fault| fault["code"] == code && str_or_empty(&fault["found"]).contains(case.message));
+    Ok(fault.map(|fault| str_or_empty(&fault["mend"]).to_owned()))
 }

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow};
 
 use crate::cluster::Cluster;
-use crate::figures::Row;
-use crate::kubernetes::wait::Overdue;
+use crate::kubernetes::wait::TimedOut;
+use crate::report::Row;
 use crate::servers::{Server, Servers};
 use crate::workload::jobs::{self, Tag};
 
@@ -58,12 +58,12 @@ pub fn plain_and_injected(cluster: &Cluster) -> Result<()> {
         });
         for (plain, injected) in plain.context("plain dkron")?.iter().zip(injected.context("injected dkron")?) {
             let line = format!("| {name} | {} | {} | {} |", plain.name, plain.value, injected.value);
-            row = row.claim(injected.value <= plain.value, &format!("worse with dkron-ha: {line}"));
+            row = row.check(injected.value <= plain.value, &format!("worse with dkron-ha: {line}"));
             table.push(line);
         }
     }
     println!("\n{}\n", table.join("\n"));
-    row.shows("rows", table.len() - 1).finish()
+    row.measure("rows", table.len() - 1).finish()
 }
 
 fn rolling_restart(servers: &Servers<'_>) -> Result<Vec<Measurement>> {
@@ -83,7 +83,7 @@ fn under_workload(servers: &Servers<'_>, disrupt: impl FnOnce() -> Result<()>) -
     let recovered =
         servers.wait_for_rollout(seconds(2)).and_then(|()| servers.wait_for_voters(&servers.list()?, seconds(2)));
     let unfinished = match recovered {
-        Err(error) if !error.is::<Overdue>() => return Err(error),
+        Err(error) if !error.is::<TimedOut>() => return Err(error),
         recovered => recovered.is_err(),
     };
     let report = workload.report()?;

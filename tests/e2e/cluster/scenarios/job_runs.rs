@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 
 use crate::cluster::Cluster;
-use crate::figures::{Row, Times};
 use crate::kubernetes::wait::wait_until;
+use crate::report::{Row, Times};
 use crate::servers::Servers;
 use crate::workload::Workload;
 use crate::workload::jobs::{self, Job, Tag};
@@ -83,7 +83,7 @@ pub fn kill_is_reported(cluster: &Cluster) -> Result<()> {
     let elapsed = deleted_at.elapsed();
     Row::new(cluster, "a run outlasts its server's grace period of 25 s", "dkron is killed when it ends, with an Event")
         .measure_time("Event after", elapsed)
-        .claim(elapsed >= seconds(20), "dkron was killed too early")
+        .check(elapsed >= seconds(20), "dkron was killed too early")
         .finish()
 }
 
@@ -140,7 +140,7 @@ impl<'c> LoadedCluster<'c> {
             durations.push(started.elapsed());
         }
         Row::new(self.cluster, name, "no run killed, duplicated or unrecorded; no job blocked; gap <= 2 s")
-            .shows("took", durations)
+            .measure("took", durations)
             .jobs_undisturbed(&self.workload.report()?)
             .finish()
     }

@@ -12,10 +12,10 @@ use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
-use crate::figures::Row;
 use crate::kubernetes::wait::wait_until;
 use crate::ledger::{self, Ledger};
 use crate::pod_client::{self, jobs};
+use crate::report::Row;
 use crate::servers::{Servers, is_leader};
 
 use super::{STARTUP_TIMEOUT, seconds};
@@ -37,7 +37,7 @@ pub fn restores_after_losing_all_pods(cluster: &Cluster) -> Result<()> {
     let events_and_logs = fixture
         .servers
         .run_shell("kubectl get events; kubectl logs -l app=dkron -c dkron-ha-label-updater --tail=-1")?;
-    row.claim(!events_and_logs.stdout.contains(PASSWORD_PREFIX), "an Event or a log contains a password").finish()
+    row.check(!events_and_logs.stdout.contains(PASSWORD_PREFIX), "an Event or a log contains a password").finish()
 }
 
 /// Destroys two of three volumes. The remaining volume still has the jobs, so the backup must not be restored.
@@ -52,7 +52,7 @@ pub fn survives_losing_two_volumes(cluster: &Cluster) -> Result<()> {
     servers.kill(&[&lost[0].name, &lost[1].name])?;
     servers.wait_until_healthy(3, seconds(300))?;
     let row = fixture.check_jobs_return(Row::new(cluster, "200 jobs, two of three volumes lost", EXPECTED))?;
-    row.claim(fixture.events("JobsRestored")?.is_empty(), "the backup was restored although the cluster had jobs")
+    row.check(fixture.events("JobsRestored")?.is_empty(), "the backup was restored although the cluster had jobs")
         .finish()
 }
 
@@ -102,15 +102,15 @@ pub fn resumes_a_large_restore(cluster: &Cluster) -> Result<()> {
         .run_shell("kubectl get events --field-selector=reason=JobsRestored -o jsonpath='{..reportingInstance}'")?;
 
     let row = Row::new(cluster, "many jobs, and the leader is deleted during the restore", "all restored; < 24 MiB")
-        .shows("backup size in bytes", backup_size.stdout.trim())
+        .measure("backup size in bytes", backup_size.stdout.trim())
         .measure_time("CPU time per minute of backups", backup_usage.cpu_time.saturating_sub(initial_usage.cpu_time))
         .measure_time("CPU time for the restore", restore_usage.cpu_time)
-        .shows("peak RSS in KiB during backups", backup_usage.peak_rss_kib)
-        .shows("during the restore", restore_usage.peak_rss_kib)
-        .shows("jobs restored when the leader was deleted", restored_by_first_leader)
+        .measure("peak RSS in KiB during backups", backup_usage.peak_rss_kib)
+        .measure("during the restore", restore_usage.peak_rss_kib)
+        .measure("jobs restored when the leader was deleted", restored_by_first_leader)
         .measure_time("restored after", restore_time)
-        .claim(finished_by.stdout != first_leader.name, "the first leader finished the restore before it stopped")
-        .claim(
+        .check(finished_by.stdout != first_leader.name, "the first leader finished the restore before it stopped")
+        .check(
             backup_usage.peak_rss_kib.max(restore_usage.peak_rss_kib) < 24 << 10,
             "the sidecar used too much memory",
         );
@@ -142,7 +142,7 @@ pub fn exports_and_restores_manually(cluster: &Cluster) -> Result<()> {
         ensure!(job_definitions(&target)? == source.jobs, "dkron's /v1/restore created different jobs from the file");
     }
     Row::new(cluster, "jobs exported and restored manually", "jobs unchanged; refused if the cluster has jobs")
-        .shows("jobs", source.jobs.len())
+        .measure("jobs", source.jobs.len())
         .finish()
 }
 
@@ -205,10 +205,10 @@ impl<'c> BackedUpCluster<'c> {
         let duplicated = extra_cron_runs + extra_child_runs + extra_one_off_runs;
         Ok(row
             .measure_time(&format!("{} unchanged jobs after", self.jobs.len()), elapsed)
-            .shows("runs duplicated", duplicated)
+            .measure("runs duplicated", duplicated)
             .at_most(elapsed, seconds(30), "getting the jobs back")
-            .claim(duplicated == 0, "a job ran twice")
-            .claim(self.run_times(DISABLED_JOB).is_empty(), "a disabled job ran"))
+            .check(duplicated == 0, "a job ran twice")
+            .check(self.run_times(DISABLED_JOB).is_empty(), "a disabled job ran"))
     }
 
     /// Returns the Unix times at which the job with this number ran.

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context, Result, ensure};
-use dkron_ha::cli::check::{each, text};
+use dkron_ha::cli::check::{array_items, str_or_empty};
 
 use crate::cluster::{Cluster, collapse_whitespace};
-use crate::figures::Row;
 use crate::images::{self, DKRON};
 use crate::kubernetes::wait::wait_until;
 use crate::prometheus::{Prometheus, read_monitoring_file};
+use crate::report::Row;
 use crate::servers::Servers;
 
 use super::check::{INSTALL_EXPIRING_CERTIFICATE, STOP_WEBHOOK};
@@ -77,8 +77,8 @@ pub fn alerts_fire(cluster: &Cluster) -> Result<()> {
     servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
     let prometheus = Prometheus::start(cluster, &servers.namespace)?;
     let dashboard = read_monitoring_file("dkron-ha.json")?;
-    let targets = each(&dashboard["panels"]).flat_map(|panel| each(&panel["targets"]));
-    for query in targets.map(|target| text(&target["expr"])) {
+    let targets = array_items(&dashboard["panels"]).flat_map(|panel| array_items(&panel["targets"]));
+    for query in targets.map(|target| str_or_empty(&target["expr"])) {
         wait_until(&format!("data for the query {query}"), STARTUP_TIMEOUT, || {
             // The webhook's panels only have data while it receives admission requests.
             servers.kubectl.run(&["run", "review", "--image", DKRON, "--dry-run=server", "--", "agent"], None)?;
@@ -92,11 +92,12 @@ pub fn alerts_fire(cluster: &Cluster) -> Result<()> {
     cluster.reinstall(images::DKRON_HA)?;
     let fired = fired?;
     let rules = read_monitoring_file("rules.yaml")?;
-    let defined: BTreeSet<_> = each(&rules["spec"]["groups"][0]["rules"]).map(|rule| text(&rule["alert"])).collect();
+    let defined: BTreeSet<_> =
+        array_items(&rules["spec"]["groups"][0]["rules"]).map(|rule| str_or_empty(&rule["alert"])).collect();
     Row::new(cluster, "a real Prometheus", "each panel has data; each alert is inactive at first, and then fires")
-        .shows("panels", each(&dashboard["panels"]).count())
-        .shows("alerts", fired.len())
-        .claim(fired == defined, "rules.yaml has an alert that this scenario does not trigger")
+        .measure("panels", array_items(&dashboard["panels"]).count())
+        .measure("alerts", fired.len())
+        .check(fired == defined, "rules.yaml has an alert that this scenario does not trigger")
         .finish()
 }
 

@@ -7,8 +7,8 @@ use anyhow::{Result, ensure};
 use dkron_ha::common::names::object::INSTALLATION;
 
 use crate::cluster::Cluster;
-use crate::figures::Row;
 use crate::leader_watcher::LeaderWatcher;
+use crate::report::Row;
 use crate::servers::Servers;
 
 use super::{PLAIN_MANIFEST, STARTUP_TIMEOUT, seconds};
@@ -40,6 +40,6 @@ pub fn webhook_down(cluster: &Cluster) -> Result<()> {
         .measure_time("from the webhook's return to three voters", recovery_time)
         .check_leader_gap(&stats)
         .at_most(recovery_time, seconds(60), "replacing the follower")
-        .claim(stats.leader_changes() == 0, "the leader changed")
+        .check(stats.leader_changes() == 0, "the leader changed")
         .finish()
 }

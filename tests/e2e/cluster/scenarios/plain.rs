@@ -3,13 +3,13 @@
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
-use dkron_ha::common::names::path::SERVICE_ACCOUNT;
+use dkron_ha::common::names::path::SERVICE_ACCOUNT_DIR;
 use serde_json::json;
 
 use crate::cluster::{Cluster, collapse_whitespace};
-use crate::figures::Row;
 use crate::kubernetes::wait::wait_until;
 use crate::pod_client::jobs;
+use crate::report::Row;
 use crate::servers::Servers;
 
 use super::{PLAIN_MANIFEST, STARTUP_TIMEOUT, seconds};
@@ -30,19 +30,19 @@ pub fn forms_a_cluster(cluster: &Cluster) -> Result<()> {
     let row = Row::new(cluster, "`kubectl apply` of a namespace, three plain servers and two agents", expected)
         .measure_time("healthy after", startup_time)
         .at_most(startup_time, seconds(20), "the first start")
-        .claim(restarts == 0, "a dkron container was restarted");
+        .check(restarts == 0, "a dkron container was restarted");
     if !cluster.assets.is_real_dkron {
-        return row.shows("agents", "not tested: the fake dkron has no Kubernetes discovery").finish();
+        return row.measure("agents", "not tested: the fake dkron has no Kubernetes discovery").finish();
     }
     servers.wait_for_members(5, seconds(60))?;
     let join_time = servers.applied_at.elapsed();
     let job_created_at = Instant::now();
     let leader = servers.leader_service()?;
-    jobs::create(leader, "on-an-agent", &jobs::soon()?, "true", &json!({"worker": "cron:1"}))?;
+    jobs::create(leader, "on-an-agent", &jobs::in_two_seconds()?, "true", &json!({"worker": "cron:1"}))?;
     wait_until("a run on an agent to be recorded", seconds(30), || {
         let mut executions = jobs::Executions::new();
         jobs::executions(leader, "on-an-agent", &mut executions)?;
-        Ok(jobs::are_one_success(&executions).then_some(()))
+        Ok(jobs::succeeded_exactly_once(&executions).then_some(()))
     })?;
     row.measure_time("agents joined after", join_time)
         .measure_time("a job due in 2 s on an agent recorded after", job_created_at.elapsed())
@@ -54,7 +54,7 @@ pub fn forms_a_cluster(cluster: &Cluster) -> Result<()> {
 pub fn limits_service_account_tokens(cluster: &Cluster) -> Result<()> {
     let servers = Servers::apply(cluster, "tokens", PLAIN_MANIFEST)?;
     servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
-    let token_file = format!("{SERVICE_ACCOUNT}/token");
+    let token_file = format!("{SERVICE_ACCOUNT_DIR}/token");
     let server_has_token =
         servers.kubectl.run(&["exec", "dkron-0", "-c=dkron", "--", "cat", &token_file], None)?.status.success();
     let agent = servers.find_agent()?;
@@ -68,11 +68,11 @@ pub fn limits_service_account_tokens(cluster: &Cluster) -> Result<()> {
     let may_only_list_pods = matches!(permissions[..], [only] if only.starts_with("pods ") && only.contains("[list]"));
     let compact_permissions: Vec<_> = permissions.iter().copied().map(collapse_whitespace).collect();
     Row::new(cluster, "tokens in dkron's containers", "a server has none; an agent's only allows listing pods")
-        .shows("a server has", if server_has_token { "a token" } else { "no token" })
-        .shows("an agent's permissions", format!("{compact_permissions:?}"))
-        .claim(!server_has_token, "a token is mounted in a server")
-        .claim(pods.status.success() && pods.stdout.lines().count() == 5, "an agent cannot list pods")
-        .claim(may_only_list_pods, "an agent's permissions are not limited to listing pods")
+        .measure("a server has", if server_has_token { "a token" } else { "no token" })
+        .measure("an agent's permissions", format!("{compact_permissions:?}"))
+        .check(!server_has_token, "a token is mounted in a server")
+        .check(pods.status.success() && pods.stdout.lines().count() == 5, "an agent cannot list pods")
+        .check(may_only_list_pods, "an agent's permissions are not limited to listing pods")
         .finish()?;
     ensure!(!agent_token.is_empty(), "the agent's token is empty");
     Ok(())

@@ -11,13 +11,13 @@ use dkron_ha::common::names::port::{ADMIN, DKRON_HTTP, DKRON_RPC, DKRON_SERF, WR
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, EXAMPLE_NAMESPACE, is_terminating};
-use crate::figures::Row;
 use crate::images::DKRON;
 use crate::kubernetes::wait::wait_until;
 use crate::markdown;
 use crate::network::{API_SERVICE_IP, CONTROL_PLANE_IP};
 use crate::pod_client::{self, jobs};
 use crate::policy_enforcer::PolicyEnforcer;
+use crate::report::Row;
 use crate::servers::Servers;
 
 use super::{PLAIN_MANIFEST, STARTUP_TIMEOUT, seconds};
@@ -73,16 +73,16 @@ pub fn default_deny(cluster: &Cluster) -> Result<()> {
     Row::new(cluster, "network policies enforced, ingress and egress denied by default", expected)
         .measure_time("healthy after", startup_time)
         .measure_time("leader back after", recovery_time)
-        .shows("ports open to agents", format!("{open_to_agent:?}"))
-        .shows("ports open to other pods", format!("{open_to_unrelated_pod:?}"))
+        .measure("ports open to agents", format!("{open_to_agent:?}"))
+        .measure("ports open to other pods", format!("{open_to_unrelated_pod:?}"))
         .at_most(startup_time, seconds(20), "the first start")
         .at_most(recovery_time, seconds(30), "replacing the leader")
-        .claim(ready_while_denied == 0 && open_while_denied.is_empty(), "the default-deny policy was not enforced")
-        .claim(open_to_agent == SERVER_PORTS, "an agent cannot reach all ports of a server")
-        .claim(open_to_unrelated_pod.is_empty(), "an unrelated pod can reach a server")
-        .claim(dns_lookup.status.success(), "an agent cannot resolve DNS names")
-        .claim(reaches_api_server, "an agent cannot reach the Kubernetes API")
-        .claim(!reaches_other_address, "jobs can reach an address that no policy allows")
+        .check(ready_while_denied == 0 && open_while_denied.is_empty(), "the default-deny policy was not enforced")
+        .check(open_to_agent == SERVER_PORTS, "an agent cannot reach all ports of a server")
+        .check(open_to_unrelated_pod.is_empty(), "an unrelated pod can reach a server")
+        .check(dns_lookup.status.success(), "an agent cannot resolve DNS names")
+        .check(reaches_api_server, "an agent cannot reach the Kubernetes API")
+        .check(!reaches_other_address, "jobs can reach an address that no policy allows")
         .finish()
 }
 
@@ -161,11 +161,11 @@ fn run_job(servers: &Servers<'_>) -> Result<()> {
         json!({"server": "true:1"})
     };
     let leader = servers.leader_service()?;
-    jobs::create(leader, "behind-policies", &jobs::soon()?, "true", &tags)?;
+    jobs::create(leader, "behind-policies", &jobs::in_two_seconds()?, "true", &tags)?;
     wait_until("the job's run to be recorded", seconds(30), || {
         let mut executions = jobs::Executions::new();
         jobs::executions(leader, "behind-policies", &mut executions)?;
-        Ok(jobs::are_one_success(&executions).then_some(()))
+        Ok(jobs::succeeded_exactly_once(&executions).then_some(()))
     })
 }
 

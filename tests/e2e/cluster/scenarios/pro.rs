@@ -5,8 +5,8 @@ use std::time::Instant;
 use anyhow::{Result, ensure};
 
 use crate::cluster::Cluster;
-use crate::figures::Row;
 use crate::kubernetes::wait::wait_until;
+use crate::report::Row;
 use crate::servers::Servers;
 
 use super::{STARTUP_TIMEOUT, seconds};

@@ -3,8 +3,8 @@
 use anyhow::{Context, Result};
 
 use crate::cluster::{Cluster, EXAMPLE_NAMESPACE};
-use crate::figures::Row;
 use crate::kubernetes::wait::wait_until;
+use crate::report::Row;
 use crate::servers::Servers;
 use crate::{images, markdown, shell};
 
@@ -36,7 +36,7 @@ pub fn works_as_written(cluster: &Cluster) -> Result<()> {
     Row::new(cluster, "the README's quick start", "the last command shows three servers and one leader; <= 120 s")
         .measure_time("all commands", elapsed)
         .at_most(elapsed, seconds(120), "the quick start")
-        .claim(server_count == 3, &format!("the status does not show three servers:\n{status}"))
+        .check(server_count == 3, &format!("the status does not show three servers:\n{status}"))
         .finish()
 }
 

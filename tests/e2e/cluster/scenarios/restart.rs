@@ -3,8 +3,8 @@
 use anyhow::Result;
 
 use crate::cluster::Cluster;
-use crate::figures::{Row, Times};
 use crate::leader_watcher::LeaderWatcher;
+use crate::report::{Row, Times};
 use crate::servers::Servers;
 
 use super::{PLAIN_MANIFEST, STARTUP_TIMEOUT, repetitions, seconds};
@@ -23,7 +23,7 @@ pub fn recovers_from_pod_deletion(cluster: &Cluster) -> Result<()> {
         .at_most(stats.follower_recovery.longest(), seconds(15), "replacing the follower")
         .at_most(stats.leader_recovery.longest(), seconds(15), "replacing the leader")
         .at_most(stats.leader_gaps.longest(), seconds(3), "the longest gap between responses from a leader")
-        .claim(stats.leader_changes.iter().all(|changes| *changes == 1), "the leader did not change exactly once")
+        .check(stats.leader_changes.iter().all(|changes| *changes == 1), "the leader did not change exactly once")
         .jobs_undisturbed(&workload.report()?)
         .finish()
 }
@@ -59,11 +59,11 @@ struct RestartStats {
 
 impl RestartStats {
     fn add_to(&self, row: Row) -> Row {
-        row.shows("follower back after", &self.follower_recovery)
-            .shows("leader back after", &self.leader_recovery)
-            .shows("longest leader gap", &self.leader_gaps)
-            .shows("leader changes", format!("{:?}", self.leader_changes))
-            .shows("responses from followers", format!("{} of {}", self.follower_responses, self.requests))
+        row.measure("follower back after", &self.follower_recovery)
+            .measure("leader back after", &self.leader_recovery)
+            .measure("longest leader gap", &self.leader_gaps)
+            .measure("leader changes", format!("{:?}", self.leader_changes))
+            .measure("responses from followers", format!("{} of {}", self.follower_responses, self.requests))
     }
 }
 

@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 
 use crate::cluster::Cluster;
-use crate::figures::Row;
 use crate::leader_watcher::{LeaderStats, LeaderWatcher};
 use crate::pod_client::jobs::Ticks;
+use crate::report::Row;
 use crate::servers::Servers;
 use crate::workload::Report;
 
@@ -30,7 +30,7 @@ pub fn rolling_restart(cluster: &Cluster) -> Result<()> {
                     <= 3 leader changes";
     rollout
         .add_to(Row::new(cluster, "`kubectl rollout restart` while a job runs every second", expected))
-        .claim(rollout.leader_stats.leader_changes() <= 3, "the leader changed more than three times")
+        .check(rollout.leader_stats.leader_changes() <= 3, "the leader changed more than three times")
         .finish()
 }
 
@@ -41,7 +41,7 @@ pub fn leader_last(cluster: &Cluster) -> Result<()> {
     rollout
         .add_to(Row::new(cluster, "`kubectl rollout restart` with `rollout: leader-last`", expected))
         .at_most(rollout.duration, seconds(60), "the rollout")
-        .claim(rollout.leader_stats.leader_changes() == 1, "the leader did not change exactly once")
+        .check(rollout.leader_stats.leader_changes() == 1, "the leader did not change exactly once")
         .finish()
 }
 
@@ -78,12 +78,12 @@ impl Rollout {
     fn add_to(&self, row: Row) -> Row {
         let stats = &self.leader_stats;
         row.measure_time("rollout", self.duration)
-            .shows("leader changes", stats.leader_changes())
+            .measure("leader changes", stats.leader_changes())
             .check_leader_gap(stats)
-            .shows("responses from followers", format!("{} of {}", stats.follower_responses, stats.requests))
+            .measure("responses from followers", format!("{} of {}", stats.follower_responses, stats.requests))
             .measure_ticks(&self.ticks)
             .jobs_undisturbed(&self.workload)
-            .claim(self.ticks.missed_at_most(3), "too many ticks were missed")
-            .claim(self.ticks.doubled == 0, "a tick ran twice")
+            .check(self.ticks.missed_at_most(3), "too many ticks were missed")
+            .check(self.ticks.duplicated == 0, "a tick ran twice")
     }
 }

@@ -7,9 +7,9 @@ use dkron_ha::common::names::port::DKRON_HTTP;
 use serde_json::json;
 
 use crate::cluster::Cluster;
-use crate::figures::Row;
 use crate::kubernetes::wait::wait_until;
 use crate::pod_client::{self, jobs};
+use crate::report::Row;
 use crate::servers::{REQUEST_TIMEOUT, Servers};
 
 use super::{IDLE_SCHEDULE, PLAIN_MANIFEST, STARTUP_TIMEOUT, seconds};
@@ -48,7 +48,7 @@ pub fn to_zero_and_back(cluster: &Cluster) -> Result<()> {
     let row = Row::new(cluster, "`kubectl scale` to 0 and back", expected)
         .measure_time("all stopped after", shutdown_time)
         .measure_time("healthy again after", startup_time)
-        .claim(has_job, "the job was lost")
+        .check(has_job, "the job was lost")
         .at_most(startup_time, seconds(20), "scaling up");
     if !cluster.assets.is_real_dkron {
         return row.finish();
@@ -75,7 +75,7 @@ pub fn deleted_and_applied_again(cluster: &Cluster) -> Result<()> {
     let expected = "a leader and 3 voters <= 20 s, with all jobs";
     Row::new(cluster, "the StatefulSet is deleted and applied again with the same volumes", expected)
         .measure_time("healthy after", startup_time)
-        .claim(has_idle_job(&servers)?, "the job was lost")
+        .check(has_idle_job(&servers)?, "the job was lost")
         .at_most(startup_time, seconds(20), "the start")
         .finish()
 }

@@ -4,9 +4,9 @@ use anyhow::{Context, Result, ensure};
 use dkron_ha::common::names::label::INJECTION;
 
 use crate::cluster::Cluster;
-use crate::figures::Row;
 use crate::images::{DKRON, PAUSE};
 use crate::kubernetes::wait::wait_until;
+use crate::report::Row;
 use crate::servers::Servers;
 
 use super::{PLAIN_MANIFEST, STARTUP_TIMEOUT, seconds};

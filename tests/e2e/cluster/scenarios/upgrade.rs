@@ -4,15 +4,15 @@ use std::collections::BTreeSet;
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
-use dkron_ha::common::names::injected::LABEL_UPDATER;
+use dkron_ha::common::names::injected::SIDECAR_CONTAINER;
 use dkron_ha::common::names::object::INSTALLATION;
 use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
-use crate::figures::{Row, Times};
 use crate::images;
 use crate::kubernetes::wait::wait_until;
 use crate::leader_watcher::LeaderWatcher;
+use crate::report::{Row, Times};
 use crate::servers::{Server, Servers, job_names};
 
 use super::adoption::{IDLE_JOB_COUNT, create_idle_jobs};
@@ -39,9 +39,9 @@ pub fn two_releases_in_one_set(cluster: &Cluster) -> Result<()> {
         "the upgrade replaces no pod; a ready voter again <= 15 s; the leader stays",
     )
     .measure_time("follower back after", recovery_time)
-    .shows("leader changes", stats.leader_changes())
+    .measure("leader changes", stats.leader_changes())
     .at_most(recovery_time, seconds(15), "replacing the follower")
-    .claim(stats.leader_changes() == 0, "the leader changed")
+    .check(stats.leader_changes() == 0, "the leader changed")
     .finish()
 }
 
@@ -54,7 +54,7 @@ pub fn from_the_first_release(cluster: &Cluster) -> Result<()> {
         "all jobs kept; <= 3 s without a leader; each rollout <= 120 s",
     );
     if cluster.assets.first_release_image.is_none() {
-        return row.shows("skipped:", "DKRON_HA_FIRST_IMAGE_TAR is not set").finish();
+        return row.measure("skipped:", "DKRON_HA_FIRST_IMAGE_TAR is not set").finish();
     }
     let servers = start_on_first_release(cluster)?;
     servers.create_tick_job("tick")?;
@@ -70,12 +70,12 @@ pub fn from_the_first_release(cluster: &Cluster) -> Result<()> {
     }
     let stats = watcher.finish()?;
     let jobs_kept = job_names(servers.leader_address()?)?.len();
-    row.shows("each rollout", &rollout_times)
+    row.measure("each rollout", &rollout_times)
         .measure_time("longest leader gap", stats.longest_gap)
-        .shows("jobs", format!("{jobs_kept} of {job_count}"))
+        .measure("jobs", format!("{jobs_kept} of {job_count}"))
         .at_most(rollout_times.longest(), seconds(120), "a rollout")
         .at_most(stats.longest_gap, seconds(3), "the longest gap without a leader")
-        .claim(jobs_kept == job_count, "jobs were lost")
+        .check(jobs_kept == job_count, "jobs were lost")
         .finish()
 }
 
@@ -88,7 +88,7 @@ pub fn mixed_wrappers_and_sidecars(cluster: &Cluster) -> Result<()> {
         "four ready voters and one leader label after each server restarts; all jobs kept",
     );
     if cluster.assets.first_release_image.is_none() {
-        return row.shows("skipped:", "DKRON_HA_FIRST_IMAGE_TAR is not set").finish();
+        return row.measure("skipped:", "DKRON_HA_FIRST_IMAGE_TAR is not set").finish();
     }
     let servers = start_on_first_release(cluster)?;
     // The partition keeps dkron-0 and dkron-1 on the first release, while dkron-2 and dkron-3 get the current one.
@@ -102,7 +102,7 @@ pub fn mixed_wrappers_and_sidecars(cluster: &Cluster) -> Result<()> {
     })?;
     // Give one server of each release the sidecar of the other release.
     for (pod, image) in [("dkron-1", images::DKRON_HA), ("dkron-3", images::DKRON_HA_FIRST)] {
-        servers.run_kubectl(&["set", "image", "pod", pod, &format!("{LABEL_UPDATER}={image}")])?;
+        servers.run_kubectl(&["set", "image", "pod", pod, &format!("{SIDECAR_CONTAINER}={image}")])?;
     }
     for name in ["dkron-0", "dkron-1", "dkron-2", "dkron-3"] {
         let before = servers.get(name)?;
@@ -120,8 +120,8 @@ pub fn mixed_wrappers_and_sidecars(cluster: &Cluster) -> Result<()> {
         servers.wait_until_healthy(4, seconds(120))?;
     }
     let jobs_kept = job_names(servers.leader_address()?)?.len();
-    row.shows("jobs", format!("{jobs_kept} of {IDLE_JOB_COUNT}"))
-        .claim(jobs_kept == IDLE_JOB_COUNT, "jobs were lost")
+    row.measure("jobs", format!("{jobs_kept} of {IDLE_JOB_COUNT}"))
+        .check(jobs_kept == IDLE_JOB_COUNT, "jobs were lost")
         .finish()
 }
 
@@ -176,11 +176,11 @@ pub fn uninstall_leaves_nothing(cluster: &Cluster) -> Result<()> {
     let stats = watcher.finish()?;
     Row::new(cluster, "dkron-ha is uninstalled", "no object is left behind; the dkron pods keep running")
         .measure_time("uninstalled after", uninstall_time)
-        .shows("objects before the installation", cluster.objects_before_install().len())
-        .shows("objects left behind", leftovers.len())
+        .measure("objects before the installation", cluster.objects_before_install().len())
+        .measure("objects left behind", leftovers.len())
         .check_leader_gap(&stats)
-        .claim(leftovers.is_empty(), &format!("these objects were left behind: {leftovers:?}"))
-        .claim(pod_uids(&servers)? == original_uids, "pods were replaced")
+        .check(leftovers.is_empty(), &format!("these objects were left behind: {leftovers:?}"))
+        .check(pod_uids(&servers)? == original_uids, "pods were replaced")
         .finish()
 }
 

@@ -30,7 +30,13 @@ impl Cluster {
 
     /// Creates a job that runs once in this pod, two seconds from now.
     pub(super) fn run_in_pod(&self, pod: &str, name: &str, command: &str) -> Result<()> {
-        jobs::create(self.leader_address()?, name, &jobs::soon()?, command, &json!({"pod": format!("{pod}:1")}))
+        jobs::create(
+            self.leader_address()?,
+            name,
+            &jobs::in_two_seconds()?,
+            command,
+            &json!({"pod": format!("{pod}:1")}),
+        )
     }
 
     /// Adds the job's recorded executions to `known`. dkron keeps only the newest 100.
@@ -43,7 +49,7 @@ impl Cluster {
         let mut executions = Executions::new();
         self.executions(name, &mut executions)?;
         self.note(&format!("{executions:?}"));
-        Ok(jobs::are_one_success(&executions))
+        Ok(jobs::succeeded_exactly_once(&executions))
     }
 
     fn leader_address(&self) -> Result<Ipv4Addr> {

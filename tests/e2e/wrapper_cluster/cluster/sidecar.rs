@@ -9,7 +9,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use dkron_ha::common::protocol::desired::{Desired, DesiredPod};
+use dkron_ha::common::protocol::desired::{DesiredPod, DesiredState};
 use rustix::time::{ClockId, clock_gettime};
 use serde::Serialize;
 
@@ -21,7 +21,7 @@ const WRITE_INTERVAL: Duration = Duration::from_secs(1);
 #[serde(rename_all = "camelCase")]
 struct FileContents<'a> {
     #[serde(flatten)]
-    desired: &'a Desired,
+    desired: &'a DesiredState,
     written: WriteTime<'a>,
 }
 
@@ -33,7 +33,7 @@ struct WriteTime<'a> {
 }
 
 struct State {
-    desired: Desired,
+    desired: DesiredState,
     readers: Vec<Reader>,
 }
 
@@ -56,7 +56,7 @@ pub struct FakeSidecar {
 impl FakeSidecar {
     /// Starts the writer thread for a StatefulSet with this `spec.replicas`.
     pub fn start(set_uid: &str, replicas: u32, ordered_ready: bool) -> Result<Self> {
-        let desired = Desired {
+        let desired = DesiredState {
             replicas,
             ordinals_start: 0,
             set_uid: set_uid.into(),
@@ -147,7 +147,7 @@ fn write_loop(state: &Mutex<State>, stopped: &AtomicBool, boot: &str, wakeups: &
         if !stopped.load(Ordering::Relaxed) {
             let state = lock(state);
             for reader in &state.readers {
-                let desired = Desired { grace_seconds: reader.grace_seconds, ..state.desired.clone() };
+                let desired = DesiredState { grace_seconds: reader.grace_seconds, ..state.desired.clone() };
                 // The directory may have been removed together with its pod.
                 let _ = write_file(&desired, &reader.path, boot);
             }
@@ -159,7 +159,7 @@ fn write_loop(state: &Mutex<State>, stopped: &AtomicBool, boot: &str, wakeups: &
     }
 }
 
-fn write_file(desired: &Desired, path: &Path, boot: &str) -> Result<()> {
+fn write_file(desired: &DesiredState, path: &Path, boot: &str) -> Result<()> {
     let now = clock_gettime(ClockId::Monotonic);
     let monotonic_ms = u64::try_from(now.tv_sec)? * 1000 + u64::try_from(now.tv_nsec)? / 1_000_000;
     let file = FileContents { desired, written: WriteTime { boot, monotonic_ms } };

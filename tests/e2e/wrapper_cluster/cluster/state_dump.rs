@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 
 use super::Cluster;
 use super::pod::Pod;
-use crate::pod_client::says;
+use crate::pod_client::describe_server;
 
 impl Cluster {
     /// Writes the leadership history, the state of every server and the hosts file to `end.txt`.
@@ -22,6 +22,10 @@ impl Cluster {
     }
 
     fn describe_pod(&self, pod: &Pod, instance: &str, address: Ipv4Addr) -> String {
-        format!("{instance} at {address}; directory {}\n{}", pod.dir().display(), says(&self.dkron_cli, address))
+        format!(
+            "{instance} at {address}; directory {}\n{}",
+            pod.dir().display(),
+            describe_server(&self.dkron_cli, address)
+        )
     }
 }

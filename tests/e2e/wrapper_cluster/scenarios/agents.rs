@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 
 use crate::cluster::{Cluster, ClusterSpec, Dkron, DkronKind, Rng, in_parallel, pause};
-use crate::figures::{Row, Times};
+use crate::report::{Row, Times};
 
 use super::{form_cluster, repetitions, seconds};
 
@@ -49,7 +49,7 @@ pub fn after_all_servers_moved() -> Result<()> {
     let count = agent_count();
     let outcome = move_all_servers(ClusterSpec::new(&dkron, 3), count)?;
     row("agents after all servers moved", &dkron, count, &outcome)
-        .claim(outcome.job.as_ref().is_some_and(|job| job.recorded), "the job is not recorded as a success")
+        .check(outcome.job.as_ref().is_some_and(|job| job.recorded), "the job is not recorded as a success")
         .finish()
 }
 
@@ -67,7 +67,7 @@ pub fn with_encrypted_gossip() -> Result<()> {
     let count = agent_count();
     let outcome = move_all_servers(ClusterSpec { encrypted: true, ..ClusterSpec::new(&dkron, 3) }, count)?;
     row("agents after all servers moved, gossip encrypted", &dkron, count, &outcome)
-        .claim(outcome.restarts > 0, "no agent was restarted")
+        .check(outcome.restarts > 0, "no agent was restarted")
         .finish()
 }
 
@@ -83,16 +83,16 @@ fn row(scenario: &str, dkron: &Dkron, count: u32, outcome: &Outcome) -> Row {
         Some(JobOutcome { recorded: false, .. }) => "completed, but its result was lost",
     };
     Row::new(scenario, dkron, 1, "agents rejoin <= 90 s; no job interrupted")
-        .shows("agents", count)
-        .shows("rejoined after", &outcome.rejoin_times)
-        .shows("restarts", outcome.restarts)
-        .shows("long job", job_result)
-        .shows(
+        .measure("agents", count)
+        .measure("rejoined after", &outcome.rejoin_times)
+        .measure("restarts", outcome.restarts)
+        .measure("long job", job_result)
+        .measure(
             "busy agent",
             if outcome.restart_deferred { "rejoined after its job" } else { "rejoined with the others" },
         )
         .at_most(outcome.rejoin_times.longest(), seconds(90), "rejoining an agent")
-        .claim(outcome.job.as_ref().is_none_or(|job| job.completed), "the job was interrupted")
+        .check(outcome.job.as_ref().is_none_or(|job| job.completed), "the job was interrupted")
 }
 
 /// Starts three servers, `count` agents and a long job. Then kills all servers, restarts them at new addresses, and
@@ -166,10 +166,10 @@ pub fn stopping() -> Result<()> {
         Ok(())
     })?;
     Row::new("an agent stops while a job runs on it", &dkron, runs, "recorded as finished")
-        .shows("recorded as finished", format!("{recorded} of {runs}"))
-        .shows("job", format!("{job_seconds} s"))
-        .shows("stop", &busy_stop_times)
-        .shows("stop of an idle agent", &idle_stop_times)
-        .claim(recorded == runs, "a job was not recorded as finished")
+        .measure("recorded as finished", format!("{recorded} of {runs}"))
+        .measure("job", format!("{job_seconds} s"))
+        .measure("stop", &busy_stop_times)
+        .measure("stop of an idle agent", &idle_stop_times)
+        .check(recorded == runs, "a job was not recorded as finished")
         .finish()
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::Result;
 
 use crate::cluster::{Cluster, ClusterSpec, Dkron, Ordinal, Rng, in_parallel, pause};
-use crate::figures::{Row, Times};
+use crate::report::{Row, Times};
 
 use super::{form_cluster, repetitions, seconds};
 
@@ -81,8 +81,8 @@ pub fn one_returns() -> Result<()> {
         runs,
         "the single server is leader <= 90 s, with no manual step",
     )
-    .shows("leader after", &election_times)
-    .shows("three voters after", &settle_times)
+    .measure("leader after", &election_times)
+    .measure("three voters after", &settle_times)
     .at_most(election_times.longest(), seconds(90), "electing a leader")
     .finish()
 }
@@ -104,9 +104,9 @@ fn restart_all(scenario: &str, dkron: &Dkron, outage: Outage) -> Result<()> {
     })?;
     let disks = if outage == Outage::OneDiskLost { "two disks of three kept" } else { "disks kept" };
     Row::new(scenario, dkron, runs, &format!("new addresses, {disks}: leader <= 10 s"))
-        .shows("leader after", &election_times)
-        .shows("all voters after", &settle_times)
-        .shows("longest stop", &stop_times)
+        .measure("leader after", &election_times)
+        .measure("all voters after", &settle_times)
+        .measure("longest stop", &stop_times)
         .at_most(election_times.longest(), seconds(10), "electing a leader")
         // No server remains, so there is no quorum to preserve and no reason to delay a shutdown.
         .at_most(stop_times.longest(), seconds(30), "the slowest stop")

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::Result;
 
 use crate::cluster::{Cluster, ClusterSpec, Dkron, Ordinal, Rng};
-use crate::figures::{Row, Times};
+use crate::report::{Row, Times};
 
 use super::{repetitions, seconds};
 
@@ -50,9 +50,9 @@ fn measure_starts(scenario: &str, size: u32, runs: usize, max_delay: Duration) -
     // The delay before the containers start does not count against the wrapper.
     let limit = seconds(5) + max_delay;
     Row::new(scenario, &dkron, runs, "0 stalls; median to a leader and all voters <= 5 s")
-        .shows("stalls", stalls.len())
-        .shows("leader and all voters after", &start_times)
-        .claim(stalls.is_empty(), &stalls.join("; "))
+        .measure("stalls", stalls.len())
+        .measure("leader and all voters after", &start_times)
+        .check(stalls.is_empty(), &stalls.join("; "))
         .at_most(start_times.median(), limit, "the median start")
         .finish()
 }

@@ -4,7 +4,7 @@
 use anyhow::{Context, Result};
 
 use crate::cluster::{Cluster, ClusterSpec, Dkron, Ordinal, in_parallel, pause, pod_name};
-use crate::figures::{Row, Times};
+use crate::report::{Row, Times};
 use crate::workload::jobs::{self, Job, Tag};
 
 use super::{form_cluster, repetitions, seconds};
@@ -38,7 +38,7 @@ pub fn rolling_restart() -> Result<()> {
         workload.report()
     })?;
     Row::new("rolling restart under the job workload", &dkron, rolls, "no run damaged; gap <= 2 s; <= 90 s each")
-        .shows("roll", &roll_times)
+        .measure("roll", &roll_times)
         .at_most(roll_times.longest(), seconds(90), "the longest roll")
         .jobs_undisturbed(&report)
         .finish()
@@ -107,7 +107,7 @@ pub fn transfer_rejected() -> Result<()> {
         let stop = cluster.restart(cluster.leader().context("no leader")?)?;
         cluster.wait_until_settled(&servers, cluster.now(), seconds(120))?;
         Row::new("the leader restarts and cannot transfer leadership", &dkron, 1, "no run damaged; stop <= 20 s")
-            .shows("stop", Times(vec![stop.elapsed]))
+            .measure("stop", Times(vec![stop.elapsed]))
             .at_most(stop.elapsed, seconds(20), "the stop")
             .no_run_damaged(&workload.report()?)
             .finish()
@@ -136,7 +136,7 @@ fn freeze(scenario: &str, choose: fn(Ordinal) -> Ordinal) -> Result<()> {
         cluster.wait_until_voter(server, frozen_at, seconds(150))
     })?;
     Row::new(scenario, &dkron, 1, "a voter again <= 60 s")
-        .shows("voter again after", Times(vec![recovery_time]))
+        .measure("voter again after", Times(vec![recovery_time]))
         .at_most(recovery_time, seconds(60), "the recovery")
         .finish()
 }

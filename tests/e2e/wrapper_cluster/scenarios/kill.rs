@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 
 use crate::cluster::{Cluster, ClusterSpec, Dkron, pause};
-use crate::figures::{Row, Times};
+use crate::report::{Row, Times};
 
 use super::{form_cluster, leader_last, repetitions, seconds};
 
@@ -35,8 +35,8 @@ pub fn with_the_same_address() -> Result<()> {
         Ok(())
     })?;
     Row::new("SIGKILL, same address", &dkron, runs, "recovered <= 3 s")
-        .shows("all are voters and know the leader after", &recovery_times)
-        .shows("leaderless", &leaderless)
+        .measure("all are voters and know the leader after", &recovery_times)
+        .measure("leaderless", &leaderless)
         .at_most(recovery_times.longest(), seconds(3), "the slowest recovery")
         .finish()
 }
@@ -65,10 +65,10 @@ pub fn with_a_new_address() -> Result<()> {
         Ok(())
     })?;
     Row::new("SIGKILL, replaced immediately at a new address", &dkron, runs, "recovered <= 75 s; no zombie left")
-        .shows("voter again", &recovery_times)
-        .shows("leaderless", &leaderless)
-        .shows("zombies", zombies)
+        .measure("voter again", &recovery_times)
+        .measure("leaderless", &leaderless)
+        .measure("zombies", zombies)
         .at_most(recovery_times.longest(), seconds(75), "the slowest recovery")
-        .claim(zombies == 0, "the live Serf members differ from the running pods")
+        .check(zombies == 0, "the live Serf members differ from the running pods")
         .finish()
 }

@@ -3,7 +3,7 @@
 use anyhow::{Context, Result};
 
 use crate::cluster::{Cluster, ClusterSpec, Dkron, pause};
-use crate::figures::{Row, Times};
+use crate::report::{Row, Times};
 
 use super::{form_cluster, repetitions, seconds};
 
@@ -30,10 +30,10 @@ pub fn on_the_leader() -> Result<()> {
         Ok(())
     })?;
     Row::new("long job on the leader while it stops", &dkron, runs, "recorded as finished")
-        .shows("recorded as finished", format!("{finished} of {runs}"))
-        .shows("job", format!("{job_seconds} s"))
-        .shows("stop", &stop_times)
-        .shows("leaderless", &leaderless)
-        .claim(finished == runs, "a job was not recorded as finished")
+        .measure("recorded as finished", format!("{finished} of {runs}"))
+        .measure("job", format!("{job_seconds} s"))
+        .measure("stop", &stop_times)
+        .measure("leaderless", &leaderless)
+        .check(finished == runs, "a job was not recorded as finished")
         .finish()
 }

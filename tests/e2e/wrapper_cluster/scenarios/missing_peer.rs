@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 
 use crate::cluster::{Cluster, ClusterSpec, Dkron, in_parallel, pause, pod_name};
-use crate::figures::{Row, Times};
+use crate::report::{Row, Times};
 
 use super::{form_cluster, repetitions, seconds};
 
@@ -42,10 +42,10 @@ pub fn never_starts() -> Result<()> {
     })?;
     let expected = "no bootstrap, clear message every 10 s; an existing quorum restarts without it";
     Row::new("INITIAL_CLUSTER_SIZE=3, one peer never starts", &dkron, 1, expected)
-        .shows("no bootstrap in", format!("{} s", observation_time.as_secs()))
-        .shows("longest time without a message", format!("{:.1} s", longest_silence.as_secs_f64()))
-        .shows("two of three restarted: leader after", &election_times)
-        .claim(
+        .measure("no bootstrap in", format!("{} s", observation_time.as_secs()))
+        .measure("longest time without a message", format!("{:.1} s", longest_silence.as_secs_f64()))
+        .measure("two of three restarted: leader after", &election_times)
+        .check(
             longest_silence <= WAIT_LOG_INTERVAL + seconds(2),
             "a waiting server did not log the missing peer every 10 s",
         )

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 
 use crate::cluster::{Cluster, ClusterSpec, Dkron, DkronKind, LaunchMode, in_parallel, pause};
-use crate::figures::{Row, Times};
+use crate::report::{Row, Times};
 
 use super::{repetitions, seconds};
 
@@ -46,8 +46,8 @@ pub fn stalled_set_gets_the_wrapper() -> Result<()> {
         })?;
     }
     Row::new("a stalled plain StatefulSet is migrated pod by pod", &dkron, runs, "leader <= 60 s after the last pod")
-        .shows("leader after", &election_times)
-        .shows("plain starts that stalled:", format!("{runs} of {starts}"))
+        .measure("leader after", &election_times)
+        .measure("plain starts that stalled:", format!("{runs} of {starts}"))
         .at_most(election_times.longest(), seconds(60), "electing a leader")
         .finish()
 }
@@ -68,7 +68,7 @@ pub fn mixed_start() -> Result<()> {
         })?;
     }
     Row::new("first start, one of three without the wrapper", &dkron, runs, "leader and all voters <= 60 s")
-        .shows("after", &settle_times)
+        .measure("after", &settle_times)
         .at_most(settle_times.longest(), seconds(60), "the start")
         .finish()
 }

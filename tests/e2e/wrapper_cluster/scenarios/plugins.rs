@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::Result;
 
 use crate::cluster::{Cluster, ClusterSpec, Dkron, wait_until};
-use crate::figures::{Row, Times};
+use crate::report::{Row, Times};
 
 use crate::workload::jobs::{self, Tag};
 
@@ -19,7 +19,7 @@ pub fn exit_everywhere() -> Result<()> {
     let dkron = Dkron::primary()?;
     let row = Row::new("plugins exit on all servers", &dkron, 1, "all healthy again <= 150 s; leaderless <= 3 s");
     if !dkron.is_v4_1_or_later() {
-        return row.shows("skipped:", "dkron reports dead plugins only since 4.1").finish();
+        return row.measure("skipped:", "dkron reports dead plugins only since 4.1").finish();
     }
     let mut recovery_times = Times::default();
     let mut leaderless = Times::default();
@@ -39,8 +39,8 @@ pub fn exit_everywhere() -> Result<()> {
         leaderless.push(cluster.leadership_since(start).longest_gap());
         workload.report()
     })?;
-    row.shows("all healthy after", &recovery_times)
-        .shows("leaderless", &leaderless)
+    row.measure("all healthy after", &recovery_times)
+        .measure("leaderless", &leaderless)
         .at_most(recovery_times.longest(), seconds(150), "the recovery")
         .at_most(leaderless.longest(), seconds(3), "the longest leaderless period")
         .no_run_damaged(&report)

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 
 use crate::cluster::{Cluster, ClusterSpec, Dkron, Ordinal, in_parallel, pause};
-use crate::figures::{Row, Times};
+use crate::report::{Row, Times};
 
 use super::{form_cluster, leader_last, repetitions, seconds};
 
@@ -39,9 +39,9 @@ pub fn roll_while_one_is_down() -> Result<()> {
         Ok(())
     })?;
     Row::new("roll while one server is down", &dkron, runs, "leaderless <= 3 s during the grace period")
-        .shows("leaderless", &leaderless)
-        .shows("shutdown delayed for", &stop_times)
-        .shows("all voters after", &settle_times)
+        .measure("leaderless", &leaderless)
+        .measure("shutdown delayed for", &stop_times)
+        .measure("all voters after", &settle_times)
         .at_most(leaderless.longest(), seconds(3), "the longest leaderless period")
         .finish()
 }
@@ -68,8 +68,8 @@ pub fn two_stopped_half_a_second_apart() -> Result<()> {
         Ok(())
     })?;
     Row::new("two of three stopped 0.5 s apart", &dkron, runs, "leaderless <= 3 s during the grace period")
-        .shows("leaderless", &leaderless)
-        .shows("all voters after", &settle_times)
+        .measure("leaderless", &leaderless)
+        .measure("all voters after", &settle_times)
         .at_most(leaderless.longest(), seconds(3), "the longest leaderless period")
         .finish()
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 
 use crate::cluster::{Cluster, ClusterSpec, Dkron, pause};
-use crate::figures::{Row, Times};
+use crate::report::{Row, Times};
 
 use super::{form_cluster, leader_last, repetitions, seconds};
 
@@ -68,11 +68,11 @@ fn restart_follower(scenario: &str, variant: Variant) -> Result<()> {
         Ok(())
     })?;
     Row::new(scenario, &dkron, runs, "voter again <= 6 s after SIGTERM")
-        .shows("voter again", &recovery_times)
-        .shows("stop", &stop_times)
-        .shows("leaderless", &leaderless)
+        .measure("voter again", &recovery_times)
+        .measure("stop", &stop_times)
+        .measure("leaderless", &leaderless)
         .at_most(recovery_times.longest(), seconds(6), "the slowest recovery")
-        .claim(exit_codes.iter().all(|code| *code == Some(0)), &format!("not all exit codes are 0: {exit_codes:?}"))
+        .check(exit_codes.iter().all(|code| *code == Some(0)), &format!("not all exit codes are 0: {exit_codes:?}"))
         .finish()
 }
 
@@ -97,11 +97,11 @@ pub fn leader() -> Result<()> {
     })?;
     let fast_runs = leaderless.within(Duration::from_millis(100));
     Row::new("leader restart", &dkron, runs, "leaderless <= 0.1 s in 9 of 10; <= 3 s always")
-        .shows("leaderless", &leaderless)
-        .shows("within 0.1 s:", format!("{fast_runs} of {runs}"))
-        .shows("stop", &stop_times)
-        .shows("voter again", &recovery_times)
-        .claim(fast_runs * 10 >= runs * 9 || runs < 10, "leaderless for more than 0.1 s in more than 1 of 10")
+        .measure("leaderless", &leaderless)
+        .measure("within 0.1 s:", format!("{fast_runs} of {runs}"))
+        .measure("stop", &stop_times)
+        .measure("voter again", &recovery_times)
+        .check(fast_runs * 10 >= runs * 9 || runs < 10, "leaderless for more than 0.1 s in more than 1 of 10")
         .at_most(leaderless.longest(), seconds(3), "the longest leaderless period")
         .finish()
 }

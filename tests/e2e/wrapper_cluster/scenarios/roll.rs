@@ -5,8 +5,8 @@ use std::time::Duration;
 use anyhow::Result;
 
 use crate::cluster::{Cluster, ClusterSpec, DeadAddress, Dkron, Ordinal, pause};
-use crate::figures::{Row, Times};
 use crate::pod_client::jobs::{Executions, Ticks};
+use crate::report::{Row, Times};
 
 use super::{form_cluster, leader_last, repetitions, seconds};
 
@@ -40,7 +40,7 @@ pub fn idle() -> Result<()> {
         Ok(())
     })?;
     Row::new("rolling restart of idle servers", &dkron, runs, "<= 20 s each")
-        .shows("roll", &roll_times)
+        .measure("roll", &roll_times)
         .at_most(roll_times.longest(), seconds(20), "the longest roll")
         .finish()
 }
@@ -80,21 +80,21 @@ fn roll_with_job(scenario: &str, dead_address: DeadAddress, runs: usize) -> Resu
         pause(seconds(2))?;
         cluster.executions(JOB, &mut executions)
     })?;
-    let ticks = Ticks::of(&executions)?;
+    let ticks = Ticks::count(&executions)?;
     // If a server is not ready yet, dkron 4.0 loses the run, whereas 4.1 retries it.
     let max_missed_percent = if dkron.is_v4_1_or_later() { 1 } else { 3 };
     let expected = "1 leader change each; <= 20 s each; at most 3 in 100 ticks missed (v4.1: 1); none run twice";
     Row::new(scenario, &dkron, runs, expected)
-        .shows("roll", &roll_times)
-        .shows("leader changes", format_range(&changes))
-        .shows("leaderless", &leaderless)
-        .shows("ticks missed", format!("{} of {}", ticks.missed, ticks.expected))
-        .shows("run twice", ticks.doubled)
+        .measure("roll", &roll_times)
+        .measure("leader changes", format_range(&changes))
+        .measure("leaderless", &leaderless)
+        .measure("ticks missed", format!("{} of {}", ticks.missed, ticks.expected))
+        .measure("run twice", ticks.duplicated)
         .at_most(roll_times.longest(), seconds(20), "the longest roll")
-        .claim(changes.iter().all(|changes| *changes == 1), &format!("leader changes in each roll: {changes:?}"))
-        .claim(longest_overlap <= seconds(1), "two servers claimed leadership at once for more than 1 s")
-        .claim(ticks.missed_at_most(max_missed_percent), "too many ticks were missed")
-        .claim(ticks.doubled == 0, "a tick was run twice")
+        .check(changes.iter().all(|changes| *changes == 1), &format!("leader changes in each roll: {changes:?}"))
+        .check(longest_overlap <= seconds(1), "two servers claimed leadership at once for more than 1 s")
+        .check(ticks.missed_at_most(max_missed_percent), "too many ticks were missed")
+        .check(ticks.duplicated == 0, "a tick was run twice")
         .finish()
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::Result;
 
 use crate::cluster::{Cluster, ClusterSpec, Dkron, Ordinal, in_parallel};
-use crate::figures::{Row, Times};
+use crate::report::{Row, Times};
 
 use super::{form_cluster, repetitions, seconds};
 
@@ -35,8 +35,8 @@ fn scale_down(scenario: &str, from_size: u32, to_size: u32, runs: usize) -> Resu
         })?;
     }
     Row::new(scenario, &dkron, runs, "a leader again <= 3 s")
-        .shows("leaderless", &leaderless)
-        .shows("Raft configuration matches replicas after", &settle_times)
+        .measure("leaderless", &leaderless)
+        .measure("Raft configuration matches replicas after", &settle_times)
         .at_most(leaderless.longest(), seconds(3), "the longest leaderless period")
         .finish()
 }
@@ -60,9 +60,9 @@ pub fn up_and_down() -> Result<()> {
         Ok(())
     })?;
     Row::new("scale 3 to 5 to 3", &dkron, runs, "Raft configuration matches replicas <= 10 s")
-        .shows("3 to 5", &scale_up_times)
-        .shows("5 to 3", &scale_down_times)
-        .shows("leaderless", &leaderless)
+        .measure("3 to 5", &scale_up_times)
+        .measure("5 to 3", &scale_down_times)
+        .measure("leaderless", &leaderless)
         .at_most(scale_up_times.longest(), seconds(10), "scaling up")
         .at_most(scale_down_times.longest(), seconds(10), "scaling down")
         .finish()
@@ -84,7 +84,7 @@ pub fn down_by_killing() -> Result<()> {
         Ok(())
     })?;
     Row::new("scale 5 to 3 by killing two servers", &dkron, runs, "Raft configuration matches replicas <= 40 s")
-        .shows("after", &scale_down_times)
+        .measure("after", &scale_down_times)
         .at_most(scale_down_times.longest(), seconds(40), "scaling down")
         .finish()
 }

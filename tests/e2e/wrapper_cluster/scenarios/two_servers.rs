@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 
 use crate::cluster::{Cluster, ClusterSpec, Dkron};
-use crate::figures::{Row, Times};
+use crate::report::{Row, Times};
 
 use super::{form_cluster, repetitions, seconds};
 
@@ -31,9 +31,9 @@ pub fn restart_follower_and_leader() -> Result<()> {
     })?;
     let longest: Duration = follower_gaps.longest().max(leader_gaps.longest());
     Row::new("two servers, follower and leader restart", &dkron, runs, "a leader again <= 3 s")
-        .shows("leaderless, follower restarts", &follower_gaps)
-        .shows("leader restarts", &leader_gaps)
-        .shows("both voters after", &recovery_times)
+        .measure("leaderless, follower restarts", &follower_gaps)
+        .measure("leader restarts", &leader_gaps)
+        .measure("both voters after", &recovery_times)
         .at_most(longest, seconds(3), "the longest leaderless period")
         .finish()
 }

@@ -6,7 +6,7 @@
 use anyhow::Result;
 
 use crate::cluster::{Cluster, ClusterSpec, Dkron, pause};
-use crate::figures::{Row, Times};
+use crate::report::{Row, Times};
 
 use super::{form_cluster, seconds};
 
@@ -14,7 +14,7 @@ pub fn rolling_upgrade() -> Result<()> {
     let releases = Dkron::releases()?;
     let Some((first, later)) = releases.split_first() else {
         let row = Row::new("dkron is upgraded", &Dkron::primary()?, 1, "a ready server after each restart");
-        return row.shows("skipped:", "DKRON_BINS names no releases").finish();
+        return row.measure("skipped:", "DKRON_BINS names no releases").finish();
     };
     let mut ready_times = Times::default();
     let mut leaderless = Times::default();
@@ -35,8 +35,8 @@ pub fn rolling_upgrade() -> Result<()> {
     })?;
     let names: Vec<String> = releases.iter().map(ToString::to_string).collect();
     Row::new(&format!("dkron is upgraded: {}", names.join(", ")), first, 1, "ready <= 20 s; leaderless <= 3 s")
-        .shows("ready after each restart", &ready_times)
-        .shows("leaderless", &leaderless)
+        .measure("ready after each restart", &ready_times)
+        .measure("leaderless", &leaderless)
         .at_most(ready_times.longest(), seconds(20), "becoming ready")
         .at_most(leaderless.longest(), seconds(3), "the longest leaderless period")
         .finish()

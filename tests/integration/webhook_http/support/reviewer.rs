@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
 
 use dkron_ha::common::diagnostics;
-use dkron_ha::webhook::admission::{Outcome, ReviewError, Reviewed, Reviewer, Tally};
+use dkron_ha::webhook::admission::{Outcome, ReviewError, ReviewLabels, ReviewResponse, Reviewer};
 
 use super::WAIT_TIMEOUT;
 
@@ -44,10 +44,10 @@ impl MockReviewer {
 }
 
 impl Reviewer for MockReviewer {
-    fn review(&self, body: &[u8]) -> Result<Reviewed, ReviewError> {
+    fn review(&self, body: &[u8]) -> Result<ReviewResponse, ReviewError> {
         self.review_count.fetch_add(1, Ordering::SeqCst);
         let command = body.split(|byte| *byte == b' ').next().unwrap_or_default();
-        let pod_labels = |outcome, code| Tally { kind: "Pod", operation: "CREATE", outcome, code };
+        let pod_labels = |outcome, code| ReviewLabels { kind: "Pod", operation: "CREATE", outcome, code };
         let metric_labels = match command {
             b"malformed" => return Err(ReviewError::Malformed("not an AdmissionReview".into())),
             b"internal" => return Err(ReviewError::Internal("DKHA-201 internal error".into())),
@@ -65,6 +65,6 @@ impl Reviewer for MockReviewer {
             _ => pod_labels(Outcome::Unchanged, None),
         };
         let body = format!("{{\"length\":{}}}", body.len()).into_bytes();
-        Ok(Reviewed { body, tally: metric_labels, account: None })
+        Ok(ReviewResponse { body, labels: metric_labels, required_account: None })
     }
 }

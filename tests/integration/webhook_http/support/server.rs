@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use dkron_ha::pki::Source;
-use dkron_ha::webhook::server::{Config, Drain, Ended, Metrics, ServeError, Shutdown, Trigger};
+use dkron_ha::pki::CertSource;
+use dkron_ha::webhook::server::{Config, Drain, Metrics, ServeError, Shutdown, ShutdownOutcome, ShutdownTrigger};
 use tokio::task::JoinHandle;
 
 use super::client::{self, Client, TlsStream};
@@ -21,23 +21,23 @@ pub struct TestServer {
     pub ca_bundle: String,
     pub reviewer: Arc<MockReviewer>,
     pub metrics: Arc<Metrics>,
-    pub trigger: Trigger,
-    pub task: JoinHandle<Result<Ended, ServeError>>,
+    pub trigger: ShutdownTrigger,
+    pub task: JoinHandle<Result<ShutdownOutcome, ServeError>>,
 }
 
 /// Returns a configuration with a certificate from a new CA, and that CA as PEM.
 pub fn test_config() -> (Config, String) {
-    let (source, ca_bundle) = Source::ephemeral(&[HOST.into()], SystemTime::now()).unwrap();
+    let (source, ca_bundle) = CertSource::ephemeral(&[HOST.into()], SystemTime::now()).unwrap();
     (config_with_certificates(source), ca_bundle)
 }
 
 /// Returns a configuration that listens on free loopback ports.
-pub fn config_with_certificates(source: Source) -> Config {
+pub fn config_with_certificates(source: CertSource) -> Config {
     Config {
-        webhook: ([127, 0, 0, 1], 0).into(),
-        admin: ([127, 0, 0, 1], 0).into(),
-        certificate_poll: Duration::from_millis(20),
-        drain: Drain { finish: Duration::from_secs(20), ..Drain::of(Duration::ZERO) },
+        webhook_addr: ([127, 0, 0, 1], 0).into(),
+        admin_addr: ([127, 0, 0, 1], 0).into(),
+        certificate_poll_interval: Duration::from_millis(20),
+        drain: Drain { finish_timeout: Duration::from_secs(20), ..Drain::with_delay(Duration::ZERO) },
         ..Config::new(source)
     }
 }
@@ -78,12 +78,12 @@ impl TestServer {
     }
 
     /// Starts a graceful shutdown, and waits for the server to exit.
-    pub async fn shut_down(self) -> Ended {
+    pub async fn shut_down(self) -> ShutdownOutcome {
         self.trigger.drain();
         self.wait_for_exit().await
     }
 
-    pub async fn wait_for_exit(self) -> Ended {
+    pub async fn wait_for_exit(self) -> ShutdownOutcome {
         wait_for("the server to exit", self.task).await.unwrap().unwrap()
     }
 
@@ -96,7 +96,7 @@ impl TestServer {
 
     /// Whether the metrics page contains exactly this line.
     pub fn has_metric(&self, expected: &str) -> bool {
-        self.metrics.text().unwrap().lines().any(|line| line == expected)
+        self.metrics.render().unwrap().lines().any(|line| line == expected)
     }
 
     pub async fn wait_for_metric(&self, expected: &str) {

@@ -6,25 +6,25 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use dkron_ha::common::clock;
-use dkron_ha::common::protocol::desired::Desired;
+use dkron_ha::common::protocol::desired::DesiredState;
 use dkron_ha::common::protocol::desired_file::{boot_id, from_json};
 use serde_json::json;
 
 use crate::cluster::Cluster;
-use crate::servers::{COUNT, Servers};
-use crate::updater::desired_file;
+use crate::server_set::{SERVER_COUNT, ServerSet};
+use crate::sidecar::desired_file;
 
 const UPDATE_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The file reflects the StatefulSet's pods, their IP addresses, a scale-down, and the StatefulSet's deletion.
 pub fn desired_json_tracks_the_stateful_set(cluster: &Cluster) -> Result<()> {
-    let mut servers = Servers::start(cluster, "desired")?;
+    let mut servers = ServerSet::start(cluster, "desired")?;
     let set = servers.namespace.get("statefulset", "dkron")?;
-    let pods = servers.namespace.pods("dkron", COUNT)?;
+    let pods = servers.namespace.wait_for_pods("dkron", SERVER_COUNT)?;
     wait_for_desired_state(&servers, "the initial state", |desired| {
         let set_matches = desired.replicas == 3 && !desired.ordered_ready && set["metadata"]["uid"] == *desired.set_uid;
-        let pods_match = desired.pods.len() == COUNT
+        let pods_match = desired.pods.len() == SERVER_COUNT
             && desired.pods.iter().zip(&pods).all(|(listed, pod)| pod["metadata"]["uid"] == *listed.uid);
         set_matches && pods_match && desired.pods.iter().all(|pod| pod.ip.is_none() && !pod.deleting)
     })?;
@@ -38,11 +38,11 @@ pub fn desired_json_tracks_the_stateful_set(cluster: &Cluster) -> Result<()> {
     }
     wait_for_desired_state(&servers, "the pods' IP addresses", |desired| {
         let listed_ips = desired.pods.iter().map(|pod| pod.ip.map(|ip| ip.to_string()));
-        listed_ips.eq((0..COUNT).map(|ordinal| Some(pod_ip(ordinal))))
+        listed_ips.eq((0..SERVER_COUNT).map(|ordinal| Some(pod_ip(ordinal))))
     })?;
 
     // Stop the sidecar of the pod that the scale-down removes.
-    servers.members[2].updater = None;
+    servers.members[2].sidecar = None;
     servers.namespace.run(&["scale", "statefulset/dkron", "--replicas=2"])?;
     wait_for_desired_state(&servers, "the scale-down", |desired| desired.replicas == 2 && desired.pods.len() == 2)?;
 
@@ -56,7 +56,11 @@ pub fn desired_json_tracks_the_stateful_set(cluster: &Cluster) -> Result<()> {
 }
 
 /// Waits until the first server's `desired.json`, parsed as the wrapper parses it, satisfies `condition`.
-fn wait_for_desired_state(servers: &Servers<'_>, what: &str, condition: impl Fn(&Desired) -> bool) -> Result<()> {
+fn wait_for_desired_state(
+    servers: &ServerSet<'_>,
+    what: &str,
+    condition: impl Fn(&DesiredState) -> bool,
+) -> Result<()> {
     let started = Instant::now();
     let current_boot = boot_id().context("cannot read the kernel's boot ID")?;
     let file = desired_file(servers.members[0].directory.path());

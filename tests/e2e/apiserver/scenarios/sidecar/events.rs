@@ -5,12 +5,12 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use dkron_ha::wrapper::state_machine::{Cure, Reason};
+use dkron_ha::wrapper::state_machine::{Reason, RestartCause};
 use serde_json::Value;
 
-use crate::cluster::{CONTROLLERS_ACT_WITHIN, Cluster};
-use crate::figures::{Row, Times};
-use crate::servers::Servers;
+use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
+use crate::report::{Row, Times};
+use crate::server_set::ServerSet;
 use crate::wait::wait_until;
 
 /// How long to wait for an Event's count to increase. The sidecar updates a count only once a minute.
@@ -19,46 +19,50 @@ const COUNT_UPDATE_TIMEOUT: Duration = Duration::from_secs(90);
 /// Each notice becomes an Event on the server's pod, which `kubectl describe` shows. A repeated notice increases the
 /// count of its Event, and a notice from during an API server outage is published afterwards.
 pub fn publishes_notices_as_events(cluster: &Cluster) -> Result<()> {
-    let servers = Servers::start(cluster, "events")?;
+    let servers = ServerSet::start(cluster, "events")?;
     let server = &servers.members[1];
     let mut delays = Times::default();
-    for reason in [Reason::Holding(1, 2), Reason::Cured(Cure::Unseen), Reason::Cured(Cure::Empty)] {
+    for reason in [
+        Reason::WaitingForQuorum { remaining: 1, required: 2 },
+        Reason::Restarting(RestartCause::UnseenByPeers),
+        Reason::Restarting(RestartCause::EmptyRaft),
+    ] {
         let queued_at = Instant::now();
-        server.says(&reason);
+        server.queue_notice(&reason);
         let event = wait_for_event(&servers, &reason)?;
         delays.push(queued_at.elapsed());
         ensure_warning_about_pod(&servers, &server.name, &event).with_context(|| event.to_string())?;
     }
     ensure_kubectl_describe_shows_events(&servers, &server.name)?;
 
-    let crash = Reason::Died(1, Duration::ZERO);
+    let crash = Reason::Crashed { code: 1, backoff: Duration::ZERO };
     for _ in 0..3 {
-        server.says(&crash);
+        server.queue_notice(&crash);
     }
     wait_for_event_count(&servers, &crash, 3)?;
 
     // Queue one new notice and one repeated notice while the API server is unreachable.
-    servers.wire.cut();
-    let removal = Reason::Surplus("dkron-4".into());
-    server.says(&removal);
-    server.says(&Reason::Cured(Cure::Empty));
+    servers.proxy.disconnect();
+    let removal = Reason::RemovingSurplus("dkron-4".into());
+    server.queue_notice(&removal);
+    server.queue_notice(&Reason::Restarting(RestartCause::EmptyRaft));
     thread::sleep(Duration::from_secs(5));
-    servers.wire.mend();
+    servers.proxy.restore();
     let event = wait_for_event(&servers, &removal)?;
     ensure!(event["type"] == "Normal", "expected an Event of the type Normal: {event}");
-    wait_for_event_count(&servers, &Reason::Cured(Cure::Empty), 2)?;
+    wait_for_event_count(&servers, &Reason::Restarting(RestartCause::EmptyRaft), 2)?;
 
     let events = list_events(&servers)?;
     let from_sidecar = events.iter().filter(|event| event["reportingInstance"] == server.name.as_str()).count();
     ensure!(from_sidecar == 5, "expected one Event for each of the 5 reasons: {events:?}");
     Row::new("the wrapper queues a notice", "the pod gets an Event, even after an API server outage")
-        .shows("visible in `kubectl` after", &delays)
+        .measure("visible in `kubectl` after", &delays)
         .at_most(delays.longest(), Duration::from_secs(5), "publishing an Event")
         .finish()
 }
 
 /// Fails unless `kubectl describe` shows the scenario's first three Events for this pod, and not for `dkron-0`.
-fn ensure_kubectl_describe_shows_events(servers: &Servers<'_>, pod_name: &str) -> Result<()> {
+fn ensure_kubectl_describe_shows_events(servers: &ServerSet<'_>, pod_name: &str) -> Result<()> {
     let description = servers.namespace.run(&["describe", "pod", pod_name])?.stdout;
     let events_section = description.split("\nEvents:").nth(1).unwrap_or_default();
     for text in [
@@ -75,26 +79,26 @@ fn ensure_kubectl_describe_shows_events(servers: &Servers<'_>, pod_name: &str) -
     Ok(())
 }
 
-fn list_events(servers: &Servers<'_>) -> Result<Vec<Value>> {
+fn list_events(servers: &ServerSet<'_>) -> Result<Vec<Value>> {
     servers.namespace.kubectl.list_json("events.events.k8s.io", &servers.namespace.name)
 }
 
 /// Waits for an Event whose note is exactly the message of `reason`, and returns it.
-fn wait_for_event(servers: &Servers<'_>, reason: &Reason) -> Result<Value> {
+fn wait_for_event(servers: &ServerSet<'_>, reason: &Reason) -> Result<Value> {
     let note = reason.to_string();
-    wait_until(&format!("the Event {note:?}"), CONTROLLERS_ACT_WITHIN, || {
+    wait_until(&format!("the Event {note:?}"), CONTROLLER_TIMEOUT, || {
         Ok(list_events(servers)?.into_iter().find(|event| event["note"] == note.as_str()))
     })
 }
 
-fn wait_for_event_count(servers: &Servers<'_>, reason: &Reason, count: u64) -> Result<()> {
+fn wait_for_event_count(servers: &ServerSet<'_>, reason: &Reason, count: u64) -> Result<()> {
     wait_until(&format!("a count of {count} on the Event \"{reason}\""), COUNT_UPDATE_TIMEOUT, || {
         Ok((wait_for_event(servers, reason)?["series"]["count"] == count).then_some(()))
     })
 }
 
 /// Fails unless the Event is a warning from and about this pod, with the StatefulSet as its related object.
-fn ensure_warning_about_pod(servers: &Servers<'_>, pod_name: &str, event: &Value) -> Result<()> {
+fn ensure_warning_about_pod(servers: &ServerSet<'_>, pod_name: &str, event: &Value) -> Result<()> {
     let pod = servers.namespace.get("pod", pod_name)?;
     let set = servers.namespace.get("statefulset", "dkron")?;
     ensure!(

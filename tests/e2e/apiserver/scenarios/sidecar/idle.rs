@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 
 use crate::cluster::Cluster;
-use crate::figures::Row;
 use crate::interrupt;
-use crate::servers::Servers;
+use crate::report::Row;
+use crate::server_set::ServerSet;
 
 /// Keeps the requests that a sidecar makes at startup out of the measurement.
 const WARM_UP_DELAY: Duration = Duration::from_secs(10);
@@ -25,38 +25,38 @@ const LABEL_TIMEOUT: Duration = Duration::from_secs(60);
 /// An idle sidecar sends fewer than 10 API requests a minute, not counting watches. A release binary must also use less
 /// than 16 MiB of memory.
 pub fn idle_sidecars_use_few_resources(cluster: &Cluster) -> Result<()> {
-    let servers = Servers::start(cluster, "idle")?;
-    servers.lead(Some(0));
-    servers.until_labelled(Some(0), LABEL_TIMEOUT)?;
+    let servers = ServerSet::start(cluster, "idle")?;
+    servers.set_leader(Some(0));
+    servers.wait_for_leader_label(Some(0), LABEL_TIMEOUT)?;
     sleep_interruptibly(WARM_UP_DELAY)?;
 
-    let read_usage = || -> Result<Vec<_>> { servers.members.iter().map(|server| server.updater()?.usage()).collect() };
+    let read_usage = || -> Result<Vec<_>> { servers.members.iter().map(|server| server.sidecar()?.usage()).collect() };
     // Counting the requests in the audit log takes seconds on a busy machine, and that time is part of the interval.
     let started = Instant::now();
     let usage_before = read_usage()?;
-    let requests_before = servers.requests()?;
+    let requests_before = servers.request_counts()?;
     sleep_interruptibly(MEASUREMENT_DURATION.saturating_sub(started.elapsed()))?;
     let minutes = started.elapsed().as_secs_f64() / 60.0;
     let usage_after = read_usage()?;
-    let requests_after = servers.requests()?;
+    let requests_after = servers.request_counts()?;
 
     let per_sidecar_minute = |total: f64| total / minutes / SIDECAR_COUNT;
-    let request_rate = per_sidecar_minute(f64::from(requests_after.others - requests_before.others));
+    let request_rate = per_sidecar_minute(f64::from(requests_after.non_watches - requests_before.non_watches));
     let watch_rate = per_sidecar_minute(f64::from(requests_after.watches - requests_before.watches));
     let usage_pairs = usage_before.iter().zip(&usage_after);
     let cpu_seconds: f64 = usage_pairs.map(|(before, after)| after.cpu.as_secs_f64() - before.cpu.as_secs_f64()).sum();
     let cpu_millis = per_sidecar_minute(cpu_seconds * 1000.0);
-    let max_resident_kib = usage_after.iter().map(|usage| usage.resident).max().unwrap_or_default();
+    let max_resident_kib = usage_after.iter().map(|usage| usage.resident_kib).max().unwrap_or_default();
     Row::new("3 idle servers, per sidecar", "resident memory < 16 MiB; < 10 requests a minute, not counting watches")
-        .shows("highest resident memory", format!("{:.1} MiB", f64::from(max_resident_kib) / 1024.0))
-        .shows("CPU", format!("{cpu_millis:.0} ms a minute"))
-        .shows("requests", format!("{request_rate:.1} a minute"))
-        .shows("new watches", format!("{watch_rate:.1} a minute"))
-        .claim(
+        .measure("highest resident memory", format!("{:.1} MiB", f64::from(max_resident_kib) / 1024.0))
+        .measure("CPU", format!("{cpu_millis:.0} ms a minute"))
+        .measure("requests", format!("{request_rate:.1} a minute"))
+        .measure("new watches", format!("{watch_rate:.1} a minute"))
+        .check(
             request_rate > 0.0 && request_rate < 10.0,
             &format!("{request_rate:.1} requests a minute, expected more than 0 and fewer than 10"),
         )
-        .claim_of_the_shipped(max_resident_kib < 16 * 1024, "a sidecar uses 16 MiB of memory or more")
+        .check_if_release_binary(max_resident_kib < 16 * 1024, "a sidecar uses 16 MiB of memory or more")
         .finish()
 }
 

@@ -8,10 +8,10 @@ use dkron_ha::common::names::annotation;
 use dkron_ha::common::names::label::LEADER;
 use dkron_ha::common::names::path::READYZ;
 
-use crate::cluster::{CONTROLLERS_ACT_WITHIN, Cluster};
-use crate::figures::{Row, Times};
-use crate::played::Played;
-use crate::servers::{COUNT, Servers, expected};
+use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
+use crate::mock_server::MockServer;
+use crate::report::{Row, Times};
+use crate::server_set::{SERVER_COUNT, ServerSet, expected_labels};
 use crate::wait::wait_until;
 
 /// The requirement: how long a label may stay wrong.
@@ -29,9 +29,9 @@ const TOKEN_CACHE_DELAY: Duration = Duration::from_secs(12);
 /// The label is corrected within 5 s after a manual edit, after the pod is recreated, and after an edit that follows a
 /// token rotation. The leader's sidecar also sets the label to `false` before it exits. `dkron-0` is always the leader.
 pub fn repairs_the_label_after_edits_pod_recreation_and_token_rotation(cluster: &Cluster) -> Result<()> {
-    let mut servers = Servers::start(cluster, "label-repair")?;
-    servers.lead(Some(0));
-    servers.until_labelled(Some(0), LABEL_TIMEOUT)?;
+    let mut servers = ServerSet::start(cluster, "label-repair")?;
+    servers.set_leader(Some(0));
+    servers.wait_for_leader_label(Some(0), LABEL_TIMEOUT)?;
     ensure_ready_and_formed(&servers)?;
 
     let mut after_edit = Times::default();
@@ -53,10 +53,10 @@ pub fn repairs_the_label_after_edits_pod_recreation_and_token_rotation(cluster: 
     let shutdown_time = terminate_leader_sidecar(&mut servers)?;
 
     Row::new("the label is edited, the pod is recreated, or the token is rotated", "the label is corrected in <= 5 s")
-        .shows("after an edit", &after_edit)
-        .shows("after the sidecar of a recreated pod starts", &after_recreation)
-        .shows("after an edit with a rotated token", &after_rotation)
-        .shows("label `false` and sidecar exited after SIGTERM", format!("{:.2} s", shutdown_time.as_secs_f64()))
+        .measure("after an edit", &after_edit)
+        .measure("after the sidecar of a recreated pod starts", &after_recreation)
+        .measure("after an edit with a rotated token", &after_rotation)
+        .measure("label `false` and sidecar exited after SIGTERM", format!("{:.2} s", shutdown_time.as_secs_f64()))
         .at_most(after_edit.longest(), REPAIR_LIMIT, "correcting an edited label")
         .at_most(after_recreation.longest(), REPAIR_LIMIT, "labelling a recreated pod")
         .at_most(after_rotation.longest(), REPAIR_LIMIT, "correcting a label with a rotated token")
@@ -64,16 +64,16 @@ pub fn repairs_the_label_after_edits_pod_recreation_and_token_rotation(cluster: 
 }
 
 /// Fails unless every sidecar forwards its wrapper's readiness response, and sets the `formed` annotation on its pod.
-fn ensure_ready_and_formed(servers: &Servers<'_>) -> Result<()> {
+fn ensure_ready_and_formed(servers: &ServerSet<'_>) -> Result<()> {
     for server in &servers.members {
-        let response = server.updater()?.ask(READYZ)?;
+        let response = server.sidecar()?.get(READYZ)?;
         ensure!(
             response.status == 200 && response.body == "the server is ready\n",
             "the sidecar did not forward the mock wrapper's readiness: {} {}",
             response.status,
             response.body
         );
-        wait_until("the annotation that records that the cluster has formed", CONTROLLERS_ACT_WITHIN, || {
+        wait_until("the annotation that records that the cluster has formed", CONTROLLER_TIMEOUT, || {
             let pod = servers.namespace.get("pod", &server.name)?;
             Ok((pod["metadata"]["annotations"][annotation::FORMED] == "true").then_some(()))
         })?;
@@ -82,37 +82,40 @@ fn ensure_ready_and_formed(servers: &Servers<'_>) -> Result<()> {
 }
 
 /// Passes `edit` to `kubectl label`, and returns how long it takes until all labels are correct again.
-fn edit_label_and_time_repair(servers: &Servers<'_>, ordinal: usize, edit: &str) -> Result<Duration> {
+fn edit_label_and_time_repair(servers: &ServerSet<'_>, ordinal: usize, edit: &str) -> Result<Duration> {
     let edited_at = Instant::now();
     servers.namespace.run(&["label", "--overwrite", &format!("pod/dkron-{ordinal}"), edit])?;
     let context = || format!("after the edit {edit} on dkron-{ordinal}");
     // Wait for the watch to report the edit, so that the state from before it is not mistaken for the repair.
-    servers.labels.until(LABEL_TIMEOUT, |labels| *labels != expected(Some(0))).with_context(context)?;
-    let repaired_at = servers.until_labelled(Some(0), LABEL_TIMEOUT).with_context(context)?;
+    servers.labels.wait_until(LABEL_TIMEOUT, |labels| *labels != expected_labels(Some(0))).with_context(context)?;
+    let repaired_at = servers.wait_for_leader_label(Some(0), LABEL_TIMEOUT).with_context(context)?;
     Ok(repaired_at.saturating_duration_since(edited_at))
 }
 
 /// Deletes a pod, waits for its replacement, and starts a new sidecar as the kubelet would. Returns the time from that
 /// start until all labels are correct.
-fn recreate_pod_and_time_repair(servers: &mut Servers<'_>, ordinal: usize) -> Result<Duration> {
+fn recreate_pod_and_time_repair(servers: &mut ServerSet<'_>, ordinal: usize) -> Result<Duration> {
     let name = servers.members[ordinal].name.clone();
     let old_uid = servers.namespace.get("pod", &name)?["metadata"]["uid"].clone();
-    servers.members[ordinal].updater = None;
+    servers.members[ordinal].sidecar = None;
     servers.namespace.run(&["delete", "pod", &name, "--wait=false"])?;
-    wait_until("the StatefulSet controller to recreate the pod", CONTROLLERS_ACT_WITHIN, || {
+    wait_until("the StatefulSet controller to recreate the pod", CONTROLLER_TIMEOUT, || {
         let pod = servers.namespace.kubectl.find("pod", &servers.namespace.name, &name)?;
         Ok(pod.filter(|pod| pod["metadata"]["uid"] != old_uid).map(drop))
     })?;
-    servers.namespace.pods("dkron", COUNT)?;
-    ensure!(servers.labels.now() != expected(Some(0)), "the new pod has a leader label before its sidecar has started");
+    servers.namespace.wait_for_pods("dkron", SERVER_COUNT)?;
+    ensure!(
+        servers.labels.current() != expected_labels(Some(0)),
+        "the new pod has a leader label before its sidecar has started"
+    );
     let started = Instant::now();
-    servers.start_updater(ordinal)?;
-    Ok(servers.until_labelled(Some(0), LABEL_TIMEOUT)?.saturating_duration_since(started))
+    servers.start_sidecar(ordinal)?;
+    Ok(servers.wait_for_leader_label(Some(0), LABEL_TIMEOUT)?.saturating_duration_since(started))
 }
 
 /// Makes a sidecar use one token, then replaces that token with a second one and revokes the first. Each token is bound
 /// to a Secret, so deleting the Secret revokes it.
-fn rotate_token(servers: &Servers<'_>, ordinal: usize) -> Result<()> {
+fn rotate_token(servers: &ServerSet<'_>, ordinal: usize) -> Result<()> {
     let directory = servers.members[ordinal].directory.path();
     let write_token_bound_to = |secret: &str| -> Result<()> {
         servers.namespace.run(&["create", "secret", "generic", secret])?;
@@ -129,14 +132,17 @@ fn rotate_token(servers: &Servers<'_>, ordinal: usize) -> Result<()> {
 
 /// Stops the leader's wrapper and sends SIGTERM to its sidecar, as at the end of a pod's shutdown. Fails unless the
 /// sidecar sets its label to `false` before it exits, and returns how long the exit took.
-fn terminate_leader_sidecar(servers: &mut Servers<'_>) -> Result<Duration> {
+fn terminate_leader_sidecar(servers: &mut ServerSet<'_>) -> Result<Duration> {
     let leader = &mut servers.members[0];
-    let sidecar = leader.updater.take().context("the leader's sidecar is not running")?;
+    let sidecar = leader.sidecar.take().context("the leader's sidecar is not running")?;
     // Replacing the mock wrapper closes its port. The replacement listens on a port that the sidecar does not know.
-    leader.wrapper = Played::start(|_| (503, String::new()))?;
+    leader.wrapper = MockServer::start(|_| (503, String::new()))?;
     let signalled_at = Instant::now();
     sidecar.terminate()?;
-    let labels = servers.labels.now();
-    ensure!(labels == expected(None), "every leader label should be false after the leader's shutdown: {labels:?}");
+    let labels = servers.labels.current();
+    ensure!(
+        labels == expected_labels(None),
+        "every leader label should be false after the leader's shutdown: {labels:?}"
+    );
     Ok(signalled_at.elapsed())
 }

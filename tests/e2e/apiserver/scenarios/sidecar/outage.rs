@@ -8,10 +8,10 @@ use anyhow::{Context, Result, ensure};
 use dkron_ha::common::names::path::READYZ;
 
 use crate::cluster::Cluster;
-use crate::figures::Row;
 use crate::interrupt;
-use crate::servers::{Servers, expected};
-use crate::updater::desired_file;
+use crate::report::Row;
+use crate::server_set::{ServerSet, expected_labels};
+use crate::sidecar::desired_file;
 
 const OUTAGE_DURATION: Duration = Duration::from_secs(60);
 
@@ -24,26 +24,29 @@ const UPDATE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The sidecars must stay ready and keep polling dkron throughout. After the outage they must correct the labels within
 /// 5 s, and rewrite `desired.json`.
 pub fn catches_up_after_a_failover_during_an_outage(cluster: &Cluster) -> Result<()> {
-    let mut servers = Servers::start(cluster, "outage")?;
-    servers.lead(Some(0));
-    servers.until_labelled(Some(0), UPDATE_TIMEOUT)?;
+    let mut servers = ServerSet::start(cluster, "outage")?;
+    servers.set_leader(Some(0));
+    servers.wait_for_leader_label(Some(0), UPDATE_TIMEOUT)?;
 
     let outage_start = Instant::now();
-    servers.wire.silence();
+    servers.proxy.stall();
     ensure_ready_until(&servers, outage_start + Duration::from_secs(5))?;
-    servers.members[0].updater = None;
-    servers.lead(Some(1));
+    servers.members[0].sidecar = None;
+    servers.set_leader(Some(1));
     ensure_ready_until(&servers, outage_start + OUTAGE_DURATION / 2)?;
-    servers.wire.cut();
+    servers.proxy.disconnect();
     ensure_ready_until(&servers, outage_start + OUTAGE_DURATION)?;
-    let labels = servers.labels.now();
-    ensure!(labels == expected(Some(0)), "the labels changed although the API server was unreachable: {labels:?}");
+    let labels = servers.labels.current();
+    ensure!(
+        labels == expected_labels(Some(0)),
+        "the labels changed although the API server was unreachable: {labels:?}"
+    );
     let stale_desired_json = read_desired_json(&servers, 1)?;
 
     let outage_end = Instant::now();
-    servers.wire.mend();
-    let label_delay = servers.until_labelled(Some(1), UPDATE_TIMEOUT)?.saturating_duration_since(outage_end);
-    let failed_reads = servers.members[1].updater()?.counted(r#"dkron_ha_label_reads_total{outcome="failed"}"#)?;
+    servers.proxy.restore();
+    let label_delay = servers.wait_for_leader_label(Some(1), UPDATE_TIMEOUT)?.saturating_duration_since(outage_end);
+    let failed_reads = servers.members[1].sidecar()?.metric(r#"dkron_ha_label_reads_total{outcome="failed"}"#)?;
     ensure!(failed_reads > 0.0, "the sidecar's metrics count no failed read");
     while read_desired_json(&servers, 1)? == stale_desired_json {
         ensure!(outage_end.elapsed() < UPDATE_TIMEOUT, "desired.json was not rewritten after the outage");
@@ -51,28 +54,28 @@ pub fn catches_up_after_a_failover_during_an_outage(cluster: &Cluster) -> Result
     }
     let desired_json_delay = outage_end.elapsed();
 
-    let mut dkron_requests = servers.members[1].dkron.asked();
+    let mut dkron_requests = servers.members[1].dkron.requests();
     dkron_requests.retain(|(time, _)| (outage_start..outage_end).contains(time));
     let only_polled_leadership = dkron_requests.iter().all(|(_, path)| path == "/v1/isleader");
     let request_times: Vec<Instant> = dkron_requests.iter().map(|(time, _)| *time).collect();
     let longest_gap = request_times.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap_or(OUTAGE_DURATION);
     Row::new("failover during a 60 s API server outage", "labels are correct <= 5 s after it; dkron is not disturbed")
-        .shows("labels correct after", format!("{:.2} s", label_delay.as_secs_f64()))
-        .shows("`desired.json` rewritten after", format!("{:.2} s", desired_json_delay.as_secs_f64()))
-        .shows("failed reads", failed_reads)
-        .shows("longest gap between polls of dkron", format!("{:.2} s", longest_gap.as_secs_f64()))
+        .measure("labels correct after", format!("{:.2} s", label_delay.as_secs_f64()))
+        .measure("`desired.json` rewritten after", format!("{:.2} s", desired_json_delay.as_secs_f64()))
+        .measure("failed reads", failed_reads)
+        .measure("longest gap between polls of dkron", format!("{:.2} s", longest_gap.as_secs_f64()))
         .at_most(label_delay, Duration::from_secs(5), "correcting the labels")
-        .claim(only_polled_leadership, "the sidecar sent dkron a request other than /v1/isleader")
-        .claim(longest_gap < Duration::from_secs(5), "the sidecar did not poll dkron for 5 s or more")
+        .check(only_polled_leadership, "the sidecar sent dkron a request other than /v1/isleader")
+        .check(longest_gap < Duration::from_secs(5), "the sidecar did not poll dkron for 5 s or more")
         .finish()
 }
 
 /// Polls the readiness of every running sidecar until `deadline`, and fails if one is not ready. Readiness must depend
 /// only on the wrapper, and not on the API server.
-fn ensure_ready_until(servers: &Servers<'_>, deadline: Instant) -> Result<()> {
+fn ensure_ready_until(servers: &ServerSet<'_>, deadline: Instant) -> Result<()> {
     while Instant::now() < deadline {
-        for server in servers.members.iter().filter(|server| server.updater.is_some()) {
-            let response = server.updater()?.ask(READYZ)?;
+        for server in servers.members.iter().filter(|server| server.sidecar.is_some()) {
+            let response = server.sidecar()?.get(READYZ)?;
             ensure!(response.status == 200, "{} is not ready: {}", server.name, response.body);
         }
         interrupt::check()?;
@@ -81,6 +84,6 @@ fn ensure_ready_until(servers: &Servers<'_>, deadline: Instant) -> Result<()> {
     Ok(())
 }
 
-fn read_desired_json(servers: &Servers<'_>, ordinal: usize) -> Result<String> {
+fn read_desired_json(servers: &ServerSet<'_>, ordinal: usize) -> Result<String> {
     fs::read_to_string(desired_file(servers.members[ordinal].directory.path())).context("reading desired.json")
 }

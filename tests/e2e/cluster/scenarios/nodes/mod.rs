@@ -12,11 +12,11 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use anyhow::{Context, Result, ensure};
 
 use crate::cluster::{Cluster, EXAMPLE_NAMESPACE};
-use crate::figures::Row;
 use crate::kubernetes::wait::wait_until;
 use crate::ledger::Run;
 use crate::markdown;
 use crate::node::node_name;
+use crate::report::Row;
 use crate::servers::{Server, Servers};
 
 use super::{PLAIN_MANIFEST, STARTUP_TIMEOUT, is_full_run, repetitions, seconds};
@@ -44,10 +44,10 @@ pub fn spreads_servers(cluster: &Cluster) -> Result<()> {
     let used_of_two = nodes_used_by(&on_two_nodes)?;
     let expected = "one server on each node; with two nodes, all three start";
     Row::new(cluster, "three servers on three nodes in separate zones, then on two nodes", expected)
-        .shows("nodes used out of three", used_of_three.len())
-        .shows("out of two", used_of_two.len())
+        .measure("nodes used out of three", used_of_three.len())
+        .measure("out of two", used_of_two.len())
         .measure_time("healthy on two nodes after", startup_time)
-        .claim(used_of_three.len() == 3, "two servers share a node")
+        .check(used_of_three.len() == 3, "two servers share a node")
         .finish()
 }
 
@@ -160,10 +160,10 @@ pub fn network_partition(cluster: &Cluster) -> Result<()> {
         let isolated_runs = observations.runs.iter().filter(ran_while_isolated).count();
         observations
             .to_row(cluster, &expectation, time)
-            .shows("runs on the isolated server", isolated_runs)
-            .claim(isolated.is_some_and(|server| server.has_leader_label), "the isolated server was not the leader")
-            .claim(observations.leader_stats.leader_changes() >= 1, "the leader did not change")
-            .claim(isolated_runs == 0, "the isolated server ran jobs")
+            .measure("runs on the isolated server", isolated_runs)
+            .check(isolated.is_some_and(|server| server.has_leader_label), "the isolated server was not the leader")
+            .check(observations.leader_stats.leader_changes() >= 1, "the leader did not change")
+            .check(isolated_runs == 0, "the isolated server ran jobs")
             .finish()
     });
     run_all(results)

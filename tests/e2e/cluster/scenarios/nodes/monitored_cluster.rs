@@ -6,16 +6,16 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use dkron_ha::common::names::object::INSTALLATION;
 use dkron_ha::common::names::port::DKRON_RPC;
-use dkron_ha::wrapper::dkron::hand_over::hand_over;
+use dkron_ha::wrapper::dkron::leadership_transfer::transfer_leadership;
 use serde_json::json;
 
 use crate::cluster::Cluster;
-use crate::figures::Row;
 use crate::kubernetes::wait::wait_until;
 use crate::leader_watcher::{LeaderStats, LeaderWatcher};
 use crate::ledger::{self, Ledger, Run};
 use crate::node::ZONE_COUNT;
 use crate::pod_client::jobs::{self, EACH_SECOND, Ticks};
+use crate::report::Row;
 use crate::scenarios::{IDLE_SCHEDULE, STARTUP_TIMEOUT, seconds};
 use crate::servers::{Server, Servers, is_leader, job_names};
 use crate::workload::{Report, Workload};
@@ -92,7 +92,7 @@ fn move_leader(servers: &Servers<'_>, node: u8) -> Result<()> {
             return Ok(server.has_leader_label.then_some(()));
         }
         // A request that fails is repeated in the next round.
-        let _ = hand_over((address, DKRON_RPC).into(), seconds(1));
+        let _ = transfer_leadership((address, DKRON_RPC).into(), seconds(1));
         thread::sleep(seconds(1));
         Ok(None)
     })?;
@@ -167,16 +167,19 @@ impl Observations {
         row.measure_time("healthy after", recovery_time)
             .at_most(recovery_time, expectation.recovery_limit, "becoming healthy")
             .measure_time("longest leader gap", stats.longest_gap)
-            .shows("leader changes", stats.leader_changes())
+            .measure("leader changes", stats.leader_changes())
             .measure_ticks(&self.ticks)
-            .shows("jobs", format!("{} of {JOB_COUNT}", self.job_count))
+            .measure("jobs", format!("{} of {JOB_COUNT}", self.job_count))
             .at_most(
                 stats.longest_gap,
                 gap_limit,
                 &format!("the leader gap that began at {}", stats.format_gap_start()),
             )
-            .claim(self.ticks.doubled == 0, &format!("a tick ran twice; runs in the same second: {simultaneous_runs}"))
-            .claim(self.job_count == JOB_COUNT, "jobs were lost")
+            .check(
+                self.ticks.duplicated == 0,
+                &format!("a tick ran twice; runs in the same second: {simultaneous_runs}"),
+            )
+            .check(self.job_count == JOB_COUNT, "jobs were lost")
     }
 }
 

@@ -1,0 +1,69 @@
+//! The observed state of one namespace, which is the only input of planning.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::{Pod, Service, ServiceAccount};
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use k8s_openapi::api::rbac::v1::RoleBinding;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use k8s_openapi::jiff::Timestamp;
+use kube::{Resource, ResourceExt as _};
+
+use crate::common::names::{label, object};
+
+/// The objects of one namespace, as one reconcile has read them.
+#[derive(Clone, Debug, Default)]
+pub struct ObservedState {
+    pub namespace: String,
+    /// Whether the namespace has the label `dkron-ha.io/injection=enabled`.
+    pub opted_in: bool,
+    /// The injected StatefulSets.
+    pub sets: Vec<StatefulSet>,
+    /// The dkron StatefulSets that are not injected. Empty unless the namespace is opted in.
+    pub uninjected_sets: Vec<UninjectedSet>,
+    /// The pods of each leader-last StatefulSet, injected or not, keyed by the StatefulSet's UID. They were read before
+    /// `sets`, so no pod is newer than its StatefulSet.
+    pub leader_last_pods: BTreeMap<String, Vec<Pod>>,
+    /// The injected pods, except those in a terminal phase.
+    pub pods: Vec<Pod>,
+    /// All Services, including those of users.
+    pub services: Vec<Service>,
+    /// All `PodDisruptionBudget`s, including those of users.
+    pub budgets: Vec<PodDisruptionBudget>,
+    /// All `RoleBinding`s, including those of users.
+    pub role_bindings: Vec<RoleBinding>,
+    /// All `ServiceAccount`s, including those of users.
+    pub service_accounts: Vec<ServiceAccount>,
+    /// When the objects were read.
+    pub now: Timestamp,
+}
+
+/// A dkron StatefulSet that is not injected.
+#[derive(Clone, Debug)]
+pub struct UninjectedSet {
+    pub set: StatefulSet,
+    /// The explanation for the user.
+    pub reason: String,
+}
+
+impl ObservedState {
+    /// Whether the namespace has injected pods, or an injected StatefulSet that may create some.
+    pub fn has_injected_workloads(&self) -> bool {
+        !self.sets.is_empty() || !self.pods.is_empty()
+    }
+}
+
+pub fn find_by_name<'a, K: Resource>(objects: &'a [K], name: &str) -> Option<&'a K> {
+    objects.iter().find(|object| object.meta().name.as_deref() == Some(name))
+}
+
+/// Whether an object has the controller's `app.kubernetes.io/managed-by` label.
+pub fn is_managed(resource: &impl Resource) -> bool {
+    resource.labels().get(label::MANAGED_BY).is_some_and(|manager| manager == object::CONTROLLER)
+}
+
+/// The name of an object. An object that was read from the API server always has one.
+pub fn name_of(meta: &ObjectMeta) -> &str {
+    meta.name.as_deref().unwrap_or_default()
+}

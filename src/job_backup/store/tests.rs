@@ -1,0 +1,210 @@
+//! Tests the backup and restore rules against a fake Secret. Each job is named by one letter, so `"ab"` is two jobs.
+
+use serde_json::json;
+
+use super::*;
+use crate::job_backup::list::tests::job_list;
+
+const MINUTE: Duration = Duration::from_secs(60);
+
+#[derive(Default)]
+struct FakeSecret {
+    data: SecretData,
+    now: Timestamp,
+}
+
+fn cluster(id: &str, names: &str) -> LiveCluster {
+    let jobs: Vec<_> = names.chars().map(|name| json!({"name": name})).collect();
+    LiveCluster { id: id.into(), bootstrapped: true, jobs: job_list(&jobs) }
+}
+
+impl FakeSecret {
+    /// Returns a Secret with a backup of the jobs `a` and `b` from the cluster with the ID `first`.
+    fn with_backup() -> Self {
+        let mut secret = Self::default();
+        assert_eq!(secret.observe("first", "ab"), BackupAction::Write(None));
+        secret
+    }
+
+    /// Advances the clock and reconciles. Like the sidecar, stores the data only if the result asks for a write.
+    fn reconcile_after(&mut self, elapsed: Duration, live: &LiveCluster) -> Result<BackupAction, BackupError> {
+        self.now += elapsed;
+        let mut data = self.data.clone();
+        let action = ClusterBackup::open(&mut data, "billing", "dkron")?.reconcile(live, self.now, MINUTE)?;
+        if matches!(action, BackupAction::Write(_) | BackupAction::Restore(..)) {
+            self.data = data;
+        }
+        Ok(action)
+    }
+
+    /// Reconciles a minute later, for a cluster with this ID and these jobs.
+    fn observe(&mut self, id: &str, names: &str) -> BackupAction {
+        self.reconcile_after(MINUTE, &cluster(id, names)).unwrap()
+    }
+
+    /// Reconciles a minute later, and returns whether the result is a restore of two jobs.
+    fn restores(&mut self, id: &str, names: &str) -> bool {
+        matches!(self.observe(id, names), BackupAction::Restore(_, ListSummary { job_count: 2, .. }))
+    }
+
+    fn finish_restore(&mut self, all_created: bool) {
+        ClusterBackup::open(&mut self.data, "billing", "dkron").unwrap().finish_restore(all_created, self.now).unwrap();
+    }
+
+    /// Returns the job names in `latest`, `previous` and `kept`, with `-` for a list that does not exist.
+    fn lists(&self) -> [String; 3] {
+        [Version::Latest, Version::Previous, Version::Kept].map(|version| {
+            let Some(compressed) = self.data.get(&list_key("dkron", version)) else { return "-".into() };
+            parse_in_restore_order(&list::decompress(&compressed.0, list::MAX_JSON_BYTES).unwrap())
+                .unwrap()
+                .iter()
+                .map(|job| &*job.name)
+                .collect()
+        })
+    }
+}
+
+#[test]
+fn backs_up_changes_once_a_minute_and_keeps_the_previous_list() {
+    assert_eq!(FakeSecret::default().observe("first", ""), BackupAction::UpToDate);
+    let mut secret = FakeSecret::with_backup();
+    assert_eq!(secret.reconcile_after(MINUTE / 2, &cluster("first", "abc")), Ok(BackupAction::Wait));
+    assert_eq!(secret.reconcile_after(MINUTE / 2, &cluster("first", "abc")), Ok(BackupAction::Write(None)));
+    assert_eq!(secret.observe("first", "abc"), BackupAction::UpToDate);
+    assert_eq!(secret.lists(), ["abc", "ab", "-"]);
+}
+
+#[test]
+fn restores_to_a_new_cluster_only_once() {
+    let mut secret = FakeSecret::with_backup();
+    assert!(secret.restores("second", ""));
+    secret.finish_restore(true);
+    assert_eq!(secret.observe("second", "ab"), BackupAction::UpToDate);
+    assert_eq!(secret.observe("second", ""), BackupAction::Write(None));
+}
+
+#[test]
+fn resumes_an_interrupted_restore_without_backing_up_the_partial_state() {
+    let mut secret = FakeSecret::with_backup();
+    for (id, names) in [("second", ""), ("second", ""), ("second", "a"), ("second", "ax"), ("third", "")] {
+        assert!(secret.restores(id, names), "{id} with {names}");
+        assert_eq!(secret.lists(), ["ab", "-", "-"]);
+    }
+}
+
+#[test]
+fn deleted_jobs_are_not_restored_but_kept_for_seven_days() {
+    let mut secret = FakeSecret::with_backup();
+    secret.observe("first", "a");
+    secret.observe("first", "");
+    assert_eq!(secret.observe("second", ""), BackupAction::UpToDate);
+    assert_eq!(
+        secret.reconcile_after(KEPT_RETENTION.saturating_sub(2 * MINUTE), &cluster("second", "")),
+        Ok(BackupAction::UpToDate)
+    );
+    assert_eq!(secret.lists(), ["", "-", "a"]);
+    assert_eq!(secret.observe("second", ""), BackupAction::Write(None));
+    assert_eq!(secret.lists(), ["", "-", "-"]);
+}
+
+#[test]
+fn does_not_restore_to_a_cluster_with_other_jobs_and_keeps_the_old_list() {
+    for restore_was_started in [false, true] {
+        let mut secret = FakeSecret::with_backup();
+        assert!(!restore_was_started || secret.restores("second", ""));
+        assert!(matches!(secret.observe("second", "x"), BackupAction::Write(Some(ListSummary { job_count: 2, .. }))));
+        secret.observe("second", "y");
+        secret.observe("second", "z");
+        assert_eq!(secret.lists(), ["z", "y", "ab"]);
+        secret.observe("second", "");
+        assert_eq!(secret.lists(), ["", "z", "ab"]);
+    }
+}
+
+#[test]
+fn does_not_warn_if_a_user_has_restored_the_same_jobs() {
+    let mut secret = FakeSecret::with_backup();
+    assert_eq!(secret.observe("second", "ab"), BackupAction::Write(None));
+    assert!(!secret.restores("second", ""));
+}
+
+#[test]
+fn does_not_restore_to_an_adopted_cluster() {
+    let adopted = LiveCluster { bootstrapped: false, ..cluster("second", "") };
+    let mut secret = FakeSecret::with_backup();
+    secret.reconcile_after(MINUTE, &adopted).unwrap();
+    assert_eq!(secret.lists(), ["", "-", "ab"]);
+    assert!(!secret.restores("third", ""));
+}
+
+#[test]
+fn drops_the_kept_list_for_space_only_if_its_jobs_exist_again() {
+    let mut secret = FakeSecret::with_backup();
+    secret.observe("first", "");
+    let used_bytes: usize = secret.data.values().map(|value| value.0.len()).sum();
+    secret.data.insert("other".into(), ByteString(vec![0; MAX_SECRET_BYTES - used_bytes]));
+    assert_eq!(
+        secret.reconcile_after(MINUTE, &cluster("first", "ax")).unwrap_err().code,
+        diagnostics::BACKUP_TOO_LARGE
+    );
+    secret.observe("first", "ab");
+    assert_eq!(secret.lists(), ["ab", "-", "-"]);
+}
+
+#[test]
+fn keeps_the_list_if_dkron_rejected_some_jobs() {
+    let mut secret = FakeSecret::with_backup();
+    assert!(secret.restores("second", ""));
+    secret.finish_restore(false);
+    secret.observe("second", "a");
+    assert_eq!(secret.lists(), ["a", "-", "ab"]);
+}
+
+#[test]
+fn drops_the_previous_list_for_space_but_never_the_latest() {
+    let cluster_of_size = |bytes| LiveCluster {
+        jobs: JobList { compressed: vec![0; bytes], names: ["a".into()].into() },
+        ..cluster("first", "")
+    };
+    let mut secret = FakeSecret::default();
+    for bytes in [600_000, 700_000] {
+        assert_eq!(secret.reconcile_after(MINUTE, &cluster_of_size(bytes)), Ok(BackupAction::Write(None)));
+    }
+    assert_eq!(secret.data.keys().collect::<Vec<_>>(), ["dkron_latest.json.gz", "dkron_record.json"]);
+    assert_eq!(
+        secret.reconcile_after(MINUTE, &cluster_of_size(MAX_SECRET_BYTES)).unwrap_err().code,
+        diagnostics::BACKUP_TOO_LARGE
+    );
+}
+
+#[test]
+fn clusters_in_one_namespace_have_separate_backups() {
+    let mut secret = FakeSecret::with_backup();
+    for (names, action) in [("", BackupAction::UpToDate), ("x", BackupAction::Write(None))] {
+        let other = ClusterBackup::open(&mut secret.data, "billing", "other").unwrap();
+        assert_eq!(other.reconcile(&cluster("other", names), secret.now, MINUTE), Ok(action));
+    }
+    assert!(secret.restores("second", ""));
+}
+
+/// A record as existing installations store it. Every release must be able to read it.
+const FORMAT_1: &str = concat!(
+    r#"{"format":1,"cluster":"billing/dkron","clusterId":"first","restoring":false,"#,
+    r#""versions":{"latest":{"at":"1970-01-01T00:01:00Z","jobs":2}},"keptSince":null}"#,
+);
+
+#[test]
+fn rejects_foreign_and_unreadable_backups() {
+    assert_eq!(FakeSecret::with_backup().data["dkron_record.json"].0, FORMAT_1.as_bytes());
+    for (key, content, code) in [
+        ("dkron_record.json", FORMAT_1.replace("billing", "staging"), diagnostics::BACKUP_FROM_OTHER_CLUSTER),
+        ("dkron_record.json", FORMAT_1.replace("/dkron", "/other"), diagnostics::BACKUP_FROM_OTHER_CLUSTER),
+        ("dkron_record.json", FORMAT_1.replace(":1,", ":2,"), diagnostics::BACKUP_UNREADABLE),
+        ("dkron_record.json", "{".into(), diagnostics::BACKUP_UNREADABLE),
+        ("dkron_latest.json.gz", "[]".into(), diagnostics::BACKUP_UNREADABLE),
+    ] {
+        let mut secret = FakeSecret::with_backup();
+        secret.data.insert(key.into(), ByteString(content.into()));
+        assert_eq!(secret.reconcile_after(MINUTE, &cluster("second", "")).unwrap_err().code, code);
+    }
+}

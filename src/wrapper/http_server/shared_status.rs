@@ -1,0 +1,129 @@
+//! The status that the main loop and the pollers publish, and that the HTTP server's threads read.
+
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::time::Duration;
+
+use crate::common::protocol::notices::Notices;
+use crate::common::protocol::state::{Name, SerfMember, WrapperState};
+use crate::wrapper::state_machine::Health;
+
+/// How long the wrapper delays its exit after the last notices were read, so that the response can still be sent.
+const RESPONSE_FLUSH_DELAY: Duration = Duration::from_millis(200);
+
+/// The wrapper's status at one moment.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Snapshot {
+    /// The results of the probes.
+    pub health: Health,
+    /// The body of `/v1/state`. `None` unless the wrapper manages a dkron server.
+    pub state: Option<WrapperState>,
+    pub counters: Counters,
+}
+
+/// The counter metrics, since the wrapper started.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Counters {
+    pub dkron_starts: u64,
+    /// Exits of dkron that the wrapper did not request.
+    pub unexpected_exits: u64,
+    pub orphans_reaped: u64,
+    /// Recovery restarts because there was no leader and the local Raft state was empty.
+    pub stall_restarts: u64,
+    /// Recovery restarts because the other servers did not see this server.
+    pub zombie_restarts: u64,
+    /// Leadership transfer requests that the target accepted.
+    pub transfers_accepted: u64,
+    /// Leadership transfer requests that failed.
+    pub transfers_failed: u64,
+    /// Successful calls of `/v1/leave`.
+    pub leaves: u64,
+}
+
+/// Everything that the HTTP server shares with the rest of the wrapper.
+#[derive(Debug)]
+pub struct SharedStatus {
+    snapshot: Mutex<Arc<Snapshot>>,
+    outbox: Mutex<NoticeOutbox>,
+    notices_read: Condvar,
+    /// All Serf members of the local dkron. `None` before the first poll, or if there are too many to cache.
+    members: Mutex<Option<Vec<SerfMember>>>,
+    /// The pod whose wrapper requested `/v1/state` most recently.
+    last_caller: Mutex<Option<Name>>,
+}
+
+/// The notices, and whether the sidecar has fetched them.
+#[derive(Debug, Default)]
+struct NoticeOutbox {
+    notices: Option<Arc<Notices>>,
+    /// Whether the notices have ever been requested. If not, there is probably no sidecar to wait for.
+    has_reader: bool,
+    has_unread: bool,
+}
+
+impl SharedStatus {
+    pub fn new(snapshot: Snapshot) -> Self {
+        Self {
+            snapshot: Mutex::new(Arc::new(snapshot)),
+            outbox: Mutex::default(),
+            notices_read: Condvar::new(),
+            members: Mutex::default(),
+            last_caller: Mutex::default(),
+        }
+    }
+
+    pub fn set_snapshot(&self, snapshot: Snapshot) {
+        let snapshot = Arc::new(snapshot);
+        *self.snapshot.lock().unwrap_or_else(PoisonError::into_inner) = snapshot;
+    }
+
+    pub fn snapshot(&self) -> Arc<Snapshot> {
+        Arc::clone(&self.snapshot.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    pub fn set_notices(&self, notices: &Notices) {
+        let mut outbox = self.outbox.lock().unwrap_or_else(PoisonError::into_inner);
+        outbox.notices = Some(Arc::new(notices.clone()));
+        outbox.has_unread = true;
+    }
+
+    /// Returns the notices and marks them as read. Returns `None` on an agent, which has no sidecar.
+    pub fn read_notices(&self) -> Option<Arc<Notices>> {
+        let mut outbox = self.outbox.lock().unwrap_or_else(PoisonError::into_inner);
+        outbox.has_reader = true;
+        outbox.has_unread = false;
+        self.notices_read.notify_all();
+        outbox.notices.clone()
+    }
+
+    /// Lets a sidecar fetch the last notices before the wrapper exits. They would otherwise never become Events.
+    pub fn wait_until_notices_are_read(&self, timeout: Duration) {
+        let outbox = self.outbox.lock().unwrap_or_else(PoisonError::into_inner);
+        if outbox.has_reader && outbox.has_unread {
+            drop(self.notices_read.wait_timeout_while(outbox, timeout, |outbox| outbox.has_unread));
+            std::thread::sleep(RESPONSE_FLUSH_DELAY);
+        }
+    }
+
+    /// Caches the Serf members of the local dkron. Pass `None` if the list is incomplete.
+    pub fn set_members(&self, members: Option<Vec<SerfMember>>) {
+        *self.members.lock().unwrap_or_else(PoisonError::into_inner) = members;
+    }
+
+    /// Finds a Serf member. Returns `None` if no member list is cached, and `Some(None)` if the list lacks `name`.
+    pub fn find_member(&self, name: &str) -> Option<Option<SerfMember>> {
+        let members = self.members.lock().unwrap_or_else(PoisonError::into_inner);
+        let members = members.as_ref()?;
+        Some(members.iter().find(|member| *member.name == *name).cloned())
+    }
+
+    /// Records that the wrapper in `pod` has requested `/v1/state`. Every peer polls once a second, so it is enough to
+    /// keep the latest caller.
+    pub fn record_caller(&self, pod: &str) {
+        *self.last_caller.lock().unwrap_or_else(PoisonError::into_inner) = Some(pod.into());
+    }
+
+    /// Returns and clears the pod that [`Self::record_caller`] recorded last.
+    pub fn take_caller(&self) -> Option<Name> {
+        self.last_caller.lock().unwrap_or_else(PoisonError::into_inner).take()
+    }
+}

@@ -1,0 +1,185 @@
+//! Temporarily replaces the shared webhook with a default installation of dkron-ha: two replicas behind a Service,
+//! which get their certificates from the built-in CA.
+
+use std::net::Ipv4Addr;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use dkron_ha::common::names::object::{CA_SECRET, INSTALLATION};
+use dkron_ha::common::names::path::{METRICS, MUTATE, READYZ};
+use serde_json::{Value, json};
+
+use crate::cluster::Cluster;
+use crate::command::Output;
+use crate::control_plane::LOG_DIR;
+use crate::http;
+use crate::process::Process;
+use crate::program::{self, dkron_ha};
+use crate::service::{Endpoint, FakeService};
+use crate::wait::wait_until;
+use crate::webhook::Ports;
+
+/// How long recovery from a change to the CA Secret may take on a busy machine. A replica must notice the change, the
+/// new CA must be trusted for long enough to be used, and then every replica must poll again.
+pub const CA_RECOVERY_TIMEOUT: Duration = Duration::from_secs(300);
+
+const REPLICA_NAMES: [&str; 2] = ["dkron-ha-serve-0", "dkron-ha-serve-1"];
+
+/// Two replicas with the default RBAC rules, and a webhook configuration that points at them. The configuration is
+/// applied without a `caBundle`, which the replicas must fill in.
+pub struct DefaultInstall<'c> {
+    pub cluster: &'c Cluster,
+    pub service: FakeService,
+    pub replicas: Vec<Replica>,
+    /// The webhook configuration that was applied. It differs from the rendered one only in calling `service`.
+    pub webhook_config: String,
+    /// The rendered manifests, without the webhook configuration.
+    pub rendered: String,
+}
+
+/// One `dkron-ha serve` process.
+pub struct Replica {
+    process: Process,
+    pub ports: Ports,
+}
+
+/// Runs `scenario` with a default installation, and then restores the shared one, even if the scenario fails.
+pub fn run_with(cluster: &Cluster, scenario: impl FnOnce(&mut DefaultInstall<'_>) -> Result<()>) -> Result<()> {
+    cluster.webhook().while_down(|| {
+        let outcome = DefaultInstall::install(cluster).and_then(|mut install| scenario(&mut install));
+        restore_shared_installation(cluster).context("restoring the shared installation")?;
+        outcome
+    })
+}
+
+fn restore_shared_installation(cluster: &Cluster) -> Result<()> {
+    delete_webhook_config_and_ca(cluster)?;
+    let kubectl = cluster.kubectl();
+    for kind in ["role", "rolebinding"] {
+        kubectl.run(&["delete", kind, INSTALLATION, "-n", INSTALLATION, "--ignore-not-found"], None)?.ok()?;
+    }
+    kubectl.apply(&cluster.installation().rendered, &[])?.ok()?;
+    cluster.installation().register(kubectl, cluster.webhook().port())
+}
+
+/// Deletes the webhook configuration and the CA Secret, neither of which exists before a first installation.
+fn delete_webhook_config_and_ca(cluster: &Cluster) -> Result<()> {
+    let kubectl = cluster.kubectl();
+    kubectl.run(&["delete", "mutatingwebhookconfiguration", INSTALLATION, "--ignore-not-found"], None)?.ok()?;
+    kubectl.run(&["delete", "secret", CA_SECRET, "-n", INSTALLATION, "--ignore-not-found"], None)?.ok()?;
+    Ok(())
+}
+
+impl<'c> DefaultInstall<'c> {
+    /// Applies the output of `dkron-ha manifests` and starts both replicas, without waiting for them to be ready.
+    fn install(cluster: &'c Cluster) -> Result<Self> {
+        delete_webhook_config_and_ca(cluster)?;
+        let service = FakeService::start()?;
+        let rendered = dkron_ha(&["manifests"], "")?.ok()?.stdout;
+        let kubectl = cluster.kubectl();
+        let objects = kubectl.run(&["create", "--dry-run=client", "-o=json", "-f=-"], Some(&rendered))?.ok()?;
+        let objects = objects.json_stream()?.into_iter();
+        let (configs, other_objects): (Vec<_>, Vec<_>) =
+            objects.partition(|object| object["kind"] == "MutatingWebhookConfiguration");
+        let mut config = configs.into_iter().next().context("the manifests contain no webhook configuration")?;
+        for webhook in config["webhooks"].as_array_mut().context("the webhook configuration has no webhooks")? {
+            let client_config = webhook["clientConfig"].as_object_mut().context("a webhook has no clientConfig")?;
+            client_config.remove("service").context("a webhook has no clientConfig.service")?;
+            client_config.insert("url".to_owned(), format!("https://127.0.0.1:{}{MUTATE}", service.port).into());
+        }
+        let rendered: String = other_objects.iter().map(|object| format!("{object}\n---\n")).collect();
+        kubectl.apply(&rendered, &[])?.ok()?;
+        let config = config.to_string();
+        kubectl.apply(&config, &[])?.ok()?;
+        let mut install = Self { cluster, service, replicas: Vec::new(), webhook_config: config, rendered };
+        for name in REPLICA_NAMES {
+            install.replicas.push(Replica::start(name, &cluster.installation().kubeconfig)?);
+        }
+        for replica in &install.replicas {
+            install.service.add(Endpoint { webhook_port: replica.ports.webhook, admin_port: replica.ports.admin });
+        }
+        Ok(install)
+    }
+
+    /// Waits until both replicas are ready. On failure, the error includes the end of their logs.
+    pub fn wait_until_ready(&mut self) -> Result<()> {
+        wait_until("both replicas to be ready", CA_RECOVERY_TIMEOUT, || {
+            let mut all_ready = true;
+            for replica in &mut self.replicas {
+                replica.process.check()?;
+                all_ready &= replica.readiness().is_ok_and(|(status, _)| status == 200);
+            }
+            Ok(all_ready.then_some(()))
+        })
+        .with_context(|| self.replicas.iter().map(|replica| replica.process.log_tail()).collect::<String>())
+    }
+
+    /// Fetches the webhook configuration from the API server.
+    pub fn live_webhook_config(&self) -> Result<Value> {
+        self.cluster.kubectl().get_json("mutatingwebhookconfiguration", "", INSTALLATION)
+    }
+
+    /// The base64-encoded `caBundle` of each webhook in the live configuration. A missing one is an empty string.
+    pub fn ca_bundles(&self) -> Result<Vec<String>> {
+        let config = self.live_webhook_config()?;
+        let webhooks = config["webhooks"].as_array().context("the webhook configuration has no webhooks")?.iter();
+        let ca_bundle = |webhook: &Value| webhook["clientConfig"]["caBundle"].as_str().unwrap_or_default().to_owned();
+        Ok(webhooks.map(ca_bundle).collect())
+    }
+
+    /// The `data` of the CA Secret, with base64-encoded values, or null if the Secret does not exist.
+    pub fn ca_secret_data(&self) -> Result<Value> {
+        let found = self.cluster.kubectl().find("secret", INSTALLATION, CA_SECRET)?;
+        Ok(found.map_or(Value::Null, |mut secret| secret["data"].take()))
+    }
+
+    /// Runs kubectl as a cluster administrator, and fails unless it succeeds.
+    pub fn run_kubectl(&self, arguments: &[&str], stdin: Option<&str>) -> Result<Output> {
+        self.cluster.kubectl().run(arguments, stdin)?.ok()
+    }
+
+    /// Sets every webhook's `caBundle` to this base64-encoded value, as a user might with `kubectl patch`.
+    pub fn overwrite_ca_bundles(&self, ca_bundle: &str) -> Result<()> {
+        let replace_operation = |index| {
+            let path = format!("/webhooks/{index}/clientConfig/caBundle");
+            json!({"op": "replace", "path": path, "value": ca_bundle})
+        };
+        let patch: Vec<_> = (0..self.ca_bundles()?.len()).map(replace_operation).collect();
+        let patch = Value::from(patch).to_string();
+        self.run_kubectl(&["patch", "mutatingwebhookconfiguration", INSTALLATION, "--type=json", "-p", &patch], None)?;
+        Ok(())
+    }
+}
+
+impl Replica {
+    fn start(name: &'static str, kubeconfig: &Path) -> Result<Self> {
+        let ports = Ports::choose()?;
+        // Pass no certificate flags: with access to a cluster, the built-in CA is the default.
+        let arguments = [
+            "serve".to_owned(),
+            format!("--listen={}", Ipv4Addr::LOCALHOST),
+            format!("--webhook-port={}", ports.webhook),
+            format!("--admin-port={}", ports.admin),
+            "--drain=0".to_owned(),
+            "--watch=always".to_owned(),
+            "--log=dkron_ha=debug".to_owned(),
+        ];
+        let environment = [("KUBECONFIG", kubeconfig.as_os_str())];
+        let process = Process::start(name, program::path(), &arguments, &environment, Path::new(LOG_DIR))?;
+        Ok(Self { process, ports })
+    }
+
+    /// The status code and the body of the readiness probe's response.
+    pub fn readiness(&self) -> Result<(u16, String)> {
+        let response = http::get(self.ports.admin, READYZ)?;
+        Ok((response.status, response.body))
+    }
+
+    /// The value of a metric series, given as its name and labels, or 0 if the series does not exist.
+    pub fn metric(&self, series: &str) -> Result<u64> {
+        let text = http::get(self.ports.admin, METRICS)?.body;
+        let value = text.lines().find_map(|line| line.strip_prefix(series)?.trim().parse().ok());
+        Ok(value.unwrap_or_default())
+    }
+}

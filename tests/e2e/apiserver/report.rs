@@ -1,0 +1,38 @@
+//! The table of measurements from the sidecar scenarios, which is printed at the end of a run.
+
+#[path = "../../support/report/mod.rs"]
+mod shared;
+
+use anyhow::Result;
+
+use crate::program;
+
+pub use shared::{Row, Times};
+
+impl Row {
+    /// Starts a row for a scenario and the requirement that it must meet.
+    pub fn new(scenario: &'static str, requirement: &'static str) -> Self {
+        Self::with_cells(vec![scenario.to_owned(), requirement.to_owned()], true)
+    }
+
+    /// Records `failure` unless `passed` is true, but only if the sidecar is a release binary (see
+    /// [`program::sidecar_path`]). With any other binary, the row is marked as not verified.
+    #[must_use]
+    pub fn check_if_release_binary(mut self, passed: bool, failure: &str) -> Self {
+        if program::is_release_binary() {
+            return self.check(passed, failure);
+        }
+        self.caveat = Some("not verified: needs a release binary in DKRON_HA_PROGRAM");
+        self
+    }
+
+    /// Adds the row to the table, and fails if any of its checks failed.
+    pub fn finish(self) -> Result<()> {
+        self.record()
+    }
+}
+
+/// Prints all rows as a Markdown table, and writes the table to the file that `DKRON_HA_TABLE` names.
+pub fn print_table() -> Result<()> {
+    shared::print_table_of(&["scenario", "requirement"])
+}

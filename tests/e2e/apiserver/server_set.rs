@@ -1,0 +1,181 @@
+//! The fixture for the sidecar scenarios: a StatefulSet of three dkron servers in a namespace of its own.
+//!
+//! No kubelet runs the pods. Instead, each pod's sidecar runs as a local process, with a token that is bound to the
+//! pod, next to a mock dkron and a mock wrapper.
+
+use std::fs;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+use dkron_ha::common::clock;
+use dkron_ha::common::names::label::SERVER_OF;
+use dkron_ha::common::names::object::SERVER_ACCOUNT;
+use dkron_ha::common::names::path::{NOTICES, STATE};
+use dkron_ha::common::protocol::notices::Notices;
+use dkron_ha::wrapper::state_machine::Reason;
+use serde_json::json;
+use tempfile::TempDir;
+
+use crate::audit::RequestCounts;
+use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
+use crate::fault_proxy::FaultProxy;
+use crate::leader_labels::{LabelsByPod, LeaderLabels};
+use crate::mock_server::MockServer;
+use crate::namespace::Namespace;
+use crate::scenarios::SERVERS;
+use crate::sidecar::{PodContext, Sidecar};
+
+pub const SERVER_COUNT: usize = 3;
+
+/// The StatefulSet, with the local processes and mocks that take the place of its containers.
+pub struct ServerSet<'c> {
+    cluster: &'c Cluster,
+    pub namespace: Namespace,
+    /// Every sidecar reaches the API server through this proxy.
+    pub proxy: FaultProxy,
+    pub labels: LeaderLabels,
+    pub members: Vec<Server>,
+    /// The ordinal of the server whose mock dkron reports that it is the leader.
+    leader: Arc<Mutex<Option<usize>>>,
+}
+
+/// One server pod.
+pub struct Server {
+    pub name: String,
+    /// Contains the files that would be mounted into the sidecar's container.
+    pub directory: TempDir,
+    pub dkron: MockServer,
+    pub wrapper: MockServer,
+    /// The messages that the mock wrapper has queued for the sidecar to publish as Events.
+    notices: Arc<Mutex<Notices>>,
+    /// `None` while the sidecar is not running.
+    pub sidecar: Option<Sidecar>,
+}
+
+impl Server {
+    /// Passes `reason` to the mock wrapper's notice queue, as the real wrapper does when it reports that reason.
+    pub fn queue_notice(&self, reason: &Reason) {
+        self.notices.lock().unwrap_or_else(PoisonError::into_inner).record(reason, clock::now().at);
+    }
+
+    /// The sidecar process. Fails if it is not running.
+    pub fn sidecar(&self) -> Result<&Sidecar> {
+        self.sidecar.as_ref().with_context(|| format!("the sidecar of {} is not running", self.name))
+    }
+}
+
+impl<'c> ServerSet<'c> {
+    /// Applies the StatefulSet in a new namespace, waits for its pods, and starts their sidecars. There is no leader
+    /// yet, so this returns once every pod's leader label is `false`.
+    pub fn start(cluster: &'c Cluster, namespace_prefix: &str) -> Result<Self> {
+        let namespace = cluster.new_opted_in_namespace(namespace_prefix)?;
+        namespace.apply(SERVERS)?;
+        namespace.wait_for_pods("dkron", SERVER_COUNT)?;
+        let config = namespace.kubectl.config()?;
+        let url = config["clusters"][0]["cluster"]["server"].as_str().context("the kubeconfig has no server")?;
+        let api_server: SocketAddr =
+            url.trim_start_matches("https://").parse().context("parsing the API server's address")?;
+        let labels = LeaderLabels::watch(&namespace.kubectl, &namespace.name, &format!("{SERVER_OF}=dkron"))?;
+        let leader = Arc::default();
+        let members =
+            (0..SERVER_COUNT).map(|ordinal| start_mocks(&namespace.name, ordinal, &leader)).collect::<Result<_>>()?;
+        let mut servers = Self { cluster, namespace, proxy: FaultProxy::start(api_server)?, labels, members, leader };
+        for ordinal in 0..SERVER_COUNT {
+            servers.start_sidecar(ordinal)?;
+        }
+        servers.labels.wait_until(CONTROLLER_TIMEOUT, |labels| *labels == expected_labels(None))?;
+        Ok(servers)
+    }
+
+    /// Makes the mock dkron with this ordinal report that it is the leader. With `None`, all report being followers.
+    pub fn set_leader(&self, leader: Option<usize>) {
+        *self.leader.lock().unwrap_or_else(PoisonError::into_inner) = leader;
+    }
+
+    /// Waits until the leader label is `true` on this pod and `false` on all others. Returns the time of the watch
+    /// event that showed this.
+    pub fn wait_for_leader_label(&self, leader: Option<usize>, timeout: Duration) -> Result<Instant> {
+        let expected = expected_labels(leader);
+        self.labels.wait_until(timeout, |labels| *labels == expected)
+    }
+
+    /// Starts a pod's sidecar as the kubelet would: with the cluster's CA, and a token bound to the pod's current UID.
+    pub fn start_sidecar(&mut self, ordinal: usize) -> Result<()> {
+        let member = self.members.get(ordinal).context("there is no server with this ordinal")?;
+        let directory = member.directory.path();
+        let uid = self.namespace.get("pod", &member.name)?["metadata"]["uid"].as_str().map(str::to_owned);
+        let uid = uid.context("the pod has no UID")?;
+        let name_flag = format!("--bound-object-name={}", member.name);
+        let uid_flag = format!("--bound-object-uid={uid}");
+        self.write_token(directory, &["--bound-object-kind=Pod", &name_flag, &uid_flag])?;
+        fs::copy(self.ca_file()?, directory.join("ca.crt")).context("copying the cluster's CA certificate")?;
+        let context = PodContext {
+            pod: &member.name,
+            namespace: &self.namespace.name,
+            api_server_port: self.proxy.port(),
+            dkron_port: member.dkron.port,
+            wrapper_port: member.wrapper.port,
+            directory,
+        };
+        let sidecar = Sidecar::start(&context)?;
+        self.members[ordinal].sidecar = Some(sidecar);
+        Ok(())
+    }
+
+    /// Writes a new token for the servers' ServiceAccount into `directory`. `flags` go to `kubectl create token`.
+    pub fn write_token(&self, directory: &Path, flags: &[&str]) -> Result<()> {
+        let arguments = [&["create", "token", SERVER_ACCOUNT, "--duration=1h"], flags].concat();
+        let token = self.namespace.run(&arguments)?.stdout;
+        // Replace the file atomically, as the kubelet does, so that the sidecar never reads a partial token.
+        let temp_file = directory.join("token.new");
+        let token_file = directory.join("token");
+        fs::write(&temp_file, token.trim())
+            .and_then(|()| fs::rename(&temp_file, &token_file))
+            .context("writing the ServiceAccount token")
+    }
+
+    /// Counts the requests that all sidecars together have sent to the API server so far.
+    pub fn request_counts(&self) -> Result<RequestCounts> {
+        self.cluster.control_plane().audit().count_requests(&self.namespace.name, SERVER_ACCOUNT)
+    }
+
+    fn ca_file(&self) -> Result<String> {
+        let config = self.namespace.kubectl.config()?;
+        let ca_file = config["clusters"][0]["cluster"]["certificate-authority"].as_str().map(str::to_owned);
+        ca_file.context("the kubeconfig has no CA file")
+    }
+}
+
+/// The leader label that each pod should have while the server with this ordinal is the leader.
+pub fn expected_labels(leader: Option<usize>) -> LabelsByPod {
+    (0..SERVER_COUNT).map(|ordinal| (pod_name(ordinal), Some(leader == Some(ordinal)))).collect()
+}
+
+fn pod_name(ordinal: usize) -> String {
+    format!("dkron-{ordinal}")
+}
+
+/// Starts the mock dkron and the mock wrapper of one pod, but not its sidecar.
+fn start_mocks(namespace: &str, ordinal: usize, leader: &Arc<Mutex<Option<usize>>>) -> Result<Server> {
+    let leader = Arc::clone(leader);
+    let dkron = MockServer::start(move |_| {
+        let is_leader = *leader.lock().unwrap_or_else(PoisonError::into_inner) == Some(ordinal);
+        if is_leader { (200, "\"I am a leader\"".into()) } else { (404, "\"I am a follower\"".into()) }
+    })?;
+    let notices = Arc::new(Mutex::new(Notices::new(namespace.into(), pod_name(ordinal).into(), clock::now().at)));
+    let state = json!({"namespace": namespace, "pod": pod_name(ordinal), "formed": true}).to_string();
+    let served_notices = Arc::clone(&notices);
+    let wrapper = MockServer::start(move |path| match path {
+        STATE => (200, state.clone()),
+        NOTICES => match serde_json::to_string(&*served_notices.lock().unwrap_or_else(PoisonError::into_inner)) {
+            Ok(text) => (200, text),
+            Err(error) => (500, error.to_string()),
+        },
+        path if path.starts_with("/probe/") => (200, "the server is ready".into()),
+        _ => (404, String::new()),
+    })?;
+    Ok(Server { name: pod_name(ordinal), directory: tempfile::tempdir()?, dkron, wrapper, notices, sidecar: None })
+}

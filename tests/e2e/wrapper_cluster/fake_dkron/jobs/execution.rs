@@ -1,0 +1,60 @@
+//! An execution, which is one run of a job on one node, and its JSON representations in dkron's HTTP API.
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::fake_dkron::time::{self, UnixNanos};
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct Execution {
+    pub job_name: String,
+    /// 0 until the execution starts.
+    pub started_at: UnixNanos,
+    /// 0 until the execution finishes.
+    pub finished_at: UnixNanos,
+    pub success: bool,
+    pub output: String,
+    pub node_name: String,
+    /// When the job was dispatched. Executions that were dispatched to several nodes together share this value.
+    pub group: UnixNanos,
+}
+
+impl Execution {
+    /// Creates an execution that has not started, in a new group.
+    pub fn new(job_name: &str) -> Self {
+        Self { job_name: job_name.to_owned(), group: time::now(), ..Self::default() }
+    }
+
+    pub fn id(&self) -> String {
+        format!("{}-{}", self.started_at, self.node_name)
+    }
+
+    pub fn is_finished(&self) -> bool {
+        self.finished_at != 0
+    }
+
+    /// The execution as `/v1/busy` lists it.
+    pub fn to_json(&self) -> Value {
+        let mut json = json!({
+            "id": self.id(),
+            "job_name": self.job_name,
+            "started_at": time::format_rfc3339(self.started_at),
+            "finished_at": time::format_rfc3339(self.finished_at),
+            "success": self.success,
+        });
+        if !self.output.is_empty() {
+            json["output"] = self.output.as_str().into();
+        }
+        json["node_name"] = self.node_name.as_str().into();
+        json["group"] = self.group.into();
+        json["attempt"] = 1.into();
+        json
+    }
+
+    /// The execution as `/v1/jobs/{name}/executions` lists it.
+    pub fn to_history_json(&self) -> Value {
+        let mut json = self.to_json();
+        json["output_truncated"] = false.into();
+        json
+    }
+}

@@ -1,0 +1,125 @@
+//! The job store: the in-memory state of jobs and executions that results from applying the Raft log.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::execution::Execution;
+use super::job::Job;
+use crate::fake_dkron::time;
+
+/// dkron keeps only this many of a job's latest executions.
+const MAX_EXECUTIONS_PER_JOB: usize = 100;
+
+/// A change to the store, as it is recorded in the Raft log.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub enum Command {
+    SetJob(Box<Job>),
+    DeleteJob(String),
+    SetExecution(Execution),
+    ExecutionDone(Execution),
+}
+
+/// Jobs and their executions, by job name.
+#[derive(Default)]
+pub struct Store {
+    jobs: BTreeMap<String, Job>,
+    executions: BTreeMap<String, Vec<Execution>>,
+}
+
+impl Store {
+    pub fn jobs(&self) -> impl Iterator<Item = &Job> {
+        self.jobs.values()
+    }
+
+    pub fn job(&self, name: &str) -> Option<&Job> {
+        self.jobs.get(name)
+    }
+
+    /// A job's executions, newest first.
+    pub fn executions(&self, job_name: &str) -> Vec<Execution> {
+        let mut executions = self.executions.get(job_name).cloned().unwrap_or_default();
+        executions.sort_by_key(|execution| Reverse(execution.started_at));
+        executions
+    }
+
+    pub fn has_unfinished_execution(&self, job_name: &str) -> bool {
+        self.executions.get(job_name).into_iter().flatten().any(|execution| !execution.is_finished())
+    }
+
+    pub fn apply(&mut self, command: &Command) {
+        match command {
+            Command::SetJob(job) => self.set_job(job),
+            Command::DeleteJob(name) => {
+                self.jobs.remove(name);
+                self.executions.remove(name);
+            }
+            Command::SetExecution(execution) => self.set_execution(execution),
+            Command::ExecutionDone(execution) => self.finish_execution(execution),
+        }
+    }
+
+    /// Creates or replaces a job. An existing job keeps its counters, last results, status and dependent jobs.
+    fn set_job(&mut self, job: &Job) {
+        let mut job = job.clone();
+        job.id.clone_from(&job.name);
+        job.processors.get_or_insert_default();
+        if let Some(existing) = self.jobs.get(&job.name) {
+            job.success_count = existing.success_count;
+            job.error_count = existing.error_count;
+            job.last_success.clone_from(&existing.last_success);
+            job.last_error.clone_from(&existing.last_error);
+            job.status.clone_from(&existing.status);
+            job.dependent_jobs = existing.dependent_jobs.clone().or(job.dependent_jobs);
+        } else if let Some(parent) = self.jobs.get_mut(&job.parent_job) {
+            // Like dkron, this adds a duplicate if the parent already lists the job.
+            parent.dependent_jobs.get_or_insert_default().push(job.name.clone());
+        }
+        self.jobs.insert(job.name.clone(), job);
+    }
+
+    fn set_execution(&mut self, execution: &Execution) {
+        let executions = self.executions.entry(execution.job_name.clone()).or_default();
+        match executions.iter_mut().find(|existing| existing.id() == execution.id()) {
+            Some(existing) => *existing = execution.clone(),
+            None => executions.push(execution.clone()),
+        }
+        if executions.len() > MAX_EXECUTIONS_PER_JOB {
+            executions.sort_by_key(|execution| execution.started_at);
+            executions.drain(..executions.len() - MAX_EXECUTIONS_PER_JOB);
+        }
+    }
+
+    /// Stores a finished execution and updates its job's counters. The job's status reflects the execution's whole
+    /// group.
+    fn finish_execution(&mut self, execution: &Execution) {
+        if !self.jobs.contains_key(&execution.job_name) {
+            return;
+        }
+        self.set_execution(execution);
+        let executions = self.executions.get(&execution.job_name).into_iter().flatten();
+        let group: Vec<&Execution> = executions.filter(|other| other.group == execution.group).collect();
+        let is_group_finished = group.iter().all(|execution| execution.is_finished());
+        let successes = group.iter().filter(|execution| execution.success).count();
+        let status = if !is_group_finished {
+            "running"
+        } else if successes == 0 {
+            "failed"
+        } else if successes == group.len() {
+            "success"
+        } else {
+            "partially_failed"
+        };
+        let Some(job) = self.jobs.get_mut(&execution.job_name) else { return };
+        status.clone_into(&mut job.status);
+        let finished_at = Some(time::format_rfc3339(execution.finished_at));
+        if execution.success {
+            job.success_count += 1;
+            job.last_success = finished_at;
+        } else {
+            job.error_count += 1;
+            job.last_error = finished_at;
+        }
+    }
+}

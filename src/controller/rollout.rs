@@ -209,7 +209,7 @@ impl<'s> Servers<'s> {
         Some(if server.readiness_age(self.now) < STUCK_TIMEOUT {
             Step::Wait(format!("{name} is not ready yet"))
         } else {
-            Step::Pause(format!("{name} is updated but has not been ready for 5 minutes; check its Events and logs"))
+            Step::Pause(format!("{name} is updated but is still not ready after 5 minutes; check its Events and logs"))
         })
     }
 

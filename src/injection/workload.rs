@@ -145,7 +145,7 @@ impl<'a> Workload<'a> {
             code: diagnostics::MALFORMED_ANNOTATION,
             path: self.path.key("metadata").key("annotations"),
             problem,
-            fix: "set both annotations so that the request does not exceed the limit".into(),
+            fix: "lower the resource request annotation, or raise the resource limit annotation".into(),
         })
     }
 }

@@ -40,7 +40,7 @@ impl Default for Metrics {
             backup_problem: register(
                 &mut registry,
                 "jobs_copy_problem",
-                "1 for the error code that prevents the jobs from being backed up or restored",
+                "1 if the error with the given code prevents a job backup or restore",
             ),
             registry,
         }

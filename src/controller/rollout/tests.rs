@@ -149,7 +149,7 @@ fn waits_until_the_replaced_server_is_ready_and_has_settled() {
     assert_eq!(next_step_for(&stateful_set(3), &others), "wait: dkron-2 does not exist yet");
     assert_eq!(with_third(never_started(server(2, "new"))), "wait: dkron-2 is not ready yet");
     assert_eq!(with_third(unready_for(server(2, "new"), 299)), "wait: dkron-2 is not ready yet");
-    let stuck = "pause: dkron-2 is updated but has not been ready for 5 minutes; check its Events and logs";
+    let stuck = "pause: dkron-2 is updated but is still not ready after 5 minutes; check its Events and logs";
     assert_eq!(with_third(unready_for(server(2, "new"), 300)), stuck);
     assert_eq!(with_third(ready_for(server(2, "new"), 4)), "settle: dkron-2 has only just become ready");
     assert_eq!(with_third(ready_for(server(2, "new"), 5)), "replace dkron-1");

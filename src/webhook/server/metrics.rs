@@ -100,7 +100,11 @@ impl Metrics {
                 "authority_expiry_seconds",
                 "Expiry of the built-in CA certificate, as a Unix timestamp",
             ),
-            not_ready: register(&mut registry, "not_ready", "1 for the reason why this replica is not ready"),
+            not_ready: register(
+                &mut registry,
+                "not_ready",
+                "1 if this replica is not ready for the given reason, otherwise 0",
+            ),
             kubernetes_requests: register(
                 &mut registry,
                 "kubernetes_requests",

@@ -221,7 +221,7 @@ impl fmt::Display for StartMode {
             Self::Vote => write_with_code(
                 f,
                 diagnostics::EMPTY_DISK_VOTES,
-                "starting dkron; check for lost jobs after the election",
+                "starting dkron; the new leader may lack recent changes, so check your jobs afterwards",
             ),
             Self::Recover(servers) => {
                 let ids: Vec<_> = servers.iter().map(|server| &*server.id).collect();

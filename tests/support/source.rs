@@ -128,6 +128,13 @@ impl<'ast> Visit<'ast> for Module {
         visit::visit_path(self, path);
     }
 
+    /// The parser turns doc comments into string literals, which must not count as strings of the program.
+    fn visit_attribute(&mut self, attribute: &'ast Attribute) {
+        if !attribute.path().is_ident("doc") {
+            visit::visit_attribute(self, attribute);
+        }
+    }
+
     fn visit_lit_str(&mut self, literal: &'ast syn::LitStr) {
         self.strings.insert(literal.value());
     }

@@ -1,20 +1,25 @@
-//! `docs/codes.md` has every code, and its examples lead to it.
+//! Checks that `docs/codes.md` documents every error code, and that its example manifests trigger those codes.
 
 use crate::{links, read, root};
 use dkron_ha::common::config::settings::Settings;
 use dkron_ha::common::diagnostics;
 use dkron_ha::injection::{Engine, NoClusters};
-use dkron_ha::install::{Install, installation};
+use dkron_ha::install::{InstallOptions, installation_objects};
 use dkron_ha::webhook::admission::Reviewer;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::process::Command;
 
-/// The sections of `docs/codes.md`: heading, and everything below it.
-fn sections() -> Vec<(String, String)> {
+/// One code's section of `docs/codes.md`.
+struct Section {
+    heading: String,
+    text: String,
+}
+
+fn sections() -> Vec<Section> {
     let text = read("docs/codes.md");
     let sections = text.split("\n## ").skip(1).map(|section| section.split_once('\n').expect("a heading and a text"));
-    sections.map(|(heading, text)| (heading.to_owned(), text.to_owned())).collect()
+    sections.map(|(heading, text)| Section { heading: heading.to_owned(), text: text.to_owned() }).collect()
 }
 
 #[test]
@@ -25,7 +30,7 @@ fn every_code_has_its_section_and_every_section_its_code() {
     let codes: Vec<_> = codes.iter().map(|code| line(code.to_string(), &format!("**{}**", code.title()))).collect();
     let written = sections().into_iter();
     let written: Vec<_> =
-        written.map(|(heading, text)| line(heading, text.trim().lines().next().unwrap_or(""))).collect();
+        written.map(|Section { heading, text }| line(heading, text.trim().lines().next().unwrap_or(""))).collect();
     assert_eq!(written, codes);
 }
 
@@ -49,11 +54,11 @@ fn numbers_ascend_and_titles_differ() {
 }
 
 #[test]
-fn each_refusal_and_warning_is_brought_about() {
-    let said = said().into_iter().collect::<String>();
-    let of_admission =
+fn every_rejection_and_warning_can_be_triggered() {
+    let other_messages = messages_without_an_example().into_iter().collect::<String>();
+    let is_admission_code =
         |heading: &str| diagnostics::ALL.iter().any(|code| code.number() < 200 && code.to_string() == heading);
-    for (heading, text) in sections().into_iter().filter(|(heading, _)| of_admission(heading)) {
+    for Section { heading, text } in sections().into_iter().filter(|section| is_admission_code(&section.heading)) {
         let example = links(&text).find_map(|link| link.strip_prefix("../tests/"));
         let printed = example.map(|file| {
             let file = &format!("tests/{file}");
@@ -61,13 +66,13 @@ fn each_refusal_and_warning_is_brought_about() {
             let run = inject.args(["inject", "--pods", "--explain", "-f", file]).current_dir(root()).output();
             String::from_utf8(run.expect("runs").stderr).expect("UTF-8")
         });
-        let printed = printed.as_ref().unwrap_or(&said);
+        let printed = printed.as_ref().unwrap_or(&other_messages);
         assert!(printed.contains(&format!("{heading}: ")), "{heading}: {printed}");
     }
 }
 
-/// What the engine says of objects that are in no manifest of the corpus.
-fn said() -> BTreeSet<String> {
+/// Triggers the codes that have no example manifest, and returns their warnings and rejections.
+fn messages_without_an_example() -> BTreeSet<String> {
     let container = |words: &[&str]| json!({"name": "dkron", "image": "dkron/dkron:4.0.9", "args": words});
     let pod_of_set = || {
         let owner = json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "name": "dkron", "controller": true});
@@ -84,22 +89,22 @@ fn said() -> BTreeSet<String> {
     let servers = json!([container(&["agent", "--server"])]);
     let mut sized = servers.clone();
     sized[0]["env"] = json!([{"name": "INITIAL_CLUSTER_SIZE", "value": "5"}]);
-    let mut overfull = servers.clone();
-    overfull[0]["env"] = json!([{"name": "LONG", "value": "x".repeat(1000)}]);
-    overfull[0]["args"] = json!(["agent", "--server", format!("--node-name={}", "$(LONG)".repeat(200))]);
+    let mut oversized = servers.clone();
+    oversized[0]["env"] = json!([{"name": "LONG", "value": "x".repeat(1000)}]);
+    oversized[0]["args"] = json!(["agent", "--server", format!("--node-name={}", "$(LONG)".repeat(200))]);
     let mut ordered = set("image", "", servers.clone());
     ordered["metadata"]["annotations"] =
         json!({dkron_ha::common::names::annotation::LAST_APPLIED: ordered.to_string()});
     let objects = [
         (ordered, Value::Null),
-        (set("image", "long", overfull), Value::Null),
+        (set("image", "long", oversized), Value::Null),
         (pod_of_set(), Value::Null),
         (set("image", "", container(&["agent", "--server"])), Value::Null),
         (set("image", "new", servers.clone()), set("image", "old", servers)),
         (set("dkron-ha.io/initial-cluster-size", "3", sized), Value::Null),
     ];
     let engine = Engine::new(Settings::default(), Box::new(NoClusters));
-    let answers = objects.into_iter().map(|(object, old)| {
+    let responses = objects.into_iter().map(|(object, old)| {
         let (group, kind) = if object["kind"] == "Pod" { ("", "Pod") } else { ("apps", "StatefulSet") };
         let request = json!({"uid": "u", "namespace": "billing", "operation": if old.is_null() { "CREATE" } else { "UPDATE" },
             "kind": {"group": group, "version": "v1", "kind": kind}, "object": object, "oldObject": old});
@@ -111,13 +116,13 @@ fn said() -> BTreeSet<String> {
         let warnings = response["warnings"].as_array().cloned().unwrap_or_default();
         warnings.into_iter().chain([response["status"]["message"].clone()])
     };
-    let answers = answers.flat_map(lines).filter_map(|line| line.as_str().map(str::to_owned));
-    // What the API server says for us.
-    answers.chain([guard_message()]).collect()
+    let responses = responses.flat_map(lines).filter_map(|line| line.as_str().map(str::to_owned));
+    // The guard's rejection comes from the API server, not from the webhook.
+    responses.chain([guard_message()]).collect()
 }
 
 fn guard_message() -> String {
-    let objects = installation(&Install::default());
+    let objects = installation_objects(&InstallOptions::default());
     let (_, guard) = objects.iter().find(|(stem, _)| *stem == "guard").expect("a guard");
     guard["spec"]["validations"][0]["message"].as_str().expect("a message").to_owned()
 }

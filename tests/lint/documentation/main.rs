@@ -1,11 +1,15 @@
-//! What the documentation says is what the program does: codes, options, names, examples, links.
+//! Checks that the manual matches the programs: its codes, options, names, examples and links.
 
 mod codes;
 #[path = "../../support/expositions.rs"]
 mod expositions;
+mod generated;
 #[path = "../../support/markdown.rs"]
 mod markdown;
 mod reference;
+#[path = "../../support/source.rs"]
+#[allow(dead_code, reason = "shared with other suites, which use the rest")]
+mod source;
 mod wrapper;
 
 use dkron_ha::common::config::options::TABLE;
@@ -24,7 +28,7 @@ fn read(file: impl AsRef<Path>) -> String {
     fs::read_to_string(&file).unwrap_or_else(|error| panic!("{}: {error}", file.display()))
 }
 
-/// All files with an ending below a folder of the repository, what is built and what is hidden left out.
+/// The files below `folder` whose names end with `ending`. Skips build output and hidden directories.
 fn files(folder: &str, ending: &str) -> Vec<PathBuf> {
     let (mut found, mut folders) = (Vec::new(), vec![root().join(folder)]);
     while let Some(folder) = folders.pop() {
@@ -43,13 +47,12 @@ fn files(folder: &str, ending: &str) -> Vec<PathBuf> {
     found
 }
 
-/// A file of Rust without its comments and its tests.
-fn program(text: &str) -> String {
-    let program = text.split("#[cfg(test)]\nmod ").next().expect("a first part");
-    program.lines().filter(|line| !line.trim_start().starts_with("//")).collect::<Vec<_>>().join("\n")
+/// The string literals of `src/common/names.rs`, which defines the labels, paths and other names that users see.
+fn shared_names() -> BTreeSet<String> {
+    source::Module::parse("crate::common::names", &read("src/common/names.rs")).strings
 }
 
-/// A Markdown text without what stands between fences.
+/// A Markdown text without its code blocks.
 fn prose(text: &str) -> String {
     text.split("\n```").step_by(2).collect()
 }
@@ -59,12 +62,7 @@ fn links(text: &str) -> impl Iterator<Item = &str> {
     text.split("](").skip(1).filter_map(|rest| rest.split(')').next())
 }
 
-/// Texts between double quotes.
-fn quoted(line: &str) -> impl Iterator<Item = &str> {
-    line.split('"').skip(1).step_by(2)
-}
-
-/// Whether `text` holds `name`, and not as a part of a longer one.
+/// Whether `text` contains `name` as a whole word, rather than as part of a longer name.
 fn mentions(text: &str, name: &str) -> bool {
     let joins = |c: char| c.is_alphanumeric() || "_-/".contains(c);
     text.match_indices(name).any(|(at, _)| {
@@ -74,39 +72,41 @@ fn mentions(text: &str, name: &str) -> bool {
     })
 }
 
-/// Every place where `start` occurs, with what follows it as long as `goes_on`.
-fn words<'t>(text: &'t str, start: &'t str, goes_on: fn(char) -> bool) -> impl Iterator<Item = &'t str> {
-    text.match_indices(start).map(move |(at, _)| {
-        let rest = &text[at + start.len()..];
-        let length = rest.find(|c| !goes_on(c)).unwrap_or(rest.len());
-        &text[at..at + start.len() + length]
+/// Every word in `text` that begins with `prefix`. A word continues while `is_word_char` is true.
+fn words<'t>(text: &'t str, prefix: &'t str, is_word_char: fn(char) -> bool) -> impl Iterator<Item = &'t str> {
+    text.match_indices(prefix).map(move |(at, _)| {
+        let rest = &text[at + prefix.len()..];
+        let length = rest.find(|c| !is_word_char(c)).unwrap_or(rest.len());
+        &text[at..at + prefix.len() + length]
     })
 }
 
 #[test]
 fn every_shared_name_is_in_the_reference() {
     let page = read("docs/reference.md");
-    let source = program(&read("src/common/names.rs"));
-    let mut names: Vec<&str> = source.lines().flat_map(quoted).collect();
+    let source = read("src/common/names.rs");
+    let strings = shared_names();
+    let mut names: Vec<&str> = strings.iter().map(String::as_str).collect();
     let ports = source.lines().filter_map(|line| line.split_once(": u16 = ")?.1.strip_suffix(';'));
     names.extend(ports);
     assert!(names.len() > 50, "only {names:?}");
     let missing: Vec<_> = names.iter().filter(|name| **name != "dkron-ha.io" && !mentions(&page, name)).collect();
-    assert!(missing.is_empty(), "src/common/names.rs has, docs/reference.md has not: {missing:?}");
+    assert!(missing.is_empty(), "in src/common/names.rs, but not in docs/reference.md: {missing:?}");
 }
 
 #[test]
 fn names_in_the_documentation_exist() {
-    let contract = program(&read("src/common/names.rs"));
+    let shared_names = shared_names();
     let source: String =
         [files("src", ".rs"), files("tests", ".rs"), files("tests", "run")].into_iter().flatten().map(read).collect();
-    let variables: Vec<String> = TABLE.iter().map(dkron_ha::common::config::options::Row::variable).collect();
+    let variables: Vec<String> =
+        TABLE.iter().map(dkron_ha::common::config::options::OptionSpec::env_var_name).collect();
     for file in files("", ".md") {
         let text = prose(&read(&file));
         for name in words(&text, "dkron-ha.io/", |c| c.is_ascii_lowercase() || c == '-') {
             let short = name.trim_start_matches("dkron-ha.io/");
             let known = short.is_empty() || TABLE.iter().any(|row| row.name == short);
-            assert!(known || contract.contains(&format!("{name}\"")), "{}: {name}", file.display());
+            assert!(known || shared_names.iter().any(|shared| shared.ends_with(name)), "{}: {name}", file.display());
         }
         for name in
             words(&text, "DKRON_HA_", |c| c.is_ascii_uppercase() || c == '_').filter(|name| !name.ends_with('_'))
@@ -153,7 +153,7 @@ fn the_readme_repeats_whole_rows_of_the_measurements() {
 }
 
 #[test]
-fn links_lead_somewhere() {
+fn every_link_has_a_target() {
     let mut followed = 0;
     for file in files("", ".md") {
         let text = prose(&read(&file));
@@ -172,11 +172,11 @@ fn links_lead_somewhere() {
     }
     assert!(followed > 20, "only {followed} links");
     let anchors = anchors(&read("docs/codes.md"));
-    let lost = |code: &&Code| !anchors.contains(code.anchor().trim_start_matches("docs/codes.md#"));
-    assert_eq!(diagnostics::ALL.iter().find(lost), None, "the anchor that messages name");
+    let is_missing = |code: &&Code| !anchors.contains(code.docs_link().trim_start_matches("docs/codes.md#"));
+    assert_eq!(diagnostics::ALL.iter().find(is_missing), None, "a code's link has no heading");
 }
 
-/// Anchors of the headings, as the usual renderers make them.
+/// The anchors of a page's headings, as GitHub generates them.
 fn anchors(text: &str) -> BTreeSet<String> {
     let headings = prose(text);
     let headings =

@@ -1,4 +1,4 @@
-//! `docs/wrapper.md` tells of everything that a user can meet: codes, variables, paths, files, metrics, and every line of the log.
+//! Checks that `docs/wrapper.md` covers the wrapper's exit codes, variables, routes, files, metrics, Events and messages.
 
 use std::collections::BTreeSet;
 use std::iter::successors;
@@ -6,17 +6,18 @@ use std::time::Duration;
 
 use dkron_ha::common::moment::Moment;
 use dkron_ha::common::names::{env, path};
-use dkron_ha::common::protocol::desired::Desired;
+use dkron_ha::common::protocol::desired::DesiredState;
 use dkron_ha::common::protocol::desired_file;
 use dkron_ha::common::protocol::notices::Notices;
-use dkron_ha::common::protocol::state::{Server, State};
-use dkron_ha::wrapper::agent::{Saying, Seen};
+use dkron_ha::common::protocol::state::{RaftServer, WrapperState};
+use dkron_ha::wrapper::agent::{AgentMessage, MemberReport};
 use dkron_ha::wrapper::notices;
-use dkron_ha::wrapper::state_machine::{Cure, Marker, Reason, Why};
+use dkron_ha::wrapper::state_machine::{Marker, Reason, RestartCause, StartMode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+use crate::generated::{self, Table, code_list};
 use crate::{expositions, markdown, read};
 
 fn page() -> String {
@@ -25,83 +26,85 @@ fn page() -> String {
 
 /// One value of every variant. Each arm gives the next example, so a new variant does not compile until it is added here.
 fn server_reasons() -> impl Iterator<Item = Reason> {
-    let server = |id: &str| Server { id: id.into(), address: "".into(), voter: true };
-    successors(Some(Reason::Looking), move |reason| {
+    let server = |id: &str| RaftServer { id: id.into(), address: "".into(), voter: true };
+    successors(Some(Reason::DiscoveringPeers), move |reason| {
         Some(match reason {
-            Reason::Looking => Reason::Servers(vec!["dkron-1 (empty)".into()]),
-            Reason::Servers(_) => Reason::Members(vec!["dkron-1 (with raft state)".into()]),
-            Reason::Members(_) => Reason::Turn("dkron-0".into()),
-            Reason::Turn(_) => Reason::NameTaken([10, 0, 0, 7].into()),
-            Reason::NameTaken(_) => {
-                Reason::DiskOfAnother("dkron-1 has one that was bootstrapped at another time".into())
+            Reason::DiscoveringPeers => Reason::WaitingForServers(vec!["dkron-1 (empty disk)".into()]),
+            Reason::WaitingForServers(_) => Reason::WaitingForMembers(vec!["dkron-1 (has Raft state)".into()]),
+            Reason::WaitingForMembers(_) => Reason::WaitingForFirstServer("dkron-0".into()),
+            Reason::WaitingForFirstServer(_) => Reason::NameConflict([10, 0, 0, 7].into()),
+            Reason::NameConflict(_) => Reason::ForeignRaftState("…".into()),
+            Reason::ForeignRaftState(_) => Reason::NoLeader(vec!["dkron-1 (scaled away)".into()]),
+            Reason::NoLeader(_) => Reason::Starting(StartMode::Join("dkron-1".into())),
+            Reason::Starting(StartMode::Join(_)) => Reason::Starting(StartMode::Bootstrap),
+            Reason::Starting(StartMode::Bootstrap) => Reason::Starting(StartMode::Elect),
+            Reason::Starting(StartMode::Elect) => Reason::Starting(StartMode::Vote),
+            Reason::Starting(StartMode::Vote) => {
+                Reason::Starting(StartMode::Recover(vec![server("dkron-0"), server("dkron-1")]))
             }
-            Reason::DiskOfAnother(_) => Reason::NoLeader(vec!["dkron-1 (no longer wanted)".into()]),
-            Reason::NoLeader(_) => Reason::Starting(Why::Join("dkron-1".into())),
-            Reason::Starting(Why::Join(_)) => Reason::Starting(Why::Bootstrap),
-            Reason::Starting(Why::Bootstrap) => Reason::Starting(Why::Elect),
-            Reason::Starting(Why::Elect) => Reason::Starting(Why::Vote),
-            Reason::Starting(Why::Vote) => Reason::Starting(Why::Recover(vec![server("dkron-0"), server("dkron-1")])),
-            Reason::Starting(Why::Recover(_)) => Reason::Serves(Duration::from_millis(840)),
-            Reason::Serves(_) => Reason::Follows("dkron-1".into()),
-            Reason::Follows(_) => Reason::Unlisted("dkron-1".into()),
-            Reason::Unlisted(_) => Reason::Apart("dkron-1".into()),
-            Reason::Apart(_) => Reason::Unled,
-            Reason::Unled => Reason::Died(1, Duration::from_secs(2)),
-            Reason::Died(..) => Reason::DiesAlways(1),
-            Reason::DiesAlways(_) => Reason::Cured(Cure::Empty),
-            Reason::Cured(Cure::Empty) => Reason::Cured(Cure::Stranded),
-            Reason::Cured(Cure::Stranded) => Reason::Cured(Cure::Unseen),
-            Reason::Cured(Cure::Unseen) => Reason::Cured(Cure::Unhealthy),
-            Reason::Cured(Cure::Unhealthy) => Reason::Surplus("dkron-4".into()),
-            Reason::Surplus(_) => Reason::Stopping,
-            Reason::Stopping => Reason::Holding(1, 2),
-            Reason::Holding(..) => Reason::GraceOver,
-            Reason::GraceOver => Reason::NobodyStays,
-            Reason::NobodyStays => Reason::Silent,
-            Reason::Silent => Reason::HandingOver(([10, 0, 0, 8], 6868).into()),
-            Reason::HandingOver(_) => Reason::TransferFailed,
+            Reason::Starting(StartMode::Recover(_)) => Reason::ApiUp(Duration::from_millis(840)),
+            Reason::ApiUp(_) => Reason::ActiveVoter("dkron-1".into()),
+            Reason::ActiveVoter(_) => Reason::NotInRaft("dkron-1".into()),
+            Reason::NotInRaft(_) => Reason::NotFollowingLeader("dkron-1".into()),
+            Reason::NotFollowingLeader(_) => Reason::WaitingForElection,
+            Reason::WaitingForElection => Reason::Crashed { code: 1, backoff: Duration::from_secs(2) },
+            Reason::Crashed { .. } => Reason::CrashLooping(1),
+            Reason::CrashLooping(_) => Reason::Restarting(RestartCause::EmptyRaft),
+            Reason::Restarting(RestartCause::EmptyRaft) => Reason::Restarting(RestartCause::QuorumImpossible),
+            Reason::Restarting(RestartCause::QuorumImpossible) => Reason::Restarting(RestartCause::UnseenByPeers),
+            Reason::Restarting(RestartCause::UnseenByPeers) => Reason::Restarting(RestartCause::Unhealthy),
+            Reason::Restarting(RestartCause::Unhealthy) => Reason::RemovingSurplus("dkron-4".into()),
+            Reason::RemovingSurplus(_) => Reason::Stopping,
+            Reason::Stopping => Reason::WaitingForQuorum { remaining: 1, required: 2 },
+            Reason::WaitingForQuorum { .. } => Reason::StopForced,
+            Reason::StopForced => Reason::NoServerRemains,
+            Reason::NoServerRemains => Reason::CannotLeave,
+            Reason::CannotLeave => Reason::TransferringLeadership(([10, 0, 0, 8], 6868).into()),
+            Reason::TransferringLeadership(_) => Reason::TransferFailed,
             Reason::TransferFailed => Reason::WaitingForRuns(2),
             Reason::WaitingForRuns(_) => Reason::FinishingRuns,
             Reason::FinishingRuns => Reason::Leaving,
-            Reason::Leaving => Reason::TakenUpAgain,
-            Reason::TakenUpAgain => Reason::Unreachable,
-            Reason::Unreachable => Reason::Hung,
+            Reason::Leaving => Reason::ReaddedWhileLeaving,
+            Reason::ReaddedWhileLeaving => Reason::ApiUnreachable,
+            Reason::ApiUnreachable => Reason::Hung,
             Reason::Hung => Reason::Killing,
-            Reason::Killing => Reason::Failed("listing the running jobs", "…".into()),
-            Reason::Failed(..) => return None,
+            Reason::Killing => Reason::RequestFailed { operation: "listing the running jobs", error: "…".into() },
+            Reason::RequestFailed { .. } => return None,
         })
     })
 }
 
-/// The same for an agent.
-fn agent_messages() -> impl Iterator<Item = Saying> {
-    successors(Some(Saying::Seen(None)), |message| {
+/// One value of every message of an agent's wrapper, built like [`server_reasons`].
+fn agent_messages() -> impl Iterator<Item = AgentMessage> {
+    successors(Some(AgentMessage::SeenByServers(None)), |message| {
         Some(match message {
-            Saying::Seen(None) => Saying::Seen(Some(Duration::from_secs(12))),
-            Saying::Seen(Some(_)) => Saying::Unknown,
-            Saying::Unknown => Saying::Lost,
-            Saying::Lost => Saying::HeldUp(2),
-            Saying::HeldUp(_) => Saying::Stopping,
-            Saying::Stopping => Saying::Killing,
-            Saying::Killing => return None,
+            AgentMessage::SeenByServers(None) => AgentMessage::SeenByServers(Some(Duration::from_secs(12))),
+            AgentMessage::SeenByServers(Some(_)) => AgentMessage::UnknownToServers,
+            AgentMessage::UnknownToServers => AgentMessage::Restarting,
+            AgentMessage::Restarting => AgentMessage::RestartPostponed(2),
+            AgentMessage::RestartPostponed(_) => AgentMessage::Stopping,
+            AgentMessage::Stopping => AgentMessage::Killing,
+            AgentMessage::Killing => return None,
         })
     })
 }
 
 #[test]
-fn the_page_quotes_every_message_of_the_state_machines() {
-    let page = page();
-    let messages = server_reasons().map(|reason| reason.to_string());
-    let messages = messages.chain(agent_messages().map(|message| message.to_string()));
-    let missing: Vec<_> = messages.filter(|message| !page.contains(&format!("`{message}`"))).collect();
-    assert!(missing.is_empty(), "not in docs/wrapper.md: {missing:#?}");
+fn the_message_tables_are_up_to_date() {
+    let server_row =
+        |reason: Reason| vec![code_list([&reason]), code_list(notices::event_kind(&reason).map(|kind| kind.reason))];
+    let tables = [
+        Table { marker: "server-messages", rows: server_reasons().map(server_row).collect() },
+        Table { marker: "agent-messages", rows: agent_messages().map(|message| vec![code_list([message])]).collect() },
+    ];
+    generated::assert_up_to_date("docs/wrapper.md", tables);
 }
 
 #[test]
 fn every_event_has_its_row_and_every_row_its_event() {
-    let events = server_reasons().filter_map(|reason| notices::sort(&reason));
+    let events = server_reasons().filter_map(|reason| notices::event_kind(&reason));
     let events: BTreeSet<_> = events
-        .map(|event| format!("`{}` {}", event.reason, if event.warning { "Warning" } else { "Normal" }))
+        .map(|event| format!("`{}` {}", event.reason, if event.is_warning { "Warning" } else { "Normal" }))
         .collect();
     let rows = markdown::table(&page(), "events").expect("the table");
     assert_eq!(rows.iter().map(|row| row[..2].join(" ")).collect::<BTreeSet<_>>(), events);
@@ -114,14 +117,14 @@ fn every_metric_is_on_the_page() {
     assert!(missing.is_empty(), "{missing:?}");
 }
 
-/// The examples of JSON on the page, read and written again, are what they were: every field is shown, and none that there is not.
-fn same<T: Serialize + DeserializeOwned>(example: &Value) {
+/// Asserts that parsing and serializing an example does not change it, so that it shows every field and no unknown one.
+fn assert_round_trip<T: Serialize + DeserializeOwned>(example: &Value) {
     let read: T = serde_json::from_value(example.clone()).expect("an example that can be read");
     assert_eq!(&serde_json::to_value(read).expect("JSON"), example);
 }
 
 #[test]
-fn the_files_and_the_state_are_shown_as_they_are() {
+fn the_json_examples_match_the_types() {
     let page = page();
     let examples: Vec<&str> = page.split("```json\n").skip(1).filter_map(|rest| rest.split("```").next()).collect();
     let [desired_text, marker, state, member, notices] = examples[..] else { panic!("{} examples", examples.len()) };
@@ -129,16 +132,16 @@ fn the_files_and_the_state_are_shown_as_they_are() {
     let mut desired = value(desired_text);
     let written = desired.as_object_mut().and_then(|fields| fields.remove("written")).expect("when it was written");
     let boot = written["boot"].as_str().expect("a text");
-    desired_file::from_json(desired_text, boot, Moment(u64::MAX)).expect("what the wrapper believes");
-    same::<Desired>(&desired);
-    same::<Marker>(&value(marker));
-    same::<State>(&value(state));
-    same::<Notices>(&value(notices));
-    same::<Seen>(&value(member));
+    desired_file::from_json(desired_text, boot, Moment(u64::MAX)).expect("a valid desired.json");
+    assert_round_trip::<DesiredState>(&desired);
+    assert_round_trip::<Marker>(&value(marker));
+    assert_round_trip::<WrapperState>(&value(state));
+    assert_round_trip::<Notices>(&value(notices));
+    assert_round_trip::<MemberReport>(&value(member));
     let (notices, state) = (value(notices), value(state));
     for field in [&desired, &state, &notices].into_iter().filter_map(Value::as_object).flat_map(serde_json::Map::keys) {
-        let told = page.lines().any(|line| line.starts_with("| `") && line.contains(&format!("`{field}`")));
-        assert!(told, "no row tells of {field}");
+        let is_described = page.lines().any(|line| line.starts_with("| `") && line.contains(&format!("`{field}`")));
+        assert!(is_described, "no table row describes {field}");
     }
 }
 
@@ -150,7 +153,7 @@ fn the_page_names_every_code_variable_and_path() {
     }
     let variables = [
         env::ROLE,
-        env::SIZE,
+        env::SIZE_OVERRIDE,
         env::INITIAL_CLUSTER_SIZE,
         env::PEERS,
         env::POD_NAME,
@@ -160,11 +163,11 @@ fn the_page_names_every_code_variable_and_path() {
         env::CLUSTER,
         env::STORAGE,
         env::GRACE,
-        env::RUN,
-        env::DESIRED,
+        env::RUN_DIR,
+        env::DESIRED_FILE,
         env::CLUSTER_DOMAIN,
-        env::JOIN,
-        env::SERVERS,
+        env::DEFAULT_JOIN,
+        env::SERVERS_HOST,
         env::LOG_FORMAT,
         env::WRAPPER_PORT,
         env::DKRON_HTTP_PORT,
@@ -178,7 +181,7 @@ fn the_page_names_every_code_variable_and_path() {
         path::PROBE_START,
         path::METRICS,
     ];
-    for name in variables.into_iter().chain(paths).chain([path::RUN, path::DESIRED]) {
+    for name in variables.into_iter().chain(paths).chain([path::RUN_DIR, path::DESIRED_FILE]) {
         assert!(page.contains(&format!("`{name}`")), "{name}");
     }
     let metrics = expositions::wrapper();

@@ -29,7 +29,8 @@
 #![cfg_attr(not(test), warn(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
-// `dkron-ha-init` needs only these two modules, so it can be built without the `webhook` feature.
+// The wrapper binary `dkron-ha-init` needs only `common` and `wrapper`, so it can be built without the `webhook`
+// feature.
 pub mod common;
 pub mod wrapper;
 

@@ -16,7 +16,8 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 
-/// `args` are the port, the certificate directory, and the file that contains the response body.
+/// Runs the baseline server, which answers every request with a fixed response. `args` are the port, the certificate
+/// directory, and the file that contains the response body.
 pub async fn serve(args: &[String]) -> Result<()> {
     let response_body = Bytes::from(std::fs::read(&args[2])?);
     listen(args, || {

@@ -31,7 +31,8 @@ struct Additions {
     status: String,
 }
 
-/// `args` are the port, the certificate directory, and the file that contains the additions.
+/// Runs the kube-rs webhook. `args` are the port, the certificate directory, and a JSON file with the values to add to
+/// each pod (`Additions`).
 pub async fn serve(args: &[String]) -> Result<()> {
     let additions: Additions = serde_json::from_slice(&std::fs::read(&args[2])?)?;
     let router = Router::new().route("/mutate", post(handle)).layer(DefaultBodyLimit::max(4 << 20));

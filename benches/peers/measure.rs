@@ -13,7 +13,8 @@ use crate::server::Server;
 struct RequestSize {
     name: &'static str,
     bytes: usize,
-    /// How many requests of this size take as long as one request of 20 KB.
+    /// Scales the number of requests per batch, so that a batch of this size takes about as long as a batch of 20 KB
+    /// requests.
     batch_factor: f64,
 }
 
@@ -33,7 +34,8 @@ pub async fn print_cpu_times(
 ) -> Result<()> {
     let affinity = sched_getaffinity(None)?;
     let cpus: Vec<usize> = (0..CpuSet::MAX_CPU).filter(|cpu| affinity.is_set(*cpu)).collect();
-    // The servers inherit the first CPU. The client then moves to the last one.
+    // Keep the servers and the client on different CPUs: pin this process to the first CPU, so that the servers inherit
+    // that affinity, and then move this process, which is the client, to the last CPU.
     pin_to_cpu(cpus[0])?;
     let mut servers = start_servers(directory, go_program, &[]).await?;
     pin_to_cpu(cpus[cpus.len() - 1])?;
@@ -78,8 +80,9 @@ fn pin_to_cpu(cpu: usize) -> Result<()> {
     Ok(sched_setaffinity(None, &affinity)?)
 }
 
-/// Uses callgrind to count the instructions per request for the two common sizes. Unlike CPU time, the counts do not
-/// depend on the machine's load. The Go webhook is left out, because Go's runtime does not work under callgrind.
+/// Uses callgrind to count the instructions per request for the two common request sizes, 2 KB and 20 KB. Unlike CPU
+/// time, the counts do not depend on the machine's load. The Go webhook is left out, because Go's runtime does not work
+/// under callgrind.
 pub async fn print_instruction_counts(directory: &Path) -> Result<()> {
     const BATCH_SIZE: u64 = 100;
     let output_flag = format!("--callgrind-out-file={}/%p", directory.display());
@@ -88,7 +91,8 @@ pub async fn print_instruction_counts(directory: &Path) -> Result<()> {
         let pid = server.process.id().to_string();
         for (dump_number, size) in (1..).zip(&SIZES[..2]) {
             let body = Bytes::from(request_of_size(size.bytes));
-            // The counters are reset after a warm-up batch, and dumped after the measured batch.
+            // Send two batches of requests. Reset callgrind's counters after the first, which is a warm-up, and dump
+            // them after the second.
             for action in ["--zero", "--dump"] {
                 for _ in 0..BATCH_SIZE {
                     server.send_request(&body).await?;
@@ -104,8 +108,8 @@ pub async fn print_instruction_counts(directory: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Starts all servers, and returns them in the order of the table's columns, with the baseline first. `launcher` is put
-/// in front of each command line.
+/// Starts all servers, and returns them in the order of the table's columns, with the baseline first. `launcher` is a
+/// command to run each server under, such as valgrind, and may be empty.
 async fn start_servers(directory: &Path, go_program: Option<&Path>, launcher: &[String]) -> Result<Vec<Server>> {
     let path_of = |name: &str| directory.join(name).to_string_lossy().into_owned();
     let cert_dir = path_of("certs");
@@ -123,7 +127,8 @@ async fn start_servers(directory: &Path, go_program: Option<&Path>, launcher: &[
     let args: Vec<String> = command_line.split(' ').map(str::to_owned).collect();
     let mut dkron_ha = Server::start("dkron-ha", &[launcher, &args].concat(), webhook_port, &ca_pem).await?;
 
-    // The baseline returns a copy of this response, and the other webhooks make the additions of its patch.
+    // Record one response of dkron-ha for the other servers. The baseline returns it verbatim, and the other webhooks
+    // add the same values to the pod as its patch does.
     let response = dkron_ha.send_request(&request_of_size(20_000).into()).await?;
     std::fs::write(directory.join("additions"), extract_additions(&response)?.to_string())?;
     std::fs::write(directory.join("response"), &response)?;

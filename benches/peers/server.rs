@@ -72,7 +72,7 @@ impl Server {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        // An error means that the process has already exited.
+        // Ignore errors from stopping the server: they mean that its process has already exited.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }

@@ -30,11 +30,11 @@ spec:
     spec:
       serviceAccountName: dkron-ha
       automountServiceAccountToken: true
-      # Kubernetes' Service variables, such as DKRON_HA_ADMIN_PORT=tcp://…, could collide with the environment variables
-      # that set dkron-ha's flags.
+      # Disable service links. The variables that Kubernetes adds for each Service, such as DKRON_HA_ADMIN_PORT=tcp://…,
+      # could collide with the environment variables that set dkron-ha's flags.
       enableServiceLinks: false
-      # After SIGTERM, a replica keeps serving for 12 s, leaves the API servers' existing connections open until 92 s,
-      # and then allows 10 s for requests in flight. SIGKILL must come after that.
+      # The grace period must cover the whole shutdown. After SIGTERM, a replica keeps serving for 12 s, leaves the API
+      # servers' existing connections open until 92 s after the signal, and then allows 10 s for requests in flight.
       terminationGracePeriodSeconds: 110
       # No runAsUser: the pod runs as the image's user, 65532, or as a user that the platform assigns.
       securityContext:

@@ -1,4 +1,5 @@
-# Applies the guard policy to pods with the label dkron-ha.io/injected in namespaces that are not opted in.
+# Applies the policy dkron-ha-guard, which rejects dkron server pods that lack the wrapper, to pods with the label
+# dkron-ha.io/injected in namespaces that are not opted in.
 #
 # paramRef points to the webhook's ServiceAccount, and requests are allowed if that does not exist. So a guard that is
 # left behind after uninstalling dkron-ha blocks nothing.

@@ -1,4 +1,5 @@
-# Applies the guard policy to pods in opted-in namespaces.
+# Applies the policy dkron-ha-guard, which rejects dkron server pods that lack the wrapper, to pods in opted-in
+# namespaces.
 #
 # paramRef points to the webhook's ServiceAccount, and requests are allowed if that does not exist. So a guard that is
 # left behind after uninstalling dkron-ha blocks nothing.

@@ -11,7 +11,7 @@ metadata:
     app.kubernetes.io/name: dkron-ha
     app.kubernetes.io/part-of: dkron-ha
 spec:
-  # An error in one of these expressions must not block a pod.
+  # Admit the pod if one of this policy's CEL expressions fails to evaluate.
   failurePolicy: Ignore
   paramKind:
     apiVersion: v1
@@ -64,8 +64,9 @@ spec:
   # The pod comes from the template of an injected StatefulSet of servers.
   - name: stamped
     expression: object.metadata.?labels[?'dkron-ha.io/injected'].orValue('') == 'true' && object.metadata.?labels[?'dkron-ha.io/server-of'].hasValue()
-  # The pod has no controller, or belongs to an injected StatefulSet. The webhook injects no other servers: other owners
-  # give pods no stable names, and pods of an uninjected StatefulSet are left alone.
+  # True if the pod has no controlling owner, or belongs to an injected StatefulSet. The webhook injects only such
+  # server pods: other kinds of owner give their pods no stable names, and the pods of an uninjected StatefulSet are
+  # left alone.
   - name: named
     expression: >-
       object.metadata.?ownerReferences.orValue([]).filter(o, o.?controller.orValue(false)).all(o, variables.stamped && o.kind == 'StatefulSet' &&

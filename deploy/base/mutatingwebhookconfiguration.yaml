@@ -12,8 +12,9 @@
 #   shell command may not. \x22, \x27 and \x60 are the three quote characters, escaped so as not to end the literal.
 #
 # The API server limits each CEL expression to a cost of one million, and treats exceeding it as a failure of the
-# webhook. The regular expression costs 3 per character, so cheap substring checks come first, and a command line that
-# is too long for the regular expression is sent to the webhook without it.
+# webhook. Matching the regular expression for command lines costs 3 per character, so cheap substring checks come
+# first. If a command line is too long to match within the limit, the regular expression is skipped and the object is
+# sent to the webhook.
 #
 # Match conditions run before validation. A pod without containers does not match, so that validation rejects it with a
 # clearer message.
@@ -78,7 +79,7 @@ webhooks:
   failurePolicy: Fail
   sideEffects: None
   reinvocationPolicy: IfNeeded
-  # The webhook handles a request in well under a millisecond.
+  # A short timeout is enough, because the webhook handles a request in well under a millisecond.
   timeoutSeconds: 3
 - name: statefulsets.injection.dkron-ha.io
   admissionReviewVersions:

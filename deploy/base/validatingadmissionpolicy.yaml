@@ -1,5 +1,6 @@
-# Restricts the sidecar to changing one label and one annotation on pods. RBAC can only allow patching a pod as a whole.
-# The policy applies to any ServiceAccount named dkron-ha-server, in any namespace.
+# Restricts the sidecar to changing the label dkron-ha.io/leader and the annotation dkron-ha.io/formed on pods. This
+# needs a policy, because RBAC can only allow patching a pod as a whole. The policy applies to any ServiceAccount named
+# dkron-ha-server, in any namespace.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:

@@ -29,7 +29,7 @@ impl Explain {
         };
         let section = find_section(&code)
             .with_context(|| format!("unknown code {code}; run `dkron-ha explain` to list all codes"))?;
-        // A section starts with the code and then its title. Print both as one paragraph.
+        // A section of `docs/codes.md` starts with the error code and its title as two paragraphs. Print them as one.
         for paragraph in section.replacen("\n\n", ": ", 1).trim().split("\n\n") {
             // Omit the example link; the user already has a manifest that triggers this code.
             let paragraph = paragraph.split(" [Example]").next().unwrap_or_default();

@@ -71,7 +71,8 @@ impl PodFlags {
     }
 }
 
-/// One flag and environment variable per row of the options table. Each sets the default for a pod annotation.
+/// The flags that set the defaults for pod annotations. Each option in `options::TABLE` gets one flag and one
+/// environment variable.
 #[derive(Debug, Default)]
 pub struct OptionFlags(Options);
 

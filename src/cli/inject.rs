@@ -85,7 +85,8 @@ pub fn read_input(file: &Path) -> anyhow::Result<InputFile> {
     Ok(InputFile { name, bytes })
 }
 
-/// Returns the stored document followed by its pod previews, without anything that was rejected.
+/// Returns the documents to print: the document as the API server would store it, followed by the pods that Kubernetes
+/// would create for it (with `--pods`). Rejected objects are left out.
 fn output_documents(applied: AppliedDocument) -> Vec<Document> {
     let previews = applied.admissions.into_iter().filter(AdmissionRecord::is_admitted_pod_preview);
     let previews = previews.map(|record| Document { json: record.outcome.json, ..record.submitted });

@@ -34,13 +34,15 @@ impl ClusterFlags {
                 .await
                 .context("failed to load the Kubernetes configuration; check --kubeconfig and --context")?;
             config.default_namespace = self.namespace.clone().unwrap_or(config.default_namespace);
-            // The pod proxy returns 503 for an unreachable pod, which kube would otherwise retry for minutes.
+            // Disable kube's automatic retries. The API server's pod proxy returns 503 for an unreachable pod, which
+            // kube would otherwise retry for minutes.
             config.default_retry = false;
             work(Client::try_from(config)?).await
         })
     }
 
-    /// Loads the kubeconfig. If that fails and no flag asked for it, falls back to the in-cluster configuration.
+    /// Loads the kubeconfig. If it cannot be read, and neither `--kubeconfig` nor `--context` was given, falls back to
+    /// the in-cluster configuration.
     async fn load_config(&self) -> anyhow::Result<Config> {
         let options = KubeConfigOptions { context: self.context.clone(), ..KubeConfigOptions::default() };
         let loaded = match &self.kubeconfig {

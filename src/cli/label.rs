@@ -22,12 +22,14 @@ pub struct Label {
 
 impl Label {
     pub fn run(self) -> anyhow::Result<Exit> {
-        // During an API server outage, kube's client would log an error for every attempt.
+        // Silence the logs of kube's client, which would log an error for every failed request during an API server
+        // outage.
         self.log.init_silencing("kube_client")?;
-        // Three 2 MiB huge pages, each holding a few KiB, would be a third of the sidecar's memory. The call has no
-        // effect on a kernel without transparent huge pages.
+        // Disable transparent huge pages to save memory. Three 2 MiB huge pages, each holding only a few KiB of data,
+        // would make up a third of the sidecar's memory. The call has no effect on a kernel without transparent huge
+        // pages.
         let _ = disable_transparent_huge_pages(true);
-        // kube's client uses the process-wide rustls crypto provider.
+        // Install the process-wide rustls crypto provider, because kube's client uses it.
         install_provider();
         Builder::new_current_thread().enable_all().build()?.block_on(async {
             let config = SidecarConfig::in_cluster(|name| std::env::var(name).ok()).await?;

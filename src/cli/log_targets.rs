@@ -6,6 +6,7 @@ struct Moved {
     to: &'static str,
 }
 
+/// The modules that have moved since an earlier release, so that `--log` directives with their old paths keep working.
 /// When you move a module that logs, add it here.
 const MOVED: [Moved; 10] = [
     Moved { from: "authority", to: "pki::ca" },

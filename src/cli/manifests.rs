@@ -187,7 +187,7 @@ fn write_kustomize_base(directory: &Path, objects: &[(&'static str, Value)]) -> 
 fn write_object(directory: &Path, stem: &str, object: &Value) -> anyhow::Result<()> {
     let path = directory.join(format!("{stem}.yaml"));
     let yaml = manifest::write(&[yaml_document(object)])?;
-    // `secret.yaml` contains the private key.
+    // Only the owner may read `secret.yaml`, because it contains the serving certificate's private key.
     let mode = if stem == "secret" { 0o600 } else { 0o644 };
     let file = OpenOptions::new().write(true).create(true).truncate(true).mode(mode).open(&path);
     file.and_then(|mut file| file.write_all(yaml.as_bytes())).with_context(|| path.display().to_string())

@@ -69,7 +69,8 @@ pub fn command() -> clap::Command {
 
 /// Parses the command line and runs the command.
 pub fn main() -> ExitCode {
-    // kubectl runs a program with this name for both `kubectl dkron-ha` and `kubectl dkron_ha`.
+    // Detect whether this program runs as a kubectl plugin, so that usage messages show the right command. kubectl runs
+    // the executable `kubectl-dkron_ha` for both `kubectl dkron-ha` and `kubectl dkron_ha`.
     let is_plugin = std::env::args_os().next().is_some_and(|program| Path::new(&program).ends_with("kubectl-dkron_ha"));
     let matches = command().bin_name(if is_plugin { "kubectl dkron-ha" } else { "dkron-ha" }).get_matches();
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
@@ -94,7 +95,8 @@ fn print_completion(shell: clap_complete::Shell) -> anyhow::Result<Exit> {
     // Generate into a buffer, because `clap_complete` panics if it writes to a closed pipe.
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut command(), "dkron-ha", &mut script);
-    // The bash script encodes the dash in `dkron-ha` in two different ways, which breaks the completion of flags.
+    // The bash script from `clap_complete` encodes the dash in `dkron-ha` in two different ways, which breaks the
+    // completion of flags. Replace one encoding with the other.
     let script = String::from_utf8(script)?.replace("dkron__subcmd__ha", "dkron__ha");
     io::stdout().write_all(script.as_bytes())?;
     Ok(Exit::Success)

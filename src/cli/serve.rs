@@ -131,7 +131,8 @@ impl Serve {
                 }
                 result.map(|_| Exit::Success).map_err(Into::into)
             }
-            // The reconciler never returns, whatever errors it gets from the API server.
+            // The certificate reconciler keeps running whatever errors it gets from the API server, so it is a fatal
+            // error if its task ends.
             Some(result) = reconciler_task.join_next() => {
                 bail!("the certificate reconciler stopped unexpectedly: {result:?}")
             }
@@ -167,8 +168,8 @@ impl Serve {
         }
     }
 
-    /// Returns an in-cluster client, or `None` outside a cluster. The kubeconfig is only used if a flag requires a
-    /// cluster.
+    /// Returns a Kubernetes client with the in-cluster configuration, or `None` outside a cluster. The kubeconfig is
+    /// only tried if a flag explicitly requires a cluster: `--watch=always` or `--certificates=self`.
     async fn kubernetes_client(&self) -> anyhow::Result<Option<kube::Client>> {
         if self.watch == WatchMode::Always || self.certificates.requires_cluster() {
             return Ok(Some(kube::Client::try_default().await?));
@@ -176,7 +177,8 @@ impl Serve {
         Ok(kube::Config::incluster().ok().map(kube::Client::try_from).transpose()?)
     }
 
-    /// Lets admission requests wait for the service accounts that the controller creates. `None` without a controller.
+    /// Starts watching dkron-ha's service accounts, and returns the waiter with which an admission request waits until
+    /// the controller has created the pod's account. Returns `None` if the controller does not run.
     fn watch_service_accounts(&self, client: Option<&kube::Client>) -> Option<AccountWaiter> {
         let client = client.filter(|_| self.is_controller_enabled())?;
         Some(AccountWaiter::new(controller::account_cache::start(client)))
@@ -186,8 +188,8 @@ impl Serve {
         self.controller == ControllerMode::Auto && self.watch != WatchMode::Never
     }
 
-    /// Starts the controller if it is enabled. It stops on the first signal, while the server is still draining, so
-    /// that another replica can take over immediately.
+    /// Starts the controller if it is enabled. It stops on the first SIGTERM or SIGINT, while the webhook server is
+    /// still draining its connections, so that another replica can take over immediately.
     fn spawn_controller(
         &self,
         settings: &Settings,

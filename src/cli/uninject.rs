@@ -71,7 +71,8 @@ impl Uninject {
         Ok(Output { stdout: manifest::write(&documents)?, warnings })
     }
 
-    /// Works on untyped JSON, so that fields from a newer Kubernetes version are preserved.
+    /// Removes the injection from the live StatefulSet `name` with a JSON Patch. Works on untyped JSON, so that fields
+    /// from a newer Kubernetes version are preserved.
     async fn uninject_stateful_set(&self, client: &Client, name: &str) -> anyhow::Result<Output> {
         let path = format!("/apis/apps/v1/namespaces/{}/statefulsets/{name}", client.default_namespace());
         let mut set = api_client::get(client, &path).await?;
@@ -84,7 +85,8 @@ impl Uninject {
         let original = set.clone();
         let warnings = uninject_live(&mut set);
 
-        // Fail if the spec has changed since it was read. `resourceVersion` would also change with every status update.
+        // Make the patch fail if the spec has changed since it was read, by testing `metadata.generation`. Testing
+        // `resourceVersion` would be too strict, because that also changes with every status update.
         let generation = &original["metadata"]["generation"];
         let mut patch = vec![json!({"op": "test", "path": "/metadata/generation", "value": generation})];
         patch.extend(json_patch::diff(&original, &set).iter().map(|operation| json!(operation)));

@@ -20,7 +20,7 @@ pub fn now() -> Now {
 }
 
 fn read_clock(clock: ClockId) -> TimeSpec {
-    // Every Linux kernel has `CLOCK_MONOTONIC` and `CLOCK_REALTIME`, so the fallback is never used.
+    // Every Linux kernel has `CLOCK_MONOTONIC` and `CLOCK_REALTIME`, so the fallback to zero is never used.
     clock_gettime(clock).unwrap_or(TimeSpec::new(0, 0))
 }
 
@@ -45,7 +45,8 @@ mod tests {
         let monotonic = Duration::from_millis(now().at.0).as_secs_f64();
         assert!(monotonic <= uptime + 1.0, "CLOCK_MONOTONIC is {monotonic} s, but the uptime is only {uptime} s");
 
-        // A single comparison can fail if the thread is preempted or the second rolls over.
+        // Compare with the wall clock up to 100 times, because a single comparison can fail if the thread is preempted
+        // or the second rolls over.
         let matches_wall_clock = (0..100).any(|_| {
             let wall = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).expect("the clock is past 1970");
             u32::from(now().subsec_millis).abs_diff(wall.subsec_millis()) < 20

@@ -37,7 +37,8 @@ pub mod label {
 ///
 /// The annotations that users may set are parsed through the table in `common::config::options`.
 pub mod annotation {
-    /// The cluster that an agent joins. The webhook pins it on the pod template of a StatefulSet of agents.
+    /// The dkron cluster that an agent joins. For a StatefulSet of agents, the webhook records it on the pod template,
+    /// so that later updates keep the same cluster.
     pub const CLUSTER: &str = "dkron-ha.io/cluster";
     /// Whether dkron runs as a server or as an agent.
     pub const ROLE: &str = "dkron-ha.io/role";
@@ -51,13 +52,14 @@ pub mod annotation {
     pub const INITIAL_CLUSTER_SIZE: &str = "dkron-ha.io/initial-cluster-size";
     /// The StatefulSet's `spec.ordinals.start` at the time it was injected.
     pub const ORDINALS_START: &str = "dkron-ha.io/ordinals-start";
-    /// The minimum termination grace period in seconds. The webhook pins it on the pod template, so that upgrading
-    /// dkron-ha never triggers a rollout.
+    /// The minimum termination grace period in seconds. The webhook records the value on the pod template and reuses it
+    /// on later updates, so that a dkron-ha upgrade with a different default never triggers a rollout.
     pub const GRACE: &str = "dkron-ha.io/grace";
     /// Whether the jobs are backed up. The webhook writes it on server pods that have job backup enabled, and the
     /// sidecar and the controller read it from those pods.
     pub const JOB_BACKUP: &str = "dkron-ha.io/jobs-copy";
-    /// Marks server pod templates that were injected after the first release, and therefore get the newer defaults.
+    /// Marks server pod templates that were first injected by a later release than dkron-ha's first. Without this
+    /// annotation, an injected workload keeps the first release's default, which is to have no job backup.
     ///
     /// The prefix is different because the first release rejects unknown annotations under [`DOMAIN`](super::DOMAIN),
     /// and users must be able to downgrade to it.
@@ -85,8 +87,8 @@ pub mod env {
     pub const LOG_FORMAT: &str = "DKRON_HA_LOG_FORMAT";
     /// The number of servers at the first bootstrap.
     pub const INITIAL_CLUSTER_SIZE: &str = "INITIAL_CLUSTER_SIZE";
-    /// Overrides [`INITIAL_CLUSTER_SIZE`]. The webhook sets it if the user's own variable has a different value, or a
-    /// value that the webhook cannot read.
+    /// Overrides [`INITIAL_CLUSTER_SIZE`]. The webhook sets it if the container already defines `INITIAL_CLUSTER_SIZE`
+    /// with a different value, or a value that the webhook cannot read.
     pub const SIZE_OVERRIDE: &str = "DKRON_HA_SIZE";
     pub const POD_NAME: &str = "POD_NAME";
     pub const POD_IP: &str = "POD_IP";
@@ -187,9 +189,11 @@ pub mod path {
     pub const MUTATE: &str = "/mutate";
     /// The route on which a wrapper reports its state to the other wrappers.
     pub const STATE: &str = "/v1/state";
-    /// The route on which a wrapper lists the notices that the sidecar publishes as Events.
+    /// The route on which a wrapper lists the log messages (`Notices`) that the sidecar should publish as Kubernetes
+    /// Events.
     pub const NOTICES: &str = "/v1/notices";
-    /// The route on which a wrapper reports how its server sees a Serf member. The member's name follows this prefix.
+    /// The route on which a wrapper reports the status of one Serf member, as its own dkron server sees it. The
+    /// member's name follows this prefix.
     pub const MEMBER: &str = "/v1/member/";
     /// The wrapper's route for the liveness probe of the dkron container.
     pub const PROBE_LIVE: &str = "/probe/live";

@@ -1,4 +1,4 @@
-//! Executes a plan against the API server.
+//! Executes a `Plan`, the changes that one reconcile of a namespace has decided on, by writing to the API server.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
@@ -28,7 +28,7 @@ pub struct Executor {
 }
 
 impl Executor {
-    /// `identity` names this replica as the reporting instance of Events.
+    /// Creates an executor. `identity` identifies this replica, and becomes the `reportingInstance` of its Events.
     pub fn new(client: Client, identity: &str) -> Self {
         let reporter = Reporter { controller: object::CONTROLLER_REPORTER.into(), instance: Some(identity.into()) };
         Self { recorder: Recorder::new(client.clone(), reporter), client, limiter: Mutex::default() }
@@ -40,8 +40,8 @@ impl Executor {
         for desired in &plan.apply {
             result = result.and(self.apply(namespace, desired).await);
         }
-        // This failure does not fail the reconcile. No other step needs the Secret, and sidecars report if it is
-        // missing.
+        // A failure to create the job backup Secret is only logged, and does not fail the reconcile. No other step
+        // needs the Secret, and the sidecars report if it is missing.
         if let Some(secret) = &plan.backup_secret
             && let Err(error) = self.create_if_missing(namespace, secret).await
         {
@@ -59,7 +59,8 @@ impl Executor {
         for replacement in &plan.replacements {
             result = result.and(self.replace_pod(namespace, replacement).await);
         }
-        // After a failure, an Event could report a change that did not happen.
+        // Only publish Events if the writes succeeded. After a failure, an Event could report a change that did not
+        // happen.
         if result.is_ok() {
             for event in &plan.events {
                 self.publish(event).await;
@@ -111,8 +112,9 @@ impl Executor {
         Ok(())
     }
 
-    /// Writes the annotation through the status subresource, so that the controller needs no permission to change a
-    /// StatefulSet's spec. The UID makes the patch fail if the StatefulSet has been recreated.
+    /// Writes a StatefulSet's `dkron-ha.io/rollout-status` annotation through the status subresource, so that the
+    /// controller needs no permission to change a StatefulSet's spec. The UID makes the patch fail if the StatefulSet
+    /// has been recreated.
     async fn update_rollout_status(&self, namespace: &str, update: &RolloutStatusUpdate) -> Result<(), kube::Error> {
         let RolloutStatusUpdate { set_name, set_uid, status } = update;
         let sets = Api::<StatefulSet>::namespaced(self.client.clone(), namespace);

@@ -22,8 +22,8 @@ pub fn requesting_accounts(observed: &ObservedState) -> BTreeSet<&str> {
 
 /// The `ServiceAccount`s that get access to the job backup.
 ///
-/// These are the `ServiceAccount`s that need it, except those whose token is mounted outside the sidecar in any
-/// injected pod. A dkron job could use such a token to read the backup.
+/// These are the `ServiceAccount`s of the server pods that have the job backup enabled, except those whose token is
+/// mounted outside the sidecar in any injected pod. A dkron job could use such a token to read the backup.
 pub fn allowed_accounts(observed: &ObservedState) -> BTreeSet<&str> {
     let requesting = requesting_accounts(observed);
     let exposed = account_names(observed.pods.iter().filter(|pod| find_container_with_token(pod).is_some()));

@@ -16,7 +16,8 @@ pub fn desired_budget(namespace: &str, cluster: &Cluster) -> Value {
     });
     match cluster.bare_pod_count {
         None => budget["spec"]["maxUnavailable"] = 1.into(),
-        // For `maxUnavailable`, Kubernetes needs the replica count of the pods' owner, and bare pods have no owner.
+        // Bare pods get `minAvailable`. For `maxUnavailable`, Kubernetes needs the replica count of the pods' owner,
+        // and bare pods have no owner.
         Some(count) => budget["spec"]["minAvailable"] = count.saturating_sub(1).into(),
     }
     budget

@@ -84,7 +84,8 @@ pub fn find_clusters(observed: &ObservedState) -> Vec<Cluster> {
     by_name.into_values().collect()
 }
 
-/// The smallest cluster size that fits a bare pod's `INITIAL_CLUSTER_SIZE` and the ordinal in its name.
+/// The minimum cluster size that a bare pod implies: its `INITIAL_CLUSTER_SIZE`, or the ordinal in its name plus one,
+/// whichever is larger.
 fn min_cluster_size(pod: &Pod) -> u32 {
     let initial_sizes = parse_env(pod, env::INITIAL_CLUSTER_SIZE);
     let ordinal = name_of(&pod.metadata).rsplit_once('-').and_then(|(_, ordinal)| ordinal.parse::<u32>().ok());

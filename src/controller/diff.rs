@@ -1,4 +1,5 @@
-//! Compares an object with its desired state, so that the controller can skip applies that would change nothing.
+//! Compares an object with its desired state, so that the controller can skip server-side apply requests that would
+//! change nothing.
 
 use serde_json::Value;
 

@@ -1,10 +1,11 @@
-//! Decides when the controller publishes an Event again. Every reconcile plans the same warnings for as long as their
-//! cause lasts.
+//! Limits how often the controller publishes the same Event. Without a limit, every reconcile would publish the same
+//! warnings again for as long as their cause lasts.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
-/// Kubernetes deletes an Event after an hour, so a lasting warning has to be repeated before then.
+/// How long the controller waits before it publishes an identical Event again. Kubernetes deletes an Event after an
+/// hour, so a lasting warning has to be repeated before then.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(50 * 60);
 
 /// Remembers when each recent Event was published.
@@ -19,7 +20,8 @@ impl EventLimiter {
         !self.published_at.get(key).is_some_and(|published_at| is_recent(*published_at, now))
     }
 
-    /// Records that the API server has accepted the Event, and forgets Events that are due again.
+    /// Records that the API server has accepted the Event with this key. Also forgets the Events that were published
+    /// more than `REPEAT_INTERVAL` ago.
     pub fn record_published(&mut self, key: String, now: Instant) {
         self.published_at.retain(|_, published_at| is_recent(*published_at, now));
         self.published_at.insert(key, now);

@@ -39,7 +39,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// [`RETRY_INTERVAL`]s later, which must still be within [`LEASE_DURATION`].
 const RENEW_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// One replica's side of the election.
+/// The state that one replica keeps while it competes for the controller's Lease or holds it.
 struct Candidate {
     identity: String,
     last_seen: Option<SeenVersion>,
@@ -147,7 +147,8 @@ async fn renew_until_lost(leases: &Api<Lease>, candidate: &mut Candidate) {
     let mut renewed_at = Instant::now();
     while renewed_at.elapsed() < RENEW_TIMEOUT {
         sleep(RETRY_INTERVAL).await;
-        // A renewal counts from the start of the attempt, because other replicas may see the write before we do.
+        // Date a renewal from the start of the attempt rather than from the response, because other replicas may see
+        // the write, and start timing the Lease's expiry, before this replica gets the response.
         let attempted_at = Instant::now();
         match timeout(RETRY_INTERVAL, try_acquire_or_renew(leases, candidate)).await {
             Ok(Ok(true)) => renewed_at = attempted_at,

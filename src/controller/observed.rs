@@ -43,7 +43,7 @@ pub struct ObservedState {
 #[derive(Clone, Debug)]
 pub struct UninjectedSet {
     pub set: StatefulSet,
-    /// The explanation for the user.
+    /// Why the StatefulSet is not injected, worded for the user.
     pub reason: String,
 }
 

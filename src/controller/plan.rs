@@ -29,7 +29,8 @@ pub struct Plan {
     /// Server pods to delete, so that their StatefulSet recreates them from the new template.
     pub replacements: Vec<Replacement>,
     pub events: Vec<PlannedEvent>,
-    /// Whether a rollout only waits for time to pass, so that no watch event will trigger the next reconcile.
+    /// Whether to reconcile again after a short delay. Set when a rollout is only waiting for time to pass, because no
+    /// watch event would then trigger the next reconcile.
     pub requeue_soon: bool,
 }
 
@@ -44,8 +45,8 @@ pub struct RolloutStatusUpdate {
 
 /// A Kubernetes Event to publish.
 ///
-/// Plan at most one Event per reason for each object or pair of objects. The recorder counts a second one that follows
-/// soon after as a repetition of the first, even if its note differs.
+/// Plan at most one Event per reason for each object or pair of objects. The Event recorder counts a second Event that
+/// follows soon after as a repetition of the first, even if its note differs.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PlannedEvent {
     pub regarding: ObjectReference,
@@ -71,7 +72,7 @@ impl PlannedEvent {
 pub fn plan(observed: &ObservedState) -> Plan {
     let mut plan = Plan::default();
     if !observed.opted_in && !observed.has_injected_workloads() {
-        // Permissions are removed last, in case something still needs them.
+        // Delete the `RoleBinding`s and `ServiceAccount`s last, in case something still needs their permissions.
         plan.delete_managed(&observed.services);
         plan.delete_managed(&observed.budgets);
         plan.delete_managed(&observed.role_bindings);
@@ -157,8 +158,8 @@ impl Plan {
         None
     }
 
-    /// Plans the PodDisruptionBudget. If another one selects the same pods, the managed one is deleted instead, because
-    /// Kubernetes refuses to evict a pod that two of them select.
+    /// Plans a cluster's PodDisruptionBudget. If another budget selects the same pods, the controller's budget is
+    /// deleted instead, because Kubernetes refuses to evict a pod that two budgets select.
     fn ensure_budget(&mut self, observed: &ObservedState, cluster: &Cluster) -> Option<String> {
         let managed = find_by_name(&observed.budgets, &cluster.name).filter(|budget| is_managed(*budget));
         let mut others = observed.budgets.iter().filter(|budget| Some(*budget) != managed);

@@ -146,7 +146,8 @@ struct Servers<'s> {
 impl<'s> Servers<'s> {
     /// Chooses the next step. The first rule that applies wins.
     fn next_step(&self) -> Step {
-        // Never delete a server while another is terminating, whatever caused that.
+        // Never delete a server pod while another one is terminating, even if the rollout did not cause that
+        // termination.
         if let Some(server) = self.members.iter().find(|server| server.is_terminating()) {
             return Step::Wait(format!("{} is terminating", server.name()));
         }
@@ -163,7 +164,8 @@ impl<'s> Servers<'s> {
         let unready = self.outdated().filter(|server| !server.is_ready()).min_by_key(followers_first);
         let step_for_unready = unready.map(|server| self.step_for_unready(server));
         if let Some(wait) = wait_for_missing {
-            // With `OrderedReady`, the missing pod may never be created until the unready server is replaced.
+            // Wait for a missing pod, unless an unready, outdated server can be replaced and the policy is
+            // `OrderedReady`. Kubernetes may then never create the missing pod until that server is replaced.
             let unblocks_creation = |step: &Step| self.creation_needs_readiness && matches!(step, Step::Replace(_));
             return step_for_unready.filter(unblocks_creation).unwrap_or(wait);
         }
@@ -187,7 +189,8 @@ impl<'s> Servers<'s> {
     }
 
     /// Whether a server can be replaced without checking quorum. That is so if it has never started, or if it is stuck
-    /// and there is no working cluster in which it could still be a voter.
+    /// (unready for `STUCK_TIMEOUT`, with no Raft state to lose) and there is no working cluster in which it could
+    /// still be a voter.
     ///
     /// Without this rule, the fix for a template that never worked would wait for a quorum that cannot form.
     fn is_expendable(&self, server: &Server<'_>) -> bool {
@@ -196,13 +199,14 @@ impl<'s> Servers<'s> {
     }
 
     fn is_cluster_working(&self) -> bool {
-        // While `OrderedReady` holds back a pod, a wrapper may report ready without a leader, so that the pod is
-        // created. Readiness then proves nothing, and a pod must also have the leader label.
+        // With `OrderedReady`, Kubernetes creates a missing pod only once all lower ordinals are ready, so their
+        // wrappers may report ready without a leader. Readiness then does not prove that the cluster works, and one of
+        // the pods must also have the leader label.
         let can_trust_readiness = !self.creation_needs_readiness || self.members.iter().any(Server::is_leader);
         self.members.iter().any(Server::knows_a_leader) && can_trust_readiness
     }
 
-    /// Waits for the first updated server that is not ready, if there is one.
+    /// Returns a step that waits for the first server that has the target revision but is not ready, if there is one.
     fn wait_for_updated(&self) -> Option<Step> {
         let server = self.members.iter().find(|server| server.is_updated && !server.is_ready())?;
         let name = server.name();
@@ -217,7 +221,8 @@ impl<'s> Servers<'s> {
     fn step_for_unready(&self, server: &Server<'_>) -> Step {
         let replicas = self.replicas;
         let ready = self.members.iter().filter(|member| member.is_ready()).count();
-        // With one or two servers, the others are never a majority. It is then enough that all of them are ready.
+        // Require a majority of the servers to be ready. In a cluster of one or two, the servers other than the unready
+        // one are never a majority, so it is enough that all of those others are ready.
         let required = (replicas / 2 + 1).min(replicas - 1);
         let name = server.name();
         if ready < required {

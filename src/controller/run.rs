@@ -28,7 +28,8 @@ use crate::injection::{Engine, NoClusters};
 /// as a user's own Service.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(120);
 
-/// The time between two reconciles while a plan only waits for time to pass, which triggers no watch event.
+/// The delay before the next reconcile while a rollout is only waiting for time to pass. No watch event marks the end
+/// of such a wait.
 const FAST_REQUEUE_DELAY: Duration = Duration::from_secs(2);
 
 const ERROR_REQUEUE_DELAY: Duration = Duration::from_secs(5);

@@ -54,7 +54,8 @@ fn invalid_value(path: Pointer, value: &str, cause: &InvalidOptionValue) -> Reje
 fn unknown_annotation(path: Pointer, name: &str) -> Rejection {
     let known_names = || TABLE.iter().map(|option| option.name);
     let distance = |known: &str| strsim::damerau_levenshtein(known, name);
-    // The edit distance needs memory for every pair of characters, so it is not computed for very long names.
+    // Only compare `name` with known annotation names that are at least half as long. Computing the edit distance needs
+    // memory for every pair of characters, which is too much for a very long `name`.
     let comparable = known_names().filter(|known| name.len() <= 2 * known.len());
     let closest = comparable.min_by_key(|known| distance(known)).filter(|known| distance(known) <= 1 + known.len() / 3);
     let fix = match closest {

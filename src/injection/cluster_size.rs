@@ -43,7 +43,8 @@ impl SizeSources {
     /// The value is `None` if no source is set, as for a StatefulSet that is created with 0 replicas. Its replica count
     /// at run time then decides.
     pub fn effective(&self) -> Sourced<u32> {
-        // With `bootstrap-expect` below the replica count, dkron would elect a leader before all servers have joined.
+        // Ignore a `bootstrap-expect` below the replica count, because dkron would then elect a leader before all
+        // servers have joined.
         let bootstrap_expect =
             self.bootstrap_expect.filter(|expect| self.replicas.is_none_or(|replicas| *expect >= replicas));
         let default = self.default.filter(|_| self.bootstrap_expect.is_none());

@@ -21,7 +21,7 @@ pub trait ClusterLookup: Send + Sync {
 pub enum KnownClusters {
     /// StatefulSets are not watched, so agents must name their cluster.
     NotWatched,
-    /// The watch has not delivered its first complete list yet.
+    /// The watch of StatefulSets has not delivered its first complete list yet.
     NotSynced,
     /// The matching clusters, sorted by name. The length is limited, because every agent pod causes a lookup.
     Found(Vec<KnownCluster>),

@@ -41,9 +41,11 @@ pub struct Container<'a> {
     pub has_dkron_image: bool,
     /// What the command line runs, after expanding the `$(VAR)` references whose values are in the manifest.
     pub invocation: Invocation,
-    /// Set once an argument or a setting has exceeded the size limit, and was therefore treated as unknown.
+    /// Set once an argument or a setting has exceeded `EXPANSION_BUDGET` while its `$(VAR)` references were expanded.
+    /// Its value is then treated as unknown.
     pub has_oversized_value: Cell<bool>,
-    /// An index of `env`, built on first use. With many references and many variables, searching would be quadratic.
+    /// The container's `env` entries by name, built on first use. Searching the list for each `$(VAR)` reference
+    /// instead would take quadratic time.
     env_by_name: OnceCell<HashMap<&'a str, &'a EnvVar<'a>, RandomState>>,
 }
 
@@ -136,7 +138,8 @@ impl<'a> Container<'a> {
         let address_lists = values
             .iter()
             .map(|value| value.as_deref().filter(|value| value.len() <= MAX_ARG_BYTES && !value.contains("provider=")));
-        // A known list yields its comma-separated addresses, and an unknown list yields a single `None`.
+        // Split each `join` or `retry-join` value into its comma-separated addresses. A value whose addresses are
+        // unknown yields a single `None`.
         let targets = address_lists.flat_map(|list| {
             let addresses = list.unwrap_or_default().split(',');
             addresses.map(move |address| list.is_some().then_some(address.trim_matches(['"', ' '])))
@@ -145,8 +148,8 @@ impl<'a> Container<'a> {
         targets.map(|target| target.map(str::to_owned)).collect()
     }
 
-    /// Whether dkron may list the pods of `namespace` to find servers. That is also assumed if joining is not
-    /// configured, or if the manifest does not show the value.
+    /// Whether dkron may list the pods of `namespace` to find servers, through a `provider=k8s` query in `join` or
+    /// `retry-join`. That is also assumed if neither setting is configured, or if the manifest does not show a value.
     pub fn may_discover_in(&self, namespace: &str) -> bool {
         let settings = ["join", "retry-join"].map(|name| self.setting(name));
         let queries_namespace = |value: &str| {
@@ -191,7 +194,7 @@ impl<'a> Container<'a> {
         arg
     }
 
-    /// Expands the references in the value of one setting, which has a budget of its own.
+    /// Expands the `$(VAR)` references in the value of one setting. Each call gets the full `EXPANSION_BUDGET`.
     fn expand_setting(&self, value: &str) -> Option<String> {
         let mut budget = EXPANSION_BUDGET;
         self.expand(value, &mut budget)

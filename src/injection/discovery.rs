@@ -14,7 +14,8 @@ use crate::injection::json::Pointer;
 /// How an agent joins its cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct JoinPlan {
-    /// The variable to inject. `None` if joining is left to the user's own configuration.
+    /// The environment variable that tells the agent how to find its servers. `None` if joining is left to the user's
+    /// own configuration.
     pub join_variable: Option<JoinVariable>,
     /// The cluster that the agent names, or else the only cluster in its namespace.
     pub cluster: Option<KnownCluster>,
@@ -51,16 +52,17 @@ pub fn plan(
         (None, KnownClusters::Found(found)) => return Break(reject_unknown_cluster(metadata_path, &found)),
         (None, KnownClusters::NotWatched) => return Break(reject_unknown_cluster(metadata_path, &[])),
     };
-    // The selector can only have one label, because dkron splits environment values at commas. That label must identify
-    // the servers of this cluster alone, since a wider selector would merge two clusters.
+    // The label selector in the discovery query can only have one label, because dkron splits environment values at
+    // commas. That label must identify the servers of this cluster alone, since a wider selector would merge two
+    // clusters.
     let value = format!(
         "provider=k8s namespace={} label_selector=\"{}={}\"",
         request.namespace,
         label::SERVER_OF,
         cluster.name
     );
-    // dkron's own variable would override a join setting in a configuration file. If there may be one, the value goes
-    // to the wrapper instead, which checks the configuration first.
+    // `DKRON_RETRY_JOIN` would override a join setting in dkron's configuration file. If there may be such a setting,
+    // pass the discovery query in `DKRON_HA_JOIN` instead, which the wrapper only applies if dkron has no join setting.
     let name = if may_have_hidden_join { env::DEFAULT_JOIN } else { env::DKRON_RETRY_JOIN };
     Continue(JoinPlan { join_variable: Some(JoinVariable { name, value }), cluster: Some(cluster) })
 }

@@ -44,7 +44,7 @@ pub fn sidecar_env(container: &Container<'_>) -> Vec<String> {
 fn copy_referenced(variables: &[EnvVar<'_>], value: &str, copied: &mut BTreeSet<usize>, entries: &mut Vec<String>) {
     let mut unresolved: BTreeSet<&str> = referenced_names(value).collect();
     let first_new_entry = entries.len();
-    // A variable can only refer to earlier ones, so one backward pass finds them all.
+    // An `env` entry can only refer to earlier entries, so one backward pass finds all direct and indirect references.
     for (index, variable) in variables.iter().enumerate().rev() {
         if unresolved.remove(&*variable.name) && copied.insert(index) {
             unresolved.extend(referenced_names(&variable.value));

@@ -8,24 +8,26 @@ use super::object::Metadata;
 use crate::common::names::annotation;
 use crate::injection::json::{Operation, Patch, Pointer, Raw, StringMap, WithRaw, escaped, quoted};
 
-/// The maximum total size of the original values in the status annotation. Kubernetes limits all annotations of an
-/// object to 256 KiB, including the user's.
+/// The maximum total size of the replaced and removed values that `dkron-ha.io/status` stores for `uninject`.
+/// Kubernetes limits all annotations of an object to 256 KiB, including the user's.
 const MAX_RECORDED_BYTES: usize = 64 * 1024;
 
-/// The combined size from which two JSON texts are no longer parsed for a comparison. A parsed value takes about 50
-/// times as much memory as its text.
+/// The combined size from which two JSON texts are compared as text only, instead of being parsed. A parsed value takes
+/// about 50 times as much memory as its text.
 const MAX_PARSED_COMPARISON_BYTES: usize = 16 * 1024;
 
-/// A patch under construction, and the record of its changes.
+/// A JSON Patch under construction, and a record of its changes for the annotation `dkron-ha.io/status`.
 ///
 /// In all methods, `value` is JSON text, `token` is an escaped member name or a list index, and `record_key` is given
 /// as fragments to concatenate.
 #[derive(Debug, Default)]
 pub struct Edit {
     patch: Patch,
-    /// The items of the record's list `added`, already escaped for use inside the annotation's string.
+    /// The record keys of everything that the patch adds, for the list `added` in the status annotation. They are
+    /// already escaped for use inside the annotation's string.
     added_keys: String,
-    /// The members of the record's object `was`, already escaped for use inside the annotation's string.
+    /// The values that the patch replaces or removes, by record key, for the object `was` in the status annotation.
+    /// They are already escaped for use inside the annotation's string.
     original_values: String,
 }
 
@@ -78,7 +80,8 @@ impl Edit {
         match removed.as_slice() {
             [] => {}
             [(index, item)] => self.remove(&list_path(), &index.to_string(), record_key, item.raw.0),
-            // Replace the whole list, because each single removal would shift all later items.
+            // To remove several items, replace the whole list, because each single removal would shift the indexes of
+            // all later items.
             several => {
                 for (_, item) in several {
                     self.record_original(record_key, item.raw.0);
@@ -137,7 +140,8 @@ impl Edit {
         push_record_key(&mut self.added_keys, record_key);
     }
 
-    /// Records the original value of something that is replaced or removed, unless that would exceed the size limit.
+    /// Records the original value of something that is replaced or removed, unless the recorded values would then
+    /// exceed `MAX_RECORDED_BYTES`.
     fn record_original(&mut self, record_key: &[&str], old: &str) {
         if self.original_values.len() + old.len() <= MAX_RECORDED_BYTES {
             push_record_key(&mut self.original_values, record_key);
@@ -157,7 +161,7 @@ impl Edit {
     pub fn write_status(&mut self, metadata: &Metadata<'_>, metadata_path: &Pointer, container_name: &str) {
         let added_keys = std::mem::take(&mut self.added_keys);
         let original_values = std::mem::take(&mut self.original_values);
-        // The record is JSON inside a JSON string, so its quotes are escaped.
+        // The status annotation's value is JSON inside a JSON string, so its quotes are escaped.
         let status = [
             concat!(r#""{\"version\":\""#, env!("CARGO_PKG_VERSION"), r#"\",\"container\":\""#),
             container_name,
@@ -180,7 +184,8 @@ fn push_record_key(list: &mut String, record_key: &[&str]) {
         list.reserve(1024);
     }
     list.push_str(if list.is_empty() { r#"\""# } else { r#",\""# });
-    // The key needs no escaping. Container names are its only user input, and `Workload::analyze` has validated them.
+    // The record key needs no JSON escaping. Container names are the only user input in it, and `Workload::analyze` has
+    // validated them.
     list.extend(record_key.iter().copied());
     list.push_str(r#"\""#);
 }

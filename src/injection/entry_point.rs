@@ -25,7 +25,8 @@ pub fn resolve<'a>(container: &'a Container<'_>, options: &'a Options) -> Result
     }
     let args_start_with_program = container.args.first().is_some_and(|arg| arg != "agent" && !arg.starts_with('-'));
     match container.invocation {
-        // `args` are a complete command line, so the image is assumed to have no entry point.
+        // The container's `args` start with a program name, so they are a complete command line and the image is
+        // assumed to have no entry point.
         Invocation::Agent(_) if args_start_with_program => Ok(Sourced::known(Vec::new(), Source::CommandLine)),
         Invocation::Agent(_) => {
             let binary = image::known_binary_path(&container.spec.image);

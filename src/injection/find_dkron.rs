@@ -37,7 +37,8 @@ impl Criteria<'_> {
         let has_dkron_image = container.has_dkron_image;
         match container.invocation {
             Invocation::Agent(_) | Invocation::FlagsOnly(_) => true,
-            // The option `command` supplies the entry point that the manifest does not show.
+            // The container has no `command`, and the option `dkron-ha.io/command` supplies its entry point. It then
+            // counts as dkron if it has a dkron image or the pod is labelled `dkron-ha.io/inject=true`.
             _ if self.options.command.is_some() && container.command.is_empty() => {
                 has_dkron_image || self.hints.is_opted_in
             }
@@ -64,13 +65,15 @@ pub fn find_dkron_container<'a>(
         if let Some(index) = containers.iter().position(|container| *container.name == **name) {
             return Continue(Container::analyze(&containers[index], list_path.index(index), &mut budget));
         }
-        // The installation's default applies to all pods, so only the pod's own annotation has to match a container.
+        // No container has the name in the option `container`. Reject the pod only if its own annotation set that name.
+        // The installation's default applies to all pods, so it does not have to match a container.
         if criteria.annotations.container.is_some() {
             return Break(Verdict::reject(no_such_container(spec, list_path, name)));
         }
     }
     let mut candidates = Vec::new();
-    // The verdicts to return if no container qualifies. A mistake in a command line takes precedence.
+    // The verdicts to return if no container is recognised as dkron: one for a mistake in a dkron command line, which
+    // takes precedence, and one for a container that only looks like dkron.
     let mut mistake_verdict = None;
     let mut lookalike_verdict = None;
     for (index, container_spec) in containers.iter().enumerate() {

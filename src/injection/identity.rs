@@ -23,7 +23,8 @@ impl Owner {
         let Some(owner) = metadata.owner_references.iter().find(|owner| owner.controller.parse_or_default()) else {
             return Self::None;
         };
-        // Any client can write an owner reference. The name is validated because it goes into the peers' DNS names.
+        // Validate the StatefulSet's name, because any client can write an owner reference and the name becomes part of
+        // the servers' DNS names.
         if *owner.kind == *"StatefulSet" && owner.api_version.starts_with("apps/") && is_dns_name(&owner.name) {
             Self::StatefulSet(owner.name.to_string())
         } else {

@@ -65,14 +65,16 @@ impl ContainerInputs<'_> {
         InjectedContainers { installer: self.render_installer(), sidecar: self.render_sidecar(settings) }
     }
 
-    /// The installer needs neither a network nor a shell.
+    /// Renders the init container that copies the wrapper into the shared volume. It needs neither a network nor a
+    /// shell.
     fn render_installer(&self) -> String {
         let command = [path::IMAGE_DKRON_HA_INIT, "install", path::WRAPPER];
         let volume_mounts = json!([{"name": injected::SHARED_VOLUME, "mountPath": path::SHARED_DIR}]);
         self.base_container(injected::INSTALL_CONTAINER, &command, volume_mounts).to_json()
     }
 
-    /// The sidecar is either a native sidecar (an init container that keeps running) or a regular container.
+    /// Renders the sidecar, either as a native sidecar (an init container that keeps running) or as a regular
+    /// container.
     fn render_sidecar(&self, settings: &Settings) -> String {
         let mut env_entries = DOWNWARD_API_ENV.map(|(_, fragments)| fragments.concat()).to_vec();
         let ports = [
@@ -83,8 +85,8 @@ impl ContainerInputs<'_> {
         for (name, port) in ports {
             env_entries.extend(port.map(|port| json!({"name": name, "value": port.to_string()}).to_string()));
         }
-        // By default the allocator keeps freed memory for a second. After a large job backup, that adds 5 MiB to the
-        // sidecar's peak usage.
+        // Make the sidecar's allocator, mimalloc, release freed memory at once. By default it keeps that memory for a
+        // second, which adds 5 MiB to the sidecar's peak usage after a large job backup.
         env_entries.push(json!({"name": "MIMALLOC_PURGE_DELAY", "value": "0"}).to_string());
 
         let command = [path::IMAGE_DKRON_HA, "label"];
@@ -159,8 +161,8 @@ struct ContainerJson<'a> {
 
 impl ContainerJson<'_> {
     fn to_json(&self) -> String {
-        // This could only fail for an `env` entry that is not valid JSON. The entries are built from constants, escaped
-        // strings and values that the request's parser has accepted.
+        // Serializing could only fail for an `env` entry that is not valid JSON. The entries are built from constants,
+        // escaped strings and values that the request's parser has accepted.
         serde_json::to_string(self).unwrap_or_default()
     }
 }

@@ -36,7 +36,8 @@ impl OwnNames<'_> {
         let is_port = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
         let parse_ip = |text: &str| text.trim_matches(['[', ']']).parse::<IpAddr>().ok();
         let host = match address.rsplit_once(':') {
-            // The last group of an IPv6 address can look like a port.
+            // Strip the port, unless the whole address is an IP address: the last group of an IPv6 address can look
+            // like a port.
             Some((host, port)) if is_port(port) && parse_ip(address).is_none() => host,
             _ => address,
         };
@@ -55,9 +56,10 @@ impl OwnNames<'_> {
         match labels[..namespace_index.unwrap_or(labels.len())] {
             // `<pod>.<service>`, where the pod or the Service is this StatefulSet's.
             [_, second] if is_own_pod || second == self.service => Target::Own,
-            // Any other name with two labels, except `<name>.<namespace>`.
+            // Any other name with two DNS labels is outside the StatefulSet, unless it is `<name>.<namespace>`.
             [_, second] if second != self.namespace || namespace_index.is_some() => Target::Foreign,
-            // `<name>` or `<name>.<namespace>`.
+            // `<name>` or `<name>.<namespace>`, where the name is the StatefulSet, its Service, one of its pods or
+            // `localhost`.
             [_] | [_, _] if is_own_name => Target::Own,
             [_] | [_, _] => Target::Ambiguous,
             _ => Target::Foreign,
@@ -74,7 +76,7 @@ pub fn check(workload: &Workload<'_>, own_names: &OwnNames<'_>) -> Flow<Option<W
         return Continue(None);
     }
     let addresses = workload.container.join_targets();
-    // An address that the manifest does not show is assumed to be the StatefulSet's own.
+    // A join address that the manifest does not show is assumed to point at the StatefulSet's own pods.
     let classify = |address: &Option<String>| address.as_deref().map_or(Target::Own, |known| own_names.classify(known));
     let addresses_of = |target| -> Vec<&str> {
         addresses.iter().filter(|address| classify(address) == target).flatten().map(String::as_str).collect()

@@ -108,7 +108,7 @@ impl Engine {
         if EXCLUDED_NAMESPACES.contains(&namespace) || namespace == self.settings.namespace {
             return Verdict::skip();
         }
-        // The namespace becomes part of the servers' DNS names.
+        // Validate the namespace, because it becomes part of the servers' DNS names.
         if !namespace.is_empty() && !is_dns_name(namespace) {
             return Verdict::reject(Rejection::malformed(
                 Pointer::new("/metadata/namespace"),

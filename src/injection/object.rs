@@ -72,7 +72,7 @@ objects! {
 
     UpdateStrategy { kind: Text<'a> = "type", }
 
-    /// A volume, with the source types whose data does not outlive the pod.
+    /// A volume of a pod. Of its possible sources, only those whose data does not outlive the pod are read.
     Volume {
         name: Text<'a> = "name",
         empty_dir: Presence = "emptyDir",

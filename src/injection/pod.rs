@@ -57,8 +57,8 @@ pub fn decide(engine: &Engine, request: &Request<'_>) -> Flow<Verdict> {
     let mut warnings = Vec::new();
     match (workload.annotations.error.take(), &owner) {
         (None, _) => {}
-        // The StatefulSet was admitted with this annotation, perhaps by a newer release. Rejecting its pods would keep
-        // it from replacing them.
+        // Only warn about an invalid annotation on a StatefulSet's pod. The StatefulSet was admitted with that
+        // annotation, perhaps by a newer release of dkron-ha, and a rejection would keep it from replacing its pods.
         (Some(rejection), Owner::StatefulSet(_)) => {
             let text = format!("ignored {}: {}", rejection.path.to_field_path(), rejection.problem);
             warnings.push(Warning::new(diagnostics::ANNOTATION_IGNORED, text));
@@ -109,7 +109,8 @@ impl PodInjection<'_, '_> {
         let role = self.workload.role.value;
         let is_server = role == Some(Role::Server);
         let name = &*self.request.object.metadata.name;
-        // The label from an earlier injection decides, even if other webhooks have changed the pod since.
+        // If the pod or its template was injected earlier, the label `dkron-ha.io/server-of` decides whether the pod is
+        // a server, even if other webhooks have changed the pod since.
         let has_server_label = self.request.object.metadata.labels.get(label::SERVER_OF).is_some();
         let (name_prefix, ordinal) = split_ordinal(name);
         let cluster = match &self.owner {
@@ -140,7 +141,8 @@ impl PodInjection<'_, '_> {
         {
             validate_service_annotation(subdomain, annotated, &Pointer::new("/metadata"))?;
         }
-        // A pod's DNS name comes from its subdomain, so the option only applies if the subdomain is empty.
+        // A pod's DNS name comes from its `subdomain`, so the option `dkron-ha.io/service` only applies if `subdomain`
+        // is empty.
         Ok(subdomain.as_deref().or(options.service.as_deref()).unwrap_or(cluster).to_owned())
     }
 
@@ -151,7 +153,8 @@ impl PodInjection<'_, '_> {
         let is_bare_pod = self.owner == Owner::None;
         let mut edit = self.inject_common(Role::Server)?;
 
-        // No replica count is passed. A StatefulSet has pinned its size in an annotation, and a bare pod has none.
+        // Determine the initial cluster size without a replica count. A StatefulSet's size was stored in an annotation
+        // on its pod template, and a pod without an owner has no replica count.
         let sizes = self.workload.size_sources(self.engine, None)?;
         let bare_pod_size = if identity.ordinal.is_some() { 3 } else { 1 };
         let size = sizes.effective().value.or(is_bare_pod.then_some(bare_pod_size));
@@ -159,10 +162,12 @@ impl PodInjection<'_, '_> {
         let first_ordinal = first_ordinal.and_then(|text| text.parse().ok()).unwrap_or(0);
         let peers = match size {
             Some(size) => identity.peers(self.request.namespace, first_ordinal, size),
-            // The StatefulSet was created with 0 replicas. The pod's own name shows the wrapper how peers are named.
+            // The cluster size is unknown, because the StatefulSet was created with 0 replicas. List only this pod,
+            // whose name shows the wrapper how its peers are named.
             None => identity.peers(self.request.namespace, identity.ordinal.unwrap_or(first_ordinal), 1),
         };
-        // The user's `INITIAL_CLUSTER_SIZE` is never changed. If it differs, a second variable carries the real size.
+        // An `INITIAL_CLUSTER_SIZE` that the user has set is never changed. If it differs from the size chosen here,
+        // `DKRON_HA_SIZE` is added to override it.
         let overrides_user_size =
             self.workload.container.env_var(env::INITIAL_CLUSTER_SIZE).is_some() && sizes.env_var != size;
         let size = size.map(|size| size.to_string());
@@ -176,7 +181,8 @@ impl PodInjection<'_, '_> {
         ];
         self.add_env(&mut edit, &server_env, self.workload.storage.value);
 
-        // After the first injection, another webhook may have rewritten the probes. Its changes must stay.
+        // Change the probes and the preStop hook only at the first injection. Another webhook may have rewritten the
+        // probes since, and its changes must stay.
         if !self.is_reinjection {
             self.redirect_probes(&mut edit);
             self.remove_leave_hook(&mut edit);
@@ -196,7 +202,7 @@ impl PodInjection<'_, '_> {
 
     fn inject_agent(mut self) -> Flow<Verdict> {
         let JoinPlan { join_variable, cluster } = if self.is_reinjection {
-            // The first injection has already added the variables for joining.
+            // The pod is already injected, so it already has the variables that tell the agent which cluster to join.
             JoinPlan::default()
         } else {
             discovery::plan(&self.workload, self.request, self.engine.clusters.as_ref(), Pointer::new("/metadata"))?
@@ -226,7 +232,8 @@ impl PodInjection<'_, '_> {
             volumes::check_conflicts(spec, &spec_path, container)?;
         }
         let mut edit = Edit::default();
-        // This must come first. It removes list items by index, and any insertion would shift the indexes.
+        // Assigning the ServiceAccount must be the first edit. It removes volumes and mounts by index, and any earlier
+        // insertion would shift the indexes.
         service_account::assign(&mut edit, &self.workload, &spec_path, role);
         volumes::add_volumes(&mut edit, spec, &spec_path, role);
         volumes::add_mounts(&mut edit, container);
@@ -290,11 +297,13 @@ impl PodInjection<'_, '_> {
         let mut sidecar =
             if_missing(injected::SIDECAR_CONTAINER, &*containers.sidecar).filter(|_| role == Role::Server);
         let has_init_containers = !spec.init_containers.is_empty();
-        // The installer goes first. It depends on nothing, and a later init container could then use the wrapper.
+        // The installer becomes the first init container. It depends on nothing, and a later init container could then
+        // use the wrapper that it installs.
         if let Some((name, [json])) = installer.take_if(|_| has_init_containers) {
             edit.add(&spec_path.key("initContainers"), "0", &["initContainers/", name], json);
         }
-        // A native sidecar goes last. The user's init containers do not need it, and should not wait for it.
+        // A native sidecar becomes the last init container. The user's init containers do not need it, and should not
+        // wait for it.
         let is_native_sidecar = self.workload.options.sidecar_mode == Some(SidecarMode::Native);
         let init_containers = installer.into_iter().chain(sidecar.take_if(|_| is_native_sidecar));
         edit.append(&spec_path, "initContainers", !has_init_containers, "initContainers", init_containers);
@@ -368,7 +377,8 @@ impl PodInjection<'_, '_> {
             metadata.annotations.get(annotation::SAFE_TO_EVICT_VOLUMES).filter(|names| !names.is_empty());
         let evictable = volumes::safe_to_evict_volumes(user_evictable);
         let mut annotations = vec![(annotation::SAFE_TO_EVICT_VOLUMES, &*evictable)];
-        // dkron's discovery needs an annotation to join a server whose Serf port is not the default.
+        // If a server's Serf port is not the default, publish it in `consul.hashicorp.com/auto-join-port`. dkron's
+        // Kubernetes discovery needs that annotation to join the server.
         let serf_port = self.workload.container.serf_port().value;
         let needs_join_port = role == Role::Server && metadata.annotations.get(annotation::JOIN_PORT).is_none();
         let join_port = serf_port.and_then(|port| non_default_port(port, port::DKRON_SERF));
@@ -379,8 +389,8 @@ impl PodInjection<'_, '_> {
         }
         edit.merge_map(&metadata.annotations, &metadata_path, "annotations", &annotations);
 
-        // A reinjection only restores what was removed in between. It keeps the status annotation of the first
-        // injection, and does not repeat its warnings.
+        // Injecting an already injected pod only restores what was removed since the first injection. It keeps the
+        // status annotation of the first injection, and does not repeat its warnings.
         let warnings = if self.is_reinjection {
             Vec::new()
         } else {

@@ -62,8 +62,9 @@ fn classify<'a>(handler: &Handler<'a>, container: &Container<'_>, http_port: Opt
     match http_port {
         Some(port) if probed_port == Some(port) => dkron_target,
         _ if probed_port == Some(port::DKRON_RPC) => ProbeTarget::MayFailBeforeJoin("RPC port"),
-        // A configuration file may set any HTTP port. Nothing else in this container serves HTTP, so every HTTP probe
-        // counts as dkron's. A TCP probe only counts if it uses the default port.
+        // dkron's HTTP port is unknown, and a configuration file may set it to anything. Nothing else in this container
+        // serves HTTP, so every HTTP probe counts as a probe of dkron. A TCP probe only counts if it uses dkron's
+        // default HTTP port.
         None if (is_http && probed_port.is_some()) || probed_port == Some(port::DKRON_HTTP) => dkron_target,
         _ => ProbeTarget::Other,
     }

@@ -60,7 +60,7 @@ fn remove_automounted_token(edit: &mut Edit, spec: &Spec<'_>, spec_path: &Pointe
         let record_key = [list, "/", &container.name, "/volumeMounts/", path::SERVICE_ACCOUNT_DIR];
         edit.remove_items(mounts_path, &record_key, &container.volume_mounts, is_automount);
     }
-    // A volume that the user has also mounted at another path must stay.
+    // Keep a token volume that the user has also mounted at a path other than the standard ServiceAccount directory.
     let still_mounted: BTreeSet<&str> = spec
         .all_containers()
         .flat_map(|entry| entry.container.volume_mounts.iter())

@@ -53,7 +53,8 @@ pub fn decide(engine: &Engine, request: &Request<'_>) -> Flow<Verdict> {
     let old_template = request.old_object.and_then(|old| old.spec.template.as_deref());
     let injected_template = old_template.filter(|old| old.metadata.is_injected());
     if injected_template.is_none() && request.templates.is_some_and(|(old, new)| is_same_json(old, new)) {
-        // Injecting an existing StatefulSet restarts its pods, so wait for an update that changes the template anyway.
+        // Skip an update of an uninjected StatefulSet that leaves the pod template unchanged. Injecting it restarts its
+        // pods, so that waits for an update that changes the template anyway.
         return Break(Verdict::skip());
     }
     let namespace = request.namespace;
@@ -66,7 +67,8 @@ pub fn decide(engine: &Engine, request: &Request<'_>) -> Flow<Verdict> {
     validate_set_annotations(&set.metadata).or_reject()?;
     let mut join_warning = None;
     if let Some(old) = injected_template {
-        // A running StatefulSet keeps its ServiceAccount, and skips the checks that apply to a first injection.
+        // An already injected StatefulSet skips the label and join checks of a first injection. If it uses the managed
+        // agent ServiceAccount, it keeps that account.
         let agent_account = service_account::managed_name(Role::Agent);
         workload.may_discover_in_namespace |= old.spec.explicit_service_account().as_deref() == Some(agent_account);
     } else {
@@ -78,7 +80,8 @@ pub fn decide(engine: &Engine, request: &Request<'_>) -> Flow<Verdict> {
         join_warning = join_targets::check(&workload, &own_names)?;
     }
     workload.validate_resources().or_reject()?;
-    // Report what would make the pods fail now, while `kubectl apply` can show it to the user.
+    // Check now for problems that would make the injection of the pods fail later, because only now can `kubectl apply`
+    // show the error to the user.
     if !workload.container.is_wrapped {
         entry_point::resolve(&workload.container, &workload.options).or_reject()?;
         volumes::check_conflicts(&template.spec, &template_path().key("spec"), &workload.container).or_reject()?;
@@ -115,14 +118,16 @@ impl SetInjection<'_, '_> {
         self.set_update_strategy();
         let mut pinned = vec![self.pin_grace_period()];
         let replicas = if self.injected_template.is_some() {
-            // The size is already pinned, and scaling must not change it.
+            // Ignore `spec.replicas` on an update. The first injection stored the initial cluster size in an
+            // annotation, and scaling must not change it.
             None
         } else if set_spec.replicas.is_null() {
             Some(1)
         } else {
             set_spec.replicas.parse_or_default()
         };
-        // Sizes are validated on updates too. Otherwise an invalid size would cause each new pod to be rejected.
+        // The settings for the initial cluster size are validated on updates too. Otherwise an invalid size would cause
+        // each new pod to be rejected.
         let sizes = self.workload.size_sources(self.engine, replicas)?;
         sizes.validate_replicas()?;
         if self.injected_template.is_some() {
@@ -135,7 +140,8 @@ impl SetInjection<'_, '_> {
             pinned.extend(sizes.effective().value.map(|size| (annotation::INITIAL_CLUSTER_SIZE, size.to_string())));
             let first_ordinal: u32 = set_spec.ordinals.start.parse_or_default();
             pinned.push((annotation::ORDINALS_START, first_ordinal.to_string()));
-            // An injected StatefulSet that is restored from a backup keeps the defaults of its first injection.
+            // Set `stamp.dkron-ha.io/defaults`, the version of the default options, only on an uninjected template. An
+            // injected StatefulSet that is restored from a backup thus keeps the defaults of its first injection.
             if !template_metadata.is_injected() {
                 pinned.push((annotation::DEFAULTS_VERSION, "2".into()));
             }
@@ -149,7 +155,8 @@ impl SetInjection<'_, '_> {
         let cluster = self.cluster_to_pin()?;
         let uses_injected_discovery = cluster.is_some();
         pinned.extend(cluster.map(|cluster| (annotation::CLUSTER, cluster)));
-        // If the StatefulSet used to run servers, its pods must no longer be discovered as servers.
+        // Remove the server labels. If the StatefulSet used to run servers, its pods must no longer be discovered as
+        // servers.
         for key in [label::CLUSTER, label::SERVER_OF] {
             if let Some(value) = self.workload.object.metadata.labels.get(key) {
                 let labels_path = template_path().key("metadata").key("labels");
@@ -175,7 +182,8 @@ impl SetInjection<'_, '_> {
             Continue(plan) => {
                 Continue(plan.cluster.filter(|_| plan.join_variable.is_some()).map(|cluster| cluster.name))
             }
-            // Only an ambiguous choice rejects the StatefulSet. A missing cluster may still be created.
+            // The agents name no cluster. Reject their StatefulSet only if the namespace has several clusters to choose
+            // from. If it has none, one may still be created.
             Break(verdict) if matches!(verdict.decision, Decision::Reject(_)) => {
                 match clusters.lookup(self.request.namespace, None) {
                     KnownClusters::Found(found) if found.len() > 1 => Break(verdict),
@@ -204,7 +212,8 @@ impl SetInjection<'_, '_> {
                 let service = self.workload.options.service.as_deref().unwrap_or(set_name);
                 self.edit.set(new_spec.service_name, &spec_path, "serviceName", &quoted(service));
             }
-            // OrderedReady is also the default, so only kubectl's annotation shows whether the user wrote it.
+            // Warn about replacing `OrderedReady` only if the user wrote it. It is also the API server's default, so
+            // only kubectl's `last-applied-configuration` annotation shows the difference.
             let last_applied = self.request.object.metadata.annotations.get(annotation::LAST_APPLIED);
             let is_explicit = last_applied.is_some_and(|json| json.contains(r#""podManagementPolicy":"OrderedReady""#));
             let text = "podManagementPolicy was changed to Parallel; \
@@ -240,8 +249,9 @@ impl SetInjection<'_, '_> {
         self.edit.set(submitted, &Pointer::new("/spec"), "updateStrategy", strategy);
     }
 
-    /// Raises the grace period to the configured minimum, and returns the annotation that pins that minimum. Without
-    /// the annotation, a new default would change the template.
+    /// Raises the termination grace period to the configured minimum, and returns the annotation that stores that
+    /// minimum on the pod template. Without the annotation, a new default minimum would change the template and trigger
+    /// a rollout.
     fn pin_grace_period(&mut self) -> PinnedAnnotation {
         let Workload { annotations, options, .. } = &self.workload;
         let stored = self.stored_annotation(annotation::GRACE).filter(|_| annotations.options.grace_seconds.is_none());

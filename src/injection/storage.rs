@@ -6,7 +6,8 @@ use super::object::Spec;
 use super::sourced::{Source, Sourced};
 use crate::common::config::options::{Options, Storage};
 
-/// Determines the storage from the annotation, or else from the volume that contains the data directory.
+/// Determines whether the storage is persistent or ephemeral: from its `dkron-ha.io/` annotation, or else from the
+/// volume that contains dkron's data directory.
 ///
 /// Without such a volume, the data is in the container's file system and therefore ephemeral. The value is `None` if
 /// the manifest does not show where the data directory is.
@@ -23,8 +24,8 @@ pub fn detect(container: &Container<'_>, spec: &Spec<'_>, options: &Options) -> 
     let Some(innermost_mount) = mounts.max_by_key(|mount| mount.mount_path.len()) else {
         return Sourced::known(Storage::Ephemeral, Source::Default);
     };
-    // A mount without a volume counts as persistent. Volumes from `volumeClaimTemplates` appear only in the pods, and
-    // not in the pod template.
+    // A mount whose volume is not in the pod spec counts as persistent, because volumes from `volumeClaimTemplates`
+    // appear only in the pods, and not in the pod template.
     let volume = spec.volumes.iter().find(|volume| volume.name == innermost_mount.name);
     let is_ephemeral = volume.is_some_and(|volume| volume.empty_dir.0 || volume.ephemeral.0 || volume.csi.0);
     Sourced::known(if is_ephemeral { Storage::Ephemeral } else { Storage::Persistent }, Source::Volume)

@@ -58,7 +58,8 @@ pub fn uninject(object: &mut Value) -> Vec<String> {
         removals.chain(restorations).filter(|(key, _)| !is_set || still_has_injected_value(object, key)).collect();
     for (key, original) in changes {
         if key == SERVICE_ACCOUNT_NAME && original.is_none() {
-            // The API server has copied the name to the deprecated field, and would copy it back from there.
+            // When removing `serviceAccountName`, also remove its deprecated alias `serviceAccount`. The API server has
+            // copied the name to the alias, and would copy it back from there.
             set_or_remove(object, &path_of(DEPRECATED_SERVICE_ACCOUNT, &container, is_set), None);
         }
         set_or_remove(object, &path_of(&key, &container, is_set), original);
@@ -81,8 +82,8 @@ pub fn uninject(object: &mut Value) -> Vec<String> {
 /// Unlike [`uninject`], this keeps the immutable fields, and labels the template so that it is not injected again.
 pub fn uninject_live(set: &mut Value) -> Vec<String> {
     let injected_spec = set["spec"].clone();
-    // Leader-last rollouts may have been enabled after the record was written. `OnDelete` must be removed in that case
-    // too, or nothing would replace the pods.
+    // Remove the `OnDelete` update strategy of leader-last rollouts, or nothing would replace the pods. The status
+    // annotation does not list that change if leader-last rollouts were enabled after the first injection.
     if injected_spec["template"]["metadata"]["annotations"][annotation::ROLLOUT] == "leader-last"
         || set["metadata"]["annotations"][annotation::ROLLOUT_STATUS].is_string()
     {
@@ -90,7 +91,8 @@ pub fn uninject_live(set: &mut Value) -> Vec<String> {
     }
     let mut warnings = uninject(set);
     if let Some(cluster) = injected_spec["template"]["metadata"]["labels"][label::SERVER_OF].as_str() {
-        // Agents and the headless Service still select the servers by this label.
+        // Keep the label `dkron-ha.io/server-of`, because agents and the headless Service still select the servers by
+        // it.
         set_or_remove(set, &["spec", "template", "metadata", "labels", label::SERVER_OF], Some(cluster.into()));
         warnings.push(format!(
             "the leader will no longer be labelled, so the Service {cluster}-leader will have no endpoints"
@@ -185,7 +187,8 @@ fn still_has_injected_value(set: &Value, record_key: &str) -> bool {
 fn path_of<'a>(record_key: &'a str, container: &'a str, is_set: bool) -> Vec<&'a str> {
     let is_in_template = is_set && !SET_SPEC_FIELDS.contains(&record_key);
     let mut path = if is_in_template { vec!["spec", "template"] } else { Vec::new() };
-    // The number of splits is limited because the last segment can contain slashes, as in a mount path.
+    // Split the record key only a limited number of times, because its last segment can contain slashes, as in a mount
+    // path.
     match record_key.split_once('/') {
         Some((map @ ("labels" | "annotations"), key)) => path.extend(["metadata", map, key]),
         Some(("container", rest)) => {
@@ -217,7 +220,8 @@ fn set_or_remove(parent: &mut Value, path: &[&str], value: Option<Value>) {
             members.shift_remove(*segment);
         }
         (Value::Object(members), value) => {
-            // `volumes` and `volumeMounts` are the only lists into which items are restored.
+            // Create a missing member as a list if it is `volumes` or `volumeMounts`, the only lists into which items
+            // are restored. Create any other member as an object.
             let empty = if segment.starts_with("volume") { json!([]) } else { json!({}) };
             let child = members.entry(*segment).or_insert(empty);
             set_or_remove(child, rest, value);

@@ -13,10 +13,11 @@ use crate::injection::json::Pointer;
 /// the node's disk.
 const SHARED_VOLUME: &str = r#"{"name":"dkron-ha","emptyDir":{"sizeLimit":"16Mi"}}"#;
 
-/// Holds the merged dkron configuration.
+/// The volume to which the wrapper writes the merged dkron configuration file.
 const RUN_VOLUME: &str = r#"{"name":"dkron-ha-run","emptyDir":{"sizeLimit":"4Mi"}}"#;
 
-/// The ServiceAccount token, which only the sidecar mounts. Kubernetes creates `kube-root-ca.crt` in every namespace.
+/// The volume with the ServiceAccount token, which only the sidecar mounts. Its CA certificate comes from the
+/// `ConfigMap` `kube-root-ca.crt`, which Kubernetes creates in every namespace.
 const TOKEN_VOLUME: &str = concat!(
     r#"{"name":"dkron-ha-token","projected":{"defaultMode":420,"sources":["#,
     r#"{"serviceAccountToken":{"expirationSeconds":3607,"path":"token"}},"#,
@@ -25,7 +26,8 @@ const TOKEN_VOLUME: &str = concat!(
     r#""fieldRef":{"apiVersion":"v1","fieldPath":"metadata.namespace"}}]}}]}}"#
 );
 
-/// Read-only, because jobs run in the dkron container and must not be able to change the wrapper.
+/// The dkron container's mount of the volume that holds the wrapper. It is read-only, because jobs run in that
+/// container and must not be able to change the wrapper.
 const SHARED_MOUNT: &str = r#"{"name":"dkron-ha","mountPath":"/dkron-ha","readOnly":true}"#;
 const RUN_MOUNT: &str = r#"{"name":"dkron-ha-run","mountPath":"/dkron-ha-run"}"#;
 

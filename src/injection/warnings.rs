@@ -90,7 +90,7 @@ impl Workload<'_> {
                 warnings.push(Warning::new(diagnostics::SERVICE_ACCOUNT_REPLACED, text));
             }
             (None, Some(name)) => {
-                // The role has the same name as the managed ServiceAccount.
+                // The RBAC role that the user must bind has the same name as the ServiceAccount that dkron-ha manages.
                 let rbac_role = service_account::managed_name(role);
                 let text = format!("kept ServiceAccount {name:?}; it must be bound to the role {rbac_role}");
                 warnings.push(Warning::new(diagnostics::SERVICE_ACCOUNT_KEPT, text));

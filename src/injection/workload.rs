@@ -31,7 +31,8 @@ pub struct Workload<'a> {
     pub options: Options,
     /// The container that runs dkron.
     pub container: Container<'a>,
-    /// The value is `None` if a configuration file or a script may set the role.
+    /// Whether dkron runs as a server or an agent. The value is `None` if a configuration file or a script may set
+    /// that.
     pub role: Sourced<Role>,
     /// Whether dkron's data directory outlives the pod.
     pub storage: Sourced<Storage>,
@@ -74,13 +75,14 @@ impl<'a> Workload<'a> {
         let options = annotations.options.clone().with_defaults(defaults);
         let criteria = Criteria { annotations: &annotations.options, options: &options, hints };
         let search = find_dkron_container(spec, &path.key("spec"), criteria);
-        // An unsupported platform takes precedence over other problems, but only in pods that involve dkron.
+        // If the pod selects nodes on which the wrapper cannot run, report that before any other problem. Pods that
+        // have nothing to do with dkron are not checked.
         let is_unrelated = matches!(search, Break(Verdict { decision: Decision::Skip(None), .. }));
         if !is_unrelated {
             check_platform(spec)?;
         }
         let container = search?;
-        // Container names are written into the status annotation without escaping.
+        // Validate the container names, because they are written into the status annotation without JSON escaping.
         if let Some(entry) = spec.all_containers().find(|entry| !is_dns_name(&entry.container.name)) {
             let name_path = path.key("spec").key(entry.list).index(entry.index).key("name");
             return Break(Verdict::reject(Rejection::malformed(name_path, "a valid container name")));
@@ -116,7 +118,8 @@ impl<'a> Workload<'a> {
         SizeSources { annotation, default, replicas, ..SizeSources::default() }.with_container(&self.container)
     }
 
-    /// Returns where the job backup is stored. Templates that the first release injected have no backup by default.
+    /// Returns where the job backup is stored. Pod templates that were injected by the first release of dkron-ha have
+    /// no backup by default.
     pub fn job_backup(&self) -> Sourced<JobBackupMode> {
         let metadata = &self.object.metadata;
         let is_from_first_release =

@@ -32,12 +32,13 @@ pub fn accounts_and_bindings<'a, A: IntoIterator<Item = &'a str>>(
     let bind = |name, extra_accounts| role_binding(name, namespace, std::iter::once(name).chain(extra_accounts));
     let account = |name| json!({ "apiVersion": "v1", "kind": "ServiceAccount", "metadata": metadata(name, namespace) });
     let mut server_account = account(SERVER_ACCOUNT);
-    // The sidecar mounts its own token. The dkron container runs users' jobs, so it gets no token.
+    // Do not automount the server's token, because the dkron container runs users' jobs and must not get it. The
+    // sidecar mounts a token of its own.
     server_account["automountServiceAccountToken"] = false.into();
     vec![
         ("server-serviceaccount", server_account),
         ("server-rolebinding", bind(SERVER_ACCOUNT, extra_server_accounts)),
-        // In an agent pod dkron itself uses the token, so it stays mounted by default.
+        // The agent's token is automounted as usual, because in an agent pod dkron itself uses it.
         ("agent-serviceaccount", account(AGENT_ACCOUNT)),
         ("agent-rolebinding", bind(AGENT_ACCOUNT, extra_agent_accounts)),
     ]

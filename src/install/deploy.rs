@@ -46,7 +46,8 @@ const CERT_MANAGER: &[Template] = templates!(
     ["cert-manager-ca-issuer", "cert-manager-ca", "cert-manager-issuer", "cert-manager-certificate"]
 );
 
-/// The webhook configuration comes last, so that no earlier request waits for a webhook that is still starting.
+/// The webhook's objects and the policies, in the order in which to apply them. The webhook configuration comes last,
+/// so that applying the other objects does not wait for a webhook that is still starting.
 const WEBHOOK_AND_POLICIES: &[Template] = templates!(
     "base",
     [
@@ -65,7 +66,8 @@ const WEBHOOK_AND_POLICIES: &[Template] = templates!(
     ]
 );
 
-/// The key must be readable by whichever UID the platform assigns. The webhook is the only process in its pod.
+/// The mode of the mounted TLS files. They are world-readable because the private key must be readable by whichever UID
+/// the platform assigns. That is safe because the webhook is the only process in its pod.
 const TLS_FILE_MODE: u32 = 0o444;
 
 /// Builds all objects of an installation in the order in which to apply them, each paired with its file stem.
@@ -86,7 +88,8 @@ pub fn installation_objects(install: &InstallOptions) -> Vec<(&'static str, Valu
 }
 
 fn render(template: &Template, install: &InstallOptions) -> Value {
-    // Policy messages refer to the manual as `(docs/…)`. Point them to the location that other messages use.
+    // The messages of the admission policies refer to the manual as `(docs/…)`. Replace that with `DOCS_URL`, which all
+    // other messages use.
     let yaml = template.yaml.replace("(docs/", &format!("({}/", diagnostics::DOCS_URL));
     // The templates are compiled in and a test parses all of them, so parsing cannot fail here.
     let documents = manifest::read(yaml.as_bytes()).ok();
@@ -126,7 +129,7 @@ fn replace_namespace(value: &mut Value, namespace: &str) {
                     ("namespace", value) if value == object::INSTALLATION => *value = json!(namespace),
                     ("values", Value::Array(values)) if values.iter().any(|value| value == object::INSTALLATION) => {
                         values.retain(|value| value != object::INSTALLATION);
-                        // The selector already lists the namespaces that are always excluded.
+                        // Do not add a namespace from `EXCLUDED_NAMESPACES`, because the selector already lists those.
                         if !EXCLUDED_NAMESPACES.contains(&namespace) {
                             values.push(json!(namespace));
                         }
@@ -140,20 +143,22 @@ fn replace_namespace(value: &mut Value, namespace: &str) {
     }
 }
 
-/// Removes unneeded permissions. This relies on the order of the rules in `deploy/base/clusterrole.yaml`: the first two
-/// are the webhook's, the second being for the webhook configuration, and the rest are the controller's.
+/// Removes the permissions that this installation does not need from the `ClusterRole`. This relies on the order of the
+/// rules in `deploy/base/clusterrole.yaml`: the first two are the webhook's, the second being for the webhook
+/// configuration, and the rest are the controller's.
 fn configure_cluster_role(role: &mut Value, install: &InstallOptions) {
     let Some(rules) = role["rules"].as_array_mut() else { return };
     if !install.controller {
         rules.truncate(2);
     }
     if install.certificates.mounts_tls_secret() {
-        // Only the built-in CA needs to write `caBundle`.
+        // Make access to the webhook configuration read-only. Only the built-in CA needs to write its `caBundle`.
         rules[1]["verbs"] = json!(["get", "list", "watch"]);
     }
 }
 
-/// Removes unneeded permissions. The Lease rules are for the controller, and all others for the built-in CA.
+/// Removes the permissions that this installation does not need from the `Role`. The Lease rules are for the
+/// controller, and all others for the built-in CA.
 fn configure_role(role: &mut Value, install: &InstallOptions) {
     let Some(rules) = role["rules"].as_array_mut() else { return };
     rules.retain(|rule| match rule["resources"][0].as_str() {

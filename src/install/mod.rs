@@ -24,7 +24,7 @@ pub const TLS_SECRET: &str = "dkron-ha-tls";
 /// Where [`TLS_SECRET`] is mounted in the webhook's container. Passed to `serve --cert-dir`.
 pub const CERT_DIR: &str = "/certs";
 
-/// With two replicas, one keeps serving while the other is replaced.
+/// The default number of webhook replicas. With two, one keeps serving while the other is replaced.
 pub const DEFAULT_REPLICAS: u32 = 2;
 
 /// The options of an installation.
@@ -64,12 +64,13 @@ impl Default for InstallOptions {
 /// applying the manifests again keeps the value that the webhook or another tool has written.
 #[derive(Clone, Debug, Default)]
 pub enum Certificates {
-    /// The webhook's built-in CA issues it. Nothing is mounted.
+    /// The webhook's built-in CA issues the serving certificate. No Secret is mounted.
     #[default]
     BuiltInCa,
-    /// It is read from [`TLS_SECRET`], mounted at [`CERT_DIR`]. With `None`, the user has to provide that Secret.
+    /// The serving certificate is read from [`TLS_SECRET`], mounted at [`CERT_DIR`]. With `None`, the user has to
+    /// provide that Secret.
     Files(Option<PemFiles>),
-    /// cert-manager writes it to [`TLS_SECRET`], and its CA injector sets `caBundle`.
+    /// cert-manager writes the serving certificate to [`TLS_SECRET`], and its CA injector sets `caBundle`.
     CertManager,
 }
 

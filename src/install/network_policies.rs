@@ -9,7 +9,8 @@ use serde_json::{Value, json};
 use super::accounts::metadata;
 use crate::common::names::{label, port};
 
-/// `OpenShift`'s DNS pods listen on 5353, and most network plugins match the pod's port rather than the Service's.
+/// The ports to allow for DNS. 5353 is included because `OpenShift`'s DNS pods listen on it, and most network plugins
+/// match the pod's port rather than the Service's.
 const DNS_PORTS: [u16; 2] = [53, 5353];
 
 /// The traffic to allow. Each direction gets separate policies, so applying one leaves the other unrestricted.
@@ -27,7 +28,8 @@ pub struct AllowedTraffic {
 pub struct ApiServers {
     /// The target ports of the Service `kubernetes`.
     pub ports: Vec<u16>,
-    /// If empty, any address is allowed, because only the cluster's operator knows the addresses.
+    /// The address ranges of the API servers. If empty, any address is allowed, because only the cluster's operator
+    /// knows the addresses.
     pub cidrs: Vec<String>,
 }
 
@@ -36,7 +38,8 @@ pub fn network_policies(namespace: &str, allowed: &AllowedTraffic) -> Vec<(&'sta
     let injected_pods = json!({ "matchLabels": { (label::INJECTED): "true" } });
     let server_pods = json!({ "matchExpressions": [{ "key": label::SERVER_OF, "operator": "Exists" }] });
     let common_ports = [tcp(port::DKRON_RPC), tcp(port::DKRON_SERF), udp(port::DKRON_SERF)];
-    // These stay closed on agents. An agent may share its pod with an application that uses the same port numbers.
+    // dkron's HTTP port and the wrapper's port are only opened on servers. An agent may share its pod with an
+    // application that uses the same port numbers.
     let server_ports = [tcp(port::DKRON_HTTP), tcp(allowed.wrapper_port)];
     let mut specs = Vec::new();
     if allowed.ingress {

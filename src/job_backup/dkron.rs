@@ -24,10 +24,11 @@ const INITIAL_PAGE_SIZE: usize = 1000;
 /// The size limit of a response body. A larger page is requested again with half as many jobs.
 const MAX_RESPONSE_BYTES: usize = 2 << 20;
 
-/// Jobs are created concurrently, so that Raft commits several together.
+/// The maximum number of jobs that a restore creates at once. Creating them concurrently lets Raft commit several
+/// together.
 const MAX_CONCURRENT_CREATES: usize = 8;
 
-/// Matches the time that dkron itself waits for Raft.
+/// The timeout of one request to dkron. It matches the time that dkron itself waits for Raft.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The number of rejected jobs that an error message lists by name.
@@ -70,7 +71,8 @@ pub async fn read_jobs(dkron: &impl DkronTransport, max_json_bytes: usize) -> Re
         }
         let Some(page) = response.body else {
             if page_size <= 2 {
-                // Two jobs exceed the response limit of 2 MiB, so at least one of them exceeds 1 MiB.
+                // Even a page of two jobs exceeds the response limit of 2 MiB, so at least one of the two exceeds 1
+                // MiB.
                 return Err(BackupError::new(diagnostics::BACKUP_TOO_LARGE, "a single job is larger than 1 MiB"));
             }
             page_size = page_size.div_ceil(2);
@@ -82,7 +84,8 @@ pub async fn read_jobs(dkron: &impl DkronTransport, max_json_bytes: usize) -> Re
         for job in &jobs {
             new_jobs += usize::from(builder.add(job)?);
         }
-        // If a later page repeats no job, the list has shifted by more than the overlap.
+        // Pages overlap, so each page after the first should repeat a job. If it does not, the list has shifted by more
+        // than the overlap, and jobs may have been missed.
         let may_have_gap = start > 0 && new_jobs == jobs.len();
         let is_full_page = jobs.len() == page_size;
         let made_no_progress = is_full_page && new_jobs == 0;
@@ -115,7 +118,8 @@ pub async fn restore_jobs(
     let mut in_flight = FuturesUnordered::new();
     let mut current_batch = 0;
     for job in jobs {
-        // Wait for a free slot, and for all requests in flight before starting the next batch.
+        // Wait until fewer than `MAX_CONCURRENT_CREATES` requests are in flight. If this job starts a new batch, wait
+        // until all requests have finished.
         while (in_flight.len() >= MAX_CONCURRENT_CREATES || job.batch > current_batch)
             && let Some(result) = in_flight.next().await
         {

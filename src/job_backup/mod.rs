@@ -22,7 +22,8 @@ use crate::common::diagnostics::{self, Code};
 #[error("{code}: {}: {detail}; see {}", .code.title(), .code.docs_link())]
 pub struct BackupError {
     pub code: Code,
-    /// May contain job names, but no other job fields, because those can contain passwords.
+    /// The description of the failure. It may contain job names, but no other job fields, because those can contain
+    /// passwords.
     pub detail: String,
 }
 

@@ -59,8 +59,8 @@ pub fn parse_in_restore_order(json: &[u8]) -> Result<Vec<Job<'_>>, BackupError> 
     let index_by_name: BTreeMap<&str, usize> =
         jobs.iter().enumerate().map(|(index, job)| (&*job.name, index)).collect();
     let mut children_by_parent = BTreeMap::<usize, Vec<usize>>::new();
-    // Jobs whose batch is final, but whose children have not been visited. The walk starts at the jobs without a parent
-    // in the list.
+    // The jobs whose batch number is final, but whose children have not been visited yet. The walk from parents to
+    // children starts at the jobs that have no parent in the list.
     let mut pending = Vec::new();
     for (index, job) in jobs.iter().enumerate() {
         match job.parent.as_deref().and_then(|parent| index_by_name.get(parent)) {
@@ -68,7 +68,7 @@ pub fn parse_in_restore_order(json: &[u8]) -> Result<Vec<Job<'_>>, BackupError> 
             None => pending.push(index),
         }
     }
-    // The walk never reaches jobs whose parents form a cycle. They stay in the first batch, and dkron rejects them.
+    // This loop never reaches jobs whose parents form a cycle. They stay in the first batch, and dkron rejects them.
     while let Some(parent) = pending.pop() {
         let Some(mut children) = children_by_parent.remove(&parent) else { continue };
         let mut dependents = jobs[parent].dependents.take().unwrap_or_default();

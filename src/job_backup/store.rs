@@ -83,14 +83,15 @@ pub struct ListSummary {
 #[serde(rename_all = "camelCase")]
 struct Record {
     format: u32,
-    /// The cluster's `namespace/name`. It keeps a cloned namespace from restoring the jobs and running them twice.
+    /// The cluster's `namespace/name`. If the Secret is copied to a cloned namespace, the mismatch keeps the clone from
+    /// restoring the jobs and running them a second time.
     cluster: String,
     /// The ID of the cluster that `latest` was backed up from or restored to.
     cluster_id: String,
     /// Whether a restore to the cluster `cluster_id` has started but not finished.
     restoring: bool,
     versions: BTreeMap<Version, ListSummary>,
-    /// When the retention period last started.
+    /// When the retention period of the `kept` job list (`KEPT_RETENTION`) last started.
     kept_since: Option<Timestamp>,
 }
 
@@ -115,7 +116,7 @@ pub struct LiveCluster {
 pub enum BackupAction {
     /// The Secret needs no change.
     UpToDate,
-    /// The jobs have changed, but the last backup is too recent. Reconcile again later.
+    /// The jobs have changed, but the last backup is too recent to write another one. Reconcile again later.
     Wait,
     /// Write the Secret. The summary, if present, describes backed-up jobs that were not restored to this cluster.
     Write(Option<ListSummary>),
@@ -198,7 +199,8 @@ impl<'a> ClusterBackup<'a> {
 
         let has_no_jobs = live.jobs.names.is_empty();
         let is_unchanged = latest.is_some() && self.compressed_list(Version::Latest) == live.jobs.compressed;
-        // An empty list is only backed up for a cluster that once had jobs, even if that was before its adoption.
+        // An empty job list is only backed up for a cluster that once had jobs, even if that was before dkron-ha
+        // adopted the cluster from plain dkron.
         let never_had_jobs = !is_own_backup && has_no_jobs && unrestored.is_none();
         if (is_own_backup && is_unchanged) || never_had_jobs {
             if !kept_expired {
@@ -242,8 +244,8 @@ impl<'a> ClusterBackup<'a> {
         self.save_record()
     }
 
-    /// Removes `kept` if its retention period is over, and returns whether it was. Also removes `previous`, where
-    /// [`Self::keep_list`] may have put a list instead.
+    /// Removes the `kept` job list if its retention period is over, and returns whether the period was over. Also
+    /// removes the `previous` list then, because [`Self::keep_list`] may have stored a list there instead of in `kept`.
     fn expire_kept(&mut self, now: Timestamp) -> bool {
         let is_expired = self.record.kept_since.take_if(|since| has_elapsed(*since, now, KEPT_RETENTION)).is_some();
         if is_expired {

@@ -13,7 +13,8 @@ use super::files::{CA_FILE, CHAIN_FILE, KEY_FILE};
 use super::issue::{CertificateAuthority, IssueError};
 
 pub const DEFAULT_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
-/// Long enough for a development task, and too short for the certificates to be mistaken for production ones.
+/// The lifetime of the development certificates: long enough for a development task, and too short for them to be
+/// mistaken for production ones.
 pub const LIFETIME: Duration = Duration::from_secs(90 * 24 * 60 * 60);
 
 /// Why the certificate files could not be written.
@@ -21,7 +22,7 @@ pub const LIFETIME: Duration = Duration::from_secs(90 * 24 * 60 * 60);
 pub enum DevelopmentError {
     #[error(transparent)]
     Issue(#[from] IssueError),
-    /// `path` is a file or the directory.
+    /// Creating the directory or writing a file in it failed. `path` is that directory or file.
     #[error("cannot write {}: {error}", path.display())]
     Write { path: PathBuf, error: io::Error },
 }

@@ -20,7 +20,7 @@ pub const KEY_FILE: &str = "tls.key";
 /// The CA certificate. It is optional, and the webhook only uses it to warn if it does not verify the chain.
 pub const CA_FILE: &str = "ca.crt";
 
-/// Kubernetes limits a Secret to 1 MiB, so a larger file is a mistake.
+/// The size limit for each certificate or key file. Kubernetes limits a Secret to 1 MiB, so a larger file is a mistake.
 const MAX_FILE_BYTES: u64 = 1024 * 1024;
 /// The number of times the files are read before giving up on getting the same contents twice in a row.
 const MAX_READS: usize = 4;
@@ -40,7 +40,8 @@ pub enum CertDirError {
     /// The chain or the key is invalid. `path` is the file at fault.
     #[error("{}: {error}", path.display())]
     Invalid { path: PathBuf, error: ServingCertError },
-    /// A certificate outside its validity period would have replaced a valid one.
+    /// A reload was refused, because the new certificate is outside its validity period while the certificate being
+    /// served is still valid.
     #[error("the new certificate in {} {status}, while the current one is still valid", path.display())]
     NotValidNow {
         path: PathBuf,
@@ -73,7 +74,7 @@ pub struct CertDir {
 struct Contents {
     chain: Vec<u8>,
     key: Vec<u8>,
-    /// Empty if there is no `ca.crt`.
+    /// The contents of `ca.crt`, or empty if there is no such file.
     ca: Vec<u8>,
 }
 
@@ -124,8 +125,9 @@ impl CertDir {
 
     /// Returns a warning if the directory's `ca.crt` does not verify `cert`, the certificate that was loaded last.
     pub fn ca_mismatch_warning(&self, cert: &ServingCert, now: SystemTime) -> Option<String> {
-        // cert-manager writes an empty `ca.crt` if the issuer has no CA certificate to provide. A certificate outside
-        // its validity period is reported by the readiness check.
+        // Do not warn if `ca.crt` is empty, because cert-manager writes an empty file when the issuer has no CA
+        // certificate to provide. Do not warn about a certificate outside its validity period either, because the
+        // readiness check reports that.
         if self.loaded.ca.trim_ascii().is_empty() || !cert.validity().is_valid_at(now) {
             return None;
         }

@@ -30,7 +30,8 @@ const SECONDS_PER_DAY: u64 = 24 * 60 * 60;
 /// Why a certificate could not be issued.
 #[derive(Debug, thiserror::Error)]
 pub enum IssueError {
-    /// Clients only match the host against the subject alternative names, so there must be at least one.
+    /// The list of hosts is empty. A certificate needs at least one, because clients only match the host against the
+    /// subject alternative names.
     #[error("a server certificate needs at least one DNS name or IP address")]
     NoHost,
     #[error("{0:?} is neither a DNS name nor an IP address")]
@@ -240,7 +241,7 @@ mod tests {
             let leaf = ca.sign_leaf(&hosts(&["a"]), now(), LEAF_LIFETIME).unwrap();
             let leaf = der(&leaf.certificate_pem);
             let (_, leaf) = X509Certificate::from_der(&leaf).unwrap();
-            // RFC 5280, section 4.1.2.2, allows at most 20 bytes.
+            // RFC 5280, section 4.1.2.2, limits a serial number to 20 bytes.
             assert!((16..=20).contains(&leaf.raw_serial().len()));
             assert!(seen.insert(leaf.raw_serial().to_vec()));
         }

@@ -19,7 +19,7 @@ pub enum ServingCertError {
     ChainPem(String),
     #[error("found no CERTIFICATE block; put the server's certificate first, followed by any intermediates")]
     NoCertificate,
-    /// `position` counts from 1.
+    /// A certificate of the chain cannot be parsed. `position` is its place in the chain, counting from 1.
     #[error("cannot parse certificate {position} of the chain: {reason}")]
     InvalidCertificate { position: usize, reason: String },
     #[error(
@@ -27,7 +27,8 @@ pub enum ServingCertError {
          issue it with usage \"server auth\""
     )]
     NoServerAuth,
-    /// Clients only match the host against the subject alternative names, not against the common name.
+    /// The leaf has no DNS name or IP address among its subject alternative names. Clients only match the host against
+    /// those, not against the common name.
     #[error("the certificate has no DNS name or IP address in its subject alternative names; issue it with dnsNames")]
     NoNames,
     #[error("the private key is not valid PEM: {0}")]

@@ -33,14 +33,15 @@ const ALLOWED_REQUESTS: [(Method, &str); 6] = [
     (Method::POST, "/v1/leave"),
 ];
 
-/// Any user with access to the directory may connect. The wrapper runs as the dkron image's user, which often differs
-/// from the sidecar's.
+/// The permissions of the proxy's socket, which let any user with access to the directory connect. This is needed
+/// because the wrapper runs as the dkron image's user, which often differs from the sidecar's.
 const SOCKET_MODE: u32 = 0o666;
 
-/// This is longer than the 11 s after which dkron itself gives up on `/v1/leave`.
+/// How long the proxy waits for dkron's response. This is longer than the 11 s after which dkron itself gives up on
+/// `/v1/leave`.
 const UPSTREAM_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Serves the socket forever, and retries if it cannot be bound.
+/// Serves the API proxy on its Unix socket forever, and retries if the socket cannot be bound.
 pub(super) async fn serve(config: SidecarConfig) {
     let config = Arc::new(config);
     let router = Router::new().fallback(forward).with_state(Arc::clone(&config));
@@ -74,7 +75,7 @@ fn bind(path: &Path) -> io::Result<UnixListener> {
 async fn forward(State(config): State<Arc<SidecarConfig>>, request: Request) -> Response {
     let uri = request.uri();
     let allowed = ALLOWED_REQUESTS.iter().find(|(method, path)| method == request.method() && *path == uri.path());
-    // The wrapper never sends a query string, so a request with one is not on the list.
+    // Reject any request with a query string, even for an allowed path, because the wrapper never sends one.
     let Some((method, path)) = allowed.filter(|_| uri.query().is_none()) else {
         return (StatusCode::FORBIDDEN, "the API proxy only forwards the requests that the wrapper needs\n")
             .into_response();

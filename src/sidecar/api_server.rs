@@ -36,7 +36,7 @@ pub(super) async fn in_cluster_config(get_env: impl Fn(&str) -> Option<String>) 
     .map_err(kube::Error::SerdeError)
     .map_err(SidecarError::Client)?;
     let mut config = Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await?;
-    // This makes kube reload the CA certificate periodically.
+    // Setting `root_cert_file` makes kube reload the API server's CA certificate periodically.
     config.root_cert_file = Some(ca_file);
     Ok(config)
 }

@@ -35,15 +35,18 @@ pub struct Timing {
     pub leader_poll_interval: Duration,
     /// The timeout of one request to dkron or the wrapper.
     pub local_request_timeout: Duration,
-    /// The timeout of one patch, one Event, or one complete read of the StatefulSet and its pods.
+    /// The timeout for calls to the Kubernetes API server. It applies to patching one pod, publishing one Event, or one
+    /// complete read of the StatefulSet and its pods.
     pub api_timeout: Duration,
-    /// The delay before a failed patch, read or bind is retried.
+    /// The delay before a retry, after a failure to patch a pod, to read the StatefulSet and its pods, or to bind a
+    /// listening socket.
     pub retry_delay: Duration,
-    /// How often the StatefulSet and its pods are read while nothing changes. `desired.json` expires after 30 s.
+    /// How often the StatefulSet and its pods are read while nothing changes. Each read renews `desired.json`, which
+    /// would otherwise expire after 30 s.
     pub resync_interval: Duration,
     /// How long a server must have been the leader before it resets the leader label of other pods.
     pub stale_label_delay: Duration,
-    /// How often the wrapper is polled for notices.
+    /// How often the wrapper is polled for notices, the messages that the sidecar publishes as Kubernetes Events.
     pub notice_poll_interval: Duration,
     /// How long a server must have been the leader before its jobs are read. A server that has just started does not
     /// have all jobs until it has applied its Raft log. This is also the retry delay after a transient backup failure.
@@ -127,7 +130,8 @@ impl SidecarConfig {
                 ca_file: optional_path(env::DKRON_CA_FILE),
                 credentials_file: optional_path(env::DKRON_CREDENTIALS),
                 server_name: optional(env::DKRON_SERVER_NAME).unwrap_or_else(|| DEFAULT_SERVER_NAME.into()),
-                // The webhook sets the proxy socket's variable for Dkron Pro.
+                // The webhook sets the variable with the API proxy's socket path only for Dkron Pro, so its presence
+                // tells the sidecar that dkron is Dkron Pro.
                 pro_uses_tls: optional(env::API_PROXY_SOCKET).map(|_| Arc::default()),
                 basic_auth: optional(env::DKRON_USERNAME)
                     .map(|username| (username, optional(env::DKRON_PASSWORD).unwrap_or_default())),

@@ -30,8 +30,9 @@ fn is_controlled_by(pod: &Pod, set: &StatefulSet) -> bool {
     owning_set(pod).is_some_and(|owner| Some(&owner.uid) == set.metadata.uid.as_ref())
 }
 
-/// Whether the pod is bare or belongs to a StatefulSet named `set_name`. Bare pods always count, because deleting a
-/// StatefulSet with `--cascade=orphan` leaves its pods bare until a new one with the same name adopts them.
+/// Whether the pod belongs to a StatefulSet named `set_name`, or has no controller. Pods without a controller always
+/// count, because deleting a StatefulSet with `--cascade=orphan` leaves its pods without one until a new StatefulSet
+/// with the same name adopts them.
 pub(super) fn is_possible_peer(set_name: Option<&str>, pod: &Pod) -> bool {
     is_bare(pod) || owning_set(pod).is_some_and(|owner| Some(&*owner.name) == set_name)
 }
@@ -92,7 +93,8 @@ fn has_terminated(pod: &Pod) -> bool {
     matches!(phase, Some("Succeeded" | "Failed"))
 }
 
-/// Whether the pod's sidecar has recorded that its server has seen a leader.
+/// Whether the pod has the annotation `dkron-ha.io/formed`, which its sidecar sets once its dkron server has seen a
+/// leader.
 pub(super) fn has_formed_annotation(pod: &Pod) -> bool {
     pod.annotations().get(annotation::FORMED).is_some_and(|value| value == "true")
 }
@@ -103,7 +105,7 @@ pub(super) fn leader_label(pod: &Pod) -> Option<bool> {
 }
 
 /// Returns the names of the other pods in `own_pod`'s cluster whose leader label is `"true"`. The cluster consists of
-/// the StatefulSet's pods, or of the bare pods if `own_pod` is bare.
+/// the StatefulSet's pods or, if `own_pod` has no controller, of those `pods` that have none either.
 pub(super) fn other_labeled_leaders(set: Option<&StatefulSet>, pods: &[Pod], own_pod: &Pod) -> Vec<String> {
     let peers: Vec<&Pod> = match set {
         Some(set) => controlled_pods(set, pods).collect(),

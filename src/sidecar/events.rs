@@ -26,27 +26,29 @@ use crate::common::names::{DOMAIN, annotation, injected, path};
 use crate::common::protocol::notices::{Notice, Notices};
 use crate::common::protocol::state::DiskOwner;
 
-/// The `action` field of the Events that are made from notices.
+/// The `action` field of the Events that the sidecar publishes for the wrapper's messages (`Notice`).
 const EVENT_ACTION: &str = "Watching";
 
-/// If a notice was already this old when the sidecar started, a previous sidecar process is assumed to have published
-/// it.
+/// If a message from the wrapper (`Notice`) was already this old when the sidecar started, it is not published as an
+/// Event, because a previous sidecar process is assumed to have done that.
 const ALREADY_PUBLISHED_AGE: Duration = Duration::from_secs(60);
 
-/// At most this many occurrences of a notice are published in one poll. An API server outage can last for hours and
-/// leave a large backlog.
+/// At most this many repetitions of one wrapper message (`Notice`) are published as Events per poll of the wrapper, and
+/// earlier ones are skipped. An API server outage can last for hours and leave a large backlog.
 const MAX_BACKLOG: u32 = 5;
 
-/// Longer notes are truncated. Kubernetes rejects an Event whose note exceeds 1024 bytes.
+/// The length at which an Event's `note` (its message) is truncated. Kubernetes rejects an Event whose note exceeds
+/// 1024 bytes.
 const MAX_NOTE_BYTES: usize = 1000;
 
 /// What has been published so far for one Event reason.
 struct EventSeries {
     text: String,
-    /// How many occurrences of the notice have been published or skipped.
+    /// How many occurrences of the wrapper's message with this Event reason have been published or skipped.
     count: u32,
-    /// A recorder increments the count of its last Event with the same reason, even if the text differs. A new text
-    /// therefore needs a new recorder.
+    /// Publishes the Events for the current `text`, and is replaced when the text changes. A kube `Recorder` increments
+    /// the count of its last Event with the same reason even if the text differs, so it would never publish the new
+    /// text.
     recorder: Recorder,
 }
 
@@ -59,8 +61,8 @@ pub(super) struct WrapperState {
     pub owner: Option<DiskOwner>,
 }
 
-/// Polls the wrapper and publishes its notices, forever. Events refer to the pod object, so nothing is published before
-/// the first snapshot arrives.
+/// Polls the wrapper for its messages (`Notice`) and publishes them as Events, forever. An Event needs a reference to
+/// the pod object, so nothing is published until `snapshots` delivers the first read of this pod.
 pub(super) async fn run(
     client: Client,
     config: SidecarConfig,
@@ -86,7 +88,8 @@ pub(super) async fn run(
         if !notices.is_from(&config.namespace, &config.pod) {
             continue;
         }
-        // A restarted wrapper counts its notices from zero again.
+        // If the wrapper has restarted, it counts the occurrences of each message from zero again, so reset the counts
+        // of published occurrences too.
         if wrapper_started.replace(notices.began()) != Some(notices.began()) {
             for series in series_by_reason.values_mut() {
                 series.count = 0;
@@ -160,7 +163,8 @@ pub(super) async fn publish(
 
 /// Fetches the state of this pod's wrapper.
 pub(super) async fn fetch_wrapper_state(config: &SidecarConfig) -> Option<WrapperState> {
-    // With `hostNetwork`, the port may belong to the wrapper of another pod.
+    // Ignore a response that names another pod. With `hostNetwork`, the wrapper's port may belong to the wrapper of
+    // another pod.
     let is_own_pod = |state: &WrapperState| state.namespace == config.namespace && state.pod == config.pod;
     fetch_json::<WrapperState>(config, path::STATE).await.filter(is_own_pod)
 }
@@ -171,7 +175,7 @@ async fn fetch_json<T: DeserializeOwned>(config: &SidecarConfig, path: &str) -> 
     if status == 200 { serde_json::from_str(&body).ok() } else { None }
 }
 
-/// Keeps the characters that start within the first [`MAX_NOTE_BYTES`] bytes.
+/// Truncates an Event's message to the characters that start within its first [`MAX_NOTE_BYTES`] bytes.
 pub(super) fn truncate_note(text: &str) -> String {
     text.char_indices().take_while(|(offset, _)| *offset < MAX_NOTE_BYTES).map(|(_, character)| character).collect()
 }

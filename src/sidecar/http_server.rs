@@ -19,8 +19,9 @@ use super::local_client;
 use super::metrics::{self, Metrics};
 use crate::common::names::path;
 
-/// Serves forever. A failure to bind is retried and does not stop the sidecar, because the leader label matters more
-/// than this port. With `hostNetwork`, for example, another pod may still hold the port.
+/// Serves the sidecar's readiness and metrics endpoints forever. Binding the port can fail, for example with
+/// `hostNetwork` while another pod still holds it. The bind is then retried and the sidecar keeps running, because
+/// maintaining the leader label matters more than these endpoints.
 pub(super) async fn serve(config: SidecarConfig, metrics: Arc<Metrics>) {
     let port = config.port;
     let retry_delay = config.timing.retry_delay;

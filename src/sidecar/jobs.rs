@@ -23,16 +23,20 @@ use crate::common::names::{injected, object};
 use crate::job_backup::store::{BackupAction, ClusterBackup, ListSummary, LiveCluster};
 use crate::job_backup::{BackupError, dkron, list, order};
 
-/// How often the Secret is read while no job changes. It may have been deleted, and old backups in it expire.
+/// How often the backup Secret is read even though no job has changed. This is needed because the Secret may have been
+/// deleted, and because old backups in it expire.
 const SECRET_RESYNC_INTERVAL: Duration = Duration::from_secs(600);
 
-/// Each job lengthens the poll interval by this much, so that 10,000 jobs are read once a minute.
+/// Each dkron job lengthens the interval between two reads of the job list by this much, so that a list of 10,000 jobs
+/// is read once a minute.
 const POLL_DELAY_PER_JOB: Duration = Duration::from_micros(4500);
 
-/// A lasting problem is reported again at this interval, before Kubernetes expires its Event.
+/// While a backup or restore problem lasts, its warning Event is published again at this interval, before Kubernetes
+/// expires the previous one.
 const WARNING_REPEAT_INTERVAL: Duration = Duration::from_secs(50 * 60);
 
-/// This is long enough to transfer a 1 MiB Secret with a tenth of a CPU.
+/// The timeout for reading or writing the backup Secret. It is long enough to transfer a 1 MiB Secret with a tenth of a
+/// CPU.
 const SECRET_REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The state of the backup loop. It is discarded when this server loses leadership.
@@ -47,10 +51,10 @@ struct BackupLoop<'a> {
     warned_at: BTreeMap<Code, Instant>,
 }
 
-/// The last time that the Secret was known to be up to date.
+/// The last time that the backup Secret was known to match dkron's jobs.
 #[derive(Clone, Copy)]
 struct LastSync {
-    /// A hash of the cluster ID and the jobs at that time.
+    /// A hash of the cluster ID and the jobs when the backup was last known to be up to date.
     hash: u64,
     at: Instant,
 }
@@ -64,7 +68,8 @@ pub(super) async fn run(
     mut is_leader: watch::Receiver<bool>,
 ) {
     while is_leader.wait_for(|is_leader| *is_leader).await.is_ok() {
-        // The loop can be cancelled at any point, because the Secret holds everything that the next leader needs.
+        // Cancel the backup loop as soon as this server loses leadership. That is safe at any point, because the backup
+        // Secret holds everything that the next leader needs to continue.
         tokio::select! {
             () = BackupLoop::new(&client, &config, &metrics).run(&snapshots) => {}
             _ = is_leader.wait_for(|is_leader| !*is_leader) => {}
@@ -89,7 +94,9 @@ impl<'a> BackupLoop<'a> {
                 continue;
             };
             let problem = self.reconcile(&snapshot).await.err();
-            // These two problems occur once and do not persist. Keep them in the metric so that an alert can fire.
+            // A restore that was skipped because the cluster already has jobs, or in which dkron rejected jobs, is
+            // reported only once. Keep that problem in the backup problem metric for `WARNING_REPEAT_INTERVAL`, so that
+            // an alert can fire.
             let recent_restore_problem = [diagnostics::CLUSTER_HAS_JOBS, diagnostics::JOBS_REJECTED]
                 .into_iter()
                 .find(|code| self.has_warned_recently(*code));
@@ -117,8 +124,9 @@ impl<'a> BackupLoop<'a> {
         }
         let state = events::fetch_wrapper_state(self.config).await;
         let state = state.ok_or_else(|| BackupError::transient("failed to read the wrapper's state"))?;
-        // A cluster that is being adopted from plain dkron has no ID yet. It later takes its StatefulSet's UID as its
-        // ID, which distinguishes it from a cluster that was bootstrapped on empty disks.
+        // Do nothing until the cluster has an ID. An existing cluster that ran without dkron-ha has none while it is
+        // being adopted, and later takes its StatefulSet's UID as its ID. An ID that equals such a UID therefore
+        // distinguishes an adopted cluster from one that was bootstrapped on empty disks.
         let Some(owner) = state.owner else { return Ok(()) };
         let Some(cluster_id) = &owner.cluster_id else { return Ok(()) };
         let was_adopted = owner.set_uid.iter().chain(&owner.former).any(|uid| uid == cluster_id);
@@ -147,7 +155,8 @@ impl<'a> BackupLoop<'a> {
                 }
             }
             BackupAction::Restore(json, summary) => {
-                // Record the start of the restore first, so that the next leader can finish it.
+                // Record in the Secret that a restore has started before restoring any job, so that the next leader can
+                // finish an interrupted restore.
                 self.write_secret(secret).await?;
                 let rejected =
                     dkron::restore_jobs(&self.config.dkron, &order::parse_in_restore_order(&json)?, &live.jobs.names)

@@ -14,10 +14,10 @@ use super::metrics::Metrics;
 use super::stateful_set::Snapshot;
 use crate::common::names::{injected, label};
 
-/// The delay between attempts to reset the label at shutdown.
+/// The delay between attempts to set this pod's leader label to `"false"` at shutdown.
 const SHUTDOWN_RETRY_DELAY: Duration = Duration::from_millis(250);
 
-/// A patch was not confirmed. The API server may still have applied it.
+/// The API server did not confirm a patch of a pod's metadata, although it may still have applied the patch.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum PatchError {
     #[error("the API server did not respond within {0:?}")]
@@ -35,14 +35,15 @@ pub(super) struct LeaderLabels<'a> {
     /// When `own_label` was last written or read.
     own_label_updated: Instant,
     leader_since: Option<Instant>,
-    /// When a patch last failed. A successful patch clears this.
+    /// When a patch of a leader label last failed. A successful patch clears this.
     last_failure: Option<Instant>,
-    /// The `read_started` time of the last snapshot whose stale labels have all been reset.
+    /// The `read_started` time of the last `Snapshot` for which the leader labels of all other pods were reset. It
+    /// keeps the same snapshot from being handled twice.
     handled_snapshot: Option<Instant>,
 }
 
 impl<'a> LeaderLabels<'a> {
-    /// The label starts as unknown, because a previous sidecar process may have left any value.
+    /// This pod's leader label starts as unknown, because a previous sidecar process may have left any value.
     pub fn new(client: Client, config: &'a SidecarConfig, metrics: &'a Metrics) -> Self {
         Self {
             pods: Api::namespaced(client, &config.namespace),
@@ -56,10 +57,12 @@ impl<'a> LeaderLabels<'a> {
         }
     }
 
-    /// Sets this pod's label to `is_leader` if it differs. On the leader, also resets the labels of other pods.
+    /// Sets this pod's leader label to `is_leader` if it differs. On the leader, also resets the leader labels of other
+    /// pods to `"false"`.
     pub async fn reconcile(&mut self, is_leader: bool, snapshot: Option<&Snapshot>) {
         self.leader_since = if is_leader { self.leader_since.or(Some(Instant::now())) } else { None };
-        // A user or another sidecar may have changed the label since this sidecar wrote it.
+        // Prefer the leader label from a more recent read of the pod to the remembered value, because a user or another
+        // sidecar may have changed the label since this sidecar wrote it.
         if let Some(snapshot) = snapshot.filter(|snapshot| snapshot.read_started > self.own_label_updated) {
             self.own_label = snapshot.leader_label;
             self.own_label_updated = snapshot.read_started;
@@ -75,8 +78,9 @@ impl<'a> LeaderLabels<'a> {
         }
     }
 
-    /// A leader that crashes leaves its label behind. Its successor resets that label once it has been the leader for
-    /// `stale_label_delay`, and only from a snapshot that was read after it became the leader.
+    /// Sets the leader label to `"false"` on other pods that still have `"true"`, as the pod of a crashed leader does.
+    /// Does nothing unless this server has been the leader for `stale_label_delay`, and `snapshot` was read after it
+    /// became the leader.
     async fn reset_stale_labels(&mut self, snapshot: &Snapshot) {
         let Some(leader_since) = self.leader_since else { return };
         let is_established = leader_since.elapsed() >= self.config.timing.stale_label_delay;
@@ -93,7 +97,7 @@ impl<'a> LeaderLabels<'a> {
         self.handled_snapshot = Some(snapshot.read_started);
     }
 
-    /// Sets this pod's label to `"false"`, retrying for up to `label_reset_timeout`.
+    /// Sets this pod's leader label to `"false"`, retrying for up to `label_reset_timeout`.
     pub async fn reset_on_shutdown(&mut self) {
         let limit = self.config.timing.label_reset_timeout;
         let attempts = async {
@@ -106,7 +110,8 @@ impl<'a> LeaderLabels<'a> {
         }
     }
 
-    /// Returns whether the API server confirmed the patch. If it did not, the label's value becomes unknown.
+    /// Sets this pod's leader label, and returns whether the API server confirmed the patch. If it did not, `own_label`
+    /// becomes unknown.
     async fn set_own_label(&mut self, is_leader: bool) -> bool {
         let succeeded = self.set_label(&self.config.pod, is_leader).await;
         self.metrics.record_patch(is_leader, succeeded);
@@ -115,7 +120,7 @@ impl<'a> LeaderLabels<'a> {
         succeeded
     }
 
-    /// Returns whether the API server confirmed the patch.
+    /// Sets the leader label of `pod`, and returns whether the API server confirmed the patch.
     async fn set_label(&mut self, pod: &str, is_leader: bool) -> bool {
         let metadata = json!({ "labels": { label::LEADER: is_leader.to_string() } });
         match patch_metadata(&self.pods, pod, metadata, self.config.timing.api_timeout).await {

@@ -34,7 +34,8 @@ use crate::job_backup::dkron::DkronTransport;
 /// The name that dkron's certificate must be valid for, unless another one is configured.
 pub(super) const DEFAULT_SERVER_NAME: &str = "localhost";
 
-/// The size limit for the wrapper's responses. A probe response has a line or two, and the state one entry per server.
+/// The size limit for the wrapper's responses. The response to a probe has only a line or two, and the wrapper's state
+/// document has one entry per server.
 const MAX_WRAPPER_RESPONSE_BYTES: usize = 256 * 1024;
 
 #[derive(Debug, thiserror::Error)]
@@ -93,7 +94,7 @@ impl DkronApi {
         self.send_with_fallback(&RequestSpec { method, path, json: Bytes::new() }).await
     }
 
-    /// Tries the loopback interface first, and the pod's IP address if the connection fails.
+    /// Sends a request to dkron on the loopback interface, or on the pod's IP address if that connection fails.
     async fn send_with_fallback(&self, spec: &RequestSpec<'_>) -> Result<Response<Incoming>, RequestError> {
         match (self.send_to(loopback(self.port), spec).await, self.pod_ip) {
             (Err(RequestError::Connect { .. }), Some(ip)) => self.send_to(SocketAddr::new(ip, self.port), spec).await,
@@ -115,7 +116,8 @@ impl DkronApi {
                 *tls_cache.lock().unwrap_or_else(PoisonError::into_inner) = response.is_ok().then_some(uses_tls);
                 response
             }
-            // Without TLS, any process that listens on the port would receive the credentials, including a dkron job.
+            // Refuse to send the credentials without TLS, because any process that listens on dkron's port would
+            // receive them, including a dkron job.
             (None, None) if self.credentials_file.is_some() => {
                 Err(io::Error::other("credentials are only sent over TLS, but no CA file is configured").into())
             }
@@ -170,7 +172,7 @@ impl DkronTransport for DkronApi {
     }
 }
 
-/// A request without a scheme or address, so that it can be sent to more than one.
+/// A request to dkron without a scheme or address, so that it can be tried at more than one address.
 struct RequestSpec<'a> {
     method: Method,
     path: &'a str,

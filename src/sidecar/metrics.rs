@@ -54,7 +54,8 @@ fn register<M: Metric + Clone + Default>(registry: &mut Registry, name: &str, he
 }
 
 impl Metrics {
-    /// Counts a leader poll. `status` is dkron's HTTP status, or `None` if the request failed.
+    /// Counts a request that asked dkron whether it is the leader. `status` is dkron's HTTP status, or `None` if the
+    /// request failed.
     pub fn record_poll(&self, status: Option<u16>) {
         let answer = match status {
             Some(200) => "leader",

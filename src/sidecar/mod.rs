@@ -97,8 +97,9 @@ pub async fn run(config: SidecarConfig, shutdown: impl Future<Output = ()>) -> R
         };
         is_leader_tx.send_replace(is_leader);
         let snapshot = snapshots.borrow().clone();
-        // This is outside the `select!` so that shutdown cannot cancel it. The API server could apply a cancelled patch
-        // after the final one, which would leave the label `"true"`.
+        // Update the leader labels outside the `select!`, so that shutdown cannot cancel a patch in flight. The API
+        // server could apply a cancelled patch after the final one that sets `"false"`, which would leave this pod's
+        // label `"true"`.
         labels.reconcile(is_leader, snapshot.as_ref()).await;
     }
     labels.reset_on_shutdown().await;

@@ -1,9 +1,10 @@
 //! Reads this pod's StatefulSet and its pods from the API server, writes `desired.json` for the wrapper, and publishes
 //! a [`Snapshot`] for the sidecar's other tasks.
 //!
-//! Everything is read again periodically, and whenever a watch reports a change. The watches only trigger reads. A
-//! silent watch may be broken, and the wrapper removes servers from Raft based on `desired.json`. So only a consistent
-//! read renews the file, and the file's age counts from the start of that read.
+//! The objects are read again periodically, and whenever a watch reports a change. The watches only trigger reads, and
+//! are never taken as proof that nothing changed, because a silent watch may be broken. The wrapper removes servers
+//! from Raft based on `desired.json`, so the file must not look newer than its data. Only a consistent read from the
+//! API server therefore renews the file, and the file's age counts from the start of that read.
 
 use std::error::Error;
 use std::fmt::Display;
@@ -36,10 +37,11 @@ use crate::job_backup::eligibility;
 /// only 64 MiB of memory.
 const PAGE_SIZE: u32 = 50;
 
-/// The delay between a watch event and the read that it triggers. Changes tend to come in bursts.
+/// The delay between a watch event and the read of the StatefulSet and its pods that it triggers. Changes tend to come
+/// in bursts, and the delay lets one read cover a whole burst.
 const DEBOUNCE_DELAY: Duration = Duration::from_millis(100);
 
-/// The result of one read, as the sidecar's other tasks need it.
+/// What the sidecar's other tasks need to know from one read of this pod, its StatefulSet and its peers.
 #[derive(Clone, Debug)]
 pub(super) struct Snapshot {
     pub read_started: Instant,
@@ -55,20 +57,21 @@ pub(super) struct Snapshot {
     pub other_labeled_leaders: Vec<String>,
     /// A reference to this pod, for Events.
     pub pod: ObjectReference,
-    /// A reference to this pod's StatefulSet, for Events. A bare pod has none.
+    /// A reference to this pod's StatefulSet, for Events. `None` if the pod has no StatefulSet.
     pub set: Option<ObjectReference>,
 }
 
 /// How to find the server pods of this pod's cluster.
 struct PeerSelector {
-    /// The name of the StatefulSet, or `None` for bare pods.
+    /// The name of the StatefulSet, or `None` if the servers are pods without a controller.
     set_name: Option<String>,
-    /// For a StatefulSet, this is its own selector, because uninjected pods have no dkron-ha label. That selector is
-    /// immutable, so it only has to be read once.
+    /// The label selector for listing the server pods. For a StatefulSet, this is its `spec.selector`, because pods
+    /// that the webhook has not injected have no dkron-ha label. That selector is immutable, so it only has to be read
+    /// once.
     selector: Selector,
 }
 
-/// The objects from one read.
+/// The Kubernetes objects from one read of this pod, its StatefulSet and its peers.
 struct Objects {
     /// When the read started, on the clock that the sidecar shares with the wrapper.
     started_moment: Moment,
@@ -78,7 +81,8 @@ struct Objects {
     set: Option<StatefulSet>,
 }
 
-/// Reads the objects, writes `desired.json` and publishes a snapshot, forever.
+/// Repeats forever: reads the StatefulSet and its pods, writes `desired.json`, and sends a `Snapshot` to the sidecar's
+/// other tasks.
 pub(super) async fn run(
     client: Client,
     config: SidecarConfig,
@@ -166,10 +170,11 @@ async fn read_objects(
     Ok(Objects { started_moment, started_instant, own_pod, pods: listed, set })
 }
 
-/// Returns `None` if this pod's StatefulSet does not exist, or if it is a bare pod without a cluster label.
+/// Determines how to list the server pods of `own_pod`'s cluster. Returns `None` if the pod's StatefulSet does not
+/// exist, or if the pod has neither a StatefulSet nor the label `dkron-ha.io/server-of`.
 async fn find_peer_selector(sets: &Api<StatefulSet>, own_pod: &Pod) -> kube::Result<Option<PeerSelector>> {
     let Some(owner) = desired::owning_set(own_pod) else {
-        // Only this label shows which bare pods belong to the same cluster.
+        // Without a StatefulSet, only the label `dkron-ha.io/server-of` shows which pods belong to the same cluster.
         let cluster = own_pod.metadata.labels.as_ref().and_then(|labels| labels.get(label::SERVER_OF));
         let selector = cluster.map(|cluster| Expression::Equal(label::SERVER_OF.into(), cluster.clone()).into());
         return Ok(selector.map(|selector| PeerSelector { set_name: None, selector }));

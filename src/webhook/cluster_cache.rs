@@ -19,8 +19,9 @@ use crate::injection::{ClusterLookup, KnownCluster, KnownClusters};
 pub struct ClusterCache(Store<StatefulSet>);
 
 impl ClusterCache {
-    /// Starts the watch, and waits for the initial list, so that a new replica gives the same responses as an old one.
-    /// The wait is limited to `sync_timeout`, because only agents that do not name their cluster need the list.
+    /// Starts watching the injected StatefulSets, and waits for the initial list, so that a new webhook replica gives
+    /// the same responses as an old one. The wait is limited to `sync_timeout`, because the list is only needed to
+    /// admit dkron agents that do not name their cluster.
     ///
     /// Must be called inside a Tokio runtime.
     pub async fn start(client: Client, sync_timeout: Duration) -> Self {

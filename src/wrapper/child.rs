@@ -23,7 +23,8 @@ pub struct StartError {
     source: io::Error,
 }
 
-/// The executable was located just before the start, so `NotFound` most likely refers to its interpreter.
+/// Returns a hint to append to the error message if starting the program failed with `NotFound`. The executable was
+/// located just before the start, so the missing file is most likely its interpreter.
 fn interpreter_hint(source: &io::Error) -> &'static str {
     if source.kind() == io::ErrorKind::NotFound { "; check that its interpreter exists in the image" } else { "" }
 }
@@ -79,8 +80,9 @@ pub fn send_signal(pid: Pid, signal: Signal) {
 /// Reaps exited processes. If `child` is among them, clears it and returns its exit status. Every other process is
 /// counted in `orphans_reaped`.
 ///
-/// Reaping stops early at a subcommand that `dkron_cli` is waiting for, because `waitid` keeps returning that process.
-/// The caller must call this function again once the subcommand has been reaped.
+/// Reaping stops early at an exited dkron subcommand that the `dkron_cli` module started and will reap itself, because
+/// `waitid` keeps returning that process until then. The caller must call this function again once the subcommand has
+/// been reaped.
 pub fn reap(child: &mut Option<Pid>, orphans_reaped: &mut u64) -> Option<Exit> {
     let mut child_exit = None;
     let subcommands = RUNNING_PIDS.lock().unwrap_or_else(PoisonError::into_inner);

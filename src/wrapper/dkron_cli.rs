@@ -12,16 +12,18 @@ use rustix::process::Pid;
 
 use super::exit::Exit;
 
-/// Slightly longer than the 10 s after which dkron itself gives up on a connection.
+/// A subcommand is killed after this time, which is slightly longer than the 10 s after which dkron itself gives up on
+/// a connection.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(11);
 
 /// How often to check whether a subcommand has exited. A subcommand takes about 100 ms.
 const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Longer output is truncated. `raft list-peers` prints about 100 bytes per server.
+/// A subcommand's output is truncated to this many bytes. `raft list-peers` prints about 100 bytes per server.
 const MAX_OUTPUT_SIZE: u64 = 64 * 1024;
 
-/// Variables with this prefix configure `dkron agent`. The subcommands do not need them, and some fail because of them.
+/// Environment variables with this prefix are not passed to subcommands. They configure `dkron agent`, and make some
+/// other subcommands fail.
 const AGENT_ENV_PREFIX: &str = "DKRON_";
 
 /// The subcommands that [`run`] is waiting for. The main loop must not reap them, or their exit status would be lost.
@@ -52,7 +54,8 @@ pub fn run(program: &Path, args: &[&str]) -> io::Result<Output> {
     drop(running_pids);
 
     let deadline = Instant::now() + COMMAND_TIMEOUT;
-    // The output of these subcommands fits into a pipe buffer, so they can exit before it is read.
+    // Wait for the exit before reading the output. That cannot deadlock, because the output of these subcommands fits
+    // into a pipe buffer.
     let status = loop {
         match child.try_wait() {
             Ok(None) if Instant::now() < deadline => thread::sleep(EXIT_POLL_INTERVAL),

@@ -18,13 +18,15 @@ const CURRENT_EXE: &str = "/proc/self/exe";
 pub fn install(destination: &Path) -> io::Result<()> {
     let name = destination.file_name().ok_or_else(|| io::Error::other("the path has no file name"))?;
     let parent = destination.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    // The dkron container may run as another user, who must be able to enter the new directories.
+    // Clear the umask so that new directories get mode 0755. The dkron container may run as another user, who must be
+    // able to enter them.
     umask(Mode::empty());
     DirBuilder::new().recursive(true).mode(0o755).create(parent)?;
-    // In a container the PID is always 1, so a retry reuses the name that a killed attempt left behind.
+    // In a container the PID is always 1, so a retry reuses the temporary file name of an attempt that was killed, and
+    // leaves no extra file behind.
     let temp_path = parent.join(format!(".{}.{}.tmp", name.display(), std::process::id()));
     let copy = || {
-        // An existing file could be a link, which the copy would write through.
+        // Remove any file at the temporary path first. It could be a link, which the copy would write through.
         drop(fs::remove_file(&temp_path));
         fs::copy(CURRENT_EXE, &temp_path)?;
         fs::set_permissions(&temp_path, Permissions::from_mode(0o555))?;

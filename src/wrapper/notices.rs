@@ -6,10 +6,11 @@ use std::time::Duration;
 use super::state_machine::{Reason, RestartCause, StartMode};
 use crate::common::protocol::notices::{AsEvent, NoticeKind};
 
-/// Every start waits a few seconds for the other servers, so only a wait this long is reported.
+/// A wait for the other servers becomes an Event only after this long, because every start waits a few seconds.
 const SERVER_WAIT_EVENT_DELAY: Duration = Duration::from_secs(30);
 
-/// Serf releases the node name of a dead process by itself after 35 to 60 s, so only a wait this long is reported.
+/// A wait for Serf to release this server's node name becomes an Event only after this long, because Serf releases the
+/// name of a dead process by itself after 35 to 60 s.
 const NAME_WAIT_EVENT_DELAY: Duration = Duration::from_secs(90);
 
 /// Returns the kind of Event to publish for `reason`, or `None` if the log line is enough.

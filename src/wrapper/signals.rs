@@ -9,8 +9,8 @@ use signal_hook::iterator::SignalsInfo;
 use signal_hook::iterator::exfiltrator::WithOrigin;
 use signal_hook::low_level::siginfo::{Cause, Origin};
 
-/// SIGKILL and SIGSTOP cannot be caught. The others report a fault in the wrapper, which would repeat forever if the
-/// handler returned.
+/// The signals for which no handler is installed. SIGKILL and SIGSTOP cannot be caught. The others report a fault in
+/// the wrapper, which would repeat forever if a handler returned.
 const UNHANDLED_SIGNALS: [Signal; 6] =
     [Signal::KILL, Signal::STOP, Signal::ILL, Signal::BUS, Signal::FPE, Signal::SEGV];
 
@@ -43,8 +43,8 @@ pub fn listen(on_signal: impl Fn(CaughtSignal) + Send + 'static) -> io::Result<(
     // Real-time signals (32 and up) are not caught: there is no safe API to forward them, and dkron does not use them.
     let handled = (1..32).filter_map(Signal::from_named_raw).filter(|signal| !UNHANDLED_SIGNALS.contains(signal));
     let mut signals = SignalsInfo::<WithOrigin>::new(handled.map(Signal::as_raw))?;
-    // Clear the mask instead of restoring the inherited one. Threads and children inherit it in turn, so a SIGTERM that
-    // the parent process left blocked would never reach the wrapper or dkron.
+    // Clear the signal mask instead of restoring the inherited one. Threads and children inherit the mask in turn, so a
+    // SIGTERM that the parent process left blocked would never reach the wrapper or dkron.
     SigSet::empty().thread_set_mask()?;
 
     let own_pid = getpid();
@@ -68,9 +68,11 @@ fn classify(origin: &Origin, own_pid: Pid) -> Option<CaughtSignal> {
         // The wrapper caused the signal itself, such as SIGPIPE by writing to a closed pipe, or SIGABRT by aborting.
         Cause::Sent(_) if origin.process.is_some_and(|sender| sender.pid == own_pid.as_raw_pid()) => None,
         Cause::Kernel if TERMINAL_SIGNALS.contains(&signal) => Some(CaughtSignal::FromTerminal(signal)),
-        // The remaining signal from the kernel is SIGHUP, which it sends only to the session leader.
+        // Forward a signal from another process, and SIGHUP from the kernel. The kernel sends SIGHUP only to the
+        // session leader, so dkron has not received it.
         Cause::Sent(_) | Cause::Kernel => Some(CaughtSignal::ForDkron(signal)),
-        // Causes for which `signal_hook` has no name, such as a trap, a forbidden system call or a timer.
+        // Ignore a signal whose cause `signal_hook` has no name for, such as a trap, a forbidden system call or a
+        // timer.
         _ => None,
     }
 }
@@ -78,7 +80,7 @@ fn classify(origin: &Origin, own_pid: Pid) -> Option<CaughtSignal> {
 /// Suspends the wrapper if `signal` suspends its process group, so that an interactive shell sees the job stop.
 pub fn suspend_with_group(signal: Signal) {
     if SUSPEND_SIGNALS.contains(&signal) {
-        // This has no effect on PID 1, which has no shell as its parent anyway.
+        // SIGSTOP has no effect if the wrapper is PID 1, but then its parent is not a shell anyway.
         let _ = rustix::process::kill_process(getpid(), Signal::STOP);
     }
 }

@@ -1,10 +1,11 @@
 //! Spawns background threads. Every instantiation of the generic `Builder::spawn` adds a few kilobytes to the binary,
-//! so callers pass a boxed closure to a single one.
+//! so callers pass a boxed closure to one non-generic function.
 
 use std::io;
 use std::thread::Builder;
 
-/// Leaves room for the C library's DNS resolver, which keeps responses on the stack. Untouched pages use no memory.
+/// The stack size of each background thread. It leaves room for the C library's DNS resolver, which keeps responses on
+/// the stack. Untouched pages use no memory.
 const STACK_SIZE: usize = 256 * 1024;
 
 pub fn spawn_detached(name: &str, work: Box<dyn FnOnce() + Send>) -> io::Result<()> {

@@ -1,7 +1,8 @@
-//! Everything that users of a release depend on still exists, and the data that it stored can still be read.
+//! Checks that everything that users of a release depend on still exists, and the data that it stored can still be
+//! read.
 //!
-//! `tests/fixtures/releases/7f75ea3` was recorded from that commit, which has all the interfaces of the earlier release 43cc76b.
-//! Its files must never be edited to make a test pass. `README.md` explains how they were made.
+//! `tests/fixtures/releases/7f75ea3` was recorded from that commit, which has all the interfaces of the earlier release
+//! 43cc76b. Its files must never be edited to make a test pass. `README.md` explains how they were made.
 
 #![allow(clippy::expect_used, clippy::panic, reason = "test helpers fail by panicking")]
 
@@ -31,7 +32,7 @@ fn read(file: impl AsRef<Path>) -> String {
     fs::read_to_string(&file).unwrap_or_else(|error| panic!("{}: {error}", file.as_ref().display()))
 }
 
-/// The lines of a recorded list.
+/// The lines of the file `list` that was recorded from the release, such as `metrics.txt`.
 fn released(list: &str) -> Vec<String> {
     let lines: Vec<_> = read(recorded(list)).lines().map(str::to_owned).collect();
     assert!(!lines.is_empty(), "{list} is empty");
@@ -79,7 +80,8 @@ fn annotations_that_users_set() {
 fn metrics() {
     let pages = [expositions::webhook(), expositions::sidecar(), expositions::wrapper()];
     let names = pages.iter().flat_map(|page| expositions::names(page));
-    // The manual lists a histogram without the suffixes of its series.
+    // Strip `_bucket`, because the recorded names come from the release's documentation, which lists a histogram
+    // without the suffixes of its series.
     assert_nothing_removed("metrics.txt", names.map(|name| name.trim_end_matches("_bucket").to_owned()));
 }
 
@@ -101,7 +103,8 @@ fn module_names_in_log_directives() {
     }
 }
 
-/// The programs cannot list these, so the test only shows that none was renamed or removed. Other suites test what they do.
+/// The binaries cannot list their labels, environment variables, routes, object names and Event reasons. So this test
+/// only checks that each released name is still a string literal in the source. Other suites test their behaviour.
 #[test]
 fn labels_variables_routes_object_names_and_event_reasons() {
     let strings = || source::modules(&Build::current().checkout).into_iter().flat_map(|module| module.strings);

@@ -36,7 +36,7 @@ impl Build {
         String::from_utf8(output.stdout).expect("UTF-8")
     }
 
-    /// Every command and flag, with each flag's variable and allowed values, as `--help` shows them.
+    /// Every command and flag, with each flag's environment variable and allowed values, as `--help` shows them.
     pub fn command_line(&self) -> BTreeSet<String> {
         let mut found = BTreeSet::new();
         let mut pending = vec!["dkron-ha".to_owned()];
@@ -175,7 +175,7 @@ fn serve(listener: &TcpListener, status: u16) {
             let length = body.len();
             let _ =
                 write!(&stream, "HTTP/1.1 {status} \r\nConnection: close\r\nContent-Length: {length}\r\n\r\n{body}");
-            // Closing with an unread request body would reset the connection.
+            // Read the rest of the request, because closing with an unread body would reset the connection.
             lines.for_each(drop);
         });
     }

@@ -27,7 +27,7 @@ fn record() {
 fn record_source(release: &Build) {
     let modules = source::modules(&release.checkout);
     let names = modules.iter().find(|module| module.name == "crate::contract").expect("the module of shared names");
-    // Doc comments are string literals too, and start with a space.
+    // Skip strings that contain a space. That excludes doc comments, which are parsed as string literals too.
     write_list("names.txt", names.strings.iter().filter(|name| !name.is_empty() && !name.contains(' ')));
     let contract = read(release.checkout.join("src/contract.rs"));
     write_list("ports.txt", contract.lines().filter_map(|line| line.split_once(": u16 = ")?.1.strip_suffix(';')));
@@ -38,7 +38,9 @@ fn record_source(release: &Build) {
     );
 }
 
-/// The release's own tests checked its annotations, metrics, wrapper Events and JSON examples against its programs.
+/// Records the release's annotations, metrics, Event reasons and JSON examples from its documentation. That source is
+/// reliable, because the release's own tests checked the annotations, metrics, wrapper Events and JSON examples there
+/// against its binaries.
 fn record_manual(release: &Build) {
     let page = |name: &str| read(release.checkout.join("docs").join(name));
     let (reference, wrapper, operations) = (page("reference.md"), page("wrapper.md"), page("operations.md"));

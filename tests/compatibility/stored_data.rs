@@ -1,4 +1,5 @@
-//! Files, annotations and Secrets that the release wrote are read completely, and are written back in a form that it can read.
+//! Checks that the current build completely reads the files, annotations and Secrets that the recorded release wrote,
+//! and writes them back in a form that the release can read.
 
 use std::fs;
 use std::sync::Arc;
@@ -25,7 +26,7 @@ fn json_file(name: &str) -> Value {
     serde_json::from_str(&read(recorded(name))).expect("JSON")
 }
 
-/// Later releases may add fields, but must not change or drop any.
+/// Asserts that the JSON form of `after` has every field of `before`, with the same value. It may have more fields.
 #[track_caller]
 fn assert_keeps(before: &Value, after: &impl Serialize) {
     let difference = json_patch::diff(before, &serde_json::to_value(after).expect("JSON"));

@@ -88,7 +88,8 @@ fn the_chart_schema_covers_every_value_and_every_setting() {
     assert!(schema_keys.remove("global"), "the schema must allow global, which Helm itself adds");
     assert_eq!(schema_keys, values);
 
-    // The chart configures the image through separate values, not under `settings`.
+    // Leave out the image options, because the chart configures the image through separate values, not under
+    // `settings`.
     let pod_options = TABLE.iter().map(|option| option.name).filter(|name| !name.starts_with("image"));
     let ports = ["webhook-port", "admin-port", "wrapper-port", "label-port"];
     let settings: BTreeSet<_> = pod_options.chain(ports).map(str::to_owned).collect();

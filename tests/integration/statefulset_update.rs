@@ -89,7 +89,8 @@ fn creation_injects_only_what_cannot_be_added_to_pods_later() {
     assert_eq!(template["spec"]["serviceAccountName"], "dkron-ha-server");
     assert_eq!(template["spec"]["automountServiceAccountToken"], false);
     assert_eq!(template["spec"]["terminationGracePeriodSeconds"], 300);
-    // Containers and volumes are injected into the pods instead, so that upgrading dkron-ha does not start a rollout.
+    // The template's containers must be unchanged. The webhook adds containers and volumes to the pods, not to the
+    // template, so that upgrading dkron-ha does not start a rollout.
     assert_eq!(template["spec"]["containers"], uninjected_set()["spec"]["template"]["spec"]["containers"]);
 }
 
@@ -164,7 +165,8 @@ fn a_preexisting_stateful_set_is_injected_only_when_its_template_changes() {
 
 #[test]
 fn a_pod_of_an_uninjected_stateful_set_is_never_rejected() {
-    // A bare pod would be rejected for the misspelled annotation, the second dkron container or the volume's name.
+    // This pod has three faults, each of which would get a pod without a StatefulSet rejected: a misspelled annotation,
+    // a second dkron container, and a volume named `dkron-ha`.
     let dkron = json!({"name": "a", "image": "dkron/dkron", "args": ["agent", "--server"]});
     let mut second = dkron.clone();
     second["name"] = json!("b");
@@ -232,8 +234,9 @@ fn a_stateful_set_of_agents_gets_the_agent_service_account_and_no_server_changes
     assert_eq!(admit(&engine(), &set, Some(&stored)).object, stored);
 }
 
-/// Returns `set` as the first release (43cc76b) would have injected it. That release always assigned the role's
-/// ServiceAccount, and treated every StatefulSet of servers as a complete cluster.
+/// Returns `set` as the first release (43cc76b) would have injected it. That release always assigned the ServiceAccount
+/// `dkron-ha-server` or `dkron-ha-agent`, and assumed that a StatefulSet of servers contains all servers of its
+/// cluster.
 fn injected_by_first_release(set: &Value, is_server: bool) -> Value {
     let mut stored = set.clone();
     stored["metadata"]["labels"] = json!({"dkron-ha.io/injected": "true"});
@@ -255,7 +258,8 @@ fn injected_by_first_release(set: &Value, is_server: bool) -> Value {
     stored
 }
 
-/// If these were new objects, the current rules would skip them, reject them or inject them differently.
+/// Reapplies StatefulSets that the first release injected, but that the current rules would skip, reject or inject
+/// differently if they were new. Their pod templates must not change.
 #[test]
 fn newer_rules_neither_reject_nor_restart_what_the_first_release_injected() {
     let set_with = |args: Value, labels: Value| {

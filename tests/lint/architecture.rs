@@ -12,13 +12,13 @@ use std::path::Path;
 
 use source::{Module, is_within};
 
-/// A top-level module, and the others that it may use. Every module may use `common`.
+/// A top-level module of the crate, and the other top-level modules that it may use. Every module may use `common`.
 struct Part {
     name: &'static str,
     may_use: &'static [&'static str],
 }
 
-/// A part may only use parts further down.
+/// All top-level modules of the crate. Each may only use modules that come later in this list.
 const PARTS: [Part; 10] = [
     Part { name: "cli", may_use: &["webhook", "controller", "sidecar", "injection", "pki", "job_backup", "install"] },
     Part { name: "controller", may_use: &["injection", "job_backup", "install"] },
@@ -54,7 +54,7 @@ const PURE: &[&str] = &[
     "wrapper::state_machine",
 ];
 
-/// Modules that do no I/O themselves, but share types with neighbours that do.
+/// Modules that must do no I/O themselves. Unlike those in `PURE`, they may share types with modules that do I/O.
 const WITHOUT_IO: &[&str] = &[
     "wrapper::command",
     "wrapper::config::format",
@@ -80,7 +80,8 @@ const IO: &[&str] = &[
 
 const IO_CRATES: &[&str] = &["axum", "hyper", "kube", "nix", "rustix", "rustls", "signal_hook", "tokio", "ureq"];
 
-/// An advisory against one of these must never force users to restart dkron.
+/// Crates that the wrapper must not use. Updating the wrapper restarts dkron, and a security advisory against one of
+/// these crates must never force users to do that.
 const NOT_IN_PID_1: &[&str] =
     &["axum", "clap", "hyper", "k8s_openapi", "kube", "reqwest", "rustls", "tokio", "tracing"];
 
@@ -109,7 +110,8 @@ fn is_in(path: &str, modules: &[&str]) -> bool {
     modules.iter().any(|module| is_within(path, &format!("crate::{module}")))
 }
 
-/// Whether `path` starts with one of these crates, or a companion of it such as `tokio_rustls`.
+/// Whether `path` starts with one of `crates`, or with a crate whose name extends one of them, as `tokio_rustls`
+/// extends `tokio`.
 fn is_from(path: &str, crates: &[&str]) -> bool {
     crates.iter().any(|name| is_within(path, name) || path.starts_with(&format!("{name}_")))
 }
@@ -182,7 +184,8 @@ fn files_have_no_import_cycles() {
         let is_unrelated = |other: &&str| !is_within(&module.name, other) && !is_within(other, &module.name);
         imports.insert(&module.name, module.references.iter().filter_map(file_of).filter(is_unrelated).collect());
     }
-    // A file that imports none of the remaining files, or that none of them imports, is on no cycle.
+    // Repeatedly drop the files that cannot be on a cycle: those that import none of the remaining files, and those
+    // that none of the remaining files imports.
     loop {
         let remaining = imports.clone();
         imports.retain(|name, used| {

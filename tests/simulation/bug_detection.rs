@@ -32,7 +32,8 @@ pub fn check_all() -> Result<(), String> {
     }
 }
 
-/// Runs extreme schedules with `bug`. If `operations` are given, they replace the random ones.
+/// Runs schedules of `Profile::Extreme` with `bug` in every wrapper. If `operations` are given, they replace the random
+/// ones.
 fn measure(bug: Bug, operations: Option<&[TimedOperation]>) -> Statistics {
     Statistics::collect(0..SCHEDULES_PER_BUG, |seed| {
         let mut schedule = Schedule::new(seed, Profile::Extreme, bug);

@@ -62,7 +62,7 @@ impl Interceptor {
         Self { bug, wrapper_started_at, controls_shutdown: false }
     }
 
-    /// Corrupts what the wrapper finds at startup.
+    /// Corrupts the Raft state and the marker file (`dkron-ha.json`) that the wrapper finds on its disk at startup.
     pub fn corrupt_settings(&self, local: &mut LocalServer) {
         if matches!(self.bug, Bug::IgnoresOwnDisk | Bug::IgnoresAllDisks) {
             local.disk = DiskState::Empty;
@@ -80,7 +80,7 @@ impl Interceptor {
         }
         match input {
             Input::PeerPolled { pod, results, .. } => self.corrupt_peer_poll(world, slot, pod, results),
-            // The wrapper recognises a stalled bootstrap by its empty Raft configuration.
+            // The wrapper recognises a stalled bootstrap by its empty Raft configuration, so hide that behind an error.
             Input::RaftListed(_, outcome)
                 if self.bug == Bug::IgnoresStalledBootstrap
                     && outcome.as_ref().is_ok_and(|configuration| configuration.servers.is_empty()) =>
@@ -154,7 +154,7 @@ impl Interceptor {
         for action in &mut actions {
             match (self.bug, &*action) {
                 (Bug::LeavesWithoutRemovePeer, Action::RemovePeer { id, .. }) if *id == own_name && is_stopping => {
-                    // The simulation ignores the replacement action.
+                    // Suppress the removal by replacing it with `KillPlugins`, an action that the simulation ignores.
                     *action = Action::KillPlugins;
                     world.enqueue(5, Event::FakeRemoval { slot: slot as u8 });
                 }
@@ -163,7 +163,7 @@ impl Interceptor {
                         *action = Action::RemovePeer { leader: rpc_addr(ip), id: own_name.clone() };
                     }
                 }
-                // This affects about one in seven requests.
+                // Remove a running peer on about one in seven requests for the Raft configuration.
                 (Bug::RemovesRunningPeer, Action::ListRaft(address)) if world.now.is_multiple_of(7) => {
                     let is_running_peer = |peer: &Slot| *peer != slot && world.dkron[*peer].is_some();
                     if let Some(peer) = World::slots(set_of(slot)).find(is_running_peer) {

@@ -58,7 +58,7 @@ fn use_dkron_3_with_slow_reconcile(schedule: &mut Schedule) {
     use_slow_reconcile(schedule);
 }
 
-/// Returns the percentage of bootstraps that stall if three servers start `start_gap` apart.
+/// Returns the percentage of bootstraps that stall, and so form no cluster, if three servers start `start_gap` apart.
 fn stall_percentage(start_gap: u64) -> u64 {
     let stalls = |seed: &u64| {
         let mut cluster = PlainCluster::new(*seed, 3, default_settings);
@@ -173,7 +173,8 @@ fn sigterm_without_a_leave_blocks_the_serf_name() {
     );
 }
 
-/// Returns the percentage of killed followers that become zombies if they restart at a new address after `downtime`.
+/// Returns the percentage of killed followers that become zombies if they restart at a new address after `downtime`. A
+/// zombie is a dkron that keeps running after its Serf has lost a name conflict and shut down.
 fn zombie_percentage(downtime: u64) -> u64 {
     let becomes_zombie = |seed: &u64| {
         let mut cluster = PlainCluster::bootstrapped(*seed, 3, default_settings);
@@ -301,7 +302,7 @@ fn bootstraps_with_a_moved_voter_split_only_if_dkron_3_finds_another_pod() {
         let mut cluster = PlainCluster::new(seed, 3, configure);
         cluster.advance(6_000);
         cluster.start_in_order();
-        // After this, all servers know each other, but none has handled its join events yet.
+        // After these 60 ms, all servers know each other, but none has handled its Serf join events yet.
         cluster.advance(60);
         let other_pod_ip = cluster.pod_ip(1);
         let process = cluster.world.dkron[2].as_mut().expect("dkron is running");

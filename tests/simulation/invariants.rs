@@ -12,12 +12,13 @@ use crate::kubernetes::PodKind;
 use crate::names::{MAX_REPLICAS, SLOT_COUNT, Slot, bit, ordinal_of, set_of, slot_of};
 use crate::world::World;
 
-/// A cluster that has not settled this long after the failures ended counts as needing manual recovery.
+/// A cluster that has not reached its desired state (see `World::is_settled`) this long after the failures ended counts
+/// as needing manual recovery.
 const RECOVERY_TIMEOUT: u64 = 180_000;
 /// The recovery timeout if dkron's leader reconciles its voters only once a minute. Each server of a rolling restart
 /// then has to wait for the next reconcile.
 const SLOW_RECOVERY_TIMEOUT: u64 = 540_000;
-/// A cluster has recovered once it has stayed settled for this long.
+/// A cluster has recovered once it has stayed in its desired state (see `World::is_settled`) for this long.
 const MIN_SETTLED_TIME: u64 = 2_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -147,9 +148,9 @@ impl World {
             return;
         }
         self.settled_since = None;
-        // Two kinds of waiting restart the timeout. A server that delays its shutdown to preserve quorum may use its
-        // whole grace period, and Kubernetes only then creates the pods that wait for it. And nothing can recover while
-        // a deleted StatefulSet has not been recreated.
+        // Restart the recovery timeout while the cluster has a valid reason to wait. One reason is a server that delays
+        // its shutdown to preserve quorum: it may use its whole grace period, and Kubernetes only then creates the pods
+        // that wait for it. The other is a deleted StatefulSet, which cannot recover until it is recreated.
         let delays_shutdown = |slot: Slot| {
             let wrapper = self.wrappers[slot].as_ref();
             wrapper.is_some_and(|wrapper| wrapper.machine.state(node_clock(slot, now)).phase == Phase::Holding)
@@ -175,7 +176,8 @@ impl World {
         let reports: Vec<String> = (0..SLOT_COUNT).filter_map(describe).collect();
         self.trace(|| reports.join("\n          "));
         let has_code = reports.iter().any(|report| report.contains("DKHA-"));
-        // The first release is exempt, because it reports problems only in its log.
+        // A run with a wrapper of the first release need not show a `DKHA-` code, because that release reports problems
+        // only in its log.
         let runs_first_release = self.pods.iter().flatten().any(|pod| pod.kind == PodKind::FirstRelease);
         if !has_code && !runs_first_release {
             self.record_violation(ViolationKind::SilentFailure, || reports.join("; "));
@@ -207,7 +209,8 @@ impl World {
         }
         let Some(leader) = leader else { return false };
         let voters = self.volumes[leader].log.voters;
-        // The leader is exempt, because it never updates its own address in the Raft configuration.
+        // Every voter but the leader must be in the Raft configuration with its current address. The leader never
+        // updates its own address there.
         let has_current_ip = |ordinal: usize| {
             let current_ip = self.pods[slot_of(set, ordinal)].as_ref().map(|pod| pod.ip);
             ordinal == ordinal_of(leader) || current_ip == Some(voters.ips[ordinal])

@@ -79,7 +79,7 @@ pub struct Names {
     pub hosts: Vec<Name>,
     /// The `IP:PORT` of gRPC and Raft, indexed by [`Ip`].
     pub rpc_addrs: Vec<Name>,
-    /// Indexed by StatefulSet.
+    /// The namespace of each StatefulSet.
     pub namespaces: [Name; 2],
     /// The cluster name, which is the same for both StatefulSets.
     pub cluster: Name,

@@ -13,7 +13,7 @@ pub struct Network {
     owners: [u8; ADDRESS_COUNT],
     free: VecDeque<Ip>,
     ever_used: [bool; ADDRESS_COUNT],
-    /// Assign the most recently released address first, instead of last.
+    /// Whether a new pod gets the most recently released address. Otherwise that address is the last to be reused.
     reuse_ips: bool,
     /// For each slot, the slots that it cannot reach.
     pub unreachable: [Mask; SLOT_COUNT],

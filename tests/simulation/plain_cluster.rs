@@ -32,7 +32,7 @@ impl PlainCluster {
         let sets = [StatefulSet::new(size, 0, false, 0), StatefulSet::new(0, 0, false, 0)];
         let mut world = World::new(seed, schedule.params.clone(), sets, 0);
         world.start(false);
-        // This keeps the StatefulSet controller from creating or deleting pods.
+        // Marking the StatefulSet as orphaned keeps its controller from creating or deleting pods.
         world.sets[MAIN_SET].orphaned = true;
         let mut cluster = Self { world, size, schedule };
         (0..size).for_each(|slot| cluster.add_pod(slot));

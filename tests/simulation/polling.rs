@@ -92,13 +92,14 @@ impl World {
             _ if self.network.is_wrapper_port_blocked(from, target) => Reply::NoResponse,
             Some(wrapper) => {
                 let mut state = wrapper.machine.state(node_clock(target, self.now));
-                // `OtherProtocol` pods run the current code. Their version is faked by changing it whenever exactly one
-                // side is such a pod, so that two of them still understand each other.
+                // `OtherProtocol` pods run the current code, so their protocol version has to be faked. The version in
+                // the response is changed only if exactly one side is such a pod, so that two of them still understand
+                // each other.
                 let uses_other_protocol = |slot: Slot| self.is_pod_kind(slot, PodKind::OtherProtocol);
                 state.protocol += u32::from(uses_other_protocol(target) != uses_other_protocol(from));
                 let is_incompatible = state.protocol != PROTOCOL_VERSION;
-                // Knowing who polled it only matters to a wrapper that is waiting to start dkron. The first release
-                // does not identify itself in its polls.
+                // Tell the polled wrapper which peer polled it. That only matters to a wrapper that is waiting to start
+                // dkron. The first release does not identify itself in its polls.
                 if state.phase == Phase::Waiting && is_same_set && !self.is_pod_kind(from, PodKind::FirstRelease) {
                     self.send_input(target, 1, Input::PolledBy(self.names.nodes[ordinal_of(from)].clone()));
                 }

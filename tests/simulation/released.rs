@@ -51,8 +51,8 @@ fn to_old_view(view: DkronView) -> old::DkronView {
     old::DkronView { leader: via_json(&view.leader), leads: view.is_leader, members: via_json(&view.members) }
 }
 
-/// Converts a peer's state. If the peer runs the first release, its original state is in `version`: see
-/// [`Released::state`].
+/// Converts a peer's state to the format of the first release. If the peer runs that release itself, its original state
+/// is read from the field `version`, where [`Released::state`] has stored it as JSON.
 fn to_old_state(state: &WrapperState) -> old::State {
     serde_json::from_str(&state.version).unwrap_or_else(|_| via_json(state))
 }
@@ -68,7 +68,7 @@ fn to_old_version(version: DkronVersion) -> old::Generation {
 
 fn to_old_input(input: Input) -> old::Input {
     match input {
-        // The first release has no equivalent of the last three inputs.
+        // The first release has no equivalent of `PolledBy`, `Probed` and `LogPositions`, so it gets a tick instead.
         Input::Tick | Input::PolledBy(_) | Input::Probed { .. } | Input::LogPositions(_) => old::Input::Tick,
         Input::Stop => old::Input::Stop,
         Input::PeerPolled { pod, started_at, results } => {

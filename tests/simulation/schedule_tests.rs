@@ -12,7 +12,8 @@ use crate::statistics::Statistics;
 
 /// The number of schedules if `DKRON_HA_SCHEDULES` is not set. They take about ten seconds without optimisation.
 const DEFAULT_SCHEDULE_COUNT: u64 = 300;
-/// The number of schedules that the violation limits refer to. The means of smaller samples are too noisy to check.
+/// The limits on violations are counts per this many schedules. It is also the smallest run in which the mean time
+/// without a leader is checked, because the means of smaller samples are too noisy.
 const SAMPLE_SIZE: u64 = 10_000;
 /// The limit on the mean leaderless time of ordinary schedules with dkron 4.
 const MAX_LEADERLESS_SECONDS_DKRON_4: f64 = 12.1;

@@ -22,7 +22,7 @@ pub struct Statistics {
     pub leaderless_dkron_4: LeaderlessTimes,
     pub leaderless_dkron_3: LeaderlessTimes,
     pub coverage: Coverage,
-    /// The total over all schedules.
+    /// The simulated time of all schedules together.
     pub simulated_time: u64,
 }
 

@@ -47,7 +47,7 @@ pub fn wrapper() -> String {
     })
 }
 
-/// The metric names of a page, as a query spells them.
+/// The names of the metrics on a `/metrics` page, as they are written in a Prometheus query.
 pub fn names(page: &str) -> impl Iterator<Item = &str> {
     page.lines().filter(|line| !line.starts_with('#')).filter_map(|line| line.split([' ', '{']).next())
 }

@@ -35,7 +35,7 @@ pub fn first_row(page: &str, marker: &str) -> Result<usize> {
 /// The cells of the marked table, without its header.
 pub fn table(page: &str, marker: &str) -> Result<Vec<Vec<String>>> {
     let cells = |row: &str| {
-        // A bar within a cell is escaped.
+        // A `|` within a cell is escaped as `\|`. Replace it with a placeholder while the row is split into cells.
         let row = row.replace("\\|", "\u{1}");
         row.trim_matches('|').split('|').map(|cell| cell.trim().replace('\u{1}', "|")).collect()
     };

@@ -11,12 +11,13 @@ use syn::{Attribute, Item, UseTree};
 /// One source file.
 #[derive(Default)]
 pub struct Module {
-    /// Such as `crate::controller::plan`.
+    /// The module's full path, such as `crate::controller::plan`.
     pub name: String,
-    /// Every path of two or more segments. Paths that start with `super` or `self` are resolved to start with `crate`.
+    /// Every path of two or more segments that the file refers to. Paths that start with `super` or `self` are resolved
+    /// to start with `crate`.
     pub references: BTreeSet<String>,
     pub strings: BTreeSet<String>,
-    /// The modules that it declares in files of their own.
+    /// The submodules that this module declares, and that have files of their own.
     children: Vec<String>,
 }
 
@@ -52,7 +53,7 @@ impl Module {
         module
     }
 
-    /// Whether it refers to `prefix` or anything below it.
+    /// Whether this module refers to the path `prefix` or to anything below it.
     pub fn uses(&self, prefix: &str) -> bool {
         self.references.iter().any(|path| is_within(path, prefix))
     }
@@ -84,7 +85,8 @@ impl Module {
         }
     }
 
-    /// syn does not parse the arguments of macros and attributes.
+    /// Collects the paths and string literals in raw tokens. This is needed for the arguments of macros and attributes,
+    /// which syn does not parse.
     fn add_tokens(&mut self, tokens: TokenStream) {
         let (mut path, mut colons) = (Vec::new(), 0);
         for token in tokens {
@@ -128,7 +130,7 @@ impl<'ast> Visit<'ast> for Module {
         visit::visit_path(self, path);
     }
 
-    /// The parser turns doc comments into string literals, which must not count as strings of the program.
+    /// Skips doc comments. The parser turns them into string literals, which must not count as strings of the program.
     fn visit_attribute(&mut self, attribute: &'ast Attribute) {
         if !attribute.path().is_ident("doc") {
             visit::visit_attribute(self, attribute);
@@ -143,6 +145,6 @@ impl<'ast> Visit<'ast> for Module {
         self.add_tokens(tokens.clone());
     }
 
-    /// `pub(in crate::…)` names a module without using it.
+    /// Skips visibilities such as `pub(in crate::…)`, which name a module without using it.
     fn visit_vis_restricted(&mut self, _: &'ast syn::VisRestricted) {}
 }

@@ -16,7 +16,7 @@ pub use proxy::PodProxy;
 
 use crate::cli::check::{ApiError, ApiResult};
 
-/// Longer than the API server's own timeout for admission webhooks.
+/// The timeout of a request to the API server. It is longer than the API server's own timeout for admission webhooks.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Returns the name from a kubectl-style argument: `dkron` for both `statefulset/dkron` and `dkron`.

@@ -14,7 +14,8 @@ use crate::cli::status::env_value;
 use crate::common::names::{env, label, port};
 use crate::job_backup::dkron::DkronTransport;
 
-/// Without this limit, the API server would wait 30 seconds for a pod on a dead node.
+/// The timeout of a request to a pod through the API server's pod proxy. Without it, the API server would wait 30
+/// seconds for a pod on a dead node.
 const POD_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// A client for one port of one pod.

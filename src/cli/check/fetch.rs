@@ -83,7 +83,8 @@ async fn check_before_install(client: &Client, install_namespace: &str) -> Vec<C
     vec![permissions, admission]
 }
 
-/// `webhook_configuration` is null if it could not be read.
+/// Checks the dkron-ha installation in `namespace`: its objects, `caBundle`, RBAC permissions and webhook pods.
+/// `webhook_configuration` is the `MutatingWebhookConfiguration`, or null if that could not be read.
 async fn check_installation(client: &Client, namespace: &str, webhook_configuration: &Value) -> Vec<CheckResult> {
     let deployment_path = format!("/apis/apps/v1/namespaces/{namespace}/deployments/{INSTALLATION}");
     let deployment = get(client, &deployment_path).await.unwrap_or_default();
@@ -106,7 +107,8 @@ async fn check_installation(client: &Client, namespace: &str, webhook_configurat
         return results;
     }
 
-    // The webhook's Role and ClusterRole are the only objects with this name that have rules.
+    // Collect the permissions that the webhook needs from its Role and `ClusterRole`. Other objects are also named
+    // `dkron-ha`, but they have no `rules` and so contribute nothing.
     let roles = objects.iter().filter(|object| object_name(object) == INSTALLATION);
     let permissions = roles.flat_map(installation::role_permissions);
     let user = format!("system:serviceaccount:{namespace}:{INSTALLATION}");
@@ -150,7 +152,8 @@ async fn check_opted_in_namespaces(client: &Client, install_namespace: &str) -> 
         Err(error) => CheckResult::unknown(description, error.clone()),
     }];
     if names.is_empty() {
-        // No namespace check will call the webhook, so test it with a dry run in `default`.
+        // No namespace is opted in, so no per-namespace check will exercise the webhook. Test it here instead, by
+        // creating a sample pod in the namespace `default` as a dry run.
         let dry_run = dry_run_create(client, "default", &namespace::sample_pod()).await;
         results.push(CheckResult::new(
             "the webhook responds to admission requests",
@@ -182,7 +185,8 @@ async fn check_namespace(client: &Client, name: &str, install_namespace: &str) -
         let mut existing_pods = list_items(&snapshot.injected_pods).into_iter().flatten();
         existing_pods.any(|existing| object_name(existing) == object_name(pod))
     };
-    // Dry-run one pod per StatefulSet, preferring one that is missing, because Kubernetes will create that one next.
+    // Test one pod per StatefulSet with a dry run. Prefer a pod that does not exist yet, because Kubernetes will create
+    // that one next.
     let pod_to_test = |set: &Value| {
         let mut pod = pods_for_workload(&with_stateful_set_kind(set)).into_iter().min_by_key(pod_exists)?;
         pod["metadata"]["ownerReferences"][0]["uid"] = set["metadata"]["uid"].clone();
@@ -204,8 +208,8 @@ async fn check_namespace(client: &Client, name: &str, install_namespace: &str) -
     results
 }
 
-/// Returns the objects that an installation with this webhook Deployment must have. A null `deployment` stands for the
-/// default flags.
+/// Returns the objects that an installation with this webhook Deployment must have. If `deployment` is null, the
+/// webhook is assumed to run with its default flags.
 fn required_objects(install_namespace: &str, deployment: &Value) -> Vec<Value> {
     let options = installation::minimal_options(install_namespace, deployment);
     install::installation_objects(&options).into_iter().map(|(_, object)| object).collect()
@@ -226,7 +230,7 @@ fn is_terminating(object: &Value) -> bool {
     !object["metadata"]["deletionTimestamp"].is_null()
 }
 
-/// Returns `""` for a cluster-scoped object.
+/// Returns the object's `metadata.namespace`, or `""` for a cluster-scoped object.
 fn namespace_of(object: &Value) -> &str {
     str_or_empty(&object["metadata"]["namespace"])
 }

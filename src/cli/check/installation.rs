@@ -16,15 +16,18 @@ use crate::install::{Certificates, GuardAction, InstallOptions};
 pub const FIX_REINSTALL: &str = "dkron-ha manifests | kubectl apply -f -  # add your usual flags, or use helm upgrade";
 pub const FIX_INSTALL_AS_ADMIN: &str = "install as a cluster administrator";
 
-/// The major and minor version from which `matchConditions` and admission policies are stable.
+/// The oldest supported Kubernetes version, as (major, minor). It is the first in which `matchConditions` and admission
+/// policies are stable.
 const MIN_KUBERNETES_VERSION: (u32, u32) = (1, 30);
 
 const SECONDS_PER_DAY: i64 = 86_400;
 
-/// The built-in CA renews a serving certificate when it has 2.3 days left, so a healthy one stays above this limit.
+/// `dkron-ha check` fails if the webhook's serving certificate has fewer days left than this. The built-in CA renews
+/// the certificate when it has 2.3 days left, so a healthy installation passes.
 const MIN_SERVING_CERTIFICATE_DAYS: i64 = 2;
 
-/// The built-in CA is replaced while it has at least a week left, so a healthy one stays above this limit.
+/// `dkron-ha check` fails if the CA certificate in `caBundle` has fewer days left than this. The built-in CA is
+/// replaced while it has at least a week left, so a healthy installation passes.
 const MIN_CA_DAYS: i64 = 6;
 
 /// Checks the response of the API server's `/version`.
@@ -90,7 +93,8 @@ pub fn check_ca_bundle(webhook_configuration: &Value, now: i64) -> CheckResult {
         let certificates = Pem::iter_from_buffer(&pem).map_while(Result::ok);
         certificates.filter_map(|pem| Some(pem.parse_x509().ok()?.validity().not_after.timestamp())).max()
     };
-    // `None` sorts first, so a single webhook without a certificate fails the check.
+    // Check the earliest expiry among the webhooks. A webhook without a certificate yields `None`, which `min` prefers
+    // to any date, so one such webhook fails the check.
     let expiry = array_items(&webhook_configuration["webhooks"]).map(latest_expiry).min().flatten();
     check_expiry("the webhook's caBundle", expiry, now, MIN_CA_DAYS)
 }

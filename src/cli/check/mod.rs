@@ -49,7 +49,8 @@ impl Fault {
     }
 }
 
-/// Ordered from best to worst, so the maximum is the overall outcome.
+/// The outcome of a check. The variants are ordered from best to worst, so the maximum over all checks is the overall
+/// outcome.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Outcome {
@@ -76,7 +77,8 @@ pub struct CheckResult {
 }
 
 impl CheckResult {
-    /// Consecutive equal faults, such as those of the pods of one workload, are reported once.
+    /// Builds a check's result from its `findings`. Consecutive equal faults, such as those of the pods of one
+    /// workload, are reported once.
     pub fn new(description: impl Into<String>, failure_summary: impl Into<String>, findings: Findings) -> Self {
         let mut result = Self {
             description: description.into(),
@@ -111,7 +113,8 @@ impl CheckResult {
 
 impl fmt::Display for CheckResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        /// As wide as the outcome column.
+        /// The indentation of a check's detail lines. It is as wide as the first column, which shows `ok`, `unknown` or
+        /// `FAILED`.
         const INDENT: &str = "         ";
         let (outcome, summary) = match self.outcome {
             Outcome::Ok => ("ok", &self.description),
@@ -124,7 +127,7 @@ impl fmt::Display for CheckResult {
         }
         for Fault { code, problem, fix, docs_url } in &self.faults {
             f.write_str(&wrap(&format!("{code}: {problem}"), INDENT))?;
-            // The fix is not wrapped, because it is often a command to copy.
+            // The suggested fix is not word-wrapped, because it is often a command to copy.
             writeln!(f, "{INDENT}fix:  {fix}")?;
             writeln!(f, "{INDENT}see:  {docs_url}")?;
         }

@@ -154,7 +154,8 @@ impl NamespaceSnapshot<'_> {
         Ok(faults)
     }
 
-    /// Finds the service accounts that are denied access to the backup Secret because jobs can read their token.
+    /// Returns a fault for each ServiceAccount that needs the job backup Secret but is denied access to it, because
+    /// dkron jobs can read that ServiceAccount's token.
     fn check_job_backup(&self) -> Findings {
         let fix = "set automountServiceAccountToken: false on those pods, or annotate the servers with \
                    dkron-ha.io/jobs-copy: none";
@@ -222,7 +223,7 @@ struct Grant<'a> {
     role: &'a str,
 }
 
-/// Skips objects that fail to deserialize.
+/// Deserializes each JSON object into a `T`, and skips those that fail to deserialize.
 fn deserialize_all<'a, T: DeserializeOwned>(objects: impl Iterator<Item = &'a Value>) -> Vec<T> {
     objects.flat_map(T::deserialize).collect()
 }
@@ -246,7 +247,7 @@ pub fn image_pull_faults<'a>(pods: impl Iterator<Item = &'a Value>) -> Vec<Fault
 }
 
 /// Builds a dkron agent pod for dry runs. It passes common admission policies and needs no special ServiceAccount. Its
-/// label makes the API server send it to the webhook even from a namespace that is not opted in.
+/// `dkron-ha.io/injected` label makes the API server send it to the webhook even from a namespace that is not opted in.
 pub fn sample_pod() -> Value {
     let Options { cpu_request, cpu_limit, memory_request, memory_limit, .. } = Options::builtin();
     let container = json!({
@@ -293,12 +294,15 @@ pub fn check_webhook_responds(response: ApiResult) -> Findings {
     }
 }
 
-/// Evaluates the dry run of a create request. Only the API server's message shows which admission step rejected it.
+/// Evaluates the dry run of a create request. If the object was rejected, the cause is inferred from the text of the
+/// API server's error message, because nothing else shows which admission step rejected it.
 pub fn check_dry_run(response: ApiResult) -> Findings {
-    // HTTP 409 means that the name is taken, which the API server only checks after admission has passed.
+    // HTTP 409 counts as success. It means that the name is taken, which the API server only checks after admission has
+    // passed.
     let Some(error) = response.err().filter(|error| error.status != 409) else { return Ok(Vec::new()) };
     let mentions = |phrases: &[&str]| phrases.iter().any(|phrase| error.message.contains(phrase));
-    // The user may not create the object, or the API server is unavailable. Neither says anything about admission.
+    // If the user lacks permission to create the object, or the API server is unavailable, the check's outcome is
+    // unknown: neither error shows whether the object would be admitted.
     if [0, 401, 429, 503, 504].contains(&error.status) || mentions(&["cannot create resource", "etcdserver"]) {
         return Err(error);
     }

@@ -2,8 +2,8 @@
 
 use serde_json::Value;
 
-/// A missing value at a path with one of these suffixes counts as an empty collection. Each entry that is added there
-/// is then a change of its own.
+/// Path suffixes at which the diff treats a missing value as an empty map or list. If such a collection is added, each
+/// of its entries is therefore reported as a separate change.
 const COLLECTION_PATHS: [&str; 8] =
     ["/metadata", "/labels", "/annotations", "/volumes", "/volumeMounts", "/env", "/initContainers", "/containers"];
 
@@ -42,8 +42,8 @@ fn collect_changes<'a>(path: String, old: &'a Value, new: &'a Value, changes: &m
     }
 }
 
-/// Returns an object's fields, or a list's items if all of them have a `name`. `None` means that the value is compared
-/// as a whole.
+/// Returns the children of `value` with their names: an object's fields, or a list's items if all of them have a
+/// `name`. Returns `None` for a value that the diff must compare as a whole.
 fn named_children<'a>(path: &str, value: &'a Value) -> Option<Vec<(&'a str, &'a Value)>> {
     match value {
         Value::Object(map) => Some(map.iter().map(|(name, value)| (name.as_str(), value)).collect()),

@@ -98,13 +98,16 @@ fn write_diffs(out: &mut impl Write, stats: &ConnectionStats<'_>, applied: &[App
 
 /// How to present one admitted object.
 enum Entry<'a> {
-    /// Show its changes. `similar_pods` is the number of later pods that refer to this entry.
+    /// Show the object's changes. `similar_pods` is the number of later pods from the same manifest document that refer
+    /// to this entry instead of showing their own changes.
     Detailed { record: &'a AdmissionRecord, similar_pods: usize },
-    /// Only refer to the first pod of the same document.
+    /// Do not show this pod's changes, and refer instead to `first_title`, the first pod from the same manifest
+    /// document.
     Similar { record: &'a AdmissionRecord, first_title: &'a str },
 }
 
-/// The pods of a workload differ only in their names, so only a document's first pod and rejected pods are detailed.
+/// Decides for each admitted object whether the report shows it in detail. The pods of a workload differ only in their
+/// names, so of the pods from one manifest document, only the first and any rejected ones are shown in detail.
 fn group_similar_pods(applied: &[AppliedDocument]) -> Vec<Entry<'_>> {
     let mut entries = Vec::new();
     for document in applied {

@@ -10,7 +10,8 @@ use super::changes::{Change, find_changes};
 pub(super) struct SummaryRule {
     /// The rule matches a change if `<path>=<new value>` contains one of these strings.
     patterns: &'static [&'static str],
-    /// The line to print, or `""` to print nothing. `{new}` and `{old}` refer to the first matching change.
+    /// The line to print, or `""` to print nothing. The placeholders `{new}` and `{old}` are filled in from the new and
+    /// old value of the first change that this rule matches.
     pub(super) template: &'static str,
 }
 
@@ -18,7 +19,8 @@ const fn rule(patterns: &'static [&'static str], template: &'static str) -> Summ
     SummaryRule { patterns, template }
 }
 
-/// The first matching rule wins, and lines are printed in this order. Each line must fit an 80-column terminal.
+/// The rules that turn an object's changes into summary lines. Each change belongs to the first rule that matches it,
+/// and the lines are printed in the order of the rules. Each line must fit an 80-column terminal.
 pub(super) const SUMMARY_RULES: [SummaryRule; 20] = [
     rule(&["/podManagementPolicy"], "podManagementPolicy {new}: all servers must be running to bootstrap"),
     rule(&["/serviceName"], "serviceName {new}: gives each server a stable DNS name"),
@@ -53,9 +55,11 @@ pub(super) const SUMMARY_RULES: [SummaryRule; 20] = [
         &["/labels/", "/annotations/dkron-ha.io/initial-cluster-size"],
         "labels and annotations: record the cluster's name and initial size",
     ),
-    // The remaining annotations only record what was injected and which settings are frozen.
+    // Print nothing for other annotations. They only record what was injected, and the settings that must keep their
+    // values from the time of injection.
     rule(&["/annotations/"], ""),
-    // Volumes and mounts only support other changes: they hold the wrapper, or remove a token mount.
+    // Print nothing for volumes and mounts. Those changes only support others: they provide the wrapper binary, or
+    // remove the mount of a ServiceAccount token.
     rule(&["/volumes/", "/volumeMounts"], ""),
 ];
 

@@ -18,7 +18,8 @@ pub struct OfflineCluster {
     pub default_namespace: String,
     /// Whether to also create and admit the pods of each workload.
     pub preview_pods: bool,
-    /// Receives each dkron cluster that is created. The injection engine must read from a clone of this value.
+    /// The list in which each dkron cluster from the applied documents is recorded. The injection engine must look
+    /// clusters up in a clone of this value, which shares its contents.
     pub dkron_clusters: SharedClusters,
 }
 
@@ -99,7 +100,7 @@ fn apply_document<E: std::error::Error>(
     let is_list = object["kind"].as_str().is_some_and(|kind| kind.ends_with("List"));
     let stored_json = match object.get_mut("items").and_then(Value::as_array_mut).filter(|_| is_list) {
         Some(items) => {
-            // Rejected items are dropped from the list.
+            // Items of a Kubernetes `List` that were rejected are dropped from it.
             let mut stored_items = Vec::with_capacity(items.len());
             for item in items.iter() {
                 let stored = applier.apply_object(&item.to_string())?;
@@ -144,7 +145,7 @@ impl<E: std::error::Error> DocumentApplier<'_, E> {
         let object: Value = serde_json::from_str(json).unwrap_or_default();
         let namespace = object["metadata"]["namespace"].as_str().unwrap_or(&self.cluster.default_namespace).to_owned();
         let title = object_title(&object, &namespace);
-        // The UID only has to match the response to its request.
+        // The admission request's UID need not be a real UUID. It only serves to match the response to the request.
         let uid = format!("offline-{}-{}", self.line, self.records.len());
         let admission = if let Some(error) = find_schema_error(&object).filter(|_| !is_preview) {
             AdmissionOutcome { rejection: Some(error.to_string()), ..AdmissionOutcome::unchanged(json) }

@@ -1,11 +1,13 @@
-//! An in-memory list of dkron clusters, which replaces the webhook's StatefulSet watch in an offline run.
+//! An in-memory list of dkron clusters. It replaces the webhook's StatefulSet watch in `dkron-ha inject` and `dkron-ha
+//! demo`, which run without a Kubernetes cluster.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
 
 use crate::injection::{ClusterLookup, KnownCluster, KnownClusters};
 
-/// dkron clusters by namespace and name. Clones share their contents: the offline run writes, and the engine reads.
+/// dkron clusters by namespace and name. Clones share their contents: the simulated `kubectl apply` adds clusters
+/// through one clone, and the injection engine reads them through another.
 #[derive(Clone, Debug, Default)]
 pub struct SharedClusters(Arc<RwLock<BTreeMap<(String, String), KnownCluster>>>);
 

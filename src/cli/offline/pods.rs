@@ -72,7 +72,7 @@ fn pod_from_template(owner: &Value, template: &Value, owner_kind: &str) -> Value
         "apiVersion": api_version,
         "kind": owner_kind,
         "name": name,
-        // Only a real API server assigns UIDs.
+        // The owner's UID is left empty, because only a real API server assigns UIDs.
         "uid": "",
         "controller": true,
         "blockOwnerDeletion": true,

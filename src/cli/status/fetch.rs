@@ -25,7 +25,8 @@ pub async fn fetch_clusters(client: &Client, requested: Option<&str>) -> anyhow:
     let templates = array_items(sets).map(|set| &set["spec"]["template"]);
     let mut clusters: BTreeSet<_> = templates.chain(array_items(pods)).filter_map(cluster_of_server).collect();
     if requested.is_some() || clusters.is_empty() {
-        // A StatefulSet that predates the namespace's opt-in has no labels, but can still be requested by name.
+        // A StatefulSet that was created before its namespace opted in has no dkron-ha labels, so it is not detected as
+        // a dkron cluster. The user can still request it by name.
         clusters
             .extend(array_items(sets).map(object_name).filter(|name| requested.map(strip_kind_prefix) == Some(name)));
         let description = format!("injected dkron cluster in namespace {namespace}");

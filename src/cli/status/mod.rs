@@ -45,8 +45,9 @@ pub struct ServerStatus {
 impl ClusterStatus {
     /// Returns the leader's name if there is exactly one leader.
     ///
-    /// If no server claims leadership, the leader that a follower names counts, provided that its pod exists and its
-    /// wrapper could not be queried. That is the case for a leader that is not injected yet.
+    /// If no server claims to be the leader, the server that a follower names as its leader is used, provided that the
+    /// named server's pod exists and its wrapper could not be queried. This covers a leader whose pod is not injected
+    /// yet.
     pub fn leader(&self) -> Option<&str> {
         let exists_without_state = |name: &&str| {
             self.servers.iter().any(|server| server.name == *name && !server.pod.is_null() && server.state.is_err())
@@ -118,7 +119,8 @@ impl ClusterStatus {
         let pod_metadata = self.servers.iter().map(|server| &server.pod["metadata"]);
         let updated: Vec<_> =
             pod_metadata.filter(|metadata| metadata["labels"]["controller-revision-hash"] == revision).collect();
-        // Compare with existing pods only. A missing pod does not mean that a rollout is in progress.
+        // The rollout is complete if every existing pod has the new revision. Missing pods are not counted, because a
+        // missing pod does not mean that a rollout is in progress.
         let existing = self.servers.iter().filter(|server| !server.pod.is_null()).count();
         if updated.len() == existing {
             let oldest = updated.iter().filter_map(|metadata| metadata["creationTimestamp"].as_str()).min()?;

@@ -191,10 +191,11 @@ fn first_flag_index(argv: &[OsString], agent_index: usize) -> usize {
     let mut first = agent_index;
     loop {
         if first >= 2 && flag_at(first - 1).is_some_and(|flag| flag.contains('=')) {
-            // `--name=value`
+            // The preceding argument is a flag of the form `--name=value`.
             first -= 1;
         } else if first >= 3 && flag_at(first - 2).is_some_and(takes_value) && !is_dkron(&argv[first - 1]) {
-            // `--name value`. If the value is the dkron binary, the flag belongs to the program that starts dkron.
+            // The two preceding arguments are a flag of the form `--name value`. If the value is the dkron binary, the
+            // flag is not dkron's: it belongs to the program that starts dkron.
             first -= 2;
         } else {
             return first;
@@ -270,7 +271,7 @@ mod tests {
     #[test]
     fn locates_flags_in_every_syntax_and_leaves_other_arguments() {
         let names = [flag::JOIN, flag::RETRY_JOIN, flag::BOOTSTRAP_EXPECT];
-        // (command, the command with those flags removed and `--x=1` inserted)
+        // Each case is a command, and the same command with the flags in `names` removed and `--x=1` inserted.
         let cases = [
             ("d agent --server", "d agent --server --x=1"),
             ("d agent --server --bootstrap-expect=2 --ui", "d agent --server --ui --x=1"),
@@ -284,10 +285,10 @@ mod tests {
             ("d agent --server --join a", "d agent --server --x=1"),
             // An unknown flag does not consume the next argument.
             ("d agent --new-switch --join a --new-flag b", "d agent --new-switch --new-flag b --x=1"),
-            // The name must match exactly, and have two dashes.
+            // A flag only matches if its name is exactly the same and it starts with two dashes.
             ("d agent --joined=a --bootstrap-expected 3", "d agent --joined=a --bootstrap-expected 3 --x=1"),
             ("d agent -join a", "d agent -join a --x=1"),
-            // `--` ends the flags, unless it is a value.
+            // `--` ends the flags, unless it is the value of the preceding flag.
             ("d agent --server -- --join a", "d agent --server --x=1 -- --join a"),
             ("d agent --node-name -- --join a", "d agent --node-name -- --x=1"),
             // Flags before the subcommand are found too, unless they could belong to another program.

@@ -23,7 +23,8 @@ pub fn parse(text: &str) -> Option<f64> {
     let number = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
     let suffix = &text[number.len()..];
     let (_, multiplier) = SUFFIXES.iter().find(|(known, _)| *known == suffix)?;
-    // `str::parse` would also accept signs, exponents and words such as `inf`.
+    // Allow only digits and a decimal point. On its own, `str::parse` would also accept signs, exponents and words such
+    // as `inf`.
     let is_plain_decimal = number.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
     let has_digit = number.bytes().any(|byte| byte.is_ascii_digit());
     if !is_plain_decimal || !has_digit {

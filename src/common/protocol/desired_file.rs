@@ -138,7 +138,8 @@ mod tests {
                         \"written\":{\"boot\":\"boot-1\",\"monotonicMs\":5000}}";
         assert_eq!(json(3), expected);
 
-        // Only the required fields, plus unknown fields that a later release might add.
+        // Decoding must accept a file that has only the required fields, plus unknown fields that a later release might
+        // add.
         let minimal = "{\"replicas\":1,\"setUid\":\"s\",\"pods\":[],\"later\":1,\
                        \"written\":{\"boot\":\"b\",\"monotonicMs\":1,\"later\":2}}";
         let (decoded, written_at) = from_json(minimal, "b", Moment(1)).expect("decode the file");

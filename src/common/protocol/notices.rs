@@ -13,7 +13,8 @@ use serde::{Deserialize, Serialize};
 use super::state::Name;
 use crate::common::moment::Moment;
 
-/// While the wrapper waits for something, it repeats its message every 10 s. A longer gap than this starts a new wait.
+/// The longest gap between two log messages with the same Event reason for which they still count as one continuous
+/// wait. While the wrapper waits for something, it repeats its message every 10 s.
 const MAX_REPEAT_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Describes the Event that a log message turns into.
@@ -23,7 +24,8 @@ pub struct NoticeKind {
     pub reason: &'static str,
     /// Whether the Event's type is `Warning` rather than `Normal`.
     pub is_warning: bool,
-    /// How long the message must keep repeating before it becomes a notice. With zero, it becomes one immediately.
+    /// How long the log message must keep repeating before it is queued for publication as an Event. With zero, it is
+    /// queued immediately.
     pub min_duration: Duration,
 }
 
@@ -33,7 +35,8 @@ pub trait AsEvent: Display {
     fn as_event(&self) -> Option<NoticeKind>;
 }
 
-/// The latest message for one Event reason.
+/// A log message of the wrapper that the sidecar should publish as a Kubernetes Event. Only the latest message for each
+/// Event reason is kept.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Notice {
     /// The Event's `reason`.
@@ -42,13 +45,13 @@ pub struct Notice {
     pub warning: bool,
     /// The log message.
     pub text: String,
-    /// How many notices with this reason have been recorded since the wrapper started.
+    /// How many messages with this Event reason have been recorded since the wrapper started.
     pub count: u32,
-    /// When the latest one was recorded, in milliseconds of `CLOCK_MONOTONIC`.
+    /// When the latest message with this Event reason was recorded, in milliseconds of `CLOCK_MONOTONIC`.
     pub at: u64,
 }
 
-/// All notices since the wrapper started.
+/// The log messages that a wrapper has queued since it started, for the sidecar to publish as Kubernetes Events.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Notices {
     /// The namespace of the wrapper's pod.
@@ -57,14 +60,15 @@ pub struct Notices {
     pod: Name,
     /// When the wrapper started, in milliseconds of `CLOCK_MONOTONIC`.
     began: u64,
-    /// The latest notice of each Event reason.
+    /// The latest queued log message for each Event reason.
     #[serde(rename = "notices")]
     latest: Vec<Notice>,
     #[serde(skip)]
     wait: Option<Wait>,
 }
 
-/// A run of repeated messages with the same Event reason, which only becomes a notice once it has lasted long enough.
+/// A series of repeated log messages with the same Event reason. The message is only queued as an Event once the series
+/// has lasted for its `NoticeKind::min_duration`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Wait {
     reason: &'static str,
@@ -78,22 +82,25 @@ impl Notices {
         Self { namespace, pod, began: now.0, latest: Vec::new(), wait: None }
     }
 
-    /// Whether the notices come from the given pod. With `hostNetwork`, another pod may be serving the wrapper's port.
+    /// Whether this list comes from the wrapper of the given pod. With `hostNetwork`, another pod may be serving the
+    /// wrapper's port.
     pub fn is_from(&self, namespace: &str, pod: &str) -> bool {
         *self.namespace == *namespace && *self.pod == *pod
     }
 
-    /// When the wrapper started, in milliseconds of `CLOCK_MONOTONIC`. A new value means that the counts were reset.
+    /// When the wrapper started, in milliseconds of `CLOCK_MONOTONIC`. A new value means that the wrapper has
+    /// restarted, so every `Notice::count` has been reset.
     pub fn began(&self) -> u64 {
         self.began
     }
 
-    /// The latest notice of each Event reason.
+    /// The latest queued log message for each Event reason.
     pub fn all(&self) -> &[Notice] {
         &self.latest
     }
 
-    /// Records a log message. Returns whether that added or updated a notice.
+    /// Queues a log message for publication as an Event, if it deserves one and has been repeating for long enough.
+    /// Returns whether the message was queued.
     pub fn record(&mut self, message: &impl AsEvent, now: Moment) -> bool {
         let Some(kind) = message.as_event() else { return false };
         if kind.min_duration > Duration::ZERO {
@@ -119,7 +126,8 @@ impl Notices {
         true
     }
 
-    /// Continues the current wait or starts a new one. Returns how long the wait has lasted.
+    /// Returns for how long log messages with this Event `reason` have been repeating. The time restarts at zero if the
+    /// reason has changed, or if the previous message is older than `MAX_REPEAT_INTERVAL`.
     fn track_wait(&mut self, reason: &'static str, now: Moment) -> Duration {
         let first_seen = match self.wait {
             Some(wait) if wait.reason == reason && now.since(wait.last_seen) <= MAX_REPEAT_INTERVAL => wait.first_seen,

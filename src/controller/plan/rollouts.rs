@@ -45,7 +45,8 @@ fn current_status(set: &StatefulSet) -> Option<&str> {
     set.annotations().get(annotation::ROLLOUT_STATUS).map(String::as_str)
 }
 
-/// The Event that reports a step. An ordinary wait only shows in the status annotation.
+/// Returns the Event that reports a rollout step. `Step::Wait` and `Step::Settle` get no Event, and only show in the
+/// annotation `dkron-ha.io/rollout-status`.
 fn event_for_step(set: &StatefulSet, state: &RolloutState) -> Option<PlannedEvent> {
     let regarding = set.object_ref(&());
     let RolloutState { revision, updated, replicas, .. } = state;
@@ -171,7 +172,8 @@ mod tests {
         assert!(plan.replacements.is_empty() && plan.events.is_empty());
     }
 
-    /// The plan when only the follower is updated, and its `Ready` condition has this status and transition time.
+    /// Returns the plan for a rollout of two servers in which only the follower is updated. The follower's `Ready`
+    /// condition has the status `ready` and the transition time `since`.
     fn plan_with_follower(ready: &str, since: &str) -> Plan {
         let mut observed = mid_rollout(None, ["a", "b"]);
         let pods = observed.leader_last_pods.get_mut("u-1").expect("the StatefulSet's pods");

@@ -103,7 +103,8 @@ impl<'p> Server<'p> {
         })
     }
 
-    /// Whether the data directory outlives the pod, according to the environment variable that the webhook sets.
+    /// Whether dkron's data directory outlives the pod, according to the variable `DKRON_HA_STORAGE` that the webhook
+    /// sets.
     fn has_persistent_storage(&self) -> bool {
         let containers = self.pod.spec.iter().flat_map(|spec| &spec.containers);
         let mut variables = containers.flat_map(|container| container.env.iter().flatten());

@@ -18,7 +18,7 @@ struct SimulatedPod {
     uid: u64,
     resource_version: u64,
     revision: usize,
-    /// When dkron is up. A crash moves this into the future.
+    /// The time from which dkron is running in this pod. A crash moves this time into the future.
     up_at: i64,
     /// Until this time another container of the pod is down, so the pod is not ready even if dkron is up.
     other_container_down_until: i64,
@@ -80,7 +80,7 @@ impl Simulation {
         self.random_below(outcomes) == 0
     }
 
-    /// A linear congruential generator.
+    /// Returns a pseudo-random number below `limit`, from a linear congruential generator.
     fn random_below(&mut self, limit: u64) -> u64 {
         self.rng_state = self.rng_state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (self.rng_state >> 33) % limit
@@ -164,10 +164,11 @@ impl Simulation {
         let has_ever_had_leader = self.pods.values().any(|pod| pod.has_seen_leader);
         for ordinal in self.pods.keys().copied().collect::<Vec<_>>() {
             let is_up = self.is_up(ordinal);
-            // The label follows an election by one tick.
+            // A pod gets the leader label one tick after it has won the election.
             let has_leader_label =
                 self.leader.is_some_and(|leader| leader.ordinal == ordinal && leader.elected_at < now);
-            // A wrapper reports ready without a leader if later pods would otherwise not be created.
+            // With `OrderedReady`, a wrapper reports ready without a leader while a pod with a higher ordinal is
+            // missing, because Kubernetes would otherwise not create that pod.
             let blocks_creation =
                 self.is_ordered && (ordinal..self.replicas).any(|later| !self.pods.contains_key(&later));
             let is_dkron_ready = is_up && (has_leader || !has_ever_had_leader || blocks_creation);
@@ -264,8 +265,8 @@ impl Simulation {
             "another server is terminating"
         );
 
-        // The deletion must not destroy a quorum. The controller cannot see a quorum while no pod is ready, or if the
-        // leader was elected in this very tick.
+        // Deleting the pod must not destroy a quorum. This is not checked while no pod is ready, or if the leader was
+        // elected in this very tick, because the controller cannot see the quorum then.
         let up = self.up_ordinals().len();
         let is_election_visible = self.leader.is_none_or(|leader| leader.elected_at < self.now);
         let is_quorum_visible = is_election_visible && self.pods.values().any(|pod| pod.is_ready);
@@ -274,7 +275,8 @@ impl Simulation {
             assert!(up > must_remain, "only {up} of {} servers are up: {:?}", self.replicas, self.rollout_state());
         }
 
-        // Only one server may be unavailable because of the rollout. An unready server is unavailable already.
+        // The rollout may make only one server unavailable at a time. Deleting an unready server is exempt from this
+        // check, because that server is unavailable already.
         if target.is_ready {
             assert!(
                 self.being_replaced.iter().all(|other| *other >= self.replicas),
@@ -283,7 +285,8 @@ impl Simulation {
             assert!((0..self.replicas).all(|other| self.pods.contains_key(&other)), "another pod is missing");
         }
 
-        // The leader must be replaced last, unless it is too new to have its label or has been unready for a long time.
+        // The leader must be replaced last, unless it was elected too recently to have the leader label, or has been
+        // unready for `STUCK_TIMEOUT`.
         let is_stuck = !target.is_ready && self.now - target.readiness_changed_at >= STUCK_TIMEOUT.as_secs();
         let is_established_leader = self
             .leader

@@ -219,7 +219,8 @@ fn pauses_when_quorum_is_at_risk() {
     assert_eq!(next_step(&five), "replace dkron-3", "the three ready servers are a quorum");
 }
 
-/// For example, a broken template reached one follower, and the user has now applied a fixed one.
+/// A server is both unready and outdated when, for example, a broken template reached one follower and the user has
+/// since applied a fixed template.
 #[test]
 fn replaces_an_unready_outdated_server_first() {
     let broken = unready_for(server(2, "bad"), 60);
@@ -243,7 +244,7 @@ fn replaces_an_unready_outdated_server_first() {
     );
 }
 
-/// If the very first template was broken, there is no quorum to wait for.
+/// If the very first template was broken, the servers never formed a quorum, so the rollout must not wait for one.
 #[test]
 fn replaces_servers_that_never_formed_a_cluster_without_a_quorum() {
     let unstarted = |ordinal| never_started(server(ordinal, "bad"));

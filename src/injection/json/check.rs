@@ -78,7 +78,8 @@ impl Node for Raw<'_> {
         !self.is_absent()
     }
 
-    /// Accepts any member of an unparsed object. Code that patches such a member has parsed the object itself.
+    /// Treats every member of an unparsed JSON object as existing. That is safe because code that patches such a member
+    /// has parsed the object itself.
     fn child(&self, _: &str) -> Option<&dyn Node> {
         self.0.starts_with('{').then_some(self)
     }
@@ -89,7 +90,8 @@ impl Node for StringMap<'_> {
         !self.is_empty()
     }
 
-    /// Returns the map in place of the entry, so that an entry with an empty value also counts as present.
+    /// If the map has the key `token`, returns the map itself rather than the entry's value, so that an entry with an
+    /// empty value also counts as present.
     fn child(&self, token: &str) -> Option<&dyn Node> {
         self.get(&token.replace("~1", "/").replace("~0", "~")).map(|_| self as &dyn Node)
     }

@@ -14,7 +14,8 @@ use super::objects;
 use super::webhook_config::WebhookConfigState;
 use crate::common::names::object::{CA_BUNDLE_FIELD_MANAGER, CA_SECRET, INSTALLATION};
 
-/// A healthy API server responds within a few milliseconds.
+/// The timeout of each request to the API server. It is generous: a healthy API server responds within a few
+/// milliseconds.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, thiserror::Error)]

@@ -112,8 +112,9 @@ impl CaSet {
         self.next.as_ref()
     }
 
-    /// Whether the current CA is also stored as the next CA. This marks a CA that became current at once, because there
-    /// was no other to sign with, and that may not have reached every API server yet.
+    /// Whether the current CA is also stored as the next CA. A replica stores a new CA in both places when it had no
+    /// other CA to sign with, and therefore made the new one current at once. Some API servers may not trust that CA
+    /// yet.
     pub fn is_current_propagating(&self) -> bool {
         self.next.as_ref().is_some_and(|next| next.certificate() == self.current.certificate())
     }

@@ -4,7 +4,8 @@ use std::time::{Instant, SystemTime};
 
 #[derive(Clone, Copy, Debug)]
 pub struct Moment {
-    /// Used to check validity periods. The wall clock may be wrong, and may jump when it is set.
+    /// The wall-clock time, which is used to check the validity periods of certificates. It may be wrong, and may jump
+    /// when the clock is set.
     pub wall: SystemTime,
     /// Used to measure elapsed time, because the monotonic clock never jumps.
     pub monotonic: Instant,

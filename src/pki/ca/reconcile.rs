@@ -19,12 +19,14 @@ use crate::common::k8s::watch;
 use crate::common::names::object::INSTALLATION;
 use crate::pki::{CertResolver, IssueError, Jitter};
 
-/// The interval between reconciles without the built-in CA. The watch reports changes, and this catches missed ones.
+/// How often the webhook configuration is read when the built-in CA is not in use. A watch normally reports changes,
+/// and this periodic read catches any that the watch missed.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(60);
-/// The delay after the first failure. It doubles with each further failure.
+/// The delay before a failed reconcile is retried for the first time. It doubles with each further failure.
 const INITIAL_RETRY_DELAY: Duration = Duration::from_millis(500);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
-/// The range of the jittered delay after a write conflict, which keeps the same replicas from colliding again.
+/// After a write conflict, a replica waits for a tenth of this duration, plus a fraction of it that differs between
+/// replicas (its `Jitter`). This keeps the same replicas from colliding again.
 const CONFLICT_DELAY: Duration = Duration::from_millis(200);
 
 /// What the reconciler needs to maintain the built-in CA, the `caBundle` and the serving certificate.

@@ -2,9 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-/// This many changes within [`WINDOW`] are repaired without delay.
+/// How many times the object may change within [`WINDOW`] before its repairs are delayed.
 const CHANGES_WITHOUT_DELAY: usize = 4;
-/// Changes older than this no longer count.
+/// How long a change of the object counts towards the backoff.
 const WINDOW: Duration = Duration::from_secs(600);
 const MAX_DELAY: Duration = Duration::from_secs(60);
 

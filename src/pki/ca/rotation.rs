@@ -77,19 +77,21 @@ pub struct Rotation {
     serving: IssuedLeaf,
     /// A newer certificate that is waiting to replace `serving`.
     candidate: Option<IssuedLeaf>,
-    /// How long the `caBundle` has verified the candidate.
+    /// How long the `caBundle` has trusted the `candidate` certificate without interruption.
     candidate_trust: TrustTimer,
     /// How long the `caBundle` has contained the next CA.
     next_ca_trust: TrustTimer,
     /// Whether the `caBundle` has ever verified a certificate that this replica served.
     was_ever_trusted: bool,
-    /// The valid built-in CAs in the `caBundle` when this replica first saw it. Other replicas may be using them.
+    /// The valid built-in CAs that were in the `caBundle` when this replica first read the webhook configuration. Other
+    /// replicas may be serving certificates from these CAs.
     initially_trusted: Option<Bundle>,
     /// The Secret's `resourceVersion` at the last successful read, or an empty string if the Secret did not exist.
     last_secret_version: Option<String>,
     /// Delays writes to the Secret while it keeps changing.
     secret_backoff: RepairBackoff,
-    /// The desired bundle, if the webhook configuration contained it when the two were last compared.
+    /// The `caBundle` that this replica wants, as PEM, if the webhook configuration contained exactly that at the last
+    /// comparison. It is remembered in order to detect that another writer has overwritten the `caBundle`.
     published_bundle: Option<String>,
     /// Delays publishing while another writer keeps overwriting the `caBundle`.
     bundle_backoff: RepairBackoff,
@@ -160,7 +162,8 @@ impl Rotation {
         if let Some(cert) = self.switch_to_candidate(config, now) {
             return Ok(Step::Serve(cert));
         }
-        // Keep publishing a CA that is merely due for rotation, so that a Secret that cannot be written does no harm.
+        // Publish the Secret's CAs in the `caBundle` even while a routine rotation step (adding or promoting the next
+        // CA) is pending. Otherwise, a Secret that cannot be written would also block repairs of the `caBundle`.
         let is_secret_usable = matches!(observed.secret, SecretState::Present(_))
             && matches!(update_reason, None | Some(UpdateReason::RenewalDue | UpdateReason::PromoteNext));
         if is_secret_usable
@@ -178,7 +181,7 @@ impl Rotation {
         Ok(Step::Wait(self.next_poll_delay(config, now)))
     }
 
-    /// Counts every change of the Secret towards its backoff, including its creation and deletion.
+    /// Records in `secret_backoff` every change of the CA Secret, including its creation and deletion.
     fn track_secret_changes(&mut self, secret: &SecretState, now: Instant) {
         let version = match secret {
             SecretState::Unread => return,
@@ -223,7 +226,8 @@ impl Rotation {
         }
         let known_ca = self.cas.as_ref().map(|known| known.current().certificate());
         if known_ca != Some(current.certificate()) && self.serving.issuer != *current.certificate() {
-            // Users may put their own CA into the Secret. Test an unfamiliar CA with a certificate before adopting it.
+            // Users may put their own CA into the Secret. Before adopting an unfamiliar CA, sign a certificate with it
+            // and check that a client would accept that certificate.
             let leaf = IssuedLeaf::new(current, self.hosts(config), now.wall)?;
             if let Err(error) = leaf.verify_against_issuer(now.wall) {
                 return Ok(Some(UpdateReason::SignsInvalidCertificates(Arc::new(error))));
@@ -246,7 +250,8 @@ impl Rotation {
         }
     }
 
-    /// Issues a candidate if the serving certificate is due for renewal, is from another CA, or has the wrong hosts.
+    /// Issues a replacement for the serving certificate, and keeps it in `candidate`, if the serving certificate is due
+    /// for renewal, was not signed by the current CA, or has the wrong hosts.
     fn refresh_candidate(&mut self, config: &WebhookConfigState, now: SystemTime) -> Result<(), IssueError> {
         let Some(cas) = &self.cas else { return Ok(()) };
         let ca = cas.current();
@@ -264,7 +269,9 @@ impl Rotation {
         required_hosts(&self.service, &self.namespace, config)
     }
 
-    /// Makes the candidate the serving certificate and returns it, if the switch is safe now.
+    /// Starts serving the pending replacement certificate (`candidate`) and returns it. Returns `None` if there is no
+    /// such certificate, if the `caBundle` does not trust it, or if this replica should first wait for its CA to reach
+    /// every API server.
     fn switch_to_candidate(&mut self, config: &WebhookConfigState, now: Moment) -> Option<Arc<ServingCert>> {
         let (Some(candidate), Some(config)) = (&self.candidate, config.present()) else {
             self.candidate_trust.reset();
@@ -277,8 +284,9 @@ impl Rotation {
         let has_propagated = self.candidate_trust.record_trusted(&candidate.issuer, now.monotonic)
             || candidate.issuer == self.serving.issuer;
 
-        // A replica can afford to wait for propagation while its serving certificate is still trusted. So can one that
-        // was never trusted, if the CA is new: that replica is not ready yet, and the others handle the requests.
+        // Delay the switch until the new certificate's CA has reached every API server, if this replica can afford to
+        // wait. It can while its old certificate is still trusted. It also can if it has never been trusted and the CA
+        // is new: the replica is then not ready yet, and the other replicas handle the requests.
         let was_added_since_startup = self
             .initially_trusted
             .as_ref()
@@ -300,7 +308,8 @@ impl Rotation {
         is_missing && config.verify(&self.serving.cert, now).is_ok()
     }
 
-    /// Returns the step that publishes the bundle, unless it is already published or the backoff delays the write.
+    /// Returns the step that writes the Secret's CAs to the `caBundle`, unless they are already there or
+    /// `bundle_backoff` delays the write.
     fn plan_publish(&mut self, config: &WebhookConfig, now: Instant) -> Option<Step> {
         let bundle = self.cas.as_ref()?.bundle().to_pem();
         if config.has_ca_bundle(&bundle) {
@@ -324,7 +333,8 @@ impl Rotation {
         now: SystemTime,
     ) -> Result<Option<Step>, IssueError> {
         let config = &observed.webhook_config;
-        // Without the `caBundle`, this replica cannot know which CAs must stay trusted.
+        // Do not write the Secret before the webhook configuration has been read. Only its `caBundle` shows which CAs
+        // must stay trusted.
         if matches!(config, WebhookConfigState::Unread(_)) {
             return Ok(None);
         }
@@ -370,8 +380,9 @@ impl Rotation {
         Ok(match valid_current {
             Some(current) => CaSet::new(Arc::clone(current), previous).with_next(Some(new_ca)),
             None if is_first_ca => CaSet::new(new_ca, previous),
-            // Other replicas may still serve certificates from a CA whose key is lost. Storing the new CA as the next
-            // CA too tells replicas that start meanwhile to wait until it has propagated.
+            // There is no valid CA to sign with, so the new CA becomes current at once, while other replicas may still
+            // serve certificates from an old CA whose key is lost. Store the new CA as the next CA too. This tells
+            // replicas that start meanwhile not to serve a certificate from it until every API server trusts it.
             None => CaSet::new(Arc::clone(&new_ca), previous).with_next(Some(new_ca)),
         })
     }

@@ -76,10 +76,12 @@ pub enum UpdateReason {
     SignsInvalidCertificates(Arc<VerifyError>),
     #[error("the CA has expired or is not valid yet")]
     NotValidNow,
-    /// The current CA needs a next CA, and keeps signing until every API server trusts that one.
+    /// The current CA is due for renewal, so a replacement must be added as the next CA. The current CA keeps signing
+    /// until every API server trusts the replacement.
     #[error("the CA is due for renewal, so its replacement is being added")]
     RenewalDue,
-    /// The next CA has been trusted for long enough, or the current CA is no longer valid.
+    /// The next CA must become the current CA, because it has been in the `caBundle` for long enough, or because the
+    /// current CA is no longer valid.
     #[error("the next CA becomes the current CA")]
     PromoteNext,
     /// The CA of this replica's serving certificate must be added back as a previous CA. The current CA stays.

@@ -96,7 +96,8 @@ fn handle_parse_error(text: &str, error: &serde_json::Error) -> Result<ReviewRes
     }
 }
 
-/// `text` is the request body from which `request` was parsed.
+/// Asks the injection engine what to do with the request's object, and builds the response. `text` is the request body
+/// from which `request` was parsed.
 fn handle_request(engine: &Engine, request: &AdmissionRequest<'_>, text: &str) -> Result<ReviewResponse, ReviewError> {
     let uid = &*request.uid;
     let kind = match (&*request.kind.group, &*request.kind.version, &*request.kind.kind) {
@@ -124,7 +125,8 @@ fn handle_request(engine: &Engine, request: &AdmissionRequest<'_>, text: &str) -
     let response = match decision {
         Decision::Patch(patch) if patch.is_empty() => allow(uid, None, &warnings, labels(Outcome::Unchanged, None)),
         Decision::Patch(patch) => {
-            // A patch that does not apply is a bug in dkron-ha. Report it as one before the API server fails on it.
+            // Check that the patch applies to the object. If it does not, that is a bug in dkron-ha, so report an
+            // internal error here instead of letting the API server fail on the patch.
             patch.check_applies_to(object).map_err(|path| {
                 let code = diagnostics::PATCH_DOES_NOT_APPLY;
                 ReviewError::Internal(format!("{code}: {path}: the patch refers to a path that does not exist"))
@@ -164,8 +166,8 @@ fn allow(uid: &str, patch: Option<Patch>, warnings: &[Warning], labels: ReviewLa
     body.extend(["\"", &escaped(uid), "\""]);
     if !warnings.is_empty() {
         let to_text = |warning: &Warning| warning.to_string();
-        // Quiet warnings only go to the audit log. The API server prefixes the annotation's key with the webhook's
-        // name.
+        // All warnings go to the audit log as an audit annotation, whose key the API server prefixes with the webhook's
+        // name. Warnings that need no action (`INFORMATIONAL`) are not shown to the client.
         let shown: Vec<_> =
             warnings.iter().filter(|warning| !INFORMATIONAL.contains(&warning.code)).map(to_text).collect();
         let audit = json!({ "warnings": warnings.iter().map(to_text).collect::<Vec<_>>().join("; ") });

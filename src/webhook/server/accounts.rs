@@ -10,7 +10,8 @@ use tokio::time::{Instant, sleep};
 use super::http_error::HttpError;
 use crate::common::k8s::account::ServiceAccountRef;
 
-/// The controller creates a ServiceAccount within a fraction of a second, and the API server waits 3 s for a response.
+/// The longest time that a response is delayed for a missing ServiceAccount. It is more than the fraction of a second
+/// that the controller needs to create one, and less than the 3 s that the API server waits for the response.
 const MAX_WAIT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -18,8 +19,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 pub struct AccountWaiter(Arc<dyn Fn(&ServiceAccountRef) -> bool + Send + Sync>);
 
 impl AccountWaiter {
-    /// `exists` is polled during a wait. It should return `true` if it cannot tell, so that no request waits
-    /// needlessly.
+    /// Creates a waiter that polls `exists` to learn whether a ServiceAccount exists. `exists` should return `true` if
+    /// it cannot tell, so that no request waits needlessly.
     pub fn new(exists: impl Fn(&ServiceAccountRef) -> bool + Send + Sync + 'static) -> Self {
         Self(Arc::new(exists))
     }

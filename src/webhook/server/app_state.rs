@@ -16,7 +16,7 @@ pub struct AppState {
     pub limits: Limits,
     pub body_budget: BodyBudget,
     pub limiter: ReviewLimiter,
-    /// `None` if there is no controller to create a missing ServiceAccount.
+    /// Delays a response until the pod's ServiceAccount exists. `None` if there is no controller to create it.
     pub accounts: Option<AccountWaiter>,
     pub metrics: Arc<Metrics>,
 }

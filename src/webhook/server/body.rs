@@ -13,7 +13,8 @@ use tokio::time::{Instant, timeout_at};
 use super::Limits;
 use super::http_error::HttpError;
 
-/// A reservation of one semaphore permit per byte of a body. Dropping it returns the bytes to the budget.
+/// A request body's share of the `BodyBudget`, held as one semaphore permit per byte. Dropping it returns the bytes to
+/// the budget.
 pub type BodyPermit = OwnedSemaphorePermit;
 
 /// The memory that is available for large request bodies.
@@ -48,8 +49,8 @@ impl BodyBudget {
     }
 }
 
-/// Returns how many bytes to reserve before reading a body. A body of unknown length reserves the maximum size, because
-/// requests that grew their reservations later could deadlock.
+/// Returns how many bytes of the memory budget to reserve before reading a body. A body of unknown length reserves the
+/// maximum body size, because requests that grew their reservations while reading could deadlock.
 fn bytes_to_reserve(content_length: Option<u64>, limits: &Limits) -> Result<u32, HttpError> {
     match content_length.map_or(Ok(limits.max_body_bytes), u32::try_from) {
         Ok(length) if length <= limits.small_body_bytes.min(limits.max_body_bytes) => Ok(0),

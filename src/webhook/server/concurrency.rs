@@ -1,5 +1,5 @@
-//! Limits how many reviews run concurrently, moves large ones to a blocking thread, and confines a panic to the request
-//! that caused it.
+//! Limits how many admission requests are processed ("reviewed") concurrently, moves large ones to a blocking thread,
+//! and confines a panic to the request that caused it.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -12,13 +12,14 @@ use super::body::BodyPermit;
 use super::http_error::HttpError;
 use crate::webhook::admission::{ReviewResponse, Reviewer};
 
-/// Runs reviews within the concurrency [`Limits`]. Small and large reviews have separate permits.
+/// Passes admission requests to the `Reviewer` within the concurrency [`Limits`]. Small and large requests have
+/// separate semaphores.
 #[derive(Clone)]
 pub struct ReviewLimiter {
     reviewer: Arc<dyn Reviewer>,
     small_permits: Arc<Semaphore>,
     large_permits: Arc<Semaphore>,
-    /// A body of at least this many bytes is large.
+    /// A request body of at least this many bytes counts as large, and is processed on a blocking thread.
     large_threshold: usize,
 }
 
@@ -54,7 +55,8 @@ impl ReviewLimiter {
             return review_catching_panics(&*self.reviewer, &body);
         }
         let reviewer = Arc::clone(&self.reviewer);
-        // A blocking task cannot be cancelled. If it outlives its request, it holds both permits until it finishes.
+        // A blocking task cannot be cancelled. If it outlives its request, it keeps the body's memory reservation and
+        // the concurrency permit until it finishes.
         let task = tokio::task::spawn_blocking(move || {
             let result = review_catching_panics(&*reviewer, &body);
             drop((body, body_permit, review_permit));

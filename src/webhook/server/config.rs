@@ -19,8 +19,8 @@ pub struct Config {
     pub certificates: CertSource,
     /// How often the certificate files are checked for changes.
     pub certificate_poll_interval: Duration,
-    /// The last observed state of the CA and the webhook configuration. Readiness requires that configuration to trust
-    /// the served certificate. `None` when running without Kubernetes.
+    /// The last observed state of the CA and the webhook configuration. The replica is only ready if the `caBundle` of
+    /// that configuration trusts the served certificate. `None` when running without Kubernetes.
     pub ca_status: Option<Arc<TrustStatus>>,
     /// Delays a response until the pod's ServiceAccount exists. `None` if there is no controller to create it.
     pub accounts: Option<AccountWaiter>,
@@ -34,14 +34,16 @@ pub struct Drain {
     /// How long the server keeps serving after it becomes unready. This gives every API server time to learn that this
     /// replica is no longer an endpoint.
     pub delay: Duration,
-    /// How long idle connections stay open after the server becomes unready. An API server may reuse a connection until
-    /// it closes it after 90 s. If the webhook closed it first, a request that was just being sent would be lost.
+    /// How long idle connections stay open after the server becomes unready. An API server may reuse an idle connection
+    /// for 90 s before closing it. If the webhook closed the connection first, a request that was just being sent would
+    /// be lost.
     pub idle_timeout: Duration,
-    /// How long in-flight requests may take to finish after the delay and the idle timeout.
+    /// How long in-flight requests may take to finish once the waits for `delay` and `idle_timeout` are over.
     pub finish_timeout: Duration,
 }
 
-/// Slightly longer than the 90 s for which an API server keeps an idle connection.
+/// How long idle connections stay open during a graceful shutdown: slightly longer than the 90 s for which an API
+/// server keeps an idle connection.
 const DRAIN_IDLE_TIMEOUT: Duration = Duration::from_secs(92);
 
 impl Drain {

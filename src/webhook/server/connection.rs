@@ -89,7 +89,8 @@ async fn serve_requests(
     let mut first_request_timer = pin!(sleep(context.limits.first_request_timeout));
     let mut phase = context.phase.clone();
     let mut closing = pin!(async { phase.wait_for(|phase| *phase == Phase::Closing).await.map(drop) });
-    // These flags keep `select!` from polling a future again after it has completed.
+    // `is_timer_pending` and `is_closing` keep `select!` from polling `first_request_timer` and `closing` again after
+    // they have completed.
     let mut is_timer_pending = true;
     let mut is_closing = false;
     let result = loop {

@@ -29,13 +29,14 @@ pub enum HttpError {
     /// The body is not a usable `AdmissionReview`.
     #[error("{0}")]
     Malformed(String),
-    /// The body budget had no room for the body before the deadline.
+    /// The memory that is shared by large request bodies (`BodyBudget`) had no room for this body before the request's
+    /// deadline.
     #[error("too many large requests at once; try again")]
     BodyBudgetExhausted,
-    /// No concurrency permit became available before the deadline.
+    /// The limit on concurrently processed admission requests kept this request waiting until its deadline.
     #[error("too many requests at once; try again")]
     Overloaded,
-    /// The review was still running at the deadline.
+    /// The `Reviewer` was still processing the request at the request's deadline.
     #[error("timed out handling the admission request; try again")]
     ReviewTimeout,
     /// The ServiceAccount that the pod needs was not created in time.
@@ -66,7 +67,8 @@ impl HttpError {
         }
     }
 
-    /// Whether part of the body may be unread. The next request on the connection could not be parsed then.
+    /// Whether this error can occur before the whole request body has been read. The connection cannot be reused then,
+    /// because the next request on it could not be parsed.
     fn may_leave_body_unread(&self) -> bool {
         match self {
             Self::NotFound

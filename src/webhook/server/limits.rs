@@ -4,14 +4,15 @@ use std::time::Duration;
 
 #[derive(Clone, Debug)]
 pub struct Limits {
-    /// A larger request body gets HTTP 413. The API server accepts objects of up to 3 MiB, and an UPDATE request
-    /// contains two of them. The default adds 64 KiB for the rest of the `AdmissionReview`.
+    /// The size limit for a request body. A larger one gets HTTP 413. The API server accepts objects of up to 3 MiB,
+    /// and an UPDATE request contains two of them. The default is the sum of those two, plus 64 KiB for the rest of the
+    /// `AdmissionReview`.
     pub max_body_bytes: u32,
-    /// The total size of the bodies that are being read or reviewed. Further requests wait, and get HTTP 503 at their
-    /// deadline.
+    /// The limit on the total size of the request bodies that are being read or processed. Requests that do not fit
+    /// wait, and get HTTP 503 at their deadline.
     pub body_budget_bytes: u32,
-    /// A body with a `Content-Length` up to this size does not count against the budget, so ordinary requests never
-    /// queue behind large or slow ones. At most `max_connections` such bodies are in memory.
+    /// A body with a `Content-Length` up to this size does not count against `body_budget_bytes`, so ordinary requests
+    /// never queue behind large or slow ones. At most `max_connections` such bodies are in memory.
     pub small_body_bytes: u32,
     /// A body of at least this size is reviewed on a blocking thread and has a separate queue, so that it does not
     /// delay smaller ones.
@@ -29,12 +30,14 @@ pub struct Limits {
     /// The time from a request's headers to its response, unless the client sets `?timeout=`. A slower request gets
     /// HTTP 503.
     pub request_timeout: Duration,
-    /// Further connections wait in the kernel's accept queue.
+    /// The maximum number of open connections. Further connections wait in the kernel's accept queue.
     pub max_connections: u32,
-    /// The number of small reviews that can run concurrently. Further requests wait, and get HTTP 503 at their
-    /// deadline. A review of dense JSON needs about 40 times the size of its body in memory.
+    /// How many admission requests with a body below `large_review_bytes` can be processed concurrently. Further
+    /// requests wait, and get HTTP 503 at their deadline. Processing dense JSON needs about 40 times the size of the
+    /// body in memory.
     pub max_small_reviews: u32,
-    /// The number of large reviews that can run concurrently. Each needs at most 32 MiB of memory.
+    /// How many admission requests with a body of at least `large_review_bytes` can be processed concurrently. Each
+    /// needs at most 32 MiB of memory.
     pub max_large_reviews: u32,
     /// How long the server keeps reading from a connection that it is closing, so that the client receives the response
     /// instead of a TCP reset.

@@ -19,8 +19,8 @@ use crate::webhook::admission::{Outcome, ReviewLabels};
 /// The content type of the `/metrics` response.
 pub const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-/// The histogram's upper bounds in seconds. They roughly double, from the duration of a small review to the usual
-/// `timeoutSeconds` of 3.
+/// The bucket bounds of the request duration histogram, in seconds. They roughly double, from the time that a small
+/// admission request takes to the webhook's usual `timeoutSeconds` of 3.
 const DURATION_BUCKETS: [f64; 16] =
     [0.0001, 0.0002, 0.0004, 0.0008, 0.0015, 0.003, 0.006, 0.0125, 0.025, 0.05, 0.1, 0.2, 0.4, 0.8, 1.6, 3.2];
 
@@ -119,7 +119,7 @@ impl Metrics {
             handshake_failures: register(&mut registry, "handshake_failures", "Failed TLS handshakes, by reason"),
             registry,
         };
-        // Export both series from the start, with a value of zero.
+        // Export the certificate reload counter for both of its `result` values from the start, with a value of zero.
         for result in ["swapped", "kept"] {
             let _ = metrics.reloads.get_or_create(&[("result", result.into())]);
         }

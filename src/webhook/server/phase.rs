@@ -1,6 +1,7 @@
 //! The phases of the server's lifecycle.
 
-/// The phase only ever advances, in this order. Connections that are still open after the last phase are dropped.
+/// The server's lifecycle phase. It only ever advances, in the order of the variants. Connections that are still open
+/// after the last phase are dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Phase {
     Serving,

@@ -61,14 +61,15 @@ impl Shutdown {
 
     async fn wait_for(&mut self, requested: Requested) {
         if self.0.wait_for(|current| *current >= requested).await.is_err() {
-            // The trigger was dropped, so the request can never arrive.
+            // The `ShutdownTrigger` was dropped, so no shutdown request can arrive any more.
             std::future::pending::<()>().await;
         }
     }
 }
 
 impl ShutdownTrigger {
-    /// Requests a graceful shutdown, like the first signal. This never overrides a request for an immediate shutdown.
+    /// Requests a graceful shutdown, as the first SIGTERM or SIGINT does. This never overrides a request for an
+    /// immediate shutdown.
     pub fn drain(&self) {
         self.0.send_if_modified(|current| {
             let is_serving = *current == Requested::Serve;
@@ -79,7 +80,7 @@ impl ShutdownTrigger {
         });
     }
 
-    /// Requests an immediate shutdown, like the second signal.
+    /// Requests an immediate shutdown, as a second SIGTERM or SIGINT does.
     pub fn abort(&self) {
         self.0.send_replace(Requested::Abort);
     }

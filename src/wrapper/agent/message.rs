@@ -10,9 +10,9 @@ pub enum AgentMessage {
     SeenByServers(Option<Duration>),
     /// The polled servers have never heard of this agent, so they may not be the ones that it joins.
     UnknownToServers,
-    /// The servers have lost this agent, and dkron is restarted.
+    /// The servers do not see this agent as alive, so dkron is restarted to rejoin the cluster.
     Restarting,
-    /// The servers have lost this agent, but the restart waits because this many jobs are running.
+    /// The servers do not see this agent as alive, but dkron is not restarted yet because this many jobs are running.
     RestartPostponed(usize),
     /// The wrapper has received SIGTERM.
     Stopping,

@@ -20,24 +20,27 @@ use crate::common::protocol::state::{MemberStatus, Name, SerfMember};
 
 pub use message::AgentMessage;
 
-/// The interval between polls while the servers see this agent. It is long because an uninjected server can only
-/// answer by listing every agent.
+/// How often the wrapper asks the servers about this agent while they see it as alive. The interval is long because a
+/// server without a wrapper can only answer by listing every agent.
 const SLOW_POLL_INTERVAL: Duration = Duration::from_secs(20);
 
-/// The interval between polls while the servers do not see this agent.
+/// How often the wrapper asks the servers about this agent while they do not see it as alive.
 const FAST_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The interval between polls just after dkron has started, because the pod's readiness depends on the response.
+/// How often the wrapper asks the servers about this agent just after dkron has started. The interval is short because
+/// the pod is not ready until they see the agent.
 const STARTUP_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// An agent that the servers have not seen for this long will not rejoin by itself. A start takes one second, and
-/// gossip a few more.
+/// How long the servers may fail to see this agent before dkron is restarted. After this long the agent will not rejoin
+/// by itself, because dkron starts within one second, and gossip takes only a few more.
 const UNSEEN_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The upper limit of [`UNSEEN_TIMEOUT`], which doubles after every restart that did not help.
+/// The wait before dkron is restarted begins at [`UNSEEN_TIMEOUT`], and doubles after every restart that did not get
+/// the agent back into the cluster. This is its upper limit.
 const MAX_UNSEEN_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
-/// The upper limit of the extra delay that keeps agents that were lost together from restarting together.
+/// The upper limit of a per-agent delay that is added before dkron is restarted. It keeps agents that dropped out of
+/// the cluster at the same time from all restarting at once.
 const MAX_JITTER_MILLIS: u32 = 15_000;
 
 /// A dkron that is being restarted gets at least this long to exit, however short the grace period.
@@ -53,8 +56,8 @@ pub struct LocalAgent {
     pub node: Name,
     /// The wrapper has names or addresses of servers to poll.
     pub has_servers: bool,
-    /// The polled servers are certainly those that dkron joins, according to its own configuration or to the join
-    /// setting that the webhook added.
+    /// Whether the servers that the wrapper polls are certainly those that dkron joins, according to dkron's own
+    /// configuration or to the join setting that the webhook added.
     pub servers_confirmed: bool,
     /// The cluster of the polled servers, if the webhook has named it.
     pub cluster: Option<ClusterRef>,
@@ -72,7 +75,8 @@ pub struct ClusterRef {
 /// The response of `/v1/member/NAME`: how one server's Serf sees one member. It is small because every agent polls it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberReport {
-    /// The server's cluster. `None` for an uninjected server, which does not know it.
+    /// The cluster that the responding server belongs to. `None` for a server without a wrapper, which cannot report
+    /// it.
     #[serde(flatten)]
     pub cluster: Option<ClusterRef>,
     /// The server's dkron knows a leader.
@@ -136,11 +140,13 @@ pub struct Agent {
     stage: Stage,
     /// When dkron was last started.
     started_at: Moment,
-    /// The number of restarts since the servers last saw this agent, plus one for the start before them.
+    /// How often dkron has been started without the servers seeing this agent afterwards: the number of restarts since
+    /// they last saw it, plus one for the original start.
     start_attempts: u32,
     /// The latest response from a server with a leader showed this agent as alive.
     is_seen: bool,
-    /// The polled servers are known to be this agent's, from the settings or because one of them has heard of it.
+    /// Whether the polled servers are known to belong to the cluster that this agent joins, either from
+    /// `servers_confirmed` or because one of them has heard of the agent.
     servers_are_ours: bool,
     /// Since when every poll has found a server that has a leader but does not see this agent as alive.
     missing_since: Option<Moment>,
@@ -169,7 +175,8 @@ impl Agent {
     /// Processes one input, and returns the actions to carry out.
     pub fn step(&mut self, now: Moment, input: Input) -> Vec<Action> {
         match (input, self.stage) {
-            // dkron has not exited in time. It is killed if no job is running, and otherwise gets another timeout.
+            // dkron has not exited in time after the SIGTERM for a restart. Count its jobs: it is killed if none is
+            // running, and otherwise gets the same time again.
             (Input::Tick, Stage::Restarting { since }) if now.since(since) >= self.exit_timeout() => {
                 self.stage = Stage::Restarting { since: now };
                 self.actions.push(Action::CountJobs);
@@ -181,7 +188,8 @@ impl Agent {
                 self.actions.extend([Action::Log(AgentMessage::Stopping), Action::Terminate]);
                 self.stage = Stage::Stopping;
             }
-            // dkron has already been sent SIGTERM, and a second signal would change its exit code.
+            // Do not signal dkron again. It has already been sent SIGTERM for the restart, and a second signal would
+            // change its exit code.
             (Input::Stop, Stage::Restarting { .. }) => self.stage = Stage::Stopping,
             (Input::Tick, Stage::NotStarted) | (Input::DkronExited(_), Stage::Restarting { .. }) => {
                 self.start_dkron(now);
@@ -224,8 +232,8 @@ impl Agent {
         Health { live: Ok("alive".into()), ready }
     }
 
-    /// How long a restart waits for dkron to exit. dkron may be waiting for a run that the wrapper cannot see, such as
-    /// an HTTP job whose dispatcher has restarted.
+    /// How long a restart waits for dkron to exit after SIGTERM. Even with no job process left, dkron may be waiting
+    /// for an execution that the wrapper cannot see, such as an HTTP job whose dispatching server has restarted.
     fn exit_timeout(&self) -> Duration {
         self.local.grace_period.max(MIN_EXIT_TIMEOUT)
     }
@@ -250,7 +258,8 @@ impl Agent {
         };
         let report = response.ok().filter(|report| !is_from_another_cluster(report));
         self.servers_are_ours |= report.as_ref().is_some_and(|report| report.member.is_some());
-        // A server without a leader may be partitioned itself, in which case restarting the agent would not help.
+        // Do not count the agent as missing unless a server with a leader responded. A server without a leader may be
+        // partitioned itself, in which case restarting the agent would not help.
         let Some(report) = report.filter(|report| report.has_leader) else {
             self.missing_since = None;
             return;
@@ -269,7 +278,8 @@ impl Agent {
 
         self.is_seen = false;
         let missing_since = *self.missing_since.get_or_insert(now);
-        // Each new dkron process gets the full delay to join.
+        // Count from dkron's last start if that is later than `missing_since`, so that each new dkron process has the
+        // whole `restart_delay` to join the cluster.
         if now.since(missing_since.max(self.started_at)) < self.restart_delay() {
             return;
         }
@@ -280,7 +290,8 @@ impl Agent {
         }
     }
 
-    /// Sends the signal for which the jobs were counted, unless a job is running.
+    /// Continues a restart once the running jobs have been counted. If there are none, sends dkron SIGTERM, or SIGKILL
+    /// if it has already failed to exit after SIGTERM. While a job is running, sends no signal.
     fn on_jobs_counted(&mut self, now: Moment, jobs: usize) {
         match self.stage {
             Stage::Running if jobs == 0 => {
@@ -306,7 +317,8 @@ impl Agent {
 
 /// An extra delay below [`MAX_JITTER_MILLIS`] that is fixed for each node name, and evenly spread across names.
 fn jitter(node: &str) -> Duration {
-    // FNV-1a, which is short and separates names that differ in one digit.
+    // Hash the node name with FNV-1a, which takes little code and gives very different results for names that differ in
+    // one digit.
     let hash = node.bytes().fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
     Duration::from_millis((hash % MAX_JITTER_MILLIS).into())
 }

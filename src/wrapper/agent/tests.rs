@@ -105,7 +105,8 @@ fn restarts_a_lost_agent_and_logs_its_return() {
         harness.advance(5, &Ok(report(None)));
         assert!(harness.agent.health().ready.is_err());
     }
-    // The delay is 15 s, plus up to 15 s of jitter, plus up to 20 s until the first poll and 5 s until the last.
+    // The restart comes after 15 s, plus up to 15 s of jitter, plus up to 20 s until a poll first finds the agent
+    // missing, plus up to 5 s until the poll that triggers the restart.
     assert!((15..=55).contains(&(harness.second - start)), "{}", harness.second - start);
     harness.send(Input::DkronExited(0));
     assert_eq!(harness.take_actions(), [Action::Start]);
@@ -132,7 +133,8 @@ fn does_not_restart_if_the_servers_are_unreachable_leaderless_or_of_another_clus
         let mut harness = Harness::joined();
         harness.advance(3600, &response);
         assert_eq!(harness.take_actions(), [], "{response:?}");
-        // Each such response resets the time for which the agent has been missing.
+        // A failed poll, or a response from a server without a leader or of another cluster, resets the time for which
+        // the agent has been missing.
         harness.advance(10, &Ok(report(None)));
         harness.advance(600, &response);
         harness.advance(10, &Ok(report(None)));

@@ -20,7 +20,7 @@ const TAG_NAME: &str = "rpc_addr";
 /// The key under which dkron reads its tags as a map.
 const TAG_MAP_KEY: &str = "tags";
 
-/// How the tag is passed to dkron.
+/// How the `rpc_addr` Serf tag is passed to dkron.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TagSetting {
     /// An additional `--tag=…` argument.
@@ -39,12 +39,13 @@ pub fn rpc_addr_tag(sources: &SettingSources<'_>, pod_ip: Option<IpAddr>) -> Opt
     let can_add_flag = sources.command.override_method() != OverrideMethod::EnvironmentOnly;
 
     if sources.command.value(flag::TAG) != FlagValue::Absent {
-        // dkron ignores the environment variable if there is a `--tag` flag.
+        // The user passes tags with `--tag`, so `rpc_addr` must be a flag too: dkron ignores `DKRON_TAG` if there is a
+        // `--tag` flag.
         return can_add_flag.then(as_flag);
     }
     let name = env_var_name(flag::TAG);
     if let Some(user_tags) = sources.environment.get(&name) {
-        // dkron splits this variable at spaces.
+        // Append the tag after a space, because dkron splits `DKRON_TAG` at spaces.
         return Some(TagSetting::EnvVar { name, value: format!("{user_tags} {tag}") });
     }
     if may_have_other_tags(sources) {
@@ -134,7 +135,8 @@ mod tests {
             ("dkron agent --tag a=b", None, &file_with_tags, flag),
             ("dkron agent", Some(("DKRON_TAG", "a=b c=d")), &no_file, "DKRON_TAG=a=b c=d rpc_addr=10.0.0.2:6868"),
             ("/start.sh", None, &no_file, "DKRON_TAG=rpc_addr=10.0.0.2:6868"),
-            // The user's flag would override the variable, and the wrapper cannot add a flag to a script file.
+            // No tag is added: the user's `--tag` flag would override `DKRON_TAG`, and the wrapper cannot add a flag to
+            // a script file.
             ("/start.sh --tag=a=b", None, &no_file, ""),
             ("dkron agent", None, &file_with_tags, ""),
             ("dkron agent", None, &unparsed_file, ""),

@@ -40,7 +40,8 @@ impl<'a> DkronCommand<'a> {
     pub fn parse(argv: &'a [OsString], environment: &Environment) -> Self {
         let agent_index = argv.iter().skip(1).position(|arg| arg == AGENT_SUBCOMMAND).map(|position| position + 1);
         let shell_index = argv.iter().position(|arg| is_shell(arg));
-        // After a shell, `agent` is a parameter of the script, which may not pass it on to dkron.
+        // Treat the arguments as dkron's own only if `agent` comes before any shell in the command. After a shell,
+        // `agent` is a parameter of the script, which may not pass it on to dkron.
         if let Some(agent_index) = agent_index
             && shell_index.is_none_or(|shell_index| agent_index < shell_index)
         {
@@ -56,7 +57,8 @@ impl<'a> DkronCommand<'a> {
     fn parse_inline_script(argv: &'a [OsString], shell_index: usize, environment: &Environment) -> Option<Self> {
         let script_index = shell_index + argv[shell_index..].iter().position(|arg| is_script_option(arg))? + 1;
         let script = argv.get(script_index)?.to_str()?;
-        // The tokenizer does not understand here-documents.
+        // Give up on a script that is too long, or that may contain a here-document (`<<`), which the shell tokenizer
+        // does not understand.
         if script.len() > MAX_ARG_BYTES || script.contains("<<") {
             return None;
         }

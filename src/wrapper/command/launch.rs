@@ -35,7 +35,8 @@ pub struct ChildCommand {
 }
 
 impl ChildCommand {
-    /// The user's command, unchanged. Only the service links that dkron would mistake for settings are removed.
+    /// The user's command, unchanged. The only change to the environment is the removal of the `DKRON_*` variables that
+    /// Kubernetes generates for Services (service links), which dkron would mistake for settings.
     pub fn unmodified(sources: &SettingSources<'_>) -> Self {
         Self {
             argv: sources.command.argv().to_vec(),
@@ -76,7 +77,8 @@ impl ChildCommand {
         if let Some(join) = default_join
             && !sources.has_join_setting()
         {
-            // A flag would not work: dkron parses flag values as CSV, and rejects the quotes in a label selector.
+            // Set `retry-join` through the environment. A flag would not work, because dkron parses flag values as CSV,
+            // and rejects the quotes in a label selector.
             child.set_env.push((env::DKRON_RETRY_JOIN.into(), join.to_owned()));
         }
         if sources.value(flag::RETRY_INTERVAL) == FlagValue::Absent {
@@ -101,7 +103,8 @@ impl ChildCommand {
         let overridden_names: Vec<&str> = overrides.iter().map(|flag| flag.name).collect();
         let mut new_args: Vec<String> = overrides.iter().flat_map(|flag| flag.to_args(sources)).collect();
 
-        // A bootstrapping server does not need the tag, because no jobs run before the cluster exists.
+        // Only add the `rpc_addr` Serf tag to a server that is not bootstrapping. A bootstrapping server does not need
+        // it, because no jobs run before the cluster exists.
         if launch.bootstrap_expect.is_none() {
             match rpc_addr_tag(sources, pod_ip) {
                 Some(TagSetting::Flag(arg)) => new_args.push(arg),
@@ -112,7 +115,8 @@ impl ChildCommand {
 
         if let Some(argv) = sources.command.replace_flags(&overridden_names, &new_args) {
             child.argv = argv;
-            // dkron would fall back to the environment variable of a flag that was removed.
+            // Also unset the environment variable of each overridden flag, because dkron would fall back to the
+            // variable if the flag was removed.
             child.unset_env.extend(overridden_names.iter().map(|name| env_var_name(name)));
             return child;
         }
@@ -129,7 +133,7 @@ impl ChildCommand {
 /// Replaces whatever the user has configured for one dkron flag.
 struct FlagOverride {
     name: &'static str,
-    /// If this is empty, dkron should behave as if the flag were not set anywhere.
+    /// The values to give the flag. If there are none, dkron should behave as if the flag were not set anywhere.
     values: Vec<String>,
 }
 
@@ -146,7 +150,8 @@ impl FlagOverride {
     /// The value of the environment variable that applies the override, or `None` if the variable should be removed.
     fn to_env_value(&self, sources: &SettingSources<'_>) -> Option<String> {
         if self.values.is_empty() {
-            // dkron treats an empty variable as unset, so that could not override the configuration file.
+            // If the value that cancels the setting is empty, remove the variable instead. dkron treats an empty
+            // variable as unset, so an empty one could not override the configuration file.
             return self.reset_value(sources).filter(|value| !value.is_empty()).map(str::to_owned);
         }
         Some(self.values.join(","))
@@ -203,7 +208,8 @@ fn join_overrides(sources: &SettingSources<'_>, launch: &Launch, pod_ip: Option<
     // The wrapper cannot remove a `join` setting from a script. It uses `retry-join` instead, because dkron ignores
     // `join` whenever `retry-join` is set.
     if peers.is_empty() {
-        // `retry-join` needs a value to take effect. Joining its own address succeeds at once and adds no peer.
+        // With no peers to join, use the server's own address, because `retry-join` only overrides `join` if it has a
+        // value. Joining its own address succeeds at once and adds no peer.
         peers.extend(pod_ip.map(|ip| SocketAddr::new(ip, port::DKRON_SERF).to_string()));
     }
     vec![

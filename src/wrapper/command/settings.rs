@@ -80,7 +80,7 @@ impl WrapperSettings {
     /// Reads and validates the wrapper's environment variables.
     ///
     /// # Errors
-    /// Returns a [`SettingsError`] for the first variable with an invalid value.
+    /// Returns a `SettingsError` for the first variable with an invalid value.
     pub fn from_env(environment: &Environment) -> Result<Self, SettingsError> {
         let string = |name| environment.get(name).map(str::to_owned);
         let size = |name| read_positive_integer(environment, name, "a positive number of servers");
@@ -143,14 +143,15 @@ fn read_absolute_path(environment: &Environment, name: &'static str, default: &s
     }
 }
 
-/// Returns `None` if the variable is unset. `allowed` describes the valid values in the error message.
+/// Reads the environment variable `name` as a positive integer, or returns `None` if it is unset. `allowed` describes
+/// the valid values in the error message.
 fn read_positive_integer<T: FromStr + Default + PartialEq>(
     environment: &Environment,
     name: &'static str,
     allowed: &'static str,
 ) -> Result<Option<T>, SettingsError> {
     let Some(value) = environment.get(name) else { return Ok(None) };
-    // `str::parse` would also accept a leading plus sign.
+    // Require digits only, because `str::parse` would also accept a leading plus sign.
     let has_only_digits = value.bytes().all(|byte| byte.is_ascii_digit());
     let zero = T::default();
     match value.parse::<T>() {

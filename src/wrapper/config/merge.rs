@@ -13,7 +13,8 @@ pub const RECONCILE_INTERVAL_KEY: &str = "reconcileinterval";
 /// check costs the leader a few kilobytes of writes and negligible CPU time.
 pub const RECONCILE_INTERVAL: &str = "1s";
 
-/// The first key of a YAML file can follow a directive and a `---` line, so this many lines are candidates for it.
+/// How many non-blank, non-comment lines of a YAML file are tried as the position of the new key. The file's first key
+/// can be the third such line, after a directive and a `---` line.
 const MAX_YAML_CANDIDATE_LINES: usize = 3;
 
 const BYTE_ORDER_MARK: char = '\u{feff}';
@@ -24,7 +25,8 @@ pub enum MergeOutcome {
     Added(String),
     /// The user's file already sets `reconcileinterval`.
     AlreadySet,
-    /// The key cannot be added, for the given reason. dkron still works, but rejoining takes up to a minute longer.
+    /// `reconcileinterval` cannot be added, for the given reason. dkron still works, but a restarted server takes up to
+    /// a minute longer to rejoin.
     Unsupported(&'static str),
 }
 
@@ -64,7 +66,8 @@ pub fn add_reconcile_interval(format: Format, text: &str) -> MergeOutcome {
         )
 }
 
-/// The edits that may add the key correctly, the preferred one first. `has_no_keys` is true if the file sets nothing.
+/// The edits that may add `reconcileinterval` correctly, the preferred one first. `has_no_keys` is true if the file
+/// sets nothing.
 fn candidate_insertions(format: Format, text: &str, has_no_keys: bool) -> Vec<Insertion> {
     let newline = if text.contains("\r\n") { "\r\n" } else { "\n" };
     let start = if text.starts_with(BYTE_ORDER_MARK) { BYTE_ORDER_MARK.len_utf8() } else { 0 };

@@ -11,13 +11,13 @@ use super::search::SYSTEM_CONFIG_DIR;
 use super::user_file::{Content, UserFile};
 use crate::common::atomic_file::{self, WriteMode};
 
-/// The file name of the copy, without its extension.
+/// The name, without its extension, of the wrapper's copy of dkron's configuration file.
 const FILE_STEM: &str = "dkron";
 
 /// dkron looks for plugins in a directory with this name next to its configuration file.
 const PLUGINS_DIR: &str = "plugins";
 
-/// Why no copy was written. dkron then reads the user's file.
+/// Why the wrapper wrote no copy of dkron's configuration file. dkron then reads the user's original.
 #[derive(Debug, thiserror::Error)]
 pub enum MergedFileError {
     #[error("the file already sets reconcileinterval")]
@@ -29,7 +29,8 @@ pub enum MergedFileError {
     Io(#[from] io::Error),
 }
 
-/// Writes the copy to `run_dir`, replacing an earlier one, and returns its absolute path.
+/// Writes a copy of the user's configuration file that also sets `reconcileinterval` to `run_dir`, replacing an earlier
+/// copy, and returns its absolute path.
 ///
 /// # Errors
 /// See [`MergedFileError`]. dkron works without the copy, but with its default `reconcileinterval` a rejoining server
@@ -53,7 +54,8 @@ pub fn write_merged_file(run_dir: &Path, user_file: &UserFile) -> Result<PathBuf
     Ok(path)
 }
 
-/// Creates a `plugins` symlink next to the copy, so that dkron finds the same plugins as it would without the copy.
+/// Creates a `plugins` symlink in `run_dir`, next to the copy of the configuration file, so that dkron finds the same
+/// plugins as it would with the user's original.
 ///
 /// The link points next to the user's file, or into `/etc/dkron` if there is no file. The target need not exist yet.
 fn link_plugins(run_dir: &Path, user_path: Option<&Path>) -> io::Result<()> {

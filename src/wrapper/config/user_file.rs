@@ -8,7 +8,7 @@ use super::search::find_config_file;
 use super::values::Values;
 use crate::common::dkron_args::FlagValue;
 
-/// The wrapper does not read larger files.
+/// The wrapper does not read a configuration file that is larger than this.
 const MAX_FILE_BYTES: u64 = 1 << 20;
 
 /// The configuration file that dkron would read, as far as the wrapper can determine.
@@ -44,7 +44,8 @@ impl UserFile {
                 return Self::unknown(Some(path), "the file is larger than 1 MiB");
             }
             Ok(metadata) if metadata.is_file() => {}
-            // dkron cannot read the file either. It only logs that at info level, and uses its defaults.
+            // The path is inaccessible or not a regular file, so dkron cannot read it either. dkron only logs that at
+            // info level, and uses its defaults.
             _ => return Self::absent(Some(path)),
         }
         let format = Format::from_path(&path);

@@ -1,4 +1,5 @@
-//! dkron's data directory, which contains the Raft log, the Raft snapshots and the marker file.
+//! dkron's data directory, which contains the Raft log, the Raft snapshots and the wrapper's marker file,
+//! `dkron-ha.json`.
 
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -62,7 +63,7 @@ impl DataDir {
         };
         let marker_has_members = marker.as_ref().is_some_and(|marker| !marker.members.is_empty());
         match has_raft_state(&self.raft_dir()) {
-            // Any marker file describes Raft state that has since been removed.
+            // There is no Raft state, so a marker file is ignored: it describes state that has since been removed.
             Ok(false) => Contents { disk: DiskState::Empty, marker: None, marker_error },
             Ok(true) if marker_has_members => Contents { disk: DiskState::HasRaftState, marker, marker_error },
             Ok(true) | Err(_) => Contents { disk: DiskState::Unknown, marker, marker_error },
@@ -131,7 +132,8 @@ fn create_dir_like_parent(directory: &Path) -> io::Result<()> {
     create_dir_like_parent(parent)?;
     fs::create_dir(directory)?;
     let parent_metadata = fs::metadata(parent)?;
-    // Failures are harmless: either the container cannot switch users, or the volume does not support ownership.
+    // A failure to set the mode or owner is harmless: either the container cannot switch users, or the volume does not
+    // support ownership.
     _ = fs::set_permissions(directory, fs::Permissions::from_mode(parent_metadata.mode() | 0o700));
     _ = chown(directory, Some(parent_metadata.uid()), Some(parent_metadata.gid()));
     Ok(())

@@ -13,7 +13,7 @@ use crate::wrapper::state_machine::Marker;
 /// The marker file is stored in dkron's data directory, so that it is kept or lost together with the Raft state.
 pub const FILE: &str = "dkron-ha.json";
 
-/// Far larger than any marker file that the wrapper writes.
+/// A larger marker file is rejected. The limit is far above the size of any that the wrapper writes.
 const MAX_FILE_SIZE: u64 = 1 << 20;
 
 /// The marker file exists, but is unreadable or invalid. Any Raft state next to it then counts as unknown.

@@ -47,8 +47,9 @@ fn try_fetch_view(
 
 /// Fetches the leader, and confirms it with a second request.
 ///
-/// A starting dkron without a leader can wrongly name itself once. It searches for the member whose Raft address equals
-/// the empty leader address, finds itself, and then sets its address before it writes the response.
+/// A starting dkron without a leader can wrongly name itself as the leader once. It looks for the member whose Raft
+/// address equals the leader's address, which is empty. Its own address is still empty too, so it finds itself, and
+/// that address is then set before the response is written.
 fn fetch_leader(endpoint: &Endpoint, deadline: Instant) -> io::Result<Option<Leader>> {
     let fetch = || {
         let response = http::request(endpoint, Method::Get, "/v1/leader", deadline)?;
@@ -82,7 +83,7 @@ pub fn fetch_membership(endpoint: impl Into<Endpoint>, node: &str, deadline: Ins
         }
         Ok(())
     })?;
-    // dkron does not know the namespace and name of its cluster.
+    // The report names no cluster, because dkron does not know the namespace and name of its cluster.
     Ok(MemberReport { cluster: None, has_leader, member: found })
 }
 
@@ -92,7 +93,8 @@ pub fn is_unhealthy(endpoint: &Endpoint, deadline: Instant) -> bool {
     http::request(endpoint, Method::Get, "/health", deadline).is_ok_and(|response| response.status == 503)
 }
 
-/// Counts the runs that execute on `node`, and those that were dispatched until `led_until`.
+/// Counts the job runs in progress that execute on `node` and, separately, those on any node that were dispatched no
+/// later than `led_until`, the last time at which `node` was the leader.
 ///
 /// dkron queries every other server before it responds, which is slow if one of them is down.
 ///

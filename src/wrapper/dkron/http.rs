@@ -22,13 +22,15 @@ use crate::wrapper::state_machine::Reply;
 /// [`request`] rejects a larger response body.
 const MAX_BODY_SIZE: u64 = 256 * 1024;
 
-/// Short enough that two failed attempts, such as one at a peer's wrapper and one at its dkron, take under a second.
+/// The timeout for opening a connection. It is short enough that two failed attempts, such as one at a peer's wrapper
+/// and one at its dkron, take under a second.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(400);
 
 /// The size of a connection's input buffer and of its output buffer. The headers of a message must fit into it.
 const BUFFER_SIZE: usize = 4096;
 
-/// The sidecar's API proxy sends only a few headers, because it forwards none of dkron's except `Content-Type`.
+/// The most headers that a response from the sidecar's API proxy may have. The proxy sends only a few, because it
+/// forwards none of dkron's except `Content-Type`.
 const MAX_PROXY_HEADERS: usize = 32;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -122,7 +124,8 @@ fn send(endpoint: &Endpoint, method: Method, path: &str, deadline: Instant) -> i
     }
 }
 
-/// Uses HTTP/1.0, so that the response body is not chunked and ends when the connection closes.
+/// Sends a request to the sidecar's API proxy. Uses HTTP/1.0, so that the response body is not chunked and ends when
+/// the connection closes.
 fn send_to_proxy(socket: &Path, method: Method, path: &str, deadline: Instant) -> io::Result<StreamingResponse> {
     let mut stream = UnixStream::connect(socket)?;
     stream.set_write_timeout(Some(time_left(deadline)?))?;

@@ -51,7 +51,8 @@ impl LocalDkron {
         None
     }
 
-    /// Counts the runs that execute on `node`, and those that were dispatched until `led_until`.
+    /// Counts the job runs in progress that execute on `node` and, separately, those on any node that were dispatched
+    /// no later than `led_until`, the last time at which `node` was the leader.
     ///
     /// # Errors
     /// `/v1/busy` could not be read.

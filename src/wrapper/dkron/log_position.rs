@@ -16,7 +16,7 @@ use crate::wrapper::state_machine::LogPosition;
 /// hashicorp/raft's message type 0, then the MessagePack map `{"ProtocolVersion": 3, "Term": 0}`.
 const OUTDATED_APPEND_ENTRIES: &[u8] = b"\x00\x82\xafProtocolVersion\x03\xa4Term\x00";
 
-/// A response has about 100 bytes and the server's node name.
+/// The most bytes that are read of Raft's response, which consists of about 100 bytes plus the server's node name.
 const MAX_RESPONSE_SIZE: usize = 512;
 
 #[derive(Deserialize)]
@@ -50,7 +50,8 @@ pub fn read(server: SocketAddr, timeout: Duration) -> io::Result<LogPosition> {
 /// Returns `None` if the response is incomplete or invalid, or reports an error.
 fn parse(bytes: &[u8]) -> Option<AppendEntriesResponse> {
     let mut deserializer = rmp_serde::Deserializer::from_read_ref(bytes.strip_prefix(&[raft_rpc::NO_ERROR])?);
-    // The response is a flat map. Deep nesting could overflow the small stack of this thread.
+    // Limit the nesting depth, because deep nesting could overflow the small stack of this thread. A valid response is
+    // a flat map.
     deserializer.set_max_depth(4);
     AppendEntriesResponse::deserialize(&mut deserializer).ok()
 }

@@ -52,7 +52,7 @@ pub fn parse_remove_peer(exit_code: u8, stderr: &str) -> Outcome<()> {
     if is_removed { Ok(()) } else { Err(failure_message(exit_code, stderr)) }
 }
 
-/// Cells are separated by at least two spaces, while a node name may contain single spaces.
+/// Splits a line of the `list-peers` table at runs of two or more spaces. A node name may contain single spaces.
 fn split_cells(line: &str) -> impl Iterator<Item = &str> {
     line.split("  ").map(str::trim).filter(|cell| !cell.is_empty())
 }

@@ -11,7 +11,8 @@ use super::shared_status::SharedStatus;
 use crate::wrapper::deadline::read_before;
 use crate::wrapper::threads;
 
-/// Further concurrent connections are closed without a response. The kubelet opens at most three, and each peer one.
+/// Concurrent connections beyond this number are closed without a response. The kubelet opens at most three, and each
+/// peer opens one.
 const MAX_CONNECTIONS: usize = 16;
 
 /// A request is rejected if its headers are still incomplete after this many bytes.
@@ -35,7 +36,7 @@ impl Listener {
     /// # Errors
     /// The port cannot be bound, for example because it is in use.
     pub fn bind(port: u16) -> io::Result<Self> {
-        // An IPv6 socket also accepts IPv4 connections. The fallback is for nodes without IPv6.
+        // Bind an IPv6 socket, which also accepts IPv4 connections. On a node without IPv6, fall back to IPv4.
         let socket = TcpListener::bind((Ipv6Addr::UNSPECIFIED, port))
             .or_else(|_| TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)))?;
         Ok(Self { socket })
@@ -46,7 +47,8 @@ impl Listener {
     /// # Errors
     /// The thread that accepts connections cannot be spawned.
     pub fn serve(self, status: Arc<SharedStatus>) -> io::Result<()> {
-        // Every open connection holds a clone, so the reference count is the number of connections plus one.
+        // Every open connection holds a clone of `permits`, so its reference count is the number of connections plus
+        // one.
         let permits = Arc::new(());
         let accept_loop = move || loop {
             let Ok((stream, _)) = self.socket.accept() else {

@@ -1,5 +1,5 @@
-//! The wrapper's HTTP server. It serves the state to other wrappers, the notices to the sidecar, the container's
-//! probes, and metrics.
+//! The wrapper's HTTP server. It serves this server's state to the other wrappers, notices (messages that become
+//! Kubernetes Events) to the sidecar, the container's probes, and metrics.
 //!
 //! Every response comes from the in-memory `SharedStatus`, so the server works before dkron starts and while it hangs.
 //!

@@ -106,8 +106,8 @@ pub fn handle(request: &[u8], status: &SharedStatus) -> Response {
             Response { status: OK, content_type: METRICS_CONTENT_TYPE, body: metrics::render(&snapshot).into_bytes() }
         }
         path::PROBE_READY => probe_response(&snapshot.health.ready),
-        // The liveness and startup probes. dkron does not run while the wrapper waits for its peers, so both only check
-        // the wrapper.
+        // The liveness and startup probes check only the wrapper, because dkron does not run while the wrapper waits
+        // for its peers.
         _ => probe_response(&snapshot.health.live),
     }
 }

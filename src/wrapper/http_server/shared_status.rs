@@ -7,7 +7,8 @@ use crate::common::protocol::notices::Notices;
 use crate::common::protocol::state::{Name, SerfMember, WrapperState};
 use crate::wrapper::state_machine::Health;
 
-/// How long the wrapper delays its exit after the last notices were read, so that the response can still be sent.
+/// How long the wrapper delays its exit after the sidecar has requested the last notices (messages for Kubernetes
+/// Events), so that the response can still be sent.
 const RESPONSE_FLUSH_DELAY: Duration = Duration::from_millis(200);
 
 /// The wrapper's status at one moment.
@@ -27,9 +28,9 @@ pub struct Counters {
     /// Exits of dkron that the wrapper did not request.
     pub unexpected_exits: u64,
     pub orphans_reaped: u64,
-    /// Recovery restarts because there was no leader and the local Raft state was empty.
+    /// How often the wrapper restarted dkron because there was no leader and the local Raft configuration was empty.
     pub stall_restarts: u64,
-    /// Recovery restarts because the other servers did not see this server.
+    /// How often the wrapper restarted dkron because the other servers did not see it as alive in Serf.
     pub zombie_restarts: u64,
     /// Leadership transfer requests that the target accepted.
     pub transfers_accepted: u64,
@@ -51,7 +52,7 @@ pub struct SharedStatus {
     last_caller: Mutex<Option<Name>>,
 }
 
-/// The notices, and whether the sidecar has fetched them.
+/// The notices (messages that the sidecar publishes as Kubernetes Events), and whether the sidecar has fetched them.
 #[derive(Debug, Default)]
 struct NoticeOutbox {
     notices: Option<Arc<Notices>>,
@@ -86,7 +87,8 @@ impl SharedStatus {
         outbox.has_unread = true;
     }
 
-    /// Returns the notices and marks them as read. Returns `None` on an agent, which has no sidecar.
+    /// Returns the messages that the sidecar should publish as Kubernetes Events, and marks them as read. Returns
+    /// `None` on an agent, which has no sidecar.
     pub fn read_notices(&self) -> Option<Arc<Notices>> {
         let mut outbox = self.outbox.lock().unwrap_or_else(PoisonError::into_inner);
         outbox.has_reader = true;

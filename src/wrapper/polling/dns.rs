@@ -8,7 +8,7 @@ use crate::common::protocol::state::Name;
 use crate::wrapper::state_machine::Outcome;
 use crate::wrapper::threads;
 
-/// Without this timeout, an unresponsive name server would block the caller for many seconds.
+/// The timeout of a DNS lookup. Without it, an unresponsive name server would block the caller for many seconds.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Returns the addresses of `host`, which is a DNS name or an IP address.

@@ -12,7 +12,8 @@ use crate::wrapper::agent::MemberReport;
 use crate::wrapper::dkron::{api, http};
 use crate::wrapper::state_machine::Outcome;
 
-/// The timeout for querying one server. A dkron without a wrapper has to list every agent in that time.
+/// The timeout for querying one server. If the server has no wrapper, its dkron has to send the whole Serf member list,
+/// with every agent, in that time.
 const SERVER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How many servers one check queries in search of one that knows a leader.
@@ -67,7 +68,8 @@ impl MembershipChecker {
     /// Queries the server's wrapper, whose response is short, and falls back to dkron's full member list.
     fn query_server(&self, ip: IpAddr) -> io::Result<MemberReport> {
         let deadline = Instant::now() + SERVER_TIMEOUT;
-        // Node names that would need percent-encoding are rare, so they simply use the fallback.
+        // Skip the wrapper and query dkron if the node name would need percent-encoding in the URL. Such names are
+        // rare.
         let is_url_safe = self.node.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte));
         if is_url_safe {
             let member_path = [path::MEMBER, &self.node].concat();
@@ -77,7 +79,8 @@ impl MembershipChecker {
                         return Ok(membership);
                     }
                 }
-                // The wrapper is at its connection limit. Querying dkron instead would add to the server's load.
+                // A connection that is closed without a response means that the wrapper is at its connection limit. Do
+                // not fall back to dkron, which would add to the server's load.
                 Err(error) if matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset) => {
                     return Err(error);
                 }

@@ -26,7 +26,8 @@ use crate::common::protocol::state::Name;
 /// The timeout for polling the local dkron. A busy node responds late, and a false timeout makes the pod unready.
 const LOCAL_POLL_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A longer Serf member list is not cached for `/v1/member/`. The wrappers of agents then query dkron directly.
+/// A Serf member list with more entries than this is not cached for `/v1/member/`. The wrappers of agents then query
+/// dkron directly.
 const MAX_CACHED_MEMBERS: usize = 10_000;
 
 /// Delivers an input to the state machine from any thread.
@@ -90,7 +91,7 @@ impl PollSchedule {
 pub struct Poller {
     ports: Ports,
     dkron: Arc<LocalDkron>,
-    /// Receives the Serf member list, and provides this server's namespace and pod name.
+    /// The poller stores the local Serf member list here, and reads this server's namespace and pod name from it.
     status: Arc<SharedStatus>,
     send_input: InputSender,
     local_schedule: PollSchedule,

@@ -15,7 +15,8 @@ use crate::wrapper::state_machine::{AddressPoll, Input, PeerName, Reply};
 /// less than a second together.
 const ADDRESS_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How many addresses of a DNS name are polled: an old and a new one, each in two IP families.
+/// The most addresses of a peer's DNS name that are polled. This covers the pod's old and new address, each in IPv4 and
+/// IPv6.
 const MAX_ADDRESSES: usize = 4;
 
 /// Polls `peer` at the `pod_ip` that Kubernetes reported. If the peer is not found there, also polls the addresses of

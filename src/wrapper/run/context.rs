@@ -119,15 +119,17 @@ impl RunContext {
         {
             hosts.extend(settings.servers_host.as_deref());
             expected_cluster = Some(agent::ClusterRef { namespace: namespace.into(), cluster: cluster.into() });
-            // The webhook may have chosen this cluster only because it knew no other. An agent that discovers its
-            // servers with a different label selector may join another cluster.
+            // The webhook may have assigned the agent to this cluster only because it knew no other. So the hosts are
+            // certain only if the agent's join setting selects this cluster's servers by label. With a different label
+            // selector, the agent may join another cluster.
             let selector = format!("{}={cluster}\"", label::SERVER_OF);
             let injected_join = settings.default_join.iter().filter(|_| user_joins.is_empty());
             joins_these_hosts = user_joins.iter().chain(injected_join).any(|join| join.contains(&selector));
         }
         let node = self.agent_node_name();
         if node.is_none() {
-            // Without the right node name, every check would report the agent as missing.
+            // Turn off the check that the servers see this agent. Without the right node name, it would always report
+            // the agent as missing.
             hosts.clear();
         }
         let hosts: Vec<Name> =
@@ -165,8 +167,9 @@ impl RunContext {
         self.effective.rpc_port
     }
 
-    /// Whether the container's probes may point at the wrapper even if it does not manage a server. For example, the
-    /// webhook cannot rule out a server if only dkron's configuration file sets the role.
+    /// Whether the wrapper must serve the container's probes even if it does not manage a server, because the webhook
+    /// may have pointed them at the wrapper. For example, the webhook cannot rule out a server if only dkron's
+    /// configuration file sets the role.
     pub fn needs_probe_server(&self) -> bool {
         self.settings.role == ConfiguredRole::Auto || self.is_server()
     }
@@ -207,7 +210,8 @@ impl RunContext {
             }
             None => (DiskState::Unknown, None),
         };
-        // Detecting the version takes as long as starting dkron, and it only matters if there may be Raft state.
+        // Skip the detection of dkron's version if the disk is empty. It takes as long as starting dkron, and the
+        // version only matters for the start if there may be Raft state.
         let version = if disk == DiskState::Empty { None } else { read_dkron_version(self.dkron_executable()) };
         LocalServer {
             namespace: name_or_empty(settings.namespace.as_ref()),

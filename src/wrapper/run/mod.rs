@@ -81,7 +81,8 @@ pub fn exec_dkron(args: Vec<OsString>) -> Exit {
 
 fn try_exec_dkron(args: Vec<OsString>) -> Result<Infallible, FatalError> {
     let context = RunContext::load(false, args)?;
-    // For a server, the supervising wrapper passes its start decision in an environment variable.
+    // For a server, the supervising wrapper passes the values of `--join` and `--bootstrap-expect` in an environment
+    // variable.
     let decision = std::env::var(LAUNCH_ENV_VAR).ok().and_then(|json| serde_json::from_str(&json).ok());
     let mut command = match decision {
         Some((join, expect)) => {

@@ -18,16 +18,17 @@ use crate::wrapper::polling::InputSender;
 use crate::wrapper::state_machine::{DkronVersion, Input, Outcome, PROBE_TIMEOUT};
 use crate::wrapper::threads;
 
-/// Longer than the 11 s after which dkron itself gives up on leaving.
+/// The timeout for `/v1/leave`. It is longer than the 11 s after which dkron itself gives up on leaving.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// dkron queries every other server for its running jobs before it responds to `/v1/busy`.
+/// The timeout for `/v1/busy`. It allows for dkron querying every other server for its running jobs before it responds.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A follower responds to a leadership transfer request immediately or not at all.
+/// The timeout for a leadership transfer request. It is short, because a follower responds immediately or not at all.
 const TRANSFER_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Raft responds within milliseconds, unless it is writing to a slow disk.
+/// The timeout for reading one server's log position. Raft responds within milliseconds, unless it is writing to a slow
+/// disk.
 const LOG_POSITION_TIMEOUT: Duration = Duration::from_millis(400);
 
 pub struct Requests {
@@ -61,11 +62,12 @@ impl Requests {
         self.spawn(move || Input::Left(dkron.leave(LEAVE_TIMEOUT)));
     }
 
-    /// Counts the runs that execute on this server, and those that were dispatched until `led_until`.
+    /// Counts the job runs in progress that execute on this server and, separately, those on any node that were
+    /// dispatched no later than `led_until`, the last moment at which this server was the leader.
     pub fn count_runs(&self, led_until: Moment) {
         let dkron = Arc::clone(&self.dkron);
         let node = Name::clone(&self.node);
-        // dkron reports wall-clock times, while `Moment` is monotonic.
+        // Convert `led_until` from a monotonic `Moment` to wall-clock time, in which dkron reports its dispatches.
         let age = clock::now().at.since(led_until);
         let led_until = SystemTime::now() - age;
         self.spawn(move || Input::RunsCounted(dkron.count_runs(&node, led_until, BUSY_TIMEOUT)));

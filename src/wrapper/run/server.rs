@@ -95,7 +95,8 @@ impl<'a> Supervisor<'a> {
         let snapshot = Snapshot { health: state_machine.health(), state: Some(state), counters };
         let status = Arc::new(SharedStatus::new(snapshot));
         status.set_notices(&notices);
-        // Serve before polling any peer, because all servers may start and poll each other at the same moment.
+        // Start the HTTP server before polling any peer, because all servers may start and poll each other at the same
+        // moment.
         start_http_server(context, Arc::clone(&status));
 
         let settings = &context.settings;
@@ -124,7 +125,8 @@ impl<'a> Supervisor<'a> {
         Ok(supervisor)
     }
 
-    /// Starts the polls that are due and handles one event or tick. Then checks the sources that send no events.
+    /// Starts the polls that are due and handles one event or tick. Then checks for exited processes, a poll by a peer
+    /// and a new `desired.json`.
     fn run_iteration(&mut self) -> Result<(), FatalError> {
         let now = clock::now();
         let until_next_poll = self.poller.poll_due(self.state_machine.peers(), self.state_machine.poll_intervals());
@@ -146,8 +148,8 @@ impl<'a> Supervisor<'a> {
     fn step(&mut self, input: Input) -> Result<(), FatalError> {
         self.count_request_result(&input);
         let actions = self.state_machine.step(clock::now(), input);
-        // Publish a decision before acting on it. If two servers decide at the same time and then poll each other, at
-        // least one of them sees the other's decision.
+        // Publish the new state at `/v1/state` before carrying out the actions. If two servers decide at the same time
+        // and then poll each other, at least one of them sees the other's decision.
         self.publish_snapshot();
         actions.into_iter().try_for_each(|action| self.execute(action))
     }
@@ -194,8 +196,8 @@ impl<'a> Supervisor<'a> {
                 }
             }
             Action::PollNow => {
-                // The polls must have a later timestamp than the decision that requested them, and timestamps have a
-                // resolution of one millisecond.
+                // Sleep for one millisecond, the resolution of timestamps, because the polls must have a later
+                // timestamp than the decision that requested them.
                 std::thread::sleep(Duration::from_millis(1));
                 self.poller.poll_all_now(self.state_machine.peers());
             }
@@ -205,7 +207,7 @@ impl<'a> Supervisor<'a> {
         Ok(())
     }
 
-    /// Updates the metrics and notices for `reason`, and logs it.
+    /// Logs `reason`, counts it in the metrics, and queues it for the sidecar if it should become a Kubernetes Event.
     fn report_reason(&mut self, reason: &Reason) {
         match reason {
             Reason::Restarting(RestartCause::EmptyRaft) => self.counters.stall_restarts += 1,
@@ -261,7 +263,7 @@ impl<'a> Supervisor<'a> {
 
     fn handle_signal(&mut self, caught: CaughtSignal) -> Result<(), FatalError> {
         let (signal, reached_dkron) = match caught {
-            // `run_iteration` reaps processes after every event.
+            // SIGCHLD needs no handling here, because `run_iteration` reaps processes after every event.
             CaughtSignal::Child => return Ok(()),
             CaughtSignal::ForDkron(signal) => (signal, false),
             CaughtSignal::FromTerminal(signal) => (signal, true),

@@ -1,4 +1,4 @@
-//! What a server does before its Raft stops, so that the results of its runs can be recorded.
+//! The drain: what a server does before its Raft stops, so that the results of its job runs can be recorded.
 //!
 //! The result of a run goes to the server that dispatched it, which forwards it to the current leader. A dkron that has
 //! left the cluster knows no leader and drops the result. The execution then stays unfinished, which blocks a job with
@@ -46,28 +46,32 @@ impl Dispatches {
 }
 
 impl StateMachine {
-    /// Advances a drain that began `elapsed` ago. Returns true when there is nothing more to wait for.
+    /// Advances the drain, which began `elapsed` ago: transfers leadership, and then waits for the job runs that this
+    /// server dispatched. Returns true when there is nothing more to wait for.
     ///
     /// The server may then still be the leader, if the transfer has failed.
     pub(super) fn drain(&mut self, elapsed: Duration) -> bool {
         if self.view.is_leader() {
             return !self.transfer_leadership();
         }
-        // Both are `None` if this dkron process has never been the leader.
+        // There is nothing to wait for if no run was dispatched since the last drain. That includes a dkron process
+        // that has never been the leader, for which both moments are `None`.
         if self.dkron.dispatches.drained_until == self.dkron.dispatches.led_until {
             return true;
         }
-        // dkron 4.0.9 renamed its gRPC services. Results cannot be forwarded across that version, so waiting is
-        // useless.
+        // Stop waiting at the time limit, or if the leader uses other gRPC service names, which changed in dkron 4.0.9.
+        // Results cannot be forwarded to such a leader, so waiting is useless.
         if elapsed >= self.view.shutdown_wait_limit() || self.view.is_leader_incompatible() {
             return true;
         }
         let Dispatches { led_until, requested, .. } = self.dkron.dispatches;
         let is_past_half_time = elapsed >= self.view.grace_period() / 2;
-        // A response to a request from before the end of the leadership could miss the last dispatches.
+        // Ignore a `/v1/busy` response that was requested while this server still led, because it could miss the last
+        // runs that this server dispatched.
         match self.poll_runs().filter(|_| requested >= led_until) {
-            // After half the grace period, stop waiting once no run executes here. dkron can then exit at once, and the
-            // remaining runs report to another server. Waiting longer would attract runs that have no time to finish.
+            // The drain ends when all dispatched runs have ended or, after half the grace period, as soon as no run
+            // executes on this server. dkron can then exit at once, and the remaining runs report to another server. If
+            // this server waited longer, it would be sent new runs that have no time to finish.
             Some(Ok(runs)) if runs.dispatched == 0 || (runs.local == 0 && is_past_half_time) => {
                 self.dkron.dispatches.drained_until = led_until;
                 return true;

@@ -15,7 +15,7 @@ use crate::common::protocol::state::Phase;
 #[derive(Debug, Default)]
 pub struct FullStop {
     since: Moment,
-    /// When this server last had to wait for the leader's runs.
+    /// When this server last had to wait for the leader's job runs to end.
     last_waited_for_runs: Moment,
     /// When this server last knew that it had every committed entry, while it waited for the leader.
     log_last_complete: Option<Moment>,
@@ -32,7 +32,8 @@ impl FullStop {
 }
 
 impl StateMachine {
-    /// Advances the shutdown. With `out_of_time`, runs are no longer waited for.
+    /// Advances a shutdown in which no server remains. If `out_of_time` is true, the grace period is almost over, and
+    /// job runs are no longer waited for.
     pub(super) fn advance_full_stop(&mut self, out_of_time: bool) {
         let Stage::Stopping(shutdown) = &mut self.stage else { return };
         let Some(full_stop) = &mut shutdown.full_stop else { return };
@@ -52,7 +53,8 @@ impl StateMachine {
             return self.set_reason(Reason::FinishingRuns);
         }
 
-        // The highest ordinal exits first. The lowest, which may come back alone, then has every committed entry.
+        // Wait for the peers with higher ordinals to exit first. The server with the lowest ordinal, which may come
+        // back alone, then has every committed entry.
         let peers_have_quorum = view.peers_have_quorum();
         let higher_ordinal_is_serving = view.serving_peers().any(|peer| !view.has_lower_ordinal(peer));
         let waited = now.since(full_stop.last_waited_for_runs);
@@ -60,13 +62,15 @@ impl StateMachine {
             return;
         }
 
-        // A marker file without members is not written. At the next start it would mean an empty disk, but this server
-        // may just have joined.
+        // Write the marker file only if it lists members. A file without members would make the disk count as empty at
+        // the next start, although this server may just have joined the cluster.
         if !view.marker.members.is_empty() {
-            // Servers notice the leader's leave at slightly different times, which briefly looks like a partition.
+            // A log that had every committed entry a moment ago still counts as complete. Servers notice the leader's
+            // leave at slightly different times, which briefly looks like a network partition.
             let was_just_complete =
                 full_stop.log_last_complete.is_some_and(|moment| now.since(moment) < times::PROPAGATION_DELAY);
-            // Peers that still have a quorum could commit more entries after this server has exited.
+            // Do not record the log as complete if the peers still have a quorum, because they could commit more
+            // entries after this server has exited.
             view.marker.has_complete_log = (view.has_complete_log || was_just_complete) && !peers_have_quorum;
             self.write_marker();
         }
@@ -80,7 +84,8 @@ impl ClusterView {
         let Some(leader) = self.peers().filter_map(Peer::state).find(|state| state.leads) else { return false };
         let mut pods = self.fresh_desired().into_iter().flat_map(|desired| &desired.pods);
         let is_terminating = leader.phase == Phase::Holding || pods.any(|pod| pod.name == leader.pod && pod.deleting);
-        // The leader needs at most this long to recognise the full stop, and the peers to see that it has.
+        // The leader needs at most this long to recognise that no server will remain, and its peers to see that it has
+        // begun to leave.
         let decision_timeout = times::DESIRED_STATE_TIMEOUT + times::PROPAGATION_DELAY;
         leader.phase == Phase::Leaving || (is_terminating && self.now.at.since(full_stop_since) < decision_timeout)
     }

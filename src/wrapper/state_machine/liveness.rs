@@ -1,6 +1,6 @@
 //! When dkron is killed: if it hangs, or if it still runs at the end of the grace period.
 //!
-//! Injection points the user's liveness probe at the wrapper, so the wrapper has to detect a hung dkron itself.
+//! The webhook points the user's liveness probe at the wrapper, so the wrapper has to detect a hung dkron itself.
 
 use super::action::Action;
 use super::reason::Reason;
@@ -47,8 +47,8 @@ impl StateMachine {
         }
     }
 
-    /// After SIGTERM dkron waits for its own jobs, which the wrapper cannot all see. So it is killed as late as
-    /// possible.
+    /// When to send SIGKILL to a dkron that has been sent SIGTERM. This is as late as the grace period allows, because
+    /// dkron waits for its own jobs before it exits, and the wrapper cannot see all of them.
     fn kill_deadline(&self) -> Option<Moment> {
         let signalled = self.signalled_at?;
         let grace_period_start = if let Stage::Stopping(shutdown) = &self.stage { shutdown.since } else { signalled };

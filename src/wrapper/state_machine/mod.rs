@@ -131,13 +131,13 @@ pub struct StateMachine {
     current_reason: CurrentReason,
     /// When dkron was sent SIGTERM or SIGKILL. Cleared when it exits.
     signalled_at: Option<Moment>,
-    /// When the latest recovery restart began.
+    /// When the wrapper last began to restart dkron to fix a fault (see `RestartCause`).
     last_restart: Option<Moment>,
-    /// When dkron recently exited without having been signalled.
+    /// The times of dkron's recent crashes, which are exits without a SIGTERM or SIGKILL from the wrapper.
     crashes: Vec<Moment>,
     /// No Raft configuration is requested before this moment, because a request is in flight or has just failed.
     next_raft_read: Option<Moment>,
-    /// When the removal of a surplus server was requested, until the response arrives.
+    /// When this server requested the removal of a scaled-away server from Raft. Cleared when the response arrives.
     surplus_removal_requested: Option<Moment>,
     /// The marker file as this wrapper last wrote it.
     written_marker: Option<Marker>,
@@ -213,8 +213,9 @@ impl StateMachine {
         if let Some(dkron) = &dkron {
             self.dkron.dispatches.observe(dkron, self.view.now.at);
         }
-        // While a signalled dkron waits for its last jobs, its API still shows the members as they were when it left
-        // the cluster. Peers must not rely on that list, so such a dkron counts as not serving.
+        // A dkron that has been signalled and knows no leader counts as not serving. While it waits for its last jobs,
+        // its API still shows the Serf members as they were when it left the cluster, and peers must not rely on that
+        // list.
         let up_to_date = dkron.filter(|dkron| self.signalled_at.is_none() || dkron.leader.is_some());
         self.view.record_local_poll(up_to_date);
     }
@@ -234,7 +235,8 @@ impl StateMachine {
     pub fn poll_intervals(&self) -> PollIntervals {
         let is_steady = self.active_voter.started_at().is_some() && self.dkron.unseen_by_peers.started_at().is_none();
         match &self.stage {
-            // When all servers stop, the followers must exit within Raft's election timeout after the leader has left.
+            // Poll quickly when all servers stop, because the followers must exit within Raft's election timeout after
+            // the leader has left.
             Stage::Stopping(shutdown) if shutdown.full_stop.is_some() => {
                 PollIntervals { peers: times::LOCAL_POLL_INTERVAL, local: times::LOCAL_POLL_INTERVAL }
             }
@@ -320,7 +322,8 @@ impl StateMachine {
         view.is_blocking_next_pod() && view.peers().all(answers_or_has_no_ip)
     }
 
-    /// Sets the current reason. It is logged when it changes, and again after its [`Reason::repeat_interval`].
+    /// Sets the explanation that the readiness probe and `/v1/state` show. It is logged when it changes, and again
+    /// after its [`Reason::repeat_interval`].
     fn set_reason(&mut self, reason: Reason) {
         let now = self.view.now.at;
         let current = &self.current_reason;
@@ -331,7 +334,7 @@ impl StateMachine {
         }
     }
 
-    /// Logs a message without changing the current reason.
+    /// Logs a message without changing the explanation that the readiness probe and `/v1/state` show.
     fn log(&mut self, reason: Reason) {
         self.actions.push(Action::Log(reason));
     }

@@ -1,4 +1,5 @@
-//! The quorum rules: whether the cluster can spare this server, and whether it needs the vote of an empty one.
+//! The quorum rules: whether the cluster can spare this server, and whether it needs the vote of a server with an empty
+//! disk.
 //!
 //! Every server in a Raft configuration counts as a voter here. Each wrapper applies these rules by itself, so servers
 //! that decide at the same time break ties by ordinal.
@@ -43,7 +44,8 @@ impl ClusterView {
     ///
     /// `was_readded` is true if the leader re-added this server to Raft while it was leaving.
     pub fn leave_impact(&self, was_readded: bool) -> LeaveImpact {
-        // The extra time lets a reading stay valid while the next one is in flight.
+        // A reading of the Raft configuration may be slightly older than the poll interval, so that it stays valid
+        // while the next request is in flight.
         let max_age = times::RAFT_POLL_INTERVAL + times::FAST_POLL_INTERVAL;
         let Some(raft) = self.raft.as_ref().filter(|raft| self.now.at.since(raft.read_at) < max_age) else {
             return LeaveImpact::Unknown;
@@ -64,8 +66,9 @@ impl ClusterView {
         }
         let voters = raft.servers.len();
         let remaining = self.remaining_voters().count();
-        // After a plain leave, the leader has to commit the removal without this server's vote. With dkron 3 the
-        // removal always comes first, because its Raft would keep dialing this server's old IP.
+        // If this server leaves without being removed from Raft first, the leader has to commit the removal without
+        // this server's vote. With dkron 3 the removal always comes first, because its Raft would keep dialing this
+        // server's old IP.
         if remaining >= majority(voters) && !self.is_dkron_v3() {
             return LeaveImpact::Safe;
         }
@@ -76,8 +79,9 @@ impl ClusterView {
         LeaveImpact::BreaksQuorum { remaining, required: majority(voters) }
     }
 
-    /// Without a leader there is no authoritative configuration. This server is then needed for the election if any
-    /// known configuration lists it, or if the last leader has just re-added it.
+    /// Decides whether this server can leave while there is no leader, and so no authoritative Raft configuration. The
+    /// server is needed for the election if any known configuration lists it, or if the last leader has just re-added
+    /// it.
     fn leave_impact_without_leader(&self, local_configuration: &[RaftServer], was_readded: bool) -> LeaveImpact {
         if was_readded {
             return LeaveImpact::BreaksQuorum { remaining: 0, required: 1 };
@@ -99,8 +103,8 @@ impl ClusterView {
     /// Whether the cluster keeps its quorum while the local dkron restarts.
     pub fn keeps_quorum_during_restart(&self) -> bool {
         let is_member = contains_server(&self.marker.members, &self.local.node);
-        // A peer that has only announced a restart still counts, because `is_peer_restart_ahead` lets just one of the
-        // two servers proceed.
+        // A peer that has only announced a restart of its dkron still counts towards the quorum, because
+        // `is_peer_restart_ahead` keeps that peer and this server from restarting at the same time.
         let is_terminating = |peer: &Peer| matches!(peer.phase(), Some(Phase::Holding | Phase::Leaving));
         !is_member || self.is_member_majority(self.serving_peers().filter(|peer| !is_terminating(peer)))
     }
@@ -111,7 +115,8 @@ impl ClusterView {
         peers.filter(|peer| contains_server(members, peer.node())).count() >= majority(members.len())
     }
 
-    /// Whether a recovery restart must wait for a peer. Servers restart one at a time, the highest ordinal first.
+    /// Whether this server must wait for a peer before it restarts dkron to fix a fault. Servers restart one at a time,
+    /// the highest ordinal first.
     pub fn is_peer_restart_ahead(&self) -> bool {
         self.peers().any(|peer| match peer.phase() {
             Some(Phase::Starting) => true,
@@ -120,7 +125,8 @@ impl ClusterView {
         })
     }
 
-    /// Whether this empty server should start dkron because the servers with Raft state are too few to elect a leader.
+    /// Whether this server, whose disk is empty, should start dkron because the servers with Raft state are too few to
+    /// elect a leader.
     ///
     /// A server with an empty log votes for any candidate, even one that lacks committed entries. To limit that risk,
     /// every desired server must be reachable, every member with Raft state must already be running, and only as many
@@ -136,10 +142,10 @@ impl ClusterView {
                 .any(|configuration| self.lacks_our_vote(configuration))
     }
 
-    /// Whether this server is one of the empty voters that `configuration` needs for a quorum.
+    /// Whether this server is one of the voters with empty disks that `configuration` needs for a quorum.
     fn lacks_our_vote(&self, configuration: &[RaftServer]) -> bool {
         let members = || self.peers().filter(|peer| contains_server(configuration, peer.node()));
-        // A member with Raft state that has not started yet may have the newest log.
+        // Wait until every member with Raft state has started dkron, because one that has not may have the newest log.
         let all_with_state_have_started = members().filter(|peer| peer.has_raft_state()).all(has_started_dkron);
         let started = members().filter(|peer| has_started_dkron(peer)).count();
         let empty_before_us =
@@ -150,8 +156,9 @@ impl ClusterView {
     }
 }
 
-/// Whether the peer's dkron process is running. It need not be serving: under the wrapper of the first release, dkron
-/// does not serve until it has joined another server, however long that takes.
+/// Whether the peer's dkron process is running, even if its API does not answer yet. If the peer runs the wrapper from
+/// the first release of dkron-ha, its dkron does not answer until it has joined another server, however long that
+/// takes.
 fn has_started_dkron(peer: &Peer) -> bool {
     peer.is_serving() || peer.phase() == Some(Phase::Starting)
 }

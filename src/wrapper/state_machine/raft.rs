@@ -18,7 +18,8 @@ impl StateMachine {
     /// Requests the Raft configuration if the latest reading has reached `max_age`, or if the local dkron has gained
     /// or lost its leader since.
     ///
-    /// The request goes to the leader. If there is none or it is incompatible, the request goes to the local dkron.
+    /// The request goes to the leader. If there is none, or if its dkron version uses other gRPC service names, the
+    /// request goes to the local dkron.
     pub(super) fn refresh_raft(&mut self, max_age: Duration) {
         let view = &self.view;
         let knows_leader = view.local_knows_leader();
@@ -65,7 +66,7 @@ impl StateMachine {
             Err(error) => {
                 if error.contains(UNKNOWN_SERVICE) && view.leader_address() == Some(source) {
                     view.incompatible_leader = view.leader().map(|leader| leader.name.clone());
-                    // The local dkron can be queried instead without delay.
+                    // Skip the retry delay, because the next request goes to the local dkron instead of this leader.
                     self.next_raft_read = None;
                 }
                 return self.log(Reason::RequestFailed { operation: "reading the Raft configuration", error });
@@ -97,7 +98,8 @@ impl StateMachine {
         let mut marker = view.marker.clone();
         marker.members.clone_from(&raft.servers);
         if raft.from_leader {
-            // A leader can commit new entries, so the flag from the last shutdown no longer applies.
+            // A leader can commit new entries, so the record that the log was complete at the last shutdown no longer
+            // applies.
             marker.has_complete_log = false;
             marker.owner.cluster_id = view.leader_cluster_id().or(marker.owner.cluster_id);
         }
@@ -144,16 +146,17 @@ impl StateMachine {
         }
     }
 
-    /// Handles the response to [`Action::RemovePeer`], for a surplus server or for this one.
+    /// Handles the response to [`Action::RemovePeer`], for a server that was scaled away or for this server.
     pub(super) fn on_peer_removed(&mut self, id: &Name, outcome: Outcome<()>) {
         let succeeded = outcome.is_ok();
         if let Err(error) = outcome {
-            // The server that was asked has probably lost leadership, and its successor needs time to be elected.
+            // Delay the next reading of the Raft configuration. The server that was asked for the removal has probably
+            // lost leadership, and its successor needs time to be elected.
             self.next_raft_read = Some(self.view.now.at + times::RAFT_POLL_INTERVAL);
             self.log(Reason::RequestFailed { operation: "removing a server from Raft", error });
         }
-        // The cached configuration drops the server even if the request failed. It is marked as stale, so that the
-        // real configuration is read before the next decision to leave.
+        // Drop the server from the cached Raft configuration even if the request failed. Also mark the cache as stale,
+        // so that the real configuration is read before the next decision to leave.
         if let Some(raft) = &mut self.view.raft {
             raft.servers.retain(|server| server.id != *id);
             raft.read_at = Moment::default();
@@ -186,7 +189,7 @@ impl ClusterView {
         self.marker.owner.cluster_id.clone().or_else(|| self.adopted_cluster_id())
     }
 
-    /// Chooses the cluster ID on a leader that has none, as in a cluster that uninjected servers bootstrapped.
+    /// Chooses the cluster ID on a leader that has none, as in a cluster that was bootstrapped without wrappers.
     ///
     /// An ID that a peer already has is reused. Otherwise the StatefulSet's UID becomes the ID, but only once every
     /// member has a reachable wrapper to confirm that it has no ID.
@@ -204,8 +207,8 @@ impl ClusterView {
 
     /// Whether a majority of the members in the marker file is missing from the leader's configuration.
     ///
-    /// The local log is then useless and dangerous: if those servers return with empty disks, they could elect this
-    /// one.
+    /// The local log is then useless and dangerous: if the missing members return with empty disks, they could elect
+    /// this server as their leader.
     pub fn is_raft_state_obsolete(&self) -> bool {
         let Some(current) = self.leader().and_then(|leader| self.peer(&leader.name)?.raft_configuration()) else {
             return false;

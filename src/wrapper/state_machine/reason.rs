@@ -22,7 +22,7 @@ pub enum Reason {
     WaitingForServers(Vec<Name>),
     /// The local disk has Raft state, there is no leader, and the start waits for the members described here.
     WaitingForMembers(Vec<Name>),
-    /// This pod has to start dkron first.
+    /// This server waits for the named pod, which has to start its dkron first.
     WaitingForFirstServer(Name),
     /// Serf still reserves this server's node name for this other IP.
     NameConflict(IpAddr),
@@ -47,9 +47,9 @@ pub enum Reason {
     Crashed { code: u8, backoff: Duration },
     /// dkron has crashed too often, most recently with this code, and the wrapper exits.
     CrashLooping(u8),
-    /// A recovery restart has begun.
+    /// The wrapper has begun to restart dkron to fix this fault.
     Restarting(RestartCause),
-    /// The leader is removing this server, which was scaled away, from the Raft configuration.
+    /// The leader is removing the named server, which was scaled away, from the Raft configuration.
     RemovingSurplus(Name),
     /// The wrapper has received SIGTERM.
     Stopping,
@@ -98,7 +98,7 @@ pub enum StartMode {
     Recover(Vec<RaftServer>),
 }
 
-/// The fault that a recovery restart is meant to fix.
+/// The fault that the wrapper tries to fix by restarting dkron.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RestartCause {
     /// There is no leader, and the local Raft configuration is empty.

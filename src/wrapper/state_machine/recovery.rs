@@ -27,15 +27,16 @@ impl ClusterView {
         servers.iter().filter(|server| server.id == self.local.node || !self.is_scaled_away(&server.id))
     }
 
-    /// Whether the members in the marker file cannot reach quorum, even if every survivor starts dkron.
+    /// Whether the members in the marker file cannot reach quorum, even if all that have not been scaled away start
+    /// dkron.
     ///
-    /// The member list must be confirmed by Raft or by all peers, because the file may lack the last change.
+    /// Returns false until Raft or all peers have confirmed the member list, because the file may lack the last change.
     pub fn is_quorum_impossible(&self) -> bool {
         let members = &self.marker.members;
         if members.is_empty() || !(self.members_confirmed || self.all_agree_on_members()) {
             return false;
         }
-        // With dkron 3, a survivor counts only if it is still at its old IP and has not lost its disk.
+        // With dkron 3, a remaining member can vote only if it is still at its old IP and has not lost its disk.
         let can_vote = |server: &&RaftServer| {
             let has_empty_disk = self.peer(&server.id).is_some_and(Peer::is_waiting_with_empty_disk);
             !self.is_dkron_v3() || (!has_empty_disk && self.is_at_raft_address(server))
@@ -59,7 +60,8 @@ impl ClusterView {
             && self.peers().all(|peer| contains_server(members, peer.node()) && agrees(peer))
     }
 
-    /// The configuration for `peers.json`: the survivors that every peer with Raft state lists, at their current IPs.
+    /// The configuration for `peers.json`: the members that have not been scaled away and that every peer with Raft
+    /// state lists, at their current IPs.
     ///
     /// Using the intersection of the configurations makes all survivors arrive at the same list.
     pub fn recovery_configuration(&self) -> Vec<RaftServer> {
@@ -84,7 +86,8 @@ impl ClusterView {
     /// - A majority of its servers has Raft state.
     pub fn can_recover(&self) -> bool {
         let recovered = self.recovery_configuration();
-        // Raft changes one server at a time, so a configuration may have one survivor that the others do not list.
+        // Raft adds or removes one server at a time. So a server's old configuration may list at most one remaining
+        // member more than the recovered configuration does.
         let is_within_one_change = |old: &[RaftServer]| self.survivors(old).count() <= recovered.len() + 1;
         let agrees = |peer: &Peer| {
             let Some(configuration) = peer.raft_configuration().filter(|_| peer.has_raft_state()) else {
@@ -93,7 +96,8 @@ impl ClusterView {
             if peer.phase() == Some(Phase::Waiting) {
                 return is_within_one_change(configuration);
             }
-            // A peer that has already started dkron must have done so with a majority of the same IDs and addresses.
+            // A peer that has already started dkron agrees only if its Raft configuration contains a majority of the
+            // recovered servers, with the same IDs and addresses.
             configuration.iter().filter(|server| recovered.contains(server)).count() >= majority(recovered.len())
         };
         let other_ids = || recovered.iter().map(|server| &server.id).filter(|id| **id != self.local.node);
@@ -108,7 +112,7 @@ impl ClusterView {
     }
 
     /// Whether no committed entry can exist only on members that were scaled away. That is so if there are no such
-    /// members, or if a server in the `recovered` configuration has a complete log.
+    /// members, or if a server in the `recovered` configuration is known to have every committed entry.
     fn keeps_all_committed_entries(&self, recovered: &[RaftServer]) -> bool {
         let reports_complete_log = |id: &Name| self.peer(id).and_then(Peer::state).is_some_and(|state| state.complete);
         let members = &self.marker.members;

@@ -45,8 +45,9 @@ impl StateMachine {
     }
 
     fn start_dkron(&mut self, mode: StartMode) {
-        // Only a successful removal allows the Raft state to be discarded. A leader that could not remove this server
-        // may have lost its quorum, and may need this server's log.
+        // A request to remove this server from Raft allows its Raft state to be discarded only if the request
+        // succeeded. A leader that could not remove this server may have lost its quorum, and may need this server's
+        // log.
         let was_removed = matches!(&self.stage, Stage::Waiting(wait) if wait.removal_succeeded == Some(true));
         let view = &mut self.view;
         let mut launch = Launch { join: view.join_addresses(), bootstrap_expect: None, disk: DiskPreparation::Keep };
@@ -68,11 +69,13 @@ impl StateMachine {
             StartMode::Join(_) | StartMode::Elect | StartMode::Vote => {}
         }
         if !view.has_raft_state() && view.local.storage == Storage::Persistent {
-            // If these peers are scaled away before this server becomes a member, it must not bootstrap a new cluster.
+            // Record which peers have Raft state. If they are scaled away before this server becomes a member, it must
+            // not bootstrap a new cluster.
             view.marker.peers_with_state =
                 view.peers().filter(|peer| peer.has_raft_state()).map(|peer| peer.name.pod.clone()).collect();
         }
-        // Serving peers may elect a leader and commit entries from now on, with or without this server.
+        // If any peer is serving, the marker file must no longer claim that the local log has every committed entry.
+        // Such peers may elect a leader and commit entries from now on, with or without this server.
         let loses_complete_flag = view.marker.has_complete_log && view.has_serving_peer();
         if loses_complete_flag {
             view.marker.has_complete_log = false;
@@ -80,7 +83,8 @@ impl StateMachine {
         view.raft = None;
         self.dkron = DkronProcess::new(view.now.at, mode.clone());
 
-        // The marker file must be on disk before dkron starts, so that a crash cannot leave the two inconsistent.
+        // Write the marker file before dkron starts, so that a crash cannot leave the file inconsistent with dkron's
+        // Raft state.
         let must_write_marker = launch.bootstrap_expect.is_some()
             || launch.disk != DiskPreparation::Keep
             || loses_complete_flag
@@ -114,8 +118,9 @@ impl ClusterView {
             return self.join_leader(&leader.name, wait);
         }
 
-        // Before it starts alone, a server gives Kubernetes time to report peers that were added or have just moved. A
-        // dkron 3 that has moved also waits for the peers to confirm the members, so that it can recover at once.
+        // Before it starts alone, a server gives Kubernetes time to report peers that were added or have a new IP. A
+        // dkron 3 server whose own IP has changed also waits for the peers to confirm the Raft members, so that it can
+        // start with a recovered configuration at once.
         let awaits_member_agreement =
             self.has_raft_state() && self.has_stale_raft_address() && !self.all_agree_on_members();
         let lacks_information = awaits_member_agreement || !self.has_polled_all_since_first_desired();
@@ -196,14 +201,15 @@ impl ClusterView {
     /// confirm that its disk is empty, and an unreachable peer blocks it indefinitely.
     fn start_with_empty_disk(&self, wait: &mut StartupWait) -> StartupDecision {
         let now = self.now.at;
-        // A peer that is bootstrapping will be the leader in a moment, and at once adds the servers that have joined
-        // it.
+        // Join a peer that is bootstrapping. It will be the leader in a moment, and then at once adds the servers that
+        // have joined it to Raft.
         let is_bootstrapping = |peer: &&Peer| peer.state().is_some_and(|state| state.expecting && state.up);
         if let Some(peer) = self.peers().find(is_bootstrapping) {
             return StartupDecision::Start(StartMode::Join(peer.name.pod.clone()));
         }
 
-        // The lowest ordinal bootstraps. Empty uninjected peers are skipped, because they do not follow this rule.
+        // The server with the lowest ordinal bootstraps. Peers with no wrapper and an empty Raft configuration are left
+        // out of the comparison, because they do not follow this rule.
         let is_lowest = !self.peers().any(|peer| !peer.is_uninjected_and_empty() && self.has_lower_ordinal(peer));
         let has_uninjected_peer = self.peers().any(Peer::is_uninjected_and_empty);
         let all_are_empty =
@@ -211,8 +217,8 @@ impl ClusterView {
                 && self.scaled_away_pods_with_state().next().is_none();
         wait.can_bootstrap.track(is_lowest && all_are_empty && self.is_local_desired(), now);
         if let Some(since) = wait.can_bootstrap.started_at() {
-            // Uninjected peers get time for their own bootstrap. After that delay they have elected a leader or have
-            // stalled, and they stop trying once a server with Raft state joins them.
+            // Peers without a wrapper get time for dkron's own bootstrap. After that delay they have elected a leader
+            // or have stalled, and they stop trying to bootstrap once a server with Raft state joins them.
             let delay = if has_uninjected_peer { times::ELECTION_WAIT_TIMEOUT } else { times::FAST_POLL_INTERVAL };
             let all_confirmed_twice =
                 self.peers().all(|peer| peer.polled_at.is_some_and(|polled_at| polled_at > since));

@@ -36,8 +36,9 @@ enum ShutdownStep {
     WaitUntilSafe,
     /// Wait for the leader to remove this server from the Raft configuration.
     RemoveFromRaft,
-    /// Wait for the leader's next reconcile to re-add this server. A second removal right after that leaves the most
-    /// time for the leave before the following reconcile.
+    /// After the first removal from Raft, wait until the leader re-adds this server, as it does whenever it reconciles
+    /// Raft with Serf. A second removal right after that leaves the most time to leave Serf before the leader
+    /// reconciles again.
     AwaitReconcile,
     /// Wait for `/v1/leave` to return.
     Leave,
@@ -94,7 +95,8 @@ impl StateMachine {
             }
             Stage::Running => {
                 self.set_reason(Reason::Stopping);
-                // A dkron that has already been signalled for a restart cannot take part in a graceful shutdown.
+                // If dkron has already been signalled for a restart, it cannot take part in a graceful shutdown, so
+                // just wait for it to exit.
                 let step =
                     if self.signalled_at.is_some() { ShutdownStep::Terminate } else { ShutdownStep::WaitUntilSafe };
                 self.stage = Stage::Stopping(Shutdown { since: now, step_started: now, step, ..Shutdown::default() });
@@ -126,7 +128,8 @@ impl StateMachine {
             }
             ShutdownStep::AwaitReconcile => self.refresh_raft(times::SHUTDOWN_POLL_INTERVAL),
             ShutdownStep::Leave if now >= shutdown.leave_deadline => self.terminate_for_exit(),
-            // `on_runs_counted` extends the deadline of a leader's leave while runs execute on this server.
+            // While this server leaves as the leader, keep polling `/v1/busy`, so that `on_runs_counted` can extend the
+            // leave's deadline while job runs execute here.
             ShutdownStep::Leave if self.dkron.dispatches.is_leading => drop(self.poll_runs()),
             ShutdownStep::VerifyRemoval if step_elapsed >= times::REMOVAL_TIMEOUT => self.terminate_for_exit(),
             _ => {}
@@ -174,7 +177,8 @@ impl StateMachine {
         self.terminate_dkron();
     }
 
-    /// Chooses between a full stop, a forced stop and an orderly leave, once enough is known about the peers.
+    /// Once enough is known about the peers, chooses how to stop: as part of a full stop in which no server remains, by
+    /// force without leaving the cluster, or with an orderly leave.
     fn wait_until_safe(&mut self) {
         let Stage::Stopping(shutdown) = &mut self.stage else { return };
         let view = &self.view;
@@ -197,7 +201,8 @@ impl StateMachine {
             return self.terminate_without_leave(Reason::StopForced);
         }
         if let Some(unreachable_for) = shutdown.api_unreachable.track(view.local_dkron.is_none(), now) {
-            // A dkron that exits without a leave blocks its node name, so it gets time to start or to recover.
+            // While dkron's API does not answer, give dkron time to start or to recover. If it exits without leaving
+            // the cluster, Serf keeps its node name reserved.
             if unreachable_for >= times::STARTUP_TIMEOUT {
                 self.terminate_without_leave(Reason::CannotLeave);
             }
@@ -205,14 +210,16 @@ impl StateMachine {
         }
 
         self.retry_lost_election();
-        // If a peer is unreachable or uninjected, only Kubernetes can tell whether it is stopping too.
+        // If a peer is unreachable or has no wrapper, wait for `desired.json`, because only Kubernetes can tell whether
+        // that peer is stopping too.
         let all_wrappers_answer = self.view.peers().all(|peer| peer.state().is_some());
         if peers_are_current && (desired_wait_is_over || all_wrappers_answer) {
             self.leave_if_safe(elapsed);
         }
     }
 
-    /// Begins to leave once the cluster can spare this server and the drain has finished.
+    /// Begins to leave once the cluster can spare this server, and `drain` has transferred leadership and waited for
+    /// the job runs that this server dispatched.
     ///
     /// `elapsed` is the time since SIGTERM. The quorum is checked on every call, because a drain can take minutes.
     fn leave_if_safe(&mut self, elapsed: Duration) {
@@ -224,7 +231,8 @@ impl StateMachine {
                 return self.terminate_without_leave(Reason::StopForced);
             }
             LeaveImpact::BreaksQuorum { remaining, required } => {
-                // DKHA-304 is not reported at once, because a peer that has just restarted will count in a moment.
+                // The wait for quorum (DKHA-304) is not reported at once, because a peer that has just restarted will
+                // count towards the quorum in a moment.
                 if elapsed >= times::PROPAGATION_DELAY {
                     self.set_reason(Reason::WaitingForQuorum { remaining, required });
                 }
@@ -248,8 +256,8 @@ impl StateMachine {
         shutdown.has_seen_reconcile = false;
         shutdown.was_readded = false;
         shutdown.leader_address = view.leader_address();
-        // An incompatible leader cannot be asked for the removal. A leader that removes itself can leave the cluster
-        // unable to elect another one.
+        // Skip the removal from Raft in two cases. A leader with other gRPC service names cannot be asked for it. And
+        // if this server is the leader, removing itself can leave the cluster unable to elect another one.
         let can_request_removal = !view.is_leader_incompatible() && !view.is_leader();
         if view.is_leader() {
             self.log(Reason::TransferFailed);
@@ -263,8 +271,9 @@ impl StateMachine {
 
     /// Handles the response of `/v1/busy`.
     pub(super) fn on_runs_counted(&mut self, runs: Outcome<RunCounts>) {
-        // A server that leaves as the leader keeps Raft running until its runs end. SIGTERM would cut that short, and
-        // dkron would still wait for its local runs, but drop their results.
+        // Postpone SIGTERM while job runs may execute on this server. A dkron that leaves as the leader keeps Raft
+        // running until its runs end. SIGTERM would stop Raft early, and dkron would still wait for its local runs, but
+        // drop their results.
         let may_have_local_runs = !runs.as_ref().is_ok_and(|runs| runs.local == 0);
         if let Stage::Stopping(shutdown) = &mut self.stage
             && may_have_local_runs
@@ -295,7 +304,8 @@ impl StateMachine {
         let Stage::Stopping(shutdown) = &mut self.stage else { return };
         let full_stop_request = shutdown.full_stop.as_ref().and_then(|full_stop| full_stop.leave_requested);
         let requested = full_stop_request.unwrap_or(shutdown.step_started);
-        // The request times out while a leader waits for long runs, but the leave goes on.
+        // Ignore a failure that is probably a timeout. The `/v1/leave` request times out while a leader waits for long
+        // job runs, but dkron goes on leaving.
         if !succeeded && self.view.now.at.since(requested) >= times::REQUEST_TIMEOUT {
             return;
         }
@@ -348,8 +358,8 @@ impl StateMachine {
 impl ClusterView {
     /// Whether a shutdown that has just begun should read the Raft configuration before it decides anything.
     ///
-    /// A server may have joined, or a leader may have been elected, since the last reading. If this server later
-    /// comes back alone, its marker file must name the other members and record whether its log is complete.
+    /// A server may have joined, or a leader may have been elected, since the last reading. If this server later comes
+    /// back alone, its marker file must name the other members and record whether its log has every committed entry.
     fn needs_initial_raft_read(&self, sigterm_at: Moment) -> bool {
         let is_outdated = !self.members_confirmed || (self.local_knows_leader() && !self.is_voter());
         is_outdated && self.local_dkron.is_some() && self.now.at.since(sigterm_at) < times::PROPAGATION_DELAY
@@ -372,14 +382,16 @@ impl ClusterView {
 
     /// Whether there is no working cluster to preserve, so that this server should stop and remain a voter.
     ///
-    /// That is always so if no server is desired. Otherwise this server must be one that Kubernetes will recreate, and
-    /// either all peers are stopping too, or there is no leader and this server's disk will survive.
+    /// That is always so if the StatefulSet is scaled to zero or is being deleted. Otherwise this server must be one
+    /// that Kubernetes will recreate, and either all peers are stopping too, or there is no leader and this server's
+    /// disk will survive.
     fn is_full_stop(&self, desired_wait_is_over: bool, leaderless_for: Option<Duration>) -> bool {
         if self.is_no_server_desired() {
             return true;
         }
         let will_be_recreated = desired_wait_is_over && self.is_local_desired();
-        // A peer that has announced a recovery restart is not terminating, and will be back shortly.
+        // A peer that has announced a restart of its dkron to fix a fault does not count as stopping. Its pod is not
+        // terminating, and it will be back shortly.
         let all_peers_stop =
             self.peers().all(|peer| self.is_stopping(peer) && peer.phase() != Some(Phase::AboutToRestart));
         let election_is_hopeless =

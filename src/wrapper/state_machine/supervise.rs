@@ -1,5 +1,5 @@
-//! Supervises a running dkron: tracks its Raft configuration, restarts it after a crash, and performs a recovery
-//! restart for faults that dkron cannot fix by itself.
+//! Supervises a running dkron: tracks its Raft configuration and restarts it after a crash. For faults that dkron
+//! cannot fix by itself, the wrapper performs a recovery restart: it stops dkron with SIGTERM and starts it again.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ const CRASH_LIMIT: usize = 5;
 #[derive(Debug, Default)]
 pub struct DkronProcess {
     started_at: Moment,
-    /// `None` before the first start.
+    /// The purpose for which this process was started. `None` before the wrapper has started dkron for the first time.
     start_mode: Option<StartMode>,
     /// The API of this process has answered at least once.
     pub has_served: bool,
@@ -38,7 +38,8 @@ pub struct DkronProcess {
     empty_raft: ConditionTimer,
     /// Since when the Raft configuration has listed a server that was scaled away. Only tracked on the leader.
     pub surplus_server: ConditionTimer,
-    /// Since when this server's phase has announced a recovery restart to the peers.
+    /// Since when this server has been announcing to its peers, with `Phase::AboutToRestart`, that it will restart
+    /// dkron to fix a fault.
     pub restart_announced: ConditionTimer,
     pub transfer: Transfer,
     pub dispatches: Dispatches,
@@ -46,7 +47,8 @@ pub struct DkronProcess {
 }
 
 impl StateMachine {
-    /// Checks a running dkron that has not been signalled, and begins a recovery restart if it needs one.
+    /// Checks a running dkron to which the wrapper has not sent SIGTERM, and begins a restart if dkron has a fault that
+    /// it cannot fix by itself.
     pub(super) fn supervise(&mut self) {
         let now = self.view.now.at;
         if self.view.local_dkron.is_none() {
@@ -67,7 +69,8 @@ impl StateMachine {
 
         let membership = self.dkron.track_membership(&self.view);
         let restart_cause = self.dkron.check_for_restart(&self.view, self.last_restart);
-        // Of the servers that need a restart, only an unhealthy one is still a working member that can forward results.
+        // Before restarting an unhealthy dkron, transfer leadership and wait for the results of the runs that it
+        // dispatched. With any other fault, dkron is no longer a working member and cannot forward those results.
         if restart_cause == Some(RestartCause::Unhealthy) {
             self.retry_lost_election();
             if !self.drain(self.dkron.restart_announced.elapsed(now).unwrap_or_default()) {
@@ -85,13 +88,14 @@ impl StateMachine {
         }
     }
 
-    /// Sends SIGTERM to dkron. What happens after its exit depends on the stage.
+    /// Sends SIGTERM to dkron. The `Stage` at the time of dkron's exit decides whether it is started again.
     pub(super) fn terminate_dkron(&mut self) {
         self.signalled_at = Some(self.view.now.at);
         self.actions.push(Action::Terminate);
     }
 
-    /// Handles the exit of dkron. Unless the wrapper is shutting down or gives up, the startup rules apply again.
+    /// Handles the exit of dkron. The wrapper goes back to waiting until dkron can be started, unless it is shutting
+    /// down or dkron has crashed `CRASH_LIMIT` times within `times::CRASH_WINDOW`.
     pub(super) fn on_dkron_exited(&mut self, code: u8) {
         let now = self.view.now.at;
         let has_crashed = self.signalled_at.take().is_none();
@@ -128,7 +132,7 @@ impl DkronProcess {
         self.start_mode == Some(StartMode::Bootstrap) && !self.has_known_leader
     }
 
-    /// Updates `leaderless`, and returns the reason that describes this server's relation to the leader.
+    /// Updates the `leaderless` timer, and returns the `Reason` that describes this server's relation to the leader.
     fn track_membership(&mut self, view: &ClusterView) -> Reason {
         let leaderless_for = self.leaderless.track(!view.local_knows_leader(), view.now.at);
         let is_overdue = leaderless_for >= Some(times::LEADERLESS_TIMEOUT);
@@ -144,11 +148,13 @@ impl DkronProcess {
 
     /// Updates the fault timers, and returns the cause of a recovery restart if one is due now.
     ///
-    /// The two faults checked here only occur without a leader, so their restarts need no coordination with the peers.
+    /// This function itself checks two faults: an empty Raft configuration, and one that cannot reach quorum. Both only
+    /// occur without a leader, so their restarts need no coordination with the peers.
     fn check_for_restart(&mut self, view: &ClusterView, last_restart: Option<Moment>) -> Option<RestartCause> {
         let now = view.now.at;
-        // An empty Raft configuration is expected on a server that was started to vote, while a peer with Raft state
-        // can still win. It is also fine if there is a leader, which adds this server within a minute.
+        // An empty Raft configuration is a fault, with two exceptions. It is expected on a server that was started with
+        // an empty log to vote in an election, as long as a peer with Raft state is serving and can still win. It is
+        // also harmless if there is a leader, because the leader adds this server within a minute.
         let is_voting = self.start_mode == Some(StartMode::Vote) && view.serving_peers().any(Peer::has_raft_state);
         let is_raft_empty = view.raft.as_ref().is_some_and(|raft| !raft.from_leader && raft.servers.is_empty());
         let is_leaderless = view.leader().is_none();
@@ -165,7 +171,8 @@ impl DkronProcess {
         self.check_for_coordinated_restart(view, last_restart)
     }
 
-    /// Checks the faults that can occur in a working cluster, where a restart takes a voter away for a while.
+    /// Checks the two faults that can occur in a working cluster: the peers do not see this server in Serf, or
+    /// `/health` fails. Returns the cause if a restart is due now. The restart takes a voter away for a while.
     ///
     /// Such a restart must not break the quorum, and happens on one server at a time. It is announced to the peers
     /// first, so that two servers that decide at the same moment notice each other.
@@ -182,8 +189,9 @@ impl DkronProcess {
             return None;
         }
 
-        // The reference server, and a server whose Raft still follows a leader, wait twice as long. The fault may be
-        // on the other side, and the restart of the peers may fix it.
+        // A server that its peers do not see in Serf waits twice as long before restarting if its Raft still follows a
+        // leader, or if it is the server that the peers compare themselves with (the leader, or else the serving server
+        // with the lowest ordinal). The fault may then be the peers', and their restart may fix it.
         let has_raft_leader = view.raft.as_ref().is_some_and(|raft| raft.has_raft_leader);
         let restarts_last = has_raft_leader || view.is_reference_server();
         let unseen_timeout = if restarts_last { times::UNSEEN_TIMEOUT * 2 } else { times::UNSEEN_TIMEOUT };
@@ -195,7 +203,8 @@ impl DkronProcess {
             None
         };
 
-        // A server that no peer sees is assumed to contribute nothing to the quorum.
+        // A server that no peer sees in Serf is assumed to contribute nothing to the quorum, so its restart cannot
+        // break the quorum.
         let keeps_quorum = !view.is_seen_by_any_peer() || view.keeps_quorum_during_restart();
         let is_safe = keeps_quorum && !view.is_peer_restart_ahead();
         let announced_for = self.restart_announced.track(cause.is_some() && is_safe, now);

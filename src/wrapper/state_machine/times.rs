@@ -14,8 +14,8 @@ pub const SLOW_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// next step. When all servers stop together, peers are polled at this interval too.
 pub const LOCAL_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The interval between ticks during a shutdown. It is also the maximum age of the Raft configuration that the final
-/// decision to leave is based on, because the leader can change the configuration at any moment.
+/// The interval between ticks during a shutdown. It is also the maximum age of the Raft configuration that a server's
+/// final decision to leave the cluster is based on, because the leader can change the configuration at any moment.
 pub const SHUTDOWN_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The time in which every peer notices a change of this server's phase, such as the start of a shutdown. Peers poll
@@ -27,7 +27,7 @@ pub const PROPAGATION_DELAY: Duration = Duration::from_secs(1);
 pub const RAFT_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The interval between two readings of the Raft configuration in a stable cluster. The readings keep the readiness
-/// probe and the marker file up to date.
+/// probe and the member list in the marker file (`dkron-ha.json`) up to date.
 pub const SLOW_RAFT_POLL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// How long the state machine waits for the response to an action. dkron's own CLI gives up after 10 s.
@@ -35,8 +35,8 @@ pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(12);
 
 // Kubernetes
 
-/// How long a decision waits for an up-to-date `desired.json`, which normally arrives within 1 to 2 s. After that, the
-/// server decides without it.
+/// How long a decision waits for an up-to-date `desired.json`, the sidecar's report of the StatefulSet's state, which
+/// normally arrives within 1 to 2 s. After that, the server decides without it.
 pub const DESIRED_STATE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// `desired.json` is stale at this age. The sidecar rewrites it every 10 s.
@@ -51,8 +51,11 @@ pub const REMOVAL_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long Serf blocks the name of a failed member. It keeps the name for 30 s, and drops it a little later.
 pub const NAME_RELEASE_DELAY: Duration = Duration::from_secs(35);
 
-/// How long after the wrapper's start a conflict over its node name is respected. A peer that has lost a name conflict
-/// itself shows other members as alive forever, so the wait ends after the longest time that a name can be blocked.
+/// How long after its own start the wrapper still waits for the peers' Serf to release this server's node name from a
+/// previous IP address.
+///
+/// A peer that has lost a name conflict itself shows other members as alive forever, and so never releases the name.
+/// The wait therefore ends after the longest time for which Serf can normally block a name.
 pub const NAME_CONFLICT_TIMEOUT: Duration = Duration::from_secs(100);
 
 /// How long a server waits for a dkron, its own or a peer's, to begin serving. That normally takes 1 to 3 s.
@@ -62,10 +65,10 @@ pub const STARTUP_TIMEOUT: Duration = Duration::from_secs(10);
 pub const ELECTION_WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long a server that was removed from the Raft configuration waits for the others to elect a leader without it.
-/// The delay is long because an empty server may have to start and vote first.
+/// The delay is long because a server with an empty disk may have to start and vote first.
 pub const REMOVED_SERVER_START_DELAY: Duration = Duration::from_secs(60);
 
-/// The interval at which an ordinary wait before the start is logged again.
+/// The interval at which a server that is waiting to start dkron, for example for its peers, logs the reason again.
 pub const WAIT_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The interval at which a problem that needs an operator is logged again.
@@ -85,17 +88,19 @@ pub const UNHEALTHY_TIMEOUT: Duration = Duration::from_secs(30);
 /// configuration that cannot reach quorum before it is restarted to recover.
 pub const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The minimum time since the last recovery restart before an unseen or unhealthy dkron is restarted. Serf can need
-/// 63 s to release a node name.
+/// The minimum time since the wrapper last restarted dkron to fix a fault, before it does so again because the peers do
+/// not see dkron in Serf or because `/health` fails. Serf can need 63 s to release a node name.
 pub const MIN_RESTART_INTERVAL: Duration = Duration::from_secs(75);
 
-/// The period over which crashes are counted. Five crashes within it indicate a problem that restarts do not fix.
+/// The period over which dkron's crashes are counted. After five crashes within it the wrapper exits, because they
+/// indicate a problem that restarts do not fix.
 pub const CRASH_WINDOW: Duration = Duration::from_secs(60);
 
-/// How long a server must look surplus before the leader removes it. Serf may not show a new server yet.
+/// How long a server must appear scaled away, and not alive in Serf, before the leader removes it from Raft. The delay
+/// protects a new server that Serf does not show yet.
 pub const SURPLUS_REMOVAL_DELAY: Duration = Duration::from_secs(3);
 
-/// The timeout of one liveness probe, and the interval between two.
+/// The timeout of one liveness probe that the wrapper sends to dkron, and the interval between two probes.
 pub const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 // Leadership transfer
@@ -103,34 +108,36 @@ pub const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The interval between two readings of the Raft logs during a leadership transfer. An election takes 10 to 60 ms.
 pub const LOG_POLL_INTERVAL: Duration = Duration::from_millis(25);
 
-/// If the leader's log has not grown for this long, the dispatches of the current second are taken to be complete.
+/// If the leader's Raft log has not grown for this long, the leader is assumed to have dispatched all jobs that are due
+/// in the current second, so that leadership can be transferred.
 pub const MIN_LOG_PAUSE: Duration = Duration::from_millis(200);
 
-/// How long a transfer waits for the leader's log to stop growing. Jobs keep running meanwhile, but a very busy leader
-/// may never pause.
+/// How long a leadership transfer waits for the leader's Raft log to stop growing before it proceeds anyway. Jobs keep
+/// running during the wait, but it needs a limit because the log of a very busy leader may never stop growing.
 pub const LOG_PAUSE_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// How long a transfer waits if the logs cannot be read at all.
+/// How long a leadership transfer waits before it proceeds anyway, if the leader's Raft log cannot be read at all.
 pub const LOG_READ_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A server that has been a voter for this long is assumed to have replayed its log, so that it could start the
-/// scheduler at once.
+/// scheduler at once if it became the leader.
 pub const LOG_REPLAY_TIME: Duration = Duration::from_secs(60);
 
-/// How long a transfer waits for a response or a new leader before it tries again. If the target does not win, the
-/// ordinary election that follows takes 1 to 2 s.
+/// How long a leadership transfer waits for a response or a new leader before it tries again. If the follower that was
+/// asked to take over does not win, the ordinary election that follows takes 1 to 2 s.
 pub const TRANSFER_ROUND_TIMEOUT: Duration = Duration::from_millis(2_500);
 
 // Shutdown
 
-/// Within this time, the leader re-adds a server that was removed from Raft but is still alive in Serf. The leader
-/// reconciles Raft with Serf every 1 or 2 s.
+/// How long a stopping server that was removed from Raft watches for the leader to add it again. The leader does that
+/// to servers that are still alive in Serf, when it reconciles Raft with Serf every 1 or 2 s.
 pub const LEADER_RECONCILE_TIMEOUT: Duration = Duration::from_millis(2_250);
 
 /// When all servers stop, how long a server waits for those with higher ordinals to exit. They normally need 1 to 2 s.
 pub const EXIT_ORDER_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The last part of the grace period, which is reserved for the leadership transfer, the leave, SIGTERM and SIGKILL.
+/// The last part of the pod's termination grace period, which is reserved for transferring leadership, leaving the
+/// cluster, and stopping dkron with SIGTERM and SIGKILL.
 pub const SHUTDOWN_RESERVE: Duration = Duration::from_secs(30);
 
 /// The last part of [`SHUTDOWN_RESERVE`], which is reserved for SIGTERM and SIGKILL alone.
@@ -140,11 +147,12 @@ pub const EXIT_RESERVE: Duration = Duration::from_secs(10);
 pub const MIN_EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// dkron is killed this long before the grace period ends, so that the sidecar, which polls every 2 s, can still write
-/// the Event.
+/// the Event that reports the kill.
 pub const EVENT_RESERVE: Duration = Duration::from_secs(3);
 
 /// The interval between two requests to `/v1/busy`, each of which makes dkron call every server.
 pub const RUNS_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// How long a leave may still take once no run executes on this server. An idle leave takes about 1.7 s.
+/// How long a stopping server still waits for dkron to leave the cluster once no job is running on it. Without running
+/// jobs, leaving takes about 1.7 s.
 pub const IDLE_LEAVE_TIMEOUT: Duration = Duration::from_secs(3);

@@ -20,10 +20,11 @@ use super::{StateMachine, times};
 use crate::common::moment::{Moment, millis};
 use crate::common::protocol::state::Name;
 
-/// The milliseconds of each second in which the wrapper looks for a pause. dkron starts jobs on the full second.
+/// The milliseconds of each second in which the wrapper checks whether the leader's log has stopped growing, and may
+/// start a transfer. The range avoids the full second, when dkron starts jobs.
 const TRANSFER_WINDOW: Range<u16> = 300..800;
 
-/// The transfer is given up after this many rounds. Each round can ask every follower.
+/// A leadership transfer is given up after this many rounds. In one round, every follower can be asked to take over.
 const MAX_ROUNDS: u8 = 3;
 
 /// The progress of a leadership transfer.
@@ -36,20 +37,20 @@ pub struct Transfer {
     voters: usize,
     /// The followers that may take over in this round, the preferred one first.
     followers: Vec<SocketAddr>,
-    /// The servers that this round has not asked yet.
+    /// The servers that have not yet been asked to take over in this round.
     targets: Vec<SocketAddr>,
-    /// The election that the latest request started.
+    /// The election that the latest request to take over has started.
     election: Option<Election>,
-    /// The latest log positions. A server that did not answer is missing.
+    /// The term and last log index of each server, as last read. A server that did not answer is missing.
     logs: Vec<LogPosition>,
     logs_read_at: Moment,
     next_read: Moment,
     pause: Option<Pause>,
-    /// Whether this server's Raft port has ever answered. It never does with Dkron Pro.
+    /// Whether this server's Raft port has ever answered a request for its log position. It never does with Dkron Pro.
     is_log_readable: bool,
 }
 
-/// The leader's log has ended at `index` in every reading since `since`.
+/// A period in which the leader's log has not grown: it has ended at `index` in every reading since `since`.
 #[derive(Clone, Copy, Debug)]
 struct Pause {
     index: u64,
@@ -80,7 +81,7 @@ impl Transfer {
         self.log_position(server).filter(|_| is_fresh).map(|log| log.index)
     }
 
-    /// Updates `pause` and `is_log_readable` from a fresh reading of the leader's log, if there is one.
+    /// Updates `pause` and `is_log_readable`, if the leader's log was read within the last polling interval.
     fn track_leader_log(&mut self, leader: SocketAddr, now: Moment) {
         let Some(index) = self.fresh_log_index(leader, now) else { return };
         self.is_log_readable = true;
@@ -89,8 +90,9 @@ impl Transfer {
         }
     }
 
-    /// Whether a fresh reading shows that the leader's log has stopped growing, and the preferred follower has all of
-    /// it. [`Self::track_leader_log`] must have seen that reading.
+    /// Whether leadership can be transferred now: a reading from the last polling interval shows that the leader's log
+    /// has stopped growing, and that the preferred follower has all of it. [`Self::track_leader_log`] must have seen
+    /// that reading.
     fn is_good_moment(&self, leader: SocketAddr, now: Moment) -> bool {
         let Some(index) = self.fresh_log_index(leader, now) else { return false };
         let has_paused = self.pause.is_some_and(|pause| self.logs_read_at.since(pause.since) >= times::MIN_LOG_PAUSE);
@@ -98,7 +100,8 @@ impl Transfer {
         has_paused && follower_log.is_some_and(|log| log.index >= index)
     }
 
-    /// Whether too many voters have a longer log for `candidate` to win.
+    /// Whether `candidate` cannot get a majority, because too many voters have a longer log and would refuse their
+    /// vote.
     fn cannot_win(&self, candidate: SocketAddr) -> bool {
         let Some(candidate) = self.log_position(candidate) else { return false };
         let refusals = self.logs.iter().filter(|log| log.index > candidate.index).count();
@@ -114,7 +117,8 @@ impl Transfer {
 }
 
 impl StateMachine {
-    /// Advances the transfer while this server leads. Returns false once it has been given up.
+    /// Advances the leadership transfer while this server is the leader. Returns false once the transfer has been given
+    /// up.
     pub(super) fn transfer_leadership(&mut self) -> bool {
         let now = self.view.now;
         let transfer = &mut self.dkron.transfer;
@@ -145,8 +149,8 @@ impl StateMachine {
     /// Watches the election. If the candidate cannot win, this server takes leadership back and tries again in the next
     /// round.
     ///
-    /// That saves an election timeout. Another follower might win too, but if it has just restarted, it would replay
-    /// its log for seconds before it starts the scheduler.
+    /// Taking leadership back saves an election timeout. Another follower could be asked instead, but if that follower
+    /// has just restarted, it would replay its log for seconds before it starts the scheduler.
     pub(super) fn retry_lost_election(&mut self) {
         let view = &self.view;
         let transfer = &mut self.dkron.transfer;
@@ -155,7 +159,8 @@ impl StateMachine {
         if view.now.at >= transfer.next_round || has_new_leader {
             transfer.election = None;
         } else if transfer.is_lost(election) {
-            // The transfer works, and only the moment was bad. While there is time, the round does not count.
+            // A lost election shows that transfer requests work, and that only the timing was bad. So until
+            // `LOG_PAUSE_TIMEOUT` has passed, this round does not count towards `MAX_ROUNDS`.
             if transfer.started.is_some_and(|started| view.now.at.since(started) < times::LOG_PAUSE_TIMEOUT) {
                 transfer.rounds = transfer.rounds.saturating_sub(1);
             }
@@ -166,7 +171,8 @@ impl StateMachine {
         }
     }
 
-    /// Handles a target that did not accept the request. There is no election to wait for, so the next one is asked.
+    /// Handles a server that did not accept the request to take over leadership. There is no election to wait for, so
+    /// the next follower is asked.
     pub(super) fn on_transfer_rejected(&mut self, error: Name) {
         self.log(Reason::RequestFailed { operation: "requesting a leadership transfer", error });
         let transfer = &mut self.dkron.transfer;
@@ -192,7 +198,8 @@ impl StateMachine {
         }
     }
 
-    /// Asks the first target that has answered and can win, or else the first one.
+    /// Asks one of the remaining `targets` to take over leadership: the first whose log position is known and that can
+    /// win the election, or else simply the first.
     fn ask_next_target(&mut self) {
         let now = self.view.now.at;
         let transfer = &mut self.dkron.transfer;
@@ -212,8 +219,8 @@ impl StateMachine {
 impl ClusterView {
     /// The Raft addresses of the followers that may take over, the preferred one first.
     ///
-    /// A terminating server comes last, and a server that has just joined may still be replaying its log. Among the
-    /// others the lowest ordinal comes first, because a rolling update replaces it last.
+    /// Terminating servers come last. Before them come servers that have just joined, because they may still be
+    /// replaying their log. Among the others the lowest ordinal comes first, because a rolling update replaces it last.
     fn transfer_targets(&self) -> Vec<SocketAddr> {
         let replay_time_left = |peer: &Peer| {
             let voter_for = peer.state().and_then(|state| state.voter_for).unwrap_or(0);

@@ -2,10 +2,10 @@
 
 use crate::common::moment::{ConditionTimer, Moment};
 
-/// The progress of one wait, which begins when the wrapper starts or when dkron exits.
+/// The progress of one wait to start dkron. A wait begins when the wrapper starts or when dkron exits.
 #[derive(Debug, Default)]
 pub struct StartupWait {
-    /// When the wait began. For the wrapper's first wait, this is `None` until the first input.
+    /// When the wait began. For the wrapper's first wait, this is `None` until the state machine's first input.
     pub since: Option<Moment>,
     /// After a crash, dkron is not started before this moment.
     pub backoff_until: Option<Moment>,
@@ -13,7 +13,7 @@ pub struct StartupWait {
     pub can_bootstrap: ConditionTimer,
     /// Since when this server has been waiting for a peer to start dkron first.
     pub peer_starts_first: ConditionTimer,
-    /// Since when the servers with Raft state have needed this empty server's vote.
+    /// Since when the servers with Raft state have needed the vote of this server, whose disk is empty, for a quorum.
     pub vote_needed: ConditionTimer,
     /// Since when some peer's Raft configuration has lacked this server.
     pub missing_from_peer_raft: ConditionTimer,

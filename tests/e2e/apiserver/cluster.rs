@@ -30,7 +30,8 @@ pub const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Each scenario works in namespaces of its own, which are never deleted. A scenario must wait for the controllers to
 /// finish its work before it returns. Otherwise the next scenario would count the late admission requests as its own.
 pub struct Cluster {
-    /// Declared before `control_plane` so that it is dropped first, because it watches the API server.
+    /// Declared before `control_plane` so that the webhook is dropped first, because the webhook watches the API
+    /// server.
     webhook: Webhook,
     control_plane: ControlPlane,
     /// A second control plane without dkron-ha, started on first use by a scenario that tests installation.

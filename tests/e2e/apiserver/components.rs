@@ -126,7 +126,8 @@ pub fn controller_manager_arguments(files: &Files) -> Vec<String> {
         format!("--kubeconfig={}", files.controller_manager_kubeconfig.display()),
         "--secure-port=0".to_owned(), // disables the HTTPS server
         "--leader-elect=false".to_owned(),
-        // With the default of 20 requests per second, the controllers take several seconds to start.
+        // Raise the API rate limit. With the default of 20 requests per second, the controllers take several seconds to
+        // start.
         "--kube-api-qps=1000".to_owned(),
         "--kube-api-burst=1000".to_owned(),
         // Give each controller its own ServiceAccount, as in a real cluster.

@@ -32,7 +32,8 @@ pub struct DefaultInstall<'c> {
     pub cluster: &'c Cluster,
     pub service: FakeService,
     pub replicas: Vec<Replica>,
-    /// The webhook configuration that was applied. It differs from the rendered one only in calling `service`.
+    /// The webhook configuration that was applied. It differs from the rendered one only in calling the local proxy in
+    /// the `service` field.
     pub webhook_config: String,
     /// The rendered manifests, without the webhook configuration.
     pub rendered: String,

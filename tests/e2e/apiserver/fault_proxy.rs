@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 
-/// How often a stalled connection checks whether the mode has changed.
+/// How often a stalled connection checks whether the proxy is still stalled.
 const STALL_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,7 +80,8 @@ impl Drop for FaultProxy {
     fn drop(&mut self) {
         self.shared.stopped.store(true, Ordering::SeqCst);
         self.disconnect();
-        // Wake the accept loop so that it sees the flag. If this fails, its thread runs until the test program exits.
+        // Connect once to wake the accept loop, so that it sees `stopped` and exits. If connecting fails, the loop's
+        // thread runs until the test program exits.
         let _ = TcpStream::connect((Ipv4Addr::LOCALHOST, self.port));
     }
 }
@@ -102,7 +103,8 @@ fn accept_loop(listener: &TcpListener, target: SocketAddr, shared: &Arc<Shared>)
         if shared.stopped.load(Ordering::SeqCst) {
             return;
         }
-        // An error only closes this connection, which the client sees as an ordinary network failure.
+        // Ignore a forwarding error. It only closes this connection, which the client sees as an ordinary network
+        // failure.
         let _ = client.and_then(|client| forward(client, target, shared));
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 
-/// Applies separately to connecting, writing and reading.
+/// The timeout for each of connecting, writing and reading.
 const IO_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub struct Response {

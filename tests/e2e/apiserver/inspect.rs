@@ -35,7 +35,7 @@ pub fn is_controlled_by(object: &Value, owner: &Value) -> bool {
     })
 }
 
-/// Whether the pod has the status annotation, and its first container runs the wrapper.
+/// Whether the pod has the `dkron-ha.io/status` annotation, and its first container runs the wrapper.
 pub fn is_injected_pod(pod: &Value) -> bool {
     pod["metadata"]["annotations"][annotation::STATUS].is_string()
         && pod["spec"]["containers"][0]["command"][0] == path::WRAPPER

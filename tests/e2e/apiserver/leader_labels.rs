@@ -14,7 +14,7 @@ use serde_json::Value;
 use crate::interrupt;
 use crate::kubectl::Kubectl;
 
-/// Much shorter than any duration that the scenarios measure.
+/// How often a wait checks the recorded labels. It is much shorter than any duration that the scenarios measure.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The value of each pod's leader label, by pod name. It is `None` for a pod without the label.
@@ -79,7 +79,7 @@ impl LeaderLabels {
             let leader_count = labels.values().filter(|label| **label == Some(true)).count();
             overlap_since = if leader_count > 1 { overlap_since.or(Some(*time)) } else { None };
         }
-        // An overlap that has not ended yet counts too.
+        // If several pods are still labelled as the leader, that period counts too.
         overlap_since.map_or(longest, |since| longest.max(now.duration_since(since)))
     }
 
@@ -90,7 +90,7 @@ impl LeaderLabels {
 
 impl Drop for LeaderLabels {
     fn drop(&mut self) {
-        // An error means that kubectl has already exited.
+        // Ignore errors, which mean that kubectl has already exited.
         let _ = self.kubectl.kill();
         let _ = self.kubectl.wait();
     }

@@ -56,7 +56,7 @@ impl MockServer {
 impl Drop for MockServer {
     fn drop(&mut self) {
         self.stopped.store(true, Ordering::SeqCst);
-        // Wake the accept loop so that it sees the flag.
+        // Connect once to wake the accept loop, so that it sees `stopped` and exits.
         let _ = TcpStream::connect((Ipv4Addr::LOCALHOST, self.port));
     }
 }

@@ -56,7 +56,8 @@ pub struct Server {
 }
 
 impl Server {
-    /// Passes `reason` to the mock wrapper's notice queue, as the real wrapper does when it reports that reason.
+    /// Adds `reason` to the messages that the mock wrapper has queued for the sidecar to publish as Events, as the real
+    /// wrapper does when it reports that reason.
     pub fn queue_notice(&self, reason: &Reason) {
         self.notices.lock().unwrap_or_else(PoisonError::into_inner).record(reason, clock::now().at);
     }

@@ -58,7 +58,8 @@ impl Drop for FakeService {
     fn drop(&mut self) {
         self.shared.stopped.store(true, Ordering::SeqCst);
         self.close_connections();
-        // Wake the accept loop so that it sees the flag. If this fails, its thread runs until the test program exits.
+        // Connect once to wake the accept loop, so that it sees `stopped` and exits. If connecting fails, the loop's
+        // thread runs until the test program exits.
         let _ = TcpStream::connect((Ipv4Addr::LOCALHOST, self.port));
     }
 }
@@ -68,7 +69,8 @@ fn accept_loop(listener: &TcpListener, shared: &Arc<Shared>) {
         if shared.stopped.load(Ordering::SeqCst) {
             return;
         }
-        // An error only closes this connection, which the client sees as an ordinary network failure.
+        // Ignore a forwarding error. It only closes this connection, which the client sees as an ordinary network
+        // failure.
         let _ = client.and_then(|client| forward(client, shared));
     }
 }

@@ -33,7 +33,8 @@ enum ClusterState {
 }
 
 impl Suite {
-    /// Does not start the cluster yet, because `--list`, or a filter that matches nothing, does not need one.
+    /// Creates the suite without starting the cluster, because `--list`, or a filter that matches nothing, does not
+    /// need one.
     pub fn new(assets_dir: PathBuf) -> Self {
         Self { assets_dir, state: Mutex::default() }
     }
@@ -43,7 +44,8 @@ impl Suite {
         interrupt::check()?;
         let mut state = self.lock_state();
         if matches!(state.cluster, ClusterState::NotStarted) {
-            // If the start fails, this state remains, and later scenarios fail without trying again.
+            // Set `Failed` first, so that it remains if the start fails. Later scenarios then fail without trying
+            // again.
             state.cluster = ClusterState::Failed;
             let cluster = Cluster::start(&self.assets_dir).context("starting the control plane")?;
             state.cluster = ClusterState::Running(Box::new(cluster));
@@ -82,7 +84,8 @@ impl Suite {
         Ok(())
     }
 
-    /// Ignores lock poisoning: a panic fails one scenario, but the cluster is still usable for the others.
+    /// Locks the shared state, ignoring poisoning: a panic fails one scenario, but the cluster is still usable for the
+    /// others.
     fn lock_state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -142,7 +142,7 @@ impl Webhook {
     }
 }
 
-/// Ignores lock poisoning: a panic fails one scenario, but the webhook is still usable for the others.
+/// Locks the mutex, ignoring poisoning: a panic fails one scenario, but the webhook is still usable for the others.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -22,18 +22,19 @@ use crate::{images, pod_client};
 
 const PROBE_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Well above the 3 s for which the API server waits for the webhook.
+/// The timeout for a request to the API server. It is well above the 3 s that the API server waits for the webhook.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// A fixed port cannot conflict with other programs, because the suite has its own network namespace.
+/// The port of `kubectl proxy`. A fixed port cannot conflict with other programs, because the suite has its own network
+/// namespace.
 const PROXY_PORT: u16 = 8001;
 const PROXY_ADDRESS: (Ipv4Addr, u16) = (Ipv4Addr::LOCALHOST, PROXY_PORT);
 
 /// Creates an opted-in namespace for dry runs, and returns its name.
 pub fn create_namespace(cluster: &Cluster) -> Result<String> {
     let namespace = cluster.new_namespace_name("probe");
-    // A pod needs the default ServiceAccount, which Kubernetes can take over a minute to create after an outage.
-    // Normally it does so at once, and server-side apply tolerates that race.
+    // Create the default ServiceAccount here, because a pod needs it and Kubernetes can take over a minute to create it
+    // after an outage. Normally Kubernetes creates it at once, so use server-side apply, which tolerates that race.
     let service_account =
         json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "default", "namespace": namespace}});
     let namespace_manifest = Cluster::namespace_manifest(&namespace, &[(INJECTION, INJECTION_ENABLED)]);
@@ -41,7 +42,8 @@ pub fn create_namespace(cluster: &Cluster) -> Result<String> {
     Ok(namespace)
 }
 
-/// If this pod is admitted, it has been injected, because the guard policy rejects uninjected servers.
+/// Returns a minimal dkron server pod. If the API server admits it, the webhook must have injected it, because
+/// dkron-ha's admission policy rejects server pods that are not injected.
 fn server_pod() -> Value {
     let container = json!({"name": "dkron", "image": images::DKRON, "args": ["agent", "--server"]});
     json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "probe"}, "spec": {"containers": [container]}})
@@ -52,7 +54,7 @@ pub fn dry_run_server(kubectl: &Kubectl) -> Result<Output> {
     kubectl.run(&["create", "--dry-run=server", "-o=json", "-f=-"], Some(&server_pod().to_string()))
 }
 
-/// Displays as `REJECTED of REQUESTS`.
+/// How many dry-run requests were sent and rejected. Displays as `REJECTED of REQUESTS`.
 #[derive(Debug, Default)]
 pub struct AdmissionStats {
     pub requests: usize,
@@ -69,7 +71,7 @@ impl fmt::Display for AdmissionStats {
     }
 }
 
-/// Sends dry runs in the background until it is stopped.
+/// Creates server pods as dry runs in the background until it is stopped.
 pub struct AdmissionProbe {
     stop: Arc<AtomicBool>,
     thread: JoinHandle<Result<AdmissionStats>>,

@@ -36,7 +36,8 @@ pub struct Assets {
     /// The dkron that pods run: the real one if `DKRON_BIN` is set, and otherwise the fake one.
     pub dkron: PathBuf,
     pub is_real_dkron: bool,
-    /// The fake dkron. It is also needed with real dkron, because it simulates Dkron Pro in front of another dkron.
+    /// The fake dkron. It is needed even when pods run real dkron, because it also simulates Dkron Pro by acting as a
+    /// proxy in front of another dkron.
     pub fake_dkron: PathBuf,
 }
 

@@ -36,7 +36,7 @@ pub fn skip_reason(assets: &Assets) -> Option<&'static str> {
     (!assets.tool(PROGRAM).is_file()).then_some("cert-manager could not be built")
 }
 
-/// Dropping this kills cert-manager, but leaves its custom resource definitions installed.
+/// A running cert-manager. Dropping it kills the process, but leaves the custom resource definitions installed.
 pub struct CertManager<'c> {
     cluster: &'c Cluster,
     process: Process,
@@ -45,7 +45,8 @@ pub struct CertManager<'c> {
 impl<'c> CertManager<'c> {
     pub fn install(cluster: &'c Cluster) -> Result<Self> {
         let kubectl = cluster.kubectl();
-        // The definitions are too large for the annotation in which client-side apply stores them.
+        // Use server-side apply, because the custom resource definitions are too large for the annotation in which
+        // client-side apply stores them.
         kubectl.apply(&read_crds(cluster)?, &["--server-side"])?.ok()?;
         kubectl.run(&["wait", "--for=condition=Established", "customresourcedefinitions", "--all"], None)?.ok()?;
         Ok(Self { cluster, process: start_process(cluster, InjectorMode::Merge)? })

@@ -25,16 +25,18 @@ use crate::node::{Node, ZONE_COUNT, zone_of};
 /// The namespace that the manual's examples and the test manifests use for dkron.
 pub const EXAMPLE_NAMESPACE: &str = "billing";
 
-/// Long enough for both webhook replicas to become ready, even if they first have to create a CA.
+/// How long to wait for the webhook to start or stop. It is long enough for both replicas to become ready, even if they
+/// first have to create a CA.
 const WEBHOOK_TIMEOUT: Duration = Duration::from_secs(180);
 
-/// More than all scenarios claim together.
+/// How many persistent volumes are created for each zone. This is more than all scenarios claim together.
 const VOLUMES_PER_ZONE: usize = 100;
 
 /// Prefixes of the resources whose objects change even in an idle cluster.
 const VOLATILE_RESOURCES: [&str; 5] = ["events", "leases", "componentstatuses", "endpoints", "ipaddresses"];
 
-/// Each scenario works in its own namespaces, so several can use the cluster at the same time.
+/// The Kubernetes cluster under test. Each scenario works in its own namespaces, so several scenarios can use the
+/// cluster at the same time.
 pub struct Cluster {
     nodes: Mutex<BTreeMap<u8, Arc<Node>>>,
     pub control_plane: ControlPlane,
@@ -141,7 +143,7 @@ impl Cluster {
         let delete = ["delete", "-n", INSTALLATION, "--ignore-not-found", "deployment/dkron-ha", "secret/dkron-ha-tls"];
         self.kubectl().run(&delete, None)?.ok()?;
         self.kill_webhook_pods()?;
-        // A killed replica cannot release its Lease.
+        // Delete the Leases, because a webhook replica that was killed cannot release the one that it holds.
         self.kubectl().run(&["delete", "-n", INSTALLATION, "lease", "--all"], None)?.ok()?;
         self.install(image)?;
         self.wait_for_admission().map(drop)
@@ -163,7 +165,7 @@ impl Cluster {
             let is_status_current = status["observedGeneration"] == deployment["metadata"]["generation"];
             Ok((counts_match && is_status_current).then_some(()))
         })?;
-        // kube-proxy learns of the first replica up to a second after it becomes ready.
+        // Also wait for the Service, because kube-proxy can take up to a second to route to the first ready replica.
         let service = self.kubectl().get_json("service", INSTALLATION, INSTALLATION)?;
         let address: Ipv4Addr =
             service["spec"]["clusterIP"].as_str().context("the webhook's Service has no cluster IP")?.parse()?;

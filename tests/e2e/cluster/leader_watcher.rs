@@ -15,7 +15,7 @@ use crate::servers::Servers;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
 
-/// A slower response counts as no response.
+/// The timeout for each request to dkron. A slower response counts as no response.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// How often the watcher looks for new addresses to poll.
@@ -38,7 +38,8 @@ impl LeaderStats {
         self.leaders.len().saturating_sub(1)
     }
 
-    /// Formats the start of the longest gap as a UTC time of day, so that it can be found in the logs.
+    /// Formats the start of the longest gap between responses from a leader as a UTC time of day, so that it can be
+    /// found in the logs.
     pub fn format_gap_start(&self) -> String {
         let time =
             self.longest_gap_started_at.and_then(|time| time.duration_since(UNIX_EPOCH).ok()).unwrap_or_default();
@@ -46,7 +47,7 @@ impl LeaderStats {
         format!("{:02}:{:02}:{:02}.{:03}", second / 3600, second / 60 % 60, second % 60, time.subsec_millis())
     }
 
-    /// Records a gap that has just ended.
+    /// Records a gap, which is a period without a response from a leader, that has just ended.
     fn record_gap(&mut self, length: Duration) {
         if length > self.longest_gap {
             self.longest_gap = length;
@@ -90,7 +91,8 @@ impl LeaderWatcher {
         Self { stop, thread: thread::spawn(move || poll_until_stopped(&thread_stop, list_addresses)) }
     }
 
-    /// Stops polling. The time since the last response from a leader also counts as a gap.
+    /// Stops polling, and returns the results. The time since the last response from a leader also counts as a period
+    /// without a leader.
     pub fn finish(self) -> Result<LeaderStats> {
         self.stop.store(true, Ordering::Relaxed);
         let stopped_at = Instant::now();
@@ -101,7 +103,8 @@ impl LeaderWatcher {
     }
 }
 
-/// Polls each address from its own thread, so that timeouts on a dead address do not look like a gap.
+/// Polls each address from its own thread, so that timeouts on a dead address do not look like a period without a
+/// leader.
 fn poll_until_stopped(stop: &AtomicBool, list_addresses: impl Fn() -> Result<Vec<Ipv4Addr>>) -> PollState {
     let state = Mutex::new(PollState { stats: LeaderStats::default(), last_leader_response: Instant::now() });
     let mut polled_addresses = BTreeSet::new();

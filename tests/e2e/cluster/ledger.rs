@@ -13,10 +13,10 @@ use crate::pod_client::jobs::Ticks;
 /// would then print the previous second.
 pub const COMMAND: &str = "sleep 0.05; echo $(date +%s) $(hostname) >> /ledger/runs";
 
-/// Three servers that mount the ledger, and keep dkron's data on persistent volumes.
+/// A manifest of three servers that mount the ledger's directory, and keep dkron's data on persistent volumes.
 pub const MANIFEST_WITH_VOLUMES: &str = include_str!("manifests/nodes.yaml");
 
-/// Three servers that mount the ledger, and have no volume for dkron's data.
+/// Returns a manifest of three servers that mount the ledger's directory, and have no volume for dkron's data.
 pub fn manifest_without_volumes() -> Result<String> {
     let (without_claims, _) = MANIFEST_WITH_VOLUMES
         .split_once("  volumeClaimTemplates:")
@@ -38,7 +38,8 @@ pub struct Run {
 }
 
 impl Ledger {
-    /// The path must match the `hostPath` in `manifests/nodes.yaml`.
+    /// Returns the ledger of the dkron cluster in `namespace`. The ledger's path must match the `hostPath` in
+    /// `manifests/nodes.yaml`.
     pub fn for_namespace(namespace: &str) -> Self {
         Self { file: Path::new("/run/tier/ledgers").join(namespace).join("runs") }
     }

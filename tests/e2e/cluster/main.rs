@@ -55,7 +55,8 @@ use crate::node::cgroup::{self, Cgroup};
 use crate::scenarios::Scenario;
 use crate::suite::Suite;
 
-/// Contains the PID of the outer process, by which `run --kubectl` and `run --down` find the cluster.
+/// Contains the PID of the outer process, which is the one that stays outside the suite's Linux namespaces.
+/// `run --kubectl` and `run --down` use it to find the cluster.
 const PID_FILE: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/cluster.pid");
 
 /// With this flag the program runs no scenario, and keeps the cluster running until it is interrupted.
@@ -92,7 +93,8 @@ fn run_outer(arguments: &Arguments) -> Result<ExitCode> {
     }
 }
 
-/// Runs the inner process, and then removes what outlives its namespaces: the PID file and the cgroups.
+/// Runs a copy of this program in new Linux namespaces, and then removes what outlives those namespaces: the PID file
+/// and the cgroups.
 fn enter_namespaces() -> Result<ExitCode> {
     let run_cgroup = Cgroup::create_for_run()?;
     fs::write(PID_FILE, std::process::id().to_string()).context("writing the PID file")?;
@@ -141,7 +143,8 @@ fn run_inner(keep_running: bool, arguments: &Arguments) -> Result<ExitCode> {
     // A batch with one thread runs on the main thread. That matters for scenarios that start nodes, because a child
     // process is killed when the thread that started it exits.
     let slow = run_batch(&scenarios::SLOW, 4);
-    // Timings only count with real dkron, so only then are these scenarios kept from disturbing each other.
+    // With real dkron, run the `CONCURRENT` scenarios one at a time, so that they do not distort each other's timings.
+    // With the fake dkron the timings are not meaningful, so three run at a time.
     let concurrent = run_batch(&scenarios::CONCURRENT, if assets.is_real_dkron { 1 } else { 3 });
     let multi_node = run_batch(&scenarios::MULTI_NODE, 1);
     let exclusive = run_batch(&scenarios::EXCLUSIVE, 1);

@@ -38,7 +38,8 @@ pub const fn pod_gateway(node: u8) -> Ipv4Addr {
 pub fn create_switch() -> Result<()> {
     run_ip("link set lo up")?;
     run_ip(&format!("link add {SWITCH} type bridge"))?;
-    // The control plane's iptables rules must not apply to traffic between two nodes.
+    // Keep bridged packets out of iptables, because the control plane's rules must not apply to traffic between two
+    // nodes.
     set_net_sysctl("bridge/bridge-nf-call-iptables", "0")?;
     let pod_routes = (1..=MAX_NODES).map(pod_route_command);
     interface_commands(CONTROL_PLANE_IP, SWITCH).into_iter().chain(pod_routes).try_for_each(|command| run_ip(&command))

@@ -41,7 +41,7 @@ impl PolicyEnforcer {
             node.start_program(PROGRAM, &cluster.assets.tool(PROGRAM), flags(node, cluster))?;
         }
         wait_until("network policies to be enforced", Duration::from_secs(30), || {
-            // One node is enough, because a node without pods gets no rules.
+            // It is enough that one node has firewall rules for pods, because a node without pods never gets any.
             let has_rules = enforcer.nodes.iter().any(|node| {
                 node.run("iptables", &["-w", "-S", FORWARD_CHAIN]).is_ok_and(|rules| rules.contains("-j KUBE-POD-FW-"))
             });
@@ -52,7 +52,8 @@ impl PolicyEnforcer {
 }
 
 impl Drop for PolicyEnforcer {
-    /// kube-router leaves its rules behind when it exits. Flushing its top-level chains makes them unreachable.
+    /// Stops kube-router, and flushes its top-level iptables chains. kube-router leaves its rules behind when it exits,
+    /// and the flush makes them unreachable.
     fn drop(&mut self) {
         for node in &self.nodes {
             let stopped = node.stop_program(PROGRAM);
@@ -64,7 +65,8 @@ impl Drop for PolicyEnforcer {
     }
 }
 
-/// Enables only the firewall. Pod routes are static, and kube-proxy handles Services.
+/// Returns kube-router's flags, which enable only its firewall. Its other features are not needed, because pod routes
+/// are static and kube-proxy handles Services.
 fn flags(node: &Node, cluster: &Cluster) -> Vec<String> {
     vec![
         format!("--kubeconfig={}", cluster.control_plane.credentials.kubeconfig("admin").display()),

@@ -24,7 +24,7 @@ use crate::shell;
 use crate::workload::jobs::{Job, Tag};
 use crate::workload::{self, Workload};
 
-/// For one HTTP request to dkron or its wrapper.
+/// The timeout for one HTTP request to dkron or its wrapper.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 const LEADER_LABEL_TIMEOUT: Duration = Duration::from_secs(15);
@@ -140,7 +140,7 @@ impl<'c> Servers<'c> {
         })
     }
 
-    /// For a manifest whose StatefulSet is not named `dkron`.
+    /// Sets the name of the StatefulSet, for a manifest in which it is not `dkron`.
     pub fn with_set_name(self, set_name: &str) -> Self {
         Self { set_name: set_name.to_owned(), ..self }
     }
@@ -317,7 +317,7 @@ impl<'c> Servers<'c> {
         })
     }
 
-    /// Starts the job workload with these jobs.
+    /// Creates these jobs in dkron, and returns the `Workload` that tracks what happens to their runs.
     pub fn start_workload(&self, jobs: Vec<Job>) -> Result<Workload> {
         let kubectl = self.kubectl.clone();
         let namespace = self.namespace.clone();
@@ -332,7 +332,8 @@ impl<'c> Servers<'c> {
         })
     }
 
-    /// Starts the short workload with all jobs on the servers, for scenarios that have no agents of their own.
+    /// Starts a workload of jobs that take at most 8 s each. All of them run on the servers, so that it also works in
+    /// scenarios that have no agents.
     pub fn start_short_workload(&self) -> Result<Workload> {
         self.start_workload(workload::jobs::short(&Tag::server()))
     }
@@ -357,7 +358,8 @@ impl<'c> Servers<'c> {
         })?;
         let address: Ipv4Addr =
             service["spec"]["clusterIP"].as_str().context("the leader Service has no cluster IP")?.parse()?;
-        // kube-proxy learns of the leader up to a second after its label is written.
+        // Wait for a connection, because kube-proxy can take up to a second to route to a pod that got the leader
+        // label.
         wait_until("the leader Service to accept connections", Duration::from_secs(30), || {
             Ok(TcpStream::connect_timeout(&(address, DKRON_HTTP).into(), Duration::from_secs(1)).ok())
         })?;
@@ -416,7 +418,7 @@ fn list_proc_entries() -> Result<impl Iterator<Item = String>> {
     Ok(fs::read_dir("/proc")?.flatten().flat_map(|entry| entry.file_name().into_string()))
 }
 
-/// Returns an empty string if the file cannot be read, for example because the process has exited.
+/// Reads `/proc/PID/FILE`. Returns an empty string if that fails, for example because the process has exited.
 fn read_proc_file(pid: &str, file: &str) -> String {
     fs::read_to_string(format!("/proc/{pid}/{file}")).unwrap_or_default()
 }

@@ -33,7 +33,7 @@ type CheckFn = fn(&Subject) -> Result<(), Failed>;
 
 #[derive(Clone)]
 struct Check {
-    /// Completes a sentence that starts with "dkron".
+    /// The behaviour that is checked, worded to complete a sentence that starts with "dkron".
     name: &'static str,
     /// The major versions of dkron that behave this way.
     versions: RangeInclusive<u8>,

@@ -62,14 +62,16 @@ fn main() -> ExitCode {
     if conformance.has_failed() { conformance.exit_code() } else { scenario_exit_code }
 }
 
-/// Runs the scenarios and prints the results table. Must be called inside the suite's namespaces.
+/// Runs the scenarios and prints the results table. Must be called inside the Linux network, PID and mount namespaces
+/// that the suite creates for itself.
 fn run_scenarios(arguments: &Arguments) -> ExitCode {
     if let Err(error) = interrupt::install() {
         eprintln!("{error:#}");
         return ExitCode::FAILURE;
     }
     let conclusion = libtest_mimic::run(arguments, scenarios::trials());
-    // These run separately, because an election on an overloaded machine loses job results whatever the wrapper does.
+    // The scenarios that count job runs start only after all the others have ended, because an election on an
+    // overloaded machine loses job results whatever the wrapper does.
     let job_runs = libtest_mimic::run(arguments, scenarios::job_run_trials());
     if let Err(error) = report::print_table() {
         eprintln!("{error:#}");

@@ -26,7 +26,8 @@ const PROXY_PORT: u16 = 8080;
 /// The loopback port on which the inner dkron serves its API.
 const INNER_PORT: u16 = 18080;
 
-/// Whether this program should act as Dkron Pro: the inner dkron exists, and is not this program.
+/// Whether this program should act as Dkron Pro. It does so if there is a dkron at `INNER_DKRON` to run behind the
+/// proxy, and that dkron is not this program itself.
 pub fn is_installed() -> bool {
     Path::new(INNER_DKRON).exists() && current_exe().is_ok_and(|this_program| this_program != Path::new(INNER_DKRON))
 }
@@ -42,10 +43,12 @@ pub fn main(mut args: Vec<String>) -> ExitCode {
         let [username, password] = ["--username=", "--password="].map(|flag| take_flag(&mut args, flag));
         args.push(format!("--http-addr=127.0.0.1:{INNER_PORT}"));
         let this_program = current_exe().expect("the path of this program");
-        // In the image, this executable is named `dkron`, so the child also ends up in this function.
+        // Start the proxy as a child process. In the fake Pro image, this executable is named `dkron`, so the child
+        // also enters this function, with `PROXY_SUBCOMMAND` as its first argument.
         Command::new(this_program).args([PROXY_SUBCOMMAND, &username, &password]).spawn().expect("the proxy starts");
     }
-    // Pro always has TLS on Raft. Only the fake dkron can imitate that; a real one ignores the variable.
+    // Dkron Pro always uses TLS on its Raft port. `DKRON_STANDIN_RAFT_TLS` makes the fake dkron imitate that. A real
+    // dkron ignores the variable.
     eprintln!("{}", Command::new(INNER_DKRON).args(args).env("DKRON_STANDIN_RAFT_TLS", "1").exec());
     ExitCode::FAILURE
 }
@@ -67,7 +70,8 @@ fn serve(username: &str, password: &str) -> ExitCode {
     });
     let proxy = ProProxy::new(true, username, password, SocketAddr::from((Ipv4Addr::LOCALHOST, INNER_PORT)));
     Runtime::new().expect("a runtime").block_on(async {
-        // After a restart, the previous proxy holds the port until it notices that its dkron has exited.
+        // Retry until the port is free. After a restart, the previous proxy holds the port until it notices that its
+        // dkron has exited.
         loop {
             if let Ok(listener) = TcpListener::bind((Ipv4Addr::UNSPECIFIED, PROXY_PORT)).await {
                 return proxy.serve(listener).await;

@@ -38,8 +38,8 @@ const fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
 }
 
-/// Builds a timeline from tenures, each given as the pod instance and its first and last time as leader in
-/// milliseconds.
+/// Builds a timeline from periods of leadership. Each period is given as the pod instance that was the leader, and the
+/// first and last time at which it was, in milliseconds.
 fn timeline(tenures: &[(&str, u64, u64)]) -> Timeline {
     let mut timeline = Timeline::default();
     for (instance, first, last) in tenures {
@@ -115,7 +115,8 @@ fn the_workload_counts_each_kind_of_damage() {
         runs.push(Run { id, job: "a".to_owned(), started: Duration::from_secs(started), ended });
     };
     add(600, 600, true, true);
-    // The run of 610 is missing. The run of 620 starts late, and is then sent a second time.
+    // The run that is due at 610 s is missing. The run that is due at 620 s starts late, and is then dispatched a
+    // second time.
     add(620, 623, true, true);
     add(620, 625, true, true);
     add(630, 630, false, false);

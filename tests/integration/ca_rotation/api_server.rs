@@ -73,7 +73,8 @@ impl MockApiServer {
         CaSet::from_secret_data(&self.secret.as_ref()?.data).ok()
     }
 
-    /// Whether the Secret has a next CA, and the `caBundle` includes it.
+    /// Whether the Secret holds the CA that will sign after the ongoing rotation, and the `caBundle` already includes
+    /// that CA.
     pub fn has_published_next_ca(&self) -> bool {
         let cas = self.stored_cas().filter(|cas| cas.next().is_some());
         let is_published = |config: &WebhookConfig| cas.is_some_and(|cas| config.has_ca_bundle(&cas.bundle().to_pem()));

@@ -44,7 +44,8 @@ fn write_ca_bundles(cluster: &mut Cluster, text: &str) {
     cluster.edit(|api| api.edit_ca_bundles(|_, ca_bundle| *ca_bundle = text.into()));
 }
 
-/// Deletes the Secret while only a replica with this clock skew can reach the API server to create the new CA.
+/// Deletes the Secret while replica 0 has this clock skew and replica 1 cannot reach the API server, so that the new CA
+/// is created with the wrong clock.
 fn rotate_with_skewed_clock(cluster: &mut Cluster, skew_seconds: i64) {
     cluster.replicas[0].skew_seconds = skew_seconds;
     cluster.replicas[1].is_partitioned = true;
@@ -53,8 +54,8 @@ fn rotate_with_skewed_clock(cluster: &mut Cluster, skew_seconds: i64) {
     cluster.replicas[1].is_partitioned = false;
 }
 
-/// States that exist before any replica starts. Where a replica has to wait for something, the damage function starts
-/// the replicas itself.
+/// Broken states that exist before any replica starts. If setting up a state involves a replica that has to wait for
+/// something, the state's function starts the replicas itself.
 const AT_STARTUP: &[(&str, Damage)] = &[
     ("no Secret and no caBundle yet", |_| ()),
     ("empty Secret", |cluster| write_secret(cluster, &[])),
@@ -137,7 +138,7 @@ const AT_STARTUP: &[(&str, Damage)] = &[
     }),
 ];
 
-/// States that occur in a healthy cluster with two replicas.
+/// Broken states that occur in a previously healthy cluster while its two replicas are running.
 const WHILE_RUNNING: &[(&str, Damage)] = &[
     ("Secret deleted", Cluster::delete_secret),
     ("Secret deleted repeatedly", |cluster| {

@@ -52,7 +52,7 @@ impl TlsClient {
         self.runtime.block_on(async {
             let (client_end, server_end) = tokio::io::duplex(16 * 1024);
             let connector = TlsConnector::from(Arc::new(config));
-            // Only the client's result matters.
+            // Run both ends of the handshake, and ignore the server's result. Only the client's verification matters.
             let (client_result, _server_result) =
                 tokio::join!(connector.connect(server_name, client_end), acceptor.accept(server_end));
             client_result.map(|_| ())

@@ -66,7 +66,7 @@ pub struct Cluster {
     next_probe_at: Duration,
     pub counts: Counts,
     pub failed_handshakes: Vec<String>,
-    /// Every CA that has been the current CA.
+    /// Every CA that has been the current CA, which is the one that signs the serving certificates.
     used_cas: Vec<CertificateDer<'static>>,
     /// Every CA that was created because the current CA was due for renewal.
     renewal_cas: Vec<CertificateDer<'static>>,
@@ -189,8 +189,9 @@ impl Cluster {
         Some(self.now.saturating_sub(started))
     }
 
-    /// Whether every webhook has the Secret's bundle, and every replica is ready, is trusted by the stored webhook
-    /// configuration, and completes a handshake with a client that uses the bundle.
+    /// Whether the `caBundle` of every webhook matches the CAs in the Secret, and every replica is ready, serves a
+    /// certificate that the stored webhook configuration trusts, and completes a handshake with a client that uses that
+    /// bundle.
     pub fn is_healthy(&self) -> bool {
         let config_state = self.api.read_webhook_config();
         let true_time = wall_clock(self.now, 0);
@@ -307,7 +308,8 @@ impl Cluster {
         let ca_bundle = self.api.ca_bundle();
         let max_delay_millis = millis(self.timing.max_propagation_delay);
         for caller in &mut self.callers {
-            // Changes arrive in the order in which they were made.
+            // An API server sees the changes to the `caBundle` in the order in which they were made, so this change
+            // must not arrive before the previous one.
             let earliest = caller.pending_bundles.last().map_or(now, |pending| pending.arrives_at);
             let arrives_at = earliest.max(now + Duration::from_millis(self.random.below(max_delay_millis + 1)));
             caller.pending_bundles.push(PendingBundle { arrives_at, pem: ca_bundle.clone() });
@@ -325,7 +327,8 @@ impl Cluster {
         }
         let mean_interval_millis = millis(self.timing.mean_call_interval);
         caller.next_call_at = self.now + Duration::from_millis(self.random.between(1, 2 * mean_interval_millis));
-        // An API server that has not seen the first `caBundle` yet rejects every certificate, whatever the replicas do.
+        // Skip the handshakes of an API server that has not seen the first `caBundle` yet. It would reject every
+        // certificate, whatever the replicas do.
         if caller.ca_bundle.is_empty() {
             return;
         }

@@ -27,8 +27,9 @@ pub struct Counts {
 }
 
 impl Counts {
-    /// Whether `leaves` leaf certificates and a tenth as many CAs were rotated. Renewals must make up half of each
-    /// target, and forced rotations a quarter of the target for CAs.
+    /// Whether the simulation has reached its targets: `leaves` rotations of leaf certificates, and a tenth as many
+    /// rotations of CAs. At least half of each target must be renewals that were due, and at least a quarter of the CA
+    /// target must be rotations that a deleted or damaged Secret forced.
     pub fn has_reached(&self, leaves: usize) -> bool {
         self.renewed_leaves + self.reissued_leaves >= leaves
             && self.renewed_leaves >= leaves / 2

@@ -35,7 +35,8 @@ pub fn read_clocks(now: Duration, skew_seconds: i64) -> Moment {
 /// The next stage of a reconcile. Other replicas can act between two stages.
 enum Stage {
     ReadWebhookConfig,
-    /// Read the Secret, and choose a step from it and this earlier read of the webhook configuration.
+    /// Read the Secret, and decide what to do next from the Secret and from the webhook configuration that the previous
+    /// stage read, which this variant holds.
     ReadSecret(WebhookConfigState),
     /// The chosen write arrives at the API server.
     Write(Step),

@@ -5,8 +5,9 @@
 //! after a few leaf renewals. Some CAs are therefore rotated because of their age, and others because the Secret is
 //! deleted.
 //!
-//! The Secret is deleted at most once per round, and a partition lasts for one round. A partitioned replica thus never
-//! misses more CAs than the bundle keeps ([`MAX_PREVIOUS_CAS`]).
+//! Each round of the simulation triggers one rotation. The Secret is deleted at most once per round, and a network
+//! partition lasts for one round. A partitioned replica thus never misses more CAs than the bundle keeps
+//! ([`MAX_PREVIOUS_CAS`]).
 
 use std::time::{Duration, Instant};
 
@@ -88,7 +89,8 @@ fn simulate_installation(seed: u64, disturbances: &mut Disturbances) -> Cluster 
 
 /// Triggers a rotation, and adds random faults to it.
 fn run_round(cluster: &mut Cluster, disturbances: &mut Disturbances) {
-    // Even slow API servers see a new `caBundle` well before a replica serves a certificate that needs it.
+    // Make the API servers slow in one of four rounds. Even then, they see a new `caBundle` well before a replica
+    // serves a certificate that needs it.
     cluster.timing = if cluster.random.one_in(4) {
         Timing {
             max_api_latency: Duration::from_secs(6),
@@ -115,7 +117,8 @@ fn run_round(cluster: &mut Cluster, disturbances: &mut Disturbances) {
             cluster.skew_clocks(HOUR_SECONDS);
         }
     } else {
-        // Jitter spreads the renewals over these hours, so some replicas renew in this round and others later.
+        // Jump to a time up to 12 hours before the next renewal. Jitter spreads the replicas' renewals over these
+        // hours, so some replicas renew in this round and others later.
         let lead_seconds = cluster.random.between(0, 12 * HOUR_SECONDS);
         cluster.skip_to_next_renewal(Duration::from_secs(lead_seconds));
         cluster.log("time jumps ahead to the next renewal");

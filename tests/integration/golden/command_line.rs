@@ -29,7 +29,8 @@ fn inject_is_idempotent() {
         let second = run_inject(&["-f", "-"], &first.stdout);
         assert_eq!(utf8(&second.stdout), utf8(&first.stdout), "{}", file.display());
         assert!(second.status.success(), "{}: {}", file.display(), utf8(&second.stderr));
-        // A skipped object is reported on every run. All other warnings appear only on the run that injects the object.
+        // The second run may only warn about objects that `inject` skips, which it reports on every run. All other
+        // warnings appear only on the run that injects the object.
         assert_eq!(utf8(&second.stderr), skip_warnings(&second.stderr), "{}", file.display());
     }
 }

@@ -60,7 +60,8 @@ fn describe_admissions(file: &Path) -> String {
     let engine = Engine::new(Settings::default(), Box::new(known_clusters.clone()));
     let cluster =
         OfflineCluster { default_namespace: "default".into(), preview_pods: true, dkron_clusters: known_clusters };
-    // An offline run keeps neither the patch nor the audit annotations, so the raw responses are collected here.
+    // `apply_documents` returns neither the patch nor the audit annotations, so the webhook's raw responses are
+    // collected here.
     let mut responses_by_object = BTreeMap::new();
     let mut call_webhook = |request: &str| -> Result<Vec<u8>, ReviewError> {
         let body = engine.review(request.as_bytes())?.body;
@@ -74,7 +75,8 @@ fn describe_admissions(file: &Path) -> String {
     for document in &applied {
         let mut previous_pod_prefix = None;
         for record in &document.admissions {
-            // The pods of one workload have the same title, apart from the ordinal.
+            // Describe only the first pod of each workload. Its other pods are recognised by their title, which differs
+            // only in the ordinal.
             let prefix = record.title.trim_end_matches(|character: char| character.is_ascii_digit());
             if record.is_pod_preview && previous_pod_prefix.replace(prefix) == Some(prefix) {
                 continue;

@@ -21,7 +21,8 @@ fn inject_prints_the_same_objects_as_the_https_webhook() {
     let mut compared = 0;
     for file in manifest_files() {
         let documents = manifest::read(&std::fs::read(&file).expect("a readable file")).expect("valid YAML or JSON");
-        // Agents must not see the dkron clusters that an earlier file defined.
+        // Forget the dkron clusters that earlier files defined, so that they do not affect how this file's agents are
+        // injected.
         known_clusters.clear();
         let cluster = OfflineCluster {
             default_namespace: "default".into(),
@@ -41,7 +42,8 @@ fn inject_prints_the_same_objects_as_the_https_webhook() {
         }
         let records = applied.iter().flat_map(|document| &document.admissions);
         let patched_by_us: Vec<Value> = records.map(|record| parse_json(&record.outcome.json)).collect();
-        // An offline run makes two passes. The first only discovers dkron clusters, so its requests are ignored here.
+        // `apply_documents` sends the objects to the webhook in two passes. The first only discovers dkron clusters, so
+        // its requests are ignored here.
         let second_pass = patched_by_crate.split_off(patched_by_crate.len() - patched_by_us.len());
         assert_eq!(patched_by_us, second_pass, "{}", file.display());
 

@@ -28,7 +28,7 @@ fn file_stem(file: &Path) -> String {
     file.file_stem().expect("a file name").to_string_lossy().into_owned()
 }
 
-/// Whether the webhook must reject an object of this fixture. The file name's prefix declares that.
+/// Whether the webhook must reject an object of this fixture. The names of such files start with `reject-`.
 fn expects_rejection(file: &Path) -> bool {
     file_stem(file).starts_with("reject-")
 }

@@ -102,7 +102,8 @@ fn cases() -> Vec<Case> {
         case("10^5 labels", edited(set_many_labels), 200, "JSONPatch"),
         case("numbers beyond 2^53", valid.replace("null", "123456789012345678901234567890.5e400"), 200, "JSONPatch"),
         case("NUL in a string", valid.replace("xxxx", "\\u0000"), 200, "JSONPatch"),
-        // An API server never sends a lone surrogate, because Go's JSON encoder cannot produce one.
+        // It is safe to refuse a lone UTF-16 surrogate. An API server never sends one, because Go's JSON encoder cannot
+        // produce it.
         case("lone surrogate", valid.replace("SETTING", "\\ud800"), 400, "hex escape"),
     ]
 }

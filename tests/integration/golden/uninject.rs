@@ -32,8 +32,9 @@ fn admit_all_fixtures() -> Vec<Admission> {
             admissions.push(Admission { before: parse(&record.submitted.json), after: parse(&record.outcome.json) });
         }
     }
-    // An object that was already injected has no original to compare with. Pods are kept even if they have the
-    // injected label, because they inherit it from their StatefulSet's template.
+    // Drop the objects that were already injected before admission, because they have no original to compare with. Pods
+    // are kept even if they have the label `dkron-ha.io/injected`, because they inherit it from their StatefulSet's
+    // template.
     admissions.retain(|Admission { before, .. }| {
         before["metadata"]["annotations"][STATUS].is_null() && (before["kind"] == "Pod" || !is_injected(before))
     });
@@ -78,7 +79,9 @@ fn restores_every_object() {
     assert_eq!(differences.collect::<Vec<_>>(), [""; 0]);
 }
 
-/// The first release did not write the status annotation on a StatefulSet.
+/// The annotation `dkron-ha.io/status` records what injection changed, but the first release of dkron-ha did not write
+/// it on a StatefulSet. `uninject` must then take the original values from kubectl's last applied configuration, or
+/// warn if that is missing too.
 #[test]
 fn without_the_status_annotation_uses_the_last_applied_configuration_or_warns() {
     for Admission { mut before, mut after } in injected_stateful_sets() {

@@ -34,7 +34,7 @@ fn only_object_of_kind(options: &InstallOptions, kind: &str) -> Value {
     object
 }
 
-/// Returns the matching objects in the order in which they are applied.
+/// Returns the installation's objects whose name starts with `prefix`, in the order in which they are applied.
 fn objects_with_name_prefix(options: &InstallOptions, prefix: &str) -> Vec<Value> {
     let has_prefix = |object: &Value| object["metadata"]["name"].as_str().is_some_and(|name| name.starts_with(prefix));
     installation_objects(options).into_iter().map(|(_, object)| object).filter(has_prefix).collect()

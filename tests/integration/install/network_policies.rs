@@ -35,7 +35,7 @@ fn policies_are_opt_in_and_cover_only_the_requested_direction() {
     assert!(controller_objects.iter().all(|object| object["kind"] != "NetworkPolicy"));
     assert_eq!(run_manifests(&[]).expect("the namespace's objects"), controller_objects);
 
-    // A policy must not restrict the other direction, or pods that are not injected.
+    // Each policy must restrict only the requested direction (ingress or egress), and must select only injected pods.
     for (direction, kind, count) in [("ingress", "Ingress", 2), ("egress", "Egress", 1)] {
         let policies = run_manifests(&["--network-policies", direction]).expect("policies");
         assert_eq!(policies.len(), count, "{direction}");

@@ -153,7 +153,8 @@ impl Generator {
         metadata
     }
 
-    /// `is_pod` is false for a pod template, to which the API server never adds a token volume.
+    /// Generates a pod spec. `is_pod` is false for a pod template, to which the API server never adds a ServiceAccount
+    /// token volume.
     fn pod_spec(&mut self, is_pod: bool) -> Value {
         let mut containers = vec![self.dkron_container()];
         while self.chance(30) {

@@ -53,7 +53,7 @@ fn cost_grows_linearly_with_the_request_size() {
     const SMALL_BYTES: usize = 16 * 1024;
     let seeds = std::env::var("DKRON_HA_OBJECTS").ok().and_then(|value| value.parse().ok()).unwrap_or(PADDINGS.len());
     for seed in 0..seeds {
-        // Combine each padding with a second one, because two fields may be expensive only together.
+        // Pad two fields of the request at a time, because two fields may be expensive only together.
         let first = seed % PADDINGS.len();
         let distance = 1 + seed * 7 % PADDINGS.len();
         let pair = [PADDINGS[first], PADDINGS[(first + distance) % PADDINGS.len()]];
@@ -72,7 +72,7 @@ fn cost_grows_linearly_with_the_request_size() {
     }
 }
 
-/// The peak memory use of a request with this padding.
+/// A padding, which is one way to make a request large, and the peak memory use of a request that contains it.
 #[derive(Clone, Copy)]
 struct Peak {
     bytes: u64,
@@ -93,8 +93,9 @@ fn the_worst_case_of_concurrent_requests_fits_into_the_memory_limit() {
     small_peaks.sort_by_key(|peak| Reverse(peak.bytes));
     let small_peak = small_peaks[0];
 
-    // Scale up the four most expensive paddings to nearly the longest list that the parser accepts. Fill the rest of
-    // the body with the container's name, which is the text that is copied most often.
+    // Take the four paddings that used the most memory in a small request, and repeat each to nearly the longest list
+    // that the parser accepts. Fill the rest of the body with the container's name, which is the text that is copied
+    // most often.
     let filler = Padding::new("container", "x");
     let large_peaks = small_peaks.iter().take(4).map(|&Peak { padding, .. }| {
         let max_items = if ["containers", "inits"].contains(&padding.slot) { MAX_CONTAINERS } else { MAX_ITEMS };
@@ -135,7 +136,8 @@ fn resolves_variable_references_without_a_linear_search() {
     assert!(measurement.steps < 20 * body.len() as u64, "{} steps", measurement.steps);
 }
 
-/// The sidecar receives the Dkron Pro password, and every variable that the password refers to, directly or not.
+/// Injection gives the sidecar the Dkron Pro password, and every environment variable that the password refers to with
+/// `$(NAME)`, directly or not. It therefore has to follow the whole chain of references.
 #[test]
 fn a_long_chain_of_variables_does_not_overflow_the_stack() {
     let link = |index: u32| format!(r#"{{"name":"V{}","value":"$(V{index})"}},"#, index + 1);
@@ -152,7 +154,8 @@ fn rejects_deeply_nested_templates() {
     assert!(measurement.response.contains("recursion limit"), "{}", measurement.response);
 }
 
-/// Covers the fields that are read only for StatefulSets or for Dkron Pro, which the paddings do not reach.
+/// Covers the fields that the webhook reads only for StatefulSets or for Dkron Pro. The padded pods of the other tests
+/// do not exercise them.
 #[test]
 fn join_addresses_template_updates_and_passwords_use_little_memory() {
     let pod = |args: Vec<String>, env: Value| {

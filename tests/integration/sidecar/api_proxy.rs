@@ -24,7 +24,7 @@ use crate::net::{RawResponse, free_port, listen_on_loopback, send_request};
 use crate::sidecar::{TestSidecar, test_config};
 use crate::wait::wait_until;
 
-/// Includes a cookie, which the API proxy must not pass on.
+/// The fake dkron's response as the leader. It includes a cookie, which the API proxy must not pass on.
 const LEADER_RESPONSE: &[u8] =
     b"HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: 8\r\nSet-Cookie: x=1\r\n\r\n\"I lead\"";
 
@@ -191,7 +191,8 @@ async fn creates_no_proxy_socket_if_dkron_uses_plain_http() {
 async fn reaches_a_dkron_that_listens_only_on_the_pod_ip() {
     let dkron = MockServer::start(LEADER).await;
     let api_server = MockServer::start(ACCEPT_PATCH).await;
-    // On Linux, all of 127.0.0.0/8 is local. Forward a port that is open on the pod's IP, but not on 127.0.0.1.
+    // Use 127.0.0.2 as the pod's IP, which works because all of 127.0.0.0/8 is local on Linux. Open a port on that
+    // address only, not on 127.0.0.1, and forward it to the mock dkron.
     let pod_ip = Ipv4Addr::new(127, 0, 0, 2);
     let listener = TcpListener::bind((pod_ip, 0)).await.expect("bind a port");
     let dkron_port = listener.local_addr().expect("a local address").port();

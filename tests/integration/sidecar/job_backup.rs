@@ -141,7 +141,8 @@ impl Fixture {
         self.kubernetes.state().backup_secret.as_ref().expect("the backup Secret")["data"].clone()
     }
 
-    /// Returns the number of jobs in one version of the backup, such as `latest` or `kept`, if that version exists.
+    /// Returns the number of jobs in one of the job lists of the backup Secret, if that list exists. `version` names
+    /// the list, such as `latest` for the last backup, or `kept` for jobs that are retained for a manual restore.
     fn backup_job_count(&self, version: &str) -> Option<usize> {
         let data = self.secret_data();
         let compressed = STANDARD.decode(data[format!("dkron_{version}.json.gz")].as_str()?).expect("valid base64");
@@ -169,7 +170,7 @@ impl Fixture {
 async fn restores_jobs_into_a_new_cluster_but_not_after_they_were_deleted() {
     let fixture = Fixture::with_backup().await;
     fixture.replace_dkron(FakeDkron::empty("second")).await;
-    // The final "20" is the start of the year.
+    // The "20" at the end of the expected text is the start of the year in the backup's timestamp.
     fixture.wait_for_event("JobsRestored", "restored 20 jobs from the backup taken at 20").await;
     assert_eq!(fixture.dkron().jobs, make_jobs(20, "billing"));
 
@@ -206,7 +207,8 @@ async fn next_leader_resumes_a_failed_restore() {
 
 #[tokio::test]
 async fn does_not_restore_into_an_adopted_cluster_or_one_that_has_jobs() {
-    // An adopted cluster was not bootstrapped by a wrapper, and uses the StatefulSet's UID as its cluster ID.
+    // An adopted cluster is one that dkron bootstrapped without the wrapper. Its cluster ID is the StatefulSet's UID,
+    // which is `set-1` here.
     let fixture = Fixture::with_backup().await;
     fixture.replace_dkron(FakeDkron::empty("set-1")).await;
     sleep(SEVERAL_POLLS).await;
@@ -281,7 +283,8 @@ async fn makes_no_backup_if_disabled_or_if_jobs_can_read_the_token() {
     let exposed = Fixture::start(mount_in_dkron_container(json!({"path": "token"}))).await;
     exposed.wait_for_event("JobsNotCopied", "DKHA-404").await;
 
-    // A token for another audience gives no access to the API server, so it does not prevent the backup.
+    // A ServiceAccount token in the dkron container does not prevent the backup if it is for another audience, because
+    // it then gives no access to the API server.
     let other_audience = mount_in_dkron_container(json!({"path": "token", "audience": "a cloud"}));
     Fixture::start(other_audience).await.wait_for_backup(20).await;
 

@@ -50,7 +50,7 @@ async fn labels_a_new_leader_within_two_polls() {
     assert_eq!(api_server.patched_labels(), ["false", "true"]);
     let labelled_at = api_server.requests()[1].handled_at;
     let polls = dkron.requests().iter().skip(polls_before).filter(|poll| poll.handled_at < labelled_at).count();
-    // One poll may already have been in flight when dkron became the leader.
+    // Allow two polls of `/v1/isleader`, because one may already have been in flight when dkron became the leader.
     assert!(polls <= 2, "the label was set after {polls} polls");
     sidecar.stop().await;
 }

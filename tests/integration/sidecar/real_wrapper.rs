@@ -1,5 +1,6 @@
-//! The sidecar together with the real wrapper. Notices flow from the wrapper to the sidecar, and `desired.json` flows
-//! the other way.
+//! Tests the sidecar together with the real wrapper. The wrapper passes notices (messages for operators) to the
+//! sidecar, which publishes them as Events. The sidecar passes the StatefulSet's state to the wrapper in
+//! `desired.json`.
 
 use std::fs;
 use std::path::Path;

@@ -57,7 +57,8 @@ async fn final_patch_does_not_overtake_a_patch_in_flight() {
     let dkron = MockServer::start(LEADER).await;
     let api_server = MockServer::start(Behaviour::RespondAfter(Duration::from_secs(1), 200)).await;
     let sidecar = TestSidecar::start(dkron.address, dkron.address, api_server.address, timing).await;
-    // Once dkron has responded, the patch to "true" is in flight or about to be sent.
+    // Once dkron has responded that it is the leader, the patch that sets the leader label to "true" is in flight or
+    // about to be sent.
     dkron.wait_for_requests(1).await;
     sleep(Duration::from_millis(300)).await;
     assert!(api_server.patched_labels().is_empty(), "the first patch should still be in flight");
@@ -78,7 +79,8 @@ async fn does_not_wait_for_a_dkron_that_hangs() {
     assert!(elapsed < Duration::from_secs(1), "the shutdown took {elapsed:?}");
 }
 
-/// If the sidecar is a regular container, it gets SIGTERM together with the wrapper, whose shutdown can take a while.
+/// If the sidecar is a regular container, it gets SIGTERM together with the wrapper. The wrapper's shutdown can take a
+/// while, and the leader label must stay correct during that time.
 #[tokio::test]
 async fn keeps_updating_the_label_until_the_wrapper_exits() {
     let mut timing = fast_timing();

@@ -26,7 +26,7 @@ pub fn fast_timing() -> Timing {
         backup_start_delay: Duration::from_millis(100),
         job_poll_interval: Duration::from_millis(50),
         backup_interval: Duration::from_millis(300),
-        // A fake wrapper never exits, so the sidecar must not wait for that.
+        // Do not let the sidecar wait for the wrapper to exit during shutdown, because a fake wrapper never exits.
         wrapper_exit_timeout: Duration::ZERO,
         label_reset_timeout: Timing::default().label_reset_timeout,
     }

@@ -93,7 +93,8 @@ fn timing_without_resync() -> Timing {
 async fn writes_every_change_to_the_desired_file_promptly() {
     let fixture = Fixture::start(FOLLOWER, three_servers(), timing_without_resync()).await;
     fixture.wait_for_desired_state("all pods", |desired| desired.replicas == 3 && desired.pods.len() == 3).await;
-    // The sidecar only opens its watches after the first read.
+    // Give the sidecar time to open its watches, which it only does after its first read of the StatefulSet and the
+    // pods.
     sleep(Duration::from_millis(300)).await;
     let started_at = Instant::now();
     fixture.kubernetes.update(|state| state.pods[2]["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z"));
@@ -106,7 +107,8 @@ async fn writes_every_change_to_the_desired_file_promptly() {
     fixture.sidecar.stop().await;
 }
 
-/// In a StatefulSet that is older than the opt-in to dkron-ha, the other servers have no dkron-ha labels yet.
+/// If a StatefulSet existed before dkron-ha was enabled for it, the servers that have not been restarted since have no
+/// dkron-ha labels. The sidecar must still find them.
 #[tokio::test]
 async fn finds_uninjected_servers_among_many_unrelated_pods() {
     let mut pods = three_servers();
@@ -120,7 +122,8 @@ async fn finds_uninjected_servers_among_many_unrelated_pods() {
         pod["metadata"]["ownerReferences"][0]["kind"] = json!("Job");
         pod
     };
-    // Put more than one page of them between the first server and the other two.
+    // Put more than one page of the Job's pods between the first server and the other two, so that the sidecar has to
+    // read several pages of the pod list.
     pods.splice(1..1, (0..120).map(job_pod));
     let mut unselected_pod = server_pod("postgres-0", "10.0.2.1", false);
     unselected_pod["metadata"]["labels"] = json!({"app": "postgres"});
@@ -214,12 +217,12 @@ async fn annotates_the_pod_once_its_own_wrapper_reports_a_formed_cluster() {
 
 #[tokio::test]
 async fn idle_sidecar_makes_fewer_than_ten_api_requests_per_minute() {
-    // One read of the StatefulSet, and one of its pods.
+    // Each periodic resync may read the StatefulSet once, and list its pods once.
     const MAX_REQUESTS_PER_RESYNC: usize = 2;
     let resync_interval = Timing::default().resync_interval;
     let fixture = Fixture::start(FOLLOWER, three_servers(), Timing::default()).await;
     fixture.wait_for_desired_state("all pods", |desired| desired.pods.len() == 3).await;
-    // Let the requests of the startup finish, and then count those of one interval.
+    // Let the sidecar's startup requests finish, and then count the API requests of one resync interval.
     sleep(Duration::from_secs(2)).await;
     let requests_before = fixture.kubernetes.state().request_count;
     sleep(resync_interval).await;

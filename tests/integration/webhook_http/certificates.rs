@@ -90,7 +90,7 @@ async fn ignores_a_new_certificate_until_its_key_is_written() {
     fs::write(dir.path().join("tls.crt"), &new_leaf.certificate_pem).unwrap();
     server.wait_for_metric(ONE_FAILED_RELOAD).await;
     assert_eq!(server.connect().await.server_certificate, old_certificate);
-    // The failure is counted once, and not again at every poll.
+    // The failed reload must be counted once, and not again at every poll of the certificate files.
     tokio::time::sleep(Duration::from_millis(200)).await;
     assert!(server.has_metric(ONE_FAILED_RELOAD));
 

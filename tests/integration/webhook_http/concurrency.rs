@@ -61,7 +61,8 @@ async fn a_review_that_is_still_running_at_the_deadline_fails_with_503() {
 
 #[tokio::test]
 async fn a_panic_fails_only_the_request_that_caused_it() {
-    // With 0, every review runs on a blocking thread. With the maximum, none does.
+    // Test both ways of running a review. With a size threshold of 0, every review runs on a blocking thread. With
+    // `u32::MAX`, none does.
     for threshold in [0, u32::MAX] {
         let server = TestServer::start_with(|config| config.limits.large_review_bytes = threshold).await;
         let mut client = server.connect().await;

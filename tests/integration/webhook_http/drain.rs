@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 use crate::support::server::TestServer;
 use crate::support::{poll_until, raw, wait_for};
 
-/// A duration that no test waits for.
+/// A delay or timeout that is long enough not to expire during a test.
 const LONG: Duration = Duration::from_secs(20);
 
 /// A shutdown that waits only for in-flight requests.

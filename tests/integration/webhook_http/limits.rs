@@ -11,7 +11,8 @@ use crate::support::wait_for;
 
 const MIB: usize = 1024 * 1024;
 
-/// An UPDATE request contains two objects, each of up to 3 MiB.
+/// The server must accept a body of more than 6 MiB, because an UPDATE request contains two objects, each of up to 3
+/// MiB.
 #[tokio::test]
 async fn accepts_a_body_of_the_maximum_size() {
     let server = TestServer::start().await;
@@ -22,7 +23,8 @@ async fn accepts_a_body_of_the_maximum_size() {
 #[tokio::test]
 async fn rejects_a_body_over_the_limit_with_a_response_and_not_a_reset() {
     let server = TestServer::start().await;
-    // A TCP reset that overtakes the response is a race, so one attempt might not show it.
+    // Try several times. Whether a TCP reset overtakes the response depends on timing, so one attempt might not show
+    // it.
     for _ in 0..5 {
         let response = server.connect().await.mutate(vec![b'x'; 7 * MIB]).await;
         assert_eq!(response.status, 413);
@@ -32,7 +34,8 @@ async fn rejects_a_body_over_the_limit_with_a_response_and_not_a_reset() {
     assert_eq!(server.connect().await.mutate("a").await.status, 200);
 }
 
-/// The server must keep reading after it has responded. Otherwise this client would get a TCP reset.
+/// The server must keep reading an oversized body after it has rejected it. Otherwise a client that is still sending
+/// would get a TCP reset instead of the response.
 #[tokio::test]
 async fn a_client_that_sends_its_whole_body_before_reading_receives_the_rejection() {
     let server = TestServer::start().await;
@@ -171,7 +174,8 @@ async fn invalid_http_affects_only_its_own_connection() {
 #[tokio::test]
 async fn rejects_large_bodies_but_accepts_small_ones_while_the_body_budget_is_exhausted() {
     let server = TestServer::start_with(|config| config.limits.body_budget_bytes = config.limits.max_body_bytes).await;
-    // This unfinished request reserves nearly the whole budget.
+    // This unfinished request reserves nearly the whole body budget, which limits the total size of the bodies that the
+    // server holds at once.
     let mut slow_stream = server.connect_raw().await;
     slow_stream.write_all(head_with_length(6 * MIB).as_bytes()).await.unwrap();
     slow_stream.write_all(&[b'x'; 1000]).await.unwrap();

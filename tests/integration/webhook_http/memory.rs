@@ -1,4 +1,5 @@
-//! Tests that the body budget bounds the server's memory while many clients send large bodies slowly.
+//! Tests that the server's memory use stays bounded while many clients send large bodies slowly. The bound comes from
+//! the body budget, which limits the total size of the bodies that are being read or reviewed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -87,7 +88,8 @@ fn large_bodies_use_no_more_memory_than_the_body_budget() {
     let bounded = measure_growth_kib(BUDGET_BYTES);
     // Control run: with a budget that fits all bodies, the same clients must use much more memory.
     let unbounded = measure_growth_kib(2 * CLIENTS * BODY_BYTES);
-    // Each connection also needs buffers. Both of its ends are in the measured process.
+    // In addition to the body budget, allow 512 KiB for the buffers of each connection. Both ends of a connection are
+    // in the measured process.
     let limit = BUDGET_BYTES / 1024 + CLIENTS * 512;
     assert!(bounded < limit, "memory grew by {bounded} KiB; the limit is {limit} KiB");
     assert!(

@@ -31,8 +31,8 @@ pub struct RequestStats {
     pub completed: AtomicUsize,
     /// The number of responses with `Connection: close`, which a draining replica sends.
     pub closed_connections: AtomicUsize,
-    /// How many of the `closed_connections` were opened for that same request. Each shows that a proxy still routed new
-    /// connections to a draining replica.
+    /// How many of the `closed_connections` had been opened for the very request whose response closed them. Each shows
+    /// that a proxy still routed new connections to a draining replica.
     pub opened_during_drain: AtomicUsize,
     failed: Mutex<Vec<FailedRequest>>,
 }
@@ -72,8 +72,8 @@ struct Caller {
 }
 
 impl Load {
-    /// Starts all callers. The occasional and the burst callers pause for up to `max_interval`. If that is longer than
-    /// the drain, some connections stay idle for a whole drain.
+    /// Starts all callers. Those that send occasional requests or bursts pause for up to `max_interval`. If that is
+    /// longer than a replica keeps serving after SIGTERM (its drain), some connections stay idle for a whole drain.
     pub fn start(api_servers: &[Arc<ApiServer>], fixtures: &Arc<[Fixture]>, max_interval: Duration) -> Self {
         let stats = Arc::<RequestStats>::default();
         let should_stop = Arc::<AtomicBool>::default();

@@ -22,8 +22,8 @@ use crate::{certificates, fixtures, kill_with_parent, seccomp};
 /// How often each fixture is sent.
 const PASSES: usize = 10;
 
-/// Runs the webhook under the filter through startup, probes, thousands of requests and shutdown. It must handle every
-/// request and exit successfully.
+/// Runs the webhook under a seccomp filter that kills it on any outbound network call, through startup, probes,
+/// thousands of requests and shutdown. It must handle every request and exit successfully.
 pub fn makes_no_outbound_calls() -> Result<()> {
     let directory = tempfile::tempdir()?;
     let tls = certificates::generate(directory.path())?;
@@ -52,8 +52,8 @@ pub fn makes_no_outbound_calls() -> Result<()> {
     })
 }
 
-/// Configures the webhook to watch an API server, which is a local listener. Under the filter, the webhook must be
-/// killed before it connects. Without the filter, it must connect.
+/// Checks that the seccomp filter works, by configuring the webhook to watch an API server, which is a local listener.
+/// Under the filter, the webhook must be killed before it connects. Without the filter, it must connect.
 pub fn filter_kills_on_outbound_call() -> Result<()> {
     let directory = tempfile::tempdir()?;
     certificates::generate(directory.path())?;

@@ -45,7 +45,8 @@ pub struct Replica {
 }
 
 impl Replica {
-    /// Call this only on the main thread. The replica is killed when the thread that spawned it ends.
+    /// Starts a replica. Call this only on the main thread, because the replica is killed when the thread that spawned
+    /// it ends.
     pub fn spawn(config: &ReplicaConfig) -> Result<Self> {
         Self::spawn_command(kill_with_parent::command(Path::new(PROGRAM))?, config, "never")
     }

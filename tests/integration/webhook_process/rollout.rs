@@ -1,7 +1,8 @@
 //! Scenarios that restart or kill replicas under load, and count the admission requests that fail.
 //!
-//! The default timing is a drain of 12 s, proxies that lag by up to 10 s, and API servers that keep an idle connection
-//! for 90 s. Most scenarios divide all three by twelve, which leaves a sixth of a second between the lag and the drain.
+//! With the default timing, a replica keeps serving for 12 s after SIGTERM (its drain), the Service proxies learn of
+//! endpoint changes up to 10 s late, and API servers keep an idle connection for 90 s. Most scenarios use the scaled
+//! timing, which divides all three by twelve. The drain then outlasts the proxies' lag by a sixth of a second.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -20,7 +21,8 @@ use crate::proxy::Lag;
 use crate::replica::ReplicaConfig;
 use crate::report::{Row, Times};
 
-/// Sets the number of restarts with the scaled timing, and enables the scenario with the default timing.
+/// The environment variable that sets the number of Deployment restarts in `with_scaled_timing`. Setting it also
+/// enables the slower scenario `with_default_timing`.
 const RESTARTS_VARIABLE: &str = "DKRON_HA_ROLLOUTS";
 const SCALED_TIMING_RESTARTS: usize = 3;
 const DEFAULT_TIMING_RESTARTS: usize = 5;
@@ -39,7 +41,8 @@ struct Timing {
     idle_timeout: Duration,
     /// The pause after a restart, long enough for the old replicas to stop accepting connections.
     restart_interval: Duration,
-    /// The longest pause of an occasional caller. In the restart scenarios it is longer than the drain.
+    /// The longest pause of a caller that only sends requests occasionally. In the restart scenarios it is longer than
+    /// the drain.
     max_call_interval: Duration,
 }
 
@@ -68,7 +71,8 @@ pub fn default_timing_skip_reason() -> Option<String> {
     is_skipped.then(|| format!("takes 3 minutes; set {RESTARTS_VARIABLE}=200 to run it"))
 }
 
-/// Restarts the Deployment with the scaled timing. No request may fail.
+/// Restarts the Deployment with the drain, the proxies' lag and the idle timeout at a twelfth of their defaults. No
+/// request may fail.
 pub fn with_scaled_timing() -> Result<()> {
     let restarts = match std::env::var(RESTARTS_VARIABLE) {
         Ok(value) => value.parse().with_context(|| format!("{RESTARTS_VARIABLE} must be a number"))?,
@@ -96,7 +100,8 @@ pub fn with_slow_proxies() -> Result<()> {
 /// Kills a replica without warning, as a node failure does. Only the requests that it was handling, and those sent to
 /// it before the proxies removed it, may fail.
 pub fn with_sigkill() -> Result<()> {
-    // The lag is long enough, and the calls frequent enough, that some new connections go to the killed replica.
+    // Make the proxies' lag long enough, and the calls frequent enough, that some new connections go to the killed
+    // replica.
     let timing =
         Timing { proxy_lag: lag_millis(1_000, 1_000), max_call_interval: Duration::from_millis(200), ..SCALED_TIMING };
     let ((killed, removal_times), outcome) = run_under_load(&timing, async |deployment, load| {

@@ -19,7 +19,8 @@ use crate::wrapper::{RunningWrapper, WrapperCommand};
 const AGENT_IP: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 30);
 const SERVER_IP: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 31);
 
-/// The wrapper delays a restart by a jitter that it derives from the node name. This name has almost none.
+/// The agent's node name. The wrapper delays a restart of dkron by a jitter that it derives from the node name, and
+/// this name gives almost no jitter.
 const NODE_NAME: &str = "w-34";
 
 /// A `--retry-join` value that uses Kubernetes discovery, and so gives the wrapper no server address.
@@ -36,7 +37,7 @@ echo start >> events
 while :; do wait; done
 "#;
 
-// The contents of the file `events` at each stage.
+// The contents of the fake dkron's log file `events` after its first start, after SIGTERM, and after its restart.
 const STARTED: &str = "start\n";
 const SIGNALLED: &str = "start\nterm\n";
 const RESTARTED: &str = "start\nterm\nstart\n";
@@ -67,7 +68,7 @@ impl TestAgent {
     }
 
     fn finish_job(&self) {
-        // Opening and closing the FIFO gives the job an end of file.
+        // The fake job blocks on reading the FIFO. Opening and closing the FIFO gives it an end of file, so it exits.
         fs::OpenOptions::new().write(true).open(self.path("job")).expect("open the job's FIFO");
         fs::remove_file(self.path("job")).expect("remove the job's FIFO");
     }
@@ -115,7 +116,8 @@ fn set_agent_status(server: &FakeServer, status: &str) {
     server.set_only_route("/v1/member/w-34", &report);
 }
 
-/// Waits long enough for the wrapper to decide whether to restart dkron.
+/// Waits until `condition` holds, with a timeout that is long enough for the wrapper to decide whether to restart
+/// dkron.
 fn wait_for_restart_decision(description: &str, condition: impl FnMut() -> bool) {
     wait_until_with(Duration::from_secs(150), Duration::from_millis(100), description, condition);
 }
@@ -125,7 +127,8 @@ fn restarts_a_lost_agent_only_when_no_job_is_running() {
     let idle = TestAgent::new();
     let with_job_process = TestAgent::new().with_running_job();
     let with_job_connection = TestAgent::new();
-    // A server stays connected to the agent's RPC port for as long as a job that it dispatched is running.
+    // Imitate a running job with an open connection to the agent's RPC port. A real server stays connected to that port
+    // for as long as a job that it dispatched is running.
     let rpc_address = (AGENT_IP, with_job_connection.rpc_port);
     let rpc_listener = TcpListener::bind(rpc_address).expect("bind the RPC port");
     let _server_side = TcpStream::connect(rpc_address).expect("connect to the RPC port");

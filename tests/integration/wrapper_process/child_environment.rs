@@ -9,7 +9,8 @@ use crate::namespaces::can_run_with;
 use crate::process_tree::status_field;
 use crate::wrapper::WrapperCommand;
 
-/// C libraries reserve signals 32 to 34. glibc makes the children that it spawns ignore the two that it uses.
+/// The bits of signals 32 to 34, which the checks of signal masks leave out. C libraries reserve these signals, and
+/// glibc makes the children that it spawns ignore the two that it uses.
 const LIBC_SIGNALS_MASK: u64 = 0b111 << 31;
 
 /// A command prefix that blocks and ignores some signals, as a container runtime might. It needs GNU coreutils.
@@ -66,7 +67,8 @@ fn child_inherits_directory_variables_streams_and_process_group() {
     let lines: Vec<_> = output.stdout.lines().collect();
     assert_eq!(lines[..2], ["from stdin", directory.to_str().expect("a UTF-8 path")]);
     assert!(output.stderr.contains("hello"));
-    // A child in a separate process group could not read from the terminal.
+    // The child must stay in the wrapper's process group, because in a separate one it could not read from the
+    // terminal.
     assert_eq!(lines[2], lines[3], "the child must be in the wrapper's process group");
 }
 

@@ -20,7 +20,8 @@ fn search_path(pod: &TestPod) -> String {
 #[test]
 fn replaces_flags_in_an_inline_script() {
     let mut pod = TestPod::with_peers(0, &[]);
-    // Only the shell knows the value of `$JOINS`, and the shell chooses dkron's working directory.
+    // The wrapper has to handle two things that only the shell knows: the join flags in `$JOINS`, and the working
+    // directory in which dkron starts.
     let script = format!(
         "JOINS='--retry-join=x --join y'; cd /; \
          exec {} agent --server --bootstrap-expect=2 {} $JOINS --retry-join \"a b\"",

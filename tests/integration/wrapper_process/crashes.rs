@@ -18,7 +18,8 @@ fn restarts_dkron_immediately_after_a_single_crash() {
     pod.clear_launch_record();
 
     let killed_at = Instant::now();
-    // Some kills may fail, because the fake dkron's short-lived commands exit by themselves.
+    // Kill all descendants of the wrapper. Some kills may fail, because the fake dkron's short-lived commands exit by
+    // themselves.
     let killed = descendants(wrapper.pid()).into_iter().filter(|pid| kill_process(*pid, Signal::KILL).is_ok()).count();
     assert!(killed > 0, "dkron was not running");
     pod.wait_for_dkron_start();
@@ -26,7 +27,8 @@ fn restarts_dkron_immediately_after_a_single_crash() {
 
     let launch = pod.capture_launch(wrapper);
     let log = &launch.wrapper_log;
-    // The semicolon shows that no delay follows "restarting it".
+    // The restart must be immediate. The semicolon directly after "restarting it" shows that the message names no
+    // delay.
     assert!(log.contains("dkron exited unexpectedly with code 137: restarting it;"), "{log}");
     assert!(
         !launch.args_and_env.iter().any(|arg| arg.starts_with("--bootstrap-expect")),
@@ -37,7 +39,7 @@ fn restarts_dkron_immediately_after_a_single_crash() {
 
 #[test]
 fn exits_with_dkrons_code_after_five_crashes_within_a_minute() {
-    // Start both cases first, so that their restart delays overlap.
+    // Start the wrappers of both cases before waiting for either, so that their restart delays overlap.
     let cases = [("exit 7", 7), ("kill -KILL $$", 137)].map(|(crash, code)| {
         let pod = TestPod::standalone(&["--server"]).with_data_dir();
         pod.set_desired_state(1, &[0]);

@@ -15,7 +15,7 @@ use crate::wait::wait_until;
 
 const DNS_SERVER_IP: &str = "127.0.0.153";
 
-/// `resolv.conf` cannot name another port.
+/// The fake DNS server has to use the standard port, because `resolv.conf` cannot name another one.
 const DNS_PORT: u16 = 53;
 
 const HEADER_LENGTH: usize = 12;
@@ -72,7 +72,8 @@ fn build_reply(query: &[u8], is_known: bool, record_type: u16, ip: Ipv4Addr) -> 
     let code_flags = if is_known { 0x80 } else { 0x83 };
     reply[2..HEADER_LENGTH].copy_from_slice(&[0x81, code_flags, 0, 1, 0, answer_count, 0, 0, 0, 0]);
     if answer_count == 1 {
-        // A pointer to the name in the question, type A, class IN, a TTL of 1 s, and a data length of 4 bytes.
+        // The answer record: a pointer to the name in the question, type A, class IN, a TTL of 1 s, and a data length
+        // of 4 bytes.
         reply.extend_from_slice(&[0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 1, 0, 4]);
         reply.extend_from_slice(&ip.octets());
     }

@@ -109,7 +109,7 @@ fn reaps_orphans_and_forwards_signals() {
         .status();
     assert!(status.expect("run nsenter").success());
     wait_until("all orphans to be reaped", || children(pid).len() == 1);
-    // SIGURG is ignored by default, so the child survives these.
+    // Flood the wrapper with SIGURG. That signal is ignored by default, so the child survives when it is forwarded.
     for _ in 0..signal_count() {
         kill_process(pid, Signal::URG).expect("signal the wrapper");
     }

@@ -34,7 +34,8 @@ pub const NO_LEADER: LeaderResponse = LeaderResponse { status: 500, body: "null"
 pub const FALSE_LEADER: LeaderResponse =
     LeaderResponse { status: 200, body: r#"{"Name":"a-2","Addr":"10.0.0.3","Tags":{},"Status":1}"# };
 
-/// These are below the ephemeral ports, so an outgoing connection cannot take a port that was just found to be free.
+/// The ports that tests listen on. They are below the ephemeral ports, so an outgoing connection cannot take a port
+/// that was just found to be free.
 const TEST_PORTS: Range<u16> = 20_000..30_000;
 
 /// Returns an unused port that no other test in this process receives.
@@ -115,7 +116,7 @@ impl FakeServer {
         ])));
     }
 
-    /// Replaces all routes with `/v1/state`.
+    /// Replaces all routes with a single one that serves `state` at `/v1/state`.
     pub fn set_state(&self, state: &Value) {
         self.set_only_route("/v1/state", state);
     }
@@ -142,7 +143,8 @@ impl FakeServer {
 impl Drop for FakeServer {
     fn drop(&mut self) {
         self.state.should_stop.store(true, Ordering::SeqCst);
-        // Wake the thread from `accept`. The port is only free again once the thread has exited.
+        // Connect once to wake the server thread from `accept`, and wait for it. The port is only free again once the
+        // thread has exited.
         let _ = TcpStream::connect(self.address);
         if let Some(thread) = self.thread.take() {
             let _ = thread.join();
@@ -151,7 +153,7 @@ impl Drop for FakeServer {
 }
 
 fn serve(listener: &TcpListener, state: &ServerState) {
-    // Keeps the connections open that are never answered.
+    // Holds the connections that the server accepts but never answers, so that they stay open.
     let mut hanging_streams = Vec::new();
     for stream in listener.incoming().flatten() {
         if state.should_stop.load(Ordering::SeqCst) {

@@ -82,8 +82,9 @@ fn replaces_the_file_atomically() {
 fn overwrites_the_temporary_file_of_a_killed_attempt() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let destination = directory.path().join("init");
-    // The name of the temporary file contains the PID, which is the same on every attempt in a container. Here the
-    // shell creates that file with its own PID, which the wrapper keeps through `exec`.
+    // Imitate the temporary file that an interrupted `install` leaves behind. Its name contains the PID, which is the
+    // same on every attempt in a container. Here the shell creates the file with its own PID, which the wrapper keeps
+    // through `exec`.
     let script = "echo half > .init.$$.tmp; exec \"$0\" install init";
     let output = WrapperCommand::via_script(&format!("cd '{}'; {script}", directory.path().display())).output();
     assert_eq!(output.code, Some(0), "{}", output.stderr);
@@ -98,7 +99,8 @@ fn exits_with_73_if_the_destination_cannot_be_written() {
     fs::write(&file, "existing contents").expect("write the file");
     let subdirectory = directory.path().join("subdirectory");
     fs::create_dir(&subdirectory).expect("create the subdirectory");
-    // Two paths below a regular file, a directory, a path without a file name, and a path that even root cannot write.
+    // These destinations must all fail: two paths below a regular file, a directory, a path without a file name, and a
+    // path that even root cannot write.
     for destination in [file.join("x/init"), file.join("init"), subdirectory, "..".into(), "/proc/init".into()] {
         let output = install(&destination);
         assert_eq!(output.code, Some(73), "{}: {}", destination.display(), output.stderr);

@@ -10,7 +10,7 @@ use object::{Object, ObjectSymbol};
 
 use crate::wrapper::CARGO_BUILT_WRAPPER;
 
-/// Crates that only the main program, `dkron-ha`, may use.
+/// Crates that must not be linked into the wrapper. Only the main program, `dkron-ha`, may use them.
 const FORBIDDEN_CRATES: [&str; 12] = [
     "axum",
     "clap",
@@ -36,7 +36,8 @@ fn read_symbol_names() -> Vec<String> {
 /// (`_ZN5tokio…`, `…_5tokio…`) or in the escaped path of a trait implementation (`$LT$tokio..`).
 fn mentions_crate(symbol: &str, name: &str) -> bool {
     let segment = format!("{}{name}", name.len());
-    // After another digit, the match would be the start of a longer segment.
+    // Ignore a match of `<length><name>` that follows another digit. That digit is part of the length, so the segment
+    // is a longer name that merely starts with the crate's name.
     let follows_digit = |index: usize| symbol[..index].ends_with(|c: char| c.is_ascii_digit());
     let has_segment = symbol.match_indices(&segment).any(|(index, _)| !follows_digit(index));
     has_segment || symbol.contains(&format!("$LT${name}..")) || symbol.contains(&format!("_{name}.."))

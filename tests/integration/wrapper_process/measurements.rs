@@ -13,7 +13,8 @@ use crate::test_pod::TestPod;
 use crate::wait::wait_until_with;
 use crate::wrapper::WrapperCommand;
 
-/// How often each kind of start is timed. The median is reported.
+/// How many times each kind of start is timed: dkron alone, as a wrapped server, and as a wrapped agent. The median is
+/// reported.
 const SAMPLES: usize = 9;
 
 /// The RSS limit for Cargo's test build, which is larger than a release because of its symbols.
@@ -75,7 +76,8 @@ fn starts_dkron_promptly_when_there_is_nothing_to_wait_for() {
     let mut server_samples = Vec::new();
     let mut agent_samples = Vec::new();
     for _ in 0..SAMPLES {
-        // As a prefix, the fake dkron runs directly. It ignores the wrapper's path, which becomes its last argument.
+        // For the baseline, run the fake dkron without the wrapper, by putting it in front of the wrapper's command
+        // line. It ignores the wrapper's path, which becomes its last argument.
         baseline_samples.push(time_start(WrapperCommand::new(&[]).prefix(&dkron_command)));
         server_samples.push(time_start(pod.wrapper_command(&[0])));
         agent_samples.push(time_start(pod.wrapper_command(&[0]).env("DKRON_HA_ROLE", "agent")));

@@ -125,7 +125,8 @@ const TOML_LINES: [&str; 36] = [
     "unicode = \"\\u0061\"",
 ];
 
-/// The fragments in [`JSON_MEMBERS`] are complete object members.
+/// The pieces from which random JSON texts are built. Those at the indices [`JSON_MEMBERS`] are complete object
+/// members.
 const JSON_FRAGMENTS: [&str; 24] = [
     "{",
     "}",
@@ -159,7 +160,8 @@ const JSON_MEMBERS: Range<usize> = 8..22;
 fn parse_with_reference(format: Format, text: &str) -> Option<Map<String, Json>> {
     let root = match format {
         Format::Yaml => {
-            // Like kubectl, the manifest reader treats a file that starts with a brace as JSON. dkron does not.
+            // The reference parser for YAML is `manifest::read`. Like kubectl, it treats a file that starts with a
+            // brace as JSON. dkron does not, so put `---` in front of such a text.
             let starts_with_brace = text.trim_start_matches(['\u{feff}', ' ', '\r', '\n']).starts_with('{');
             let document_start = if starts_with_brace { "---\n" } else { "" };
             let documents = manifest::read([document_start, text].concat().as_bytes()).ok()?;
@@ -172,7 +174,8 @@ fn parse_with_reference(format: Format, text: &str) -> Option<Map<String, Json>>
         _ => serde_json::to_value(toml::from_str::<toml::Table>(text).ok()?).ok()?,
     };
     let Json::Object(mut map) = root else { return None };
-    // In kubectl, the YAML merge key `<<` overrides the keys above it. In dkron it does not, so restore those keys.
+    // The reference parser follows kubectl, where the YAML merge key `<<` overrides the keys above it. In dkron it does
+    // not, so restore those keys.
     if text.contains("<<:")
         && let Some(mut explicit_keys) = parse_with_reference(format, &text.replace("<<:", "merged:"))
         && explicit_keys.remove("merged").is_some()
@@ -222,7 +225,8 @@ fn check_against_parser(format: Format, text: &str) -> Outcome {
     for name in original.keys() {
         let key = name.to_lowercase();
         let value = values.get(&key).unwrap_or_else(|| panic!("the wrapper missed key {name} in\n{text}"));
-        // dkron ignores the case of keys, so the value may come from any spelling.
+        // dkron ignores the case of keys. If the text has the same key in several spellings, the wrapper may therefore
+        // return the value of any of them.
         let mut spellings = original.iter().filter(|(name, _)| name.to_lowercase() == key);
         let is_correct = spellings.any(|(_, reference)| matches_reference(value, reference));
         assert!(is_correct, "the wrapper misread {key} as {value:?} in\n{text}");

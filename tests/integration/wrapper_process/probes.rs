@@ -1,4 +1,5 @@
-//! The wrapper's HTTP server: probes, state, notices and metrics.
+//! The wrapper's HTTP server: its probes, its state, its metrics, and its notices (the messages that become Kubernetes
+//! Events).
 
 use std::fs;
 use std::io::{Read, Write};
@@ -95,7 +96,8 @@ fn is_ready_only_as_a_voter_with_a_valid_leader() {
     pod.set_raft_voters(&[0, 2]);
     wait_for_readiness(port, 200, "leader: a-0");
     assert!(pod.raft_calls().contains("raft list-peers --rpc-addr 127.0.0.10:6868"), "{}", pod.raft_calls());
-    // The wrapper publishes its status before it carries out its actions, so the marker file can appear a little later.
+    // Wait for the marker file, `dkron-ha.json` in the data directory. The wrapper publishes its status before it
+    // carries out its actions, so the file can appear a little after the pod has become ready.
     wait_until("the marker file", || marker_path.exists());
     let marker = fs::read(&marker_path).expect("read the marker file");
     let marker: Value = serde_json::from_slice(&marker).expect("valid JSON");
@@ -130,7 +132,7 @@ fn becomes_unready_and_still_answers_quickly_when_dkron_hangs() {
         assert_eq!(liveness, 200);
         readiness == 503
     });
-    // The kubelet's default probe timeout is one second.
+    // Every probe must be answered within the kubelet's default probe timeout of one second.
     assert!(slowest < Duration::from_secs(1), "the probes took {slowest:?}");
 }
 
@@ -183,7 +185,8 @@ fn serves_a_notice_for_a_problem_that_needs_an_operator() {
     assert!(notice["count"].as_u64() >= Some(1), "{response}");
 }
 
-/// With `OrderedReady`, Kubernetes only creates the next pod once this one is ready.
+/// With `OrderedReady`, Kubernetes only creates the next pod once this one is ready. A server that needs the next pod
+/// to get a leader must therefore report ready without one.
 #[test]
 fn is_ready_without_a_leader_if_the_next_pod_depends_on_it() {
     let pod = TestPod::standalone(&["--server"]).with_data_dir();
@@ -211,7 +214,8 @@ fn limits_the_size_duration_and_number_of_requests() {
     let tls_handshake = b"\x16\x03\x01\x02\x00\x01\x00\r\n\r\n";
     assert!(send(port, tls_handshake).contains("400 Bad Request"));
 
-    // Sixteen idle connections reach the limit, so the next one is closed. The idle ones time out after two seconds.
+    // The wrapper accepts at most sixteen connections, so with sixteen idle ones it closes the next. The idle ones time
+    // out after two seconds.
     let opened_at = Instant::now();
     let mut idle_streams: Vec<_> = (0..16).map(|_| connect(port)).collect();
     if opened_at.elapsed() < Duration::from_secs(1) {
@@ -236,7 +240,8 @@ fn serves_no_probes_for_an_agent() {
     assert!(TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_err());
 }
 
-/// With the role `auto`, a configuration file may make dkron a server, so the pod can have probes.
+/// With the role `auto`, a configuration file may make dkron a server. The pod can therefore have probes, which the
+/// wrapper must answer even if it does not know the role.
 #[test]
 fn serves_probes_but_no_state_if_the_role_is_unknown() {
     let (_wrapper, port) = start_with_role("auto");

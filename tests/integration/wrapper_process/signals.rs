@@ -77,7 +77,7 @@ fn forwards_every_signal_to_the_child_only() {
 fn forwards_many_signals_exactly_once_and_in_order() {
     // Each trap appends the signal's number, padded to two bytes.
     let traps = FORWARDED_SIGNALS.map(|signal| format!("trap 'printf %2d {0} >> received' {0}", signal.as_raw()));
-    // A shell that is blocked in `wait` runs a trap immediately.
+    // Keep the shell blocked in `wait`, because there it runs a trap immediately.
     let script = format!("{}\n: > received; sleep 600 & while :; do wait; done", traps.join("\n"));
     let wrapper = WrapperCommand::run_shell(&script).spawn();
     wait_until("the child to set its traps", || wrapper.path("received").exists());

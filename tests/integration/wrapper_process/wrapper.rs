@@ -30,22 +30,22 @@ pub struct WrapperCommand {
 }
 
 impl WrapperCommand {
-    /// `dkron-ha-init ARGUMENTS`.
+    /// Builds the command `dkron-ha-init ARGUMENTS`.
     pub fn new(arguments: &[&str]) -> Self {
         Self { prefix: Vec::new(), arguments: to_os_strings(arguments), environment: Vec::new(), stdin: None }
     }
 
-    /// `dkron-ha-init run -- COMMAND`.
+    /// Builds the command `dkron-ha-init run -- COMMAND`.
     pub fn run(command: &[&str]) -> Self {
         Self::new(&[&["run", "--"], command].concat())
     }
 
-    /// `dkron-ha-init run -- sh -c SCRIPT`.
+    /// Builds the command `dkron-ha-init run -- sh -c SCRIPT`.
     pub fn run_shell(script: &str) -> Self {
         Self::run(&["sh", "-c", script])
     }
 
-    /// `sh -c SCRIPT dkron-ha-init`. The script can start the wrapper as `"$0"`.
+    /// Builds the command `sh -c SCRIPT dkron-ha-init`. The script can start the wrapper as `"$0"`.
     pub fn via_script(script: &str) -> Self {
         Self::new(&[]).prefix(&["sh", "-c", script])
     }
@@ -108,7 +108,7 @@ pub struct RunningWrapper {
 /// The result of a wrapper that has exited. `stdout` and `stderr` include the output of its child.
 #[derive(Debug)]
 pub struct WrapperOutput {
-    /// `None` if the process was killed by a signal.
+    /// The exit code, or `None` if the process was killed by a signal.
     pub code: Option<i32>,
     pub stdout: String,
     pub stderr: String,

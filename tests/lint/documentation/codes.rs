@@ -117,7 +117,8 @@ fn messages_without_an_example() -> BTreeSet<String> {
         warnings.into_iter().chain([response["status"]["message"].clone()])
     };
     let responses = responses.flat_map(lines).filter_map(|line| line.as_str().map(str::to_owned));
-    // The guard's rejection comes from the API server, not from the webhook.
+    // Add the rejection message of the guard, the admission policy that rejects uninjected dkron servers. That message
+    // comes from the API server, so it is in none of the webhook's responses.
     responses.chain([guard_message()]).collect()
 }
 

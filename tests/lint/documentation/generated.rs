@@ -11,7 +11,7 @@ pub type Rows = Vec<Vec<String>>;
 pub struct Table {
     /// The name in the `<!-- test: NAME -->` comment above the table.
     pub marker: &'static str,
-    /// Every cell but the last of each row.
+    /// The generated cells of each row. The last column is left out, because it is written by hand.
     pub rows: Rows,
 }
 

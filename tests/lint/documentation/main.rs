@@ -134,7 +134,8 @@ fn ci_runs_the_test_commands_of_the_readme() {
     let (readme, ci) = (read("README.md"), read(".ci/run"));
     let rows = markdown::table(&readme, "test-commands").expect("the table");
     for command in rows.iter().map(|row| row[1].trim_matches('`')) {
-        // CI sets other variables and adds flags, so only the script or the name of the test target is compared.
+        // Check that `.ci/run` runs each test command of the README. CI sets other variables and adds flags, so only
+        // the script or the name of the test target is compared.
         let words: Vec<_> = command.split(' ').skip_while(|word| word.contains('=')).collect();
         let called = words.join(" ");
         let name = called.strip_prefix("cargo test").map_or(&*called, str::trim);

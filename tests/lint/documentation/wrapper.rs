@@ -24,7 +24,8 @@ fn page() -> String {
     read("docs/wrapper.md")
 }
 
-/// One value of every variant. Each arm gives the next example, so a new variant does not compile until it is added here.
+/// Returns an example of every variant of `Reason`. Each arm of an exhaustive `match` gives the next example, so a new
+/// variant does not compile until it is added here.
 fn server_reasons() -> impl Iterator<Item = Reason> {
     let server = |id: &str| RaftServer { id: id.into(), address: "".into(), voter: true };
     successors(Some(Reason::DiscoveringPeers), move |reason| {

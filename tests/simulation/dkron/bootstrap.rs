@@ -8,7 +8,8 @@ use super::log::EntryId;
 use super::serf::SerfStatus;
 use super::{Cluster, DkronEvent, Log, Stage, Voters};
 
-/// How long dkron 4 waits for each server that does not report its Raft configuration before a bootstrap.
+/// Before it bootstraps, dkron 4 asks the other servers for their Raft configuration. This is how long it waits for
+/// each server that does not answer.
 const BOOTSTRAP_CHECK_TIMEOUT: u64 = 63_000;
 
 impl World {
@@ -21,7 +22,8 @@ impl World {
         }
     }
 
-    /// Handles the join event of a server whose tags are set, and bootstraps if enough servers are known.
+    /// Handles the Serf join event of a server whose Serf tags are set. The dkron in `slot` then bootstraps if it knows
+    /// enough servers.
     ///
     /// dkron 4 first asks those servers whether they already have a Raft configuration. dkron 3 does not.
     pub fn maybe_bootstrap(&mut self, slot: Slot) {
@@ -110,7 +112,8 @@ impl World {
         self.volumes[slot].log = Log { cluster: cluster_index as u32 + 1, term: 1, index: 1, voters };
     }
 
-    /// Returns the index of a cluster without a leader so far that a bootstrap with `voters` would become part of.
+    /// Looks for an earlier bootstrap that is equivalent to one with `voters`, and whose cluster has never had a
+    /// leader. Returns the index of that cluster, of which the new bootstrap becomes part.
     ///
     /// Servers that bootstrap with the same voters write the same first log entry, and so form one cluster. That holds
     /// even if a voter changed its address between the two bootstraps, because Raft identifies voters by ID and each

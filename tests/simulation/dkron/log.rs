@@ -90,7 +90,8 @@ pub struct Volume {
     /// The file `raft.db` exists, because dkron has run on this disk. The log may still be empty.
     pub has_raft_db: bool,
     pub log: Log,
-    /// The wrapper's marker file.
+    /// The wrapper's marker file, `dkron-ha.json`. It records which cluster the Raft state belongs to, and the last
+    /// known Raft configuration.
     pub marker: Option<Marker>,
 }
 

@@ -205,8 +205,8 @@ impl World {
             return;
         }
         process.serf.has_updates = true;
-        // Serf coalesces a join and the tag update that follows it into one update event, which does not trigger a
-        // bootstrap. Only a member that already has its tags when it is first seen does.
+        // Only a member that already has its tags when it is first seen triggers a bootstrap. If the tags follow the
+        // join, Serf coalesces the two into one update event, which does not trigger a bootstrap.
         if is_join && received.has_tags && process.flags.bootstrap_expect > 1 {
             let coalesce_delay = self.random.between(1_000, 1_200);
             self.enqueue_dkron(coalesce_delay, slot, DkronEvent::DeliverJoinEvents);
@@ -219,7 +219,8 @@ impl World {
         let Some(process) = self.dkron[slot].as_mut().filter(|process| process.serf.running) else { return };
         let is_alive = received.status == SerfStatus::Alive;
         if received.ip != process.ip && is_alive && !received.is_suspected(now) {
-            // The sender believes that this name is in use at another address.
+            // The sender believes that this server's name is in use at another address, which starts a vote on the
+            // conflict.
             if !process.serf.name_vote_pending {
                 process.serf.name_vote_pending = true;
                 let vote_time = self.random.between(2_900, 3_600);

@@ -44,8 +44,8 @@ impl World {
         }
     }
 
-    /// Returns whether all desired pods already existed and none is terminating. Under `OrderedReady` they must also be
-    /// ready.
+    /// Creates the missing pods of `set`. Returns whether all desired pods already existed and none is terminating.
+    /// Under `OrderedReady` they must also be ready.
     fn create_missing_pods(&mut self, set: usize) -> bool {
         let ordered_ready = self.sets[set].ordered_ready;
         let mut is_complete = true;

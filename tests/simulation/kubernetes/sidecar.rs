@@ -30,7 +30,7 @@ impl World {
         if !periodic {
             pod.desired_write_pending = false;
         }
-        // The sidecar of an orphaned pod has no StatefulSet to report.
+        // If the StatefulSet was deleted without its pods, the sidecar has no state to report and writes nothing.
         if pod.sidecar_down_until <= now && !self.sets[set_of(slot)].orphaned {
             pod.formed |= is_active_voter;
             let desired = self.desired_state(slot);

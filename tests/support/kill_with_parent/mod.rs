@@ -40,7 +40,8 @@ fn exec_with_death_signal(mut arguments: Vec<OsString>) -> anyhow::Error {
         return error.into();
     }
     let rest = arguments.split_off(2);
-    // If the parent died before the signal was set, the signal will never be sent.
+    // Check that the parent is still alive. If it died before the parent-death signal was set, the kernel will never
+    // send that signal.
     if arguments[0] != *parent_id().to_string() {
         return anyhow::anyhow!("the parent is gone");
     }

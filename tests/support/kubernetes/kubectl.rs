@@ -36,7 +36,8 @@ pub struct Kubectl {
 }
 
 impl Kubectl {
-    /// `home` holds caches only and may be shared.
+    /// `home` is the home directory for `kubectl`, and may be shared. It holds caches, and the kubeconfigs that
+    /// `in_namespace` writes.
     pub fn new(program: PathBuf, kubeconfig: PathBuf, home: PathBuf) -> Self {
         Self { program, kubeconfig, home }
     }
@@ -69,7 +70,8 @@ impl Kubectl {
     pub fn run(&self, arguments: &[&str], stdin: Option<&str>) -> Result<Output> {
         let title = format!("kubectl {}", arguments.join(" "));
         let stdin = stdin.unwrap_or_default();
-        // Older versions of kubectl parse all documents as JSON if the input starts with a brace.
+        // Put `---` in front of a multi-document input that starts with a brace. Older versions of kubectl would
+        // otherwise parse all its documents as JSON.
         let prefix = if stdin.starts_with('{') && stdin.contains("\n---\n") { "---\n" } else { "" };
         let run = || command::run(&mut self.command(arguments), &[prefix, stdin].concat(), title.clone());
         let mut output = run()?;

@@ -24,8 +24,9 @@ const INSIDE: &str = "DKRON_HA_TIER_INSIDE";
 const TOOLS: [(&str, &str); 5] =
     [("unshare", "--version"), ("nsenter", "--version"), ("ip", "-V"), ("mount", "--version"), ("sleep", "--version")];
 
-/// Whether this is the inner process, whose network namespace routes between the pods. If so, this also makes it exit
-/// together with the outer process.
+/// Whether this is the inner process: the copy of the test program that runs in the new namespaces, and whose network
+/// namespace routes between the pods. If so, this call also makes it exit together with the outer process that started
+/// it.
 pub fn is_inside() -> bool {
     let inside = std::env::var_os(INSIDE).is_some();
     if inside {
@@ -76,7 +77,8 @@ fn run_inner_process(variables: &[(&str, &str)]) -> Result<ExitCode> {
         .process_group(0)
         .spawn()
         .context("entering the namespaces")?;
-    // Take the pipe, because `wait` would close it.
+    // Keep the inner process's standard input open, because the inner process exits when that pipe closes. `wait` would
+    // close the pipe if it were left in the `Child`.
     let _held = inside.stdin.take();
     let unshared = Pid::from_child(&inside);
     thread::spawn(move || {

@@ -107,7 +107,8 @@ impl Ticks {
         Ok(Self { expected, missed: expected - per_second.len(), duplicated })
     }
 
-    /// Whether at most `percent` of the runs were missed. Fewer than 100 runs are allowed as many misses as 100 runs.
+    /// Whether at most `percent` percent of the runs were missed. If fewer than 100 runs were due, up to `percent`
+    /// missed runs are still allowed.
     pub fn missed_at_most(&self, percent: usize) -> bool {
         self.missed * 100 <= self.expected * percent || self.expected < 100 && self.missed <= percent
     }

@@ -1,4 +1,4 @@
-//! Collects dkron's own records of the runs. dkron keeps only 100 for each job, so they are copied periodically.
+//! Collects dkron's own records of job runs. dkron keeps only 100 for each job, so they are copied periodically.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -25,12 +25,14 @@ pub struct History {
 }
 
 impl History {
-    /// Copies in the background until the result is dropped. `servers` returns the servers' current addresses.
+    /// Copies dkron's execution records in a background thread, until the returned `History` is dropped. `servers`
+    /// returns the servers' current addresses.
     pub fn start(servers: impl Fn() -> Vec<Ipv4Addr> + Send + Sync + 'static) -> Arc<Self> {
         let history = Arc::new(Self { servers: Box::new(servers), records: Mutex::default() });
         let weak = Arc::downgrade(&history);
         thread::spawn(move || {
-            // Errors are expected during a disruption. The next round catches up.
+            // Ignore a failed refresh. Errors are expected while the cluster is disrupted, and the next refresh catches
+            // up.
             while weak.upgrade().map(|history| history.refresh()).is_some() {
                 thread::sleep(COPY_INTERVAL);
             }
@@ -49,7 +51,8 @@ impl History {
         for (job, executions) in records.iter_mut() {
             let mut current = Executions::new();
             jobs::executions(leader, job, &mut current)?;
-            // A leader that is replaying its log may show a finished execution as running.
+            // Never overwrite the record of a successful execution, because a leader that is replaying its log may show
+            // a finished execution as running.
             current.retain(|id, _| !executions.get(id).is_some_and(|known| known.success));
             executions.extend(current);
         }

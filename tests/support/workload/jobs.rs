@@ -51,7 +51,8 @@ impl Schedule {
         }
     }
 
-    /// Not `@every`, which restarts its period whenever the leader changes.
+    /// Returns the schedule as a cron expression for dkron. It avoids `@every`, which restarts its period whenever the
+    /// leader changes.
     fn cron(self) -> String {
         match self {
             Self::Every { period, offset } => format!("{offset}/{period} * * * * *"),
@@ -63,7 +64,7 @@ impl Schedule {
 #[derive(Clone, Debug)]
 pub struct Job {
     pub name: String,
-    /// A child job has the schedule of its parent.
+    /// When the job is due. For a child job, which dkron runs after its parent job, this is the parent's schedule.
     pub schedule: Schedule,
     pub duration: Duration,
     /// Whether the job has `concurrency: forbid`.
@@ -96,7 +97,8 @@ impl Job {
         Self { forbid: false, ..self }
     }
 
-    /// The body for `POST /v1/jobs`. Every run reports to `ledger`, and its output is its ID there.
+    /// The body for `POST /v1/jobs`. Every run of the job reports its start and end to the `Ledger` server at `ledger`,
+    /// and outputs the ID that it has there.
     pub fn definition(&self, ledger: SocketAddr) -> Value {
         let Self { name, target, .. } = self;
         let seconds = self.duration.as_secs();
@@ -131,7 +133,8 @@ fn every(period: u64, offset: u64) -> Schedule {
     Schedule::Every { period, offset }
 }
 
-/// Five `forbid` jobs of 3 s, offset so that one run starts and another ends in every second.
+/// Five jobs with `concurrency: forbid` that take 3 s each. They are offset so that one run starts and another ends in
+/// every second.
 pub fn staggered(workers: &Tag) -> Vec<Job> {
     (0..5).map(|offset| Job::new(&format!("staggered-{offset}"), every(5, offset), 3, workers)).collect()
 }

@@ -1,4 +1,4 @@
-//! An HTTP server to which every run reports its start and its end, independently of what dkron records.
+//! An HTTP server to which every job run reports its start and its end, independently of what dkron records.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -16,10 +16,10 @@ use super::unix_time;
 
 #[derive(Clone, Debug)]
 pub struct Run {
-    /// The run prints this, which links it to dkron's record of the execution.
+    /// The run's ID. The job prints it, so dkron's record of the execution can be found by its output.
     pub id: String,
     pub job: String,
-    /// Unix time.
+    /// When the run started, as Unix time.
     pub started: Duration,
     pub ended: bool,
 }
@@ -33,7 +33,7 @@ impl Runs {
     }
 }
 
-/// Serves until it is dropped.
+/// The HTTP server that records the start and end of every job run. It serves until it is dropped.
 pub struct Ledger {
     pub address: SocketAddr,
     runs: Runs,
@@ -82,7 +82,8 @@ struct HttpRun {
     seconds: u64,
 }
 
-/// A whole run of an HTTP job. If the executor disconnects, the server drops this future and the run never ends.
+/// Handles the request of an HTTP job: records a start, waits for the job's duration, and records the end. If dkron's
+/// executor disconnects, the server drops this future and the run never ends.
 async fn run(runs: State<Runs>, Path(run): Path<HttpRun>) -> String {
     let id = start(runs.clone(), Path(run.job)).await;
     tokio::time::sleep(Duration::from_secs(run.seconds)).await;

@@ -23,13 +23,13 @@ use jobs::{Job, Schedule};
 use ledger::{Ledger, Run};
 pub use report::Report;
 
-/// The longest scheduling gap that a graceful restart may cause.
+/// The longest time without the start of any job run that a graceful restart may cause.
 const MAX_GAP: Duration = Duration::from_secs(2);
 
 /// How late a run may end, or its record appear, before it counts as killed or unrecorded.
 const TOLERANCE: Duration = Duration::from_secs(5);
 
-/// A child job has started this long after its parent was due.
+/// The time within which a child job is expected to start, counted from when its parent job was due.
 const CHILD_DELAY: Duration = Duration::from_secs(3);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -118,21 +118,24 @@ impl Workload {
 }
 
 impl Row {
-    /// For a crash or a partition, in which dkron itself loses runs: shows the counts, and allows no duplicate.
+    /// Checks the job runs after a crash or a partition, in which dkron itself loses runs. Adds the run counts to the
+    /// row, and records a failure if any run was duplicated.
     #[must_use]
     pub fn no_run_duplicated(self, report: &Report) -> Self {
         self.measure("runs:", report)
             .check(report.duplicated.is_empty(), &format!("duplicated {:?}", report.duplicated))
     }
 
-    /// For a planned outage: runs may be missed, but every run that starts must end and be recorded.
+    /// Checks the job runs after a planned outage. Runs may be missed, but every run that starts must end and be
+    /// recorded.
     #[must_use]
     pub fn no_run_damaged(self, report: &Report) -> Self {
         let damage = report.damage();
         self.measure("runs:", report).check(damage.is_none(), &damage.unwrap_or_default())
     }
 
-    /// For a graceful restart: no run is damaged, and scheduling continues throughout.
+    /// Checks the job runs after a graceful restart. In addition to the checks of `no_run_damaged`, dkron must have
+    /// kept starting runs throughout, with no gap longer than `MAX_GAP`.
     #[must_use]
     pub fn jobs_undisturbed(self, report: &Report) -> Self {
         let gap = format!("the longest scheduling gap (missed: {:?})", report.missed);

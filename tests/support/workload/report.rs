@@ -1,4 +1,5 @@
-//! Compares the schedule, the ledger and dkron's records. No I/O.
+//! Compares when jobs were due, which runs reported to the `Ledger` server, and what dkron recorded. This module does
+//! no I/O.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -10,29 +11,33 @@ use super::jobs::Job;
 use super::ledger::Run;
 use crate::pod_client::jobs::Executions;
 
-/// A run that started this many seconds after it was due still counts for that time. dkron 4.1 retries for 47 s.
+/// A run that starts up to this many seconds after it was due still counts as the run for that due time. dkron 4.1
+/// retries a run for 47 s.
 const MAX_DELAY: u64 = 60;
 
 /// What became of the runs that were due in an interval. Each list entry names a job and a time, to search logs for.
 #[derive(Clone, Debug, Default)]
 pub struct Report {
     pub due: usize,
-    /// Due, but never started.
+    /// The runs that were due, but never started.
     pub missed: Vec<String>,
-    /// Started more often than it was due.
+    /// The runs that started more often than they were due.
     pub duplicated: Vec<String>,
-    /// Started, but never ended.
+    /// The runs that started, but never ended.
     pub killed: Vec<String>,
-    /// Ended, but dkron has no record of its success.
+    /// The runs that ended, but of whose success dkron has no record.
     pub unrecorded: Vec<String>,
-    /// `forbid` jobs whose latest execution dkron still shows as running, so that it starts no further run.
+    /// The jobs with `concurrency: forbid` whose latest execution dkron still shows as running, so that it starts no
+    /// further run.
     pub blocked: Vec<String>,
-    /// The longest time in which no run started. The heartbeat job makes this 1 s in an undisturbed cluster.
+    /// The longest time in which no run started. In an undisturbed cluster this is 1 s, because the job `heartbeat`
+    /// runs every second.
     pub longest_gap: Duration,
 }
 
 impl Report {
-    /// `interval` is in Unix seconds. Runs that were due in it must have had enough time to end.
+    /// Builds the report for the runs that were due in `interval`, which is in Unix seconds. Those runs must have had
+    /// enough time to end.
     pub fn count(jobs: &[Job], runs: &[Run], records: &Records, interval: &Range<u64>) -> Self {
         let mut report = Self { longest_gap: longest_gap(runs, interval), ..Self::default() };
         for job in jobs {
@@ -52,7 +57,8 @@ impl Report {
             let due_times = (dispatched - MAX_DELAY..=dispatched).rev().filter(|time| job.schedule.is_due(*time));
             let due = due_times.clone().next().unwrap_or(dispatched);
             let is_repeat = record.is_some_and(|record| !dispatches.insert(record.group));
-            // A late run counts for the latest due time that has no run yet, but not for one before the job's first run.
+            // Assign each run, which may be late, to the latest due time that has no run yet. Due times before the
+            // job's first run are not considered.
             let first = served.first().copied().unwrap_or(due).min(due);
             let is_extra = is_repeat || !due_times.filter(|time| *time >= first).any(|time| served.insert(time));
             if !interval.contains(&due) {

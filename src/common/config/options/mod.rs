@@ -148,7 +148,8 @@ impl Options {
     pub fn builtin() -> Self {
         let repository = option_env!("DKRON_HA_RELEASE_IMAGE").unwrap_or("dkron-ha");
         Self {
-            // 270 s for running jobs to finish, and 30 s for the graceful shutdown.
+            // The default termination grace period allows 270 s for running jobs to finish, and 30 s for the graceful
+            // shutdown.
             grace_seconds: Some(300),
             rollout: Some(RolloutMode::StatefulSet),
             sidecar_mode: Some(SidecarMode::Native),

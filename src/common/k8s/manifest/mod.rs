@@ -72,7 +72,8 @@ pub fn read(bytes: &[u8]) -> Result<Vec<Document>, ReadError> {
         Some(documents) => documents,
         None => yaml::parse(text).map_err(|error| explain_syntax_error(text, error))?,
     };
-    // A manifest with non-breaking spaces can still be valid YAML, but with the wrong structure.
+    // Look for non-breaking spaces even though parsing succeeded. A manifest that is indented with them can be valid
+    // YAML, but with the wrong structure.
     if let Some(line) = find_line(text, has_no_break_space)
         && documents.iter().any(has_misparsed_keys)
     {
@@ -125,7 +126,7 @@ pub fn decode_text(bytes: &[u8]) -> Result<Cow<'_, str>, ReadError> {
     })
 }
 
-/// Returns `None` if the bytes have no UTF-16 byte order mark, or are not valid UTF-16.
+/// Decodes UTF-16 text. Returns `None` if the bytes have no UTF-16 byte order mark, or are not valid UTF-16.
 fn decode_utf16(bytes: &[u8]) -> Option<String> {
     let to_code_unit: fn([u8; 2]) -> u16 = match bytes {
         [0xff, 0xfe, ..] => u16::from_le_bytes,

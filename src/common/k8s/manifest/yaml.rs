@@ -12,9 +12,10 @@ use super::{Document, Format};
 /// Parses all documents of a YAML file.
 pub fn parse(text: &str) -> Result<Vec<Document>, serde_saphyr::Error> {
     let options = options! {
-        // kubectl silently uses the last of several duplicate keys.
+        // Allow duplicate keys, because kubectl silently uses the last of them.
         duplicate_keys: DuplicateKeyPolicy::PassThrough,
-        // In kubectl, `<<` also overrides the keys that precede it, so `visit_map` implements merging.
+        // Let the parser treat the merge key `<<` as an ordinary key. `visit_map` does the merging instead, because in
+        // kubectl the merged entries also override the keys that precede `<<`.
         merge_keys: MergeKeyPolicy::AsOrdinary,
         legacy_octal_numbers: true,
         with_snippet: false,
@@ -94,7 +95,8 @@ impl<'de> Visitor<'de> for KubectlVisitor {
                 Value::String(key) => {
                     object.insert(key, value);
                 }
-                // Other scalar keys are converted to strings, so `yes: 1` has the key `"true"`.
+                // Boolean and numeric keys are converted to strings. YAML reads `yes` as a boolean, so `yes: 1` gets
+                // the key `"true"`.
                 Value::Bool(_) | Value::Number(_) => {
                     object.insert(key.to_string(), value);
                 }

@@ -181,7 +181,8 @@ fn overrides_settings_in_the_config_file() {
 fn overrides_a_config_file_that_cannot_be_parsed() {
     let setup = Setup { config: Values::unknown(), pod_ip: "10.0.0.2", ..Setup::default() };
     let joined = server(&split("dkron agent --server"), &joining(), &setup);
-    // The file may contain a deliberate `bind-addr`, so that setting is not overridden.
+    // The wrapper adds no `--bind-addr`, because the configuration file that it cannot parse may set that address
+    // deliberately.
     let expected = "dkron agent --server --join=a-0. --join=a-2. --retry-join= --retry-max=0 --bootstrap-expect=0";
     assert_eq!(joined.argv, split(expected));
 }

@@ -7,7 +7,7 @@ use crate::common::dkron_args::FlagValue;
 use crate::wrapper::config::format::Format;
 use crate::wrapper::config::values::Value;
 
-/// A temporary directory for the user's files, with a subdirectory for the copy.
+/// A temporary directory for the user's files, with a subdirectory for the merged configuration file.
 struct Fixture {
     directory: tempfile::TempDir,
     run_dir: PathBuf,

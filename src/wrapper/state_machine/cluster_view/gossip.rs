@@ -44,8 +44,8 @@ impl ClusterView {
 
     /// The other IP for which a peer's Serf still reserves this server's node name, if there is one.
     ///
-    /// That is the case after a pod was replaced without a leave. A dkron that joins too early can lose the name
-    /// conflict, and then keeps running without Serf.
+    /// That is the case after a pod was replaced without leaving Serf. A dkron that joins before the name is released
+    /// can lose Serf's name conflict resolution, and then keeps running without Serf.
     pub fn name_conflict(&self) -> Option<IpAddr> {
         let now = self.now.at;
         if self.wrapper_started.is_some_and(|started| now.since(started) >= times::NAME_CONFLICT_TIMEOUT) {
@@ -83,7 +83,8 @@ impl ClusterView {
         }
     }
 
-    /// Whether the peers use this server as their reference in [`Self::is_unseen`].
+    /// Whether this server's Serf member list is the one that the peers check in [`Self::is_unseen`]. That is so if it
+    /// is the leader or, without a leader, if no serving peer has a lower ordinal.
     pub fn is_reference_server(&self) -> bool {
         match self.leader() {
             Some(leader) => leader.name == self.local.node,
@@ -104,7 +105,7 @@ impl ClusterView {
 
     /// Whether both the local dkron and the leader see the peer as alive at its current IP.
     ///
-    /// The leader is only consulted if it is a third server.
+    /// The leader's Serf member list is only consulted if the leader is neither this server nor that peer.
     pub fn is_peer_alive(&self, peer: &Peer) -> bool {
         let leader = self.leader().and_then(|leader| self.peer(&leader.name)).filter(|leader| leader.name != peer.name);
         let leader_agrees = leader.is_none_or(|leader| leader.dkron().is_some_and(|dkron| sees_alive(dkron, peer)));

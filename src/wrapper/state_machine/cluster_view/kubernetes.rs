@@ -31,7 +31,8 @@ impl ClusterView {
 
         let owner = &mut self.marker.owner;
         if owner.set_uid.as_ref() != Some(&desired.set_uid) {
-            // A StatefulSet that was deleted and recreated on the same volumes is still the same cluster.
+            // Remember the StatefulSet's previous UID, because a StatefulSet that was deleted and recreated on the same
+            // volumes is still the same cluster.
             let previous_uid = owner.set_uid.replace(desired.set_uid.clone());
             owner.former.retain(|uid| *uid != desired.set_uid);
             owner.former.extend(previous_uid);
@@ -39,7 +40,7 @@ impl ClusterView {
         self.desired = Some(DesiredSnapshot { desired, written_at });
     }
 
-    /// The desired state, unless it is stale.
+    /// The latest `desired.json`, unless it has reached the age `times::DESIRED_STATE_MAX_AGE`.
     pub fn fresh_desired(&self) -> Option<&DesiredState> {
         let snapshot = self.desired.as_ref()?;
         (self.now.at.since(snapshot.written_at) < times::DESIRED_STATE_MAX_AGE).then_some(&snapshot.desired)
@@ -79,14 +80,16 @@ impl ClusterView {
         self.fresh_desired().is_some_and(|desired| desired.replicas == 0 || desired.set_deleting)
     }
 
-    /// Whether a fresh `desired.json` shows that the pod is not desired and no longer exists.
+    /// Whether `desired.json` is not stale, and shows that the pod is outside the StatefulSet's replicas and no longer
+    /// exists.
     pub fn is_scaled_away(&self, pod: &Name) -> bool {
         let Some(desired) = self.fresh_desired() else { return false };
         !self.is_desired(pod) && !desired.pods.iter().any(|existing| existing.name == *pod)
     }
 
-    /// The fresh desired state, if it was written after the last change to this node in the local Serf member list.
-    /// For a node that is not in the list, it must have been written after the local dkron began serving.
+    /// The latest `desired.json`, if it is not stale and was written after the last change to this node in the local
+    /// Serf member list. For a node that is not in the list, it must have been written after the local dkron began
+    /// serving.
     fn desired_newer_than_gossip(&self, node: &Name) -> Option<&DesiredState> {
         let changed_at = self.serf_members.get(node).map(|tracked| tracked.since).or(self.local_serving.started_at());
         self.fresh_desired().filter(|_| changed_at.is_none_or(|changed_at| self.has_desired_newer_than(changed_at)))
@@ -123,7 +126,8 @@ impl ClusterView {
         desired.ordinals().any(|number| number > local_ordinal && !pod_exists(number))
     }
 
-    /// How long a stopping server may wait for quorum or for runs. The rest of the grace period is for leaving.
+    /// How long a stopping server may wait until it can leave without breaking quorum, or for job runs to end. The rest
+    /// of the grace period is reserved for leaving the cluster.
     pub fn shutdown_wait_limit(&self) -> Duration {
         let grace_period = self.grace_period();
         grace_period.saturating_sub(times::SHUTDOWN_RESERVE).max(grace_period / 2)

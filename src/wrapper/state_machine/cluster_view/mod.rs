@@ -26,12 +26,12 @@ pub use peer::{Peer, ordinal};
 /// The cluster as one server sees it. Any part of it can be slightly out of date.
 #[derive(Debug)]
 pub struct ClusterView {
-    /// The time of the current step.
+    /// The time of the current call of `StateMachine::step`.
     pub now: Now,
-    /// The time of the wrapper's first step.
+    /// The time of the first call of `StateMachine::step`.
     pub wrapper_started: Option<Moment>,
     pub local: LocalServer,
-    /// The other servers that exist or are desired, by pod name.
+    /// The other servers whose pods exist or are within the StatefulSet's replicas, by pod name.
     pub peers: BTreeMap<Name, Peer>,
     /// What the local disk currently contains.
     pub disk: DiskState,
@@ -48,7 +48,8 @@ pub struct ClusterView {
     local_serving: ConditionTimer,
     /// The latest Raft configuration that was read since dkron started.
     pub raft: Option<RaftReading>,
-    /// A leader that rejected a gRPC call from the local dkron binary because its services have other names.
+    /// A leader that rejected a call from the local dkron binary, because its dkron version uses other gRPC service
+    /// names.
     pub incompatible_leader: Option<Name>,
     /// The latest `desired.json`, however old.
     desired: Option<DesiredSnapshot>,
@@ -90,8 +91,8 @@ pub fn majority(voters: usize) -> usize {
 impl ClusterView {
     /// Creates the initial view, in which no peer has been polled.
     pub fn new(local: LocalServer) -> Self {
-        // dkron creates its Raft database even if it never joins a cluster. If the database exists, the marker file
-        // therefore decides whether it contains anything.
+        // dkron creates its Raft database even if it never joins a cluster. So if the database exists, the marker file
+        // decides whether the disk counts as having Raft state.
         let disk = match &local.marker {
             _ if local.disk == DiskState::Empty => DiskState::Empty,
             Some(marker) if !marker.members.is_empty() => DiskState::HasRaftState,
@@ -133,9 +134,10 @@ impl ClusterView {
 
     /// Updates `has_complete_log`, which `recovery` relies on to drop members without losing committed entries.
     ///
-    /// The log counts as complete while this server is an active voter. Afterwards it stays complete only as long as
-    /// no leader is known, and the other members cannot have elected one unnoticed. They could have if, while the local
-    /// dkron is serving, a majority of the members is unreachable without having announced a shutdown.
+    /// The log counts as complete, meaning that it has every committed entry, while this server is a voter that knows
+    /// its leader. Afterwards it stays complete only as long as no leader is known, and the other members cannot have
+    /// elected one unnoticed. An unnoticed election is possible if, while the local dkron is serving, a majority of the
+    /// members is unreachable without having announced a shutdown.
     pub fn update_log_completeness(&mut self) {
         let members = &self.marker.members;
         let unaccounted_members = self
@@ -175,7 +177,8 @@ impl ClusterView {
 
     /// The leader according to the local dkron or, if that knows none, according to a peer.
     ///
-    /// A peer that is the leader itself takes precedence over other peers. A peer that names this server is ignored.
+    /// If several peers name a leader, a peer that is the leader itself takes precedence. A peer that names this server
+    /// as the leader is ignored.
     pub fn leader(&self) -> Option<&Leader> {
         if let Some(leader) = self.local_dkron.as_ref().and_then(|dkron| dkron.leader.as_ref()) {
             return Some(leader);

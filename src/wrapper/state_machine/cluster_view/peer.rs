@@ -16,9 +16,9 @@ pub struct Peer {
     response: Option<PeerResponse>,
     /// When the latest finished poll began, whether or not it was answered.
     pub polled_at: Option<Moment>,
-    /// The peer was stopping when it last answered. The flag is kept while the peer is unreachable.
+    /// The peer was stopping when it last answered. This value is kept while the peer is unreachable.
     pub announced_shutdown: bool,
-    /// The Raft configuration of an uninjected peer, which is read from its dkron directly.
+    /// The Raft configuration of an uninjected peer (one without a wrapper), which is read from its dkron directly.
     pub uninjected_raft: Option<Vec<RaftServer>>,
     /// The entry for this server's node name in the peer's Serf member list.
     pub our_serf_entry: Option<TrackedMember>,
@@ -85,8 +85,8 @@ impl Peer {
         self.state().is_some_and(|state| state.disk == DiskState::Empty && state.phase == Phase::Waiting && !state.up)
     }
 
-    /// Whether the peer's wrapper reports Raft state. This is false for an unreachable or uninjected peer, so false
-    /// does not prove that the disk is empty.
+    /// Whether the peer's wrapper reports Raft state. This is false for a peer that is unreachable or has no wrapper,
+    /// so false does not prove that the disk is empty.
     pub fn has_raft_state(&self) -> bool {
         self.state().is_some_and(|state| state.disk != DiskState::Empty)
     }
@@ -104,8 +104,8 @@ impl Peer {
         }
     }
 
-    /// Whether the peer is uninjected and had an empty Raft configuration. Its bootstrap is then waiting for more
-    /// servers, or has stalled.
+    /// Whether the peer has no wrapper, and its Raft configuration was empty when it was read. dkron's own bootstrap on
+    /// that peer is then waiting for more servers, or has stalled.
     pub fn is_uninjected_and_empty(&self) -> bool {
         self.uninjected_raft.as_ref().is_some_and(Vec::is_empty)
     }
@@ -128,7 +128,8 @@ impl Peer {
         let previous = self.our_serf_entry.take();
         let Some(dkron) = self.dkron() else { return };
         let Some(member) = dkron.members.iter().find(|member| member.name == *local_node).cloned() else { return };
-        // A wrapper reports the age of the entry. For an uninjected peer, the age counts from our first sighting.
+        // A peer's wrapper reports how long the Serf entry has been unchanged. For a peer without a wrapper, that time
+        // counts from when this server first saw the entry.
         let reported_since = member.seen_for.map(|age| Moment(now.0.saturating_sub(age)));
         let is_unchanged = |SerfMember { ip, status, .. }: &SerfMember| *ip == member.ip && *status == member.status;
         let observed_since = previous.filter(|previous| is_unchanged(&previous.member)).map(|previous| previous.since);
@@ -212,13 +213,13 @@ impl ClusterView {
         self.serving_peers().filter_map(Peer::ip).map(|ip| ip.to_string().into()).collect()
     }
 
-    /// The RPC address of an uninjected peer whose Raft configuration has not been read yet.
+    /// The RPC address of a peer without a wrapper whose Raft configuration has not been read yet.
     pub fn unqueried_uninjected_peer(&self) -> Option<SocketAddr> {
         let ip = self.peers().filter(|peer| peer.uninjected_raft.is_none()).find_map(Peer::uninjected_ip)?;
         Some(SocketAddr::new(ip, self.local.rpc_port))
     }
 
-    /// The uninjected peer with this RPC address.
+    /// The peer that has this RPC address and runs dkron without a wrapper.
     pub fn uninjected_peer_at(&mut self, address: SocketAddr) -> Option<&mut Peer> {
         let port = self.local.rpc_port;
         self.peers.values_mut().find(|peer| peer.uninjected_ip().is_some_and(|ip| SocketAddr::new(ip, port) == address))

@@ -40,7 +40,7 @@ fn alive_members(ordinals: &[u32]) -> Vec<SerfMember> {
     ordinals.iter().map(|ordinal| SerfMember::new(name(*ordinal), ip(*ordinal), MemberStatus::Alive)).collect()
 }
 
-/// The marker file of a cluster with these members.
+/// The marker file (`dkron-ha.json`, kept next to the Raft state) of a server whose cluster has these members.
 pub fn marker(members: &[u32]) -> Marker {
     let owner = DiskOwner {
         namespace: "n".into(),
@@ -83,7 +83,7 @@ pub fn healthy_peer(ordinal: u32, leader_ordinal: u32, members: &[u32]) -> Wrapp
     }
 }
 
-/// Sends SIGTERM, checks the immediate reaction, and lets `millis` pass.
+/// Sends SIGTERM to the wrapper, asserts that it polls at once and is no longer ready, and lets `millis` pass.
 pub fn after_sigterm(mut harness: Harness, millis: u64) -> Harness {
     harness.send(Input::Stop);
     assert_eq!(harness.take_actions(), [Action::PollNow]);
@@ -102,13 +102,13 @@ pub struct Harness {
     pub local_dkron: Option<DkronView>,
     /// The Raft configuration that every server reports.
     pub raft: Vec<RaftServer>,
-    /// The contents of `desired.json`.
+    /// The contents of `desired.json`, in which the sidecar passes the StatefulSet's state to the wrapper.
     pub desired: Option<DesiredState>,
     /// If set, gRPC calls to any other IP fail as they do between incompatible dkron versions.
     pub only_compatible_ip: Option<IpAddr>,
     /// Every message that the server has logged.
     pub logged: Vec<Reason>,
-    /// The response of `/v1/busy`.
+    /// The counts of running jobs that dkron's `/v1/busy` reports.
     pub runs: Outcome<RunCounts>,
     pub probes_time_out: bool,
     /// The Raft term of every server.
@@ -123,7 +123,8 @@ pub struct Harness {
 }
 
 impl Harness {
-    /// A wrapper that has just started in a StatefulSet with `replicas` pods. Without a marker file its disk is empty.
+    /// A wrapper that has just started in a StatefulSet with `replicas` pods. `marker` is the `dkron-ha.json` that it
+    /// finds next to its Raft state, or `None` for an empty disk.
     pub fn new(ordinal: u32, replicas: u32, marker: Option<Marker>) -> Self {
         let peer_name = |pod: Name| PeerName { host: format!("{pod}.a.n.svc.").into(), pod };
         let local = LocalServer {
@@ -207,7 +208,8 @@ impl Harness {
         });
     }
 
-    /// Sends one input. Read-only requests are answered at once; the test has to answer all others.
+    /// Sends one input to the state machine. The harness answers the resulting read-only requests at once; the test has
+    /// to answer all other requests.
     pub fn send(&mut self, input: Input) {
         let actions = self.machine.step(self.now, input);
         for action in &actions {
@@ -276,7 +278,7 @@ impl Harness {
         std::mem::take(&mut self.actions).into_iter().filter(|action| !is_read_only(action)).collect()
     }
 
-    /// Removes the actions so far, and returns the last marker file that they wrote.
+    /// Removes the actions so far, and returns the last `Marker` that they wrote to `dkron-ha.json`.
     pub fn take_marker(&mut self) -> Option<Marker> {
         let written = |action| if let Action::WriteMarker(marker) = action { Some(marker) } else { None };
         self.take_actions().into_iter().rev().find_map(written)
@@ -288,7 +290,7 @@ impl Harness {
         self.take_actions().into_iter().find_map(launch)
     }
 
-    /// The reason that the server currently reports.
+    /// The `Reason` with which the server currently explains its state.
     pub fn reason(&self) -> &Reason {
         &self.machine.current_reason.reason
     }

@@ -1,4 +1,4 @@
-//! How stops and restarts protect job runs.
+//! Tests that stopping or restarting a server does not lose the results of running jobs.
 
 use super::harness::{Harness, after_sigterm, healthy_peer, leader, rpc_address};
 use crate::wrapper::state_machine::*;

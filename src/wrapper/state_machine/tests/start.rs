@@ -6,7 +6,7 @@ use super::harness::{
 use crate::common::protocol::state::{MemberStatus, RaftServer, SerfMember};
 use crate::wrapper::state_machine::*;
 
-/// An ordinary start that joins the servers with these ordinals.
+/// The launch options for a dkron that keeps its disk, does not bootstrap, and joins the servers with these ordinals.
 fn joining(ordinals: &[u32]) -> Launch {
     let join = ordinals.iter().map(|ordinal| ip(*ordinal).to_string().into()).collect();
     Launch { join, bootstrap_expect: None, disk: DiskPreparation::Keep }

@@ -1,4 +1,4 @@
-//! The supervision of a running dkron: the marker file, readiness, and restarts.
+//! Tests the supervision of a running dkron: updates of the marker file (`dkron-ha.json`), readiness, and restarts.
 
 use super::harness::{
     Harness, empty_peer, healthy_peer, ip, leader, marker, name, peer_with_state, rpc_address, servers,

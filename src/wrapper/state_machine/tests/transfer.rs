@@ -5,7 +5,7 @@ use crate::wrapper::state_machine::*;
 
 const ALL: [u32; 3] = [0, 1, 2];
 
-/// Server 0 has asked server 1 to take over, and has stepped down.
+/// A harness in which the stopping leader, server 0, has asked server 1 to take over and has stepped down.
 fn during_election(members: &[u32]) -> Harness {
     let mut harness = after_sigterm(Harness::in_cluster(0, 0, members), 750);
     assert_eq!(harness.take_actions(), [Action::TransferLeadership(rpc_address(1))]);

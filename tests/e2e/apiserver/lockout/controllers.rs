@@ -54,8 +54,8 @@ fn create_each_kind(container: &Value) -> [ApiRequest; 8] {
     ]
 }
 
-/// dkron pods with each kind of owner. The webhook would leave the pods of an uninjected StatefulSet unchanged, but the
-/// API server cannot know that, and must call it for them too.
+/// Requests that create dkron pods with each kind of owner. The webhook would leave the pods of an uninjected
+/// StatefulSet unchanged, but the API server cannot know that, and must call it for them too.
 pub fn owned_pods(_: &Fixture) -> Vec<ApiRequest> {
     let owners = [
         ("apps/v1", "StatefulSet", INJECTED_SET),

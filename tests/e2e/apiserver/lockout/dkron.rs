@@ -79,8 +79,8 @@ pub fn by_command(_: &Fixture) -> Vec<ApiRequest> {
         for (command, args) in COMMANDS {
             requests.push(create(&pods, pod("scheduler-0", &container(image, command, args))));
         }
-        // A script this long is not parsed. It matches if it contains both "dkron" and "agent", because a needless
-        // webhook call is better than a missed server.
+        // The webhook's match conditions do not parse a script this long. They match it if it contains both "dkron" and
+        // "agent", because a needless webhook call is better than a missed server.
         let long_script = format!("{}; dkron --flag agent", "x".repeat(20_000));
         requests.push(create(&pods, pod("scheduler-0", &container(image, &["sh", "-c", &long_script], &[]))));
     }
@@ -169,7 +169,7 @@ pub fn in_other_namespaces(_: &Fixture) -> Vec<ApiRequest> {
     requests
 }
 
-/// Once a namespace has opted out, new dkron objects there are not sent to the webhook.
+/// Requests that create dkron objects in a namespace that has opted out. They must not be sent to the webhook.
 pub fn new_after_opt_out(_: &Fixture) -> Vec<ApiRequest> {
     let mut requests = Vec::new();
     for image in images() {
@@ -178,7 +178,8 @@ pub fn new_after_opt_out(_: &Fixture) -> Vec<ApiRequest> {
     requests
 }
 
-/// The pods of an injected StatefulSet must never start uninjected, even after their namespace has opted out.
+/// Requests that create pods of an injected StatefulSet in a namespace that has since opted out. They must still be
+/// sent to the webhook, because such pods must never start uninjected.
 pub fn injected_after_opt_out(_: &Fixture) -> Vec<ApiRequest> {
     let mut requests = Vec::new();
     for image in images() {
@@ -191,8 +192,9 @@ pub fn injected_after_opt_out(_: &Fixture) -> Vec<ApiRequest> {
     requests
 }
 
-/// The API server evaluates match conditions before it validates an object. The conditions must let these objects pass,
-/// so that the user gets Kubernetes' own, clearer, validation error.
+/// Requests that create objects without containers. The API server evaluates the webhook's match conditions before it
+/// validates an object. The conditions must let these objects pass, so that the user gets Kubernetes' own, clearer,
+/// validation error.
 pub fn without_containers(_: &Fixture) -> Vec<ApiRequest> {
     let pods = collection_path("v1", OPTED_IN, "pods");
     let sets = collection_path("apps/v1", OPTED_IN, "statefulsets");

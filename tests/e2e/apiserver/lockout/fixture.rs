@@ -1,5 +1,5 @@
-//! Creates the objects that the lockout requests refer to: namespaces, StatefulSets, pods, custom resources, a node and
-//! a certificate signing request. Unlike the requests, these are not dry runs.
+//! Creates the objects that the requests in `lockout` refer to: namespaces, StatefulSets, pods, custom resources, a
+//! node and a certificate signing request. Unlike the requests, these are not dry runs.
 
 use std::collections::BTreeMap;
 

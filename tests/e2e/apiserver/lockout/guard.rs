@@ -43,7 +43,7 @@ pub fn agents(_: &Fixture) -> Vec<ApiRequest> {
         by_image.chain(by_command).map(|container| create_bare_pod(&container)).collect();
     let similar_flags = ["--server=false", "--servers", "--no-server"];
     requests.extend(similar_flags.map(|flag| create_bare_pod(&container("dkron/dkron:4.0.9", &[], &["agent", flag]))));
-    // The role annotation overrides `--server`.
+    // The `dkron-ha.io/role` annotation makes this pod an agent, although it has `--server`.
     let mut annotated = pod("bare-0", &server());
     annotated["metadata"]["annotations"] = json!({"dkron-ha.io/role": "agent"});
     requests.push(create(&collection_path("v1", OPTED_IN, "pods"), annotated));
@@ -148,7 +148,7 @@ pub fn servers_by_command(_: &Fixture) -> Vec<ApiRequest> {
     images.into_iter().flat_map(requests_for_image).collect()
 }
 
-/// Pods that are servers because of `DKRON_SERVER`, the role annotation, or their second container.
+/// Pods that are servers because of `DKRON_SERVER`, the `dkron-ha.io/role` annotation, or their second container.
 pub fn other_servers(_: &Fixture) -> Vec<ApiRequest> {
     let agent = || container("dkron/dkron:4.0.9", &[], &["agent"]);
     let mut with_variable = agent();
@@ -163,7 +163,8 @@ pub fn other_servers(_: &Fixture) -> Vec<ApiRequest> {
     vec![create_bare_pod(&with_variable), create(&pods, annotated), create(&pods, two_containers)]
 }
 
-/// The labels of an injected StatefulSet identify its pods as servers, even if their command line has no `--server`.
+/// Requests that create pods with the labels of an injected StatefulSet. Those labels identify the pods as servers,
+/// even if their command line has no `--server`.
 pub fn pods_of_injected_sets(_: &Fixture) -> Vec<ApiRequest> {
     let by_image = images().into_iter().map(|image| container(&image, &[], &["agent"]));
     let by_command =

@@ -121,7 +121,7 @@ pub fn signing_requests(fixture: &Fixture) -> Vec<ApiRequest> {
     requests
 }
 
-/// A broken dkron-ha must never block an attempt to uninstall it, or to opt a namespace out.
+/// Requests that uninstall dkron-ha or opt a namespace out. A broken dkron-ha must never block them.
 pub fn uninstall_and_opt_out(fixture: &Fixture) -> Vec<ApiRequest> {
     let admission = api_root("admissionregistration.k8s.io/v1");
     let mut requests = Vec::new();

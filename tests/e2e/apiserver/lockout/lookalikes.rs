@@ -72,7 +72,8 @@ pub fn images_and_commands(_: &Fixture) -> Vec<ApiRequest> {
         for (command, args) in COMMANDS {
             requests.push(create(&pods, pod("dkron-20", &container(image, command, args))));
         }
-        // A very long script matches if it contains both "dkron" and "agent". These scripts contain only one of them.
+        // The webhook's match conditions match a very long script if it contains both "dkron" and "agent". Each of
+        // these scripts contains only one of the two words, so it must not match.
         for keyword in ["dkron", "agent"] {
             let long_script = format!("{} {keyword}", "x".repeat(20_000));
             requests.push(create(&pods, pod("dkron-20", &container(image, &["sh", "-c", &long_script], &[]))));

@@ -26,7 +26,7 @@ pub use fixture::Fixture;
 pub enum Outcome {
     /// The request succeeds.
     Accepted,
-    /// The request fails because the webhook cannot be reached, or because the guard denies it.
+    /// The request fails because the webhook cannot be reached, or because the guard admission policy denies it.
     Rejected,
     /// The request fails Kubernetes' own validation.
     Invalid,
@@ -46,7 +46,7 @@ type BuildRequests = fn(&Fixture) -> Vec<ApiRequest>;
 
 /// A group of requests that must all have the same outcome.
 pub struct RequestClass {
-    /// The first column of the table in `README.md`, which must be updated when this changes.
+    /// The name of the class. It is the first column of the table in `README.md`, so update that table when it changes.
     pub name: &'static str,
     pub expected: Outcome,
     build_requests: BuildRequests,
@@ -108,8 +108,8 @@ pub const WEBHOOK_DOWN_CLASSES: &[RequestClass] = &[
     invalid("dkron pods and StatefulSets without containers", dkron::without_containers),
 ];
 
-/// The expected outcomes while the webhook configuration is missing, so that only the guard applies. Every class that
-/// [`WEBHOOK_DOWN_CLASSES`] expects to be accepted must be accepted then, too.
+/// The expected outcomes while the webhook configuration is missing, so that only the guard admission policy applies.
+/// Every class that [`WEBHOOK_DOWN_CLASSES`] expects to be accepted must be accepted then, too.
 pub const GUARD_CLASSES: &[RequestClass] = &[
     accepted("agent pods, however they are started", guard::agents),
     accepted("dkron images that run another command", guard::other_commands),

@@ -178,7 +178,8 @@ pub fn namespaced(_: &Fixture) -> Vec<ApiRequest> {
     requests
 }
 
-/// The webhook's rules for `pods` and `statefulsets` must not match resources of the same name in another API group.
+/// Requests for custom resources with the names of built-in ones. The webhook's rules for `pods` and `statefulsets`
+/// must not match resources of the same name in another API group.
 pub fn custom_resources(_: &Fixture) -> Vec<ApiRequest> {
     let mut requests = Vec::new();
     for namespace in [OPTED_IN, OPTED_OUT, UNLABELLED] {

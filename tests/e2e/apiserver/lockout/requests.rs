@@ -14,7 +14,7 @@ fn dry_run(method: &'static str, path: &str, content_type: &'static str, body: V
     ApiRequest { method, path: format!("{path}{separator}dryRun=All"), content_type, body }
 }
 
-/// `path` is a collection, or a subresource that accepts POST, such as `eviction`.
+/// A dry-run POST of `object`. `path` is a collection, or a subresource that accepts POST, such as `eviction`.
 pub fn create(path: &str, object: Value) -> ApiRequest {
     dry_run("POST", path, JSON, object)
 }
@@ -27,7 +27,8 @@ pub fn merge_patch(path: &str, patch: Value) -> ApiRequest {
     dry_run("PATCH", path, MERGE_PATCH, patch)
 }
 
-/// Unlike a JSON merge patch, this merges lists such as `containers` item by item instead of replacing them.
+/// A strategic merge patch. Unlike a JSON merge patch, it merges lists such as `containers` item by item instead of
+/// replacing them.
 pub fn strategic_patch(path: &str, patch: Value) -> ApiRequest {
     dry_run("PATCH", path, STRATEGIC_PATCH, patch)
 }

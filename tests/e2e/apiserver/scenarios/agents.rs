@@ -103,7 +103,7 @@ fn ensure_agent_joins(pod: &Value, namespace: &str, dkron_cluster: &str) -> Resu
     let token_mounts = mounts.filter(|mount| mount["mountPath"] == path::SERVICE_ACCOUNT_DIR).count();
     ensure!(token_mounts == 1, "dkron has {token_mounts} token mounts, expected 1");
 
-    // An agent must not look like a server, or other pods would discover it as one.
+    // An agent must not have the labels and annotations of a server, or other pods would discover it as a server.
     ensure_json_eq("the server-of label", &metadata["labels"][label::SERVER_OF], Value::Null)?;
     ensure_json_eq("the initial cluster size", &metadata["annotations"][annotation::INITIAL_CLUSTER_SIZE], Value::Null)
 }

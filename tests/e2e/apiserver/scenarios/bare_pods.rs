@@ -41,7 +41,7 @@ fn ensure_pod_is_injected(pod: &Value, peers: &str) -> Result<()> {
     ensure_json_eq("the peer list", env_value(container, env::PEERS), peers)?;
     ensure_json_eq("the initial cluster size", env_value(container, env::INITIAL_CLUSTER_SIZE), "3")?;
 
-    // The status annotation records the values that the injection replaced or removed.
+    // The `dkron-ha.io/status` annotation records the values that the injection replaced or removed.
     let status = metadata["annotations"][annotation::STATUS].as_str().context("the pod has no status annotation")?;
     let original = &serde_json::from_str::<Value>(status)?["was"];
     ensure_json_eq("the recorded ServiceAccount", &original["serviceAccountName"], "default")?;

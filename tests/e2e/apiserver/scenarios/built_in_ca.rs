@@ -185,8 +185,8 @@ pub fn recovers_from_a_damaged_ca_bundle_or_secret(cluster: &Cluster) -> Result<
     })
 }
 
-/// Waits until a CA rotation is complete: the `caBundle`s have changed, the Secret has a CA and no next CA, and every
-/// replica has loaded a new serving certificate.
+/// Waits until a CA rotation is complete: the `caBundle`s have changed, the Secret has a current CA (`ca.crt`) and no
+/// pending one (`next.crt`), and every replica has loaded a new serving certificate.
 fn wait_for_new_ca(install: &DefaultInstall<'_>) -> Result<()> {
     let reloads = "dkron_ha_certificate_reloads_total{result=\"swapped\"}";
     let old_bundles = install.ca_bundles()?;

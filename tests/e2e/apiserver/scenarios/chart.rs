@@ -61,8 +61,8 @@ const EQUIVALENT_SETTINGS: &[(&str, &[&str], &[&str])] = &[
     ),
 ];
 
-/// For each of [`EQUIVALENT_SETTINGS`], both render the same objects. The one exception is the Namespace, which the
-/// chart omits because a release's namespace must exist before the release.
+/// For each of [`EQUIVALENT_SETTINGS`], the chart and `dkron-ha manifests` render the same objects. The one exception
+/// is the Namespace, which the chart omits because a release's namespace must exist before the release.
 pub fn output_matches_the_manifests_command(cluster: &Cluster) -> Result<()> {
     let helm = cluster.helm()?;
     for (namespace, values, flags) in EQUIVALENT_SETTINGS {

@@ -31,8 +31,9 @@ const STATEFUL_SET_OBJECTS: [(&str, &str); 3] =
 /// How long to wait before concluding that the controller will not act. It normally acts in less than a second.
 pub const QUIET_PERIOD: Duration = Duration::from_secs(3);
 
-/// A single `kubectl apply` of a labelled namespace and a plain StatefulSet results in injected pods, their
-/// service accounts, two Services and a PodDisruptionBudget. An Event on the StatefulSet lists the last three.
+/// A single `kubectl apply` of a labelled namespace and a plain StatefulSet results in injected pods, their service
+/// accounts, two Services and a PodDisruptionBudget. An Event on the StatefulSet lists the Services and the
+/// PodDisruptionBudget.
 pub fn one_apply_creates_a_complete_cluster(cluster: &Cluster) -> Result<()> {
     let name = "controller-one-apply";
     let started = Instant::now();

@@ -24,8 +24,8 @@ use crate::program::dkron_ha;
 /// gets the API server's defaults, and no changes from the webhook.
 const EXCLUDED_NAMESPACE: &str = "kube-public";
 
-/// The results for one file, or for the pods of one workload. Both lists have the Pods and StatefulSets that were not
-/// rejected, in input order.
+/// The results of the webhook and of `dkron-ha inject` for one manifest file, or for the pods of one workload. Both
+/// lists have the Pods and StatefulSets that were not rejected, in input order.
 struct Case {
     title: String,
     /// The objects that the API server would have stored.
@@ -43,8 +43,8 @@ struct Workload {
 /// Sends every file of the corpus, and the pods of every workload in it, to the API server and to `dkron-ha inject`.
 ///
 /// The resulting objects must be equal once the API server's defaults are applied, and rejections and warnings must
-/// have the same codes. The webhook must also patch as many objects as `inject` changes, which shows that the webhook
-/// configuration's match conditions filter out nothing that needs injection.
+/// have the same `DKHA-nnn` codes. The webhook must also patch as many objects as `inject` changes, which shows that
+/// the webhook configuration's match conditions filter out nothing that needs injection.
 pub fn webhook_and_inject_command_agree(cluster: &Cluster) -> Result<()> {
     let namespace = cluster.new_opted_in_namespace("corpus")?;
     let files = corpus::valid_files()?;
@@ -112,8 +112,9 @@ fn run_pods(cluster: &Cluster, namespace: &Namespace, pods: &[Value], title: &st
     compare_outcomes(cluster, pods, dry_run, &inject_output, title.to_owned())
 }
 
-/// Calls `dry_run`, and fails unless the API server and `dkron-ha inject` agree on the codes, on success or failure,
-/// and on how many of `inputs` are changed and rejected. [`compare_objects`] compares the objects themselves later.
+/// Calls `dry_run`, and fails unless the API server and `dkron-ha inject` agree on the `DKHA-nnn` codes, on success or
+/// failure, and on how many of `inputs` are changed and rejected. [`compare_objects`] compares the objects themselves
+/// later.
 fn compare_outcomes(
     cluster: &Cluster,
     inputs: &[Value],
@@ -191,8 +192,8 @@ fn is_pod_or_stateful_set(object: &Value) -> bool {
     )
 }
 
-/// Collects the workloads of the corpus. StatefulSets are taken from the API server's responses, so that their pods are
-/// built from the injected template. Other kinds are taken from the files.
+/// Collects the workloads of the test manifests. StatefulSets are taken from the API server's responses, so that their
+/// pods are built from the injected template. Other kinds are taken from the files.
 fn collect_workloads(files: &[PathBuf], cases: &[Case]) -> Result<Vec<Workload>> {
     let mut workloads = Vec::new();
     let mut add = |source: &str, object: &Value| {

@@ -45,7 +45,8 @@ fn install_twice_and_uninstall(kubectl: &Kubectl, source_flags: &[&str], stdin: 
 }
 
 /// After dkron-ha is installed and uninstalled, the cluster has exactly the objects that it had before, with the same
-/// `resourceVersion`s. A guard policy that is left over after the webhook's namespace is deleted blocks no pods.
+/// `resourceVersion`s. The guard admission policy, if left over after the webhook's namespace is deleted, blocks no
+/// pods.
 pub fn install_and_uninstall_leave_no_trace(cluster: &Cluster) -> Result<()> {
     let kubectl = &cluster.bare_control_plane()?.kubectl().in_namespace("default")?;
     let label = format!("{INJECTION}={INJECTION_ENABLED}");
@@ -100,8 +101,8 @@ pub fn stored_installation(kubectl: &Kubectl) -> Result<ObjectsByName> {
     Ok(index_by_name(&stored))
 }
 
-/// Deletes the guard's bindings and the webhook configuration, so that neither can reject dkron pods. These are the
-/// first steps of the uninstall in `docs/install.md`.
+/// Deletes the bindings of the guard admission policy and the webhook configuration, so that neither can reject dkron
+/// pods. These are the first steps of the uninstall in `docs/install.md`.
 pub fn disable_admission(kubectl: &Kubectl) -> Result<()> {
     let delete = |objects: &[&str]| kubectl.run(&[&["delete", "--ignore-not-found"], objects].concat(), None)?.ok();
     delete(&[

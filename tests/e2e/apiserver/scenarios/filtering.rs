@@ -11,7 +11,8 @@ use crate::cluster::Cluster;
 use crate::inspect::is_untouched;
 use crate::namespace::Namespace;
 
-/// dkron workloads are not sent if their namespace lacks the injection label, or if that label has another value.
+/// dkron workloads are not sent to the webhook if their namespace lacks the injection label, or if that label has
+/// another value.
 pub fn skips_namespaces_that_are_not_opted_in(cluster: &Cluster) -> Result<()> {
     for labels in [&[][..], &[(INJECTION, "disabled")]] {
         let namespace = cluster.new_namespace("not-opted-in", labels)?;
@@ -27,7 +28,7 @@ pub fn skips_namespaces_that_are_not_opted_in(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// In an opted-in namespace, workloads that do not run dkron are not sent.
+/// In an opted-in namespace, workloads that do not run dkron are not sent to the webhook.
 pub fn skips_workloads_other_than_dkron(cluster: &Cluster) -> Result<()> {
     let namespace = cluster.new_opted_in_namespace("not-dkron")?;
     ensure_no_admission_requests(cluster, || {
@@ -38,13 +39,14 @@ pub fn skips_workloads_other_than_dkron(cluster: &Cluster) -> Result<()> {
         ensure_untouched(&namespace.wait_for_pods("front", 1)?)?;
         ensure_untouched(&[namespace.get("statefulset", "web")?, namespace.get("pod", "standalone")?])
     })?;
-    // Send one dkron pod, to show that the counts would have revealed a request.
+    // Send one dkron pod, to show that the webhook's request counts would have revealed a request.
     let (_, counts) = cluster.webhook().count_during(|| namespace.apply(&server_pod("x-0")))?;
     ensure!(counts.total() == 1, "expected one admission request: {counts}");
     Ok(())
 }
 
-/// A pod with the opt-out label is not sent, and neither is a StatefulSet that has it on itself and on its template.
+/// A pod with the opt-out label is not sent to the webhook, and neither is a StatefulSet that has it on itself and on
+/// its template.
 pub fn skips_opted_out_objects(cluster: &Cluster) -> Result<()> {
     let namespace = cluster.new_opted_in_namespace("opted-out")?;
     let opt_out = |manifest: &str| {
@@ -62,7 +64,8 @@ pub fn skips_opted_out_objects(cluster: &Cluster) -> Result<()> {
     })
 }
 
-/// Workloads in Kubernetes' system namespaces are not sent, even if those namespaces have the injection label.
+/// Workloads in Kubernetes' system namespaces are not sent to the webhook, even if those namespaces have the injection
+/// label.
 pub fn skips_system_namespaces(cluster: &Cluster) -> Result<()> {
     let kubectl = cluster.kubectl();
     for name in EXCLUDED_NAMESPACES {
@@ -80,7 +83,8 @@ pub fn skips_system_namespaces(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Mirror pods are not sent. Injecting one would have no effect, because the kubelet runs its static pod from a file.
+/// Mirror pods are not sent to the webhook. Injecting one would have no effect, because the kubelet runs its static pod
+/// from a file.
 pub fn skips_mirror_pods(cluster: &Cluster) -> Result<()> {
     let namespace = cluster.new_opted_in_namespace("mirror")?;
     let mirror_pod = server_pod("dkron-node-1")

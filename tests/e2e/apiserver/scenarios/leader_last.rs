@@ -146,8 +146,9 @@ impl LeaderLastSet {
         })
     }
 
-    /// Writes the sidecar's label and annotation, and the kubelet's status. The pod's readiness is dated far in the
-    /// past, so that the controller does not wait for it to settle.
+    /// Writes the leader label and the `dkron-ha.io/formed` annotation as the sidecar would, and a ready status as the
+    /// kubelet would. The pod's readiness is dated far in the past, so that the controller does not wait for it to
+    /// settle.
     fn mark_ready(&self, ordinal: usize, role: Role) -> Result<()> {
         let name = format!("dkron-{ordinal}");
         let is_leader = role == Role::Leader;

@@ -10,7 +10,7 @@ use crate::lockout::{
     render_table,
 };
 
-/// Must contain the tables of results that these scenarios produce.
+/// The README of the `lockout` module, which must contain the tables of results that these scenarios produce.
 const README: &str = include_str!("../lockout/README.md");
 
 /// The minimum number of requests to send while no replica is ready.
@@ -27,8 +27,8 @@ pub fn only_dkron_is_rejected_while_no_replica_is_ready(cluster: &Cluster) -> Re
     ensure_results_match_readme(cluster, "no webhook replica is ready", &results)
 }
 
-/// While the webhook configuration is missing, the guard rejects only server pods that the webhook would have injected.
-/// Every request that succeeds while the webhook is down still succeeds.
+/// While the webhook configuration is missing, the guard admission policy rejects only server pods that the webhook
+/// would have injected. Every request that succeeds while the webhook is down still succeeds.
 pub fn only_servers_are_rejected_without_a_webhook_config(cluster: &Cluster) -> Result<()> {
     let (guard_results, other_results) = with_fixture(cluster, |api, fixture| {
         ensure_guard_accepts_injected_servers(api, fixture)?;
@@ -45,8 +45,8 @@ pub fn only_servers_are_rejected_without_a_webhook_config(cluster: &Cluster) -> 
     ensure_no_mismatches(&other_results)
 }
 
-/// Sends the requests that the guard should reject, but while the webhook works. All must succeed, because the webhook
-/// injects the pods before the guard sees them.
+/// Sends the requests that the guard admission policy rejects when the webhook configuration is missing, but this time
+/// with a working webhook. All must succeed, because the webhook injects the pods before the guard sees them.
 fn ensure_guard_accepts_injected_servers(api: &ApiClient, fixture: &Fixture) -> Result<()> {
     let classes = GUARD_CLASSES.iter().filter(|class| class.expected == Outcome::Rejected);
     let results: Result<Vec<_>> = classes.map(|class| class.run_expecting(Outcome::Accepted, api, fixture)).collect();

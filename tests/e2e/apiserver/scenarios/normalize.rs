@@ -14,8 +14,8 @@ const TOKEN_VOLUME_PREFIX: &str = "kube-api-access-";
 /// Metadata that differs between two dry runs of the same object in different namespaces.
 const IGNORED_METADATA: [&str; 4] = ["uid", "creationTimestamp", "managedFields", "namespace"];
 
-/// Removes the differences that are expected: generated metadata, the namespace, the name and position of the token
-/// volume, and the original values in the status annotation.
+/// Removes the expected differences between the results of the webhook and of `dkron-ha inject`: generated metadata,
+/// the namespace, the name and position of the token volume, and the original values in the status annotation.
 pub fn normalize_injected(mut object: Value) -> Value {
     let has_generated_name = object["metadata"]["generateName"].is_string();
     if let Some(metadata) = object["metadata"].as_object_mut() {
@@ -58,7 +58,7 @@ fn normalize_status_annotation(object: &mut Value) {
     }
 }
 
-/// Reduces a status annotation to the set of fields that the injection changed.
+/// Reduces a `dkron-ha.io/status` annotation to the set of fields that the injection changed.
 ///
 /// A field that has a default is recorded as replaced by the webhook, but as added by `inject`, so the two lists are
 /// merged. Fields that only the API server writes, and that `inject` therefore never sees, are omitted: the token's

@@ -10,7 +10,8 @@ use crate::cluster::Cluster;
 use crate::inspect::{ensure_json_eq, env_value, find_named, is_injected_pod, is_injected_set, is_untouched};
 use crate::namespace::Namespace;
 
-/// The StatefulSet and its pods, including recreated ones, stay uninjected until `kubectl rollout restart`.
+/// A StatefulSet that is older than its namespace's opt-in stays uninjected, as do its existing and recreated pods,
+/// until `kubectl rollout restart`.
 pub fn existing_set_is_injected_only_on_restart(cluster: &Cluster) -> Result<()> {
     let namespace = cluster.new_namespace("opt-in", &[])?;
     namespace.apply(SERVERS)?;
@@ -30,7 +31,8 @@ pub fn existing_set_is_injected_only_on_restart(cluster: &Cluster) -> Result<()>
     let skipped_pods = counts.matching(&[("kind", "Pod"), ("outcome", "skipped"), ("code", &code)]);
     ensure!(skipped_pods > 0, "the webhook did not skip the pod with {code}: {counts}");
 
-    // A new replica count in the manifest reaches the webhook, but must not cause an injection, and with it a rollout.
+    // A new replica count in the manifest reaches the webhook, but must not cause an injection, which would start a
+    // rollout.
     namespace.apply(&SERVERS.replace("replicas: 3", "replicas: 2"))?;
     namespace.run(&["scale", "statefulset/dkron", "--replicas=3"])?;
     let before = namespace.wait_for_observed_set("dkron")?;

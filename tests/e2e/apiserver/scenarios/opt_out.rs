@@ -8,8 +8,8 @@ use super::samples::{SERVERS, servers_with_name};
 use crate::cluster::Cluster;
 use crate::inspect::{is_injected_pod, is_injected_set, is_untouched};
 
-/// The StatefulSet stays injected through a restart, and its new pods are injected too, until its template gets the
-/// opt-out label. A new StatefulSet in the namespace is not sent to the webhook.
+/// After its namespace opts out, a StatefulSet stays injected through a restart, and its new pods are injected too,
+/// until its template gets the opt-out label. A new StatefulSet in the namespace is not sent to the webhook.
 pub fn injected_set_stays_injected(cluster: &Cluster) -> Result<()> {
     let namespace = cluster.new_opted_in_namespace("opt-out")?;
     namespace.apply(SERVERS)?;

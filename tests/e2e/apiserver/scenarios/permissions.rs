@@ -18,7 +18,8 @@ pub type Rule = (&'static str, &'static str);
 
 type VerbsByResource = BTreeMap<String, BTreeSet<String>>;
 
-/// Lets the webhook's replicas elect a controller. It applies only in the webhook's own namespace.
+/// The permissions on Leases with which the webhook's replicas elect the one that runs the controller. They apply only
+/// in the webhook's own namespace.
 pub const LEASE_RULE: Rule = ("leases.coordination.k8s.io", "create get update");
 
 /// Each ServiceAccount has exactly the documented permissions, both in its own namespace and in another one.
@@ -79,7 +80,7 @@ pub fn ensure_permissions(cluster: &Cluster, user: &str, namespace: &str, expect
 }
 
 /// RBAC lets the servers' ServiceAccount patch pods, but an admission policy limits it to the leader label and the
-/// `formed` annotation. The agents' ServiceAccount cannot patch pods at all.
+/// `dkron-ha.io/formed` annotation. The agents' ServiceAccount cannot patch pods at all.
 pub fn sidecar_may_change_only_its_label_and_annotation(cluster: &Cluster) -> Result<()> {
     let namespace = cluster.new_opted_in_namespace("permissions")?;
     namespace.apply(&server_pod("x-0"))?;
@@ -119,7 +120,7 @@ pub fn sidecar_may_change_only_its_label_and_annotation(cluster: &Cluster) -> Re
     let set_leader_label = metadata_patch("labels", label::LEADER, "\"true\"");
     let error = patch_pod_as(&namespace, AGENT_ACCOUNT, &set_leader_label, &[])?.expect_failure()?;
     ensure!(error.contains("Forbidden"), "the agent's patch failed, but not for lack of permission: {error}");
-    // The policy does not restrict other users.
+    // The admission policy does not restrict other users.
     namespace.run(&["label", "--overwrite", "pod/x-0", "app=other"])?;
     Ok(())
 }
@@ -146,7 +147,7 @@ pub fn dkron_container_has_no_token_and_cannot_write_the_shared_volume(cluster: 
         for volume in token_volumes {
             ensure!(volume["name"] == injected::TOKEN_VOLUME, "{name}: unexpected token volume: {volume}");
         }
-        // A privileged container could get around both restrictions.
+        // dkron must not be privileged, or it could reach the sidecar's token and write to the shared volume anyway.
         ensure!(dkron["securityContext"]["privileged"] != true, "{name}: dkron is privileged: {dkron}");
 
         let sidecar = find_named(&pod["spec"]["initContainers"], injected::SIDECAR_CONTAINER);

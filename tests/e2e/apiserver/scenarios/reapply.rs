@@ -47,8 +47,9 @@ pub fn plain_manifest_changes_nothing(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// kubectl reports a plain manifest as unchanged, and shows no diff. This uses a manifest without volume claim
-/// templates, because the defaults that Kubernetes adds to those always count as a change.
+/// If a manifest omits the fields that dkron-ha sets, kubectl reports it as unchanged and shows no diff. This uses a
+/// manifest without volume claim templates, because the defaults that Kubernetes adds to those always count as a
+/// change.
 pub fn plain_manifest_is_reported_as_unchanged(cluster: &Cluster) -> Result<()> {
     let namespace = cluster.new_opted_in_namespace("reapply")?;
     let manifest = servers_without_claims();

@@ -10,8 +10,8 @@ use crate::wait::wait_until;
 /// Contains the `go.mod` files that pin the versions of `k8s.io/kubernetes` that the suite builds.
 const TOOLS_DIR: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/support/kubernetes/tools");
 
-/// Uses `Parallel`, because with the default `OrderedReady` the second pod would wait for the first to be ready, and no
-/// pod ever becomes ready here.
+/// A StatefulSet with two replicas. It uses `Parallel` pod management, because with the default `OrderedReady` the
+/// second pod would wait for the first to be ready, and no pod ever becomes ready here.
 const TWO_SERVERS: &str = r"
 apiVersion: apps/v1
 kind: StatefulSet

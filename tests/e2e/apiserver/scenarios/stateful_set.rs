@@ -52,7 +52,7 @@ fn ensure_set_is_injected(set: &Value) -> Result<()> {
     ensure_json_eq("the grace period", &template["spec"]["terminationGracePeriodSeconds"], 300)?;
     ensure_json_eq("the ServiceAccount", &template["spec"]["serviceAccountName"], SERVER_ACCOUNT)?;
     ensure_json_eq("automountServiceAccountToken", &template["spec"]["automountServiceAccountToken"], false)?;
-    // Containers are changed only in the pods, never in the template.
+    // Injection changes containers only in the pods, never in the StatefulSet's pod template.
     ensure_json_eq("the list of containers", &json!(item_names(&template["spec"]["containers"])), json!(["dkron"]))?;
     ensure_json_eq("the command", &template["spec"]["containers"][0]["command"], Value::Null)
 }

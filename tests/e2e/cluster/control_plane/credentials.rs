@@ -12,7 +12,7 @@ use crate::network::{API_SERVICE_IP, CONTROL_PLANE_IP};
 
 /// A client of the API server that gets its own kubeconfig.
 struct Client {
-    /// Determines the names of the client's files.
+    /// The component's name, which is used in the names of its certificate and kubeconfig files.
     component: &'static str,
     user: &'static str,
     groups: &'static [&'static str],
@@ -23,7 +23,7 @@ const CLIENTS: [Client; 5] = [
     Client { component: "controller-manager", user: "system:kube-controller-manager", groups: &[] },
     Client { component: "scheduler", user: "system:kube-scheduler", groups: &[] },
     Client { component: "proxy", user: "system:kube-proxy", groups: &[] },
-    // CoreDNS's permissions are not under test, so it gets all of them.
+    // CoreDNS gets full access to the API server, because its permissions are not under test.
     Client { component: "coredns", user: "coredns", groups: &["system:masters"] },
 ];
 

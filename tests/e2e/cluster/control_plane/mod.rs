@@ -36,7 +36,7 @@ const STATE_DIR: &str = "/run/tier";
 /// The logs of a run stay here until the next run starts.
 pub const LOG_DIR: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/cluster-logs");
 
-/// Dropping this kills all components.
+/// The running control plane. Dropping it kills all of its components.
 pub struct ControlPlane {
     processes: Processes,
     assets: Assets,
@@ -52,7 +52,7 @@ impl ControlPlane {
         let mount = Command::new("mount").args(["-t", "tmpfs", "-o", "mode=0755,size=12G", "tmpfs", RUN_DIR]).status();
         ensure!(mount.context("running mount")?.success(), "could not mount a tmpfs for the cluster's state");
         let state_dir = PathBuf::from(STATE_DIR);
-        // The last two directories are mount points, on which each node mounts its own tmpfs.
+        // `containerd` and `netns` are mount points, on which each node mounts its own tmpfs.
         for directory in ["files", "home", "../containerd", "../netns"] {
             fs::create_dir_all(state_dir.join(directory)).with_context(|| format!("creating {directory}"))?;
         }

@@ -1,4 +1,5 @@
-# Three plain servers that mount the ledger, a directory on the host in which jobs record their runs.
+# Three servers with nothing specific to dkron-ha. They mount the ledger, a directory on the host in which jobs record
+# their runs.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata: {name: dkron}

@@ -13,16 +13,18 @@ use anyhow::{Context, Result};
 
 const CGROUP_ROOT: &str = "/sys/fs/cgroup";
 
-/// Passes the name of the run's cgroup from the outer process to the inner one.
+/// Passes the name of the run's cgroup from the outer process, which creates the suite's namespaces, to the inner
+/// process, which runs in them.
 pub const RUN_CGROUP_ENV_VAR: &str = "DKRON_HA_TIER_CGROUP";
 
 /// The name of a run's cgroup is this prefix followed by the PID of the outer process.
 const RUN_CGROUP_PREFIX: &str = "dkron-ha-cluster-tier-";
 
-/// Only an empty cgroup can be removed, and killed processes take a moment to exit.
+/// How long to retry removing a cgroup. Only an empty cgroup can be removed, and killed processes take a moment to
+/// exit.
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Dropping this removes the cgroup and all its descendants.
+/// A cgroup that exists in every hierarchy. Dropping this removes the cgroup and all its descendants.
 pub struct Cgroup {
     /// The path relative to the root of each hierarchy.
     pub name: String,
@@ -38,7 +40,7 @@ impl Cgroup {
         Self::create(format!("{RUN_CGROUP_PREFIX}{}", process::id()))
     }
 
-    /// Creates a node's cgroup. Only the inner process can call this.
+    /// Creates a node's cgroup. Only the process that runs inside the suite's namespaces can call this.
     pub fn create_for_node(node: &str) -> Result<Self> {
         Self::create(name_for_node(node)?)
     }

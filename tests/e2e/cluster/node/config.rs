@@ -110,7 +110,8 @@ pub fn write_kube_proxy_config(node_name: &str, credentials: &Credentials, direc
         "mode": "iptables",
         "clusterCIDR": POD_CIDR,
         "hostnameOverride": node_name,
-        // Zero leaves the conntrack settings unchanged. They would affect the whole host.
+        // Zero tells kube-proxy to leave the kernel's conntrack settings alone. Changing them would affect the whole
+        // host.
         "conntrack": {"maxPerCore": 0, "min": 0, "tcpEstablishedTimeout": "0s", "tcpCloseWaitTimeout": "0s"},
         "oomScoreAdj": 0,
     });
@@ -118,7 +119,8 @@ pub fn write_kube_proxy_config(node_name: &str, credentials: &Credentials, direc
     Ok(path)
 }
 
-/// containerd's socket and runtime state stay in their default directory, which a power failure empties.
+/// Returns a containerd configuration that keeps persistent data under `disk`. The socket and the runtime state stay in
+/// their default directory, which a simulated power failure empties.
 fn containerd_config(disk: &Path) -> String {
     let disk = disk.display();
     format!(

@@ -19,7 +19,8 @@ const NSENTER: &str = "nsenter";
 
 const NAMESPACE_SETUP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The runtime state of containerd and of pod networking. Each gets a new tmpfs, so that a reboot empties it.
+/// The directories with the runtime state of containerd and of pod networking. Each gets a new tmpfs at boot, so that a
+/// reboot empties it.
 const TMPFS_DIRS: [&str; 2] = ["/run/containerd", "/run/netns"];
 
 /// Sysctls that the kubelet sets unless they already have these values. They would affect the whole host, so regular
@@ -57,7 +58,8 @@ impl Machine {
         let unshare_pid = Pid::from_raw(unshare.id().try_into()?).context("unshare has an invalid PID")?;
         let init = wait_until("the machine's init process", NAMESPACE_SETUP_TIMEOUT, || Ok(only_child(unshare_pid)))?;
         let machine = Self { number, init, _unshare: unshare };
-        // Until the init process has executed the shell, it is a fork of `unshare` that may not have mounted `/proc`.
+        // Wait until the init process has executed the shell. Before that, it is a fork of `unshare` that may not have
+        // mounted `/proc` yet.
         wait_until("the machine's init process to start the shell", NAMESPACE_SETUP_TIMEOUT, || {
             Ok(machine.run("sh", &["-c", "test $(cat /proc/1/comm) = sh"]).is_ok().then_some(()))
         })?;
@@ -84,8 +86,8 @@ impl Machine {
         Ok(())
     }
 
-    /// Starts a background program on the machine. `processes` only tracks its parent, `nsenter`, so killing that entry
-    /// leaves the program running until the machine stops.
+    /// Starts a background program on the machine. `processes` only tracks the program's parent, `nsenter`, so killing
+    /// it through `processes` leaves the program itself running until the machine stops.
     pub fn start_program(
         &self,
         processes: &Processes,
@@ -114,7 +116,8 @@ impl Machine {
 
 impl Drop for Machine {
     fn drop(&mut self) {
-        // Delete the link before the processes are killed, so that no peer sees their connections close.
+        // Delete the machine's network link before its processes are killed, so that no peer sees their connections
+        // close.
         let _ = network::delete_link(self.number);
     }
 }

@@ -26,7 +26,8 @@ pub const ZONE_COUNT: u8 = 3;
 
 pub const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 
-/// The order of the fields matters. Dropping the machine kills all programs on it, so it comes before `processes`.
+/// A Kubernetes node on a simulated machine. The field `powered` must come before `processes`, so that it is dropped
+/// first: dropping the machine is what kills the programs on it.
 pub struct Node {
     number: u8,
     pub name: String,
@@ -39,7 +40,8 @@ pub struct Node {
     processes: Processes,
 }
 
-/// The machine is dropped first, because its cgroup can only be removed once its processes have exited.
+/// A running machine and its cgroup. The machine is dropped first, because the cgroup can only be removed once the
+/// machine's processes have exited.
 struct PoweredMachine {
     machine: Machine,
     _cgroup: Cgroup,
@@ -65,7 +67,8 @@ impl Node {
         };
         node.power_on()?;
         if let Some(archive) = &assets.first_release_image {
-            // This image has the same name as the current one, so tag it before importing the current one.
+            // The first release's image has the same name as the current image, so give it its own tag before importing
+            // the current one.
             node.ctr(&["images", "import", &archive.to_string_lossy()])?;
             node.tag_image(DKRON_HA, DKRON_HA_FIRST)?;
         }
@@ -136,7 +139,7 @@ impl Node {
     pub fn kill_pods(&self, namespace: &str) -> Result<()> {
         let filter = format!("labels.\"io.kubernetes.pod.namespace\"=={namespace}");
         for container in self.ctr(&["containers", "ls", "--quiet", &filter])?.split_whitespace() {
-            // The container may have exited already.
+            // Ignore errors, because the container may have exited already.
             let _ = self.ctr(&["tasks", "kill", "--all", "--signal=SIGKILL", container]);
         }
         Ok(())

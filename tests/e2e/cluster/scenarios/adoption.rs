@@ -1,4 +1,4 @@
-//! Opts a running plain cluster in to injection, and an injected cluster out again, with the commands from
+//! Opts a running plain (uninjected) cluster in to injection, and an injected cluster out again, with the commands from
 //! docs/operations.md. No job may be lost in either direction.
 
 use std::net::Ipv4Addr;
@@ -51,14 +51,15 @@ subjects:
 - {kind: ServiceAccount, name: default, namespace: billing}
 ";
 
-/// About as many jobs as a small company has.
+/// How many jobs are created only to check that none is lost. This is about as many as a small company has.
 pub const IDLE_JOB_COUNT: usize = 50;
 
-/// How often a plain cluster is started in the hope that its bootstrap stalls.
+/// The maximum number of times that an uninjected cluster is started in order to reproduce a stalled bootstrap.
 const MAX_STALL_ATTEMPTS: usize = 12;
 
-/// The time limit for replacing three servers when plain ones are involved. A plain server that stops without leaving
-/// blocks its name for up to a minute, and a plain leader adds servers to the Raft configuration only once a minute.
+/// The time limit for replacing three servers when some of them are uninjected. An uninjected server that stops without
+/// leaving blocks its node name for up to a minute, and an uninjected leader adds servers to the Raft configuration
+/// only once a minute.
 const ROLLOUT_LIMIT: Duration = seconds(300);
 
 pub fn opts_in_without_volumes(cluster: &Cluster) -> Result<()> {
@@ -86,8 +87,8 @@ pub fn with_parallel_policy(manifest: &str) -> String {
     manifest.replace("OrderedReady", "Parallel")
 }
 
-/// Starts a plain cluster, and opts it in under the job workload. It must keep all its jobs, duplicate no run, and
-/// never be without a leader for more than 5 s.
+/// Starts an uninjected cluster, and opts it in to injection while it is running jobs. It must keep all its jobs,
+/// duplicate no run, and never be without a leader for more than 5 s.
 fn test_opt_in(cluster: &Cluster, manifest: &str, variant: &str) -> Result<()> {
     let servers = start_uninjected(cluster, manifest)?;
     let leader = wait_for_leader(&servers, seconds(120))?;
@@ -106,7 +107,7 @@ fn test_opt_in(cluster: &Cluster, manifest: &str, variant: &str) -> Result<()> {
         .at_most(rollout_time, ROLLOUT_LIMIT, "the rollout")
         .at_most(stats.longest_gap, seconds(5), "the longest gap without a leader")
         .check(jobs_kept == IDLE_JOB_COUNT, "jobs were lost")
-        // The pods that stop are still plain, so they lose runs as plain dkron does.
+        // Only check for duplicated runs. The pods that stop have no wrapper yet, so they are expected to lose runs.
         .no_run_duplicated(&workload.report()?)
         .finish()
 }
@@ -132,8 +133,8 @@ fn opt_in(servers: &Servers<'_>) -> Result<Duration> {
     Ok(elapsed)
 }
 
-/// Starts three servers in a namespace that is not opted in. They are started one after another, because plain servers
-/// that start at the same moment may never elect a leader.
+/// Starts three servers in a namespace that is not opted in. They are started one after another, because uninjected
+/// servers that start at the same moment may never elect a leader.
 pub fn start_uninjected<'c>(cluster: &'c Cluster, manifest: &str) -> Result<Servers<'c>> {
     let servers = Servers::apply_uninjected(cluster, "running", &manifest.replace("replicas: 3", "replicas: 1"))?;
     for replicas in 1..=3 {
@@ -163,7 +164,7 @@ pub fn create_idle_jobs(leader: Ipv4Addr) -> Result<()> {
         .try_for_each(|number| jobs::create(leader, &format!("invoices-{number}"), IDLE_SCHEDULE, "true", &json!({})))
 }
 
-/// `dkron-ha uninject` turns an injected cluster into a plain one that has a leader and all jobs.
+/// `dkron-ha uninject` must turn an injected cluster into an uninjected one that has a leader and all jobs.
 pub fn opts_out(cluster: &Cluster) -> Result<()> {
     test_opt_out(cluster, RUNNING_MANIFEST, "without volumes")
 }
@@ -219,8 +220,8 @@ fn test_opt_out(cluster: &Cluster, manifest: &str, variant: &str) -> Result<()> 
         .finish()
 }
 
-/// Three plain servers that start at the same moment can stall, each waiting for another to bootstrap the cluster.
-/// Opting in must give them a leader within 120 s of the first injected pod.
+/// Three uninjected servers that start at the same moment can stall, each waiting for another to bootstrap the cluster.
+/// Opting in to injection must give them a leader within 120 s of the first injected pod.
 pub fn opts_in_a_stalled_cluster(cluster: &Cluster) -> Result<()> {
     let servers = Servers::apply_uninjected(cluster, "stalled", &simultaneous_start_manifest()?)?;
     let row = Row::new(
@@ -253,7 +254,7 @@ pub fn opts_in_a_stalled_cluster(cluster: &Cluster) -> Result<()> {
 }
 
 /// Returns a manifest whose servers wait until the Unix time is a multiple of four, and so start dkron within 10 ms of
-/// each other. With real dkron, seven in ten such starts stall.
+/// each other. With real dkron, the bootstrap stalls in seven of ten such starts.
 fn simultaneous_start_manifest() -> Result<String> {
     let (head, rest) = RUNNING_MANIFEST.split_once("        args:\n").context("the manifest has no args")?;
     let (arguments, tail) = rest.split_once("        ports:").context("the manifest has no ports")?;

@@ -29,7 +29,8 @@ const CA_NAME: &str = "dkron-ha-cert-manager-ca";
 /// The Secret with the webhook's serving certificate.
 const SERVING_SECRET: &str = "dkron-ha-tls";
 
-/// A kubelet updates a mounted Secret when it next syncs the pod, which it does every 60 to 90 seconds.
+/// How long to wait for the webhook to serve a new certificate. A kubelet only updates a mounted Secret when it next
+/// syncs the pod, which it does every 60 to 90 seconds.
 const SECRET_PROPAGATION_TIMEOUT: Duration = seconds(150);
 
 /// Switches to cert-manager, replaces its CA, and renews both certificates, while no admission request may fail. During
@@ -87,8 +88,8 @@ fn switch_and_rotate(cluster: &Cluster, cert_manager: &mut CertManager<'_>) -> R
     ensure!(read_ca()? != old_ca, "the CA was not replaced");
     ensure!(ca_bundles(cluster)? == BTreeSet::from([read_ca()?]), "a caBundle does not consist of only the new CA");
 
-    // This is the worst case of an automatic renewal: the CA and the serving certificate are due at the same time, and
-    // the injector drops the old CA certificate from `caBundle` at once.
+    // Simulate the worst case of an automatic renewal: the CA and the serving certificate are due at the same time, and
+    // cert-manager's CA injector drops the old CA certificate from `caBundle` at once.
     cert_manager.restart(InjectorMode::Replace)?;
     cert_manager.renew(CA_NAME, CA_NAME)?;
     let started_at = Instant::now();

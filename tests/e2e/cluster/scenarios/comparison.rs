@@ -15,7 +15,8 @@ use super::adoption::{self, DATA_VOLUME, RUNNING_MANIFEST};
 use super::job_runs::AGENTS_MANIFEST;
 use super::{STARTUP_TIMEOUT, seconds};
 
-/// With these probes, Kubernetes waits for each plain server to rejoin during a rollout, and restarts one that hangs.
+/// Probes for the dkron container. With them, Kubernetes waits for each uninjected server to rejoin during a rollout,
+/// and restarts one that hangs.
 const PROBES: &str = "        readinessProbe: {httpGet: {path: /v1/leader, port: http}}
         livenessProbe: {httpGet: {path: /health, port: http}}
 ";
@@ -23,7 +24,7 @@ const PROBES: &str = "        readinessProbe: {httpGet: {path: /v1/leader, port:
 /// Both clusters are observed for this long after a restart begins, so that the same number of runs is due in each.
 const OBSERVATION_PERIOD: Duration = seconds(180);
 
-/// One cell of the table. Lower is better.
+/// One cell of the table that compares uninjected and injected dkron. A lower value is better.
 struct Measurement {
     name: &'static str,
     value: u64,
@@ -46,7 +47,7 @@ pub fn plain_and_injected(cluster: &Cluster) -> Result<()> {
     let mut table = vec!["| disruption | measurement | plain dkron | dkron-ha |\n| --- | --- | --- | --- |".to_owned()];
     let mut row = Row::new(cluster, "plain and injected dkron side by side", "no row is worse with dkron-ha");
     for Disruption { name, measure } in DISRUPTIONS {
-        // Fresh clusters, because a job that one disruption has blocked stays blocked.
+        // Start new clusters for each disruption, because a job that one disruption has blocked stays blocked.
         cluster.delete_scenario_namespaces();
         let plain = adoption::start_uninjected(cluster, &manifest)?;
         let injected = Servers::apply(cluster, "injected", &manifest)?;
@@ -100,8 +101,8 @@ fn under_workload(servers: &Servers<'_>, disrupt: impl FnOnce() -> Result<()>) -
     ])
 }
 
-/// Measures the recovery only. A frozen leader loses the results of the runs that it dispatched, with or without
-/// injection.
+/// Freezes the leader with SIGSTOP, and measures how long it takes to be a voter again. Runs are not compared, because
+/// a frozen leader loses the results of the runs that it dispatched, with or without injection.
 fn leader_frozen(servers: &Servers<'_>) -> Result<Vec<Measurement>> {
     let pid = servers.find_dkron_process(&find_leader(servers)?)?;
     let frozen_at = Instant::now();
@@ -111,7 +112,7 @@ fn leader_frozen(servers: &Servers<'_>) -> Result<Vec<Measurement>> {
     Ok(vec![Measurement { name: "seconds until it is a voter again", value: frozen_at.elapsed().as_secs() }])
 }
 
-/// Asks dkron for the leader, because plain pods have no leader label.
+/// Asks dkron for the leader, because uninjected pods have no leader label.
 fn find_leader(servers: &Servers<'_>) -> Result<Server> {
     let address = adoption::wait_for_leader(servers, STARTUP_TIMEOUT)?;
     servers.list()?.into_iter().find(|server| server.address == Some(address)).context("the leader has no pod")

@@ -19,7 +19,7 @@ pub const AGENTS_MANIFEST: &str = include_str!("../manifests/agents.yaml");
 const LEADER_LAST_PATCH: &str =
     r#"{"spec":{"template":{"metadata":{"annotations":{"dkron-ha.io/rollout":"leader-last"}}}}}"#;
 
-/// Each of three servers may use its whole grace period.
+/// How long to wait for pods to be replaced. It allows each of three servers to use its whole grace period.
 const ROLLOUT_TIMEOUT: Duration = seconds(1000);
 
 /// Runs the README's quick start on three nodes, and then each routine operation in turn.
@@ -60,7 +60,8 @@ pub fn long_run_on_a_follower(cluster: &Cluster) -> Result<()> {
     })
 }
 
-/// Restarts all servers during a run on an agent that outlasts their grace period. The run must end and be recorded.
+/// Restarts all servers while an agent executes a run that is longer than the servers' grace period. The run must end
+/// and be recorded.
 pub fn run_longer_than_the_grace_period(cluster: &Cluster) -> Result<()> {
     let servers = start_tagged_servers(cluster)?;
     let mut loaded = LoadedCluster::start(&servers)?;
@@ -68,7 +69,8 @@ pub fn run_longer_than_the_grace_period(cluster: &Cluster) -> Result<()> {
     loaded.measure("a rolling restart of the servers during a 360 s run on an agent", [&servers], restart_servers)
 }
 
-/// A run on a terminating server cannot outlast the grace period. The operator must learn that it was killed.
+/// Deletes a server whose current run is longer than its grace period, so that dkron has to be killed. A `DkronKilled`
+/// Event must report this to the operator.
 pub fn kill_is_reported(cluster: &Cluster) -> Result<()> {
     let servers = start_tagged_servers(cluster)?;
     let follower = servers.follower()?;
@@ -113,7 +115,7 @@ fn restart_agents(servers: &Servers<'_>) -> Result<()> {
     servers.wait_for_members(5, STARTUP_TIMEOUT)
 }
 
-/// Three servers and two agents under the full workload.
+/// Three servers and two agents that run the full job workload, which includes jobs of up to 45 s.
 struct LoadedCluster<'c> {
     cluster: &'c Cluster,
     workload: Workload,
@@ -126,7 +128,8 @@ impl<'c> LoadedCluster<'c> {
         Ok(Self { cluster: servers.cluster, workload: servers.start_workload(jobs::full(&Tag::agent()))? })
     }
 
-    /// Runs `operation` for each input, and adds a row with what happened to the runs in the meantime.
+    /// Runs `operation` for each input, and adds a row to the results table with what happened to the job runs in the
+    /// meantime.
     fn measure<T>(
         &mut self,
         name: &str,

@@ -61,7 +61,8 @@ pub fn survives_losing_two_volumes(cluster: &Cluster) -> Result<()> {
 pub fn retries_a_failing_restore(cluster: &Cluster) -> Result<()> {
     let fixture = BackedUpCluster::start(cluster, &ledger::manifest_without_volumes()?, 200)?;
     let servers = &fixture.servers;
-    // Without its `managed-by` label the binding no longer belongs to the controller, which then does not repair it.
+    // Revoke the sidecar's access by removing the RoleBinding's subjects. Also remove its `managed-by` label, so that
+    // the controller no longer treats the binding as its own and does not repair it.
     let revoke_access = "---\n{metadata: {labels: {app.kubernetes.io/managed-by: null}}, subjects: null}";
     servers.run_kubectl(&["patch", "rolebinding", "dkron-ha-jobs", "-p", revoke_access])?;
     fixture.delete_all_pods()?;
@@ -70,7 +71,8 @@ pub fn retries_a_failing_restore(cluster: &Cluster) -> Result<()> {
     wait_until("five minutes to pass", seconds(310), || Ok((elected_at.elapsed() > seconds(300)).then_some(())))?;
     ensure!(job_definitions(servers)?.is_empty(), "jobs were restored although access to the backup was revoked");
     servers.run_kubectl(&["delete", "rolebinding", "dkron-ha-jobs"])?;
-    // The controller only watches its own bindings, so it misses that deletion. Trigger a reconcile.
+    // The controller only watches RoleBindings with its `managed-by` label, so it misses the deletion of this one.
+    // Annotate the StatefulSet to trigger a reconcile, which recreates the binding.
     servers.run_kubectl(&["annotate", "statefulset", "dkron", "example.com/reconcile=again"])?;
     fixture.check_jobs_return(Row::new(cluster, "200 jobs, and the restore fails for five minutes", EXPECTED))?.finish()
 }
@@ -120,7 +122,7 @@ pub fn resumes_a_large_restore(cluster: &Cluster) -> Result<()> {
 /// Moves jobs to another namespace with `dkron-ha jobs export` and `restore`. Restoring into a cluster that has jobs
 /// must require `--missing`. Real dkron's `/v1/restore` must also accept the exported file.
 pub fn exports_and_restores_manually(cluster: &Cluster) -> Result<()> {
-    // This changes both `replicas` and `--bootstrap-expect`.
+    // Replacing every 3 with 1 changes both `replicas` and `--bootstrap-expect`.
     let single_server = ledger::manifest_without_volumes()?.replace('3', "1");
     let source = BackedUpCluster::start(cluster, &single_server, 20)?;
     let target = start_servers(cluster, &single_server)?;
@@ -196,7 +198,8 @@ impl<'c> BackedUpCluster<'c> {
         wait_until("two more runs of the child job", seconds(90), || {
             Ok(self.run_times(CHILD_JOB).get(earlier_child_runs + 1).copied())
         })?;
-        // Read the child's runs first, so that each of them has its parent's run in the second read.
+        // Read the child job's runs before those of its parent, the cron job. Otherwise a child run that happens
+        // between the two reads would have no parent run, and would count as a duplicate.
         let child_runs = self.run_times(CHILD_JOB);
         let cron_runs = self.run_times(CRON_JOB);
         let extra_cron_runs = cron_runs.len() - cron_runs.iter().collect::<BTreeSet<_>>().len();
@@ -237,7 +240,8 @@ const CHILD_JOB: usize = 1;
 const ONE_OFF_JOB: usize = 2;
 const DISABLED_JOB: usize = 3;
 
-/// The names descend, so that dkron lists a child job before its parent and a restore has to reorder them.
+/// Returns a name that sorts earlier for a higher `number`. dkron therefore lists a child job before its parent, and a
+/// restore has to reorder them.
 fn job_name(number: usize) -> String {
     format!("invoice-{}", 99_999 - number)
 }

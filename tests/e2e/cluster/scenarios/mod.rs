@@ -105,7 +105,7 @@ pub const EXCLUSIVE: [(&str, Scenario); 19] = [
     ("upgrade::uninstall_leaves_nothing", upgrade::uninstall_leaves_nothing),
 ];
 
-/// A typical plain dkron cluster of three servers and two agents.
+/// A typical dkron cluster of three servers and two agents, with nothing specific to dkron-ha.
 const PLAIN_MANIFEST: &str = include_str!("../manifests/plain.yaml");
 
 /// How long scenarios wait for a cluster to form. A scenario that measures this time checks a tighter limit itself.
@@ -123,7 +123,7 @@ fn is_full_run() -> bool {
     std::env::var_os("DKRON_HA_REPEAT").is_some_and(|value| value == "full")
 }
 
-/// Returns how often to repeat an operation, depending on [`is_full_run`].
+/// Returns how often to repeat an operation: `full` times if [`is_full_run`] is true, and otherwise `default` times.
 fn repetitions(default: usize, full: usize) -> usize {
     if is_full_run() { full } else { default }
 }

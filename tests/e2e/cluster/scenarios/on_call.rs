@@ -31,7 +31,7 @@ pub fn status_shows_each_state(cluster: &Cluster) -> Result<()> {
     let waiting_reason = "for all servers to be up with empty disks";
     wait_for_status(&servers, &["NO LEADER", "  waiting  ", "  missing  ", waiting_reason, "exit 1"])?;
 
-    // The annotation makes the StatefulSet controller retry at once.
+    // Annotating the StatefulSet makes its controller retry creating the third server at once.
     servers.run_shell("kubectl delete quota few; kubectl annotate statefulset dkron example.com/try=again")?;
     let headline = "is the leader; 3 of 3 voters are up";
     let agents = if cluster.assets.is_real_dkron { "Agents: 2 joined" } else { "Agents: 0 joined" };
@@ -49,8 +49,8 @@ pub fn status_shows_each_state(cluster: &Cluster) -> Result<()> {
 
 /// Waits until the output of `dkron-ha status` contains all `expected` strings. No line may exceed 80 columns.
 ///
-/// A sentence also matches if it is wrapped over several lines. A string with two consecutive spaces only matches the
-/// columns of the table.
+/// An expected string also matches if the output wraps it over several lines. To match a cell of the status table and
+/// not the same word in a sentence, include two consecutive spaces in the string.
 fn wait_for_status(servers: &Servers<'_>, expected: &[&str]) -> Result<()> {
     let mut status = String::new();
     wait_until(&format!("a status that contains {expected:?}"), STARTUP_TIMEOUT, || {
@@ -80,7 +80,7 @@ pub fn alerts_fire(cluster: &Cluster) -> Result<()> {
     let targets = array_items(&dashboard["panels"]).flat_map(|panel| array_items(&panel["targets"]));
     for query in targets.map(|target| str_or_empty(&target["expr"])) {
         wait_until(&format!("data for the query {query}"), STARTUP_TIMEOUT, || {
-            // The webhook's panels only have data while it receives admission requests.
+            // The dashboard's webhook panels only have data while the webhook receives admission requests.
             servers.kubectl.run(&["run", "review", "--image", DKRON, "--dry-run=server", "--", "agent"], None)?;
             Ok(prometheus.query(query).unwrap_or_default().pop())
         })?;
@@ -114,7 +114,8 @@ fn trigger_each_alert(servers: &Servers<'_>, prometheus: &Prometheus) -> Result<
     servers.create_tick_job("news")?;
     wait_for_alert("DkronJobsNotCopied")?;
 
-    // The pod `other` has bootstrapped its own cluster. With this label it counts as a second leader of `dkron`.
+    // The pod `other` has bootstrapped its own cluster. With the `server-of` label, it counts as a second leader of the
+    // cluster `dkron`.
     servers.run_kubectl(&["label", "--overwrite", "pod", "other", "dkron-ha.io/server-of=dkron"])?;
     wait_for_alert("DkronTwoLeaders")?;
     servers.kill(&["other"])?;

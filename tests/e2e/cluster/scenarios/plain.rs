@@ -20,7 +20,7 @@ pub fn forms_a_cluster(cluster: &Cluster) -> Result<()> {
     let servers = Servers::apply(cluster, "plain", PLAIN_MANIFEST)?;
     servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
     let startup_time = servers.applied_at.elapsed();
-    // This Event shows that the sidecar publishes the notices that the wrapper queues.
+    // The wrapper queues the Event `FoundingCluster` for the sidecar to publish, so seeing it proves that this works.
     wait_until("the Event FoundingCluster", seconds(30), || {
         let events = servers.kubectl.list_json("events", &servers.namespace)?;
         Ok(events.iter().any(|event| event["reason"] == "FoundingCluster").then_some(()))
@@ -62,7 +62,8 @@ pub fn limits_service_account_tokens(cluster: &Cluster) -> Result<()> {
     let agent_kubectl = servers.kubectl.with_token(&agent_token)?;
     let pods = agent_kubectl.run(&["get", "pods", "-o=name"], None)?;
     let can_i = agent_kubectl.run(&["auth", "can-i", "--list", "--no-headers"], None)?.ok()?.stdout;
-    // Every user may create self-subject reviews, and read non-resource URLs such as `/version`.
+    // Ignore the permissions that every user has: creating self-subject reviews, and reading non-resource URLs such as
+    // `/version`.
     let is_granted_to_all = |line: &str| line.starts_with("self") || line.trim_start().starts_with('[');
     let permissions: Vec<&str> = can_i.lines().filter(|line| !is_granted_to_all(line)).collect();
     let may_only_list_pods = matches!(permissions[..], [only] if only.starts_with("pods ") && only.contains("[list]"));

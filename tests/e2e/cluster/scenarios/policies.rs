@@ -33,14 +33,15 @@ const UNRELATED_POD: &str = "stranger";
 /// unrelated pods cannot reach the servers and jobs cannot reach arbitrary addresses.
 pub fn default_deny(cluster: &Cluster) -> Result<()> {
     let _enforcer = PolicyEnforcer::start(cluster)?;
-    // New webhook replicas must be able to become ready under the installation's own policy.
+    // Restart the webhook, to check that new replicas become ready under the network policy that is installed with
+    // dkron-ha.
     cluster.kubectl().run(&["rollout", "restart", "deployment", INSTALLATION, "-n", INSTALLATION], None)?.ok()?;
     cluster.wait_for_webhook()?;
 
     let servers = apply_with_default_deny(cluster)?;
     let server = wait_for_wrappers(&servers)?;
     let agent = servers.find_agent()?;
-    // This is twice the time in which a cluster forms when nothing is denied.
+    // Give the cluster a chance to form: 15 s is twice as long as it needs when no traffic is denied.
     thread::sleep(seconds(15));
     let ready_while_denied = servers.list()?.iter().filter(|server| server.is_ready || server.has_leader_label).count();
     let open_while_denied = reachable_ports(&servers, &agent, server)?;
@@ -57,8 +58,8 @@ pub fn default_deny(cluster: &Cluster) -> Result<()> {
     start_unrelated_pod(&servers, webhook)?;
     let open_to_agent = reachable_ports(&servers, &agent, leader)?;
     let open_to_unrelated_pod = reachable_ports(&servers, UNRELATED_POD, leader)?;
-    // A healthy cluster does not prove that DNS and the Kubernetes API are reachable, so test both directly. Wrappers
-    // only need DNS when the Kubernetes API is unavailable, and the fake dkron has no Kubernetes discovery.
+    // Test DNS and the Kubernetes API directly, because the cluster can be healthy without reaching them. Wrappers only
+    // need DNS when the Kubernetes API is unavailable, and the fake dkron has no Kubernetes discovery.
     let peer_service = format!("dkron.{}.svc.cluster.local", servers.namespace);
     let dns_lookup = servers.kubectl.run(&["exec", &agent, "-c=dkron", "--", "nslookup", &peer_service], None)?;
     let reaches_api_server = can_connect(&servers, &agent, API_SERVICE_IP.parse()?, 443)?;
@@ -126,8 +127,8 @@ fn wait_for_wrappers(servers: &Servers<'_>) -> Result<Ipv4Addr> {
     })
 }
 
-/// Starts the unrelated pod, and waits until it can reach the webhook. A pod's rules take effect a moment after it
-/// starts.
+/// Starts a pod that is not part of the dkron cluster, and waits until it can reach the webhook. The wait is needed
+/// because network policies only take effect for a pod a moment after it starts.
 fn start_unrelated_pod(servers: &Servers<'_>, webhook: Ipv4Addr) -> Result<()> {
     let pod = json!({
         "apiVersion": "v1",

@@ -22,7 +22,8 @@ pub fn starts_and_restarts(cluster: &Cluster) -> Result<()> {
     servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
     let startup_time = servers.applied_at.elapsed();
     let logs = |selector: &str| servers.run_kubectl(&["logs", "--selector", selector, "--all-containers", "--tail=-1"]);
-    // The agents find their servers through Kubernetes discovery, which the fake dkron does not have.
+    // Only check the agents with real dkron. They find their servers through Kubernetes discovery, which the fake dkron
+    // does not have.
     if cluster.assets.is_real_dkron {
         wait_until("both agents to join the servers", seconds(60), || {
             let joined = logs("role=agent")?.stdout.lines().filter(|line| reports_agent_joined(line)).count();
@@ -49,8 +50,8 @@ pub fn starts_and_restarts(cluster: &Cluster) -> Result<()> {
         .finish()
 }
 
-/// Whether a line of a wrapper's log says that the servers list its agent as a live member. The wrapper uses the same
-/// words when it reports that it cannot check this.
+/// Whether a line of a wrapper's log says that the servers list its agent as a live member. The wrapper's "cannot check
+/// whether" message contains the same words, and does not count.
 fn reports_agent_joined(line: &str) -> bool {
     line.contains("the servers see this agent") && !line.contains("cannot check whether")
 }

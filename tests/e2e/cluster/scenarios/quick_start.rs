@@ -24,7 +24,8 @@ pub fn with_servers<T>(cluster: &Cluster, body: impl FnOnce(&Servers<'_>, String
         servers.wait_until_healthy(3, seconds(5))?;
         body(&servers, status)
     });
-    // Later scenarios expect the usual image.
+    // The quick start installed dkron-ha under the README's image name. Switch back to the suite's image name, which
+    // later scenarios expect.
     cluster.switch_image(images::DKRON_HA)?;
     result
 }

@@ -9,11 +9,12 @@ use crate::servers::Servers;
 
 use super::{PLAIN_MANIFEST, STARTUP_TIMEOUT, repetitions, seconds};
 
-/// After a graceful deletion, the server must be back within 15 s, the leader Service must be unavailable for at most
-/// 3 s, and the job workload must be undisturbed.
+/// After a graceful deletion, the server must be back within 15 s, and the leader Service must be unavailable for at
+/// most 3 s. Jobs must keep being scheduled, and every run that starts must end and be recorded.
 pub fn recovers_from_pod_deletion(cluster: &Cluster) -> Result<()> {
     let servers = start_servers(cluster)?;
-    // The time limits are for idle servers. Under the workload, a stop also waits for runs.
+    // Measure the times before starting any jobs. The limits are for idle servers, because a busy server also waits for
+    // its runs before it stops.
     let stats = replace_follower_and_leader(&servers, &[], repetitions(1, 10))?;
     let mut workload = servers.start_short_workload()?;
     replace_follower_and_leader(&servers, &[], repetitions(1, 10))?;

@@ -1,7 +1,8 @@
-//! Replaces all servers with `kubectl rollout restart`, under the short workload and a job that runs every second.
+//! Replaces all servers with `kubectl rollout restart`, while they run a workload of short jobs and a job that is due
+//! every second.
 //!
-//! The leader Service may be unavailable for at most 3 s. At most 3% of that job's runs, called ticks, may be missed,
-//! and none may be duplicated.
+//! The leader Service may be unavailable for at most 3 s. The runs of the job that is due every second are called
+//! ticks. At most 3% of them may be missed, and none may be duplicated.
 
 use std::thread;
 use std::time::{Duration, Instant};

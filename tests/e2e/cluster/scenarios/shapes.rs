@@ -22,7 +22,7 @@ const RESOURCE_QUOTA: &str = include_str!("../manifests/quota.yaml");
 const BARE_POD_CLAIMS: &str = include_str!("../manifests/claims.yaml");
 
 pub fn official_chart(cluster: &Cluster) -> Result<()> {
-    // The image does not contain this file, and dkron requires a file that `--config` names to exist.
+    // Remove `--config`, because the suite's image does not contain the file, and dkron fails if it is missing.
     let manifest = OFFICIAL_CHART.replace("            - --config=/etc/dkron/dkron.yaml\n", "");
     let servers = Servers::apply(cluster, "chart", &manifest)?.with_set_name("scheduler-dkron-server");
     check_startup(&servers, "a manifest like that of the official chart")
@@ -56,7 +56,7 @@ pub fn ordered_ready(cluster: &Cluster) -> Result<()> {
 }
 
 pub fn restricted_pod_security(cluster: &Cluster) -> Result<()> {
-    // Not every kernel has AppArmor.
+    // Remove the AppArmor profile, because not every kernel has AppArmor.
     let manifest = RESTRICTED.replace("            appArmorProfile: {type: RuntimeDefault}\n", "");
     let labels = [("pod-security.kubernetes.io/enforce", "restricted")];
     let servers = Servers::apply_with_labels(cluster, "restricted", &manifest, &labels)?;

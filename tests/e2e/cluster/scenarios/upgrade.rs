@@ -108,7 +108,8 @@ pub fn mixed_wrappers_and_sidecars(cluster: &Cluster) -> Result<()> {
         let before = servers.get(name)?;
         let node = cluster.nodes().values().find(|node| before.pod["spec"]["nodeName"] == *node.name).cloned();
         let node = node.context("the pod is not on any node")?;
-        // A terminating sidecar waits for its wrapper, so its new image only starts after the wrapper has stopped.
+        // Restart the dkron container. After its image is changed, the old sidecar waits for the wrapper to stop, and
+        // only then can the new sidecar start.
         node.terminate_container(&before.uid, "dkron")?;
         wait_until("the wrapper to restart next to the desired sidecar", seconds(360), || {
             let current = servers.get(name)?;

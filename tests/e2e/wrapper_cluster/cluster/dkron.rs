@@ -8,7 +8,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
 
-/// Timings are only meaningful if they were measured with real dkron.
+/// Whether a dkron executable is real or the fake. Timings are only meaningful if they were measured with real dkron.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DkronKind {
     Real,
@@ -79,7 +79,8 @@ impl Dkron {
         !self.version.starts_with('3')
     }
 
-    /// Creates a directory for `PATH` that contains this program as `dkron`. Returns the path of that file.
+    /// Creates the directory `dir` for use in `PATH`, and puts this dkron in it under the name `dkron`. Returns the
+    /// path of that file.
     pub fn install(&self, dir: &Path) -> Result<PathBuf> {
         std::fs::create_dir_all(dir).with_context(|| format!("creating {}", dir.display()))?;
         let program = dir.join("dkron");
@@ -87,7 +88,8 @@ impl Dkron {
             symlink(&self.program, &program).with_context(|| format!("linking {}", program.display()))?;
             return Ok(program);
         }
-        // A script sets the fake dkron's variables, because the wrapper may change the environment that it passes on.
+        // Start the fake dkron through a script that sets its `DKRON_STANDIN_*` variables, because the wrapper may
+        // change the environment that it passes on.
         let link_dir = dir.join("fake");
         std::fs::create_dir_all(&link_dir).with_context(|| format!("creating {}", link_dir.display()))?;
         let link = link_dir.join("dkron");

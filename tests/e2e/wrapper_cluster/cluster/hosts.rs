@@ -30,7 +30,7 @@ impl Hosts {
         &self.path
     }
 
-    /// Returns a function that lists the current addresses.
+    /// Returns a function that lists the pod addresses that are in the hosts file at the time of the call.
     pub fn addresses(&self) -> impl Fn() -> Vec<Ipv4Addr> + use<> {
         let names = Arc::clone(&self.names);
         move || names.lock().unwrap_or_else(PoisonError::into_inner).values().copied().collect()

@@ -13,7 +13,7 @@ use super::spec::NAME;
 use super::{Cluster, Ordinal, pod_name};
 
 impl Cluster {
-    /// Starts the job workload with these jobs.
+    /// Creates these jobs in dkron, and returns the `Workload` that tracks what happens to their runs.
     pub fn workload(&self, jobs: Vec<Job>) -> Result<Workload> {
         Workload::start(super::HOST_ADDRESS, jobs, self.hosts.addresses())
     }

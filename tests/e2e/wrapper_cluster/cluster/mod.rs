@@ -145,8 +145,8 @@ impl Cluster {
         self.pods.get(ordinal as usize).with_context(|| format!("there is no pod {ordinal}"))
     }
 
-    /// Restarts exited containers as the kubelet does, and marks pods as formed as the sidecar does, until the cluster
-    /// is finished.
+    /// Until the cluster is finished, restarts exited containers as the kubelet does. Also does the sidecar's task of
+    /// setting `formed` in `desired.json` for each pod whose dkron has reported a leader.
     fn run_kubelet(&self) {
         let mut formed_instances = Vec::new();
         for round in 0_u32.. {
@@ -167,7 +167,8 @@ impl Cluster {
         }
     }
 
-    /// Marks each pod instance as formed in `desired.json` the first time that its dkron reports a leader.
+    /// Sets a pod's `formed` field in `desired.json` the first time that its dkron reports a leader. This happens once
+    /// per instance, so again after the pod is recreated.
     fn mark_formed_pods(&self, formed_instances: &mut Vec<String>) {
         for (pod, (instance, address)) in self.pods.iter().filter_map(|pod| Some((pod, pod.instance()?))) {
             if !formed_instances.contains(&instance)

@@ -64,7 +64,7 @@ pub struct Network {
 
 impl Drop for Network {
     fn drop(&mut self) {
-        // A failure is harmless, because the route disappears with the suite's namespace.
+        // Failing to delete the route is harmless, because it disappears with the suite's network namespace.
         let _ = ip(&[], &format!("route del {}\n", self.route));
     }
 }
@@ -109,7 +109,7 @@ pub struct Link {
 
 impl Drop for Link {
     fn drop(&mut self) {
-        // This fails if the link was already removed together with the pod's namespace.
+        // Ignore errors, because the link may already have been removed together with the pod's network namespace.
         let _ = ip(&[], &format!("link del {}\n", self.name));
     }
 }

@@ -13,7 +13,8 @@ use crate::pod_client;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(30);
 
-/// dkron responds in less than a millisecond on an idle machine.
+/// The timeout for asking a server whether it is the leader. On an idle machine, dkron responds in less than a
+/// millisecond.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 
 #[derive(Default)]
@@ -99,7 +100,7 @@ impl Observer {
         lock(&self.observations).timeline.first_leader_after(from)
     }
 
-    /// Formats all tenures for debugging, one per line.
+    /// Formats the leadership history for debugging, with one line for each period in which a server was the leader.
     pub fn format_tenures(&self) -> String {
         let observations = lock(&self.observations);
         let lines = observations.timeline.tenures().iter().map(|tenure| {

@@ -13,7 +13,7 @@ use dkron_ha::common::protocol::desired::{DesiredPod, DesiredState};
 use rustix::time::{ClockId, clock_gettime};
 use serde::Serialize;
 
-/// How often the files are rewritten while nothing changes.
+/// How often each pod's `desired.json` is rewritten while nothing changes.
 const WRITE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The contents of `desired.json`.
@@ -41,7 +41,7 @@ struct State {
 struct Reader {
     pod: String,
     path: PathBuf,
-    /// Set once the pod is being deleted.
+    /// The pod's termination grace period. It is `None` until the pod is being deleted.
     grace_seconds: Option<u64>,
 }
 
@@ -148,7 +148,7 @@ fn write_loop(state: &Mutex<State>, stopped: &AtomicBool, boot: &str, wakeups: &
             let state = lock(state);
             for reader in &state.readers {
                 let desired = DesiredState { grace_seconds: reader.grace_seconds, ..state.desired.clone() };
-                // The directory may have been removed together with its pod.
+                // Ignore errors, because the pod's shared directory may have been removed together with the pod.
                 let _ = write_file(&desired, &reader.path, boot);
             }
         }

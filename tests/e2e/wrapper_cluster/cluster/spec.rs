@@ -18,10 +18,10 @@ pub const NAMESPACE: &str = "test";
 
 const DOMAIN: &str = "cluster.local";
 
-/// Overrides the path of `desired.json`.
+/// The environment variable that tells the wrapper where to find `desired.json`.
 const DESIRED_FILE_VARIABLE: &str = "DKRON_HA_DESIRED";
 
-/// Overrides the directory that only the dkron container writes to.
+/// The environment variable that overrides the wrapper's run directory, which only the dkron container writes to.
 const RUN_DIR_VARIABLE: &str = "DKRON_HA_RUN";
 
 /// How dkron is started in a pod.

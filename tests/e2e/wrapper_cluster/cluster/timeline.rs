@@ -12,7 +12,7 @@ pub struct Tenure {
     pub last: Duration,
 }
 
-/// All tenures, in the order in which they began.
+/// All periods in which a server claimed leadership, in the order in which they began.
 #[derive(Clone, Debug, Default)]
 pub struct Timeline {
     tenures: Vec<Tenure>,
@@ -60,8 +60,8 @@ impl Timeline {
         self.tenures.iter().filter(|tenure| tenure.last >= from).map(|tenure| tenure.first.max(from)).min()
     }
 
-    /// Summarizes the window from `from` to `to`. The time before the very first leader is not a gap, because the
-    /// cluster did not exist yet.
+    /// Summarizes leadership between `from` and `to`. The time before the very first leader does not count as a
+    /// leaderless period, because the cluster did not exist yet.
     pub fn summarize(&self, from: Duration, to: Duration) -> LeadershipSummary {
         let in_window = self.tenures.iter().filter(|tenure| tenure.last >= from && tenure.first <= to);
         let mut tenures: Vec<&Tenure> = in_window.collect();
@@ -88,6 +88,7 @@ impl Timeline {
         leadership
     }
 
-    /// The latest poll may be this much older than the end of the window without counting as a gap.
+    /// The last poll that found a leader may be this much older than the end of the summarized time window, without the
+    /// remainder counting as a leaderless period.
     const POLL_TOLERANCE: Duration = Duration::from_millis(100);
 }

@@ -14,7 +14,8 @@ use super::{Cluster, HTTP_PORT, Ordinal, RPC_PORT, WRAPPER_PORT, pod_name};
 use crate::pod_client;
 use crate::pod_client::raft::{self, Server};
 
-/// Most polls run dkron's CLI, which costs 20 to 30 ms of CPU time.
+/// The pause between polls while waiting for a cluster state. It is this long because most polls run dkron's CLI, which
+/// costs 20 to 30 ms of CPU time.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);

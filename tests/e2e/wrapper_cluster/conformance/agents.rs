@@ -31,7 +31,7 @@ fn start_agent(env: &TestEnv, server: &Node, args: &[&str]) -> Result<Node, Fail
     let join = format!("--retry-join={}", server.address);
     let agent = env.start(9, 9, &[&[join.as_str(), "--tag=here=yes"], args].concat());
     wait_until_alive(server, &agent).ok_or_else(|| format!("the agent did not join:\n{}", agent.log()))?;
-    // dkron handles signals only after its startup has finished.
+    // Wait for the agent to finish starting, because dkron only handles signals after that.
     poll(seconds(10), || agent.is_listening(6868).then_some(())).ok_or("the agent's gRPC port is not open")?;
     thread::sleep(seconds(1));
     Ok(agent)
@@ -60,7 +60,7 @@ fn does_not_find_moved_servers(subject: &Subject) -> Result<(), Failed> {
     let mut old_server = start_leader(&env, 1, &[])?;
     let agent = start_agent(&env, &old_server, &[])?;
     old_server.kill();
-    // Use another node name, to avoid waiting until Serf releases the old one.
+    // Give the new server another node name, to avoid waiting until Serf releases the killed server's name.
     let join = env.address(2);
     let new_server = env.start(2, 2, &["--server", "--bootstrap-expect=1", &format!("--retry-join={join}")]);
     poll(seconds(15), || new_server.is_leader().then_some(())).ok_or("the server did not become the leader")?;
@@ -76,7 +76,7 @@ fn waits_for_its_job_on_sigterm(subject: &Subject) -> Result<(), Failed> {
     let job = r#"{"name":"long","schedule":"@every 1h","tags":{"here":"yes:1"},"executor":"shell",
         "executor_config":{"shell":"true","command":"sleep 8"}}"#;
     assert_eq!(server.post("/v1/jobs", job).map(|response| response.status), Some(201));
-    // This request blocks until the job has ended, so it needs its own thread.
+    // The request that runs the job blocks until the job has ended, so it needs its own thread.
     thread::scope(|scope| {
         scope.spawn(|| server.post("/v1/jobs/long/run", ""));
         let running_job =

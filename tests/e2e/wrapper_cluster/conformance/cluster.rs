@@ -124,7 +124,7 @@ fn removes_peers_on_the_leader_only(subject: &Subject) -> Result<(), Failed> {
 fn transfers_leadership(subject: &Subject) -> Result<(), Failed> {
     let env = TestEnv::new(subject);
     let nodes = form_cluster(&env, 3, &[])?;
-    // Retry, because a follower whose log lags behind loses its election.
+    // Retry the leadership transfer, because a follower whose log lags behind loses the election that it starts.
     for _ in 0..4 {
         let (_, follower) = leader_and_follower(&nodes)?;
         let response = rpc::timeout_now(follower)?;
@@ -143,7 +143,7 @@ fn reports_its_log_position(subject: &Subject) -> Result<(), Failed> {
     let env = TestEnv::new(subject);
     let nodes = form_cluster(&env, 3, &[])?;
     let read = |node: &Node| log_position::read(node.rpc_address().parse().ok()?, seconds(5)).ok();
-    // Retry, because a busy machine can cause an unrelated election.
+    // Retry the check, because a busy machine can cause an unrelated election in the middle of it.
     for attempt in 0..4 {
         let (leader, follower) = leader_and_follower(&nodes)?;
         let before = read(leader).ok_or("the leader did not respond")?;
@@ -162,7 +162,7 @@ fn reports_its_log_position(subject: &Subject) -> Result<(), Failed> {
 fn does_not_elect_a_lagging_server(subject: &Subject) -> Result<(), Failed> {
     let env = TestEnv::new(subject);
     let mut nodes = form_cluster(&env, 3, &[])?;
-    // Retry, because the up-to-date server may win an election of its own before the other server receives
+    // Retry the check, because the up-to-date server may win an election of its own before the lagging server receives
     // `TimeoutNow`.
     for _ in 0..4 {
         let leader_index = poll(seconds(10), || nodes.iter().position(Node::is_leader)).ok_or("no leader")?;

@@ -59,7 +59,8 @@ fn rejects_invalid_values(subject: &Subject) -> Result<(), Failed> {
     let bare_quote = run_cli(subject, &["agent", "--retry-join", "provider=k8s label_selector=\"app=dkron\""], &[]);
     assert_eq!(bare_quote.code, Some(1));
     assert!(bare_quote.stdout.contains("bare \" in non-quoted"), "{}", bare_quote.stdout);
-    // Kubernetes sets this variable if the namespace has a Service named `dkron-rpc`.
+    // Kubernetes sets `DKRON_RPC_PORT` to a URL if the namespace has a Service named `dkron-rpc`. dkron reads the
+    // variable as its `rpc-port` setting, and fails to start.
     let service_link =
         run_cli(subject, &["agent", "--bind-addr=127.0.0.1:1"], &[("DKRON_RPC_PORT", "tcp://10.0.0.1:80")]);
     assert_eq!(service_link.code, Some(1));

@@ -24,8 +24,8 @@ fn tags(node: &Node) -> Result<serde_json::Value, Failed> {
     Ok(poll(seconds(3), tags).ok_or("no tags")?)
 }
 
-/// Each form of the list includes the node's own address. The node only serves HTTP if it parses the list and joins
-/// itself.
+/// Passes the `retry-join` list in each syntax that dkron accepts. Every list includes the node's own address, so the
+/// node only serves HTTP if it parses the list and joins itself.
 fn accepts_every_list_syntax(subject: &Subject) -> Result<(), Failed> {
     let env = TestEnv::new(subject);
     let unused = env.address(99);
@@ -57,7 +57,7 @@ fn accepts_every_list_syntax(subject: &Subject) -> Result<(), Failed> {
         assert!(node.wait_for_http(seconds(8)), "{args:?} {variables:?}:\n{}", node.log());
         assert_eq!(node.member(&node.name)["Status"], 1);
     }
-    // An environment variable is split at commas only, not at spaces.
+    // dkron splits a list in an environment variable at commas only, not at spaces.
     let args = [format!("{unused} {}", own_address(7))];
     let node = env.start_with(7, 7, &base_args, &[("DKRON_RETRY_JOIN", &args[0])]);
     assert!(!node.wait_for_http(seconds(3)));

@@ -63,7 +63,7 @@ fn runs_jobs_on_schedule(subject: &Subject) -> Result<(), Failed> {
     assert!((4..=7).contains(&tick_executions.len()), "{}", tick_executions.len());
     for execution in &tick_executions[1..] {
         let started = execution["started_at"].as_str().unwrap_or_default();
-        // The run starts within the first half of its second.
+        // Each run must start within the first half of the second in which it is due.
         assert!(started.split('.').nth(1).is_none_or(|part| part < "5"), "{started}");
         assert_eq!((&execution["success"], &execution["node_name"]), (&true.into(), &"dkron-1".into()));
         assert_ne!(execution["finished_at"], "0001-01-01T00:00:00Z");

@@ -70,7 +70,7 @@ fn reserves_the_name_after_a_kill(subject: &Subject) -> Result<(), Failed> {
     Ok(())
 }
 
-/// A zombie is a dkron that keeps running and looks healthy, although its Serf has shut down.
+/// A server that joins under the name of a live member keeps running and looks healthy, although its Serf shuts down.
 fn becomes_a_zombie_on_a_name_conflict(subject: &Subject) -> Result<(), Failed> {
     let env = TestEnv::new(subject);
     let mut nodes = form_cluster(&env, 3, &[])?;

@@ -15,7 +15,7 @@ use super::subject::Subject;
 #[derive(Debug)]
 pub struct CliOutput {
     pub code: Option<i32>,
-    /// Excludes the line that dkron 3 prints when it has no configuration file.
+    /// The command's standard output, without the line that dkron 3 prints when it has no configuration file.
     pub stdout: String,
     pub stderr: String,
 }
@@ -27,7 +27,7 @@ pub fn run_cli(subject: &Subject, args: &[&str], variables: &[(&str, &str)]) -> 
     let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the program starts");
     let group = Pid::from_raw(i32::try_from(child.id()).expect("a process id"));
     let output = child.wait_with_output().expect("the program ends");
-    // A `dkron agent` that fails to start leaves its plugin processes running.
+    // Kill the whole process group, because a `dkron agent` that fails to start leaves its plugin processes running.
     let _ = killpg(group, Signal::SIGKILL);
     let text = |bytes: &[u8]| {
         let text = String::from_utf8_lossy(bytes);

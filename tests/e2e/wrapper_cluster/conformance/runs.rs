@@ -32,7 +32,8 @@ pub const CHECKS: &[Check] = &[
 
 const JOB: &str = "slow";
 
-/// Three servers. `dispatcher` is the leader, and has just started a `forbid` HTTP job of 12 s on `runner`.
+/// Three servers. `dispatcher` is the leader, and has just started a 12 s HTTP job with `concurrency: forbid` on
+/// `runner`.
 struct Fixture {
     dispatcher: Node,
     runner: Node,

@@ -34,7 +34,7 @@ fn keeps_running_after_it_leaves(subject: &Subject) -> Result<(), Failed> {
     let elapsed = started.elapsed().as_secs_f64();
     assert_eq!(response.status, 200);
     assert!((1.0..4.0).contains(&elapsed), "{elapsed} s");
-    // The response lists the servers that this node saw joining, which may not be all of them.
+    // The response to `/v1/leave` lists the servers that the leaving node saw joining, which may not be all of them.
     let remaining = response.json();
     for server in remaining["global"].as_array().into_iter().flatten() {
         assert_ne!(server["Name"], leaving.name.as_str(), "{remaining}");
@@ -82,7 +82,7 @@ fn leaves_through_the_cli(subject: &Subject) -> Result<(), Failed> {
     }
     assert_eq!(node.member("dkron-1")["statusText"], "left");
     assert_eq!(node.wait_for_exit(seconds(1)), None, "dkron exited after leaving");
-    // The response lists no servers, because none remain.
+    // The response to a second `/v1/leave` lists no servers, because none remain.
     let second_leave = node.post("/v1/leave", "").ok_or("no response")?;
     assert_eq!((second_leave.status, second_leave.body.as_str()), (500, "{}"));
     Ok(())

@@ -31,7 +31,7 @@ fn only_gossips_before_joining(subject: &Subject) -> Result<(), Failed> {
         assert!(UdpSocket::bind(format!("{}:8946", node.address)).is_err(), "the UDP gossip port is not bound");
         thread::sleep(seconds(2));
         assert!(!node.is_listening(8080) && !node.is_listening(6868), "dkron serves HTTP or RPC before it has joined");
-        // dkron has no signal handlers yet, so it dies without leaving.
+        // dkron has not installed its signal handlers yet, so the signal kills it without a graceful leave.
         node.signal(signal);
         assert_eq!(node.wait_for_exit(seconds(2)), Some(128 + signal as i32));
     }
@@ -82,8 +82,8 @@ fn reports_that_it_has_no_leader(subject: &Subject) -> Result<(), Failed> {
     Ok(())
 }
 
-/// A member that is blocked in its startup gossips, but has no RPC address. That empty address equals Raft's leader
-/// address while there is no leader, so `/v1/leader` returns this member.
+/// A member whose startup is blocked takes part in gossip, but its RPC address is still empty. While there is no
+/// leader, Raft's leader address is empty too, so `/v1/leader` returns this member.
 fn mistakes_a_starting_member_for_the_leader(subject: &Subject) -> Result<(), Failed> {
     let env = TestEnv::new(subject);
     let blocked = env.start_server(1, 1, &[9], &[]);

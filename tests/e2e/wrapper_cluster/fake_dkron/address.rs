@@ -27,7 +27,7 @@ fn private_ip() -> Option<IpAddr> {
     socket.connect("192.0.2.1:9").ok()?;
     let ip = socket.local_addr().ok()?.ip();
     let IpAddr::V4(v4) = ip else { return None };
-    // The shared address space is 100.64.0.0/10.
+    // The shared address space of RFC 6598, 100.64.0.0/10, also counts as private.
     let is_shared = v4.octets()[0] == 100 && v4.octets()[1] & 0xc0 == 64;
     (v4.is_private() || is_shared).then_some(ip)
 }

@@ -45,7 +45,7 @@ pub fn run(settings: Settings) -> Result<u8, String> {
                 leaving_node.log.error("unable to stop agent", &[("error", &error)]);
             }
         });
-        // dkron waits only for the jobs that run on this node. It does not wait for the leave to finish.
+        // Like real dkron, wait only for the jobs that run on this node, and not until the node has left the cluster.
         while node.running_jobs.load(Ordering::SeqCst) > 0 {
             thread::sleep(Duration::from_secs(1));
         }
@@ -111,7 +111,8 @@ fn start_node(mut settings: Settings) -> Result<Arc<Node>, String> {
     let rpc_node = Arc::clone(&node);
     thread::spawn(move || rpc_server::serve(&rpc_node, &rpc_listener));
 
-    // Other members recognise a server only once it has the `port` tag, which dkron sets this late.
+    // Other members recognise a server only once it has the `port` tag. Like real dkron, set that tag only now, after
+    // the RPC server has started.
     let mut tags = node.serf.local_member().tags;
     tags.insert("rpc_addr".to_owned(), format!("{}:{}", advertise.ip(), node.settings.advertise_rpc_port));
     tags.insert("port".to_owned(), node.settings.advertise_rpc_port.to_string());
@@ -165,7 +166,8 @@ fn join_cluster(settings: &Settings, serf: &Arc<Serf>, log: &Logger) {
         }
         attempts += 1;
         if settings.retry_max > 0 && attempts > settings.retry_max {
-            // Real dkron hangs here, because it sends the error to a channel that has no reader yet.
+            // Hang after the last join attempt, as real dkron does. It sends the error to a channel that has no reader
+            // yet.
             loop {
                 thread::park();
             }

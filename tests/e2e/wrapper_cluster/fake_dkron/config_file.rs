@@ -79,7 +79,8 @@ fn parse_toml_value(text: &str) -> Result<Value, String> {
         Some('"' | '[') => text.to_owned(),
         _ => text.split('#').next().unwrap_or_default().trim().to_owned(),
     };
-    // These literals are also valid JSON, except that TOML arrays allow single quotes and a trailing comma.
+    // Parse the TOML value as JSON. An array has to be converted first, because TOML allows single quotes and a
+    // trailing comma in it.
     let json = if literal.starts_with('[') { literal.replace('\'', "\"").replace(",]", "]") } else { literal };
     // Reading only the first JSON value skips a comment that follows a string or an array.
     let first_value = serde_json::Deserializer::from_str(&json).into_iter::<Value>().next();

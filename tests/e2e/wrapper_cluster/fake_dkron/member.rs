@@ -107,7 +107,7 @@ impl Member {
         json
     }
 
-    /// The member as the response of `/v1/leave` lists a remaining server.
+    /// The member in the format in which the response of `/v1/leave` lists the remaining servers.
     pub fn to_server_json(&self, version: &str) -> Value {
         let port = self.tag("port").parse().unwrap_or(0_u16);
         let address = json!({"IP": self.ip, "Port": port, "Zone": ""});

@@ -52,7 +52,8 @@ fn handle_connection(node: &Arc<Node>, mut stream: TcpStream) {
     }
 }
 
-/// Rejects a real `AppendEntries` request of term 0. The rejection contains this node's term and last log index.
+/// Rejects an `AppendEntries` request of term 0 that arrived in hashicorp/raft's wire protocol. The rejection contains
+/// this node's term and last log index.
 fn reject_append_entries(node: &Node, stream: &mut TcpStream) -> io::Result<()> {
     real_protocol::read_request(stream)?;
     let core = node.raft().ok_or(io::ErrorKind::NotConnected)?.core();
@@ -61,7 +62,8 @@ fn reject_append_entries(node: &Node, stream: &mut TcpStream) -> io::Result<()> 
     stream.write_all(&response)
 }
 
-/// Handles a real `TimeoutNow` request, which the wrapper sends to transfer leadership to this node.
+/// Handles a `TimeoutNow` request in hashicorp/raft's wire protocol, which the wrapper sends to transfer leadership to
+/// this node.
 fn handle_timeout_now(node: &Arc<Node>, stream: &mut TcpStream) -> io::Result<()> {
     real_protocol::read_request(stream)?;
     let Some(raft) = node.raft() else { return Err(io::ErrorKind::NotConnected.into()) };
@@ -73,7 +75,8 @@ fn handle_timeout_now(node: &Arc<Node>, stream: &mut TcpStream) -> io::Result<()
 }
 
 fn handle_request(node: &Arc<Node>, request: Request) -> Reply {
-    // Only servers provide these calls. An agent only handles `AgentRun`.
+    // A node without Raft rejects every call here, because only servers provide them. The only call that an agent
+    // handles is `AgentRun`.
     let Some(raft) = node.raft() else {
         return Err("unknown service types.v1.Dkron".to_owned());
     };

@@ -19,7 +19,8 @@ pub struct Settings {
     pub node_name: String,
     /// The address that Serf listens on, as `IP:PORT`.
     pub bind_addr: String,
-    /// The Serf address that other members should use, as `IP:PORT`. If it is empty, the startup chooses one.
+    /// The Serf address that other members should use, as `IP:PORT`. If it is empty, the node chooses an address when
+    /// it starts.
     pub advertise_addr: String,
     pub http_addr: String,
     pub rpc_port: u16,
@@ -130,6 +131,8 @@ impl Settings {
         }
     }
 
+    /// Reads the settings from the flags in `args`, the environment and the configuration file.
+    ///
     /// # Errors
     /// Returns dkron's message for the first invalid value.
     pub fn load(args: ParsedArgs) -> Result<Self, String> {

@@ -36,6 +36,8 @@ pub fn dial(address: &str, timeout: Duration) -> io::Result<TcpStream> {
     Err(last_error)
 }
 
+/// Writes `message` as one frame: the magic byte, the length and the JSON body.
+///
 /// # Errors
 /// Fails if the message cannot be encoded or written.
 pub fn send(stream: &mut TcpStream, message: &impl Serialize) -> io::Result<()> {
@@ -47,6 +49,8 @@ pub fn send(stream: &mut TcpStream, message: &impl Serialize) -> io::Result<()> 
     stream.write_all(&frame)
 }
 
+/// Reads one frame, and decodes its JSON body.
+///
 /// # Errors
 /// Fails if the connection breaks or closes, or if the data is not a valid message.
 pub fn receive<T: DeserializeOwned>(stream: &mut TcpStream) -> io::Result<T> {

@@ -9,8 +9,8 @@ use crate::report::{Row, Times};
 
 use super::{form_cluster, repetitions, seconds};
 
-/// Part of the line that an agent's wrapper logs when it restarts dkron to rejoin the servers. The second entry is
-/// the wording of earlier releases, which `DKRON_HA_INIT` can select.
+/// Part of the line that an agent's wrapper logs when it restarts dkron to rejoin the servers. The second entry is the
+/// wording of earlier releases, because `DKRON_HA_INIT` can name an older wrapper to test.
 const RESTART_MESSAGES: &[&str] = &["no job is running: restarting dkron", "no job runs: restarting dkron"];
 
 const REJOIN_TIMEOUT: Duration = seconds(180);
@@ -18,7 +18,7 @@ const REJOIN_TIMEOUT: Duration = seconds(180);
 /// The agent that runs the long job.
 const BUSY_AGENT: u32 = 0;
 
-/// The job must still be running when the wrappers restart the idle agents.
+/// How long the job on the busy agent runs. It must still be running when the wrappers restart the idle agents.
 const JOB_SECONDS: u64 = 100;
 
 /// Part of the line that an agent's wrapper logs when it postpones restarting dkron because jobs are running. The
@@ -31,9 +31,10 @@ const RESTART_DEFERRED_MESSAGES: &[&str] =
 struct Outcome {
     rejoin_times: Times,
     restarts: usize,
-    /// The busy agent's restart had to wait for its job, so its rejoin time is not measured.
+    /// Whether the wrapper of the agent with the long job postponed restarting dkron until that job had finished. If
+    /// so, that agent's rejoin time is not measured.
     restart_deferred: bool,
-    /// `None` if this dkron cannot run jobs.
+    /// What happened to the long job, or `None` if the dkron under test cannot run jobs.
     job: Option<JobOutcome>,
 }
 
@@ -60,8 +61,8 @@ pub fn after_all_servers_moved_v3() -> Result<()> {
     row("agents after all servers moved", &dkron, count, &outcome).finish()
 }
 
-/// With encrypted gossip, the wrapper cannot introduce two members to each other, because it lacks the key. It has to
-/// restart the agents instead.
+/// Agents must rejoin servers that have moved, even if gossip is encrypted. The wrapper lacks the gossip key, so it
+/// cannot relay Serf's member list between an agent and a server. It has to restart the agents instead.
 pub fn with_encrypted_gossip() -> Result<()> {
     let dkron = Dkron::primary()?;
     let count = agent_count();
@@ -98,15 +99,16 @@ fn row(scenario: &str, dkron: &Dkron, count: u32, outcome: &Outcome) -> Row {
 /// Starts three servers, `count` agents and a long job. Then kills all servers, restarts them at new addresses, and
 /// waits for the agents to rejoin.
 fn move_all_servers(spec: ClusterSpec, count: u32) -> Result<Outcome> {
-    // In dkron 3, executors are separate programs, which may not be installed.
+    // A real dkron 3 is tested without the long job, because its executors are separate programs, which may not be
+    // installed.
     let runs_jobs = spec.dkron.kind() == DkronKind::Fake || spec.dkron.is_v4_or_later();
     Cluster::with(spec, "agents", |cluster| {
         let servers = form_cluster(cluster, 3)?;
         let start = cluster.now();
         cluster.start_agents(count)?;
         cluster.wait_for_agents(count, start, seconds(60))?;
-        // Let the agents settle. Their wrappers poll every second at first. Also, when many agents start at once, a
-        // dkron may crash 5 s later, at the end of its startup.
+        // Wait until the agents are in a steady state. Their wrappers poll every second at first. Also, when many
+        // agents start at once, a dkron may crash 5 s later, at the end of its startup.
         pause(seconds(7))?;
         let mut outcome = Outcome::default();
         let done_file = cluster.job_done_file(BUSY_AGENT);

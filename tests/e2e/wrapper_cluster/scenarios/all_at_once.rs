@@ -108,7 +108,8 @@ fn restart_all(scenario: &str, dkron: &Dkron, outage: Outage) -> Result<()> {
         .measure("all voters after", &settle_times)
         .measure("longest stop", &stop_times)
         .at_most(election_times.longest(), seconds(10), "electing a leader")
-        // No server remains, so there is no quorum to preserve and no reason to delay a shutdown.
+        // Every server must stop promptly. When all of them stop, there is no quorum to preserve and no reason to delay
+        // a shutdown.
         .at_most(stop_times.longest(), seconds(30), "the slowest stop")
         .finish()
 }

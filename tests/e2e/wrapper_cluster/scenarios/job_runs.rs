@@ -44,7 +44,8 @@ pub fn rolling_restart() -> Result<()> {
         .finish()
 }
 
-/// All runs are on the agent, so the leader looks idle although their results pass through it.
+/// Restarts the leader while all jobs run on an agent. The leader runs no job itself and so looks idle, but the results
+/// pass through it and must not be lost.
 pub fn leader_with_remote_runs() -> Result<()> {
     let dkron = Dkron::primary()?;
     let report = Cluster::with(ClusterSpec::new(&dkron, 3), "runs-remote", |cluster| {
@@ -58,7 +59,9 @@ pub fn leader_with_remote_runs() -> Result<()> {
         .finish()
 }
 
-/// The runs outlast the leader that dispatched them, so `/v1/busy` no longer lists them when their own server stops.
+/// Restarts the leader and then a follower, while long jobs that the leader dispatched are running on that follower.
+/// Once the dispatching leader has gone, `/v1/busy` no longer lists these runs, but they must still finish and be
+/// recorded.
 pub fn dispatcher_restarts_first() -> Result<()> {
     let dkron = Dkron::primary()?;
     let spec = ClusterSpec { grace: seconds(40), ..ClusterSpec::new(&dkron, 3) };
@@ -98,7 +101,8 @@ fn restart_together(scenario: &str, servers: u32) -> Result<()> {
     Row::new(scenario, &dkron, 1, "no run damaged").no_run_damaged(&report).finish()
 }
 
-/// Dkron Pro has TLS on its Raft port, and so rejects the wrapper's plain-text `TimeoutNow`.
+/// Restarts a leader that cannot transfer its leadership. As with Dkron Pro, the Raft port requires TLS, and so rejects
+/// the wrapper's plain-text `TimeoutNow`. Every job run that starts must still finish and be recorded.
 pub fn transfer_rejected() -> Result<()> {
     let dkron = Dkron::with_raft_tls()?;
     Cluster::with(ClusterSpec::new(&dkron, 3), "runs-no-transfer", |cluster| {

@@ -1,4 +1,5 @@
-//! A server is killed with SIGKILL. Runs alternate between a follower and the leader.
+//! A server is killed with SIGKILL. The repetitions of a scenario alternate between killing a follower and killing the
+//! leader.
 
 use std::time::Duration;
 
@@ -20,13 +21,14 @@ pub fn with_the_same_address() -> Result<()> {
             let order = leader_last(cluster, &servers);
             let server = if run % 2 == 0 { order[0] } else { order[2] };
             let start = cluster.now();
-            // Two runs kill the whole container, and the next two kill only dkron.
+            // Two repetitions kill the whole container, and the next two kill only dkron.
             if run % 4 < 2 {
                 cluster.kill_container(server)?;
             } else {
                 cluster.kill_dkron(server)?;
             }
-            // The cluster still looks settled until the other servers notice the failure.
+            // Pause before waiting for the recovery, because the cluster still looks healthy until the other servers
+            // notice the failure.
             pause(Duration::from_millis(300))?;
             recovery_times.push(cluster.wait_until_settled(&servers, start, seconds(120))?);
             leaderless.push(cluster.leadership_since(start).longest_gap());
@@ -56,8 +58,8 @@ pub fn with_a_new_address() -> Result<()> {
             cluster.force_delete(server)?;
             recovery_times.push(cluster.wait_until_settled(&servers, start, seconds(240))?);
             leaderless.push(cluster.leadership_since(start).longest_gap());
-            // A zombie is a dkron that keeps running after a name conflict has shut down its Serf. Give Serf time to
-            // notice one before comparing the members with the pods.
+            // Check for zombies: dkron processes that keep running after a name conflict has shut down their Serf. Give
+            // Serf time to notice one, and then compare its alive members with the running pods.
             pause(seconds(5))?;
             let alive = cluster.alive_members().context("listing the Serf members")?;
             zombies += usize::from(alive != cluster.running_members());

@@ -135,8 +135,8 @@ fn skipped(scenarios: &[(&str, Scenario)], reason: &str) -> Vec<Trial> {
     scenarios.iter().map(trial).collect()
 }
 
-/// Chooses a repetition count, or a similar size: `few` by default and in CI, and `full` with `DKRON_HA_REPEAT=full`. A
-/// number in that variable is clamped to this range.
+/// Chooses a repetition count, or another size such as a number of agents: `few` by default and in CI, and `full` with
+/// `DKRON_HA_REPEAT=full`. If that variable is a number, it is clamped to `few..=full`.
 fn repetitions(few: usize, full: usize) -> usize {
     match std::env::var(REPEAT_VARIABLE).as_deref() {
         Ok("full") => full,

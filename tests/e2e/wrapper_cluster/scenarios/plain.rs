@@ -11,16 +11,19 @@ use crate::report::{Row, Times};
 
 use super::{repetitions, seconds};
 
-/// Plain dkron stalls in up to 7 of 10 starts, but rarely on a fast machine.
+/// How many times to start dkron without the wrapper in order to get a stalled bootstrap. It stalls in up to 7 of 10
+/// starts, but rarely on a fast machine.
 const MAX_START_ATTEMPTS: usize = 30;
 
 /// The number of spinning threads that compete with the servers for CPU time.
 const CPU_LOAD_THREADS: usize = 8;
 
-/// If plain dkron elects a leader at all, it does so within this time.
+/// A start counts as stalled if there is no leader after this time. If dkron without the wrapper elects a leader at
+/// all, it does so sooner.
 const STALL_TIMEOUT: Duration = seconds(12);
 
-/// A plain StatefulSet whose bootstrap has stalled is migrated pod by pod. It must then elect a leader.
+/// Adds the wrapper, pod by pod, to a StatefulSet whose bootstrap has stalled without it. The servers must then elect a
+/// leader.
 pub fn stalled_set_gets_the_wrapper() -> Result<()> {
     let dkron = Dkron::primary()?;
     let runs = repetitions(1, 5);
@@ -73,8 +76,9 @@ pub fn mixed_start() -> Result<()> {
         .finish()
 }
 
-/// Starts the plain servers from scratch until their bootstrap stalls, and returns the number of attempts. Meanwhile it
-/// loads the CPUs, as other pods would, which makes the bootstrap race between the servers more likely.
+/// Starts the servers from scratch and without the wrapper until their bootstrap stalls, and returns the number of
+/// attempts. Meanwhile it loads the CPUs, as other pods would, which makes the bootstrap race between the servers more
+/// likely.
 fn start_until_stalled(cluster: &Cluster, kind: DkronKind) -> Result<usize> {
     // The fake dkron stalls even without CPU load.
     let load_threads = if kind == DkronKind::Fake { 0 } else { CPU_LOAD_THREADS };

@@ -1,5 +1,6 @@
-//! dkron's plugins die on all servers. Since 4.1, `/health` reports this, and only a restart of dkron brings them back.
-//! The wrappers must restart every dkron without damaging a job run.
+//! dkron's plugins die on all servers. Since dkron 4.1, `/health` reports this, and only a restart of dkron brings the
+//! plugins back. The wrappers must restart every dkron, and every job run that starts must still finish and be
+//! recorded.
 
 use std::time::Duration;
 
@@ -25,7 +26,7 @@ pub fn exit_everywhere() -> Result<()> {
     let mut leaderless = Times::default();
     let report = Cluster::with(ClusterSpec::new(&dkron, 3), "plugins", |cluster| {
         let servers = form_with_agent(cluster, 3)?;
-        // A server without plugins cannot run jobs, but it still dispatches them to the agent.
+        // Run the jobs on the agent. A server without plugins cannot run jobs itself, but it still dispatches them.
         let mut workload = cluster.workload(jobs::staggered(&Tag::agent()))?;
         let start = cluster.now();
         servers.iter().try_for_each(|server| cluster.kill_plugins(*server))?;

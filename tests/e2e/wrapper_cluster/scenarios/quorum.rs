@@ -22,7 +22,7 @@ pub fn roll_while_one_is_down() -> Result<()> {
         for run in 0..runs {
             let order = leader_last(cluster, &servers);
             let down = order[0];
-            // Runs alternate between restarting the other follower and the leader.
+            // The repetitions alternate between restarting the follower that stays up and restarting the leader.
             let rolled = order[1 + run % 2];
             cluster.kill(down)?;
             pause(seconds(3))?;

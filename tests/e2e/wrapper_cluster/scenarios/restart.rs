@@ -18,7 +18,8 @@ enum Variant {
     NoVolume,
     /// The persistent volume is erased while the pod is down.
     VolumeLost,
-    /// `desired.json` is no longer updated.
+    /// As if there were no sidecar, `desired.json` is no longer updated. That file tells the wrapper the state of the
+    /// StatefulSet and its pods.
     NoSidecar,
 }
 

@@ -24,8 +24,8 @@ pub fn with_old_addresses_refused() -> Result<()> {
     )
 }
 
-/// Without jobs, a shutdown has nothing to wait for. Set `DKRON_HA_INIT` to compare the time with another build of the
-/// wrapper.
+/// Measures the duration of a rolling restart without jobs, in which a shutdown has nothing to wait for. To compare it
+/// with another build of the wrapper, set `DKRON_HA_INIT` to the path of that build.
 pub fn idle() -> Result<()> {
     let dkron = Dkron::primary()?;
     let runs = repetitions(1, 10);
@@ -81,7 +81,8 @@ fn roll_with_job(scenario: &str, dead_address: DeadAddress, runs: usize) -> Resu
         cluster.executions(JOB, &mut executions)
     })?;
     let ticks = Ticks::count(&executions)?;
-    // If a server is not ready yet, dkron 4.0 loses the run, whereas 4.1 retries it.
+    // Allow more missed runs before dkron 4.1. If a job is sent to a server that is not ready yet, dkron 4.0 loses the
+    // run, whereas 4.1 retries it.
     let max_missed_percent = if dkron.is_v4_1_or_later() { 1 } else { 3 };
     let expected = "1 leader change each; <= 20 s each; at most 3 in 100 ticks missed (v4.1: 1); none run twice";
     Row::new(scenario, &dkron, runs, expected)

@@ -17,7 +17,7 @@ use crate::sidecar::desired_file;
 const UPDATE_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The file reflects the StatefulSet's pods, their IP addresses, a scale-down, and the StatefulSet's deletion.
+/// `desired.json` reflects the StatefulSet's pods, their IP addresses, a scale-down, and the StatefulSet's deletion.
 pub fn desired_json_tracks_the_stateful_set(cluster: &Cluster) -> Result<()> {
     let mut servers = ServerSet::start(cluster, "desired")?;
     let set = servers.namespace.get("statefulset", "dkron")?;

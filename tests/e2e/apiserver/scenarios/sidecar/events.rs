@@ -16,8 +16,9 @@ use crate::wait::wait_until;
 /// How long to wait for an Event's count to increase. The sidecar updates a count only once a minute.
 const COUNT_UPDATE_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// Each notice becomes an Event on the server's pod, which `kubectl describe` shows. A repeated notice increases the
-/// count of its Event, and a notice from during an API server outage is published afterwards.
+/// Each notice (a log message that the wrapper queues for the sidecar) becomes an Event on the server's pod, which
+/// `kubectl describe` shows. A repeated notice increases the count of its Event, and a notice from during an API server
+/// outage is published afterwards.
 pub fn publishes_notices_as_events(cluster: &Cluster) -> Result<()> {
     let servers = ServerSet::start(cluster, "events")?;
     let server = &servers.members[1];
@@ -41,7 +42,7 @@ pub fn publishes_notices_as_events(cluster: &Cluster) -> Result<()> {
     }
     wait_for_event_count(&servers, &crash, 3)?;
 
-    // Queue one new notice and one repeated notice while the API server is unreachable.
+    // Make the mock wrapper queue one new message and one repeated message while the API server is unreachable.
     servers.proxy.disconnect();
     let removal = Reason::RemovingSurplus("dkron-4".into());
     server.queue_notice(&removal);

@@ -14,20 +14,23 @@ use crate::report::{Row, Times};
 use crate::server_set::{SERVER_COUNT, ServerSet, expected_labels};
 use crate::wait::wait_until;
 
-/// The requirement: how long a label may stay wrong.
+/// The longest time for which a pod's leader label may stay wrong.
 const REPAIR_LIMIT: Duration = Duration::from_secs(5);
 
-/// Much longer than [`REPAIR_LIMIT`], so that a slow repair is still measured.
+/// How long to wait for the leader labels to be correct. Much longer than [`REPAIR_LIMIT`], so that a slow repair is
+/// still measured.
 const LABEL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The servers whose tokens are rotated: the leader and one follower.
 const ROTATED_ORDINALS: [usize; 2] = [0, 2];
 
-/// Longer than the API server caches the result of authenticating a token.
+/// How long to wait for a revoked token to stop working. This is longer than the API server caches the result of
+/// authenticating a token.
 const TOKEN_CACHE_DELAY: Duration = Duration::from_secs(12);
 
-/// The label is corrected within 5 s after a manual edit, after the pod is recreated, and after an edit that follows a
-/// token rotation. The leader's sidecar also sets the label to `false` before it exits. `dkron-0` is always the leader.
+/// The leader label is corrected within 5 s after a manual edit, after the pod is recreated, and after an edit that
+/// follows a token rotation. The leader's sidecar also sets the label to `false` before it exits. `dkron-0` is always
+/// the leader.
 pub fn repairs_the_label_after_edits_pod_recreation_and_token_rotation(cluster: &Cluster) -> Result<()> {
     let mut servers = ServerSet::start(cluster, "label-repair")?;
     servers.set_leader(Some(0));
@@ -63,7 +66,8 @@ pub fn repairs_the_label_after_edits_pod_recreation_and_token_rotation(cluster: 
         .finish()
 }
 
-/// Fails unless every sidecar forwards its wrapper's readiness response, and sets the `formed` annotation on its pod.
+/// Fails unless every sidecar forwards its wrapper's readiness response, and sets the `dkron-ha.io/formed` annotation
+/// on its pod, which records that the server has reported a leader.
 fn ensure_ready_and_formed(servers: &ServerSet<'_>) -> Result<()> {
     for server in &servers.members {
         let response = server.sidecar()?.get(READYZ)?;
@@ -135,7 +139,8 @@ fn rotate_token(servers: &ServerSet<'_>, ordinal: usize) -> Result<()> {
 fn terminate_leader_sidecar(servers: &mut ServerSet<'_>) -> Result<Duration> {
     let leader = &mut servers.members[0];
     let sidecar = leader.sidecar.take().context("the leader's sidecar is not running")?;
-    // Replacing the mock wrapper closes its port. The replacement listens on a port that the sidecar does not know.
+    // Simulate the wrapper's exit by replacing the mock wrapper, which closes its port. The replacement listens on a
+    // port that the sidecar does not know.
     leader.wrapper = MockServer::start(|_| (503, String::new()))?;
     let signalled_at = Instant::now();
     sidecar.terminate()?;

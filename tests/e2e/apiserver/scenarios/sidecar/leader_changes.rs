@@ -11,13 +11,15 @@ use crate::server_set::{SERVER_COUNT, ServerSet, expected_labels};
 
 const LEADER_CHANGES: usize = 100;
 
-/// The requirement: how long the labels may be wrong after a leader change.
+/// The longest time for which the pods' leader labels may be wrong after a leader change.
 const UPDATE_LIMIT: Duration = Duration::from_millis(1500);
 
-/// Much longer than [`UPDATE_LIMIT`], so that a slow update is still measured.
+/// How long to wait for the leader labels to be correct. Much longer than [`UPDATE_LIMIT`], so that a slow update is
+/// still measured.
 const LABEL_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// After each leader change, all labels are correct within 1.5 s. Two pods are never labelled as the leader for longer.
+/// After each leader change, all leader labels are correct within 1.5 s. Two pods are never both labelled as the leader
+/// for longer than that.
 pub fn label_follows_100_leader_changes(cluster: &Cluster) -> Result<()> {
     let servers = ServerSet::start(cluster, "leader-changes")?;
     servers.set_leader(Some(0));
@@ -31,7 +33,7 @@ pub fn label_follows_100_leader_changes(cluster: &Cluster) -> Result<()> {
             servers.set_leader(None);
             servers.wait_for_leader_label(None, LABEL_TIMEOUT).with_context(context)?;
         }
-        // Spread the changes over the 500 ms between two of the sidecar's polls of dkron.
+        // Spread the leader changes over the 500 ms between two of the sidecar's polls of dkron.
         thread::sleep(Duration::from_millis((change as u64 * 37) % 500));
         let changed_at = Instant::now();
         servers.set_leader(Some(leader));

@@ -15,11 +15,12 @@ use crate::sidecar::desired_file;
 
 const OUTAGE_DURATION: Duration = Duration::from_secs(60);
 
-/// How long to wait for the labels or for `desired.json` to be updated.
+/// How long to wait for the leader labels or for `desired.json` to be updated.
 const UPDATE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Requests to the API server hang for 30 s, and then fail at once for another 30 s. A proxy simulates this, because
-/// other scenarios use the API server at the same time. The leader dies during the outage, which leaves a stale label.
+/// other scenarios use the API server at the same time. The leader dies during the outage, which leaves a stale leader
+/// label.
 ///
 /// The sidecars must stay ready and keep polling dkron throughout. After the outage they must correct the labels within
 /// 5 s, and rewrite `desired.json`.

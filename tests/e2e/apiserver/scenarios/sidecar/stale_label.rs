@@ -11,11 +11,11 @@ use crate::server_set::{ServerSet, expected_labels};
 
 const LABEL_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// About as long as an election takes with real dkron.
+/// How long the simulated election lasts, which is about as long as one takes with real dkron.
 const ELECTION_DURATION: Duration = Duration::from_secs(2);
 
-/// The leader's node is lost, so its Pod object remains with the label `true`. The new leader's sidecar must set that
-/// label to `false` within 5 s of the election.
+/// The leader's node is lost, so its Pod object remains with the leader label set to `true`. The new leader's sidecar
+/// must set that label to `false` within 5 s of the election.
 pub fn clears_the_stale_label_of_a_killed_leader(cluster: &Cluster) -> Result<()> {
     let mut servers = ServerSet::start(cluster, "stale")?;
     let mut delays = Times::default();

@@ -26,7 +26,7 @@ use monitored_cluster::{Disruption, Expectation, MonitoredCluster, RECOVERY_TIME
 
 const RECOVERY_PAGE: &str = include_str!("../../../../../docs/recovery.md");
 
-/// Long enough for Kubernetes to notice that the node is unreachable.
+/// How long a node stays partitioned. This is long enough for Kubernetes to notice that the node is unreachable.
 const PARTITION_DURATION: Duration = seconds(60);
 
 /// With three nodes, each must get one server. With only two schedulable nodes, all three servers must still start.
@@ -55,11 +55,13 @@ fn nodes_used_by(servers: &Servers<'_>) -> Result<BTreeSet<u8>> {
     servers.list()?.iter().map(node_of).collect()
 }
 
-/// Drains and uncordons one node after another. The job workload must be undisturbed.
+/// Drains and uncordons one node after another. Jobs must keep being scheduled, and every run that starts must end and
+/// be recorded.
 pub fn drain(cluster: &Cluster) -> Result<()> {
     let pair = start_pair(cluster, "drain")?;
     let mut longest_recovery = [Duration::ZERO; 2];
-    // The default run drains only one node, so start with the node that has the leaders.
+    // Unless `DKRON_HA_REPEAT=full` is set, only one node is drained. Start with the node that hosts the leaders of
+    // both dkron clusters.
     let mut nodes = node_numbers(cluster);
     let leader_node = node_of(&pair[0].servers.leader()?)?;
     nodes.sort_by_key(|number| *number != leader_node);
@@ -76,8 +78,8 @@ pub fn drain(cluster: &Cluster) -> Result<()> {
     report(cluster, &expectation, pair, longest_recovery)
 }
 
-/// The leaders' node loses power, and later boots again with its disk. The other servers must elect a leader within 5
-/// s.
+/// The node that hosts both dkron clusters' leaders loses power, and later boots again with its disk. The other servers
+/// must elect a leader within 5 s.
 pub fn failure_and_recovery(cluster: &Cluster) -> Result<()> {
     let pair = start_pair(cluster, "death")?;
     let node = cluster.ensure_node(node_of(&pair[0].servers.leader()?)?)?;
@@ -94,11 +96,12 @@ pub fn failure_and_recovery(cluster: &Cluster) -> Result<()> {
     report(cluster, &expectation, pair, recovery_times)
 }
 
-/// The leaders' node fails permanently. After the commands in docs/recovery.md, which delete the node and the volume
-/// claim, the server must rejoin from another node with an empty disk.
+/// The node that hosts both dkron clusters' leaders fails permanently. After the commands in docs/recovery.md, which
+/// delete the node and the volume claim, the lost server must rejoin from another node with an empty disk.
 pub fn permanent_loss(cluster: &Cluster) -> Result<()> {
     let pair = start_pair(cluster, "given-up")?;
-    // Only the cluster with volumes has a claim to delete. For the other one, deleting the Node object is enough.
+    // Run the recovery commands only for the dkron cluster with volumes, because only it has a claim to delete. The
+    // cluster without volumes just needs the Node object to be deleted, which the same commands do.
     let servers = &pair[0].servers;
     let lost_server = servers.leader()?;
     let number = node_of(&lost_server)?;
@@ -114,7 +117,7 @@ pub fn permanent_loss(cluster: &Cluster) -> Result<()> {
         servers.run_shell(&command)?;
     }
     let recovery_times = wait_for_recovery(&pair, started_at);
-    // Later scenarios need three nodes, even if the recovery has failed.
+    // Replace the lost node even if the recovery has failed, because later scenarios need three nodes.
     cluster.ensure_node(number)?;
     let expectation = Expectation {
         scenario: "the leader's node fails, and an operator deletes it after 60 s",
@@ -129,8 +132,8 @@ fn unix_seconds() -> Result<u64> {
     Ok(SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs())
 }
 
-/// The leaders' node is partitioned from the network, but keeps running. The majority must elect a new leader, and the
-/// isolated server must stop running jobs.
+/// The node that hosts both dkron clusters' leaders is partitioned from the network, but keeps running. In each
+/// cluster, the majority must elect a new leader, and the isolated server must stop running jobs.
 pub fn network_partition(cluster: &Cluster) -> Result<()> {
     let pair = start_pair(cluster, "cut-off")?;
     let number = node_of(&pair[0].servers.leader()?)?;
@@ -150,7 +153,8 @@ pub fn network_partition(cluster: &Cluster) -> Result<()> {
         disruption: Disruption::NodeFailure,
         recovery_limit: seconds(120),
     };
-    // An isolated leader takes up to two seconds to notice that it has lost its followers.
+    // Allow runs in the first seconds of the partition, because an isolated leader takes up to two seconds to notice
+    // that it has lost its followers.
     let forbidden_period = partitioned_at + 3..healed_at;
     let results = pair.into_iter().zip(recovery_times).zip(isolated_servers).map(|((monitored, time), isolated)| {
         let observations = monitored.finish()?;
@@ -188,7 +192,8 @@ pub fn api_server_outage(cluster: &Cluster) -> Result<()> {
     }
     cluster.control_plane.start_component("kube-apiserver")?;
     cluster.control_plane.wait_for_api_server()?;
-    // Only admission is timed, because that is the part of starting a new cluster that depends on dkron-ha.
+    // Time how soon a pod is admitted, not how soon a new dkron cluster is up. Admission is the part of that startup
+    // that depends on dkron-ha.
     let api_server_ready_at = Instant::now();
     cluster.wait_for_admission()?;
     let admission_time = api_server_ready_at.elapsed();
@@ -200,8 +205,8 @@ pub fn api_server_outage(cluster: &Cluster) -> Result<()> {
         recovery_limit: seconds(5),
     };
     let outage_result = report(cluster, &expectation, pair, recovery_times);
-    // Controllers and kubelets take up to 90 s to reconnect. Starting a cluster ensures that they work again before the
-    // next scenario begins.
+    // Controllers and kubelets take up to 90 s to reconnect to the API server. Starting a dkron cluster ensures that
+    // they work again before the next scenario begins.
     Servers::apply(cluster, "awake", PLAIN_MANIFEST)?.wait_until_healthy(3, seconds(240))?;
     Row::new(cluster, "a server pod in a new namespace, after an API server outage", "admitted <= 10 s")
         .measure_time("admitted after", admission_time)
@@ -241,7 +246,8 @@ pub fn power_outage(cluster: &Cluster) -> Result<()> {
     with_volumes.finish()?.to_row(cluster, &expectation, recovery_time).finish().and(bootstrap_result)
 }
 
-/// Adds three new nodes, and drains and deletes the old ones one by one. The job workload must be undisturbed.
+/// Adds three new nodes, and drains and deletes the old ones one by one. Jobs must keep being scheduled, and every run
+/// that starts must end and be recorded.
 pub fn pool_replacement(cluster: &Cluster) -> Result<()> {
     let pair = start_pair(cluster, "pool")?;
     let old_nodes = node_numbers(cluster);
@@ -270,7 +276,8 @@ pub fn node_numbers(cluster: &Cluster) -> Vec<u8> {
     cluster.nodes().keys().copied().collect()
 }
 
-/// A full run uses five minutes, which is about how long an operator needs to notice an outage and act.
+/// How long a simulated outage lasts: one minute, or five with `DKRON_HA_REPEAT=full`. Five minutes is about how long
+/// an operator needs to notice an outage and act.
 fn outage_duration() -> Duration {
     seconds(if is_full_run() { 300 } else { 60 })
 }
@@ -280,8 +287,8 @@ pub fn drain_and_uncordon(cluster: &Cluster, number: u8) -> Result<()> {
     cluster.kubectl().run(&["uncordon", &node_name(number)], None)?.ok().map(drop)
 }
 
-/// Runs `kubectl drain` to completion. Evicting a webhook replica takes 90 s, which exceeds the timeout of
-/// `Kubectl::run`.
+/// Runs `kubectl drain` to completion. It does not use `Kubectl::run`, because evicting a webhook replica takes 90 s,
+/// which exceeds that method's timeout.
 fn drain_node(cluster: &Cluster, number: u8) -> Result<()> {
     let name = node_name(number);
     let mut process = cluster.kubectl().stream(&["drain", &name, "--ignore-daemonsets", "--delete-emptydir-data"])?;
@@ -305,7 +312,7 @@ fn track_longest_recovery(pair: &[MonitoredCluster<'_>; 2], longest: &mut [Durat
     Ok(())
 }
 
-/// Stops monitoring both clusters, and adds a row for each.
+/// Stops monitoring both dkron clusters, and adds a row for each to the results table.
 fn report(
     cluster: &Cluster,
     expectation: &Expectation<'_>,

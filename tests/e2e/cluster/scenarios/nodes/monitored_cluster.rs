@@ -20,16 +20,17 @@ use crate::scenarios::{IDLE_SCHEDULE, STARTUP_TIMEOUT, seconds};
 use crate::servers::{Server, Servers, is_leader, job_names};
 use crate::workload::{Report, Workload};
 
-/// Longer than any drain or recovery should take.
+/// How long to wait for a node to be drained or a dkron cluster to recover. Neither should ever take this long.
 pub const RECOVERY_TIMEOUT: Duration = seconds(420);
 
 /// The number of jobs that never run, and only exist to show whether jobs are lost.
 const IDLE_JOB_COUNT: usize = 10;
 
-/// The idle jobs and the job that runs every second. The workload's jobs are not counted.
+/// How many jobs each dkron cluster must keep: the idle jobs, and the job that runs every second. The jobs that the
+/// `Workload` creates are not counted.
 const JOB_COUNT: usize = IDLE_JOB_COUNT + 1;
 
-/// Three servers with a job that runs every second, the short workload, and a client that polls for the leader.
+/// Three servers with a job that runs every second, a `Workload` of short jobs, and a client that polls for the leader.
 pub struct MonitoredCluster<'c> {
     /// "with volumes" or "without volumes", for the report.
     pub storage: &'static str,
@@ -39,7 +40,8 @@ pub struct MonitoredCluster<'c> {
     workload: Workload,
 }
 
-/// Decides how long the cluster may be without a leader, and whether it may lose runs.
+/// The kind of disruption that a scenario causes. It determines how long the dkron cluster may be without a leader, and
+/// whether it may lose runs.
 #[derive(Clone, Copy)]
 pub enum Disruption {
     Graceful,
@@ -50,7 +52,7 @@ pub enum Disruption {
 /// What a scenario does, and the limits that apply to both of its clusters.
 pub struct Expectation<'a> {
     pub scenario: &'a str,
-    /// The limits in words, for the table.
+    /// The scenario's limits in words, for the results table.
     pub limits: &'a str,
     pub disruption: Disruption,
     /// How long a cluster may take to become healthy again.
@@ -91,7 +93,7 @@ fn move_leader(servers: &Servers<'_>, node: u8) -> Result<()> {
         if is_leader(address) {
             return Ok(server.has_leader_label.then_some(()));
         }
-        // A request that fails is repeated in the next round.
+        // Ignore errors, because the next poll requests the leadership transfer again.
         let _ = transfer_leadership((address, DKRON_RPC).into(), seconds(1));
         thread::sleep(seconds(1));
         Ok(None)
@@ -113,7 +115,8 @@ pub fn ensure_three_nodes(cluster: &Cluster) -> Result<()> {
         cluster.kubectl().run(&["rollout", "restart", "deployment", INSTALLATION, "-n", INSTALLATION], None)?.ok()?;
     }
     cluster.wait_for_webhook()?;
-    // The API server keeps using its connections to replicas that lost power, until a request has timed out on each.
+    // Ready webhook replicas are not enough, so wait until a pod is admitted. The API server keeps using its
+    // connections to replicas that lost power, until a request has timed out on each connection.
     cluster.wait_for_admission().map(drop)
 }
 

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::fake_dkron::time;
 
-/// Reading fails if a request's head or body needs more data once this much is buffered.
+/// The limit on the buffered bytes of a request. Reading fails if the head or body is still incomplete at this size.
 const MAX_BUFFERED_BYTES: usize = 1 << 20;
 
 pub struct Request {

@@ -73,6 +73,8 @@ pub struct Plugins {
 }
 
 impl Plugins {
+    /// Starts the plugin processes.
+    ///
     /// # Errors
     /// Fails if a plugin process cannot be started.
     pub fn start() -> io::Result<Self> {
@@ -195,7 +197,7 @@ fn run_shell_job(job: &Job) -> JobResult {
     let stderr_reader = thread::spawn(move || read_pipe(stderr));
     let error = match wait_or_kill(&mut child, settings::parse_duration(job.executor_option("timeout"))) {
         Ok(status) if status.success() => None,
-        // Rust prints `exit status: 1` where Go prints `exit status 1`.
+        // Match Go's wording, `exit status 1`. Rust prints `exit status: 1`.
         Ok(status) => Some(status.to_string().replace("exit status:", "exit status")),
         Err(error) => Some(error),
     };

@@ -82,7 +82,8 @@ pub fn run_job(node: &Arc<Node>, name: &str) -> Result<Job, String> {
     Ok(job)
 }
 
-/// Chooses random alive members of this node's region that have the job's tags, up to the job's limit.
+/// Chooses random alive members of this node's region that have the job's tags, up to the maximum number of nodes that
+/// the job asks for.
 fn select_targets(node: &Node, job: &Job) -> Vec<Member> {
     let selector = job.node_selector();
     let mut members = node.serf.members();
@@ -119,7 +120,8 @@ fn dispatch(node: &Arc<Node>, address: &str, job: Job, mut execution: Execution)
     let mut stream = rpc::dial_with_retries(address)?;
     let request = Request::AgentRun { job, execution: execution.clone() };
     wire::send(&mut stream, &request).map_err(|error| error.to_string())?;
-    // The target node sets the start time and the node name, so the ID is only known after its first reply.
+    // The target node sets the start time and the node name, so the execution's ID is only known after that node's
+    // first reply.
     let mut execution_id = None;
     let stream_result = loop {
         match wire::receive::<Reply>(&mut stream) {

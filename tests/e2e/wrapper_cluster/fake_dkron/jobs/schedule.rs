@@ -20,6 +20,8 @@ pub enum Schedule {
 }
 
 impl Schedule {
+    /// Parses a job's schedule, which is a cron expression or a descriptor such as `@daily`.
+    ///
     /// # Errors
     /// Returns a message for an invalid schedule. The short messages are the same as those of dkron's cron library.
     pub fn parse(text: &str) -> Result<Self, String> {
@@ -97,7 +99,8 @@ impl CronExpression {
             let date_matches = self.months.matches(candidate.month)
                 && self.days.matches(candidate.day)
                 && self.weekdays.matches(candidate.weekday);
-            // Skip to the start of the next day, hour, minute or second, depending on the largest unit that differs.
+            // If the candidate time does not match the cron expression, skip to the start of the next day, hour, minute
+            // or second, depending on the largest unit that does not match.
             let seconds_to_skip = if !date_matches {
                 86_400 - unix_seconds % 86_400
             } else if !self.hours.matches(candidate.hour) {

@@ -73,7 +73,8 @@ impl Store {
             job.status.clone_from(&existing.status);
             job.dependent_jobs = existing.dependent_jobs.clone().or(job.dependent_jobs);
         } else if let Some(parent) = self.jobs.get_mut(&job.parent_job) {
-            // Like dkron, this adds a duplicate if the parent already lists the job.
+            // Add the new job to its parent's dependent jobs. Like dkron, this adds a duplicate if the parent already
+            // lists the job.
             parent.dependent_jobs.get_or_insert_default().push(job.name.clone());
         }
         self.jobs.insert(job.name.clone(), job);
@@ -91,8 +92,8 @@ impl Store {
         }
     }
 
-    /// Stores a finished execution and updates its job's counters. The job's status reflects the execution's whole
-    /// group.
+    /// Stores a finished execution and updates its job's counters. The job's status is derived from all executions in
+    /// the same group, which are those that were dispatched together to several nodes.
     fn finish_execution(&mut self, execution: &Execution) {
         if !self.jobs.contains_key(&execution.job_name) {
             return;

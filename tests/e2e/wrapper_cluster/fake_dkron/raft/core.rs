@@ -234,8 +234,8 @@ impl Core {
             let initial_progress = Progress { next_index: index, match_index: 0, last_contact: now };
             let progress = self.progress.entry(server.id).or_insert(initial_progress);
             if is_added {
-                // A re-added server still has its old progress. The time that it spent outside the configuration must
-                // not count against the leader lease.
+                // A server that was removed and is added again still has its old time of last contact. Reset that time,
+                // so that the server's absence from the configuration does not count against the leader lease.
                 progress.last_contact = now;
             }
         }
@@ -315,7 +315,8 @@ impl Core {
             progress.match_index = progress.match_index.max(request.last_index());
             progress.next_index = progress.match_index + 1;
         } else {
-            // The logs differ. Go back one entry, or straight to the end of the follower's log if that is earlier.
+            // The follower rejected the request because its log differs from the leader's. Retry from one entry
+            // earlier, or from the end of the follower's log if that is earlier still.
             progress.next_index = progress.next_index.saturating_sub(1).min(response.last_log_index + 1).max(1);
         }
         self.advance_commit_index();

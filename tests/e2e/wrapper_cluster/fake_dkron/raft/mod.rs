@@ -178,7 +178,7 @@ impl Raft {
         serf_address.unwrap_or_else(|| server.address.clone())
     }
 
-    /// Returns `None` if Raft has shut down.
+    /// Handles a leader's `AppendEntries` request. Returns the response, or `None` if Raft has shut down.
     pub fn handle_append_request(&self, request: &AppendRequest) -> Option<AppendResponse> {
         let mut core = self.core();
         let response = (core.role() != Role::Shutdown).then(|| core.handle_append_request(request, Instant::now()));
@@ -186,7 +186,7 @@ impl Raft {
         response
     }
 
-    /// Returns `None` if Raft has shut down.
+    /// Handles a candidate's `RequestVote` request. Returns the response, or `None` if Raft has shut down.
     pub fn handle_vote_request(&self, request: &VoteRequest) -> Option<VoteResponse> {
         let mut core = self.core();
         let response = (core.role() != Role::Shutdown).then(|| core.handle_vote_request(request, Instant::now()));
@@ -217,7 +217,8 @@ impl Raft {
         let index = core.append(payload, Instant::now());
         self.changed.notify_all();
         loop {
-            // The term check detects that a later leader has replaced the entry.
+            // Also compare the term of the entry at `index`, because a later leader may have replaced the proposed
+            // entry with one of its own.
             if core.applied_index() >= index && core.storage.term_at(index) == term {
                 self.changed.notify_all();
                 return Ok(());
@@ -248,6 +249,8 @@ impl Raft {
         })
     }
 
+    /// Removes the server with this ID from the Raft configuration.
+    ///
     /// # Errors
     /// Fails like [`Self::propose`], and also if the server is the last voter.
     pub fn remove_server(&self, id: &str) -> Result<(), String> {

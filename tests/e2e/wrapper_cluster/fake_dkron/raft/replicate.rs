@@ -22,7 +22,8 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
 /// The limit of the exponential backoff after failed requests.
 const MAX_RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// Maps a follower's ID and a term to the ID of the replicator that is responsible for them.
+/// Maps a follower's server ID and a term to the ID of the replicator thread that sends the log to that follower in
+/// that term.
 pub type Replicators = BTreeMap<(String, u64), u64>;
 
 static NEXT_REPLICATOR_ID: AtomicU64 = AtomicU64::new(0);

@@ -144,6 +144,8 @@ impl Storage {
         self.configurations.last().is_some_and(|configuration| configuration.index == 0)
     }
 
+    /// Stores the current term, and the candidate that this server has voted for in that term.
+    ///
     /// # Errors
     /// Fails if the file cannot be written.
     pub fn set_term(&mut self, term: u64, voted_for: Option<String>) -> io::Result<()> {

@@ -1,4 +1,5 @@
-//! Just enough of memberlist's push/pull state exchange for a third party to relay it between two fakes.
+//! Just enough of memberlist's push/pull state exchange for a relay, which is not a Serf member itself, to pass member
+//! records from one fake dkron to another.
 //!
 //! The relay starts an exchange with a real memberlist message that lists no members. It can then forward the response
 //! unchanged to another node. That response is in the fake's own format: the message type, a 4-byte big-endian length,

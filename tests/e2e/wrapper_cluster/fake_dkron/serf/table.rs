@@ -15,7 +15,8 @@ const NAME_RELEASE_DELAY: Duration = Duration::from_secs(30);
 
 const LOCAL_ENTRY_MISSING: &str = "the member table must always contain the local node";
 
-/// A member's state in the failure detector. Between two records of the same incarnation, the later variant wins.
+/// A member's state in the failure detector. If two records of a member have the same incarnation number, the one whose
+/// variant is declared later in this enum wins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Liveness {
     Alive,

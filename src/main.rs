@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-/// With musl's allocator the webhook uses three times as much CPU as with mimalloc. mimalloc is built without
+/// mimalloc replaces musl's allocator, with which the webhook uses three times as much CPU. mimalloc is built without
 /// transparent huge pages, which would add 6 MiB to the sidecar in every server pod.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

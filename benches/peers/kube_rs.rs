@@ -17,7 +17,8 @@ use k8s_openapi::api::core::v1::{
 use kube::core::admission::{AdmissionRequest, AdmissionResponse, AdmissionReview};
 use serde::Deserialize;
 
-/// What dkron-ha adds to the benchmark's pod. It is read once, at startup.
+/// The values that dkron-ha adds to the benchmark's pod, and that this kube-rs webhook must therefore add too. They are
+/// read from a JSON file once, at startup.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Additions {

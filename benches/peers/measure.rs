@@ -13,8 +13,8 @@ use crate::server::Server;
 struct RequestSize {
     name: &'static str,
     bytes: usize,
-    /// Scales the number of requests per batch, so that a batch of this size takes about as long as a batch of 20 KB
-    /// requests.
+    /// The number of requests in a batch, relative to a batch of 20 KB requests. It is chosen so that a batch takes
+    /// about the same time for every request size.
     batch_factor: f64,
 }
 
@@ -127,8 +127,9 @@ async fn start_servers(directory: &Path, go_program: Option<&Path>, launcher: &[
     let args: Vec<String> = command_line.split(' ').map(str::to_owned).collect();
     let mut dkron_ha = Server::start("dkron-ha", &[launcher, &args].concat(), webhook_port, &ca_pem).await?;
 
-    // Record one response of dkron-ha for the other servers. The baseline returns it verbatim, and the other webhooks
-    // add the same values to the pod as its patch does.
+    // Save one admission response from dkron-ha, so that the other benchmarked servers can imitate it. The baseline
+    // server returns that response verbatim, and the kube-rs and Go webhooks add the same values to the pod as its
+    // patch does.
     let response = dkron_ha.send_request(&request_of_size(20_000).into()).await?;
     std::fs::write(directory.join("additions"), extract_additions(&response)?.to_string())?;
     std::fs::write(directory.join("response"), &response)?;

@@ -98,8 +98,9 @@ fn managed_fields(value: &Value) -> Value {
     Value::Object(fields)
 }
 
-/// Collects the values that the patch in a response of dkron-ha adds, so that the other webhooks can add the same. Each
-/// value is stored under the name of the field that it goes into.
+/// Collects the values that the JSON Patch in dkron-ha's admission `response` adds to the pod, so that the other
+/// benchmarked webhooks can add the same values. Returns a JSON object in which each value is stored under the name of
+/// the pod field that it goes into.
 pub fn extract_additions(response: &[u8]) -> Result<Value> {
     let review: Value = serde_json::from_slice(response)?;
     let patch = STANDARD.decode(review["response"]["patch"].as_str().context("the response has no patch")?)?;

@@ -1,8 +1,9 @@
-# The guard. If the MutatingWebhookConfiguration is deleted, nothing injects new pods. This policy then rejects dkron
-# servers that would start without their wrapper, because such a server may bootstrap a second cluster.
+# An admission policy that rejects dkron server pods that would start without the dkron-ha wrapper, because such a
+# server may bootstrap a second cluster. It takes effect if the MutatingWebhookConfiguration is deleted, after which
+# nothing injects the wrapper into new pods.
 #
-# It uses the same selectors and match conditions as the webhook configuration, and only rejects pods that the webhook
-# would never leave unchanged. Any pod that the webhook lets through also passes this policy.
+# The policy uses the same selectors and match conditions as the MutatingWebhookConfiguration. It only rejects pods that
+# the webhook would have injected or rejected, so any pod that the webhook admits also passes this policy.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -53,7 +54,7 @@ spec:
       'entry': dyn(c.?command.orValue([]).size() == 0), 'words': dyn((c.?command.orValue([]) + c.?args.orValue([]))),
       'shell': dyn((c.?command.orValue([]) + c.?args.orValue([])).exists(w, w.matches(r'(^|[/\\])(sh|bash|ash|dash|zsh|busybox)(\.exe)?$'))),
       'scripts': dyn((c.?command.orValue([]) + c.?args.orValue([])).filter(w, w.matches(r'\s'))), 'env': dyn(c.?env.orValue([]))})
-  # The pod already runs the wrapper.
+  # True if one of the pod's containers already runs the dkron-ha wrapper.
   - name: wrapped
     expression: variables.containers.exists(c, '/dkron-ha/bin/dkron-ha-init' in c.words)
   # The pod targets Windows or an unsupported architecture. The webhook does not inject such pods.
@@ -61,12 +62,12 @@ spec:
     expression: >-
       object.spec.?os.?name.orValue('') == 'windows' || object.spec.?nodeSelector[?'kubernetes.io/os'].orValue('') == 'windows' ||
       !(object.spec.?nodeSelector[?'kubernetes.io/arch'].orValue('amd64') in ['amd64', 'arm64'])
-  # The pod comes from the template of an injected StatefulSet of servers.
+  # True if the pod's labels show that it comes from the template of an injected StatefulSet of dkron servers.
   - name: stamped
     expression: object.metadata.?labels[?'dkron-ha.io/injected'].orValue('') == 'true' && object.metadata.?labels[?'dkron-ha.io/server-of'].hasValue()
-  # True if the pod has no controlling owner, or belongs to an injected StatefulSet. The webhook injects only such
-  # server pods: other kinds of owner give their pods no stable names, and the pods of an uninjected StatefulSet are
-  # left alone.
+  # True if the pod has no controlling owner, or belongs to an injected StatefulSet. These are the only server pods that
+  # the webhook injects. It skips pods with other kinds of owner, because their names are not stable, and it skips the
+  # pods of a StatefulSet that was not itself injected.
   - name: named
     expression: >-
       object.metadata.?ownerReferences.orValue([]).filter(o, o.?controller.orValue(false)).all(o, variables.stamped && o.kind == 'StatefulSet' &&

@@ -1,8 +1,9 @@
-# Restricts which Secrets the controller may create outside its own namespace. RBAC cannot restrict create by name or
-# type.
+# Outside its own namespace, the controller may only create the empty Secret dkron-ha-jobs, of type dkron-ha.io/jobs,
+# for the job backup. This needs an admission policy, because RBAC cannot restrict create by name or type.
 #
-# The type matters most. Kubernetes fills a Secret of type kubernetes.io/service-account-token with the token of any
-# ServiceAccount that it names, and the ClusterRole dkron-ha-jobs would then allow reading that token.
+# Restricting the type prevents token theft. If the Secret had the type kubernetes.io/service-account-token, Kubernetes
+# would fill it with the token of any ServiceAccount that it names, and the ClusterRole dkron-ha-jobs would then allow
+# reading that token.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:

@@ -1,8 +1,9 @@
 # Defines which objects the API server sends to the webhook. Every field that the API server would default is spelled
 # out, so that tools that compare this file with the live object see no drift.
 #
-# There are two pairs of webhooks. The "injection" pair covers opted-in namespaces. The "injected" pair covers objects
-# that are already injected, in all other namespaces. A namespace matches only one pair, so nothing is sent twice.
+# There are two pairs of webhooks, each with one webhook for pods and one for StatefulSets. The pair named
+# *.injection.dkron-ha.io covers opted-in namespaces. The pair named *.injected.dkron-ha.io covers objects that are
+# already injected, in all other namespaces. A namespace matches only one pair, so nothing is sent twice.
 #
 # The match conditions decide which workloads are blocked while the webhook is down. They are as narrow as possible
 # without missing anything that the injection engine recognises as dkron. Besides the label dkron-ha.io/inject=true,
@@ -16,8 +17,8 @@
 # first. If a command line is too long to match within the limit, the regular expression is skipped and the object is
 # sent to the webhook.
 #
-# Match conditions run before validation. A pod without containers does not match, so that validation rejects it with a
-# clearer message.
+# The API server evaluates match conditions before it validates the object. The conditions exclude a pod without
+# containers, so that such a pod is rejected by the API server's own validation, which has a clearer error message.
 apiVersion: admissionregistration.k8s.io/v1
 kind: MutatingWebhookConfiguration
 metadata:
@@ -255,8 +256,9 @@ webhooks:
   sideEffects: None
   reinvocationPolicy: IfNeeded
   timeoutSeconds: 3
-# Matches images that have dkron in their name but are not recognised as dkron. The webhook changes nothing, and returns
-# a warning that explains how to enable injection. failurePolicy is Ignore, so an outage does not block these workloads.
+# This webhook receives workloads whose image has dkron in its name but is not recognised as dkron. It changes nothing,
+# and returns a warning that explains how to enable injection. Its failurePolicy is Ignore, so that these workloads are
+# not blocked while dkron-ha is down.
 - name: unrecognised.dkron-ha.io
   admissionReviewVersions:
   - v1

@@ -1,7 +1,8 @@
 # Scrapes the wrapper (first endpoint) and the sidecar (second endpoint) of every dkron server.
 #
-# Injected containers declare no ports, so relabeling builds the address from the pod's IPv4 or IPv6 address. Both
-# endpoints keep only the sidecar's container, which gives exactly one target per pod.
+# Injected containers declare no ports, so relabeling builds the scrape address from the pod's IPv4 or IPv6 address.
+# Prometheus discovers targets per container. To get exactly one target per pod and endpoint, both endpoints keep only
+# the target that was discovered for the sidecar's container.
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:

@@ -33,7 +33,7 @@ enum CertificateMode {
 #[derive(Debug, PartialEq, Eq)]
 pub enum CertificateChoice {
     BuiltInCa,
-    /// The files in this directory.
+    /// Use the certificate and key files in this directory.
     Files(PathBuf),
     /// A CA that only exists in this process's memory.
     Ephemeral,

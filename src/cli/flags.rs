@@ -64,7 +64,8 @@ impl SettingsFlags {
 }
 
 impl PodFlags {
-    /// Builds settings with the default namespace, webhook port and admin port.
+    /// Builds `Settings` from these flags. The namespace, webhook port and admin port, which `PodFlags` does not cover,
+    /// keep their defaults.
     pub fn to_settings(&self) -> Settings {
         let ports = Ports { wrapper: self.wrapper_port, sidecar: self.label_port, ..Ports::default() };
         Settings { ports, options: self.options.0.clone().with_defaults(&Options::builtin()), ..Settings::default() }
@@ -103,7 +104,8 @@ impl FromArgMatches for OptionFlags {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, Error> {
         let mut flags = Self::default();
         flags.update_from_arg_matches(matches)?;
-        // A resource request must not exceed its limit, even if one of the two is a default.
+        // Reject flags that would give injected containers a resource request above its limit. Apply the built-in
+        // defaults first, because the user may have set only the request or only the limit.
         let effective = flags.0.clone().with_defaults(&Options::builtin());
         match effective.find_request_above_limit() {
             Some(message) => Err(Error::raw(ErrorKind::ValueValidation, message + "\n")),

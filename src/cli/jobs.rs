@@ -94,8 +94,9 @@ impl Jobs {
     }
 }
 
-/// Reads a compressed job backup from the Secret. Unlike the sidecar, this does not check which cluster wrote the
-/// backup, so that a user can recover one that the sidecar refuses to restore.
+/// Reads a dkron cluster's compressed job backup from the Secret `dkron-ha-jobs`. The sidecar checks which cluster
+/// wrote a backup before it restores it. This function skips that check, so that a user can recover a backup that the
+/// sidecar refuses to restore.
 async fn read_backup(client: Client, set: Option<&str>, version: Version) -> anyhow::Result<Vec<u8>> {
     let namespace = client.default_namespace();
     let secret =

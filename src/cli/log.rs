@@ -30,7 +30,7 @@ enum LogFormat {
     Json,
 }
 
-/// Validates a filter, and translates the module names of earlier releases in it.
+/// Validates a `--log` filter, and replaces module names from earlier dkron-ha releases with the current names.
 ///
 /// A directive without `=` must be a level. [`EnvFilter`] would take any other word as a module name, so a misspelled
 /// level would silence all logs.

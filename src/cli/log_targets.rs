@@ -1,6 +1,6 @@
 //! Translates the module names of earlier releases in `--log` directives, which select messages by module path.
 
-/// A module that has moved. Both paths are relative to the crate.
+/// The old and new path of a module that has moved since an earlier release. Both paths are relative to the crate root.
 struct Moved {
     from: &'static str,
     to: &'static str,

@@ -41,7 +41,8 @@ struct Cli {
     command: Command,
 }
 
-// Each command's help is the doc comment of its struct. A doc comment on a variant would replace that help.
+// Do not put a doc comment on a `Command` variant that wraps a struct. clap takes the subcommand's `--help` text from
+// the struct's doc comment, and a doc comment on the variant would replace it.
 #[derive(Debug, Subcommand)]
 enum Command {
     Demo(demo::Demo),
@@ -95,8 +96,8 @@ fn print_completion(shell: clap_complete::Shell) -> anyhow::Result<Exit> {
     // Generate into a buffer, because `clap_complete` panics if it writes to a closed pipe.
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut command(), "dkron-ha", &mut script);
-    // The bash script from `clap_complete` encodes the dash in `dkron-ha` in two different ways, which breaks the
-    // completion of flags. Replace one encoding with the other.
+    // The bash script from `clap_complete` spells `dkron-ha` as both `dkron__subcmd__ha` and `dkron__ha` in its
+    // identifiers, and the mismatch breaks the completion of flags. Use the second spelling everywhere.
     let script = String::from_utf8(script)?.replace("dkron__subcmd__ha", "dkron__ha");
     io::stdout().write_all(script.as_bytes())?;
     Ok(Exit::Success)

@@ -131,8 +131,8 @@ impl Serve {
                 }
                 result.map(|_| Exit::Success).map_err(Into::into)
             }
-            // The certificate reconciler keeps running whatever errors it gets from the API server, so it is a fatal
-            // error if its task ends.
+            // Exit with an error if the certificate reconciler's task ends. It should never end, because it keeps
+            // running even after errors from the API server.
             Some(result) = reconciler_task.join_next() => {
                 bail!("the certificate reconciler stopped unexpectedly: {result:?}")
             }
@@ -177,8 +177,9 @@ impl Serve {
         Ok(kube::Config::incluster().ok().map(kube::Client::try_from).transpose()?)
     }
 
-    /// Starts watching dkron-ha's service accounts, and returns the waiter with which an admission request waits until
-    /// the controller has created the pod's account. Returns `None` if the controller does not run.
+    /// Starts watching dkron-ha's service accounts. The returned `AccountWaiter` lets the webhook delay its response
+    /// for a pod until the controller has created that pod's service account. Returns `None` if the controller does not
+    /// run.
     fn watch_service_accounts(&self, client: Option<&kube::Client>) -> Option<AccountWaiter> {
         let client = client.filter(|_| self.is_controller_enabled())?;
         Some(AccountWaiter::new(controller::account_cache::start(client)))
@@ -204,7 +205,8 @@ impl Serve {
         Some(tokio::spawn(controller::run(client, config, async move { shutdown.drain_requested().await })))
     }
 
-    /// Returns the engine's source of existing dkron clusters, which is empty if StatefulSets are not watched.
+    /// Starts watching StatefulSets, and returns the lookup through which the injection engine finds existing dkron
+    /// clusters. With `--watch=never` or outside Kubernetes, nothing is watched and the lookup finds no clusters.
     async fn watch_clusters(&self, client: Option<kube::Client>) -> Box<dyn ClusterLookup> {
         match (self.watch, client) {
             (WatchMode::Always | WatchMode::Auto, Some(client)) => {

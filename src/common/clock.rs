@@ -1,4 +1,5 @@
-//! Reads the system clocks. The state machines never read a clock, and get their time from here as an input.
+//! Reads the system clocks. The state machines never read a clock themselves: their callers read the time here, and
+//! pass it in as an input.
 
 use nix::sys::time::TimeSpec;
 use nix::time::{ClockId, clock_gettime};

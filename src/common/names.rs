@@ -53,20 +53,22 @@ pub mod annotation {
     /// The StatefulSet's `spec.ordinals.start` at the time it was injected.
     pub const ORDINALS_START: &str = "dkron-ha.io/ordinals-start";
     /// The minimum termination grace period in seconds. The webhook records the value on the pod template and reuses it
-    /// on later updates, so that a dkron-ha upgrade with a different default never triggers a rollout.
+    /// on later updates of the workload, so that upgrading to a dkron-ha release with a different default never
+    /// triggers a rollout.
     pub const GRACE: &str = "dkron-ha.io/grace";
     /// Whether the jobs are backed up. The webhook writes it on server pods that have job backup enabled, and the
     /// sidecar and the controller read it from those pods.
     pub const JOB_BACKUP: &str = "dkron-ha.io/jobs-copy";
-    /// Marks server pod templates that were first injected by a later release than dkron-ha's first. Without this
-    /// annotation, an injected workload keeps the first release's default, which is to have no job backup.
+    /// The version of the default options that a server pod template was first injected with. dkron-ha's first release
+    /// did not write this annotation. An injected workload that lacks it therefore keeps that release's default, which
+    /// is to have no job backup.
     ///
-    /// The prefix is different because the first release rejects unknown annotations under [`DOMAIN`](super::DOMAIN),
-    /// and users must be able to downgrade to it.
+    /// This key is not under [`DOMAIN`](super::DOMAIN), because the first release rejects unknown annotations with that
+    /// prefix, and users must be able to downgrade to that release.
     pub const DEFAULTS_VERSION: &str = "stamp.dkron-ha.io/defaults";
     /// A JSON record of the dkron-ha version and of everything that the injection added, replaced and removed.
     pub const STATUS: &str = "dkron-ha.io/status";
-    /// Written on a server pod by the sidecar once that server has reported a leader.
+    /// `"true"` on a server pod whose dkron has seen a Raft leader at least once. The sidecar writes this annotation.
     pub const FORMED: &str = "dkron-ha.io/formed";
     /// Lists the local volumes that should not stop the cluster autoscaler from removing a node.
     pub const SAFE_TO_EVICT_VOLUMES: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes";
@@ -80,10 +82,10 @@ pub mod annotation {
 
 /// Environment variables of the dkron container and of the sidecar.
 ///
-/// `INITIAL_CLUSTER_SIZE`, `POD_NAME`, `POD_IP`, `STATEFULSET_NAME` and `STATEFULSET_NAMESPACE` have no prefix because
-/// they keep the names that the earlier Helm chart used.
+/// `INITIAL_CLUSTER_SIZE`, `POD_NAME`, `POD_IP`, `STATEFULSET_NAME` and `STATEFULSET_NAMESPACE` have no `DKRON_HA_`
+/// prefix, because they keep the names that a Helm chart for dkron used before dkron-ha existed.
 pub mod env {
-    /// `text` or `json`.
+    /// The log format: `text` or `json`.
     pub const LOG_FORMAT: &str = "DKRON_HA_LOG_FORMAT";
     /// The number of servers at the first bootstrap.
     pub const INITIAL_CLUSTER_SIZE: &str = "INITIAL_CLUSTER_SIZE";
@@ -92,24 +94,26 @@ pub mod env {
     pub const SIZE_OVERRIDE: &str = "DKRON_HA_SIZE";
     pub const POD_NAME: &str = "POD_NAME";
     pub const POD_IP: &str = "POD_IP";
-    /// The name of the StatefulSet, or of the group of bare pods.
+    /// The name of the pod's StatefulSet. For bare pods, it is the common prefix of their names.
     pub const STATEFULSET_NAME: &str = "STATEFULSET_NAME";
     /// The namespace of the pod.
     pub const STATEFULSET_NAMESPACE: &str = "STATEFULSET_NAMESPACE";
-    /// The servers at the first bootstrap, including this one: a comma-separated list of
-    /// `<pod>.<service>.<namespace>.svc`.
+    /// The DNS names of all servers that take part in the cluster's first bootstrap, including this pod: a
+    /// comma-separated list of `<pod>.<service>.<namespace>.svc`.
     pub const PEERS: &str = "DKRON_HA_PEERS";
     /// The dkron cluster that this container is a server or agent of.
     pub const CLUSTER: &str = "DKRON_HA_CLUSTER";
-    /// `server` or `agent`, or `auto` if the role depends on dkron's configuration file.
+    /// dkron's role in this container: `server` or `agent`, or `auto` if the role depends on dkron's configuration
+    /// file.
     pub const ROLE: &str = "DKRON_HA_ROLE";
     /// The DNS name of the servers' Service, `<service>.<namespace>.svc`. An agent's wrapper uses it to ask the servers
-    /// whether they still see the agent.
+    /// whether the agent is still in their Serf member list.
     pub const SERVERS_HOST: &str = "DKRON_HA_SERVERS";
     /// A fallback `--retry-join` value for an agent. The wrapper only applies it if dkron has no join setting of its
-    /// own, which may be in a configuration file that the webhook cannot read.
+    /// own. The webhook cannot make that decision, because the setting may be in a configuration file that it cannot
+    /// read.
     pub const DEFAULT_JOIN: &str = "DKRON_HA_JOIN";
-    /// `persistent` or `ephemeral`.
+    /// Whether dkron's data directory outlives the pod (`persistent`) or is deleted with it (`ephemeral`).
     pub const STORAGE: &str = "DKRON_HA_STORAGE";
     /// The termination grace period: the seconds between SIGTERM and SIGKILL.
     pub const GRACE: &str = "DKRON_HA_GRACE";
@@ -127,8 +131,9 @@ pub mod env {
     pub const DKRON_USERNAME: &str = "DKRON_HA_DKRON_USERNAME";
     /// The password for a dkron HTTP API that requires authentication.
     pub const DKRON_PASSWORD: &str = "DKRON_HA_DKRON_PASSWORD";
-    /// The path of the sidecar's API proxy socket. If it is set, the sidecar listens there, and the wrapper sends its
-    /// dkron API requests there. This is needed when the API requires TLS or authentication.
+    /// The path of the Unix socket on which the sidecar proxies dkron's HTTP API. If this variable is set, the sidecar
+    /// listens on the socket, and the wrapper sends its dkron API requests there. The proxy is needed when dkron's API
+    /// requires TLS or authentication.
     pub const API_PROXY_SOCKET: &str = "DKRON_HA_DOOR";
     /// Overrides `path::SERVICE_ACCOUNT_DIR`, the directory with the sidecar's token and the API server's CA.
     pub const SERVICE_ACCOUNT_DIR: &str = "DKRON_HA_ACCOUNT";

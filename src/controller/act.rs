@@ -84,7 +84,8 @@ impl Executor {
 
     /// Creates an object unless it exists, without needing permission to read it.
     ///
-    /// A dry run comes first, because a ResourceQuota counts every real create request, even one that then fails.
+    /// The create request is first sent as a dry run, and only sent for real if that shows that the object is missing.
+    /// This avoids using up a ResourceQuota, which counts every real create request, even one that then fails.
     async fn create_if_missing(&self, namespace: &str, desired: &Value) -> Result<(), kube::Error> {
         let object = serde_json::from_value(desired.clone()).map_err(kube::Error::SerdeError)?;
         for dry_run in [true, false] {
@@ -113,8 +114,8 @@ impl Executor {
     }
 
     /// Writes a StatefulSet's `dkron-ha.io/rollout-status` annotation through the status subresource, so that the
-    /// controller needs no permission to change a StatefulSet's spec. The UID makes the patch fail if the StatefulSet
-    /// has been recreated.
+    /// controller needs no permission to change a StatefulSet's spec. The patch includes the StatefulSet's UID, so that
+    /// it fails if the StatefulSet has been recreated.
     async fn update_rollout_status(&self, namespace: &str, update: &RolloutStatusUpdate) -> Result<(), kube::Error> {
         let RolloutStatusUpdate { set_name, set_uid, status } = update;
         let sets = Api::<StatefulSet>::namespaced(self.client.clone(), namespace);

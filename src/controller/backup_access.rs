@@ -1,8 +1,8 @@
 //! Decides which `ServiceAccount`s may access the Secret that holds the job backup. Does no I/O.
 //!
-//! All clusters of a namespace share one Secret, whose name is fixed in the `ClusterRole` `dkron-ha-jobs`. With a
-//! Secret per cluster the controller would have to create Roles, and RBAC only allows that to a user who has every
-//! permission that those Roles grant.
+//! All dkron clusters in a namespace share one backup Secret, so that the `ClusterRole` `dkron-ha-jobs` can grant
+//! access to it by a fixed name. With one Secret per cluster, the controller would have to create a Role for each, and
+//! RBAC only lets a user create a Role if that user already has every permission that the Role grants.
 
 use std::collections::BTreeSet;
 

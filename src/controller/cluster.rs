@@ -34,7 +34,8 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Returns an object with the cluster's label and owner. The caller adds the spec.
+    /// Returns the JSON skeleton of a Kubernetes object that belongs to this dkron cluster, with the
+    /// `dkron-ha.io/cluster` label and, if the cluster has a StatefulSet, an owner reference. The caller adds the spec.
     pub fn new_object(&self, api_version: &str, kind: &str, namespace: &str, name: &str) -> Value {
         let labels = json!({ (label::CLUSTER): self.name });
         let mut metadata = json!({ "name": name, "namespace": namespace, "labels": labels });

@@ -35,8 +35,9 @@ const LEASE_DURATION: Duration = Duration::from_secs(15);
 /// The delay between two attempts to acquire or renew the Lease. It is also the timeout of a renewal and of a release.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
-/// How long the holder keeps running the controller without a successful renewal. The last attempt may end two
-/// [`RETRY_INTERVAL`]s later, which must still be within [`LEASE_DURATION`].
+/// How long the Lease holder keeps running the controller without a successful renewal. The last renewal attempt may
+/// end up to two [`RETRY_INTERVAL`]s after this timeout. The sum must stay within [`LEASE_DURATION`], so that the
+/// holder stops before another replica takes over.
 const RENEW_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The state that one replica keeps while it competes for the controller's Lease or holds it.

@@ -1,5 +1,6 @@
 //! The controller. It creates the `ServiceAccount`s, `RoleBinding`s, Services and `PodDisruptionBudget`s that dkron
-//! pods need, and runs leader-last rollouts. It runs in whichever webhook replica holds the Lease.
+//! pods need, and runs leader-last rollouts, which replace the Raft leader's pod after all other server pods. It runs
+//! in whichever webhook replica holds the leader-election Lease.
 //!
 //! The unit of work is a namespace. Each reconcile has three steps:
 //!

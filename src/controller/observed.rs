@@ -18,12 +18,13 @@ pub struct ObservedState {
     pub namespace: String,
     /// Whether the namespace has the label `dkron-ha.io/injection=enabled`.
     pub opted_in: bool,
-    /// The injected StatefulSets.
+    /// The StatefulSets that the webhook has injected.
     pub sets: Vec<StatefulSet>,
-    /// The dkron StatefulSets that are not injected. Empty unless the namespace is opted in.
+    /// The dkron StatefulSets that are not injected. Empty unless the namespace has the label
+    /// `dkron-ha.io/injection=enabled`.
     pub uninjected_sets: Vec<UninjectedSet>,
-    /// The pods of each leader-last StatefulSet, injected or not, keyed by the StatefulSet's UID. They were read before
-    /// `sets`, so no pod is newer than its StatefulSet.
+    /// The pods, injected or not, of each StatefulSet that uses leader-last rollouts, keyed by the StatefulSet's UID.
+    /// The pods are read before `sets`, so no pod has a newer revision than its StatefulSet in `sets`.
     pub leader_last_pods: BTreeMap<String, Vec<Pod>>,
     /// The injected pods, except those in a terminal phase.
     pub pods: Vec<Pod>,

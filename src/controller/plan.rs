@@ -23,7 +23,7 @@ pub struct Plan {
     /// The Secret for the job backup, to be created unless it exists. The controller has no permission to read Secrets,
     /// so planning cannot tell whether it does.
     pub backup_secret: Option<Value>,
-    /// Managed objects that are no longer needed.
+    /// The objects that the controller manages and that are no longer needed.
     pub delete: Vec<Value>,
     pub status_updates: Vec<RolloutStatusUpdate>,
     /// Server pods to delete, so that their StatefulSet recreates them from the new template.
@@ -45,8 +45,8 @@ pub struct RolloutStatusUpdate {
 
 /// A Kubernetes Event to publish.
 ///
-/// Plan at most one Event per reason for each object or pair of objects. The Event recorder counts a second Event that
-/// follows soon after as a repetition of the first, even if its note differs.
+/// A plan should have at most one Event for each combination of `reason`, `regarding` and `related`. If a second such
+/// Event follows soon after, the Event recorder counts it as a repetition of the first, even if its `note` differs.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PlannedEvent {
     pub regarding: ObjectReference,
@@ -68,7 +68,8 @@ impl PlannedEvent {
 
 /// Plans the changes for a namespace.
 ///
-/// A namespace keeps its managed objects while it is opted in or has injected workloads. After that they are deleted.
+/// The objects that the controller manages are deleted once the namespace has neither the label
+/// `dkron-ha.io/injection=enabled` nor any injected workloads.
 pub fn plan(observed: &ObservedState) -> Plan {
     let mut plan = Plan::default();
     if !observed.opted_in && !observed.has_injected_workloads() {
@@ -97,8 +98,8 @@ pub fn plan(observed: &ObservedState) -> Plan {
 }
 
 impl Plan {
-    /// Plans to apply `desired`, unless it is up to date or a user's object has its name. `existing` is the list of
-    /// objects of the same kind.
+    /// Plans to apply `desired`, unless the existing object with its name is up to date or is not managed by the
+    /// controller. `existing` lists the namespace's objects of the same kind as `desired`.
     ///
     /// If the object does not exist yet, returns its kind and name for the `Created` Event.
     fn ensure<K: Resource + Serialize>(&mut self, existing: &[K], mut desired: Value) -> Option<String> {
@@ -131,7 +132,8 @@ impl Plan {
         }
     }
 
-    /// Plans a cluster's Services and PodDisruptionBudget, and one Event that lists the new ones.
+    /// Plans a cluster's Services and PodDisruptionBudget, and one Event that lists those of them that did not exist
+    /// before.
     fn ensure_cluster_objects(&mut self, observed: &ObservedState, cluster: &Cluster) {
         let mut created = Vec::new();
         created.extend(self.ensure_headless_service(observed, cluster));
@@ -143,8 +145,9 @@ impl Plan {
         }
     }
 
-    /// Plans the headless Service. A user's own Service is never changed, and its problems only cause a warning,
-    /// because the wrappers can also find each other by IP address.
+    /// Plans to apply the cluster's headless Service. If a user has created a Service with that name, it is never
+    /// changed. If the user's Service cannot give the servers DNS names, that only causes a warning Event, because the
+    /// wrappers can also find each other by IP address.
     fn ensure_headless_service(&mut self, observed: &ObservedState, cluster: &Cluster) -> Option<String> {
         let existing = find_by_name(&observed.services, &cluster.service_name);
         let Some(user_service) = existing.filter(|service| !is_managed(*service)) else {
@@ -170,7 +173,8 @@ impl Plan {
         self.ensure(&observed.budgets, budget::desired_budget(&observed.namespace, cluster))
     }
 
-    /// Plans the job backup's Secret and `RoleBinding`. The `RoleBinding` is deleted when no ServiceAccount needs it.
+    /// Plans the Secret that stores the job backup, and the `RoleBinding` that grants access to that Secret. The
+    /// `RoleBinding` is deleted when no ServiceAccount needs the access.
     ///
     /// The Secret has no owner and is never deleted, because the backup must survive the loss of everything else.
     fn ensure_backup_access(&mut self, observed: &ObservedState) {

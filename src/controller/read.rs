@@ -17,10 +17,10 @@ use super::rollout::is_leader_last;
 use crate::common::config::options::RolloutMode;
 use crate::common::names::label;
 
-/// Lists the objects of a namespace that the controller plans with.
+/// Reads all objects of a namespace that the controller needs in order to plan its changes.
 ///
-/// `default_rollout` applies to StatefulSets without a rollout annotation. `explain` returns the reason why a
-/// StatefulSet is not injected, or `None` if there is nothing to report.
+/// `default_rollout` is the rollout mode of StatefulSets whose pod template has no annotation `dkron-ha.io/rollout`.
+/// `explain` returns the reason why a StatefulSet is not injected, or `None` if there is nothing to report.
 pub async fn observe(
     client: &Client,
     namespace: &str,
@@ -41,8 +41,8 @@ pub async fn observe(
 
     let mut leader_last_pods = list_leader_last_pods(client, namespace, default_rollout, &sets).await?;
     if !leader_last_pods.is_empty() {
-        // Read the StatefulSets again, after their pods. Otherwise a pod could have a newer revision than our copy of
-        // its StatefulSet, and would look outdated.
+        // Read the StatefulSets a second time, now that their pods have been read. Otherwise a pod could have a newer
+        // revision than our copy of its StatefulSet, and would look outdated.
         sets = list_all(client, namespace).await?;
         sets.retain(is_injected);
         leader_last_pods.retain(|uid, _| {
@@ -69,7 +69,7 @@ fn is_injected(set: &StatefulSet) -> bool {
     set.labels().get(label::INJECTED).is_some_and(|value| value == "true")
 }
 
-/// Lists the pods of each leader-last StatefulSet, keyed by the StatefulSet's UID.
+/// Lists the pods of each StatefulSet that uses leader-last rollouts, keyed by the StatefulSet's UID.
 ///
 /// This uses the StatefulSet's own selector, because pods that were created before the namespace was opted in have no
 /// dkron-ha labels.

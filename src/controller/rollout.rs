@@ -4,8 +4,9 @@
 //! times. A leader-last StatefulSet has the `OnDelete` update strategy instead. The controller deletes its followers
 //! one at a time and its leader last, so that leadership moves once.
 //!
-//! Each decision uses only the StatefulSet and its pods' readiness, revision and leader label. Nothing is remembered
-//! between steps, so a controller restart, another template change, a new leader or scaling needs no special handling.
+//! Each decision uses only the StatefulSet and its pods' readiness, revision and label `dkron-ha.io/leader`. Nothing is
+//! remembered between steps, so a controller restart, another template change, a new leader or scaling needs no special
+//! handling.
 
 mod server;
 
@@ -26,7 +27,7 @@ pub const SETTLE_DELAY: SignedDuration = SignedDuration::from_secs(5);
 /// After being unready for this long, a server is not expected to recover by itself.
 pub const STUCK_TIMEOUT: SignedDuration = SignedDuration::from_mins(5);
 
-/// The `step` in the status annotation of a finished rollout.
+/// The value of the field `step` in the annotation `dkron-ha.io/rollout-status` once a rollout has finished.
 const STEP_DONE: &str = "done";
 
 /// The progress of a StatefulSet's rollout, and its next step.
@@ -65,14 +66,15 @@ pub struct Replacement {
     pub pod: String,
     pub uid: String,
     pub resource_version: String,
-    /// Whether the pod has the leader label.
+    /// Whether the pod has the label `dkron-ha.io/leader=true`.
     pub is_leader: bool,
 }
 
-/// Whether the controller replaces the pods of this StatefulSet.
+/// Whether this StatefulSet uses leader-last rollouts, in which dkron-ha's controller replaces the pods.
 ///
-/// The pods must be servers, and the template's annotation, or else `default_rollout`, must ask for leader-last. The
-/// webhook must also have set the update strategy to `OnDelete`, or Kubernetes would replace the pods too.
+/// The pods must be dkron servers, and the rollout mode must be `leader-last`. The mode comes from the pod template's
+/// annotation `dkron-ha.io/rollout`, or else from `default_rollout`. The webhook must also have set the update strategy
+/// to `OnDelete`, or Kubernetes would replace the pods too.
 pub fn is_leader_last(set: &StatefulSet, default_rollout: Option<RolloutMode>) -> bool {
     let Some(spec) = &set.spec else { return false };
     let meta = spec.template.metadata.as_ref();
@@ -136,7 +138,8 @@ struct Servers<'s> {
     surplus: &'s [Server<'s>],
     /// The name of the first pod that should exist and does not.
     first_missing: Option<String>,
-    /// Whether a pod is missing that Kubernetes only creates once all lower ordinals are ready (`OrderedReady`).
+    /// Whether a pod is missing and the pod management policy is `OrderedReady`. Kubernetes then creates the missing
+    /// pod only once all pods with lower ordinals are ready.
     creation_needs_readiness: bool,
     replicas: usize,
     settle_delay: SignedDuration,
@@ -144,7 +147,7 @@ struct Servers<'s> {
 }
 
 impl<'s> Servers<'s> {
-    /// Chooses the next step. The first rule that applies wins.
+    /// Chooses the next step of the rollout.
     fn next_step(&self) -> Step {
         // Never delete a server pod while another one is terminating, even if the rollout did not cause that
         // termination.
@@ -164,8 +167,9 @@ impl<'s> Servers<'s> {
         let unready = self.outdated().filter(|server| !server.is_ready()).min_by_key(followers_first);
         let step_for_unready = unready.map(|server| self.step_for_unready(server));
         if let Some(wait) = wait_for_missing {
-            // Wait for a missing pod, unless an unready, outdated server can be replaced and the policy is
-            // `OrderedReady`. Kubernetes may then never create the missing pod until that server is replaced.
+            // A server pod is missing, so wait for Kubernetes to create it. The exception is an unready, outdated
+            // server under the `OrderedReady` policy: that server can keep Kubernetes from ever creating the missing
+            // pod, so replace it now if that is safe.
             let unblocks_creation = |step: &Step| self.creation_needs_readiness && matches!(step, Step::Replace(_));
             return step_for_unready.filter(unblocks_creation).unwrap_or(wait);
         }
@@ -192,16 +196,16 @@ impl<'s> Servers<'s> {
     /// (unready for `STUCK_TIMEOUT`, with no Raft state to lose) and there is no working cluster in which it could
     /// still be a voter.
     ///
-    /// Without this rule, the fix for a template that never worked would wait for a quorum that cannot form.
+    /// Without this exception, a rollout that fixes a pod template that never worked would wait forever for a quorum.
     fn is_expendable(&self, server: &Server<'_>) -> bool {
         let has_never_started = !server.is_ready() && !server.has_started();
         has_never_started || (!self.is_cluster_working() && server.is_stuck_and_safe_to_delete(self.now))
     }
 
     fn is_cluster_working(&self) -> bool {
-        // With `OrderedReady`, Kubernetes creates a missing pod only once all lower ordinals are ready, so their
-        // wrappers may report ready without a leader. Readiness then does not prove that the cluster works, and one of
-        // the pods must also have the leader label.
+        // With `OrderedReady`, Kubernetes creates a missing pod only once all pods with lower ordinals are ready. To
+        // let it do so, the wrappers in those pods may report ready although there is no Raft leader. So while such a
+        // pod is missing, the cluster only counts as working if some pod also has the label `dkron-ha.io/leader`.
         let can_trust_readiness = !self.creation_needs_readiness || self.members.iter().any(Server::is_leader);
         self.members.iter().any(Server::knows_a_leader) && can_trust_readiness
     }
@@ -217,7 +221,8 @@ impl<'s> Servers<'s> {
         })
     }
 
-    /// Replaces an outdated server that is not ready, provided that the ready servers are a quorum without it.
+    /// Returns the step that replaces `server`, which is outdated and not ready. Pauses the rollout instead if too few
+    /// other servers are ready for a quorum, and waits up to `STUCK_TIMEOUT` if `server` is labelled as the leader.
     fn step_for_unready(&self, server: &Server<'_>) -> Step {
         let replicas = self.replicas;
         let ready = self.members.iter().filter(|member| member.is_ready()).count();
@@ -258,8 +263,8 @@ impl<'s> Servers<'s> {
         }
     }
 
-    /// Whether one of the pods should have the leader label. That is not so if the leader may be an uninjected pod,
-    /// which has no sidecar to set the label, or if no server has ever known a leader.
+    /// Whether one of the pods should have the label `dkron-ha.io/leader`. That is not so if the leader may be an
+    /// uninjected pod, which has no sidecar to set the label, or if no server has ever known a leader.
     fn expects_leader_label(&self) -> bool {
         self.members.iter().all(Server::is_injected) && self.members.iter().any(Server::has_seen_leader)
     }
@@ -275,7 +280,8 @@ fn replace(server: &Server<'_>) -> Step {
 }
 
 impl RolloutState {
-    /// Whether there is a rollout to advance or report, given the current value of the status annotation.
+    /// Whether there is a rollout to advance or report, given the current value of the annotation
+    /// `dkron-ha.io/rollout-status`.
     ///
     /// A rollout is in progress while a server is outdated, and then until the annotation reports this revision as
     /// done. A pod that restarts after that does not start a new rollout.

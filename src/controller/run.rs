@@ -39,7 +39,7 @@ type NamespaceMeta = PartialObjectMeta<Namespace>;
 /// The configuration of the controller.
 #[derive(Clone, Debug)]
 pub struct ControllerConfig {
-    /// The namespace that dkron-ha is installed in. It contains the Lease, and is never reconciled.
+    /// The namespace that dkron-ha is installed in. It contains the leader-election Lease, and is never reconciled.
     pub namespace: String,
     /// The unique name of this replica, used as the Lease's holder identity and in Events.
     pub identity: String,
@@ -47,8 +47,8 @@ pub struct ControllerConfig {
     pub settings: Settings,
 }
 
-/// Runs the controller whenever this replica holds the Lease. When `shutdown` completes, releases the Lease and
-/// returns.
+/// Runs the controller whenever this replica holds the leader-election Lease. When `shutdown` completes, releases the
+/// Lease and returns.
 pub async fn run(client: Client, config: ControllerConfig, shutdown: impl Future<Output = ()>) {
     let controller = lease::run_while_held(client.clone(), &config.namespace, &config.identity, || {
         watch_and_reconcile(client.clone(), config.clone())
@@ -60,14 +60,15 @@ pub async fn run(client: Client, config: ControllerConfig, shutdown: impl Future
     lease::release(client, &config.namespace, &config.identity).await;
 }
 
-/// The state that all reconciles share. It is created again each time this replica acquires the Lease.
+/// The state that all reconciles share. It is created again each time this replica acquires the leader-election Lease.
 struct Context {
     client: Client,
     executor: Executor,
     config: ControllerConfig,
     engine: Engine,
-    /// The namespaces in which a watch has seen an injected or managed object. These are reconciled even if they are
-    /// not opted in. Any other namespace that is not opted in is skipped without an API request.
+    /// The namespaces in which a watch has seen an injected object, or one that the controller manages. They are
+    /// reconciled even without the label `dkron-ha.io/injection=enabled`. Any other namespace without that label is
+    /// skipped without an API request.
     tracked_namespaces: Mutex<BTreeSet<String>>,
 }
 

@@ -1,4 +1,5 @@
-//! Builds the two Services of a cluster, and checks a user's own headless Service. Does no I/O.
+//! Builds the headless Service and the leader Service of a dkron cluster, and checks a user's own headless Service.
+//! Does no I/O.
 
 use serde_json::{Value, json};
 
@@ -25,8 +26,9 @@ pub fn headless_service(namespace: &str, cluster: &Cluster) -> Value {
 
 /// The Service that routes to the current Raft leader.
 ///
-/// It relies on the leader label alone and ignores readiness. When a kubelet has not reported for 50 s, as after an API
-/// server outage, Kubernetes marks all pods of its node as not ready, although dkron still runs.
+/// The Service selects the pod with the label `dkron-ha.io/leader` even if that pod is not ready, because dkron may
+/// still be running in it. When a kubelet has not reported for 50 s, as after an API server outage, Kubernetes marks
+/// all pods of its node as not ready.
 pub fn leader_service(namespace: &str, cluster: &Cluster) -> Value {
     let mut service = cluster.new_object("v1", "Service", namespace, &leader_service_name(&cluster.name));
     service["spec"] = json!({

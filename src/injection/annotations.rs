@@ -6,7 +6,7 @@ use crate::common::diagnostics;
 use crate::common::names::{DOMAIN, annotation};
 use crate::injection::json::{Pointer, StringMap};
 
-/// Annotations that only dkron-ha writes. They are not options.
+/// Annotations that only dkron-ha writes. Users cannot configure anything with them.
 const INTERNAL_ANNOTATIONS: [&str; 4] =
     [annotation::STATUS, annotation::FORMED, annotation::ORDINALS_START, annotation::ROLLOUT_STATUS];
 

@@ -9,8 +9,8 @@ use crate::common::dkron_args::{AGENT_SUBCOMMAND, is_dkron, is_shell, split_flag
 pub fn find_mistake(command: &[Cow<'_, str>], args: &[Cow<'_, str>]) -> Option<String> {
     let command_line: Vec<&str> = command.iter().chain(args).map(AsRef::as_ref).collect();
     let mistake = describe_mistake(&command_line, !command.is_empty())?;
-    // Report no mistake if the command line runs a shell. What is a mistake for dkron is normal for a shell, which
-    // takes a whole script as one argument and has flags with one dash.
+    // Report no mistake if the command line runs a shell. Several words in one argument, or a flag with a single dash,
+    // are mistakes for dkron but normal for a shell.
     let runs_shell = command_line.iter().any(|arg| is_shell(OsStr::new(arg)));
     (!runs_shell).then_some(mistake)
 }

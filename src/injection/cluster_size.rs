@@ -11,13 +11,14 @@ use crate::injection::json::Pointer;
 /// The settings that can determine the initial cluster size, in order of precedence.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SizeSources {
-    /// The annotation `dkron-ha.io/initial-cluster-size`, set by the user or by the injection of the StatefulSet.
+    /// The annotation `dkron-ha.io/initial-cluster-size`. The user sets it, or else the webhook does when it injects
+    /// the StatefulSet.
     pub annotation: Option<u32>,
     /// The variable `INITIAL_CLUSTER_SIZE`, if the manifest shows its value.
     pub env_var: Option<u32>,
     /// dkron's setting `bootstrap-expect`. The value 0 is dkron's default and counts as unset.
     pub bootstrap_expect: Option<u32>,
-    /// The installation's default.
+    /// The default cluster size that is configured for the dkron-ha installation.
     pub default: Option<u32>,
     /// The StatefulSet's `spec.replicas`. The value 0 counts as unset.
     pub replicas: Option<u32>,
@@ -40,8 +41,8 @@ impl SizeSources {
 
     /// Returns the size from the source with the highest precedence.
     ///
-    /// The value is `None` if no source is set, as for a StatefulSet that is created with 0 replicas. Its replica count
-    /// at run time then decides.
+    /// The value is `None` if no source is set, as for a StatefulSet that is created with 0 replicas. The size is then
+    /// taken from the StatefulSet's replica count at run time.
     pub fn effective(&self) -> Sourced<u32> {
         // Ignore a `bootstrap-expect` below the replica count, because dkron would then elect a leader before all
         // servers have joined.

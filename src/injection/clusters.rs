@@ -1,4 +1,4 @@
-//! How the engine looks up the dkron clusters of a namespace, to decide which one an agent joins.
+//! How the webhook looks up the dkron clusters of a namespace, to decide which one an agent joins.
 
 use std::collections::BTreeSet;
 
@@ -6,8 +6,8 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 
 use crate::common::names::label;
 
-/// The maximum number of clusters that a lookup returns. Any clusters beyond the first only appear in a rejection
-/// message, where a longer list would not help.
+/// The maximum number of clusters that a lookup returns. If a lookup finds more than one cluster, the result is only
+/// used to list them in a rejection message, where a longer list would not help.
 const MAX_RESULTS: usize = 20;
 
 /// A source of the existing dkron clusters.
@@ -19,11 +19,11 @@ pub trait ClusterLookup: Send + Sync {
 /// The result of looking up the clusters of a namespace.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KnownClusters {
-    /// StatefulSets are not watched, so agents must name their cluster.
+    /// The webhook does not watch StatefulSets and so knows no clusters. Agents must name their cluster explicitly.
     NotWatched,
     /// The watch of StatefulSets has not delivered its first complete list yet.
     NotSynced,
-    /// The matching clusters, sorted by name. The length is limited, because every agent pod causes a lookup.
+    /// The matching clusters, sorted by name. There are at most `MAX_RESULTS`, because every agent pod causes a lookup.
     Found(Vec<KnownCluster>),
 }
 

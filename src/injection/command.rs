@@ -18,7 +18,8 @@ const NON_EXECUTING_COMMANDS: [&str; 16] = [
 pub enum Invocation {
     /// `dkron agent`, with these flags.
     Agent(Flags),
-    /// The arguments start with a flag and follow the image's entry point, which may end in `agent`.
+    /// The arguments start with a flag instead of a subcommand. They may still be flags of `dkron agent`, because they
+    /// are appended to the image's entry point, which may end in `agent`.
     FlagsOnly(Flags),
     /// dkron with a subcommand other than `agent`, or without one.
     OtherSubcommand,
@@ -67,8 +68,9 @@ impl Flags {
         }
     }
 
-    /// Whether dkron may get other flags at run time. That is the case if a variable appears where a flag could be, or
-    /// if a script has several `dkron agent` commands or sets dkron's variables.
+    /// Whether dkron may get settings at run time beyond the flags that were parsed from the manifest. That is the case
+    /// if a variable appears where a flag could be, or if a script has several `dkron agent` commands or sets dkron's
+    /// variables.
     pub fn is_incomplete(&self) -> bool {
         self.is_incomplete
     }
@@ -91,8 +93,8 @@ impl Flags {
 
 /// Determines what a container runs. `args` is its `command` followed by its `args`.
 ///
-/// Without a `command`, the arguments follow the image's entry point. That is assumed to be dkron if `has_dkron_image`
-/// is true.
+/// Without a `command`, the arguments follow the image's entry point. The entry point is assumed to be dkron if
+/// `has_dkron_image` is true.
 pub fn classify(args: &[Cow<'_, str>], has_command: bool, has_dkron_image: bool) -> Invocation {
     let entry_point_is_dkron = !has_command && has_dkron_image && args.first().is_none_or(|arg| !is_dkron_path(arg));
     if entry_point_is_dkron {
@@ -151,7 +153,8 @@ fn dkron_calls<'s, 'a>(args: &'s [Cow<'a, str>]) -> impl Iterator<Item = DkronCa
 fn is_dkron_binary_at(args: &[Cow<'_, str>], index: usize) -> bool {
     add_steps(1);
     let previous = index.checked_sub(1).map(|index| args[index].as_ref());
-    // `--data-dir /var/lib/dkron` is a flag with its value, while `tini -- dkron` and `gosu nobody dkron` run dkron.
+    // An argument after a long flag without `=` is that flag's value, as in `--data-dir /var/lib/dkron`. After any
+    // other argument, `dkron` is the binary, as in `tini -- dkron` and `gosu nobody dkron`.
     let is_flag_value = previous.is_some_and(|arg| arg.starts_with("--") && arg != "--" && !arg.contains('='));
     is_dkron_path(&args[index]) && !is_flag_value
 }
@@ -204,7 +207,8 @@ fn prefer_agent(invocations: impl Iterator<Item = Invocation>) -> Invocation {
 
 /// Classifies the arguments that follow the dkron binary.
 ///
-/// The subcommand is the first argument that is not part of a flag. Up to dkron 3, `--config` comes before it.
+/// The subcommand is the first argument that is not part of a flag. It need not be the first argument overall, because
+/// in dkron 3 and earlier `--config` comes before the subcommand.
 fn classify_dkron_args(args: &[Cow<'_, str>]) -> Invocation {
     let mut index = 0;
     while let Some(count) = args.get(index).and_then(|arg| flag_arg_count(arg)) {
@@ -229,8 +233,8 @@ pub fn runs_subcommand(args: &[Cow<'_, str>], subcommand: &str) -> bool {
     }
 }
 
-/// Splits a shell script into commands and their arguments, with the same parser as the wrapper. A value that only the
-/// shell knows becomes `$`.
+/// Splits a shell script into commands and their arguments, with the same parser as the wrapper. Any part of an
+/// argument that the shell only expands at run time, such as a variable, is replaced with `$`.
 fn script_commands(script: &str) -> impl Iterator<Item = Vec<Cow<'_, str>>> {
     let to_argument = |token: Token| Cow::Owned(token.value.replace(UNRESOLVED, "$"));
     dkron_args::tokenize_script(script, Environment::EMPTY)

@@ -14,11 +14,13 @@ use crate::common::dkron_args::{AGENT_SUBCOMMAND, is_env_var_for};
 use crate::common::names::{MAX_ARG_BYTES, path, port};
 use crate::injection::json::{Pointer, Text, add_steps};
 
-/// The number of bytes that `$(VAR)` references may expand to, in all command lines of a pod or in one setting. Linux
-/// accepts no longer argument or variable.
+/// The maximum number of bytes that `$(VAR)` references may expand to. The limit applies to all command lines of a pod
+/// together, and separately to each dkron setting. It equals Linux's size limit for one argument or environment
+/// variable.
 pub const EXPANSION_BUDGET: usize = MAX_ARG_BYTES;
 
-/// The maximum number of join targets that are examined: ten for each server of the largest cluster.
+/// The maximum number of addresses that are read from dkron's settings `join` and `retry-join`: ten for each server of
+/// the largest supported cluster.
 const MAX_JOIN_TARGETS: usize = 1_000;
 
 /// The file extensions that dkron's configuration reader supports.
@@ -42,7 +44,7 @@ pub struct Container<'a> {
     /// What the command line runs, after expanding the `$(VAR)` references whose values are in the manifest.
     pub invocation: Invocation,
     /// Set once an argument or a setting has exceeded `EXPANSION_BUDGET` while its `$(VAR)` references were expanded.
-    /// Its value is then treated as unknown.
+    /// That argument or setting is then treated as unknown.
     pub has_oversized_value: Cell<bool>,
     /// The container's `env` entries by name, built on first use. Searching the list for each `$(VAR)` reference
     /// instead would take quadratic time.
@@ -103,7 +105,7 @@ impl<'a> Container<'a> {
         self.spec.env.iter().rfind(|variable| is_env_var_for(flag, &variable.name))
     }
 
-    /// Returns the value of `variable` with its references expanded. A value from `valueFrom` is unknown.
+    /// Returns the value of `variable` with its `$(VAR)` references expanded. A value from `valueFrom` is unknown.
     pub fn env_value(&self, variable: Option<&EnvVar<'_>>) -> Sourced<String> {
         match variable {
             None => Sourced::unknown(Source::Default),
@@ -112,7 +114,7 @@ impl<'a> Container<'a> {
         }
     }
 
-    /// Returns a dkron setting from the flags, or else from the environment, with its references expanded.
+    /// Returns a dkron setting from the flags, or else from the environment, with its `$(VAR)` references expanded.
     pub fn setting(&self, name: &str) -> Sourced<String> {
         match self.flags().get(name) {
             Some(value) => Sourced { value: self.expand_setting(value), source: Source::CommandLine },
@@ -166,7 +168,7 @@ impl<'a> Container<'a> {
         self.port_from_setting("http-addr", port::DKRON_HTTP)
     }
 
-    /// Returns the port on which other members join this one.
+    /// Returns dkron's Serf (gossip) port, which other dkron nodes connect to in order to join this one.
     pub fn serf_port(&self) -> Sourced<u16> {
         self.port_from_setting("bind-addr", port::DKRON_SERF)
     }
@@ -184,7 +186,8 @@ impl<'a> Container<'a> {
         }
     }
 
-    /// Expands the references in an argument. Returns the argument unchanged if one of them cannot be expanded.
+    /// Expands the `$(VAR)` references in an argument. Returns the argument unchanged if one of them cannot be
+    /// expanded.
     fn expand_or_keep(&self, arg: &Cow<'a, str>, budget: &mut usize) -> Cow<'a, str> {
         let expanded = if arg.contains("$(") { self.expand(arg, budget) } else { None };
         let arg = expanded.map_or_else(|| arg.clone(), Cow::Owned);
@@ -202,7 +205,8 @@ impl<'a> Container<'a> {
 
     /// Expands Kubernetes' `$(VAR)` references, and subtracts the length of their values from `budget`.
     ///
-    /// Returns `None` if the budget runs out, if the manifest lacks a value, or if `text` uses a shell variable.
+    /// Returns `None` if the budget runs out, if the manifest does not show the value of a referenced variable, or if
+    /// `text` uses a shell variable.
     fn expand(&self, text: &str, budget: &mut usize) -> Option<String> {
         let mut expanded = String::new();
         let mut rest = text;

@@ -30,8 +30,9 @@ pub struct JoinVariable {
 
 /// Decides which cluster the agent joins, and how.
 ///
-/// Breaks if the agent needs a cluster but names none, and the namespace does not have exactly one. The verdict is a
-/// rejection of `metadata_path`, or a retry if the list of clusters has not been loaded yet.
+/// Returns `Break` with a verdict if the agent has no join configuration of its own, names no cluster, and the
+/// namespace does not have exactly one cluster. The verdict is a rejection that points at `metadata_path`, or
+/// `Decision::Retry` if the list of clusters has not been loaded yet.
 pub fn plan(
     workload: &Workload<'_>,
     request: &Request<'_>,
@@ -67,8 +68,8 @@ pub fn plan(
     Continue(JoinPlan { join_variable: Some(JoinVariable { name, value }), cluster: Some(cluster) })
 }
 
-/// Returns the cluster that the options name, even if it does not exist yet. Without such an option, returns the only
-/// cluster of the namespace.
+/// Returns the cluster named by `options.cluster` (the annotation `dkron-ha.io/cluster`), even if it does not exist
+/// yet. If that option is unset, returns the namespace's cluster, provided that there is exactly one.
 fn select_cluster(options: &Options, known: &KnownClusters) -> Option<KnownCluster> {
     let found = if let KnownClusters::Found(found) = known { found.as_slice() } else { &[] };
     let Some(name) = &options.cluster else {

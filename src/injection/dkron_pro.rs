@@ -39,8 +39,9 @@ pub fn sidecar_env(container: &Container<'_>) -> Vec<String> {
     entries
 }
 
-/// Appends the variables that `value` refers to, directly or indirectly, so that Kubernetes can expand `value` in the
-/// sidecar too. `copied` holds the indexes of the variables that are already in `entries`.
+/// Appends to `entries` those of the dkron container's `variables` that `value` refers to through `$(VAR)`, directly or
+/// indirectly, so that Kubernetes can expand `value` in the sidecar too. `copied` holds the indexes of the variables
+/// that are already in `entries`.
 fn copy_referenced(variables: &[EnvVar<'_>], value: &str, copied: &mut BTreeSet<usize>, entries: &mut Vec<String>) {
     let mut unresolved: BTreeSet<&str> = referenced_names(value).collect();
     let first_new_entry = entries.len();

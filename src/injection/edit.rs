@@ -1,4 +1,5 @@
-//! Builds the injection patch, and records each change for the status annotation that `uninject` reads.
+//! Builds the injection patch, and records each change for the annotation `dkron-ha.io/status`, from which `uninject`
+//! reverts the changes.
 //!
 //! Each change is recorded under a *record key*, such as `labels/dkron-ha.io/cluster` or `container/env/POD_IP`. Record
 //! keys identify list items by name, because other webhooks can shift their indexes. The prefix `container/` means the
@@ -8,26 +9,27 @@ use super::object::Metadata;
 use crate::common::names::annotation;
 use crate::injection::json::{Operation, Patch, Pointer, Raw, StringMap, WithRaw, escaped, quoted};
 
-/// The maximum total size of the replaced and removed values that `dkron-ha.io/status` stores for `uninject`.
-/// Kubernetes limits all annotations of an object to 256 KiB, including the user's.
+/// The maximum total size of the replaced and removed values that `dkron-ha.io/status` stores for `uninject`. It must
+/// leave room for the user's annotations, because Kubernetes limits all annotations of an object to 256 KiB in total.
 const MAX_RECORDED_BYTES: usize = 64 * 1024;
 
-/// The combined size from which two JSON texts are compared as text only, instead of being parsed. A parsed value takes
-/// about 50 times as much memory as its text.
+/// If two JSON texts together have at least this many bytes, they are compared as text and not parsed, because a parsed
+/// value takes about 50 times as much memory as its text.
 const MAX_PARSED_COMPARISON_BYTES: usize = 16 * 1024;
 
 /// A JSON Patch under construction, and a record of its changes for the annotation `dkron-ha.io/status`.
 ///
-/// In all methods, `value` is JSON text, `token` is an escaped member name or a list index, and `record_key` is given
-/// as fragments to concatenate.
+/// In all methods, `value` is JSON text, `token` is an escaped member name or a list index, and `record_key` is the
+/// name under which the annotation lists the change, such as `container/env/POD_IP`. The record key is given as
+/// fragments to concatenate.
 #[derive(Debug, Default)]
 pub struct Edit {
     patch: Patch,
-    /// The record keys of everything that the patch adds, for the list `added` in the status annotation. They are
-    /// already escaped for use inside the annotation's string.
+    /// The names (record keys) of everything that the patch adds, for the list `added` in the annotation
+    /// `dkron-ha.io/status`. They are already escaped for use inside the annotation's string.
     added_keys: String,
-    /// The values that the patch replaces or removes, by record key, for the object `was` in the status annotation.
-    /// They are already escaped for use inside the annotation's string.
+    /// The values that the patch replaces or removes, each under the name (record key) of its change, for the object
+    /// `was` in the annotation `dkron-ha.io/status`. They are already escaped for use inside the annotation's string.
     original_values: String,
 }
 
@@ -38,7 +40,8 @@ impl Edit {
         self.patch.push(Operation::Add, &[parent.as_str(), "/", token], &[value]);
     }
 
-    /// Sets the member `name` to `value`, unless `old` is already equal to it. The record key is `name`.
+    /// Sets the member `name` of the object at `parent` to `value`, unless its current value `old` is already equal.
+    /// The annotation `dkron-ha.io/status` lists the change under `name`.
     pub fn set(&mut self, old: Raw<'_>, parent: &Pointer, name: &str, value: &str) {
         if !is_same_json(old.0, value) {
             self.overwrite(old, parent, name, &[name], value);
@@ -55,7 +58,8 @@ impl Edit {
         }
     }
 
-    /// Adds an empty object at `path` unless one exists. This is not recorded, since `uninject` removes empty objects.
+    /// Adds an empty object at `path` unless one exists. The addition is not recorded in `dkron-ha.io/status`, since
+    /// `uninject` removes empty objects anyway.
     pub fn ensure_object(&mut self, exists: bool, path: &Pointer) {
         if !exists {
             self.patch.push(Operation::Add, &[path.as_str()], &["{}"]);
@@ -68,7 +72,8 @@ impl Edit {
         self.patch.push(Operation::Remove, &[parent.as_str(), "/", token], &[]);
     }
 
-    /// Removes the items of `list` that match `should_remove`, and records each of them under `record_key`.
+    /// Removes the items of `list` that match `should_remove`, and records each of them under `record_key` in the
+    /// annotation `dkron-ha.io/status`.
     pub fn remove_items<T>(
         &mut self,
         list_path: impl Fn() -> Pointer,
@@ -114,7 +119,8 @@ impl Edit {
 
     /// Appends items to the list `field` of the object at `parent`. Creates the list if it is empty or absent.
     ///
-    /// Each item is given as its name and the fragments of its JSON. Its record key is `<record_prefix>/<name>`.
+    /// Each item is given as its name and the fragments of its JSON. The annotation `dkron-ha.io/status` lists it as
+    /// `<record_prefix>/<name>`.
     pub fn append<'i, const FRAGMENTS: usize>(
         &mut self,
         parent: &Pointer,
@@ -153,8 +159,8 @@ impl Edit {
         self.patch
     }
 
-    /// Writes the record of all changes so far into the status annotation. The annotations map must already exist, or
-    /// have been added by this patch.
+    /// Writes the record of all changes so far into the annotation `dkron-ha.io/status`. The annotations map must
+    /// already exist, or have been added by this patch.
     ///
     /// The record is a JSON object. `version` is the version of dkron-ha, `container` is the name of the dkron
     /// container, `added` lists the record keys of additions, and `was` maps the other record keys to original values.
@@ -178,7 +184,7 @@ impl Edit {
     }
 }
 
-/// Appends a record key in escaped quotes to a comma-separated list.
+/// Appends `record_key`, the name of a change in `dkron-ha.io/status`, to a comma-separated list, in escaped quotes.
 fn push_record_key(list: &mut String, record_key: &[&str]) {
     if list.is_empty() {
         list.reserve(1024);
@@ -192,7 +198,8 @@ fn push_record_key(list: &mut String, record_key: &[&str]) {
 
 /// Whether two JSON texts have the same value.
 ///
-/// Long texts only match if they are identical. That is enough for the API server, which serializes equal values alike.
+/// Texts that together reach `MAX_PARSED_COMPARISON_BYTES` only match if they are identical. That is enough for texts
+/// from the API server, which always serializes equal values to the same text.
 pub fn is_same_json(old: &str, new: &str) -> bool {
     if old == new {
         return true;

@@ -12,10 +12,12 @@ use crate::common::diagnostics;
 /// wrapper searches the container for the dkron binary.
 pub type EntryPoint<'a> = Sourced<Vec<&'a str>>;
 
-/// Determines the entry point from the container's `command`, the option `command` or the image, in that order.
+/// Determines the entry point from the container's `command`, the option `dkron-ha.io/command` or the image, in that
+/// order.
 ///
 /// # Errors
-/// Fails if no command is set and `args` do not run `dkron agent`. A webhook cannot inspect the image to find out.
+/// Fails if no command is set and `args` do not run `dkron agent`. The entry point is then unknown, because a webhook
+/// cannot inspect the image.
 pub fn resolve<'a>(container: &'a Container<'_>, options: &'a Options) -> Result<EntryPoint<'a>, Rejection> {
     if !container.command.is_empty() {
         return Ok(Sourced::known(container.command.iter().map(AsRef::as_ref).collect(), Source::CommandLine));

@@ -1,4 +1,5 @@
-//! The output of `dkron-ha inject --explain`: the settings that the engine detected, and the source of each.
+//! The output of `dkron-ha inject --explain`: the settings that injection detected in a manifest, and the source of
+//! each.
 
 use std::fmt::Write as _;
 
@@ -25,7 +26,8 @@ impl Engine {
     /// Describes the Pod or StatefulSet in `json` as a table of settings. The table is followed by the informational
     /// warnings that `kubectl apply` does not print.
     ///
-    /// Returns `None` if the object cannot be analyzed as a dkron workload. The verdict reports the reason for that.
+    /// Returns `None` if the object cannot be analyzed as a dkron workload. `Engine::decide` reports the reason for
+    /// that.
     pub fn explain(&self, namespace: &str, json: &str) -> Option<String> {
         let object: Object<'_> = serde_json::from_str(json).ok()?;
         let (pod, pod_path, kind) = match &object.spec.template {

@@ -21,7 +21,7 @@ pub struct Hints {
     pub is_long_running: bool,
 }
 
-/// Everything apart from the pod spec that the search depends on.
+/// Everything apart from the pod spec that the search for the dkron container depends on.
 #[derive(Clone, Copy, Debug)]
 pub struct Criteria<'a> {
     /// The options that the pod's own annotations set.
@@ -50,8 +50,9 @@ impl Criteria<'_> {
 
 /// Finds the dkron container in the pod spec at `spec_path`.
 ///
-/// The container named by the option `container` comes first, then one that already runs the wrapper, then one that
-/// matches `criteria`. Breaks with a skip or a rejection unless exactly one container qualifies.
+/// Prefers the container named by the option `dkron-ha.io/container`, then one that already runs the wrapper, then one
+/// that matches `criteria`. Unless exactly one container qualifies, returns `Break` with a verdict that skips or
+/// rejects the pod.
 pub fn find_dkron_container<'a>(
     spec: &'a Spec<'a>,
     spec_path: &Pointer,
@@ -65,8 +66,9 @@ pub fn find_dkron_container<'a>(
         if let Some(index) = containers.iter().position(|container| *container.name == **name) {
             return Continue(Container::analyze(&containers[index], list_path.index(index), &mut budget));
         }
-        // No container has the name in the option `container`. Reject the pod only if its own annotation set that name.
-        // The installation's default applies to all pods, so it does not have to match a container.
+        // No container has the name given in the option `dkron-ha.io/container`. Reject the pod only if that name comes
+        // from the pod's own annotation. A name from the installation's defaults applies to all pods, so it does not
+        // have to match a container in each of them.
         if criteria.annotations.container.is_some() {
             return Break(Verdict::reject(no_such_container(spec, list_path, name)));
         }

@@ -42,10 +42,10 @@ impl Owner {
     }
 }
 
-/// The identity of a server, derived from names in the pod alone.
+/// Which server of which cluster a pod is. It is derived only from names in the pod's manifest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServerIdentity {
-    /// The name of the StatefulSet. For a bare pod, the pod's name without its ordinal.
+    /// The name of the StatefulSet. For a pod without an owner, the pod's name without its ordinal.
     pub cluster: String,
     /// The number after the last dash in the pod's name.
     pub ordinal: Option<u32>,
@@ -55,7 +55,8 @@ pub struct ServerIdentity {
 
 impl ServerIdentity {
     /// Returns the comma-separated names of the servers for the first bootstrap, as `<pod>.<service>.<namespace>.svc`.
-    /// The wrapper appends the cluster domain. A pod without an ordinal is the only server of its cluster.
+    /// The wrapper appends the Kubernetes cluster domain to each name. A pod without an ordinal is the only server of
+    /// its cluster.
     pub fn peers(&self, namespace: &str, first_ordinal: u32, count: u32) -> String {
         let suffix = [".", &self.service, ".", namespace, ".svc"].concat();
         if self.ordinal.is_none() {

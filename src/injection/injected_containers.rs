@@ -1,4 +1,5 @@
-//! Renders the JSON of the two containers that injection adds: the installer and the sidecar.
+//! Renders the JSON of the two containers that injection adds: the sidecar, and the installer, which is the init
+//! container that copies the wrapper into the pod.
 
 use serde::ser::{Error as _, Serialize, Serializer};
 use serde_json::value::RawValue;
@@ -8,8 +9,8 @@ use crate::common::config::options::{Options, SidecarMode};
 use crate::common::config::settings::Settings;
 use crate::common::names::{env, injected, path, port};
 
-/// The non-root user of the dkron-ha image. It is only set explicitly if the pod runs as root, because some platforms
-/// assign user IDs themselves.
+/// The ID of the non-root user in the dkron-ha image. The injected containers only get it as `runAsUser` if the pod
+/// runs as root, because some platforms assign user IDs themselves.
 const NON_ROOT_UID: u32 = 65_532;
 
 /// The variables that identify the pod, for both the dkron container and the sidecar. Each is given as its name and the
@@ -46,8 +47,8 @@ pub struct ContainerInputs<'a> {
 }
 
 impl ContainerInputs<'_> {
-    /// Whether the containers are the same as for a pod that has the options `defaults` and overrides nothing. Does not
-    /// consider `pod_runs_as_root`.
+    /// Whether these inputs give the same injected containers as those of a pod that uses the options `defaults` and
+    /// overrides nothing. Does not consider `pod_runs_as_root`.
     pub fn uses_defaults(&self, defaults: &Options) -> bool {
         let options = self.options;
         self.dkron_port.is_none()
@@ -149,7 +150,8 @@ struct ContainerJson<'a> {
     resources: Value,
     security_context: Value,
     command: &'a [&'a str],
-    /// Entries that were copied from the dkron container can have any size, so they are not parsed into a `Value`.
+    /// The container's `env` entries as JSON text. They are not parsed into a `Value`, because entries that were copied
+    /// from the dkron container can have any size.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     env: Vec<VerbatimJson<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -161,8 +163,8 @@ struct ContainerJson<'a> {
 
 impl ContainerJson<'_> {
     fn to_json(&self) -> String {
-        // Serializing could only fail for an `env` entry that is not valid JSON. The entries are built from constants,
-        // escaped strings and values that the request's parser has accepted.
+        // Serializing could only fail for an `env` entry that is not valid JSON. That cannot happen, because the
+        // entries are built from constants, escaped strings and values that the request's parser has accepted.
         serde_json::to_string(self).unwrap_or_default()
     }
 }

@@ -19,7 +19,7 @@ pub struct OwnNames<'a> {
     pub namespace: &'a str,
 }
 
-/// What a join target refers to.
+/// What an address in dkron's setting `join` or `retry-join` refers to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Target {
     /// The StatefulSet's own pods.
@@ -45,7 +45,8 @@ impl OwnNames<'_> {
             return if ip.is_loopback() || ip.is_unspecified() { Target::Own } else { Target::Foreign };
         }
         let labels: Vec<&str> = host.trim_end_matches('.').split('.').collect();
-        // In `[<pod>.]<service>.<namespace>.svc[.<domain>]`, the namespace is the label before `svc`.
+        // Find the namespace in the hostname. In `[<pod>.]<service>.<namespace>.svc[.<domain>]`, it is the DNS label
+        // before `svc`.
         let namespace_index = labels.iter().position(|label| *label == "svc").map(|index| index.saturating_sub(1));
         if namespace_index.is_some_and(|index| labels[index] != self.namespace) {
             return Target::Foreign;
@@ -54,12 +55,12 @@ impl OwnNames<'_> {
         let is_own_pod = ordinal.is_some_and(|ordinal| ordinal.parse::<u32>().is_ok());
         let is_own_name = is_own_pod || [self.set, self.service, "localhost"].contains(&labels[0]);
         match labels[..namespace_index.unwrap_or(labels.len())] {
-            // `<pod>.<service>`, where the pod or the Service is this StatefulSet's.
+            // A hostname `<pod>.<service>` refers to this StatefulSet if the pod or the Service belongs to it.
             [_, second] if is_own_pod || second == self.service => Target::Own,
             // Any other name with two DNS labels is outside the StatefulSet, unless it is `<name>.<namespace>`.
             [_, second] if second != self.namespace || namespace_index.is_some() => Target::Foreign,
-            // `<name>` or `<name>.<namespace>`, where the name is the StatefulSet, its Service, one of its pods or
-            // `localhost`.
+            // A hostname `<name>` or `<name>.<namespace>` refers to this StatefulSet if `<name>` is the StatefulSet,
+            // its Service, one of its pods or `localhost`.
             [_] | [_, _] if is_own_name => Target::Own,
             [_] | [_, _] => Target::Ambiguous,
             _ => Target::Foreign,
@@ -67,10 +68,11 @@ impl OwnNames<'_> {
     }
 }
 
-/// Breaks with a skip if the servers are configured to join servers outside their StatefulSet.
+/// Returns `Break` with a verdict that skips injection if the servers are configured to join servers outside their
+/// StatefulSet.
 ///
-/// If the only target is another Service in the namespace, it is assumed to select the StatefulSet's own pods. The
-/// decision then continues with a warning about that assumption.
+/// If the only join address is another Service in the namespace, that Service is assumed to select the StatefulSet's
+/// own pods. The result is then `Continue` with a warning about that assumption.
 pub fn check(workload: &Workload<'_>, own_names: &OwnNames<'_>) -> Flow<Option<Warning>> {
     if workload.role.value == Some(Role::Agent) {
         return Continue(None);

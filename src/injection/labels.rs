@@ -27,8 +27,8 @@ pub fn validate(labels: &StringMap<'_>, labels_path: &Pointer) -> Result<(), Rej
         let Some(name) = key.strip_prefix(DOMAIN).and_then(|rest| rest.strip_prefix('/')) else { continue };
         let fix = match key {
             label::INJECT if !["true", "false"].contains(&value) => r#"use "true" or "false""#,
-            // Allow `dkron-ha.io/cluster` as a label. It is the name of an option, but injection also adds it as a
-            // label.
+            // Allow `dkron-ha.io/cluster` as a label. Other options are only valid as annotations, but injection itself
+            // adds a label with this name.
             label::CLUSTER => continue,
             _ if TABLE.iter().any(|option| option.name == name) => {
                 "this is an annotation, so move it to metadata.annotations"

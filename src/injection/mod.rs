@@ -69,7 +69,7 @@ pub struct Request<'a> {
     /// The namespace of the request. The object's own metadata may not contain one.
     pub namespace: &'a str,
     pub object: &'a Object<'a>,
-    /// The stored object for an UPDATE, and `None` for a CREATE.
+    /// For an UPDATE, the object as it was before the update. `None` for a CREATE.
     pub old_object: Option<&'a Object<'a>>,
     /// For an UPDATE of a StatefulSet, the JSON text of the old pod template and of the new one, in that order.
     pub templates: Option<(&'a str, &'a str)>,
@@ -124,7 +124,8 @@ impl Engine {
         }
     }
 
-    /// Returns the JSON of the injected containers. Uses the cache unless the pod overrides something in them.
+    /// Returns the JSON of the injected containers. Returns a cached copy unless the pod has settings that change those
+    /// containers.
     fn injected_containers<'a>(&'a self, inputs: &ContainerInputs<'_>) -> Cow<'a, InjectedContainers> {
         if !inputs.uses_defaults(&self.settings.options) {
             Cow::Owned(inputs.render(&self.settings))

@@ -30,7 +30,7 @@ objects! {
         controller: Raw<'a> = "controller",
     }
 
-    /// The spec of a pod or of a StatefulSet. Each kind leaves the fields of the other one empty.
+    /// The spec of a pod or of a StatefulSet. For a pod the StatefulSet fields stay empty, and vice versa.
     Spec {
         // Fields of a pod.
         containers: List<ContainerSpec<'a>, MAX_CONTAINERS> = "containers",
@@ -142,7 +142,7 @@ pub struct ContainerEntry<'s, 'a> {
 }
 
 impl Metadata<'_> {
-    /// Whether the object has the label that marks it as injected.
+    /// Whether the object has the label `dkron-ha.io/injected`, which the webhook adds when it injects an object.
     pub fn is_injected(&self) -> bool {
         self.labels.get(label::INJECTED) == Some("true")
     }

@@ -33,7 +33,8 @@ struct PodInjection<'r, 'a> {
     warnings: Vec<Warning>,
 }
 
-/// Decides what to do with a Pod. Continues with the patch, or breaks if the pod is not injected.
+/// Decides what to do with a Pod. Returns `Continue` with the patch, or `Break` with the verdict for a pod that will
+/// not be injected.
 pub fn decide(engine: &Engine, request: &Request<'_>) -> Flow<Verdict> {
     let metadata = &request.object.metadata;
     let opt_in = inject_label(&metadata.labels);
@@ -53,7 +54,8 @@ pub fn decide(engine: &Engine, request: &Request<'_>) -> Flow<Verdict> {
         return skip_pod_of_uninjected_set(analysis, set, namespace);
     }
     let mut workload = analysis?;
-    // Annotations are checked only after dkron was found, so that other workloads are never rejected because of them.
+    // Report an invalid `dkron-ha.io/` annotation only now that a dkron container has been found, so that a pod without
+    // dkron is never rejected because of such an annotation.
     let mut warnings = Vec::new();
     match (workload.annotations.error.take(), &owner) {
         (None, _) => {}
@@ -133,7 +135,7 @@ impl PodInjection<'_, '_> {
 
     /// Returns the name of the headless Service that gives this server of `cluster` its DNS name.
     fn headless_service(&self, cluster: &str) -> Result<String, Rejection> {
-        // An invalid subdomain is ignored here, because the API server will reject it.
+        // Ignore a `spec.subdomain` that is not a valid DNS name, because the API server will reject the pod anyway.
         let subdomain = self.workload.spec().subdomain.non_empty_string().filter(|name| is_dns_name(name));
         let Workload { annotations, options, .. } = &self.workload;
         if self.owner == Owner::None
@@ -153,8 +155,8 @@ impl PodInjection<'_, '_> {
         let is_bare_pod = self.owner == Owner::None;
         let mut edit = self.inject_common(Role::Server)?;
 
-        // Determine the initial cluster size without a replica count. A StatefulSet's size was stored in an annotation
-        // on its pod template, and a pod without an owner has no replica count.
+        // Determine the initial cluster size without a replica count. A StatefulSet's pod inherits the size as an
+        // annotation, which the webhook stored on the pod template, and a pod without an owner has no replica count.
         let sizes = self.workload.size_sources(self.engine, None)?;
         let bare_pod_size = if identity.ordinal.is_some() { 3 } else { 1 };
         let size = sizes.effective().value.or(is_bare_pod.then_some(bare_pod_size));
@@ -162,12 +164,12 @@ impl PodInjection<'_, '_> {
         let first_ordinal = first_ordinal.and_then(|text| text.parse().ok()).unwrap_or(0);
         let peers = match size {
             Some(size) => identity.peers(self.request.namespace, first_ordinal, size),
-            // The cluster size is unknown, because the StatefulSet was created with 0 replicas. List only this pod,
-            // whose name shows the wrapper how its peers are named.
+            // The cluster size is unknown, because the StatefulSet was created with 0 replicas. Put only this pod in
+            // the list of peers. The wrapper derives the names of the other servers from it.
             None => identity.peers(self.request.namespace, identity.ordinal.unwrap_or(first_ordinal), 1),
         };
-        // An `INITIAL_CLUSTER_SIZE` that the user has set is never changed. If it differs from the size chosen here,
-        // `DKRON_HA_SIZE` is added to override it.
+        // Never change an `INITIAL_CLUSTER_SIZE` variable that the user has set. If it differs from the cluster size
+        // that the webhook has chosen, add the variable `DKRON_HA_SIZE`, which overrides it.
         let overrides_user_size =
             self.workload.container.env_var(env::INITIAL_CLUSTER_SIZE).is_some() && sizes.env_var != size;
         let size = size.map(|size| size.to_string());
@@ -280,7 +282,8 @@ impl PodInjection<'_, '_> {
         }
     }
 
-    /// Adds the installer, and for a server the sidecar, unless the pod already has them.
+    /// Adds the init container that installs the wrapper, and for a server the sidecar, unless the pod already has
+    /// them.
     fn add_containers(&self, edit: &mut Edit, role: Role) {
         let spec = self.workload.spec();
         let spec_path = Pointer::new("/spec");
@@ -297,8 +300,8 @@ impl PodInjection<'_, '_> {
         let mut sidecar =
             if_missing(injected::SIDECAR_CONTAINER, &*containers.sidecar).filter(|_| role == Role::Server);
         let has_init_containers = !spec.init_containers.is_empty();
-        // The installer becomes the first init container. It depends on nothing, and a later init container could then
-        // use the wrapper that it installs.
+        // Make the container that installs the wrapper the first init container. It depends on no other container, and
+        // later init containers can then use the wrapper.
         if let Some((name, [json])) = installer.take_if(|_| has_init_containers) {
             edit.add(&spec_path.key("initContainers"), "0", &["initContainers/", name], json);
         }
@@ -390,7 +393,7 @@ impl PodInjection<'_, '_> {
         edit.merge_map(&metadata.annotations, &metadata_path, "annotations", &annotations);
 
         // Injecting an already injected pod only restores what was removed since the first injection. It keeps the
-        // status annotation of the first injection, and does not repeat its warnings.
+        // annotation `dkron-ha.io/status` of the first injection, and does not repeat its warnings.
         let warnings = if self.is_reinjection {
             Vec::new()
         } else {

@@ -22,12 +22,12 @@ pub struct Probe<'a> {
 /// What a probe checks.
 #[derive(Clone, Copy, Debug)]
 pub enum ProbeTarget<'a> {
-    /// dkron's HTTP port, with this `httpGet`.
+    /// The probe checks dkron's HTTP port with an HTTP request. Holds the probe's `httpGet`.
     DkronHttp(Raw<'a>),
-    /// dkron's HTTP port, with this `tcpSocket`.
+    /// The probe checks dkron's HTTP port with a TCP connection. Holds the probe's `tcpSocket`.
     DkronTcp(Raw<'a>),
-    /// A command or dkron's RPC port. The probe cannot be redirected, and may fail until dkron has joined the cluster.
-    /// The string describes the probe in messages.
+    /// The probe runs a command or checks dkron's RPC port. It cannot be redirected to the wrapper, and may fail until
+    /// dkron has joined the cluster. The string describes the probe in messages.
     MayFailBeforeJoin(&'static str),
     /// The probe is absent, or checks something other than dkron.
     Other,
@@ -76,7 +76,8 @@ fn resolve_named_port(name: &str, container: &Container<'_>) -> Option<u16> {
     declared.map_or_else(|| name.parse().ok(), |port| port.number.parse_or_default())
 }
 
-/// Whether a preStop hook makes dkron leave the cluster. Such a hook would run before the leadership transfer.
+/// Whether a preStop hook makes dkron leave the cluster. Such a hook would make dkron leave before the wrapper can
+/// transfer Raft leadership to another server.
 pub fn is_leave_hook(hook: Raw<'_>) -> bool {
     let handler: Handler<'_> = hook.parse_or_default();
     let exec: ExecAction<'_> = handler.exec.parse_or_default();

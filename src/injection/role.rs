@@ -11,8 +11,8 @@ pub fn env_value(role: Option<Role>) -> &'static str {
     role.map_or("auto", Role::text)
 }
 
-/// Determines the role from its `dkron-ha.io/` annotation, the flag `--server` or the variable `DKRON_SERVER`, in that
-/// order.
+/// Determines whether dkron is a server or an agent from the annotation `dkron-ha.io/role`, the flag `--server` or the
+/// variable `DKRON_SERVER`, in that order.
 ///
 /// If none of them is set, dkron is an agent, unless configuration outside the manifest could make it a server.
 pub fn detect(container: &Container<'_>, options: &Options) -> Sourced<Role> {
@@ -26,8 +26,8 @@ pub fn detect(container: &Container<'_>, options: &Options) -> Sourced<Role> {
     match container.env_var("DKRON_SERVER") {
         Some(variable) if !variable.value_from.is_null() => Sourced::unknown(Source::Environment),
         Some(variable) => Sourced { value: parse_go_bool(&variable.value).map(to_role), source: Source::Environment },
-        // The role is unknown if dkron may get settings from outside the manifest. That includes any image that is not
-        // named dkron, which may have a configuration file built in.
+        // Whether dkron is a server is unknown if it may get settings from outside the manifest. That is assumed for
+        // any image that is not named dkron, because such an image may have a configuration file built in.
         None if container.may_have_hidden_settings() || !container.has_dkron_image => {
             Sourced::unknown(Source::ConfigFile)
         }

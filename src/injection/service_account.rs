@@ -1,4 +1,5 @@
-//! Assigns a ServiceAccount to a dkron pod, and keeps the token of a server away from its jobs.
+//! Assigns a ServiceAccount to a dkron pod, and keeps a server's ServiceAccount token out of the container in which
+//! dkron runs jobs.
 
 use std::collections::BTreeSet;
 

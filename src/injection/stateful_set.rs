@@ -1,7 +1,7 @@
 //! Injects a StatefulSet.
 //!
-//! Only changes that cannot be made on the pods later are made here. They are decided at the first injection and
-//! carried forward on every update, so that upgrading dkron-ha or scaling the StatefulSet never triggers a rollout.
+//! Only changes that cannot be made on the pods later are made here. These changes are decided at the first injection
+//! and carried forward on every update, so that upgrading dkron-ha or scaling the StatefulSet never triggers a rollout.
 //! Values that must not change after the first injection are *pinned* as annotations on the pod template.
 
 use std::ops::ControlFlow::{Break, Continue};
@@ -35,14 +35,15 @@ struct SetInjection<'r, 'a> {
     request: &'r Request<'a>,
     /// The analysis of the new pod template.
     workload: Workload<'a>,
-    /// The stored pod template, if this is an update of a StatefulSet that is already injected.
+    /// The pod template from before the update, if the request updates a StatefulSet that is already injected.
     injected_template: Option<&'a Object<'a>>,
     /// A warning that the servers may be configured to join another cluster.
     join_warning: Option<Warning>,
     edit: Edit,
 }
 
-/// Decides what to do with a StatefulSet. Continues with the patch, or breaks if the StatefulSet is not injected.
+/// Decides what to do with a StatefulSet. Returns `Continue` with the patch, or `Break` with the verdict for a
+/// StatefulSet that will not be injected.
 pub fn decide(engine: &Engine, request: &Request<'_>) -> Flow<Verdict> {
     let set = request.object;
     let Some(template) = &set.spec.template else { return Break(Verdict::skip()) };
@@ -53,22 +54,23 @@ pub fn decide(engine: &Engine, request: &Request<'_>) -> Flow<Verdict> {
     let old_template = request.old_object.and_then(|old| old.spec.template.as_deref());
     let injected_template = old_template.filter(|old| old.metadata.is_injected());
     if injected_template.is_none() && request.templates.is_some_and(|(old, new)| is_same_json(old, new)) {
-        // Skip an update of an uninjected StatefulSet that leaves the pod template unchanged. Injecting it restarts its
-        // pods, so that waits for an update that changes the template anyway.
+        // Skip an update of an uninjected StatefulSet that leaves the pod template unchanged. Injection would restart
+        // the pods, so it is postponed until an update changes the template and restarts them anyway.
         return Break(Verdict::skip());
     }
     let namespace = request.namespace;
     let hints = Hints { is_opted_in: inject_labels.contains(&Some(true)), is_long_running: true };
     let mut workload = Workload::analyze(template, template_path(), namespace, &engine.settings.options, hints)?;
-    // Annotations are checked only after dkron was found, so that other workloads are never rejected because of them.
+    // Report an invalid `dkron-ha.io/` annotation only now that a dkron container has been found, so that a StatefulSet
+    // without dkron is never rejected because of such an annotation.
     if let Some(rejection) = workload.annotations.error.take() {
         return Break(Verdict::reject(rejection));
     }
     validate_set_annotations(&set.metadata).or_reject()?;
     let mut join_warning = None;
     if let Some(old) = injected_template {
-        // An already injected StatefulSet skips the label and join checks of a first injection. If it uses the managed
-        // agent ServiceAccount, it keeps that account.
+        // The StatefulSet is already injected, so its labels and dkron's join addresses are not validated again. If its
+        // pods use the ServiceAccount `dkron-ha-agent`, make sure that they keep it.
         let agent_account = service_account::managed_name(Role::Agent);
         workload.may_discover_in_namespace |= old.spec.explicit_service_account().as_deref() == Some(agent_account);
     } else {
@@ -80,15 +82,15 @@ pub fn decide(engine: &Engine, request: &Request<'_>) -> Flow<Verdict> {
         join_warning = join_targets::check(&workload, &own_names)?;
     }
     workload.validate_resources().or_reject()?;
-    // Check now for problems that would make the injection of the pods fail later, because only now can `kubectl apply`
-    // show the error to the user.
+    // Check now for problems that would make the injection of the pods fail later, because `kubectl apply` shows the
+    // user a rejection of the StatefulSet, but not a rejection of its pods.
     if !workload.container.is_wrapped {
         entry_point::resolve(&workload.container, &workload.options).or_reject()?;
         volumes::check_conflicts(&template.spec, &template_path().key("spec"), &workload.container).or_reject()?;
     }
     let role = effective_role(&workload, old_template);
     let injection = SetInjection { engine, request, workload, injected_template, join_warning, edit: Edit::default() };
-    // A StatefulSet whose role is unknown is injected as a set of servers.
+    // If the manifest does not show whether dkron runs as a server or as an agent, inject the StatefulSet as servers.
     if role == Some(Role::Agent) { injection.inject_agents() } else { injection.inject_servers().or_reject() }
 }
 
@@ -155,8 +157,8 @@ impl SetInjection<'_, '_> {
         let cluster = self.cluster_to_pin()?;
         let uses_injected_discovery = cluster.is_some();
         pinned.extend(cluster.map(|cluster| (annotation::CLUSTER, cluster)));
-        // Remove the server labels. If the StatefulSet used to run servers, its pods must no longer be discovered as
-        // servers.
+        // Remove the labels `dkron-ha.io/cluster` and `dkron-ha.io/server-of` from the pod template. If the StatefulSet
+        // used to run servers, its pods must no longer be discovered as servers.
         for key in [label::CLUSTER, label::SERVER_OF] {
             if let Some(value) = self.workload.object.metadata.labels.get(key) {
                 let labels_path = template_path().key("metadata").key("labels");
@@ -167,8 +169,8 @@ impl SetInjection<'_, '_> {
         Continue(self.finish(RoleDetails::Agent { uses_injected_discovery }, Vec::new()))
     }
 
-    /// Returns the cluster to pin on a template of agents, so that later updates do not depend on which other clusters
-    /// exist in the namespace.
+    /// Returns the cluster name to store in the annotation `dkron-ha.io/cluster` on the agents' pod template, so that
+    /// later updates do not depend on which other clusters exist in the namespace.
     ///
     /// Returns `None` if the user configured how to join, or if the namespace has no cluster yet. Agents may be applied
     /// before their servers, in which case the cluster is chosen when each pod is injected.
@@ -182,8 +184,8 @@ impl SetInjection<'_, '_> {
             Continue(plan) => {
                 Continue(plan.cluster.filter(|_| plan.join_variable.is_some()).map(|cluster| cluster.name))
             }
-            // The agents name no cluster. Reject their StatefulSet only if the namespace has several clusters to choose
-            // from. If it has none, one may still be created.
+            // The agents' manifest does not say which cluster to join. Reject their StatefulSet only if the namespace
+            // has several clusters to choose from. If it has none, one may still be created.
             Break(verdict) if matches!(verdict.decision, Decision::Reject(_)) => {
                 match clusters.lookup(self.request.namespace, None) {
                     KnownClusters::Found(found) if found.len() > 1 => Break(verdict),
@@ -196,8 +198,9 @@ impl SetInjection<'_, '_> {
 
     /// Sets `podManagementPolicy` and `serviceName`, which Kubernetes does not allow to change after creation.
     ///
-    /// An update gets the stored values, because a manifest that is applied again arrives with the API server's
-    /// defaults in their place. Returns a warning about the policy, if there is one.
+    /// On an update, both fields are reset to their values from before the update, because a manifest that is applied
+    /// again arrives with the API server's defaults instead of the injected values. Returns a warning if an explicit
+    /// `OrderedReady` policy was replaced, or if an existing StatefulSet has to keep `OrderedReady`.
     fn set_immutable_fields(&mut self, set_name: &str) -> Result<Option<Warning>, Rejection> {
         let spec_path = Pointer::new("/spec");
         let new_spec = &self.request.object.spec;
@@ -212,8 +215,9 @@ impl SetInjection<'_, '_> {
                 let service = self.workload.options.service.as_deref().unwrap_or(set_name);
                 self.edit.set(new_spec.service_name, &spec_path, "serviceName", &quoted(service));
             }
-            // Warn about replacing `OrderedReady` only if the user wrote it. It is also the API server's default, so
-            // only kubectl's `last-applied-configuration` annotation shows the difference.
+            // Warn that `podManagementPolicy: OrderedReady` was replaced only if the user set it explicitly.
+            // `OrderedReady` is also the API server's default, so only kubectl's `last-applied-configuration`
+            // annotation shows whether the user did.
             let last_applied = self.request.object.metadata.annotations.get(annotation::LAST_APPLIED);
             let is_explicit = last_applied.is_some_and(|json| json.contains(r#""podManagementPolicy":"OrderedReady""#));
             let text = "podManagementPolicy was changed to Parallel; \
@@ -261,12 +265,14 @@ impl SetInjection<'_, '_> {
         (annotation::GRACE, minimum)
     }
 
-    /// Returns an annotation of the stored pod template, if the StatefulSet is already injected.
+    /// Returns an annotation of the pod template as it was before this update, or `None` if the StatefulSet was not
+    /// injected before.
     fn stored_annotation(&self, key: &str) -> Option<&str> {
         self.injected_template?.metadata.annotations.get(key)
     }
 
-    /// Labels the StatefulSet as injected, and adds labels and pinned annotations to its pod template.
+    /// Labels the StatefulSet as injected, and adds `template_labels` and the annotations in `pinned` to its pod
+    /// template.
     fn set_metadata(&mut self, template_labels: &[(&str, &str)], pinned: &[PinnedAnnotation]) {
         let set_metadata = &self.request.object.metadata;
         let path = Pointer::new("/metadata");
@@ -276,8 +282,9 @@ impl SetInjection<'_, '_> {
         let template_metadata = &self.workload.object.metadata;
         let path = template_path().key("metadata");
         self.edit.ensure_object(template_metadata.is_present, &path);
-        // Pods do not inherit the StatefulSet's own labels. So the first injection copies an opt-in label from there to
-        // the template, and updates carry it forward from the stored template.
+        // Pods do not inherit the StatefulSet's own labels. So the first injection copies the label
+        // `dkron-ha.io/inject` from the StatefulSet to its pod template, and each update copies it from the previous
+        // pod template.
         let opt_in_source = self.injected_template.map_or(&set_metadata.labels, |old| &old.metadata.labels);
         let opt_in = inject_label(opt_in_source).map(|_| (label::INJECT, "true"));
         let labels: Vec<_> = template_labels.iter().copied().chain(opt_in).collect();
@@ -286,8 +293,8 @@ impl SetInjection<'_, '_> {
         self.edit.merge_map(&template_metadata.annotations, &path, "annotations", &annotations);
     }
 
-    /// Assigns the ServiceAccount, writes or preserves the status annotation, and returns the verdict. Only the first
-    /// injection produces warnings.
+    /// Assigns the ServiceAccount, writes or preserves the annotation `dkron-ha.io/status`, and returns the verdict.
+    /// Only the first injection produces warnings.
     fn finish(mut self, details: RoleDetails<'_>, mut warnings: Vec<Warning>) -> Verdict {
         service_account::assign(&mut self.edit, &self.workload, &template_path().key("spec"), details.role());
         let metadata = &self.request.object.metadata;
@@ -300,7 +307,8 @@ impl SetInjection<'_, '_> {
             let entry = stored_status.map(|status| (annotation::STATUS, status));
             self.edit.merge_map(&metadata.annotations, &path, "annotations", entry.as_slice());
         } else {
-            // The status annotation goes on the StatefulSet itself, where changing it cannot trigger a rollout.
+            // Put `dkron-ha.io/status` on the StatefulSet and not on its pod template, so that changing the annotation
+            // cannot trigger a rollout.
             self.edit.ensure_object(!metadata.annotations.is_empty(), &path.key("annotations"));
             self.edit.write_status(metadata, &path, &self.workload.container.spec.name);
             warnings.extend(self.workload.warnings(details, self.engine.settings.ports));
@@ -342,7 +350,8 @@ fn template_path() -> Pointer {
     Pointer::new("/spec/template")
 }
 
-/// Rejects options in the StatefulSet's own annotations. Pods do not inherit those, so they would be silently ignored.
+/// Rejects `dkron-ha.io/` options that are annotated on the StatefulSet instead of on its pod template. Pods do not
+/// inherit the StatefulSet's annotations, so such options would be silently ignored.
 fn validate_set_annotations(metadata: &Metadata<'_>) -> Result<(), Rejection> {
     let Annotations { options, error } = Annotations::parse(&metadata.annotations, &Pointer::root());
     if let Some(rejection) = error {

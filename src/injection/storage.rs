@@ -6,8 +6,8 @@ use super::object::Spec;
 use super::sourced::{Source, Sourced};
 use crate::common::config::options::{Options, Storage};
 
-/// Determines whether the storage is persistent or ephemeral: from its `dkron-ha.io/` annotation, or else from the
-/// volume that contains dkron's data directory.
+/// Determines whether dkron's storage is persistent or ephemeral: from the annotation `dkron-ha.io/storage`, or else
+/// from the volume that contains dkron's data directory.
 ///
 /// Without such a volume, the data is in the container's file system and therefore ephemeral. The value is `None` if
 /// the manifest does not show where the data directory is.

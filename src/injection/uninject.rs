@@ -1,8 +1,8 @@
 //! Reverts an injection: removes what was added, and restores what was replaced or removed.
 //!
-//! The changes are read from the annotation `dkron-ha.io/status`; `edit` describes its record keys. A StatefulSet that
-//! the first release injected has no such annotation, so its record is reconstructed from kubectl's last applied
-//! configuration.
+//! The changes are read from the annotation `dkron-ha.io/status`; the module `edit` describes the keys under which it
+//! lists them. A StatefulSet that was injected by the first release of dkron-ha has no such annotation, so its changes
+//! are reconstructed from kubectl's last applied configuration.
 
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -17,18 +17,19 @@ const DEPRECATED_SERVICE_ACCOUNT: &str = "serviceAccount";
 const AUTOMOUNT_TOKEN: &str = "automountServiceAccountToken";
 const GRACE_PERIOD: &str = "terminationGracePeriodSeconds";
 
-/// The record keys that refer to a StatefulSet's own spec. All other keys refer to its pod template.
+/// The keys in `dkron-ha.io/status` that name fields of a StatefulSet's own spec. All other keys refer to its pod
+/// template.
 const SET_SPEC_FIELDS: [&str; 3] = [POD_MANAGEMENT_POLICY, SERVICE_NAME, UPDATE_STRATEGY];
 const SERVICE_ACCOUNT_FIELDS: [&str; 3] = [SERVICE_ACCOUNT_NAME, DEPRECATED_SERVICE_ACCOUNT, AUTOMOUNT_TOKEN];
 
-/// The contents of the status annotation.
+/// The contents of the annotation `dkron-ha.io/status`, which lists the changes that injection made.
 #[derive(Default, Deserialize)]
 struct Record {
     /// The name of the dkron container.
     container: String,
-    /// The record keys of everything that was added.
+    /// The keys of everything that injection added, such as `container/env/POD_IP`.
     added: Vec<String>,
-    /// The original values of everything that was replaced or removed, by record key.
+    /// The original values of everything that injection replaced or removed, by keys of the same form as in `added`.
     #[serde(rename = "was")]
     originals: Map<String, Value>,
 }
@@ -51,7 +52,8 @@ pub fn uninject(object: &mut Value) -> Vec<String> {
         None if is_set => reconstruct_record(object, &mut warnings),
         None => return vec![format!("{title} was not changed: it has no valid annotation {}", annotation::STATUS)],
     };
-    // Each change is a record key and the value to restore. `None` removes the current value.
+    // Collect the changes to revert, each as its key in `dkron-ha.io/status` and the original value to restore. A value
+    // of `None` means that injection added the field, so it is removed.
     let removals = added.into_iter().map(|key| (key, None));
     let restorations = originals.into_iter().map(|(key, original)| (key, Some(original)));
     let changes: Vec<_> =
@@ -82,8 +84,9 @@ pub fn uninject(object: &mut Value) -> Vec<String> {
 /// Unlike [`uninject`], this keeps the immutable fields, and labels the template so that it is not injected again.
 pub fn uninject_live(set: &mut Value) -> Vec<String> {
     let injected_spec = set["spec"].clone();
-    // Remove the `OnDelete` update strategy of leader-last rollouts, or nothing would replace the pods. The status
-    // annotation does not list that change if leader-last rollouts were enabled after the first injection.
+    // Remove the `OnDelete` update strategy of leader-last rollouts, or nothing would replace the pods. This needs a
+    // separate step, because `dkron-ha.io/status` does not list the change of strategy if leader-last rollouts were
+    // enabled after the first injection.
     if injected_spec["template"]["metadata"]["annotations"][annotation::ROLLOUT] == "leader-last"
         || set["metadata"]["annotations"][annotation::ROLLOUT_STATUS].is_string()
     {
@@ -115,7 +118,7 @@ pub fn has_join_configuration(set: &Value) -> bool {
     set["spec"]["template"]["spec"]["containers"].to_string().to_lowercase().contains("join")
 }
 
-/// Whether the object has the label that marks it as injected.
+/// Whether the object has the label `dkron-ha.io/injected`, which the webhook adds when it injects an object.
 pub fn is_injected(object: &Value) -> bool {
     object["metadata"]["labels"][label::INJECTED] == "true"
 }
@@ -125,7 +128,7 @@ fn parse_annotation<T: serde::de::DeserializeOwned>(object: &Value, key: &str) -
     serde_json::from_str(object["metadata"]["annotations"][key].as_str()?).ok()
 }
 
-/// Builds a record for a StatefulSet that has no status annotation.
+/// Reconstructs the changes that injection made to a StatefulSet that has no annotation `dkron-ha.io/status`.
 ///
 /// Each field that injection may have set gets its value from kubectl's last applied configuration. A field that is not
 /// found there counts as added.
@@ -171,7 +174,8 @@ fn uses_managed_account(set: &Value) -> bool {
 
 /// Whether the field for `record_key` still has the value that injection gave it.
 ///
-/// The record of a StatefulSet dates from its first injection. Values that the user has changed since must be kept.
+/// A StatefulSet's annotation `dkron-ha.io/status` dates from its first injection, so it can list fields that the user
+/// has changed since. Those fields must not be reverted.
 fn still_has_injected_value(set: &Value, record_key: &str) -> bool {
     let template = &set["spec"]["template"];
     match record_key {
@@ -183,7 +187,8 @@ fn still_has_injected_value(set: &Value, record_key: &str) -> bool {
     }
 }
 
-/// Converts a record key into a path in the object. Each segment is a member name, or the `name` of a list item.
+/// Converts a key from `dkron-ha.io/status`, such as `container/env/POD_IP`, into a path in the object. Each segment is
+/// a member name, or the `name` of a list item.
 fn path_of<'a>(record_key: &'a str, container: &'a str, is_set: bool) -> Vec<&'a str> {
     let is_in_template = is_set && !SET_SPEC_FIELDS.contains(&record_key);
     let mut path = if is_in_template { vec!["spec", "template"] } else { Vec::new() };

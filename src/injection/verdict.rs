@@ -13,7 +13,7 @@ pub const MAX_WARNING_LENGTH: usize = 120;
 /// names and values of any length from the manifest.
 const MAX_REJECTION_PART_LENGTH: usize = 1000;
 
-/// The engine's answer for one object.
+/// The outcome of the injection decision for one object, with the warnings for the user.
 #[derive(Debug)]
 pub struct Verdict {
     pub decision: Decision,
@@ -48,7 +48,8 @@ impl Verdict {
 pub enum Decision {
     /// Apply this patch. It is empty if the object already has everything that it needs.
     Patch(Patch),
-    /// Admit the object unchanged. The code gives the reason if the user may have expected an injection.
+    /// Admit the object unchanged. If the user may have expected an injection, the diagnostic code says why there was
+    /// none.
     Skip(Option<Code>),
     Reject(Rejection),
     /// The request must be retried. The object is an agent that names no cluster, and the list of clusters in its
@@ -56,8 +57,8 @@ pub enum Decision {
     Retry,
 }
 
-/// The result of one step of a decision. `Continue` carries a value for the next step, and `Break` ends the decision
-/// early with its final verdict, such as a skip or a rejection.
+/// The result of one step in deciding whether and how to inject an object. `Continue` carries a value for the next
+/// step, and `Break` ends the decision early with its final verdict, such as a skip or a rejection.
 pub type Flow<T> = ControlFlow<Verdict, T>;
 
 /// Turns the result of a validation into a step of a decision.

@@ -9,8 +9,9 @@ use crate::common::diagnostics;
 use crate::common::names::{injected, path};
 use crate::injection::json::Pointer;
 
-/// Holds the wrapper binary and `desired.json`, a little over half a megabyte. The size limit keeps a bug from filling
-/// the node's disk.
+/// The volume that holds the wrapper binary and `desired.json`, the file in which the sidecar passes the StatefulSet's
+/// desired state to the wrapper. Together they take a little over half a megabyte. The size limit keeps a bug from
+/// filling the node's disk.
 const SHARED_VOLUME: &str = r#"{"name":"dkron-ha","emptyDir":{"sizeLimit":"16Mi"}}"#;
 
 /// The volume to which the wrapper writes the merged dkron configuration file.
@@ -44,7 +45,8 @@ pub fn add_volumes(edit: &mut Edit, spec: &Spec<'_>, spec_path: &Pointer, role: 
 }
 
 /// Returns the value of the cluster autoscaler's annotation `safe-to-evict-local-volumes`: the user's `existing` list,
-/// followed by the injected `emptyDir` volumes. Without it, those volumes would keep the node from being scaled down.
+/// followed by the injected `emptyDir` volumes. Without that annotation, those volumes would keep the node from being
+/// scaled down.
 pub fn safe_to_evict_volumes(existing: Option<&str>) -> String {
     let is_listed = |volume: &str| existing.is_some_and(|names| names.split(',').any(|name| name == volume));
     let unlisted = [injected::SHARED_VOLUME, injected::RUN_VOLUME].into_iter().filter(|volume| !is_listed(volume));
@@ -52,7 +54,8 @@ pub fn safe_to_evict_volumes(existing: Option<&str>) -> String {
     names.join(",")
 }
 
-/// Mounts the shared volume and the configuration volume in the dkron container, unless they are already mounted.
+/// Mounts two volumes in the dkron container, unless they are already mounted: the one that holds the wrapper, and the
+/// one to which the wrapper writes dkron's configuration file.
 pub fn add_mounts(edit: &mut Edit, container: &Container<'_>) {
     let mounts = &container.spec.volume_mounts;
     let required = [(injected::SHARED_VOLUME, [SHARED_MOUNT]), (injected::RUN_VOLUME, [RUN_MOUNT])];

@@ -39,7 +39,8 @@ impl Workload<'_> {
         let mut warnings = Vec::new();
         let role = details.role();
         let is_template = !self.path.as_str().is_empty();
-        // For a StatefulSet, the warnings about the cluster come before those about the pod spec.
+        // For a StatefulSet, list the warnings about dkron's role as a server or an agent before those about the pod
+        // spec. For a Pod, the order is reversed.
         if is_template {
             self.warn_about_role(details, &mut warnings);
             self.warn_about_service_account(role, &mut warnings);
@@ -127,7 +128,8 @@ impl Workload<'_> {
         }
     }
 
-    /// Whether the wrapper starts dkron directly in a custom image, whose entry point may do other work first.
+    /// Whether injection may skip the entry point of a custom image. If the container only sets `args` that start with
+    /// `agent`, the wrapper runs dkron directly, so any setup that the image's entry point does would be lost.
     fn may_bypass_entry_point(&self) -> bool {
         let Container { command, args, spec, .. } = &self.container;
         let has_explicit_command = !command.is_empty() || self.options.command.is_some();

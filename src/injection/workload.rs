@@ -61,8 +61,9 @@ pub struct LeaveHook<'a> {
 impl<'a> Workload<'a> {
     /// Analyzes the pod or pod template `object`, which is at `path` in the admitted object.
     ///
-    /// Breaks with a skip if the pod does not run dkron or cannot be injected, and with a rejection if the user has to
-    /// say which container is dkron or a container name is invalid.
+    /// Returns `Break` with a verdict if the analysis ends early. The verdict skips a pod that does not run dkron or
+    /// cannot be injected. It rejects the pod if it is unclear which container runs dkron, or if a container name is
+    /// invalid.
     pub fn analyze(
         object: &'a Object<'a>,
         path: Pointer,
@@ -82,7 +83,8 @@ impl<'a> Workload<'a> {
             check_platform(spec)?;
         }
         let container = search?;
-        // Validate the container names, because they are written into the status annotation without JSON escaping.
+        // Validate the container names, because they are written into the annotation `dkron-ha.io/status` without JSON
+        // escaping.
         if let Some(entry) = spec.all_containers().find(|entry| !is_dns_name(&entry.container.name)) {
             let name_path = path.key("spec").key(entry.list).index(entry.index).key("name");
             return Break(Verdict::reject(Rejection::malformed(name_path, "a valid container name")));

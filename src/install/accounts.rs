@@ -9,7 +9,7 @@ use crate::common::names::object::{
     AGENT_ACCOUNT, INSTALLATION, JOB_BACKUP_SECRET, JOB_BACKUP_SECRET_TYPE, SERVER_ACCOUNT,
 };
 
-/// Builds all objects for a namespace that runs dkron, each paired with a file stem.
+/// Builds all objects for a namespace that runs dkron, each paired with a file name without an extension.
 pub fn namespace_objects(namespace: &str) -> Vec<(&'static str, Value)> {
     let mut objects = accounts_and_bindings(namespace, [], []);
     objects.push(("jobs-secret", jobs_secret(namespace)));
@@ -22,8 +22,8 @@ pub fn jobs_secret(namespace: &str) -> Value {
     json!({ "apiVersion": "v1", "kind": "Secret", "metadata": metadata(JOB_BACKUP_SECRET, namespace), "type": JOB_BACKUP_SECRET_TYPE })
 }
 
-/// Builds the server and agent service accounts and their role bindings, each paired with a file stem. The bindings
-/// also list the given extra service accounts as subjects.
+/// Builds the server and agent service accounts and their role bindings, each paired with a file name without an
+/// extension. The bindings also list the given extra service accounts as subjects.
 pub fn accounts_and_bindings<'a, A: IntoIterator<Item = &'a str>>(
     namespace: &str,
     extra_server_accounts: A,

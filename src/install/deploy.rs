@@ -46,8 +46,8 @@ const CERT_MANAGER: &[Template] = templates!(
     ["cert-manager-ca-issuer", "cert-manager-ca", "cert-manager-issuer", "cert-manager-certificate"]
 );
 
-/// The webhook's objects and the policies, in the order in which to apply them. The webhook configuration comes last,
-/// so that applying the other objects does not wait for a webhook that is still starting.
+/// The webhook's objects and the admission policies, in the order in which to apply them. The webhook configuration
+/// comes last, so that applying the other objects does not wait for a webhook that is still starting.
 const WEBHOOK_AND_POLICIES: &[Template] = templates!(
     "base",
     [
@@ -129,7 +129,8 @@ fn replace_namespace(value: &mut Value, namespace: &str) {
                     ("namespace", value) if value == object::INSTALLATION => *value = json!(namespace),
                     ("values", Value::Array(values)) if values.iter().any(|value| value == object::INSTALLATION) => {
                         values.retain(|value| value != object::INSTALLATION);
-                        // Do not add a namespace from `EXCLUDED_NAMESPACES`, because the selector already lists those.
+                        // Add the installation's namespace to the selector's excluded namespaces, unless it is one of
+                        // `EXCLUDED_NAMESPACES`, which the selector already lists.
                         if !EXCLUDED_NAMESPACES.contains(&namespace) {
                             values.push(json!(namespace));
                         }
@@ -144,8 +145,8 @@ fn replace_namespace(value: &mut Value, namespace: &str) {
 }
 
 /// Removes the permissions that this installation does not need from the `ClusterRole`. This relies on the order of the
-/// rules in `deploy/base/clusterrole.yaml`: the first two are the webhook's, the second being for the webhook
-/// configuration, and the rest are the controller's.
+/// rules in `deploy/base/clusterrole.yaml`: the webhook needs the first two rules, and only the controller needs the
+/// rest. The second rule grants access to the `MutatingWebhookConfiguration`.
 fn configure_cluster_role(role: &mut Value, install: &InstallOptions) {
     let Some(rules) = role["rules"].as_array_mut() else { return };
     if !install.controller {
@@ -168,7 +169,7 @@ fn configure_role(role: &mut Value, install: &InstallOptions) {
 }
 
 fn configure_deployment(deployment: &mut Value, install: &InstallOptions) {
-    // Fill in the defaults for unset options, as `serve` does.
+    // Fill in the built-in defaults for unset injection options, as `dkron-ha serve` does.
     let options = install.settings.options.clone().with_defaults(&Options::builtin());
     deployment["spec"]["replicas"] = json!(install.replicas);
     let pod = &mut deployment["spec"]["template"]["spec"];

@@ -30,11 +30,13 @@ pub const DEFAULT_REPLICAS: u32 = 2;
 /// The options of an installation.
 #[derive(Clone, Debug)]
 pub struct InstallOptions {
-    /// Determines the namespace, the ports and the flags of `serve`.
+    /// The webhook's settings, which determine the installation's namespace, its ports and the flags of
+    /// `dkron-ha serve`.
     pub settings: Settings,
     pub certificates: Certificates,
     pub guard: GuardAction,
-    /// Whether the controller runs and gets its permissions. Without it, users apply the result of `namespace_objects`.
+    /// Whether the controller runs and gets its permissions. Without the controller, users must apply the output of
+    /// `dkron-ha manifests --for-namespace` to each namespace that runs dkron.
     pub controller: bool,
     /// The number of webhook replicas. A single replica gets no PodDisruptionBudget, which would block node drains.
     pub replicas: u32,
@@ -60,8 +62,9 @@ impl Default for InstallOptions {
 
 /// Where the webhook's serving certificate comes from.
 ///
-/// The webhook configuration only gets a `caBundle` if the CA is known here. Otherwise the field is omitted, so that
-/// applying the manifests again keeps the value that the webhook or another tool has written.
+/// The webhook configuration only gets a `caBundle` if the CA certificate is known when the manifests are generated.
+/// Otherwise the field is omitted, so that applying the manifests again keeps the value that the webhook or another
+/// tool has written.
 #[derive(Clone, Debug, Default)]
 pub enum Certificates {
     /// The webhook's built-in CA issues the serving certificate. No Secret is mounted.

@@ -13,7 +13,8 @@ use crate::common::names::{label, port};
 /// match the pod's port rather than the Service's.
 const DNS_PORTS: [u16; 2] = [53, 5353];
 
-/// The traffic to allow. Each direction gets separate policies, so applying one leaves the other unrestricted.
+/// The traffic to allow. Each direction gets separate policies, so applying the policies for ingress leaves egress
+/// unrestricted, and vice versa.
 #[derive(Clone, Debug)]
 pub struct AllowedTraffic {
     /// Whether to allow dkron pods to accept connections from each other.
@@ -23,7 +24,8 @@ pub struct AllowedTraffic {
     pub wrapper_port: u16,
 }
 
-/// The endpoints of the API servers, which a pod selector cannot match.
+/// The addresses and ports of the Kubernetes API servers. A policy must list them, because a pod selector cannot match
+/// API servers.
 #[derive(Clone, Debug)]
 pub struct ApiServers {
     /// The target ports of the Service `kubernetes`.
@@ -38,8 +40,8 @@ pub fn network_policies(namespace: &str, allowed: &AllowedTraffic) -> Vec<(&'sta
     let injected_pods = json!({ "matchLabels": { (label::INJECTED): "true" } });
     let server_pods = json!({ "matchExpressions": [{ "key": label::SERVER_OF, "operator": "Exists" }] });
     let common_ports = [tcp(port::DKRON_RPC), tcp(port::DKRON_SERF), udp(port::DKRON_SERF)];
-    // dkron's HTTP port and the wrapper's port are only opened on servers. An agent may share its pod with an
-    // application that uses the same port numbers.
+    // dkron's HTTP port and the wrapper's port are only opened on server pods, because an agent may share its pod with
+    // an application that uses the same port numbers.
     let server_ports = [tcp(port::DKRON_HTTP), tcp(allowed.wrapper_port)];
     let mut specs = Vec::new();
     if allowed.ingress {

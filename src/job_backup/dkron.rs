@@ -21,7 +21,7 @@ const JOBS_PATH: &str = "/v1/jobs";
 /// The number of jobs to request per page. Pages are large because dkron loads all its jobs for every page.
 const INITIAL_PAGE_SIZE: usize = 1000;
 
-/// The size limit of a response body. A larger page is requested again with half as many jobs.
+/// The size limit of a response body. If a page of jobs exceeds it, the page is requested again with half as many jobs.
 const MAX_RESPONSE_BYTES: usize = 2 << 20;
 
 /// The maximum number of jobs that a restore creates at once. Creating them concurrently lets Raft commit several
@@ -101,11 +101,11 @@ pub async fn read_jobs(dkron: &impl DkronTransport, max_json_bytes: usize) -> Re
     }
 }
 
-/// Creates the `jobs` that are not in `existing`, batch by batch. Returns the sorted names of the jobs that dkron
-/// rejected permanently.
+/// Creates the `jobs` that are not in `existing`, in the order of `Job::batch`. Returns the sorted names of the jobs
+/// that dkron rejected permanently.
 ///
-/// Each job gets its own request, because dkron's `/v1/restore` is unsuitable. It only accepts a child together with
-/// its parent, so it cannot resume an interrupted restore, and a single invalid job makes it fail.
+/// Each job gets its own request, because dkron's `/v1/restore` is unsuitable. That endpoint only accepts a child job
+/// together with its parent job, so it cannot resume an interrupted restore. It also fails if a single job is invalid.
 ///
 /// # Errors
 /// Fails if a job could not be created but a retry may succeed.
@@ -118,8 +118,8 @@ pub async fn restore_jobs(
     let mut in_flight = FuturesUnordered::new();
     let mut current_batch = 0;
     for job in jobs {
-        // Wait until fewer than `MAX_CONCURRENT_CREATES` requests are in flight. If this job starts a new batch, wait
-        // until all requests have finished.
+        // Wait until fewer than `MAX_CONCURRENT_CREATES` requests are in flight. If this job is the first of a new
+        // batch, wait for all requests, because it may depend on jobs in the earlier batches.
         while (in_flight.len() >= MAX_CONCURRENT_CREATES || job.batch > current_batch)
             && let Some(result) = in_flight.next().await
         {

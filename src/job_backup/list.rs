@@ -22,8 +22,9 @@ const RUNTIME_FIELDS: [&str; 7] =
 /// The job field that lists the jobs to run after this one, in order.
 pub const DEPENDENTS_FIELD: &str = "dependent_jobs";
 
-/// The name under which a backup stores [`DEPENDENTS_FIELD`], so that dkron ignores it. dkron appends each child that
-/// it creates to its parent's dependents, so a child that was already listed there would run twice.
+/// The name under which a backup stores [`DEPENDENTS_FIELD`], so that dkron ignores the field when the backup is
+/// restored. When dkron creates a child job, it appends the child to the parent's `dependent_jobs`. A child that was
+/// already listed there would appear twice, and so run twice.
 pub const BACKUP_DEPENDENTS_FIELD: &str = "dkron_ha_dependent_jobs";
 
 /// The fields of a job, with each value exactly as dkron encoded it.
@@ -103,7 +104,8 @@ fn compression_error(error: &io::Error) -> BackupError {
 /// # Errors
 /// Fails if the data is not valid gzip, or if the JSON is longer than `max_json_bytes`.
 pub fn decompress(compressed: &[u8], max_json_bytes: usize) -> Result<Vec<u8>, BackupError> {
-    // gzip data ends with its uncompressed size. Allocate that at once, because growing could take twice the memory.
+    // gzip data ends with its uncompressed size. Allocate a buffer of that size at once, because a buffer that grows
+    // during decompression could take twice the memory.
     let declared_length = compressed.last_chunk().map_or(0, |length| u32::from_le_bytes(*length) as usize);
     let mut json = Vec::with_capacity(declared_length.min(MAX_JSON_BYTES));
     let mut decoder = GzDecoder::new(compressed).take((max_json_bytes as u64).saturating_add(1));

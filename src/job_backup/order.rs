@@ -19,13 +19,15 @@ use crate::common::diagnostics;
 pub struct Job<'a> {
     #[serde(borrow)]
     pub name: Cow<'a, str>,
-    /// The jobs of one batch may be created concurrently, once all earlier batches are done.
+    /// The job's position in the restore order. Jobs with the same batch number may be created concurrently, once all
+    /// jobs with lower numbers have been created.
     #[serde(skip)]
     pub batch: usize,
     #[serde(rename = "parent_job")]
     parent: Option<Box<str>>,
-    /// The jobs that run after this one. Sorting removes this job's own children, because dkron adds them when they are
-    /// created. What remains are jobs that a user listed here although they have a different parent.
+    /// The names of the jobs that run after this one. `parse_in_restore_order` removes this job's own children from the
+    /// list, because dkron adds each child when it is created. What remains are jobs that a user listed here although
+    /// they have a different parent.
     #[serde(rename = "dependent_jobs", alias = "dkron_ha_dependent_jobs")]
     dependents: Option<Vec<String>>,
     /// The job's complete JSON object in the list.
@@ -59,8 +61,8 @@ pub fn parse_in_restore_order(json: &[u8]) -> Result<Vec<Job<'_>>, BackupError> 
     let index_by_name: BTreeMap<&str, usize> =
         jobs.iter().enumerate().map(|(index, job)| (&*job.name, index)).collect();
     let mut children_by_parent = BTreeMap::<usize, Vec<usize>>::new();
-    // The jobs whose batch number is final, but whose children have not been visited yet. The walk from parents to
-    // children starts at the jobs that have no parent in the list.
+    // `pending` holds the jobs whose place in the restore order (`batch`) is final, but whose children have not been
+    // placed yet. It starts with the jobs that have no parent in the list.
     let mut pending = Vec::new();
     for (index, job) in jobs.iter().enumerate() {
         match job.parent.as_deref().and_then(|parent| index_by_name.get(parent)) {

@@ -24,13 +24,14 @@
 //! | another ID | back up; old `latest` to `kept`, if it differs | restore `latest` |
 //! | this ID, `restoring` | resume if any job is in `latest`; else as for another ID | restore `latest` |
 //!
-//! - A cluster that was adopted from plain dkron has not lost its disks, so no restore is started for it. If it has no
-//!   jobs, the empty list is backed up, and the old `latest` moves to `kept`.
-//! - `restoring` is written before the first job is created. A new leader can then resume the restore, and does not
-//!   back up a half-restored cluster.
+//! - A cluster that ran without dkron-ha before it was injected has not lost its disks, so no restore is started for
+//!   it. If it has no jobs, the empty list is backed up, and the old `latest` moves to `kept`.
+//! - The record's `restoring` flag is written before a restore creates its first job. A new leader can then resume the
+//!   restore, and does not back up a half-restored cluster.
 //! - A list never replaces a `kept` list that has more jobs. It goes to `previous` instead.
-//! - If the Secret would exceed its size limit, `kept` is dropped if the cluster has all its jobs again, and then
-//!   `previous`. If that is not enough, nothing is written, and the last complete backup stays.
+//! - If the Secret would exceed its size limit, lists are dropped: first `kept`, provided that the cluster has all of
+//!   that list's jobs again, and then `previous`. If that is not enough, nothing is written, and the last complete
+//!   backup stays.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -45,13 +46,14 @@ use super::list::{self, JobList};
 use super::order::parse_in_restore_order;
 use crate::common::diagnostics;
 
-/// The format version of the record and the lists. Adding a field does not change it.
+/// The format version of `<cluster>_record.json` and of the job lists in the Secret. Adding a field does not change the
+/// version.
 const FORMAT: u32 = 1;
 
 /// The size limit of a Secret in Kubernetes.
 const MAX_SECRET_BYTES: usize = 1 << 20;
 
-/// How long the `kept` list is retained.
+/// How long the Secret retains the `kept` list, which holds deleted or unrestored jobs for a manual restore.
 const KEPT_RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// The Secret's `data`, with the backups of all clusters in the namespace.
@@ -69,7 +71,8 @@ pub enum Version {
     Kept,
 }
 
-/// The facts about a job list that the record provides without decompressing the list.
+/// The metadata of a backed-up job list. It is stored in `<cluster>_record.json`, so it can be read without
+/// decompressing the list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListSummary {
     #[serde(rename = "at")]
@@ -86,7 +89,7 @@ struct Record {
     /// The cluster's `namespace/name`. If the Secret is copied to a cloned namespace, the mismatch keeps the clone from
     /// restoring the jobs and running them a second time.
     cluster: String,
-    /// The ID of the cluster that `latest` was backed up from or restored to.
+    /// The ID of the cluster that the `latest` job list was backed up from or restored to.
     cluster_id: String,
     /// Whether a restore to the cluster `cluster_id` has started but not finished.
     restoring: bool,
@@ -95,7 +98,7 @@ struct Record {
     kept_since: Option<Timestamp>,
 }
 
-/// A compressed job list, with its entry in the record.
+/// A compressed job list, with its summary from `<cluster>_record.json`.
 struct StoredList {
     summary: ListSummary,
     compressed: Vec<u8>,
@@ -106,12 +109,13 @@ struct StoredList {
 pub struct LiveCluster {
     /// The cluster ID, which changes whenever the cluster is bootstrapped again.
     pub id: String,
-    /// Whether the cluster started on empty disks, rather than being adopted from plain dkron.
+    /// Whether the cluster started on empty disks, rather than with the data of a dkron cluster that ran without
+    /// dkron-ha.
     pub bootstrapped: bool,
     pub jobs: JobList,
 }
 
-/// What the caller must do after a reconcile.
+/// What the caller must do after `ClusterBackup::reconcile`.
 #[derive(Debug, PartialEq, Eq)]
 pub enum BackupAction {
     /// The Secret needs no change.
@@ -147,7 +151,7 @@ fn record_key(cluster: &str) -> String {
 }
 
 impl<'a> ClusterBackup<'a> {
-    /// Loads the cluster's record, or starts an empty one if there is none.
+    /// Loads the cluster's backup metadata from `<cluster>_record.json`, or starts an empty record if there is none.
     ///
     /// # Errors
     /// Fails if the record belongs to another cluster, is damaged or has another format. The caller must then leave the
@@ -171,8 +175,8 @@ impl<'a> ClusterBackup<'a> {
         }
     }
 
-    /// Decides what to do, and updates the data to what must be written. Changed jobs are backed up no sooner than
-    /// `min_interval` after the last backup.
+    /// Decides whether to back up the cluster's jobs, restore them or do nothing, and updates the in-memory Secret data
+    /// to what the caller must write. Changed jobs are backed up no sooner than `min_interval` after the last backup.
     ///
     /// # Errors
     /// Fails if the jobs do not fit into the Secret, or if the list to restore is unreadable. The caller must not write
@@ -185,7 +189,7 @@ impl<'a> ClusterBackup<'a> {
     ) -> Result<BackupAction, BackupError> {
         let kept_expired = self.expire_kept(now);
         let latest = self.record.versions.get(&Version::Latest).copied();
-        // Whether `latest` was backed up from this cluster, or its restore to this cluster has finished.
+        // Whether the most recent backup (`latest`) was taken from this cluster, or has been fully restored to it.
         let is_own_backup = self.record.cluster_id == live.id && !self.record.restoring;
         let unrestored = latest.filter(|latest| !is_own_backup && latest.job_count > 0);
         if let Some(summary) = unrestored
@@ -199,8 +203,9 @@ impl<'a> ClusterBackup<'a> {
 
         let has_no_jobs = live.jobs.names.is_empty();
         let is_unchanged = latest.is_some() && self.compressed_list(Version::Latest) == live.jobs.compressed;
-        // An empty job list is only backed up for a cluster that once had jobs, even if that was before dkron-ha
-        // adopted the cluster from plain dkron.
+        // Do not back up an empty job list if the Secret shows no sign that the cluster ever had jobs. The signs are a
+        // backup from this cluster, or a backup with jobs that is not restored to it, for example because the cluster
+        // ran without dkron-ha before it was injected.
         let never_had_jobs = !is_own_backup && has_no_jobs && unrestored.is_none();
         if (is_own_backup && is_unchanged) || never_had_jobs {
             if !kept_expired {
@@ -232,7 +237,8 @@ impl<'a> ClusterBackup<'a> {
     }
 
     /// Records that the restore has finished, so that it is never repeated for this cluster. If dkron rejected some
-    /// jobs, the list moves to `kept`, because the next backup will not contain them.
+    /// jobs, the restored list moves from `latest` to `kept`, where it is retained for a manual restore, because the
+    /// next backup will not contain the rejected jobs.
     ///
     /// # Errors
     /// Fails if the data does not fit into the Secret.
@@ -255,8 +261,8 @@ impl<'a> ClusterBackup<'a> {
         is_expired
     }
 
-    /// Returns the JSON of `latest` if a restore should start or resume. The caller has already checked that `latest`
-    /// has not been fully restored to this cluster.
+    /// Returns the JSON of the most recent backup (`latest`) if a restore should start or resume. The caller has
+    /// already checked that `latest` has not been fully restored to this cluster.
     fn jobs_to_restore(&self, live: &LiveCluster) -> Result<Option<Vec<u8>>, BackupError> {
         let existing = &live.jobs.names;
         let is_new_and_empty = live.bootstrapped && existing.is_empty();
@@ -274,7 +280,8 @@ impl<'a> ClusterBackup<'a> {
         self.data.get(&list_key(self.cluster, version)).map_or(&[], |bytes| &bytes.0)
     }
 
-    /// Removes a list from both the data and the record. Returns the list only if both had it.
+    /// Removes a job list from the Secret's data, and its summary from the cluster's record. Returns them only if both
+    /// existed.
     fn remove_list(&mut self, version: Version) -> Option<StoredList> {
         let bytes = self.data.remove(&list_key(self.cluster, version));
         let summary = self.record.versions.remove(&version);
@@ -286,10 +293,12 @@ impl<'a> ClusterBackup<'a> {
         self.data.insert(list_key(self.cluster, version), ByteString(list.compressed));
     }
 
-    /// Stores `list` as `kept`, drops the old `previous`, and restarts the retention period.
+    /// Retains `list` for a manual restore: stores it as the `kept` list, drops the old `previous` list, and restarts
+    /// the retention period (`KEPT_RETENTION`).
     ///
-    /// If `kept` has more jobs, `list` is stored as `previous` instead. Otherwise, creating and deleting a single job
-    /// would push out all the jobs that were not restored to a new cluster.
+    /// If the existing `kept` list has more jobs than `list`, it stays, and `list` is stored as `previous` instead.
+    /// Without this rule, creating and deleting a single job would overwrite the list of all the jobs that were not
+    /// restored to a new cluster.
     fn keep_list(&mut self, list: StoredList, now: Timestamp) {
         let kept_is_larger =
             self.record.versions.get(&Version::Kept).is_some_and(|kept| kept.job_count > list.summary.job_count);
@@ -308,7 +317,8 @@ impl<'a> ClusterBackup<'a> {
         parse_in_restore_order(&json).is_ok_and(|kept| kept.iter().all(|job| live.jobs.names.contains(&*job.name)))
     }
 
-    /// Stores the record in the data. If the data then exceeds the size limit, drops `previous` and tries again.
+    /// Writes `<cluster>_record.json` into the Secret's data. If the data then exceeds the size limit of a Secret,
+    /// drops the `previous` job list and tries again.
     fn save_record(mut self) -> Result<(), BackupError> {
         let record = serde_json::to_vec(&self.record).map_err(|error| BackupError::transient(error.to_string()))?;
         self.data.insert(record_key(self.cluster), ByteString(record));

@@ -17,12 +17,14 @@ use super::validity::ValidityStatus;
 pub const CHAIN_FILE: &str = "tls.crt";
 /// The private key of the server's certificate.
 pub const KEY_FILE: &str = "tls.key";
-/// The CA certificate. It is optional, and the webhook only uses it to warn if it does not verify the chain.
+/// The file with the CA certificate. It is optional: the webhook only uses it to log a warning if this CA does not
+/// verify the certificate chain in `tls.crt`.
 pub const CA_FILE: &str = "ca.crt";
 
 /// The size limit for each certificate or key file. Kubernetes limits a Secret to 1 MiB, so a larger file is a mistake.
 const MAX_FILE_BYTES: u64 = 1024 * 1024;
-/// The number of times the files are read before giving up on getting the same contents twice in a row.
+/// The certificate files are read until two consecutive reads return the same contents. This is the maximum number of
+/// reads before loading fails.
 const MAX_READS: usize = 4;
 
 /// Why a certificate could not be loaded from a directory.
@@ -69,7 +71,7 @@ pub struct CertDir {
     last_error: Option<String>,
 }
 
-/// A snapshot of the files.
+/// The contents of `tls.crt`, `tls.key` and `ca.crt` at one point in time.
 #[derive(PartialEq, Eq)]
 struct Contents {
     chain: Vec<u8>,
@@ -91,7 +93,8 @@ impl CertDir {
         Ok((Self { path, loaded, last_error: None }, cert))
     }
 
-    /// Returns the certificate that should replace `current`, or `None` if there is none.
+    /// Reads the certificate files again, and returns the certificate that should replace `current`, or `None` if the
+    /// files have not changed.
     ///
     /// # Errors
     /// Fails if the files cannot be used. While the same error repeats, only the first call returns it.

@@ -20,7 +20,7 @@ use super::validity::{Validity, unix_seconds};
 /// How far `notBefore` is set in the past. A certificate is then accepted even if the issuer's clock is an hour ahead
 /// and the client's is an hour behind.
 pub const BACKDATE: Duration = Duration::from_secs(3 * 60 * 60);
-/// The lifetime of a CA that is never rotated, such as the ephemeral CA.
+/// The lifetime of a CA that is never rotated, such as the in-memory CA that `CertSource::ephemeral` creates.
 pub const LONG_CA_LIFETIME: Duration = Duration::from_secs(3_650 * SECONDS_PER_DAY);
 /// The lifetime of the leaf certificates that the built-in CA signs.
 pub const LEAF_LIFETIME: Duration = Duration::from_secs(7 * SECONDS_PER_DAY);

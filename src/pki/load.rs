@@ -23,10 +23,10 @@ pub enum LoadCaError {
     KeyMismatch,
 }
 
-/// The facts about a CA that its certificate provides, without the private key.
+/// The information that can be read from a CA's certificate alone, without its private key.
 pub struct CaInfo {
     pub validity: Validity,
-    /// Empty if the subject has no common name.
+    /// The common name of the certificate's subject, or an empty string if it has none.
     pub common_name: String,
 }
 

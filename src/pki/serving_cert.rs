@@ -45,7 +45,7 @@ pub enum ServingCertError {
 }
 
 impl ServingCertError {
-    /// Whether the problem lies in the key alone.
+    /// Whether the error concerns only the private key, and not the certificate chain.
     pub fn is_key_error(&self) -> bool {
         matches!(self, Self::KeyPem(_) | Self::NoKey | Self::InvalidKey(_))
     }

@@ -11,8 +11,8 @@ use super::serving_cert::ServingCert;
 /// The certificate to start with, and the directory to reload it from, if any.
 pub struct CertSource {
     pub initial: Arc<ServingCert>,
-    /// The directory to poll for new certificates. The built-in CA needs none: its reconciler puts renewed certificates
-    /// into the `CertResolver` directly.
+    /// The directory to poll for new certificates. It is `None` with the built-in CA, whose reconciler puts renewed
+    /// certificates into the `CertResolver` directly.
     pub files: Option<CertDir>,
 }
 
@@ -26,7 +26,7 @@ impl CertSource {
         Ok(Self { initial: Arc::new(cert), files: Some(files) })
     }
 
-    /// Starts with `cert`, and leaves its renewal to the caller.
+    /// Creates a source that serves `cert` and never reloads it. Renewing it is up to the caller.
     pub fn from_cert(cert: Arc<ServingCert>) -> Self {
         Self { initial: cert, files: None }
     }

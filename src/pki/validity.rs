@@ -35,7 +35,8 @@ impl Validity {
         self.status_at(now) == ValidityStatus::Valid
     }
 
-    /// Whether the renewal time has come, or the certificate is not valid at `now`, as after a change of the clock.
+    /// Whether the certificate should be renewed: either its renewal time has come, or it is not valid at `now`, which
+    /// can happen after the clock was changed.
     pub fn is_renewal_due(&self, now: SystemTime, jitter: Jitter) -> bool {
         !self.is_valid_at(now) || unix_seconds(now) >= self.renewal_time(jitter)
     }
@@ -49,14 +50,14 @@ impl Validity {
     }
 }
 
-/// A fraction between 0 and 1, in thousandths. Each replica picks one at startup and scales its delays by it, so that
-/// the replicas do not all renew or retry at once.
+/// A fraction between 0 and 1, in thousandths. Each webhook replica picks one at startup and uses it to vary its
+/// delays, so that the replicas do not all renew certificates or retry requests at once.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Jitter(u16);
 
 impl Jitter {
     pub const NONE: Self = Self(0);
-    /// The number of thousandths in the largest jitter.
+    /// The largest jitter, in thousandths. It stands for the fraction 1.
     pub const MAX: u16 = 1_000;
 
     /// Creates a jitter from any number. Numbers above [`Self::MAX`] wrap around.

@@ -23,7 +23,7 @@ use tokio::time::{sleep, timeout};
 
 use super::SidecarConfig;
 
-/// The requests that the wrapper sends to dkron.
+/// The only requests that the proxy forwards to dkron. They are the ones that the wrapper needs to send.
 const ALLOWED_REQUESTS: [(Method, &str); 6] = [
     (Method::GET, "/health"),
     (Method::GET, "/v1/leader"),

@@ -1,7 +1,7 @@
 //! The sidecar's Kubernetes client, which reads the ServiceAccount token from disk for every request.
 //!
-//! kube would cache the token for a minute. If the token were revoked in that time, the leader label would stay wrong
-//! until the cache expired.
+//! By default, kube caches the token for a minute. If the cached token were revoked, the sidecar could not update the
+//! pod's leader label until the cache expired.
 
 use std::io;
 use std::path::PathBuf;
@@ -41,8 +41,8 @@ pub(super) async fn in_cluster_config(get_env: impl Fn(&str) -> Option<String>) 
     Ok(config)
 }
 
-/// Creates a client without automatic retries. Only the caller knows when to retry, and whether the request is out of
-/// date by then.
+/// Creates a Kubernetes client that does not retry failed requests. Retries are left to the caller, because only it
+/// knows when to retry, and whether the request is still wanted by then.
 pub(super) fn client(mut config: Config) -> kube::Result<Client> {
     config.default_retry = false;
     let token_file = config.auth_info.token_file.take();

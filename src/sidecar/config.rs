@@ -20,9 +20,11 @@ pub struct SidecarConfig {
     pub wrapper_port: u16,
     /// The sidecar's own port, for the readiness probe and metrics.
     pub port: u16,
-    /// The path of `desired.json`, which the sidecar writes and the wrapper reads.
+    /// The path of `desired.json`, the file in which the sidecar passes the state of the StatefulSet and its pods to
+    /// the wrapper.
     pub desired_file: PathBuf,
-    /// The path of the API proxy's Unix socket. The socket only exists if dkron needs TLS or credentials.
+    /// The path of the Unix socket on which the sidecar proxies the wrapper's requests to dkron. The socket only exists
+    /// if dkron needs TLS or credentials.
     pub proxy_socket: PathBuf,
     pub kube_config: kube::Config,
     pub timing: Timing,
@@ -41,21 +43,25 @@ pub struct Timing {
     /// The delay before a retry, after a failure to patch a pod, to read the StatefulSet and its pods, or to bind a
     /// listening socket.
     pub retry_delay: Duration,
-    /// How often the StatefulSet and its pods are read while nothing changes. Each read renews `desired.json`, which
-    /// would otherwise expire after 30 s.
+    /// How often the StatefulSet and its pods are read while nothing changes. After each read the sidecar rewrites
+    /// `desired.json`, which the wrapper stops trusting once it is 30 s old.
     pub resync_interval: Duration,
-    /// How long a server must have been the leader before it resets the leader label of other pods.
+    /// How long this pod's dkron must have been the leader before the sidecar sets the leader label to `"false"` on
+    /// other pods that still have `"true"`.
     pub stale_label_delay: Duration,
     /// How often the wrapper is polled for notices, the messages that the sidecar publishes as Kubernetes Events.
     pub notice_poll_interval: Duration,
-    /// How long a server must have been the leader before its jobs are read. A server that has just started does not
-    /// have all jobs until it has applied its Raft log. This is also the retry delay after a transient backup failure.
+    /// How long this pod's dkron must have been the leader before the sidecar reads its jobs for a backup. The wait is
+    /// needed because a server that has just started does not have all jobs until it has applied its Raft log. This is
+    /// also the retry delay after a transient backup failure.
     pub backup_start_delay: Duration,
-    /// How often the jobs are read from dkron. Each job adds a few milliseconds to this interval.
+    /// The base interval at which the job list is read from dkron for the backup. The actual interval is a few
+    /// milliseconds longer for each job in the list.
     pub job_poll_interval: Duration,
-    /// The minimum time between two job backups, and how long a transient failure may last before it is reported.
+    /// The minimum time between two job backups. It is also how long a transient backup failure may last before it is
+    /// reported in a warning Event.
     pub backup_interval: Duration,
-    /// How long the sidecar tries to set the leader label to `"false"` before it exits.
+    /// At shutdown, how long the sidecar keeps trying to set this pod's leader label to `"false"` before it exits.
     pub label_reset_timeout: Duration,
     /// How long the sidecar waits after SIGTERM for the wrapper to exit. The kubelet normally sends SIGKILL sooner.
     pub wrapper_exit_timeout: Duration,
@@ -113,8 +119,8 @@ impl SidecarConfig {
         let optional = |name| get_env(name).filter(|value| !value.is_empty());
         let required = |name| optional(name).ok_or(SidecarError::MissingVariable(name));
         let optional_path = |name| optional(name).map(PathBuf::from);
-        // Kubernetes sets `<SERVICE>_PORT=tcp://…` for each Service in the namespace. Ignore such a value if a
-        // Service's name happens to produce one of our variables.
+        // Kubernetes sets `<SERVICE>_PORT=tcp://…` for each Service in the namespace, and that name can collide with
+        // one of the sidecar's port variables. Ignore a value of that form, and use the default port.
         let port_or = |name, default| match get_env(name).filter(|value| !value.contains("://")) {
             None => Ok(default),
             Some(value) => match value.parse() {
@@ -130,8 +136,8 @@ impl SidecarConfig {
                 ca_file: optional_path(env::DKRON_CA_FILE),
                 credentials_file: optional_path(env::DKRON_CREDENTIALS),
                 server_name: optional(env::DKRON_SERVER_NAME).unwrap_or_else(|| DEFAULT_SERVER_NAME.into()),
-                // The webhook sets the variable with the API proxy's socket path only for Dkron Pro, so its presence
-                // tells the sidecar that dkron is Dkron Pro.
+                // The webhook sets `env::API_PROXY_SOCKET` only for Dkron Pro, so the sidecar takes the presence of
+                // that variable to mean that the pod runs Dkron Pro.
                 pro_uses_tls: optional(env::API_PROXY_SOCKET).map(|_| Arc::default()),
                 basic_auth: optional(env::DKRON_USERNAME)
                     .map(|username| (username, optional(env::DKRON_PASSWORD).unwrap_or_default())),

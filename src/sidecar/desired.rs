@@ -1,4 +1,5 @@
-//! Derives the wrapper's desired state, and the state of the leader labels, from a StatefulSet and its pods.
+//! Derives two things from a StatefulSet and its pods: the `DesiredState` that the sidecar passes to the wrapper in
+//! `desired.json`, and which pods are labelled as the leader.
 //!
 //! These functions do no I/O and read no clock. A "bare" pod is one without a controller.
 
@@ -37,13 +38,14 @@ pub(super) fn is_possible_peer(set_name: Option<&str>, pod: &Pod) -> bool {
     is_bare(pod) || owning_set(pod).is_some_and(|owner| Some(&*owner.name) == set_name)
 }
 
-/// Returns the pods that the StatefulSet controls. Matching its selector is not enough.
+/// Returns the pods whose controller `ownerReference` points to this StatefulSet. A pod that merely matches the
+/// StatefulSet's selector is left out.
 fn controlled_pods<'a>(set: &'a StatefulSet, pods: &'a [Pod]) -> impl Iterator<Item = &'a Pod> {
     pods.iter().filter(|pod| is_controlled_by(pod, set))
 }
 
-/// Returns the desired state for the wrapper in the pod `own_name`. Returns `None` if the StatefulSet does not control
-/// that pod, or has no UID or spec.
+/// Builds the contents of `desired.json` (the StatefulSet's replica count, its pods, and what is being deleted) for the
+/// wrapper in the pod `own_name`. Returns `None` if the StatefulSet does not control that pod, or has no UID or spec.
 pub(super) fn desired_state(set: &StatefulSet, pods: &[Pod], own_name: &str) -> Option<DesiredState> {
     let spec = set.spec.as_ref()?;
     let own_pod = controlled_pods(set, pods).find(|pod| pod.name_any() == own_name)?;
@@ -104,13 +106,15 @@ pub(super) fn leader_label(pod: &Pod) -> Option<bool> {
     pod.labels().get(label::LEADER)?.parse().ok()
 }
 
-/// Returns the names of the other pods in `own_pod`'s cluster whose leader label is `"true"`. The cluster consists of
-/// the StatefulSet's pods or, if `own_pod` has no controller, of those `pods` that have none either.
+/// Returns the names of the other pods in `own_pod`'s dkron cluster whose leader label is `"true"`. The cluster
+/// consists of the pods that `set` controls. If `own_pod` has no controller, it consists of all entries of `pods` that
+/// have no controller either.
 pub(super) fn other_labeled_leaders(set: Option<&StatefulSet>, pods: &[Pod], own_pod: &Pod) -> Vec<String> {
     let peers: Vec<&Pod> = match set {
         Some(set) => controlled_pods(set, pods).collect(),
         None if is_bare(own_pod) => pods.iter().filter(|pod| is_bare(pod)).collect(),
-        // The pod still names a controller, but its StatefulSet has just been deleted.
+        // This pod still has an `ownerReference`, but its StatefulSet has just been deleted, so no other pod counts as
+        // its peer.
         None => Vec::new(),
     };
     let names = peers.into_iter().filter(|pod| leader_label(pod) == Some(true)).map(ResourceExt::name_any);

@@ -1,8 +1,9 @@
 //! Passes on to Kubernetes what this pod's wrapper reports.
 //!
 //! A notice is a message that the wrapper queues for the sidecar, which publishes it as an Event on the pod. The
-//! wrapper keeps only the latest notice for each Event reason, with a count. This module also annotates the pod once
-//! the wrapper reports that its cluster has formed.
+//! wrapper keeps only the latest notice for each Event reason, with the number of times that the reason has occurred.
+//! This module also sets the pod annotation `dkron-ha.io/formed` once the wrapper reports that its cluster has had a
+//! leader.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,26 +34,27 @@ const EVENT_ACTION: &str = "Watching";
 /// Event, because a previous sidecar process is assumed to have done that.
 const ALREADY_PUBLISHED_AGE: Duration = Duration::from_secs(60);
 
-/// At most this many repetitions of one wrapper message (`Notice`) are published as Events per poll of the wrapper, and
-/// earlier ones are skipped. An API server outage can last for hours and leave a large backlog.
+/// If a wrapper message (`Notice`) has occurred more often than this since it was last published as an Event, only this
+/// many occurrences are published, and the rest are skipped. The limit is needed because an API server outage can last
+/// for hours and leave a large backlog.
 const MAX_BACKLOG: u32 = 5;
 
 /// The length at which an Event's `note` (its message) is truncated. Kubernetes rejects an Event whose note exceeds
 /// 1024 bytes.
 const MAX_NOTE_BYTES: usize = 1000;
 
-/// What has been published so far for one Event reason.
+/// Tracks which of the wrapper's messages with one Event `reason` have already been published as Events.
 struct EventSeries {
     text: String,
     /// How many occurrences of the wrapper's message with this Event reason have been published or skipped.
     count: u32,
-    /// Publishes the Events for the current `text`, and is replaced when the text changes. A kube `Recorder` increments
-    /// the count of its last Event with the same reason even if the text differs, so it would never publish the new
+    /// Publishes the Events. It is replaced with a new `Recorder` whenever the message text changes, because a kube
+    /// `Recorder` only increments the count of its last Event with the same reason, and would never publish the new
     /// text.
     recorder: Recorder,
 }
 
-/// The fields of the wrapper's state that the sidecar uses.
+/// The fields that the sidecar needs from the JSON document in which the wrapper reports its state.
 #[derive(Deserialize)]
 pub(super) struct WrapperState {
     namespace: String,

@@ -1,7 +1,8 @@
 //! The sidecar's HTTP server, for its readiness probe and its metrics.
 //!
-//! The sidecar reports the wrapper's readiness as its own. A pod is ready only while all its containers are, so this
-//! ties the pod's readiness to the server's part in the cluster, without changing the probes that the user gave dkron.
+//! The sidecar reports the wrapper's readiness as its own. A pod is ready only while all its containers are, so the pod
+//! is then ready only while the wrapper considers its dkron server a working member of the cluster. The probes that the
+//! user gave the dkron container do not have to be changed for this.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;

@@ -27,8 +27,8 @@ use crate::job_backup::{BackupError, dkron, list, order};
 /// deleted, and because old backups in it expire.
 const SECRET_RESYNC_INTERVAL: Duration = Duration::from_secs(600);
 
-/// Each dkron job lengthens the interval between two reads of the job list by this much, so that a list of 10,000 jobs
-/// is read once a minute.
+/// Each dkron job lengthens the interval between two reads of the job list by this much. Long lists are therefore read
+/// less often: one with 10,000 jobs, once a minute.
 const POLL_DELAY_PER_JOB: Duration = Duration::from_micros(4500);
 
 /// While a backup or restore problem lasts, its warning Event is published again at this interval, before Kubernetes
@@ -47,14 +47,14 @@ struct BackupLoop<'a> {
     /// The number of jobs that were last read from dkron.
     job_count: u32,
     last_sync: Option<LastSync>,
-    /// When each problem was last reported as an Event.
+    /// When a warning Event was last published for each backup or restore problem, by diagnostic code.
     warned_at: BTreeMap<Code, Instant>,
 }
 
 /// The last time that the backup Secret was known to match dkron's jobs.
 #[derive(Clone, Copy)]
 struct LastSync {
-    /// A hash of the cluster ID and the jobs when the backup was last known to be up to date.
+    /// A hash of the dkron cluster's ID and its job list, taken when the backup was last known to be up to date.
     hash: u64,
     at: Instant,
 }
@@ -94,9 +94,9 @@ impl<'a> BackupLoop<'a> {
                 continue;
             };
             let problem = self.reconcile(&snapshot).await.err();
-            // A restore that was skipped because the cluster already has jobs, or in which dkron rejected jobs, is
-            // reported only once. Keep that problem in the backup problem metric for `WARNING_REPEAT_INTERVAL`, so that
-            // an alert can fire.
+            // Two restore problems are detected only once: the restore was skipped because the cluster already has
+            // jobs, or dkron rejected some of the restored jobs. Keep showing such a problem in the metric for
+            // `WARNING_REPEAT_INTERVAL` after its warning Event, so that an alert has time to fire.
             let recent_restore_problem = [diagnostics::CLUSTER_HAS_JOBS, diagnostics::JOBS_REJECTED]
                 .into_iter()
                 .find(|code| self.has_warned_recently(*code));
@@ -105,7 +105,8 @@ impl<'a> BackupLoop<'a> {
             let is_transient = problem.as_ref().is_some_and(|problem| problem.code == diagnostics::JOBS_INACCESSIBLE);
             failing_since = is_transient.then(|| failing_since.unwrap_or_else(Instant::now));
             match problem {
-                // Retry a transient failure sooner, and publish an Event only if it lasts.
+                // After a transient backup failure, retry sooner than the usual poll interval. Publish a warning Event
+                // only once the failure has lasted for `backup_interval`.
                 Some(problem) if failing_since.is_some_and(|since| since.elapsed() < timing.backup_interval) => {
                     tracing::info!("{problem}");
                     delay = timing.backup_start_delay;
@@ -116,7 +117,7 @@ impl<'a> BackupLoop<'a> {
         }
     }
 
-    /// Compares dkron's jobs with the Secret, and writes or restores a backup if necessary.
+    /// Compares dkron's jobs with the backup Secret, and writes or restores a backup if necessary.
     async fn reconcile(&mut self, snapshot: &Snapshot) -> Result<(), BackupError> {
         if let Some(container) = &snapshot.token_shared_with {
             let detail = format!("container {container} mounts the ServiceAccount token");
@@ -124,9 +125,10 @@ impl<'a> BackupLoop<'a> {
         }
         let state = events::fetch_wrapper_state(self.config).await;
         let state = state.ok_or_else(|| BackupError::transient("failed to read the wrapper's state"))?;
-        // Do nothing until the cluster has an ID. An existing cluster that ran without dkron-ha has none while it is
-        // being adopted, and later takes its StatefulSet's UID as its ID. An ID that equals such a UID therefore
-        // distinguishes an adopted cluster from one that was bootstrapped on empty disks.
+        // Do not back up or restore jobs until the wrapper reports an ID for the dkron cluster. The ID also shows how
+        // the cluster began. A cluster that was bootstrapped on empty disks has a random ID. A cluster that already ran
+        // before dkron-ha was installed (an adopted cluster) has no ID at first, and later takes its StatefulSet's UID
+        // as its ID.
         let Some(owner) = state.owner else { return Ok(()) };
         let Some(cluster_id) = &owner.cluster_id else { return Ok(()) };
         let was_adopted = owner.set_uid.iter().chain(&owner.former).any(|uid| uid == cluster_id);
@@ -169,8 +171,8 @@ impl<'a> BackupLoop<'a> {
         Ok(())
     }
 
-    /// Marks the restore as complete in the Secret, and reports it. `rejected` lists the jobs that dkron did not
-    /// accept.
+    /// Records in the backup Secret that the restore has finished, and reports the result in the log and in Events.
+    /// `rejected` lists the jobs that dkron did not accept.
     async fn finish_restore(
         &mut self,
         snapshot: &Snapshot,
@@ -178,7 +180,8 @@ impl<'a> BackupLoop<'a> {
         backup: ListSummary,
         rejected: &[String],
     ) -> Result<(), BackupError> {
-        // Read the Secret again, because another cluster in the namespace may have written to it during the restore.
+        // Read the backup Secret again. All dkron clusters in the namespace share it, so another one may have written
+        // to it during the restore.
         let mut secret = self.read_secret().await?;
         self.open_backups(&mut secret, cluster)?.finish_restore(rejected.is_empty(), Timestamp::now())?;
         self.write_secret(secret).await?;
@@ -204,7 +207,7 @@ impl<'a> BackupLoop<'a> {
         with_timeout(self.secrets().get(object::JOB_BACKUP_SECRET)).await
     }
 
-    /// Replaces the Secret. This fails if its `resourceVersion` has changed since it was read.
+    /// Replaces the backup Secret. This fails if its `resourceVersion` has changed since it was read.
     async fn write_secret(&self, secret: Secret) -> Result<(), BackupError> {
         let params = PostParams { field_manager: Some(injected::SIDECAR_CONTAINER.into()), ..PostParams::default() };
         with_timeout(self.secrets().replace(object::JOB_BACKUP_SECRET, &params, &secret)).await.map(drop)

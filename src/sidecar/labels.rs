@@ -32,18 +32,20 @@ pub(super) struct LeaderLabels<'a> {
     metrics: &'a Metrics,
     /// The value of this pod's leader label, or `None` if it is unknown.
     own_label: Option<bool>,
-    /// When `own_label` was last written or read.
+    /// When this pod's leader label was last written to or read from the API server.
     own_label_updated: Instant,
     leader_since: Option<Instant>,
     /// When a patch of a leader label last failed. A successful patch clears this.
     last_failure: Option<Instant>,
-    /// The `read_started` time of the last `Snapshot` for which the leader labels of all other pods were reset. It
-    /// keeps the same snapshot from being handled twice.
+    /// Identifies, by its start time, the last read of the pods (`Snapshot`) after which this sidecar set every other
+    /// pod's `"true"` leader label to `"false"`. It keeps the sidecar from patching those pods again based on the same
+    /// read.
     handled_snapshot: Option<Instant>,
 }
 
 impl<'a> LeaderLabels<'a> {
-    /// This pod's leader label starts as unknown, because a previous sidecar process may have left any value.
+    /// Creates the state with this pod's leader label marked as unknown, because a previous sidecar process may have
+    /// left any value in it.
     pub fn new(client: Client, config: &'a SidecarConfig, metrics: &'a Metrics) -> Self {
         Self {
             pods: Api::namespaced(client, &config.namespace),
@@ -61,8 +63,8 @@ impl<'a> LeaderLabels<'a> {
     /// pods to `"false"`.
     pub async fn reconcile(&mut self, is_leader: bool, snapshot: Option<&Snapshot>) {
         self.leader_since = if is_leader { self.leader_since.or(Some(Instant::now())) } else { None };
-        // Prefer the leader label from a more recent read of the pod to the remembered value, because a user or another
-        // sidecar may have changed the label since this sidecar wrote it.
+        // If the pod has been read since this sidecar last wrote or read its leader label, take the label's value from
+        // that read. A user or another sidecar may have changed the label in the meantime.
         if let Some(snapshot) = snapshot.filter(|snapshot| snapshot.read_started > self.own_label_updated) {
             self.own_label = snapshot.leader_label;
             self.own_label_updated = snapshot.read_started;
@@ -132,7 +134,8 @@ impl<'a> LeaderLabels<'a> {
             Err(error) => {
                 let is_first_failure = self.last_failure.replace(Instant::now()).is_none();
                 if is_first_failure {
-                    // Logging a `dyn Error` includes its causes. kube's own message is only "client error (Connect)".
+                    // Log the error as a `dyn Error`, so that the log includes its causes. kube's own message is only
+                    // "client error (Connect)".
                     let error: &dyn Error = &error;
                     tracing::warn!(
                         error,

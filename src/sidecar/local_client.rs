@@ -63,15 +63,16 @@ pub struct DkronApi {
     /// A file with the value of the `Authorization` header: `Basic …` or `Bearer …`. Unless dkron is Dkron Pro, this
     /// requires `ca_file`, so that the credentials are only sent over TLS.
     pub credentials_file: Option<PathBuf>,
-    /// `Some` for Dkron Pro, which uses TLS with a self-signed certificate unless it is configured for plain HTTP. The
-    /// inner value caches whether it uses TLS. That is detected on first use, and again after a failed request.
+    /// `Some` if the pod runs Dkron Pro, which uses TLS with a self-signed certificate unless it is configured for
+    /// plain HTTP. The inner `Option<bool>` caches whether this dkron uses TLS. The sidecar detects that on the first
+    /// request, and again after a failed request.
     pub pro_uses_tls: Option<Arc<Mutex<Option<bool>>>>,
     /// The username and password that dkron was started with.
     pub basic_auth: Option<(String, String)>,
 }
 
 impl DkronApi {
-    /// Plain HTTP on the loopback interface, without credentials.
+    /// Returns the settings for a dkron that serves plain HTTP on the loopback interface and needs no credentials.
     pub fn plain_http(port: u16) -> Self {
         Self {
             port,
@@ -84,7 +85,8 @@ impl DkronApi {
         }
     }
 
-    /// Whether dkron may require TLS or credentials, so that the wrapper has to call it through the API proxy.
+    /// Whether dkron may require TLS or credentials. The wrapper supports neither, so it then has to call dkron through
+    /// the sidecar's proxy socket.
     pub fn needs_proxy(&self) -> bool {
         self.ca_file.is_some() || self.credentials_file.is_some() || self.pro_uses_tls.is_some()
     }
@@ -193,8 +195,8 @@ impl<'a> RequestSpec<'a> {
     }
 }
 
-/// Detects TLS by sending plain HTTP, to which a Go TLS server responds with 400. Trying TLS first could hang, because
-/// a plain HTTP server would keep waiting for the end of the request line.
+/// Detects whether dkron uses TLS by sending it a plain HTTP request, to which a Go TLS server responds with 400.
+/// Trying TLS first could hang, because a plain HTTP server would keep waiting for the end of the request line.
 async fn detect_tls(address: SocketAddr) -> Result<bool, RequestError> {
     let request = RequestSpec::get("/health").build("http", address)?;
     let response = send_on_new_connection(HttpConnector::new(), address, request).await?;
@@ -262,7 +264,7 @@ where
     })
 }
 
-/// Returns the message of the innermost error. hyper's own message is only "client error (Connect)".
+/// Returns the message of the innermost error, because hyper's own message is only "client error (Connect)".
 fn root_cause(error: &dyn Error) -> String {
     error.source().map_or_else(|| error.to_string(), root_cause)
 }

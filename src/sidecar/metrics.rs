@@ -90,12 +90,13 @@ impl Metrics {
         self.backups.inc();
     }
 
-    /// Sets the compressed size of the jobs, whether or not they fit into the Secret.
+    /// Sets the gauge for the compressed size of dkron's job list, whether or not the list fits into the backup Secret.
     pub fn set_backup_size(&self, bytes: usize) {
         self.backup_size.set(bytes.try_into().unwrap_or(i64::MAX));
     }
 
-    /// Sets the problem that currently prevents a backup or restore, replacing the previous one.
+    /// Sets the metric that shows which problem currently prevents a job backup or restore. The previous problem is
+    /// cleared.
     pub fn set_backup_problem(&self, code: Option<Code>) {
         self.backup_problem.clear();
         if let Some(code) = code {

@@ -1,7 +1,8 @@
 //! TLS configuration for Dkron Pro, which generates a self-signed certificate at startup. No CA can verify it.
 //!
-//! Skipping verification is acceptable because the connection stays inside the pod. Only a dkron job could listen on
-//! dkron's port in its place, and a job can already read the password from dkron's command line.
+//! Skipping verification is acceptable because the connection stays inside the pod. The only process that could
+//! impersonate dkron on its port is a dkron job. Such a job would gain nothing, because it can already read the API
+//! password from dkron's command line.
 
 use std::sync::Arc;
 

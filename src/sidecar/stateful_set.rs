@@ -33,8 +33,8 @@ use crate::common::names::label;
 use crate::common::protocol::desired_file;
 use crate::job_backup::eligibility;
 
-/// Pods are listed in pages, because a selector can match far more pods than its StatefulSet owns, and the sidecar has
-/// only 64 MiB of memory.
+/// The number of pods per page when listing pods. Paging is needed because a selector can match far more pods than its
+/// StatefulSet owns, and the sidecar has only 64 MiB of memory.
 const PAGE_SIZE: u32 = 50;
 
 /// The delay between a watch event and the read of the StatefulSet and its pods that it triggers. Changes tend to come
@@ -51,7 +51,8 @@ pub(super) struct Snapshot {
     pub has_formed_annotation: bool,
     /// Whether the job backup is enabled for this pod.
     pub backup_enabled: bool,
-    /// The name of another container in this pod that mounts the ServiceAccount token.
+    /// The name of a container in this pod, other than the sidecar, that mounts the ServiceAccount token. If there is
+    /// one, the job backup is refused, because that container could read the backup Secret.
     pub token_shared_with: Option<String>,
     /// The names of the cluster's other pods whose leader label is `"true"`.
     pub other_labeled_leaders: Vec<String>,
@@ -65,15 +66,15 @@ pub(super) struct Snapshot {
 struct PeerSelector {
     /// The name of the StatefulSet, or `None` if the servers are pods without a controller.
     set_name: Option<String>,
-    /// The label selector for listing the server pods. For a StatefulSet, this is its `spec.selector`, because pods
-    /// that the webhook has not injected have no dkron-ha label. That selector is immutable, so it only has to be read
-    /// once.
+    /// The label selector for listing the server pods. For a StatefulSet, this is its `spec.selector`. A dkron-ha label
+    /// would not do, because pods that the webhook has not injected lack it. `spec.selector` is immutable, so it only
+    /// has to be read once.
     selector: Selector,
 }
 
 /// The Kubernetes objects from one read of this pod, its StatefulSet and its peers.
 struct Objects {
-    /// When the read started, on the clock that the sidecar shares with the wrapper.
+    /// When the read of these objects started, on the monotonic system clock, which the wrapper reads too.
     started_moment: Moment,
     started_instant: Instant,
     own_pod: Pod,
@@ -107,7 +108,8 @@ pub(super) async fn run(
                 if is_failing {
                     is_failing = false;
                     tracing::info!("the StatefulSet and its pods can be read again");
-                    // Restart the watches. After an outage they may hang, or be in a long backoff.
+                    // Restart the watches of the StatefulSet and its pods, because after an API server outage they may
+                    // hang, or be in a long backoff.
                     changes = None;
                 }
                 write_desired_file(&objects, &config, boot_id.as_deref());
@@ -143,7 +145,8 @@ async fn wait_for_change(changes: Option<&mut BoxStream<'static, ()>>, max_wait:
     }
 }
 
-/// Reads the StatefulSet and its pods. If `peers` is not known yet, it is first derived from this pod.
+/// Reads the StatefulSet and its pods. `peers` caches the selector for listing those pods. If it is `None`, this
+/// function first reads the pod `own_name` to find the selector.
 async fn read_objects(
     sets: &Api<StatefulSet>,
     pods: &Api<Pod>,

@@ -71,18 +71,18 @@ fn build_command(program: &Path, prepared: &ChildCommand) -> Command {
     command
 }
 
-/// Signals a single process. Signalling dkron's process group would also hit its plugins and jobs.
+/// Signals only the process `pid`, not its process group, because dkron's group also contains its plugins and jobs.
 pub fn send_signal(pid: Pid, signal: Signal) {
-    // The process may have just exited, which is not an error.
+    // Ignore a failure to send the signal, because the process may have just exited.
     let _ = kill_process(pid, signal);
 }
 
 /// Reaps exited processes. If `child` is among them, clears it and returns its exit status. Every other process is
 /// counted in `orphans_reaped`.
 ///
-/// Reaping stops early at an exited dkron subcommand that the `dkron_cli` module started and will reap itself, because
-/// `waitid` keeps returning that process until then. The caller must call this function again once the subcommand has
-/// been reaped.
+/// This function does not reap the dkron subcommands that the `dkron_cli` module starts, because that module waits for
+/// them itself. `waitid` keeps returning such a process until it is reaped, so this function returns early when it
+/// meets one. The caller must call it again once `dkron_cli` has reaped the subcommand.
 pub fn reap(child: &mut Option<Pid>, orphans_reaped: &mut u64) -> Option<Exit> {
     let mut child_exit = None;
     let subcommands = RUNNING_PIDS.lock().unwrap_or_else(PoisonError::into_inner);

@@ -15,8 +15,9 @@ pub fn read_before(stream: &mut TcpStream, buffer: &mut [u8], deadline: Instant)
     loop {
         stream.set_read_timeout(Some(time_left(deadline)?))?;
         match stream.read(buffer) {
-            // The kernel does not restart a read with a timeout after a signal handler has run, and it reports a
-            // timeout as `WouldBlock`. In both cases `time_left` decides whether to try again.
+            // Retry the read after `Interrupted`, because the kernel does not restart a socket read that has a timeout
+            // once a signal handler has run. Also retry after `WouldBlock`, which is how the kernel reports a timeout.
+            // `time_left` ends the retries at the deadline.
             Err(error) if matches!(error.kind(), ErrorKind::Interrupted | ErrorKind::WouldBlock) => {}
             result => return result,
         }

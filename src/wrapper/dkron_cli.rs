@@ -26,7 +26,8 @@ const MAX_OUTPUT_SIZE: u64 = 64 * 1024;
 /// other subcommands fail.
 const AGENT_ENV_PREFIX: &str = "DKRON_";
 
-/// The subcommands that [`run`] is waiting for. The main loop must not reap them, or their exit status would be lost.
+/// The PIDs of the dkron subcommands that [`run`] is waiting for. The wrapper's main loop must not reap these
+/// processes, or their exit status would be lost.
 pub static RUNNING_PIDS: Mutex<Vec<Pid>> = Mutex::new(Vec::new());
 
 #[derive(Debug)]
@@ -46,7 +47,8 @@ pub fn run(program: &Path, args: &[&str]) -> io::Result<Output> {
         }
     }
 
-    // Hold the lock while spawning, so that the main loop cannot reap the process before its PID is registered.
+    // Hold the lock on `RUNNING_PIDS` while spawning the subcommand, so that the main loop cannot reap the process
+    // before its PID is in that list.
     let mut running_pids = RUNNING_PIDS.lock().unwrap_or_else(PoisonError::into_inner);
     let mut child = command.spawn()?;
     let pid = Pid::from_child(&child);

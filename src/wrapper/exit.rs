@@ -1,4 +1,5 @@
-//! The wrapper's exit codes. dkron itself exits with 0 or 1, so any other code shows what failed.
+//! The wrapper's exit codes. dkron itself exits only with 0 or 1, so the wrapper uses other codes to show what else has
+//! failed.
 
 use std::process::ExitCode;
 
@@ -7,7 +8,7 @@ use rustix::process::WaitStatus;
 /// Why the wrapper, or a process that it started, has exited. `docs/wrapper.md` explains the codes to users.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exit {
-    /// The child's exit code, or 0 after a successful subcommand.
+    /// The exit code of the wrapper's child process, or 0 after a successful subcommand of the wrapper.
     Code(u8),
     /// This signal killed the child, or stopped the wrapper while it had no child.
     Signal(i32),
@@ -29,7 +30,7 @@ impl Exit {
     pub fn code(self) -> u8 {
         match self {
             Self::Code(code) => code,
-            // Signal numbers range from 1 to 64, so the sum cannot overflow.
+            // Signal numbers range from 1 to 64, so 128 plus the signal number cannot overflow a `u8`.
             Self::Signal(signal) => 128 + u8::try_from(signal).unwrap_or(0),
             Self::Usage => 64,
             Self::SystemError => 70,
@@ -40,7 +41,8 @@ impl Exit {
         }
     }
 
-    /// Returns `None` if the process was only stopped or continued.
+    /// Converts the result of waiting for a process. Returns `None` if the process has not exited, but was only stopped
+    /// or continued.
     pub fn from_wait_status(status: WaitStatus) -> Option<Self> {
         match (status.exit_status(), status.terminating_signal()) {
             (Some(code), _) => u8::try_from(code).ok().map(Self::Code),

@@ -1,5 +1,5 @@
-//! Locates the executable to run. dkron is always started at its own path, because it searches that directory for
-//! plugins.
+//! Locates the executable that the wrapper runs. dkron is always started from its original path, because it searches
+//! the directory of its executable for plugins.
 
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
@@ -45,7 +45,8 @@ pub fn dkron(search_path: Option<&OsStr>) -> Result<PathBuf, FindError> {
     first_executable(&candidates)?.ok_or(FindError::DkronNotFound(candidates))
 }
 
-/// Returns the first executable candidate. If there is none, reports the first candidate that exists, as shells do.
+/// Returns the first candidate that is executable. If there is none, fails with `NotExecutable` for the first candidate
+/// that exists, as shells do. Returns `None` if no candidate exists.
 fn first_executable(candidates: &[PathBuf]) -> Result<Option<PathBuf>, FindError> {
     let existing: Vec<_> = candidates.iter().filter(|path| path.exists()).collect();
     if let Some(executable) = existing.iter().find(|path| is_executable(path)) {

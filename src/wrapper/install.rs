@@ -22,8 +22,8 @@ pub fn install(destination: &Path) -> io::Result<()> {
     // able to enter them.
     umask(Mode::empty());
     DirBuilder::new().recursive(true).mode(0o755).create(parent)?;
-    // In a container the PID is always 1, so a retry reuses the temporary file name of an attempt that was killed, and
-    // leaves no extra file behind.
+    // The name of the temporary file contains the PID, which in a container is always 1. So a retry reuses the name of
+    // an attempt that was killed, and leaves no extra file behind.
     let temp_path = parent.join(format!(".{}.{}.tmp", name.display(), std::process::id()));
     let copy = || {
         // Remove any file at the temporary path first. It could be a link, which the copy would write through.

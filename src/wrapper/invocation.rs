@@ -22,7 +22,7 @@ pub enum Invocation {
     Install(PathBuf),
     /// Run and supervise a command.
     Run {
-        /// `args` holds only dkron's arguments, and the wrapper has to locate the executable.
+        /// If true, `args` holds only dkron's arguments, and the wrapper has to locate the dkron executable.
         find_dkron: bool,
         /// Everything after `--`. Never empty.
         args: Vec<OsString>,

@@ -12,10 +12,11 @@ use super::process_tree;
 /// The kernel's lists of the TCP sockets in this network namespace.
 const SOCKET_TABLES: [&str; 2] = ["/proc/net/tcp", "/proc/net/tcp6"];
 
-/// The `STATE` column of an established connection.
+/// The value in the state column of `/proc/net/tcp` for an established connection.
 const ESTABLISHED: &str = "01";
 
-/// Returns the number of gRPC connections or of job processes, whichever is larger, since one job can show up as both.
+/// Counts the jobs that run on this agent: the number of connections to its gRPC port or the number of job processes,
+/// whichever is larger. The two are not added, because one job can show up as both.
 pub fn count_running(dkron: Pid, grpc_port: u16) -> usize {
     let tables = SOCKET_TABLES.iter().filter_map(|path| fs::read_to_string(path).ok()).collect::<String>();
     count_connections(&tables, grpc_port).max(process_tree::count_job_processes(dkron))

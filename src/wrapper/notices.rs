@@ -6,7 +6,8 @@ use std::time::Duration;
 use super::state_machine::{Reason, RestartCause, StartMode};
 use crate::common::protocol::notices::{AsEvent, NoticeKind};
 
-/// A wait for the other servers becomes an Event only after this long, because every start waits a few seconds.
+/// How long a server must have waited for the other servers before that is published as a Kubernetes Event. Shorter
+/// waits are not published, because every start waits a few seconds.
 const SERVER_WAIT_EVENT_DELAY: Duration = Duration::from_secs(30);
 
 /// A wait for Serf to release this server's node name becomes an Event only after this long, because Serf releases the

@@ -37,14 +37,14 @@ pub enum CaughtSignal {
 ///
 /// Handlers do not survive `exec`, so a child process starts with the default action for every signal.
 pub fn listen(on_signal: impl Fn(CaughtSignal) + Send + 'static) -> io::Result<()> {
-    // A handler is installed shortly before it is able to deliver signals, and would lose one that arrives in between.
-    // So block all signals until every handler is ready.
+    // Block all signals until every handler is ready. `signal_hook` installs a handler shortly before it can pass
+    // signals on, so a signal that arrived in between would be lost.
     SigSet::all().thread_set_mask()?;
     // Real-time signals (32 and up) are not caught: there is no safe API to forward them, and dkron does not use them.
     let handled = (1..32).filter_map(Signal::from_named_raw).filter(|signal| !UNHANDLED_SIGNALS.contains(signal));
     let mut signals = SignalsInfo::<WithOrigin>::new(handled.map(Signal::as_raw))?;
-    // Clear the signal mask instead of restoring the inherited one. Threads and children inherit the mask in turn, so a
-    // SIGTERM that the parent process left blocked would never reach the wrapper or dkron.
+    // Unblock all signals instead of restoring the mask that the wrapper inherited. Threads and child processes inherit
+    // the mask in turn, so if the wrapper's parent had blocked SIGTERM, it would never reach the wrapper or dkron.
     SigSet::empty().thread_set_mask()?;
 
     let own_pid = getpid();
@@ -58,14 +58,16 @@ pub fn listen(on_signal: impl Fn(CaughtSignal) + Send + 'static) -> io::Result<(
     Ok(())
 }
 
-/// Returns `None` for a signal that only concerns the wrapper itself.
+/// Determines from a signal's origin how the main loop should handle it. Returns `None` for a signal that only concerns
+/// the wrapper itself.
 fn classify(origin: &Origin, own_pid: Pid) -> Option<CaughtSignal> {
     let signal = Signal::from_named_raw(origin.signal)?;
     if signal == Signal::CHILD {
         return Some(CaughtSignal::Child);
     }
     match origin.cause {
-        // The wrapper caused the signal itself, such as SIGPIPE by writing to a closed pipe, or SIGABRT by aborting.
+        // Ignore a signal that the wrapper caused itself, such as SIGPIPE by writing to a closed pipe, or SIGABRT by
+        // aborting.
         Cause::Sent(_) if origin.process.is_some_and(|sender| sender.pid == own_pid.as_raw_pid()) => None,
         Cause::Kernel if TERMINAL_SIGNALS.contains(&signal) => Some(CaughtSignal::FromTerminal(signal)),
         // Forward a signal from another process, and SIGHUP from the kernel. The kernel sends SIGHUP only to the
@@ -80,7 +82,8 @@ fn classify(origin: &Origin, own_pid: Pid) -> Option<CaughtSignal> {
 /// Suspends the wrapper if `signal` suspends its process group, so that an interactive shell sees the job stop.
 pub fn suspend_with_group(signal: Signal) {
     if SUSPEND_SIGNALS.contains(&signal) {
-        // SIGSTOP has no effect if the wrapper is PID 1, but then its parent is not a shell anyway.
+        // The wrapper suspends itself with SIGSTOP. That has no effect on PID 1, which is harmless, because the parent
+        // of PID 1 is not a shell that waits for the job to stop.
         let _ = rustix::process::kill_process(getpid(), Signal::STOP);
     }
 }

@@ -5,7 +5,7 @@ use std::io;
 use std::thread::Builder;
 
 /// The stack size of each background thread. It leaves room for the C library's DNS resolver, which keeps responses on
-/// the stack. Untouched pages use no memory.
+/// the stack. The extra room costs nothing, because untouched stack pages use no memory.
 const STACK_SIZE: usize = 256 * 1024;
 
 pub fn spawn_detached(name: &str, work: Box<dyn FnOnce() + Send>) -> io::Result<()> {

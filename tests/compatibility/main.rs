@@ -1,8 +1,9 @@
-//! Checks that everything that users of a release depend on still exists, and the data that it stored can still be
-//! read.
+//! Checks that every interface that users of a dkron-ha release depend on still exists, and that the data that the
+//! release stored can still be read.
 //!
-//! `tests/fixtures/releases/7f75ea3` was recorded from that commit, which has all the interfaces of the earlier release
-//! 43cc76b. Its files must never be edited to make a test pass. `README.md` explains how they were made.
+//! The expected interfaces and data are in `tests/fixtures/releases/7f75ea3`. They were recorded from commit 7f75ea3,
+//! which has all the interfaces of the earlier release 43cc76b. The recorded files must never be edited to make a test
+//! pass. `README.md` explains how they were made.
 
 #![allow(clippy::expect_used, clippy::panic, reason = "test helpers fail by panicking")]
 
@@ -32,7 +33,8 @@ fn read(file: impl AsRef<Path>) -> String {
     fs::read_to_string(&file).unwrap_or_else(|error| panic!("{}: {error}", file.as_ref().display()))
 }
 
-/// The lines of the file `list` that was recorded from the release, such as `metrics.txt`.
+/// The lines of the fixture file named `list`, such as `metrics.txt`, which was recorded from an earlier release of
+/// dkron-ha.
 fn released(list: &str) -> Vec<String> {
     let lines: Vec<_> = read(recorded(list)).lines().map(str::to_owned).collect();
     assert!(!lines.is_empty(), "{list} is empty");
@@ -80,8 +82,8 @@ fn annotations_that_users_set() {
 fn metrics() {
     let pages = [expositions::webhook(), expositions::sidecar(), expositions::wrapper()];
     let names = pages.iter().flat_map(|page| expositions::names(page));
-    // Strip `_bucket`, because the recorded names come from the release's documentation, which lists a histogram
-    // without the suffixes of its series.
+    // Strip `_bucket` from the current metric names. The expected names come from the earlier release's documentation,
+    // which lists a histogram without the suffixes of its series.
     assert_nothing_removed("metrics.txt", names.map(|name| name.trim_end_matches("_bucket").to_owned()));
 }
 
@@ -104,7 +106,8 @@ fn module_names_in_log_directives() {
 }
 
 /// The binaries cannot list their labels, environment variables, routes, object names and Event reasons. So this test
-/// only checks that each released name is still a string literal in the source. Other suites test their behaviour.
+/// only checks that each such name from the earlier release is still a string literal in the source. Other suites test
+/// their behaviour.
 #[test]
 fn labels_variables_routes_object_names_and_event_reasons() {
     let strings = || source::modules(&Build::current().checkout).into_iter().flat_map(|module| module.strings);

@@ -1,4 +1,5 @@
-//! Observes a build from outside, so that the same code can record a release and check the current build.
+//! Lists the interfaces of a dkron-ha build from outside, by running its binaries and reading its checkout. The same
+//! code can therefore record an earlier release and check the current build.
 
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Write};
@@ -23,7 +24,8 @@ impl Build {
         Self { checkout: env!("CARGO_MANIFEST_DIR").into(), programs }
     }
 
-    /// Runs a command line whose words contain no spaces, in an empty environment.
+    /// Runs one of the build's binaries with an empty environment. `line` is the binary's name and its arguments, and
+    /// is split at every space.
     pub fn run(&self, line: &str) -> Output {
         let mut words = line.split(' ');
         let mut command = Command::new(self.programs.join(words.next().expect("a program")));
@@ -74,7 +76,7 @@ impl Build {
         lines.iter().map(|line| format!("{line}: {}", code(self.run(line)))).chain(checks).collect()
     }
 
-    /// The keys of `check -o json`, with the values of `outcome`.
+    /// The JSON keys that `dkron-ha check -o json` prints, and the values that it prints for the key `outcome`.
     pub fn check_json(&self) -> BTreeSet<String> {
         let mut found = BTreeSet::new();
         for status in [403, 404] {
@@ -83,7 +85,8 @@ impl Build {
         found
     }
 
-    /// Runs `check` against an API server that reports its version and answers everything else with this status.
+    /// Runs `dkron-ha check` against a mock API server that reports its version, and answers every other request with
+    /// the HTTP status `status`.
     fn check(&self, status: u16) -> Output {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
         let kubeconfig = json!({
@@ -98,7 +101,7 @@ impl Build {
         self.run(&format!("dkron-ha check -o json --kubeconfig {}", file.path().display()))
     }
 
-    /// Every key of the chart's values, and the allowed values of those that have a fixed set.
+    /// Every key of the Helm chart's values, and the allowed values of each key that accepts only a fixed set.
     pub fn chart_values(&self) -> BTreeSet<String> {
         let schema = read(self.checkout.join("deploy/helm/dkron-ha/values.schema.json"));
         let mut found = BTreeSet::new();
@@ -113,7 +116,8 @@ fn subcommands(help: &str) -> impl Iterator<Item = &str> {
     names.filter(|name| !["", "help"].contains(name))
 }
 
-/// Entries such as `-o`, `--output`, `--output=json` and `--log $DKRON_HA_LOG`.
+/// Extracts each flag from a `--help` text, along with its allowed values and its environment variable. Returns entries
+/// such as `-o`, `--output`, `--output=json` and `--log $DKRON_HA_LOG`.
 fn flags(help: &str) -> Vec<String> {
     let mut sections: Vec<String> = Vec::new();
     for line in help.lines() {
@@ -130,7 +134,7 @@ fn flags(help: &str) -> Vec<String> {
         let flag = found.last().expect("a flag").clone();
         let after = |start: &str, end: char| section.split_once(start).and_then(|(_, rest)| rest.split(end).next());
         found.extend(after("[env: ", '=').map(|variable| format!("{flag} ${variable}")));
-        // clap lists values in one line, or one below the other if they have descriptions.
+        // clap's help lists a flag's possible values in one line, or one below the other if they have descriptions.
         let inline = after("[possible values: ", ']').into_iter().flat_map(|values| values.split(", "));
         let described = after("Possible values:", '\n').into_iter().flat_map(|values| values.split(" - ").skip(1));
         let values = inline.chain(described.filter_map(|value| value.split([':', ' ']).next()));

@@ -1,4 +1,5 @@
-//! Records the interfaces of commit 7f75ea3. This file knows the layout of that commit, not of the current one.
+//! Records the interfaces of dkron-ha at commit 7f75ea3 as fixtures for the compatibility tests. The paths and module
+//! names in this file refer to that commit, not to the current source tree.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -27,7 +28,8 @@ fn record() {
 fn record_source(release: &Build) {
     let modules = source::modules(&release.checkout);
     let names = modules.iter().find(|module| module.name == "crate::contract").expect("the module of shared names");
-    // Skip strings that contain a space. That excludes doc comments, which are parsed as string literals too.
+    // Record the module's string literals as names, except those that contain a space. The exception filters out doc
+    // comments, which are parsed as string literals too.
     write_list("names.txt", names.strings.iter().filter(|name| !name.is_empty() && !name.contains(' ')));
     let contract = read(release.checkout.join("src/contract.rs"));
     write_list("ports.txt", contract.lines().filter_map(|line| line.split_once(": u16 = ")?.1.strip_suffix(';')));

@@ -1,5 +1,5 @@
-//! Checks that the current build completely reads the files, annotations and Secrets that the recorded release wrote,
-//! and writes them back in a form that the release can read.
+//! Checks that the current build completely reads the files, annotations and Secrets that an earlier release wrote
+//! (recorded in `tests/fixtures/releases`), and writes them back in a form that the release can read.
 
 use std::fs;
 use std::sync::Arc;
@@ -79,7 +79,7 @@ fn the_status_annotation_restores_the_plain_set() {
     assert_eq!(run_on_injected_set("uninject")["spec"], stateful_set(&read(recorded("plain.yaml")))["spec"]);
 }
 
-/// The keys are generated here, so that the repository holds no private key.
+/// This test generates the CA keys instead of reading a recorded Secret, so that the repository holds no private key.
 #[test]
 fn the_secret_with_the_ca() {
     let create =

@@ -88,8 +88,8 @@ fn the_chart_schema_covers_every_value_and_every_setting() {
     assert!(schema_keys.remove("global"), "the schema must allow global, which Helm itself adds");
     assert_eq!(schema_keys, values);
 
-    // Leave out the image options, because the chart configures the image through separate values, not under
-    // `settings`.
+    // The chart's `settings` value must have a key for each injection option and each port. The image options are the
+    // exception, because the chart configures the image through separate values.
     let pod_options = TABLE.iter().map(|option| option.name).filter(|name| !name.starts_with("image"));
     let ports = ["webhook-port", "admin-port", "wrapper-port", "label-port"];
     let settings: BTreeSet<_> = pod_options.chain(ports).map(str::to_owned).collect();

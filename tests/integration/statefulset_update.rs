@@ -165,8 +165,8 @@ fn a_preexisting_stateful_set_is_injected_only_when_its_template_changes() {
 
 #[test]
 fn a_pod_of_an_uninjected_stateful_set_is_never_rejected() {
-    // This pod has three faults, each of which would get a pod without a StatefulSet rejected: a misspelled annotation,
-    // a second dkron container, and a volume named `dkron-ha`.
+    // This pod has three faults: a misspelled annotation, a second dkron container, and a volume named `dkron-ha`. The
+    // webhook would reject the pod for any one of them if the pod did not belong to a StatefulSet.
     let dkron = json!({"name": "a", "image": "dkron/dkron", "args": ["agent", "--server"]});
     let mut second = dkron.clone();
     second["name"] = json!("b");

@@ -32,7 +32,8 @@ const PARTS: [Part; 10] = [
     Part { name: "common", may_use: &[] },
 ];
 
-/// Modules that only make decisions, including their submodules. They do no I/O, and use only each other.
+/// Modules that only make decisions. They and their submodules must do no I/O, and may use no module of this crate that
+/// is outside this list.
 const PURE: &[&str] = &[
     "cli::offline",
     "cli::text_wrap",

@@ -1,6 +1,6 @@
 //! Tests that the simulation is sensitive enough to detect each deliberate bug in `bugs`.
 //!
-//! The same schedules run with and without the bug. The bug must cause clearly more violations, more manual
+//! The same fault schedules run with and without the bug. The bug must cause clearly more violations, more manual
 //! recoveries, or more time without a leader.
 
 use crate::bugs::Bug;
@@ -11,7 +11,8 @@ use crate::statistics::Statistics;
 
 const SCHEDULES_PER_BUG: u64 = 1_500;
 
-/// Prints the effect of every bug, and fails if any bug goes undetected.
+/// Simulates each deliberate wrapper bug and prints its effect. Fails if the results with any bug are not clearly worse
+/// than those without it.
 pub fn check_all() -> Result<(), String> {
     let random_baseline = measure(Bug::None, None);
     let mut undetected = Vec::new();
@@ -32,8 +33,8 @@ pub fn check_all() -> Result<(), String> {
     }
 }
 
-/// Runs schedules of `Profile::Extreme` with `bug` in every wrapper. If `operations` are given, they replace the random
-/// ones.
+/// Runs fault schedules of `Profile::Extreme` with `bug` in every wrapper. If `operations` are given, they replace the
+/// randomly generated failures and changes of each schedule.
 fn measure(bug: Bug, operations: Option<&[TimedOperation]>) -> Statistics {
     Statistics::collect(0..SCHEDULES_PER_BUG, |seed| {
         let mut schedule = Schedule::new(seed, Profile::Extreme, bug);
@@ -50,7 +51,8 @@ fn measure(bug: Bug, operations: Option<&[TimedOperation]>) -> Statistics {
     })
 }
 
-/// Returns operations that trigger `bug`, if random operations would need too many schedules to do so.
+/// Returns a fixed sequence of failures that triggers `bug`, if random failures would trigger it too rarely. Returns
+/// `None` for all other bugs.
 fn targeted_operations(bug: Bug) -> Option<Vec<TimedOperation>> {
     let timed = |at, operation| TimedOperation { at, operation };
     let force_delete = |at, slot, lose_disk| timed(at, Operation::ForceDeletePod { slot, lose_disk });
@@ -61,8 +63,8 @@ fn targeted_operations(bug: Bug) -> Option<Vec<TimedOperation>> {
             timed(10_000, Operation::NodeOutage { slot: 2, duration: 90_000 }),
             force_delete(10_100, 0, true),
         ],
-        // All servers use another protocol version and restart together. The first one returns with an empty disk and
-        // the current wrapper.
+        // All servers run a wrapper with an incompatible protocol version, and restart together. Server 0 comes back
+        // with an empty disk and the current wrapper.
         Bug::AssumesOtherProtocolIsEmpty => vec![
             timed(0, Operation::SetPodKind(0b111, PodKind::OtherProtocol)),
             timed(15_000, Operation::SetPodKind(0b001, PodKind::Current)),
@@ -70,8 +72,8 @@ fn targeted_operations(bug: Bug) -> Option<Vec<TimedOperation>> {
             force_delete(15_100, 1, false),
             force_delete(15_100, 2, false),
         ],
-        // Pods with the same name in the two namespaces repeatedly swap addresses, while the first server of each
-        // StatefulSet restarts with an empty disk and polls them.
+        // Pods with the same name in two namespaces repeatedly swap IP addresses. Meanwhile, server 0 in each namespace
+        // restarts with an empty disk, and polls its peers at addresses that may now belong to the other namespace.
         Bug::SkipsIdentityCheck => {
             let in_both_sets = |at, ordinal, lose_disk| {
                 [force_delete(at, ordinal, lose_disk), force_delete(at, MAX_REPLICAS + ordinal, lose_disk)]
@@ -84,7 +86,8 @@ fn targeted_operations(bug: Bug) -> Option<Vec<TimedOperation>> {
     })
 }
 
-/// Whether the results with a bug are worse than the baseline by more than random variation.
+/// Whether the simulation results with a deliberate bug are worse than `baseline`, the results without it, by more than
+/// random variation.
 fn is_detected(with_bug: &Statistics, baseline: &Statistics) -> bool {
     with_bug.violations.len() > baseline.violations.len() + 1
         || with_bug.manual_recovery_seeds.len() > baseline.manual_recovery_seeds.len() * 3 / 2 + 5

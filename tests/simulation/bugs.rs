@@ -62,7 +62,8 @@ impl Interceptor {
         Self { bug, wrapper_started_at, controls_shutdown: false }
     }
 
-    /// Corrupts the Raft state and the marker file (`dkron-ha.json`) that the wrapper finds on its disk at startup.
+    /// If the bug is one that ignores disks, hides the Raft state and the wrapper's own file `dkron-ha.json`, so that
+    /// the starting wrapper believes its disk to be empty.
     pub fn corrupt_settings(&self, local: &mut LocalServer) {
         if matches!(self.bug, Bug::IgnoresOwnDisk | Bug::IgnoresAllDisks) {
             local.disk = DiskState::Empty;
@@ -70,7 +71,8 @@ impl Interceptor {
         }
     }
 
-    /// Corrupts an input, and returns whether it should be passed to the state machine.
+    /// Applies the deliberate bug to an input of the wrapper's state machine. Returns whether the input should still be
+    /// passed to the state machine.
     pub fn intercept_input(&mut self, world: &mut World, slot: Slot, input: &mut Input) -> bool {
         if self.bug == Bug::None {
             return true;
@@ -80,7 +82,8 @@ impl Interceptor {
         }
         match input {
             Input::PeerPolled { pod, results, .. } => self.corrupt_peer_poll(world, slot, pod, results),
-            // The wrapper recognises a stalled bootstrap by its empty Raft configuration, so hide that behind an error.
+            // The wrapper recognises a stalled bootstrap by an empty Raft configuration. Replace that result with an
+            // error, so that the wrapper never notices the stall.
             Input::RaftListed(_, outcome)
                 if self.bug == Bug::IgnoresStalledBootstrap
                     && outcome.as_ref().is_ok_and(|configuration| configuration.servers.is_empty()) =>
@@ -117,7 +120,8 @@ impl Interceptor {
                     state.namespace = world.names.namespaces[set_of(slot)].clone();
                     state.set_uid = None;
                 }
-                // Make every peer appear to know this server as alive at its current address.
+                // Hide a Serf name conflict from the wrapper, by making every peer appear to list this server as alive
+                // at its current address.
                 Bug::IgnoresNameConflict if world.dkron[slot].is_some() => {
                     let own_name = &world.names.nodes[ordinal_of(slot)];
                     for member in state.members.iter_mut().filter(|member| member.name == *own_name) {
@@ -146,7 +150,7 @@ impl Interceptor {
         false
     }
 
-    /// Corrupts the actions that the state machine has returned.
+    /// Applies the deliberate bug to the actions that the wrapper's state machine has returned.
     pub fn intercept_actions(&mut self, world: &mut World, slot: Slot, mut actions: Vec<Action>) -> Vec<Action> {
         let own_name = world.names.nodes[ordinal_of(slot)].clone();
         let is_stopping =
@@ -154,7 +158,9 @@ impl Interceptor {
         for action in &mut actions {
             match (self.bug, &*action) {
                 (Bug::LeavesWithoutRemovePeer, Action::RemovePeer { id, .. }) if *id == own_name && is_stopping => {
-                    // Suppress the removal by replacing it with `KillPlugins`, an action that the simulation ignores.
+                    // Keep the stopping server from removing itself from the Raft configuration: replace its
+                    // `RemovePeer` action with `KillPlugins`, which the simulation ignores, and falsely report that the
+                    // removal succeeded.
                     *action = Action::KillPlugins;
                     world.enqueue(5, Event::FakeRemoval { slot: slot as u8 });
                 }
@@ -163,7 +169,8 @@ impl Interceptor {
                         *action = Action::RemovePeer { leader: rpc_addr(ip), id: own_name.clone() };
                     }
                 }
-                // Remove a running peer on about one in seven requests for the Raft configuration.
+                // On about one in seven requests to list the Raft configuration, also remove a running peer from that
+                // configuration.
                 (Bug::RemovesRunningPeer, Action::ListRaft(address)) if world.now.is_multiple_of(7) => {
                     let is_running_peer = |peer: &Slot| *peer != slot && world.dkron[*peer].is_some();
                     if let Some(peer) = World::slots(set_of(slot)).find(is_running_peer) {
@@ -179,7 +186,8 @@ impl Interceptor {
 }
 
 fn enqueue_action(world: &mut World, slot: Slot, action: Action) {
-    // The wrapper is not in `world.wrappers` during its step, so its ID is only looked up when the event is due.
+    // The event carries no wrapper ID. The wrapper is taken out of `world.wrappers` while it handles an input, so its
+    // ID can only be looked up later, when the event is due.
     world.enqueue(2, Event::ForceAction { slot: slot as u8, action: Box::new(action) });
 }
 

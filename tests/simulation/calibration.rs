@@ -58,7 +58,8 @@ fn use_dkron_3_with_slow_reconcile(schedule: &mut Schedule) {
     use_slow_reconcile(schedule);
 }
 
-/// Returns the percentage of bootstraps that stall, and so form no cluster, if three servers start `start_gap` apart.
+/// Starts three servers `start_gap` milliseconds apart, with many seeds. Returns the percentage of runs in which the
+/// bootstrap stalls, so that no cluster forms.
 fn stall_percentage(start_gap: u64) -> u64 {
     let stalls = |seed: &u64| {
         let mut cluster = PlainCluster::new(*seed, 3, default_settings);
@@ -295,8 +296,8 @@ fn only_dkron_3_bootstraps_an_empty_server_next_to_a_cluster() {
     }
 }
 
-/// Servers 1 and 2 both bootstrap, but server 2 has a stale address for server 0. They must form one cluster, unless
-/// they run dkron 3 and the stale address belongs to another pod.
+/// Servers 1 and 2 both bootstrap, but server 2 has a stale address for server 0. The two bootstraps must result in a
+/// single Raft cluster, unless the servers run dkron 3 and the stale address belongs to another pod.
 fn bootstraps_with_a_moved_voter_split_only_if_dkron_3_finds_another_pod() {
     let splits = |seed: u64, configure: fn(&mut Schedule), stale_ip_is_in_use: bool| {
         let mut cluster = PlainCluster::new(seed, 3, configure);

@@ -1,4 +1,5 @@
-//! Counts the situations that the schedules reached, to show what a passing run has actually tested.
+//! Counts how often the simulation got into each notable situation, such as a Serf name conflict, to show what a
+//! passing run has actually tested.
 
 /// Defines [`Counter`] and the label of each counter in the report.
 macro_rules! counters {
@@ -55,14 +56,15 @@ counters! {
     NeedsManualRecovery = "schedules that need manual recovery",
 }
 
-/// How long one schedule took to settle after its failures had ended. Ordered by duration.
+/// How long the cluster in one simulation run took to recover after all injected failures had ended. Ordered by
+/// duration.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Recovery {
     pub duration: u64,
     pub seed: u64,
 }
 
-/// The counters of one schedule, or the totals of many.
+/// How often each situation in `Counter` occurred, in one simulation run or in total over many.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Coverage {
     counts: [u64; LABELS.len()],

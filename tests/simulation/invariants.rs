@@ -1,4 +1,5 @@
-//! What must hold during a schedule, and how recovery is checked after its failures have ended.
+//! The invariants that must hold throughout a simulation run, and the check that the cluster recovers after the
+//! injected failures have ended.
 //!
 //! Only outcomes that users would notice are checked, and not how the wrappers achieve them.
 
@@ -12,13 +13,14 @@ use crate::kubernetes::PodKind;
 use crate::names::{MAX_REPLICAS, SLOT_COUNT, Slot, bit, ordinal_of, set_of, slot_of};
 use crate::world::World;
 
-/// A cluster that has not reached its desired state (see `World::is_settled`) this long after the failures ended counts
-/// as needing manual recovery.
+/// A cluster that has not reached its desired state (see `World::is_settled`) this many milliseconds after the injected
+/// failures ended counts as needing manual recovery.
 const RECOVERY_TIMEOUT: u64 = 180_000;
-/// The recovery timeout if dkron's leader reconciles its voters only once a minute. Each server of a rolling restart
-/// then has to wait for the next reconcile.
+/// Replaces `RECOVERY_TIMEOUT` if dkron's leader reconciles the Raft configuration only once a minute. Recovery then
+/// takes longer, because each server in a rolling restart has to wait for the next reconcile to become a voter again.
 const SLOW_RECOVERY_TIMEOUT: u64 = 540_000;
-/// A cluster has recovered once it has stayed in its desired state (see `World::is_settled`) for this long.
+/// A cluster has recovered once it has stayed in its desired state (see `World::is_settled`) for this many
+/// milliseconds.
 const MIN_SETTLED_TIME: u64 = 2_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -53,7 +55,7 @@ pub struct Violation {
 }
 
 impl World {
-    /// Records a violation, unless there already is one.
+    /// Records an invariant violation, unless an earlier one has already been recorded in this run.
     pub fn record_violation(&mut self, kind: ViolationKind, details: impl FnOnce() -> String) {
         if self.violation.is_none() {
             let details = details();
@@ -96,7 +98,8 @@ impl World {
         }
     }
 
-    /// Called when a wrapper is about to stop its dkron. Counts the stop if it leaves the cluster without a quorum.
+    /// Called when a wrapper is about to stop its dkron. Increments a coverage counter if the stop leaves the cluster
+    /// without a quorum.
     pub fn count_quorum_loss(&mut self, slot: Slot) {
         let set = set_of(slot);
         let Some(leader) = self.leader(set).filter(|_| self.is_raft_running(slot)) else { return };
@@ -148,9 +151,9 @@ impl World {
             return;
         }
         self.settled_since = None;
-        // Restart the recovery timeout while the cluster has a valid reason to wait. One reason is a server that delays
-        // its shutdown to preserve quorum: it may use its whole grace period, and Kubernetes only then creates the pods
-        // that wait for it. The other is a deleted StatefulSet, which cannot recover until it is recreated.
+        // Restart the recovery timeout while the cluster has one of two valid reasons to wait. First, a server may
+        // delay its shutdown for its whole grace period to preserve quorum, and Kubernetes does not create the pods
+        // that depend on its exit until then. Second, a deleted StatefulSet cannot recover until it is recreated.
         let delays_shutdown = |slot: Slot| {
             let wrapper = self.wrappers[slot].as_ref();
             wrapper.is_some_and(|wrapper| wrapper.machine.state(node_clock(slot, now)).phase == Phase::Holding)
@@ -167,7 +170,8 @@ impl World {
         }
     }
 
-    /// Checks that at least one wrapper of a cluster that needs manual recovery shows a `DKHA-` code in its state.
+    /// Checks that, in a cluster that needs manual recovery, at least one wrapper shows a `DKHA-` error code in its
+    /// state.
     fn check_failure_is_reported(&mut self) {
         let describe = |slot: Slot| {
             let state = self.wrappers[slot].as_ref()?.machine.state(node_clock(slot, self.now));
@@ -176,16 +180,18 @@ impl World {
         let reports: Vec<String> = (0..SLOT_COUNT).filter_map(describe).collect();
         self.trace(|| reports.join("\n          "));
         let has_code = reports.iter().any(|report| report.contains("DKHA-"));
-        // A run with a wrapper of the first release need not show a `DKHA-` code, because that release reports problems
-        // only in its log.
+        // A run with a wrapper of dkron-ha's first release need not show a `DKHA-` code, because that release reports
+        // problems only in its log.
         let runs_first_release = self.pods.iter().flatten().any(|pod| pod.kind == PodKind::FirstRelease);
         if !has_code && !runs_first_release {
             self.record_violation(ViolationKind::SilentFailure, || reports.join("; "));
         }
     }
 
-    /// Whether `set` is in its desired state. It must have exactly one leader and no zombie. Exactly the desired pods
-    /// must exist, be ready, and be voters at their current addresses.
+    /// Whether the StatefulSet `set` is in its desired state.
+    ///
+    /// It must have exactly one leader, and no dkron that keeps running after its Serf has lost a name conflict.
+    /// Exactly the desired pods must exist, be ready, and be voters at their current addresses.
     pub fn is_settled(&self, set: usize) -> bool {
         let mut leader = None;
         let mut desired_mask = 0;

@@ -16,18 +16,19 @@ use dkron_ha::common::protocol::state::Name;
 
 /// The index of the StatefulSet under test.
 pub const MAIN_SET: usize = 0;
-/// The largest number of replicas that the main StatefulSet can be scaled to.
+/// The largest number of replicas that the StatefulSet under test can be scaled to.
 pub const MAX_REPLICAS: usize = 7;
 pub const NEIGHBOUR_REPLICAS: usize = 3;
 pub const SLOT_COUNT: usize = MAX_REPLICAS + NEIGHBOUR_REPLICAS;
-/// The size of the pod network. Address 0 is never assigned, and means "no address".
+/// The number of IP addresses in the simulated pod network. Address 0 is never assigned, and means "no address".
 pub const ADDRESS_COUNT: usize = 80;
 
-/// A pod position in either StatefulSet. The slots of the main set come first.
+/// An index that identifies a pod, whether or not it currently exists. The pods of the StatefulSet under test come
+/// first, followed by those of a second StatefulSet in another namespace.
 pub type Slot = usize;
 /// The last octet of a pod's IP address.
 pub type Ip = u8;
-/// A set of slots or ordinals, with one bit for each.
+/// A set of pods as a bit mask, with one bit for each `Slot` (pod index) or for each ordinal.
 pub type Mask = u16;
 
 /// Returns the mask that contains only `slot`.
@@ -39,12 +40,12 @@ pub fn slots_in(mask: Mask) -> impl Iterator<Item = Slot> {
     (0..Mask::BITS as usize).filter(move |slot| mask & bit(*slot) != 0)
 }
 
-/// Returns the index of the StatefulSet that `slot` belongs to.
+/// Returns the index of the StatefulSet that the pod `slot` belongs to.
 pub const fn set_of(slot: Slot) -> usize {
     if slot < MAX_REPLICAS { 0 } else { 1 }
 }
 
-/// Returns the zero-based position of `slot` within its StatefulSet.
+/// Returns the zero-based position of the pod `slot` within its StatefulSet.
 pub const fn ordinal_of(slot: Slot) -> usize {
     if slot < MAX_REPLICAS { slot } else { slot - MAX_REPLICAS }
 }
@@ -75,13 +76,13 @@ pub fn rpc_addr(ip: Ip) -> SocketAddr {
 pub struct Names {
     /// Pod names, which are also dkron's node names, indexed by ordinal.
     pub nodes: Vec<Name>,
-    /// DNS names, indexed by slot.
+    /// The pods' DNS names, indexed by `Slot`.
     pub hosts: Vec<Name>,
-    /// The `IP:PORT` of gRPC and Raft, indexed by [`Ip`].
+    /// For each pod IP, the `IP:PORT` string of dkron's gRPC and Raft port. Indexed by [`Ip`].
     pub rpc_addrs: Vec<Name>,
     /// The namespace of each StatefulSet.
     pub namespaces: [Name; 2],
-    /// The cluster name, which is the same for both StatefulSets.
+    /// The dkron cluster's name. The StatefulSet under test and its namesake in another namespace use the same one.
     pub cluster: Name,
     /// The error message of every failed request.
     pub error: Name,
@@ -90,7 +91,8 @@ pub struct Names {
 }
 
 impl Names {
-    /// `first_ordinal` is the number in the name of each StatefulSet's first pod.
+    /// Formats all names for one simulation run. `first_ordinal` is the number in the name of each StatefulSet's first
+    /// pod.
     pub fn new(first_ordinal: usize) -> Self {
         let namespaces: [Name; 2] = ["green".into(), "blue".into()];
         let host = |slot: Slot| {

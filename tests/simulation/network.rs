@@ -9,15 +9,16 @@ const UNASSIGNED: u8 = u8::MAX;
 
 #[derive(Debug)]
 pub struct Network {
-    /// The slot that has each address, or [`UNASSIGNED`].
+    /// For each IP address, the `Slot` of the pod that has it, or [`UNASSIGNED`].
     owners: [u8; ADDRESS_COUNT],
     free: VecDeque<Ip>,
     ever_used: [bool; ADDRESS_COUNT],
     /// Whether a new pod gets the most recently released address. Otherwise that address is the last to be reused.
     reuse_ips: bool,
-    /// For each slot, the slots that it cannot reach.
+    /// For each pod, the pods that it cannot reach.
     pub unreachable: [Mask; SLOT_COUNT],
-    /// The slots whose traffic to and from wrapper ports is dropped. dkron's own ports are not affected.
+    /// The pods whose wrappers can neither send requests to other wrappers nor receive any. dkron's own ports are not
+    /// affected.
     pub wrapper_port_blocked: Mask,
     pub dns_down_until: u64,
     dns_cache: [DnsCacheEntry; SLOT_COUNT],
@@ -26,7 +27,7 @@ pub struct Network {
 #[derive(Clone, Copy, Debug, Default)]
 struct DnsCacheEntry {
     expires_at: u64,
-    /// `None` is a cached negative answer.
+    /// The cached address, or `None` if DNS has cached that the name does not exist.
     ip: Option<Ip>,
 }
 
@@ -44,7 +45,7 @@ impl Network {
         }
     }
 
-    /// Assigns a free address to `slot`. Returns the address, and whether another pod had it before.
+    /// Assigns a free address to the pod `slot`. Returns the address, and whether another pod had it before.
     pub fn allocate(&mut self, slot: Slot) -> (Ip, bool) {
         let next = if self.reuse_ips { self.free.pop_back() } else { self.free.pop_front() };
         let ip = next.expect("the pod network has more addresses than there are pods");
@@ -57,13 +58,13 @@ impl Network {
         self.free.push_back(ip);
     }
 
-    /// Returns the slot whose pod has the address `ip`.
+    /// Returns the pod that has the address `ip`.
     pub fn owner(&self, ip: Ip) -> Option<Slot> {
         let owner = *self.owners.get(usize::from(ip))?;
         (owner != UNASSIGNED).then_some(usize::from(owner))
     }
 
-    /// Whether requests between the wrappers of two slots are dropped.
+    /// Whether requests between the wrappers of the pods `from` and `to` are dropped.
     pub fn is_wrapper_port_blocked(&self, from: Slot, to: Slot) -> bool {
         self.wrapper_port_blocked & (bit(from) | bit(to)) != 0
     }
@@ -73,7 +74,7 @@ impl Network {
         self.unreachable[from] & bit(to) == 0 && self.unreachable[to] & bit(from) == 0
     }
 
-    /// Cuts the `isolated` slots off from all other slots, in addition to any existing partition.
+    /// Cuts the `isolated` pods off from all other pods, in addition to any existing partition.
     pub fn partition(&mut self, isolated: Mask) {
         let others = !isolated & (bit(SLOT_COUNT) - 1);
         for slot in 0..SLOT_COUNT {
@@ -90,7 +91,7 @@ impl Network {
 }
 
 impl World {
-    /// Looks up the DNS name of `slot`. The answer may come from the cache, and so may be stale.
+    /// Looks up the DNS name of the pod `slot`. The answer may come from the cache, and so may be stale.
     pub fn resolve(&mut self, slot: Slot) -> Option<Ip> {
         if self.now < self.network.dns_down_until {
             return None;

@@ -1,4 +1,4 @@
-//! Applies the operations of a schedule to the models.
+//! Applies each `Operation` of a fault schedule, such as a crash, a partition or scaling, to the simulated cluster.
 
 use crate::coverage::Counter;
 use crate::kubernetes::RollingRestart;
@@ -92,7 +92,7 @@ impl World {
         self.notify_sidecars(MAIN_SET);
     }
 
-    /// If the main StatefulSet was deleted without its pods, recreates it with a new UID so that it adopts them.
+    /// If the StatefulSet under test was deleted without its pods, recreates it with a new UID so that it adopts them.
     pub fn adopt_orphans(&mut self) {
         if self.sets[MAIN_SET].orphaned {
             let uid = self.new_uid();

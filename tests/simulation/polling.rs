@@ -1,6 +1,7 @@
 //! Simulates how a wrapper polls its peers and its local dkron.
 //!
-//! A poll is `periodic` if its timer started it. Otherwise the wrapper requested an immediate poll.
+//! The parameter `periodic` is true for a poll that a repeating timer started, and false for an immediate poll that the
+//! wrapper requested.
 
 use std::net::IpAddr;
 
@@ -13,7 +14,7 @@ use crate::kubernetes::PodKind;
 use crate::names::{Ip, Slot, bit, ip_addr, ordinal_of, pod_ip, set_of, slot_of};
 use crate::world::World;
 
-/// How long a wrapper waits for an address that does not respond.
+/// How many milliseconds a wrapper waits for an address that does not respond.
 const POLL_TIMEOUT: u64 = 800;
 
 impl World {
@@ -78,7 +79,8 @@ impl World {
         if slot < self.pods.len() { self.resolve(slot) } else { None }
     }
 
-    /// Queries the wrapper at `ip`. dkron is only queried if no wrapper answers with the caller's protocol version.
+    /// Polls the wrapper at `ip` on behalf of the pod `from`. Also queries the dkron at `ip` if no wrapper answers
+    /// there, or if the one that answers has an incompatible protocol version.
     fn poll_address(&mut self, from: Slot, ip: Ip, from_dns: bool) -> AddressPoll {
         let result = |wrapper, dkron| AddressPoll { ip: ip_addr(ip), from_dns, wrapper, dkron };
         let Some(target) = self.reachable_slot_at(from, ip) else {
@@ -92,14 +94,14 @@ impl World {
             _ if self.network.is_wrapper_port_blocked(from, target) => Reply::NoResponse,
             Some(wrapper) => {
                 let mut state = wrapper.machine.state(node_clock(target, self.now));
-                // `OtherProtocol` pods run the current code, so their protocol version has to be faked. The version in
-                // the response is changed only if exactly one side is such a pod, so that two of them still understand
-                // each other.
+                // `PodKind::OtherProtocol` pods run the current wrapper code, so their incompatible protocol version
+                // has to be faked. Change the version in the response only if exactly one of the polling and the polled
+                // pod is of that kind, so that two such pods still understand each other.
                 let uses_other_protocol = |slot: Slot| self.is_pod_kind(slot, PodKind::OtherProtocol);
                 state.protocol += u32::from(uses_other_protocol(target) != uses_other_protocol(from));
                 let is_incompatible = state.protocol != PROTOCOL_VERSION;
                 // Tell the polled wrapper which peer polled it. That only matters to a wrapper that is waiting to start
-                // dkron. The first release does not identify itself in its polls.
+                // dkron. dkron-ha's first release does not identify itself in its polls.
                 if state.phase == Phase::Waiting && is_same_set && !self.is_pod_kind(from, PodKind::FirstRelease) {
                     self.send_input(target, 1, Input::PolledBy(self.names.nodes[ordinal_of(from)].clone()));
                 }

@@ -1,4 +1,4 @@
-//! Adapts the state machine of the first release to the current inputs and actions.
+//! Adapts the state machine of dkron-ha's first release to the current inputs and actions.
 //!
 //! Wrapper states, marker files and `desired.json` are converted through JSON, as they are between real wrappers. Only
 //! `tests/simulation/run` compiles this module. The names under `old::` are those of the first release.
@@ -16,19 +16,23 @@ use released::init::procedure as old;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// The first release's state machine, behind the same interface as the current one.
+/// The state machine of dkron-ha's first release, behind the same interface as the current one.
 #[derive(Debug)]
 pub struct Released {
     machine: old::Procedure,
-    /// The time of the last step. Unlike the current code, the first release needs it for `peers` and `health`.
+    /// The time at which the state machine last handled an input. It is kept because the methods `peers` and `health`
+    /// of dkron-ha's first release take the time as an argument, unlike the current ones.
     now: Cell<old::Now>,
-    /// The last step started dkron. The first release expects `old::Input::Started` as confirmation.
+    /// Whether the state machine has just started dkron, and has not yet received `old::Input::Started`. The state
+    /// machine of dkron-ha's first release expects that input as confirmation.
     start_unconfirmed: bool,
-    /// The last log message with a `DKHA-` code. The first release does not include messages in its state.
+    /// The last log message with a `DKHA-` error code. It is kept here because the wrapper of dkron-ha's first release
+    /// only logs such messages, and does not include them in its state.
     last_coded_message: Option<Name>,
 }
 
-/// Converts between the types of the two releases by serializing one and parsing the other.
+/// Converts between a type of dkron-ha's first release and its current counterpart, in either direction, by serializing
+/// `value` to JSON and parsing the result.
 fn via_json<A: Serialize, B: DeserializeOwned>(value: &A) -> B {
     let json = serde_json::to_vec(value).expect("protocol types serialize to JSON");
     serde_json::from_slice(&json).expect("each release can parse the JSON of the other")
@@ -51,8 +55,8 @@ fn to_old_view(view: DkronView) -> old::DkronView {
     old::DkronView { leader: via_json(&view.leader), leads: view.is_leader, members: via_json(&view.members) }
 }
 
-/// Converts a peer's state to the format of the first release. If the peer runs that release itself, its original state
-/// is read from the field `version`, where [`Released::state`] has stored it as JSON.
+/// Converts a peer's state to the format of dkron-ha's first release. If the peer runs that release itself, its
+/// original state is read from the field `version`, where [`Released::state`] has stored it as JSON.
 fn to_old_state(state: &WrapperState) -> old::State {
     serde_json::from_str(&state.version).unwrap_or_else(|_| via_json(state))
 }
@@ -68,7 +72,8 @@ fn to_old_version(version: DkronVersion) -> old::Generation {
 
 fn to_old_input(input: Input) -> old::Input {
     match input {
-        // The first release has no equivalent of `PolledBy`, `Probed` and `LogPositions`, so it gets a tick instead.
+        // dkron-ha's first release has no equivalent of `PolledBy`, `Probed` and `LogPositions`, so it gets a tick
+        // instead.
         Input::Tick | Input::PolledBy(_) | Input::Probed { .. } | Input::LogPositions(_) => old::Input::Tick,
         Input::Stop => old::Input::Stop,
         Input::PeerPolled { pod, started_at, results } => {
@@ -180,8 +185,9 @@ impl Released {
         peers.map(|(old::PeerName { pod, host }, ip)| (PeerName { pod, host }, ip)).collect()
     }
 
-    /// Returns the state in the current format. The old format has fields that the current one lacks, so the whole old
-    /// state is also passed as JSON in `version`, where peers of the first release read it.
+    /// Returns the state of this first-release wrapper in the current format. The old format has fields that the
+    /// current one lacks, so the whole old state is also stored as JSON in the field `version`. Peers that run
+    /// dkron-ha's first release read it from there.
     pub fn state(&self, now: Now) -> WrapperState {
         let state = self.machine.state(to_old_time(now));
         let original_json = serde_json::to_string(&state).expect("protocol types serialize to JSON").into();

@@ -1,4 +1,4 @@
-//! Runs one schedule in a new [`World`].
+//! Runs one fault schedule in a new [`World`].
 
 use crate::coverage::Coverage;
 use crate::invariants::Violation;
@@ -7,20 +7,20 @@ use crate::names::NEIGHBOUR_REPLICAS;
 use crate::schedule::Schedule;
 use crate::world::{Event, World};
 
-/// A schedule is cut off at this time.
+/// The simulated time, in milliseconds, at which a run is cut off.
 const TIME_LIMIT: u64 = 2_000_000;
 
-/// The result of one schedule.
+/// The result of one fault schedule.
 #[derive(Debug)]
 pub struct RunResult {
     pub violation: Option<Violation>,
     /// The cluster did not recover by itself after the failures had ended.
     pub needs_manual_recovery: bool,
     pub coverage: Coverage,
-    /// Empty unless a timeline was requested.
+    /// A readable log of the run's events. Empty unless `run` was called with `record_timeline`.
     pub timeline: Vec<String>,
     pub simulated_time: u64,
-    /// How long the main StatefulSet had no leader after its first election.
+    /// How long the StatefulSet under test had no leader after its first election.
     pub leaderless_time: u64,
 }
 
@@ -50,7 +50,7 @@ pub fn run(schedule: &Schedule, record_timeline: bool) -> RunResult {
 }
 
 impl World {
-    /// Creates the StatefulSets, and enqueues the first of each periodic event.
+    /// Creates the simulated StatefulSets, and starts the periodic events by enqueueing the first occurrence of each.
     pub fn start(&mut self, has_neighbour: bool) {
         for set in 0..=u8::from(has_neighbour) {
             let uid = self.new_uid();

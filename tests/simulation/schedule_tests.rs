@@ -1,4 +1,5 @@
-//! The tests that run many random schedules, and the limits on how many of those may end badly.
+//! The tests that run many random fault schedules, and the limits on how many of those may violate an invariant or need
+//! manual recovery.
 
 use std::env;
 use std::time::Instant;
@@ -10,21 +11,24 @@ use crate::runner::run;
 use crate::schedule::{Profile, Schedule};
 use crate::statistics::Statistics;
 
-/// The number of schedules if `DKRON_HA_SCHEDULES` is not set. They take about ten seconds without optimisation.
+/// The number of fault schedules if `DKRON_HA_SCHEDULES` is not set. They take about ten seconds without optimisation.
 const DEFAULT_SCHEDULE_COUNT: u64 = 300;
-/// The limits on violations are counts per this many schedules. It is also the smallest run in which the mean time
-/// without a leader is checked, because the means of smaller samples are too noisy.
+/// The violation limits in `Limits` are counts per this many fault schedules. It is also the smallest number of
+/// schedules for which the mean time without a leader is checked, because the means of smaller samples are too noisy.
 const SAMPLE_SIZE: u64 = 10_000;
-/// The limit on the mean leaderless time of ordinary schedules with dkron 4.
+/// The upper limit on the time that a dkron 4 cluster spends without a leader, averaged over the fault schedules of
+/// `Profile::Ordinary`.
 const MAX_LEADERLESS_SECONDS_DKRON_4: f64 = 12.1;
-/// The limit on the mean leaderless time of ordinary schedules with dkron 3.
+/// The upper limit on the time that a dkron 3 cluster spends without a leader, averaged over the fault schedules of
+/// `Profile::Ordinary`.
 const MAX_LEADERLESS_SECONDS_DKRON_3: f64 = 19.3;
 
-/// How many schedules may end badly. Silent failures and endless loops are never allowed.
+/// How many fault schedules may end in a split brain, in lost log entries, or in a cluster that needs manual recovery.
+/// The violations `SilentFailure` and `EndlessLoop` are never allowed.
 struct Limits {
-    /// Schedules with a split brain, per [`SAMPLE_SIZE`].
+    /// How many fault schedules may end in a split brain, out of every [`SAMPLE_SIZE`] schedules.
     split_brain: u64,
-    /// Schedules that lose committed entries, per [`SAMPLE_SIZE`].
+    /// How many fault schedules may lose committed log entries, out of every [`SAMPLE_SIZE`] schedules.
     entries_lost: u64,
     manual_recovery_percent: u64,
 }
@@ -34,23 +38,25 @@ pub fn env_number(name: &str) -> Option<u64> {
     env::var(name).ok()?.parse().ok()
 }
 
-/// Runs schedules with restarts, crashes, scaling, network partitions, node failures and API server outages.
+/// Runs fault schedules with restarts, crashes, scaling, network partitions, node failures and API server outages.
 pub fn run_ordinary() -> Result<(), String> {
     run_schedules(Profile::Ordinary, &Limits { split_brain: 0, entries_lost: 1, manual_recovery_percent: 1 })
 }
 
-/// Runs schedules that also have lost disks, uninjected servers and wrappers with another protocol version.
+/// Runs fault schedules that, in addition to the failures of `run_ordinary`, have lost disks, servers without a
+/// wrapper, and wrappers with an incompatible protocol version.
 ///
-/// The limits allow for these known violations, which `docs/recovery.md` covers:
+/// The test tolerates a limited number of these known invariant violations, which `docs/recovery.md` covers:
 ///
 /// - A StatefulSet is scaled down to a server that has just lost its disk, and that server bootstraps a new cluster.
-/// - An uninjected dkron bootstraps, or joins an address that now belongs to another StatefulSet.
-/// - The vote of an empty server elects a leader with an outdated log.
+/// - A dkron without a wrapper bootstraps, or joins an address that now belongs to another StatefulSet.
+/// - The vote of a server with an empty disk elects a leader with an outdated log.
 pub fn run_extreme() -> Result<(), String> {
     run_schedules(Profile::Extreme, &Limits { split_brain: 20, entries_lost: 4, manual_recovery_percent: 10 })
 }
 
-/// Runs ordinary schedules in which wrappers of the first release and current wrappers share a cluster.
+/// Runs fault schedules with the failures of `run_ordinary`, while wrappers of dkron-ha's first release and current
+/// wrappers share a cluster.
 #[cfg(feature = "released")]
 pub fn run_mixed() -> Result<(), String> {
     run_schedules(Profile::Mixed, &Limits { split_brain: 0, entries_lost: 1, manual_recovery_percent: 4 })
@@ -101,7 +107,7 @@ fn run_schedules(profile: Profile, limits: &Limits) -> Result<(), String> {
     Ok(())
 }
 
-/// Runs one schedule, and prints its operations and its timeline.
+/// Runs one fault schedule, and prints its operations and its timeline.
 fn replay(seed: u64, profile: Profile) -> Result<(), String> {
     let schedule = Schedule::new(seed, profile, Bug::None);
     println!("{}", report::describe_schedule(&schedule));

@@ -1,4 +1,4 @@
-//! Minimises a schedule that violates an invariant, so that its timeline is easier to read.
+//! Minimises a fault schedule that violates an invariant, so that its timeline is easier to read.
 
 use crate::invariants::ViolationKind;
 use crate::runner::run;
@@ -17,7 +17,7 @@ pub fn shrink(schedule: &Schedule, kind: ViolationKind) -> Schedule {
     smallest
 }
 
-/// Returns the schedules that differ from `original` by one removed operation or one simpler setting.
+/// Returns the fault schedules that differ from `original` by one removed operation or one simpler setting.
 fn simplifications(original: &Schedule) -> Vec<Schedule> {
     let mut candidates = Vec::new();
     let mut add = |simplify: &dyn Fn(&mut Schedule)| {

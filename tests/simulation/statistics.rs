@@ -1,4 +1,4 @@
-//! Runs many schedules on all CPU cores, and aggregates their results.
+//! Runs many fault schedules on all CPU cores, and aggregates their results.
 
 use std::fmt;
 use std::ops::Range;
@@ -11,13 +11,13 @@ use crate::invariants::Violation;
 use crate::runner::run;
 use crate::schedule::Schedule;
 
-/// The results of many schedules. They do not depend on the number of threads.
+/// The aggregated results of many simulation runs. They are the same however many threads the runs were spread over.
 #[derive(Debug, Default)]
 pub struct Statistics {
     pub schedule_count: u64,
-    /// The schedules that violated an invariant, sorted by seed.
+    /// The fault schedules that violated an invariant, sorted by seed.
     pub violations: Vec<(Schedule, Violation)>,
-    /// The seeds of the schedules that did not recover by themselves, sorted.
+    /// The seeds of the fault schedules that did not recover by themselves, sorted.
     pub manual_recovery_seeds: Vec<u64>,
     pub leaderless_dkron_4: LeaderlessTimes,
     pub leaderless_dkron_3: LeaderlessTimes,
@@ -26,7 +26,7 @@ pub struct Statistics {
     pub simulated_time: u64,
 }
 
-/// The time without a leader in each schedule. [`Statistics::collect`] sorts the values.
+/// For each simulation run, the milliseconds that the cluster had no leader. [`Statistics::collect`] sorts the values.
 #[derive(Debug, Default)]
 pub struct LeaderlessTimes(Vec<u64>);
 
@@ -41,7 +41,7 @@ impl LeaderlessTimes {
 }
 
 impl Statistics {
-    /// Runs the schedule that `generate` returns for each of the `seeds`.
+    /// Runs the fault schedule that `generate` returns for each of the `seeds`.
     pub fn collect(seeds: Range<u64>, generate: impl Fn(u64) -> Schedule + Sync) -> Self {
         let next_seed = AtomicU64::new(seeds.start);
         let total = Mutex::new(Self::default());

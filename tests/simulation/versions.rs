@@ -1,4 +1,4 @@
-//! A common interface to the current state machine and to that of the first release.
+//! A common interface to the current state machine and to that of dkron-ha's first release.
 
 use std::net::IpAddr;
 
@@ -12,7 +12,7 @@ use crate::released::Released;
 #[derive(Debug)]
 pub enum VersionedStateMachine {
     Current(Box<StateMachine>),
-    /// The state machine of the first release.
+    /// The state machine of dkron-ha's first release.
     #[cfg(feature = "released")]
     Released(Box<Released>),
 }
@@ -29,7 +29,8 @@ macro_rules! dispatch {
 }
 
 impl VersionedStateMachine {
-    /// `use_first_release` is ignored unless the feature `released` is enabled.
+    /// Creates the current state machine, or that of dkron-ha's first release if `use_first_release` is set. Without
+    /// the Cargo feature `released`, it always creates the current one.
     pub fn new(local: LocalServer, use_first_release: bool) -> Self {
         #[cfg(feature = "released")]
         if use_first_release {

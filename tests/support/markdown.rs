@@ -5,7 +5,7 @@
 
 use anyhow::{Context, Result, ensure};
 
-/// The number of the first line of the marked block, counted from 0.
+/// The zero-based number of the first line of the block that follows the comment `<!-- test: MARKER -->` in `page`.
 fn block_start(page: &str, marker: &str) -> Result<usize> {
     let comment = format!("<!-- test: {marker} -->");
     let mut lines = page.lines().enumerate().skip_while(|(_, line)| *line != comment).skip(1);
@@ -13,7 +13,8 @@ fn block_start(page: &str, marker: &str) -> Result<usize> {
     Ok(number)
 }
 
-/// The commands of the marked code block. Each starts at a `$ ` prompt and extends to the next one, so the block must not show output.
+/// The commands in the code block that follows the comment `<!-- test: MARKER -->` in `page`. Each command starts at a
+/// `$ ` prompt and extends to the next prompt, so the block must not show output.
 pub fn commands(page: &str, marker: &str) -> Result<Vec<String>> {
     let block = page.lines().skip(block_start(page, marker)? + 1).take_while(|line| !line.starts_with("```"));
     let mut commands: Vec<String> = Vec::new();
@@ -27,12 +28,13 @@ pub fn commands(page: &str, marker: &str) -> Result<Vec<String>> {
     Ok(commands)
 }
 
-/// The number of the line with the first data row of the marked table, counted from 0.
+/// The zero-based line number of the first data row of the table that follows the comment `<!-- test: MARKER -->` in
+/// `page`.
 pub fn first_row(page: &str, marker: &str) -> Result<usize> {
     Ok(block_start(page, marker)? + 2)
 }
 
-/// The cells of the marked table, without its header.
+/// The cells of the table that follows the comment `<!-- test: MARKER -->` in `page`, without the table's header.
 pub fn table(page: &str, marker: &str) -> Result<Vec<Vec<String>>> {
     let cells = |row: &str| {
         // A `|` within a cell is escaped as `\|`. Replace it with a placeholder while the row is split into cells.

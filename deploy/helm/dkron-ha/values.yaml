@@ -61,6 +61,6 @@ monitoring:
   dashboard: false
 
 # Extra flags for `dkron-ha serve`, without the leading dashes. You can set the ports (webhook-port, admin-port,
-# wrapper-port, label-port) and the default of an annotation, such as grace: 600. For the full list, see
-# docs/reference.md.
+# wrapper-port, label-port) and the default values of the dkron-ha.io/ pod annotations. For example, grace: 600 sets the
+# default of dkron-ha.io/grace. For the full list, see docs/reference.md.
 settings: {}

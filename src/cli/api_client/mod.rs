@@ -1,4 +1,5 @@
-//! Requests from CLI commands to the Kubernetes API server. The commands need no network route to the pods.
+//! Requests from CLI commands to the Kubernetes API server. Requests for pods also go through the API server, so the
+//! commands need no network route to the pods.
 
 mod proxy;
 

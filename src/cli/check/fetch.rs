@@ -70,7 +70,8 @@ async fn check_before_install(client: &Client, install_namespace: &str) -> Vec<C
     if permissions.outcome != Outcome::Ok {
         return vec![permissions];
     }
-    // A dry run fails in a namespace that does not exist yet, so in that case only cluster-scoped objects are tried.
+    // If the installation namespace does not exist yet, only dry-run the creation of dkron-ha's cluster-scoped objects,
+    // because a dry run in a missing namespace always fails.
     let namespace_exists = get(client, &format!("/api/v1/namespaces/{install_namespace}")).await.is_ok();
     let testable = objects.iter().filter(|object| namespace_exists || namespace_of(object).is_empty());
     let responses = join_all(testable.map(|object| dry_run_create(client, namespace_of(object), object))).await;
@@ -107,8 +108,8 @@ async fn check_installation(client: &Client, namespace: &str, webhook_configurat
         return results;
     }
 
-    // Collect the permissions that the webhook needs from its Role and `ClusterRole`. Other objects are also named
-    // `dkron-ha`, but they have no `rules` and so contribute nothing.
+    // Collect the permissions that the webhook needs from its Role and `ClusterRole`, which are both named `dkron-ha`.
+    // Filtering by name alone is enough, because the other installation objects with that name have no `rules`.
     let roles = objects.iter().filter(|object| object_name(object) == INSTALLATION);
     let permissions = roles.flat_map(installation::role_permissions);
     let user = format!("system:serviceaccount:{namespace}:{INSTALLATION}");
@@ -185,8 +186,8 @@ async fn check_namespace(client: &Client, name: &str, install_namespace: &str) -
         let mut existing_pods = list_items(&snapshot.injected_pods).into_iter().flatten();
         existing_pods.any(|existing| object_name(existing) == object_name(pod))
     };
-    // Test one pod per StatefulSet with a dry run. Prefer a pod that does not exist yet, because Kubernetes will create
-    // that one next.
+    // For each StatefulSet, test admission by creating one of its pods as a dry run. Prefer a pod that does not exist
+    // yet, because Kubernetes will create that one next.
     let pod_to_test = |set: &Value| {
         let mut pod = pods_for_workload(&with_stateful_set_kind(set)).into_iter().min_by_key(pod_exists)?;
         pod["metadata"]["ownerReferences"][0]["uid"] = set["metadata"]["uid"].clone();

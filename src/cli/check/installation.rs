@@ -45,8 +45,9 @@ pub fn check_version(version_info: &Value) -> CheckResult {
     CheckResult::new(format!("Kubernetes {version} is {minimum} or newer"), "Kubernetes is too old", Ok(faults))
 }
 
-/// Infers installation options from the flags of the webhook's Deployment. All optional objects are turned off, so the
-/// options produce only the objects that must exist.
+/// Infers the options that dkron-ha was installed with from the command-line flags in the webhook's Deployment.
+/// Optional features, such as the `NetworkPolicy`, are turned off in the result, so that rendering the installation
+/// with these options yields only the objects that must exist.
 pub fn minimal_options(namespace: &str, deployment: &Value) -> InstallOptions {
     let args = array_items(&deployment["spec"]["template"]["spec"]["containers"][0]["args"]);
     let has_flag = |flag| args.clone().any(|arg| str_or_empty(arg).starts_with(flag));
@@ -61,8 +62,9 @@ pub fn minimal_options(namespace: &str, deployment: &Value) -> InstallOptions {
     }
 }
 
-/// Checks that each desired object exists, given the response to a get request for it. A webhook configuration must
-/// also contain each desired webhook.
+/// Checks that every object of the installation exists. `objects` pairs each expected object with the API server's
+/// response to a get request for it. The stored `MutatingWebhookConfiguration` must also contain every expected
+/// webhook.
 pub fn check_objects_exist(objects: &[(&Value, ApiResult)]) -> Findings {
     let mut missing = Vec::new();
     for (desired, response) in objects {
@@ -93,8 +95,8 @@ pub fn check_ca_bundle(webhook_configuration: &Value, now: i64) -> CheckResult {
         let certificates = Pem::iter_from_buffer(&pem).map_while(Result::ok);
         certificates.filter_map(|pem| Some(pem.parse_x509().ok()?.validity().not_after.timestamp())).max()
     };
-    // Check the earliest expiry among the webhooks. A webhook without a certificate yields `None`, which `min` prefers
-    // to any date, so one such webhook fails the check.
+    // Check the `caBundle` that expires first among the webhooks. A webhook whose `caBundle` has no certificate yields
+    // `None`, which sorts before any date, so a single such webhook fails the check.
     let expiry = array_items(&webhook_configuration["webhooks"]).map(latest_expiry).min().flatten();
     check_expiry("the webhook's caBundle", expiry, now, MIN_CA_DAYS)
 }

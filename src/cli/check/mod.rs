@@ -28,7 +28,7 @@ pub struct ApiError {
     pub message: String,
 }
 
-/// The faults that a check found, which are none if it passed, or the API error that prevented the check.
+/// The faults that a check found (an empty list if it passed), or the API error that prevented the check from running.
 pub type Findings = Result<Vec<Fault>, ApiError>;
 
 /// A problem that a check found, and how to fix it.
@@ -66,7 +66,8 @@ pub struct CheckResult {
     /// The condition that was checked, as a statement that is true if the check passes.
     #[serde(rename = "asked")]
     description: String,
-    /// What the text output prints after `FAILED` instead of the description, so that the line states the problem.
+    /// The problem, in the words that the text output prints after `FAILED`. It replaces the check's `description`
+    /// there, because that is worded as if the check had passed.
     #[serde(skip)]
     failure_summary: String,
     pub outcome: Outcome,

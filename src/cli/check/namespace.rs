@@ -37,7 +37,8 @@ pub struct NamespaceSnapshot<'a> {
 }
 
 impl NamespaceSnapshot<'_> {
-    /// Runs all checks of the namespace that need no dry run.
+    /// Runs the checks of this namespace that only evaluate the stored API responses. Checks that create a pod as a dry
+    /// run are not included.
     pub fn run_checks(&self) -> Vec<CheckResult> {
         let result = |description: &str, failure_summary: &str, findings| {
             let namespace = self.name;
@@ -77,7 +78,8 @@ impl NamespaceSnapshot<'_> {
         results
     }
 
-    /// Whether the namespace is opted in, could not be read, or has injected workloads without being opted in.
+    /// Whether dkron may be running in the namespace. True if the namespace is opted in to injection, if its Namespace
+    /// object could not be read, or if it contains injected workloads.
     pub fn may_run_dkron(&self) -> bool {
         let may_be_opted_in = self.check_opt_in().unwrap_or_default().is_empty();
         may_be_opted_in || self.observed_state().is_ok_and(|observed| observed.has_injected_workloads())
@@ -114,7 +116,8 @@ impl NamespaceSnapshot<'_> {
         let accounts = list_items(&self.service_accounts)?;
         let bindings = list_items(&self.role_bindings)?;
 
-        // dkron-ha's own ServiceAccounts each need the ClusterRole of the same name.
+        // The ServiceAccounts `dkron-ha-server` and `dkron-ha-agent` must each be bound to the ClusterRole of the same
+        // name.
         let own_accounts = [object::SERVER_ACCOUNT, object::AGENT_ACCOUNT];
         let mut required = BTreeSet::from(own_accounts.map(|name| Grant { account: name, role: name }));
         for pod in list_items(&self.injected_pods)? {
@@ -173,7 +176,8 @@ impl NamespaceSnapshot<'_> {
             .collect())
     }
 
-    /// Checks that each cluster's peer and leader Services exist, and that the peer Service is configured correctly.
+    /// Checks that each dkron cluster has its two Services: the headless one that gives the servers their DNS names,
+    /// and the one that routes to the Raft leader. Also checks that the headless Service is configured correctly.
     fn check_services(&self) -> Findings {
         let mut faults = Vec::new();
         for cluster in find_clusters(&self.observed_state()?) {
@@ -269,7 +273,8 @@ pub fn sample_pod() -> Value {
     json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": {"containers": [container]}})
 }
 
-/// Evaluates the dry run of a pod that should be both injected and admitted.
+/// Evaluates the API server's response to creating a dkron pod as a dry run. It is a fault if the pod was rejected, or
+/// was admitted without being injected.
 ///
 /// If the pod already exists, an exceeded quota is not a fault, because the quota already counts that pod.
 pub fn check_pod_dry_run(response: ApiResult, pod_exists: bool) -> Findings {
@@ -284,8 +289,8 @@ pub fn check_pod_dry_run(response: ApiResult, pod_exists: bool) -> Findings {
     }
 }
 
-/// Evaluates the dry run of a pod only for whether the webhook responded. If anything else rejected the pod, the
-/// outcome is unknown.
+/// Checks whether the API server can call the webhook, given its response to creating a dkron pod as a dry run. If the
+/// pod was rejected for another reason, returns an error, which makes the check's outcome unknown.
 pub fn check_webhook_responds(response: ApiResult) -> Findings {
     let mut faults = check_pod_dry_run(response, false)?;
     match faults.pop_if(|fault| fault.code != diagnostics::WEBHOOK_UNAVAILABLE.to_string()) {

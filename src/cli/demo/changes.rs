@@ -2,8 +2,8 @@
 
 use serde_json::Value;
 
-/// Path suffixes at which the diff treats a missing value as an empty map or list. If such a collection is added, each
-/// of its entries is therefore reported as a separate change.
+/// The path suffixes of maps and lists that the diff treats as empty when they are missing. As a result, adding a whole
+/// collection such as `env` is reported as one change per entry, rather than as a single change.
 const COLLECTION_PATHS: [&str; 8] =
     ["/metadata", "/labels", "/annotations", "/volumes", "/volumeMounts", "/env", "/initContainers", "/containers"];
 
@@ -18,7 +18,8 @@ pub struct Change<'a> {
     pub new: &'a Value,
 }
 
-/// Returns all changes in the order of the new object. At each level, removed values come last.
+/// Returns all differences between `old` and `new`, in the order in which their fields and list items appear in `new`.
+/// Within each map or list, removed entries come last.
 pub fn find_changes<'a>(old: &'a Value, new: &'a Value) -> Vec<Change<'a>> {
     let mut changes = Vec::new();
     collect_changes(String::new(), old, new, &mut changes);

@@ -72,7 +72,8 @@ impl WebhookClient {
         let tls_version =
             stream.get_ref().1.protocol_version().map(|version| format!("{version:?}")).unwrap_or_default();
         let (sender, connection) = handshake(TokioIo::new(stream)).await?;
-        // The task ends when the sender is dropped or the server closes the connection. Its result is not needed.
+        // Drive the HTTP connection in a background task, and ignore its result. The task ends when `sender` is dropped
+        // or the server closes the connection.
         tokio::spawn(async move { drop(connection.await) });
         Ok(Self { sender, host: server_name.into(), tls_version })
     }

@@ -29,7 +29,8 @@ const TITLE: Style = Style::new().bold();
 const WARNING: Style = Style::new().fg_color(Some(anstyle::Color::Ansi(AnsiColor::Yellow)));
 const ERROR: Style = Style::new().fg_color(Some(anstyle::Color::Ansi(AnsiColor::Red)));
 
-/// Writes a summary of the changes, or with `full` their diffs. Returns [`Exit::Failure`] if an object was rejected.
+/// Writes the demo's report: a summary of what the webhook changed in each object or, if `full` is set, a diff of each
+/// object. Returns [`Exit::Failure`] if an object was rejected.
 pub fn write(
     out: &mut impl Write,
     stats: &ConnectionStats<'_>,
@@ -96,10 +97,10 @@ fn write_diffs(out: &mut impl Write, stats: &ConnectionStats<'_>, applied: &[App
     Ok(())
 }
 
-/// How to present one admitted object.
+/// How the demo's report shows one object that went through admission.
 enum Entry<'a> {
-    /// Show the object's changes. `similar_pods` is the number of later pods from the same manifest document that refer
-    /// to this entry instead of showing their own changes.
+    /// The report shows this object's changes. `similar_pods` counts the later pods from the same manifest document,
+    /// whose changes are not shown because they match this object's.
     Detailed { record: &'a AdmissionRecord, similar_pods: usize },
     /// Do not show this pod's changes, and refer instead to `first_title`, the first pod from the same manifest
     /// document.

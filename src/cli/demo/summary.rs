@@ -55,15 +55,16 @@ pub(super) const SUMMARY_RULES: [SummaryRule; 20] = [
         &["/labels/", "/annotations/dkron-ha.io/initial-cluster-size"],
         "labels and annotations: record the cluster's name and initial size",
     ),
-    // Print nothing for other annotations. They only record what was injected, and the settings that must keep their
-    // values from the time of injection.
+    // Print nothing for annotations that no earlier rule matched. Those annotations only record what was injected, and
+    // the settings that must keep the values they had at the time of injection.
     rule(&["/annotations/"], ""),
-    // Print nothing for volumes and mounts. Those changes only support others: they provide the wrapper binary, or
-    // remove the mount of a ServiceAccount token.
+    // Print nothing for changes to volumes and volume mounts, because they are only side effects of other changes: they
+    // provide the wrapper binary, or remove the mount of a ServiceAccount token.
     rule(&["/volumes/", "/volumeMounts"], ""),
 ];
 
-/// Returns one line for each rule that matches a change, followed by the path of each change that no rule matches.
+/// Describes the changes from `before` to `after`. Returns the summary line of each rule in `SUMMARY_RULES` that
+/// matches a change, followed by the path of each change that no rule matches.
 pub fn describe_changes(before: &Value, after: &Value) -> Vec<String> {
     let mut lines_by_rule = BTreeMap::new();
     let mut unexplained_paths = Vec::new();

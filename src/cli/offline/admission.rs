@@ -126,8 +126,8 @@ pub fn unknown_kind_warning(object: &Value) -> Option<String> {
     ];
     let version = object["apiVersion"].as_str().unwrap_or_default();
     let kind = object["kind"].as_str()?;
-    // Do not warn about a correctly spelled workload, or about an API group with a dot in its name. Such groups, like
-    // those of custom resources, define their own kinds.
+    // Do not warn about a misspelled kind if `apiVersion` and `kind` exactly match a built-in workload, or if the API
+    // group has a dot in its name. Groups with a dot, such as those of custom resources, define their own kinds.
     if version.contains('.') || WORKLOAD_KINDS.contains(&(version, kind)) {
         return None;
     }

@@ -18,8 +18,8 @@ pub struct OfflineCluster {
     pub default_namespace: String,
     /// Whether to also create and admit the pods of each workload.
     pub preview_pods: bool,
-    /// The list in which each dkron cluster from the applied documents is recorded. The injection engine must look
-    /// clusters up in a clone of this value, which shares its contents.
+    /// The dkron clusters that the applied documents define, which are added here as they are admitted. The injection
+    /// engine must be given a clone of this value, so that it sees those clusters: clones share their contents.
     pub dkron_clusters: SharedClusters,
 }
 
@@ -49,7 +49,7 @@ impl AdmissionRecord {
 pub struct AppliedDocument {
     /// The document as the API server would store it, or `None` if it was rejected.
     pub stored: Option<Document>,
-    /// The admissions of the document's objects and their pods, in order.
+    /// One admission record for each of the document's objects and each of their simulated pods, in order.
     pub admissions: Vec<AdmissionRecord>,
 }
 
@@ -139,8 +139,9 @@ impl<E: std::error::Error> DocumentApplier<'_, E> {
         Ok(Some(stored))
     }
 
-    /// Admits a single object. Returns the stored object, or `None` if it was rejected. An object that is not sent to
-    /// the webhook is only recorded if it has a schema error or a warning.
+    /// Runs one object through admission, and adds the outcome to `self.records`. Returns the object as it would be
+    /// stored, or `None` if it was rejected. For a kind that the webhook does not receive, a record is only added if
+    /// the object has a schema error or a warning.
     fn admit(&mut self, json: &str, is_preview: bool) -> Result<Option<String>, ApplyError<E>> {
         let object: Value = serde_json::from_str(json).unwrap_or_default();
         let namespace = object["metadata"]["namespace"].as_str().unwrap_or(&self.cluster.default_namespace).to_owned();

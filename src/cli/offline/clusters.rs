@@ -17,7 +17,7 @@ impl SharedClusters {
         clusters.insert((namespace.into(), cluster.name.clone()), cluster);
     }
 
-    /// Removes all clusters, so that the same engine can be used for another run.
+    /// Removes all dkron clusters, so that the injection engine that reads this list can be reused for other manifests.
     pub fn clear(&self) {
         self.0.write().unwrap_or_else(PoisonError::into_inner).clear();
     }

@@ -1,4 +1,5 @@
-//! Collects the data for `dkron-ha status` from the API server, every server's wrapper and one dkron per cluster.
+//! Collects the data for `dkron-ha status` from the Kubernetes API server, from every dkron server's wrapper, and from
+//! dkron's HTTP API on one server per cluster.
 
 use std::collections::BTreeSet;
 

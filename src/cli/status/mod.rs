@@ -16,7 +16,8 @@ use crate::common::protocol::state::{Phase, WrapperState};
 /// The `Status` of a Serf member that is alive.
 const SERF_STATUS_ALIVE: u8 = 1;
 
-/// The width that the table's other columns and their separators leave for the server name.
+/// The maximum width of the server name in the status table. The other columns and their separators take up 56
+/// characters of the line.
 const MAX_NAME_WIDTH: usize = COLUMNS - 56;
 
 /// Everything that was observed about one dkron cluster.
@@ -45,9 +46,9 @@ pub struct ServerStatus {
 impl ClusterStatus {
     /// Returns the leader's name if there is exactly one leader.
     ///
-    /// If no server claims to be the leader, the server that a follower names as its leader is used, provided that the
-    /// named server's pod exists and its wrapper could not be queried. This covers a leader whose pod is not injected
-    /// yet.
+    /// Normally this is the server whose wrapper reports that it leads. If no wrapper does, it is the server that a
+    /// follower names as its leader, but only if that server's pod exists and its wrapper could not be queried. This
+    /// fallback finds a leader whose pod is not injected yet, and so has no wrapper.
     pub fn leader(&self) -> Option<&str> {
         let exists_without_state = |name: &&str| {
             self.servers.iter().any(|server| server.name == *name && !server.pod.is_null() && server.state.is_err())
@@ -185,7 +186,7 @@ struct TableRow {
     name: String,
     role: &'static str,
     voter: &'static str,
-    /// How long the server has been a voter that knows the leader.
+    /// The time for which the server has been a Raft voter and has known which server is the leader.
     since: String,
     storage: String,
     /// dkron's version.

@@ -103,7 +103,8 @@ pub enum FlagValue<'a> {
     Unknown,
 }
 
-/// A placeholder for the part of an argument that only the shell can resolve. No real argument can contain a NUL byte.
+/// A placeholder for a part of an argument whose value only the shell knows, such as an unknown variable. It is a NUL
+/// byte, because no real argument can contain one.
 pub const UNRESOLVED: &str = "\0";
 
 /// One occurrence of a flag.

@@ -1,4 +1,5 @@
-//! A container's environment variables, with Kubernetes service links set aside.
+//! A container's environment variables. Service links are kept apart from the other variables, so that they are not
+//! mistaken for settings.
 //!
 //! Kubernetes adds variables such as `<SERVICE>_PORT=tcp://…` to a container for every Service in its namespace. A
 //! Service named `dkron-rpc` therefore produces `DKRON_RPC_PORT=tcp://…`, which dkron reads as its `rpc-port` setting,
@@ -20,7 +21,8 @@ pub struct Environment {
 }
 
 impl Environment {
-    /// No variables. Used to parse a command line outside its container, where the environment is not known.
+    /// An environment without variables. Used to parse a command line outside its container, where the environment is
+    /// not known.
     pub const EMPTY: &Self = &Self { variables: Vec::new(), service_links: Vec::new() };
 
     /// Separates service links with the `DKRON_` prefix from the other variables. Skips variables that are not UTF-8.

@@ -6,8 +6,9 @@
 use super::arguments::UNRESOLVED;
 use super::environment::Environment;
 
-/// Longer variable values are not expanded. The values that matter are names and paths, and without a limit a script
-/// could refer to long values thousands of times.
+/// The tokenizer does not expand a shell variable whose value is longer than this. Without a limit, a script that
+/// refers to a long value thousands of times would expand to a huge size. The values that dkron-ha needs are names and
+/// paths, which are short.
 const MAX_EXPANDED_VALUE_BYTES: usize = 256;
 
 /// One word of a shell command.
@@ -75,7 +76,8 @@ impl<Chars: Iterator<Item = (usize, char)>> Iterator for Tokenizer<'_, Chars> {
                     }
                     continue;
                 }
-                // The newline that ends a comment also ends the command, so it is processed below.
+                // The newline that ends a shell comment also ends the command, so fall through to the handling of
+                // unquoted characters.
                 State::Comment if current == '\n' && !is_escaped => self.state = State::Unquoted,
                 State::Comment => continue,
             }

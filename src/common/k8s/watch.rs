@@ -16,9 +16,9 @@ const INTERRUPTED_MESSAGE: &str = "watch interrupted, reconnecting; if this keep
 
 /// The backoff for reconnecting an interrupted watch. It never gives up, and every delay is below 3 s.
 ///
-/// Kubernetes clients back off for up to 30 s by default. With that, the webhook could keep rejecting pods for more
-/// than a minute after the API server is back, because the first successful attempt is often followed by a "resource
-/// version too old" error and a second delay.
+/// The delays are short because Kubernetes clients' default of up to 30 s could leave the webhook's caches out of date,
+/// and the webhook rejecting pods, for more than a minute after an API server outage has ended. A watch can wait twice:
+/// the first successful reconnect is often followed by a "resource version too old" error and a second delay.
 pub fn reconnect_backoff() -> ExponentialBackoff {
     ExponentialBuilder::default()
         .with_min_delay(Duration::from_millis(500))

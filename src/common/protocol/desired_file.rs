@@ -45,11 +45,11 @@ pub fn to_json(desired: &DesiredState, boot_id: &str, now: Moment) -> serde_json
     serde_json::to_string(&FileContent { desired, written })
 }
 
-/// Decodes the content of the file. Returns the desired state and the time at which it was written.
+/// Decodes the content of `desired.json`. Returns the desired state and the time at which the file was written.
 ///
 /// # Errors
-/// Fails if the JSON is malformed, or if its timestamp is from another boot or in the future. The message is worded to
-/// follow the path of the file.
+/// Fails if the JSON is malformed, or if its timestamp is from another boot or in the future. The error message has no
+/// subject ("is malformed: …"), so the caller must put the file's path in front of it.
 pub fn from_json(json: &str, boot_id: &str, now: Moment) -> Result<(DesiredState, Moment), String> {
     let content: FileContent<DesiredState> =
         serde_json::from_str(json).map_err(|error| format!("is malformed: {error}"))?;
@@ -63,7 +63,7 @@ pub fn from_json(json: &str, boot_id: &str, now: Moment) -> Result<(DesiredState
     Ok((content.desired, written_at))
 }
 
-/// Polls `desired.json`, and reports each new content or error once.
+/// Polls `desired.json`. It reports the file's content, or an error, only if that differs from the previous poll.
 #[derive(Debug)]
 pub struct DesiredFile {
     path: PathBuf,

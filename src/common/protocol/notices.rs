@@ -13,8 +13,8 @@ use serde::{Deserialize, Serialize};
 use super::state::Name;
 use crate::common::moment::Moment;
 
-/// The longest gap between two log messages with the same Event reason for which they still count as one continuous
-/// wait. While the wrapper waits for something, it repeats its message every 10 s.
+/// Two log messages with the same Event reason count as one ongoing problem if they are at most this far apart. The
+/// limit is longer than the 10 s interval at which a waiting wrapper repeats its log message.
 const MAX_REPEAT_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Describes the Event that a log message turns into.
@@ -29,9 +29,9 @@ pub struct NoticeKind {
     pub min_duration: Duration,
 }
 
-/// A log message that may deserve an Event.
+/// A log message of the wrapper that may also need to be published as a Kubernetes Event.
 pub trait AsEvent: Display {
-    /// The kind of Event, or `None` if the log line is enough.
+    /// Describes the Kubernetes Event to publish for this log message, or returns `None` if it should only be logged.
     fn as_event(&self) -> Option<NoticeKind>;
 }
 
@@ -99,8 +99,9 @@ impl Notices {
         &self.latest
     }
 
-    /// Queues a log message for publication as an Event, if it deserves one and has been repeating for long enough.
-    /// Returns whether the message was queued.
+    /// Queues a log message for the sidecar to publish as a Kubernetes Event. The message is only queued if its
+    /// `as_event` returns a `NoticeKind`, and it has been repeating for that kind's `min_duration`. Returns whether the
+    /// message was queued.
     pub fn record(&mut self, message: &impl AsEvent, now: Moment) -> bool {
         let Some(kind) = message.as_event() else { return false };
         if kind.min_duration > Duration::ZERO {

@@ -11,7 +11,7 @@ use crate::controller::rollout::{self, RolloutState, Step};
 
 impl Plan {
     /// Plans the next rollout step of an injected StatefulSet. If the StatefulSet does not use leader-last rollouts,
-    /// only removes a leftover status annotation.
+    /// only removes the annotation `dkron-ha.io/rollout-status` that an earlier rollout may have left.
     pub(super) fn advance_rollout(&mut self, observed: &ObservedState, set: &StatefulSet) {
         let Some(pods) = set.metadata.uid.as_ref().and_then(|uid| observed.leader_last_pods.get(uid)) else {
             self.set_rollout_status(set, None);

@@ -1,4 +1,4 @@
-//! Tests of the plan for a namespace. Rollouts have their own tests.
+//! Tests of the changes that the controller plans for a namespace. Rollouts have their own tests.
 
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use serde::de::DeserializeOwned;

@@ -54,7 +54,7 @@ impl<'p> Server<'p> {
         self.ready_condition().is_some_and(|condition| condition.status == "True")
     }
 
-    /// Whether the pod has the leader label.
+    /// Whether the pod has the label `dkron-ha.io/leader=true`, which the sidecar sets on the Raft leader's pod.
     pub fn is_leader(&self) -> bool {
         self.label(label::LEADER) == Some("true")
     }
@@ -64,15 +64,16 @@ impl<'p> Server<'p> {
         self.label(label::INJECTED) == Some("true")
     }
 
-    /// Whether the server has known a leader at any time since its pod was created (`dkron-ha.io/formed`).
+    /// Whether the server has known a leader at any time since its pod was created, according to the pod's annotation
+    /// `dkron-ha.io/formed`.
     pub fn has_seen_leader(&self) -> bool {
         self.pod.annotations().get(annotation::FORMED).is_some_and(|value| value == "true")
     }
 
     /// The time since the pod's readiness last changed, or else since its creation.
     ///
-    /// The timestamp lies in the future if the node's clock is ahead of ours. A ready server then counts as having been
-    /// ready for a long time, and an unready one as having only just become unready.
+    /// If the node's clock is ahead of the controller's, that change can appear to lie in the future. A ready server
+    /// then counts as having been ready for a long time, and an unready one as having only just become unready.
     pub fn readiness_age(&self, now: Timestamp) -> SignedDuration {
         let changed_at = self.ready_condition().and_then(|condition| condition.last_transition_time.as_ref());
         let since = changed_at.or(self.pod.metadata.creation_timestamp.as_ref());
@@ -80,8 +81,8 @@ impl<'p> Server<'p> {
         if age.is_negative() && self.is_ready() { SignedDuration::MAX } else { age }
     }
 
-    /// Whether the server appears to know a leader, which shows that the cluster has a quorum. For an uninjected pod,
-    /// readiness is the only evidence.
+    /// Whether the server appears to know a Raft leader, which shows that the cluster has a quorum. The pod must be
+    /// ready. If it is injected, it must also have known a leader at some time, which an uninjected pod cannot report.
     pub fn knows_a_leader(&self) -> bool {
         self.is_ready() && (self.has_seen_leader() || !self.is_injected())
     }

@@ -101,8 +101,8 @@ impl Simulation {
         self.pods.keys().copied().filter(|ordinal| self.is_up(*ordinal)).collect()
     }
 
-    /// The number of servers that must be up for a leader to exist. One of two is enough, because a server that shuts
-    /// down gracefully leaves the other as a cluster of one.
+    /// The number of servers that must be up for a leader to exist. In a cluster of two, one server is enough, because
+    /// a graceful shutdown of the other shrinks the cluster to one.
     fn quorum(&self) -> usize {
         let replicas = self.replicas as usize;
         (replicas / 2 + 1).min(replicas.saturating_sub(1)).max(1)
@@ -164,7 +164,7 @@ impl Simulation {
         let has_ever_had_leader = self.pods.values().any(|pod| pod.has_seen_leader);
         for ordinal in self.pods.keys().copied().collect::<Vec<_>>() {
             let is_up = self.is_up(ordinal);
-            // A pod gets the leader label one tick after it has won the election.
+            // A pod gets the label `dkron-ha.io/leader` one tick after it has won the Raft election.
             let has_leader_label =
                 self.leader.is_some_and(|leader| leader.ordinal == ordinal && leader.elected_at < now);
             // With `OrderedReady`, a wrapper reports ready without a leader while a pod with a higher ordinal is
@@ -285,8 +285,8 @@ impl Simulation {
             assert!((0..self.replicas).all(|other| self.pods.contains_key(&other)), "another pod is missing");
         }
 
-        // The leader must be replaced last, unless it was elected too recently to have the leader label, or has been
-        // unready for `STUCK_TIMEOUT`.
+        // The leader must be replaced last, unless it was elected too recently to have the label `dkron-ha.io/leader`,
+        // or has been unready for `STUCK_TIMEOUT`.
         let is_stuck = !target.is_ready && self.now - target.readiness_changed_at >= STUCK_TIMEOUT.as_secs();
         let is_established_leader = self
             .leader
@@ -390,7 +390,7 @@ fn an_undisturbed_rollout_causes_one_failover_even_if_the_controller_is_killed()
     }
 }
 
-/// [`Simulation::assert_safe`] checks every deletion.
+/// The safety assertions of this test are in [`Simulation::assert_safe`], which checks every pod deletion.
 #[test]
 fn a_disturbed_rollout_never_breaks_quorum_and_eventually_finishes() {
     for seed in 0..60 {
@@ -401,7 +401,8 @@ fn a_disturbed_rollout_never_breaks_quorum_and_eventually_finishes() {
             if simulation.one_in(12) {
                 simulation.disturb();
             }
-            // Tick before reconciling, because the controller cannot know of a crash until the pod's status shows it.
+            // Advance the simulation before reconciling, because the controller cannot know of a crash until the pod's
+            // status shows it.
             simulation.tick();
             if simulation.one_in(2) {
                 simulation.reconcile();

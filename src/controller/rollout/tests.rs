@@ -244,7 +244,8 @@ fn replaces_an_unready_outdated_server_first() {
     );
 }
 
-/// If the very first template was broken, the servers never formed a quorum, so the rollout must not wait for one.
+/// If the StatefulSet's very first pod template was broken, the servers never formed a quorum, so the rollout must not
+/// wait for one.
 #[test]
 fn replaces_servers_that_never_formed_a_cluster_without_a_quorum() {
     let unstarted = |ordinal| never_started(server(ordinal, "bad"));
@@ -282,8 +283,8 @@ fn keeps_pods_that_may_have_the_only_raft_state() {
     );
 }
 
-/// With `OrderedReady`, a wrapper may report ready without a leader so that the next pod is created. A ready pod alone
-/// then does not show that the cluster works.
+/// With `OrderedReady`, a wrapper may report ready without a leader so that the next pod is created. The rollout must
+/// therefore not take a ready pod as proof that the cluster works.
 #[test]
 fn replaces_an_unready_server_that_blocks_ordered_pod_creation() {
     let mut ordered = stateful_set(3);

@@ -1,6 +1,7 @@
 //! Checks that a patch applies to an object, before the patch is sent.
 //!
-//! The API server fails a request whose patch does not apply, regardless of the webhook's `failurePolicy`.
+//! The check is needed because the API server fails a request whose patch does not apply, regardless of the webhook's
+//! `failurePolicy`.
 
 use super::{List, Operation, Patch, Presence, Raw, StringMap, Text, WithRaw};
 
@@ -9,7 +10,8 @@ pub trait Node {
     /// Whether the document contains this value. Most types do not distinguish an empty value from an absent one.
     fn is_present(&self) -> bool;
 
-    /// Returns the member or item for one token of a JSON Pointer, or `None` if the reader did not keep it.
+    /// Returns the member or item for one token of a JSON Pointer, or `None` if it is absent or was skipped during
+    /// parsing.
     fn child(&self, _token: &str) -> Option<&dyn Node> {
         None
     }
@@ -26,7 +28,8 @@ impl Patch {
     /// # Errors
     /// Returns the first path that cannot be resolved.
     pub fn check_applies_to(&self, object: &dyn Node) -> Result<(), &str> {
-        // The previous operation's parent is cached, because most operations have the same parent or one below it.
+        // Cache the path and the node of the previous operation's parent, because the next operation usually has the
+        // same parent or one below it.
         let mut cached_path = "";
         let mut cached_node = Some(object);
         for (index, (operation, path)) in self.operations().enumerate() {

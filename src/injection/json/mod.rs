@@ -24,7 +24,8 @@ pub fn quoted(text: &str) -> String {
 
 /// Escapes `text` for use inside a JSON string. Adds no quotes.
 pub fn escaped(text: &str) -> Cow<'_, str> {
-    // Most strings need no escaping. Unlike `any`, a fold has no early exit, so it can check many bytes at once.
+    // Check first whether `text` needs escaping at all, because most strings do not. The check uses `fold` instead of
+    // `any`, because without an early exit the compiled loop can test many bytes at once.
     let needs_escaping = text.bytes().fold(false, |found, byte| found || byte < b' ' || byte == b'"' || byte == b'\\');
     if !needs_escaping {
         return text.into();

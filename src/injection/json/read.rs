@@ -264,7 +264,8 @@ impl<'de, T: Deserialize<'de>, const MAX: usize> Deserialize<'de> for List<T, MA
 
 /// The unparsed JSON text of a value, or an empty string if the value is absent.
 ///
-/// Used for values that a patch may replace, because the status annotation records their original text.
+/// Used for values that a patch may replace, because their original text must be recorded in the annotation
+/// `dkron-ha.io/status`.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Raw<'a>(pub &'a str);
 
@@ -308,7 +309,8 @@ impl<'a> Deserialize<'a> for Raw<'a> {
 
 /// A parsed value together with its JSON text, for values that a patch may replace or remove as a whole.
 ///
-/// Never use this for a recursive type. The text is parsed by a new parser, which restarts serde_json's depth limit.
+/// Never use this for a recursive type. Each `WithRaw` parses its text with a new parser, so `serde_json`'s nesting
+/// limit would no longer bound the recursion.
 #[derive(Clone, Debug, Default)]
 pub struct WithRaw<'a, T> {
     pub raw: Raw<'a>,

@@ -51,7 +51,8 @@ impl FakeSecret {
         ClusterBackup::open(&mut self.data, "billing", "dkron").unwrap().finish_restore(all_created, self.now).unwrap();
     }
 
-    /// Returns the job names in `latest`, `previous` and `kept`, with `-` for a list that does not exist.
+    /// Returns the job names in the backup's three lists `latest`, `previous` and `kept`, with `-` for a list that does
+    /// not exist.
     fn lists(&self) -> [String; 3] {
         [Version::Latest, Version::Previous, Version::Kept].map(|version| {
             let Some(compressed) = self.data.get(&list_key("dkron", version)) else { return "-".into() };
@@ -187,7 +188,8 @@ fn clusters_in_one_namespace_have_separate_backups() {
     assert!(secret.restores("second", ""));
 }
 
-/// A record as existing installations store it. Every release must be able to read it.
+/// The contents of `<cluster>_record.json` as existing installations store it. Every release of dkron-ha must be able
+/// to read it.
 const FORMAT_1: &str = concat!(
     r#"{"format":1,"cluster":"billing/dkron","clusterId":"first","restoring":false,"#,
     r#""versions":{"latest":{"at":"1970-01-01T00:01:00Z","jobs":2}},"keptSince":null}"#,

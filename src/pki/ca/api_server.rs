@@ -26,13 +26,14 @@ pub(super) enum ApiError {
     /// The object failed validation (HTTP 422).
     #[error("the API server rejected the object as invalid: {0}")]
     Invalid(String),
-    /// Any other error response, or no response. The text completes the sentence "the API server …".
+    /// Any error response other than a conflict or a validation failure, or no response at all. The string completes
+    /// the sentence "the API server …".
     #[error("the API server {0}")]
     Failed(String),
 }
 
 impl ApiError {
-    /// Returns the value of the metric label `outcome`.
+    /// Returns the value of the `outcome` label under which the metrics count a request that failed with this error.
     pub(super) fn outcome_label(&self) -> &'static str {
         if let Self::Conflict(_) = self { "conflict" } else { "failed" }
     }
@@ -62,13 +63,13 @@ impl ApiServer {
         with_timeout(self.secrets.create(&PostParams::default(), &objects::new_secret(data))).await.map(drop)
     }
 
-    /// Replaces the Secret's data, unless the Secret has changed since `current` was read.
+    /// Replaces the CA Secret's data, unless the Secret has changed since `current` was read.
     pub(super) async fn replace_secret(&self, current: Secret, data: SecretData) -> Result<(), ApiError> {
         let secret = objects::with_data(current, data);
         with_timeout(self.secrets.replace(CA_SECRET, &PostParams::default(), &secret)).await.map(drop)
     }
 
-    /// Deletes the Secret, if it still has this UID and `resourceVersion`.
+    /// Deletes the CA Secret, if it still has this UID and `resourceVersion`.
     pub(super) async fn delete_secret(&self, uid: String, resource_version: String) -> Result<(), ApiError> {
         let preconditions = Some(Preconditions { uid: Some(uid), resource_version: Some(resource_version) });
         let params = DeleteParams { preconditions, ..DeleteParams::default() };
@@ -103,7 +104,7 @@ async fn with_timeout<T>(request: impl Future<Output = kube::Result<T>>) -> Resu
     })
 }
 
-/// Formats an error with all its causes. kube's own message is no more specific than "client error (Connect)".
+/// Formats an error with all its causes, because kube's own message can be as vague as "client error (Connect)".
 fn format_with_causes(error: &dyn std::error::Error) -> String {
     let causes = std::iter::successors(error.source(), |cause| cause.source());
     causes.fold(error.to_string(), |text, cause| format!("{text}: {cause}"))

@@ -24,14 +24,16 @@ pub const NEXT_CERTIFICATE: &str = "next.crt";
 pub const NEXT_KEY: &str = "next.key";
 pub const PREVIOUS_CERTIFICATES: &str = "previous.crt";
 
-/// The number of previous CAs that stay trusted. A replica that cannot read the Secret keeps using the last CA that it
-/// knows, so this is also the number of rotations that a replica can miss without harm.
+/// The maximum number of previous CAs that stay trusted after rotations. A webhook replica that cannot read the CA
+/// Secret keeps using the last CA that it knows, so this is also the number of rotations that a replica can miss
+/// without harm.
 pub const MAX_PREVIOUS_CAS: usize = 8;
 
 /// The decoded `data` of a Secret.
 pub type SecretData = BTreeMap<String, Vec<u8>>;
 
-/// The CAs that are stored in the Secret.
+/// The CAs that are stored in the CA Secret: the current one, which signs, the next one during a rotation, and the
+/// previous ones, which are still trusted.
 #[derive(Clone, Debug)]
 pub struct CaSet {
     current: Arc<CertificateAuthority>,
@@ -39,7 +41,7 @@ pub struct CaSet {
     previous: Vec<CertificateDer<'static>>,
 }
 
-/// Why the Secret contains no usable current CA.
+/// Why the CA Secret contains no CA that can be used for signing.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CaSetError {
     #[error("{0} is missing or empty")]
@@ -65,8 +67,8 @@ impl CaSet {
         Self { next, ..self }
     }
 
-    /// Returns the set in which the next CA is current and the current CA is the newest previous one, or `None` if
-    /// there is no next CA.
+    /// Returns the set as it is after a rotation: the next CA becomes the current CA, and the current CA becomes the
+    /// newest previous CA. Returns `None` if there is no next CA.
     pub fn promoted(&self) -> Option<Self> {
         self.next.clone().map(|next| Self::new(next, self.current_and_previous().cloned()))
     }
@@ -112,9 +114,9 @@ impl CaSet {
         self.next.as_ref()
     }
 
-    /// Whether the current CA is also stored as the next CA. A replica stores a new CA in both places when it had no
-    /// other CA to sign with, and therefore made the new one current at once. Some API servers may not trust that CA
-    /// yet.
+    /// Whether the current (signing) CA may be too new for some API servers to trust it. This is the case when the CA
+    /// Secret stores the same CA as both the current and the next CA. A webhook replica writes the Secret that way when
+    /// it has no valid CA to sign with, and must therefore start signing with a new one at once.
     pub fn is_current_propagating(&self) -> bool {
         self.next.as_ref().is_some_and(|next| next.certificate() == self.current.certificate())
     }

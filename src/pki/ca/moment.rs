@@ -7,7 +7,7 @@ pub struct Moment {
     /// The wall-clock time, which is used to check the validity periods of certificates. It may be wrong, and may jump
     /// when the clock is set.
     pub wall: SystemTime,
-    /// Used to measure elapsed time, because the monotonic clock never jumps.
+    /// The monotonic time, which is used to measure elapsed time because it never jumps.
     pub monotonic: Instant,
 }
 

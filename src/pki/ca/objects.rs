@@ -29,7 +29,8 @@ pub(super) fn to_webhook_config(config: MutatingWebhookConfiguration) -> Webhook
     }
 }
 
-/// Returns the host that the API server expects in the certificate, or an empty string if `config` names none.
+/// Returns the host that the API server expects in the webhook's serving certificate, or an empty string if `config`
+/// names no host.
 fn expected_host(config: &WebhookClientConfig) -> String {
     if let Some(service) = &config.service {
         return format!("{}.{}.svc", service.name, service.namespace);
@@ -37,7 +38,7 @@ fn expected_host(config: &WebhookClientConfig) -> String {
     let url = config.url.as_deref().and_then(|url| url.parse::<Uri>().ok());
     let host = url.as_ref().and_then(Uri::host).unwrap_or_default();
     let host = host.trim_start_matches('[').trim_end_matches(']');
-    // Normalize an IP address, which can be written in several ways.
+    // An IP address can be written in several ways, so convert it to its canonical form.
     host.parse::<IpAddr>().map_or_else(|_| host.to_owned(), |address| address.to_string())
 }
 

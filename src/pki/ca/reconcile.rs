@@ -25,14 +25,15 @@ const RESYNC_INTERVAL: Duration = Duration::from_secs(60);
 /// The delay before a failed reconcile is retried for the first time. It doubles with each further failure.
 const INITIAL_RETRY_DELAY: Duration = Duration::from_millis(500);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
-/// After a write conflict, a replica waits for a tenth of this duration, plus a fraction of it that differs between
-/// replicas (its `Jitter`). This keeps the same replicas from colliding again.
+/// The basis of the delay after a write conflict. A webhook replica waits for a tenth of this duration, plus this
+/// duration multiplied by the replica's own random fraction (`Jitter`). Replicas therefore retry at different times,
+/// and do not collide again.
 const CONFLICT_DELAY: Duration = Duration::from_millis(200);
 
 /// What the reconciler needs to maintain the built-in CA, the `caBundle` and the serving certificate.
 pub struct BuiltInCa {
     pub rotation: Rotation,
-    /// Receives each new serving certificate.
+    /// Holds the certificate that the TLS server presents. The reconciler stores each new serving certificate in it.
     pub resolver: Arc<CertResolver>,
 }
 
@@ -49,11 +50,11 @@ pub struct Reconciler {
 
 /// When to reconcile again.
 enum Requeue {
-    /// At once, because the last step changed the state.
+    /// Reconcile again at once, because the last step changed the CA Secret, the `caBundle` or the serving certificate.
     Immediately,
-    /// After a short delay that differs between replicas.
+    /// Another writer changed the object first. Reconcile again after a short delay that differs between replicas.
     AfterConflict,
-    /// After this duration, or as soon as the webhook configuration changes.
+    /// Reconcile again after this duration, or as soon as the webhook configuration changes.
     After(Duration),
 }
 
@@ -66,8 +67,9 @@ enum ReconcileError {
 }
 
 impl Reconciler {
-    /// Creates a reconciler for the installation in `namespace`, which records its observations in `status`. Without
-    /// `built_in_ca`, it never writes to the API server.
+    /// Creates a reconciler for the dkron-ha installation in `namespace`. The reconciler stores the webhook
+    /// configuration and the CA's validity period in `status`. Without `built_in_ca`, it never writes to the API
+    /// server.
     pub fn new(
         client: Client,
         namespace: &str,
@@ -112,9 +114,11 @@ impl Reconciler {
         }
     }
 
-    /// Observes the state once, and carries out one step.
+    /// Reads the webhook configuration. If the built-in CA is in use, also reads the CA Secret, and carries out the one
+    /// step that `Rotation` chooses.
     async fn reconcile(&mut self) -> Result<Requeue, ReconcileError> {
-        // The webhook configuration must be read before the Secret. `ObservedState` explains why.
+        // Read the webhook configuration before the CA Secret, so that a `caBundle` built from an older Secret can
+        // never replace one built from a newer Secret. `ObservedState` has the details.
         let config_result = self.api.get_webhook_config().await;
         self.observer.record_api_request("read_registration", outcome_label(&config_result));
         let (config, config_error) = match config_result {
@@ -161,7 +165,8 @@ impl Reconciler {
         }
     }
 
-    /// Carries out a step that writes to the API server. `secret` is the Secret on which the step was based.
+    /// Carries out a step that writes the CA Secret or the `caBundle`. `secret` is the CA Secret as it was read when
+    /// the step was chosen.
     async fn write(&mut self, step: Step, secret: Option<corev1::Secret>) -> Result<Requeue, ReconcileError> {
         let (request, result, success_message) = match step {
             Step::CreateSecret { data } => {

@@ -2,13 +2,14 @@
 
 use std::time::{Duration, Instant};
 
-/// How many times the object may change within [`WINDOW`] before its repairs are delayed.
+/// How many times the CA Secret or the `caBundle` may change within [`WINDOW`] before this replica starts to delay the
+/// writes that repair it.
 const CHANGES_WITHOUT_DELAY: usize = 4;
-/// How long a change of the object counts towards the backoff.
+/// How long a change of the CA Secret or the `caBundle` counts towards delaying the next repair of it.
 const WINDOW: Duration = Duration::from_secs(600);
 const MAX_DELAY: Duration = Duration::from_secs(60);
 
-/// The times at which an object recently changed.
+/// Delays repairs of an object that another writer keeps changing. Holds the times of the object's recent changes.
 #[derive(Clone, Debug, Default)]
 pub struct RepairBackoff(Vec<Instant>);
 

@@ -55,7 +55,8 @@ use crate::pki::load::CaInfo;
 use crate::pki::validity::{Jitter, Validity};
 use crate::pki::{Bundle, ServingCert, unix_seconds};
 
-/// The common name of every built-in CA. Replicas recognise these CAs in the `caBundle` by it, so it must not change.
+/// The common name of every built-in CA. Webhook replicas use this name to tell built-in CAs from other CAs in the
+/// `caBundle`, so it must not change.
 pub const CA_COMMON_NAME: &str = "dkron-ha authority";
 pub const BUILT_IN_CA_LIFETIME: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
@@ -65,21 +66,23 @@ const POLL_INTERVAL: Duration = Duration::from_secs(60);
 const UNTRUSTED_POLL_INTERVAL: Duration = Duration::from_secs(5);
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The state that one replica keeps between reconciles.
+/// The state of the CA rotation that one webhook replica keeps between reconciles.
 pub struct Rotation {
     service: String,
     namespace: String,
     jitter: Jitter,
-    /// The CA that this replica generated at startup. It is stored in the Secret only if no other CA is known.
+    /// The CA that this replica generated at startup to sign its first certificate. It is written to the CA Secret only
+    /// if the replica has found no other built-in CA, either in the Secret or in the `caBundle`.
     startup_ca: Arc<CertificateAuthority>,
     /// The CAs from the last usable version of the Secret.
     cas: Option<CaSet>,
     serving: IssuedLeaf,
-    /// A newer certificate that is waiting to replace `serving`.
+    /// A newly issued certificate that will replace the one being served, once the API server trusts it.
     candidate: Option<IssuedLeaf>,
-    /// How long the `caBundle` has trusted the `candidate` certificate without interruption.
+    /// Measures how long the `caBundle` has continuously trusted the certificate that is waiting to be served
+    /// (`candidate`).
     candidate_trust: TrustTimer,
-    /// How long the `caBundle` has contained the next CA.
+    /// Measures how long the `caBundle` has contained the next CA, the one that will take over signing.
     next_ca_trust: TrustTimer,
     /// Whether the `caBundle` has ever verified a certificate that this replica served.
     was_ever_trusted: bool,
@@ -88,12 +91,13 @@ pub struct Rotation {
     initially_trusted: Option<Bundle>,
     /// The Secret's `resourceVersion` at the last successful read, or an empty string if the Secret did not exist.
     last_secret_version: Option<String>,
-    /// Delays writes to the Secret while it keeps changing.
+    /// Delays this replica's writes to the CA Secret while the Secret keeps changing.
     secret_backoff: RepairBackoff,
-    /// The `caBundle` that this replica wants, as PEM, if the webhook configuration contained exactly that at the last
-    /// comparison. It is remembered in order to detect that another writer has overwritten the `caBundle`.
+    /// The PEM bundle that this replica wants in the `caBundle`, if the `caBundle` matched it at the last comparison,
+    /// and otherwise `None`. If the `caBundle` later differs while the replica still wants the same bundle, another
+    /// writer has overwritten it.
     published_bundle: Option<String>,
-    /// Delays publishing while another writer keeps overwriting the `caBundle`.
+    /// Delays this replica's writes to the `caBundle` while another writer keeps overwriting it.
     bundle_backoff: RepairBackoff,
     /// The `resourceVersion` of a Secret whose update the API server rejected as invalid.
     rejected_secret_version: Option<String>,
@@ -139,14 +143,15 @@ impl Rotation {
         self.cas.as_ref().map(|cas| cas.current().validity())
     }
 
-    /// Records that the API server rejected an update of this version of the Secret as invalid. The next attempt
-    /// deletes the Secret instead.
+    /// Records that the API server rejected an update of this version of the CA Secret as invalid. Instead of repeating
+    /// the update, the rotation will then delete the Secret and create it again.
     pub fn record_rejected_update(&mut self, resource_version: &str) {
         self.rejected_secret_version = Some(resource_version.into());
     }
 
-    /// Decides the next step. In order of priority: serve a new certificate, publish the bundle, write the Secret, or
-    /// wait. The caller must carry out a [`Step::Serve`], because the rotation already treats it as done.
+    /// Decides what this replica does next. In order of priority: serve a new certificate, write the `caBundle`, write
+    /// the CA Secret, or wait. If the result is [`Step::Serve`], the caller must install that certificate, because
+    /// `self` already records it as the one being served.
     ///
     /// # Errors
     /// Fails if a CA or a certificate cannot be issued. The serving certificate is then unchanged.
@@ -194,7 +199,9 @@ impl Rotation {
         }
     }
 
-    /// Updates `was_ever_trusted` and `initially_trusted` from the webhook configuration.
+    /// Records whether the `caBundle` trusts the serving certificate (`was_ever_trusted`). The first time that the
+    /// webhook configuration exists, also records which valid built-in CAs its `caBundle` contains
+    /// (`initially_trusted`).
     fn track_trust(&mut self, config: &WebhookConfigState, now: SystemTime) {
         let Some(config) = config.present() else { return };
         self.was_ever_trusted |= config.verify(&self.serving.cert, now).is_ok();
@@ -203,7 +210,8 @@ impl Rotation {
             .get_or_insert_with(|| built_in_cas(config).certificates().iter().filter(is_valid).cloned().collect());
     }
 
-    /// Adopts the Secret's CAs if they are usable. Returns the reason why the Secret needs an update, if it does.
+    /// Loads the CAs from the CA Secret into `self.cas`, if they are usable. If the Secret needs an update, returns the
+    /// reason.
     fn load_secret(
         &mut self,
         stored: &StoredSecret,
@@ -217,7 +225,8 @@ impl Rotation {
         let is_valid = |ca: &Arc<CertificateAuthority>| ca.validity().is_valid_at(now.wall);
         let current = cas.current();
         if !is_valid(current) {
-            // The current CA cannot sign any more, so promote a valid next CA without waiting for it to propagate.
+            // The current CA is outside its validity period and cannot sign. If the next CA is valid, make it the
+            // current one at once, without the usual wait for every API server to trust it.
             let Some(promoted) = cas.promoted().filter(|promoted| is_valid(promoted.current())) else {
                 return Ok(Some(UpdateReason::NotValidNow));
             };
@@ -270,8 +279,8 @@ impl Rotation {
     }
 
     /// Starts serving the pending replacement certificate (`candidate`) and returns it. Returns `None` if there is no
-    /// such certificate, if the `caBundle` does not trust it, or if this replica should first wait for its CA to reach
-    /// every API server.
+    /// such certificate, if the `caBundle` does not trust it, or if this replica should first wait until every API
+    /// server has seen the certificate's CA in the `caBundle`.
     fn switch_to_candidate(&mut self, config: &WebhookConfigState, now: Moment) -> Option<Arc<ServingCert>> {
         let (Some(candidate), Some(config)) = (&self.candidate, config.present()) else {
             self.candidate_trust.reset();
@@ -284,9 +293,10 @@ impl Rotation {
         let has_propagated = self.candidate_trust.record_trusted(&candidate.issuer, now.monotonic)
             || candidate.issuer == self.serving.issuer;
 
-        // Delay the switch until the new certificate's CA has reached every API server, if this replica can afford to
-        // wait. It can while its old certificate is still trusted. It also can if it has never been trusted and the CA
-        // is new: the replica is then not ready yet, and the other replicas handle the requests.
+        // Do not serve the new certificate until every API server has had time to see its CA in the `caBundle`,
+        // provided that waiting does no harm. Waiting is harmless in two cases. In the first, the old certificate is
+        // still trusted. In the second, no certificate of this replica has ever been trusted and the CA was added only
+        // recently: this replica is then not ready yet, and the other replicas handle the requests.
         let was_added_since_startup = self
             .initially_trusted
             .as_ref()
@@ -301,8 +311,8 @@ impl Rotation {
         Some(Arc::clone(&self.serving.cert))
     }
 
-    /// Whether the API server trusts the serving certificate, but the Secret lacks the CA that signed it. Publishing
-    /// the Secret's bundle would then make this replica untrusted.
+    /// Whether the API server trusts the serving certificate, but the CA Secret lacks the CA that signed it. Replacing
+    /// the `caBundle` with the Secret's CAs would then make the API server reject this replica.
     fn is_serving_ca_missing(&self, config: &WebhookConfig, now: SystemTime) -> bool {
         let is_missing = self.cas.as_ref().is_some_and(|cas| !cas.bundle().contains(&self.serving.issuer));
         is_missing && config.verify(&self.serving.cert, now).is_ok()
@@ -333,8 +343,8 @@ impl Rotation {
         now: SystemTime,
     ) -> Result<Option<Step>, IssueError> {
         let config = &observed.webhook_config;
-        // Do not write the Secret before the webhook configuration has been read. Only its `caBundle` shows which CAs
-        // must stay trusted.
+        // Do not write the CA Secret before the webhook configuration has been read. The Secret must keep the CAs that
+        // other replicas still use, and only the `caBundle` in that configuration shows which those are.
         if matches!(config, WebhookConfigState::Unread(_)) {
             return Ok(None);
         }
@@ -348,7 +358,8 @@ impl Rotation {
         };
         let (desired, reason) = match (update_reason, config.present(), &self.cas) {
             (Some(UpdateReason::PromoteNext), _, Some(cas)) => {
-                // If the current CA was no longer valid, `load_secret` has already promoted the next CA in memory.
+                // Make the next CA the current one. If the current CA was no longer valid, `load_secret` has already
+                // done that in memory, and `cas` is written as it is.
                 (cas.promoted().unwrap_or_else(|| cas.clone()), UpdateReason::PromoteNext)
             }
             (Some(reason), ..) => (self.cas_with_new_ca(config, now)?, reason),
@@ -366,8 +377,8 @@ impl Rotation {
         Ok(Some(Step::ReplaceSecret { version, data: merge_into(&desired, stored.data.clone()), reason }))
     }
 
-    /// Builds the Secret's contents with a new CA. It becomes the next CA if this replica knows a valid current CA, and
-    /// the current CA otherwise.
+    /// Returns the set of CAs to store in the CA Secret, with a new CA added. If this replica knows a valid current CA,
+    /// the new CA becomes the next CA, which does not sign yet. Otherwise it becomes the current CA at once.
     fn cas_with_new_ca(&self, config: &WebhookConfigState, now: SystemTime) -> Result<CaSet, IssueError> {
         let is_first_ca = self.cas.is_none() && self.initially_trusted.as_ref().is_none_or(Bundle::is_empty);
         let new_ca = if is_first_ca {
@@ -380,9 +391,10 @@ impl Rotation {
         Ok(match valid_current {
             Some(current) => CaSet::new(Arc::clone(current), previous).with_next(Some(new_ca)),
             None if is_first_ca => CaSet::new(new_ca, previous),
-            // There is no valid CA to sign with, so the new CA becomes current at once, while other replicas may still
-            // serve certificates from an old CA whose key is lost. Store the new CA as the next CA too. This tells
-            // replicas that start meanwhile not to serve a certificate from it until every API server trusts it.
+            // There is no valid CA to sign with, so the new CA becomes the current CA at once. Other replicas may still
+            // be serving certificates from an old CA whose key is lost. Store the new CA as the next CA too: a replica
+            // that starts up and finds the same CA in both places waits until every API server trusts that CA before it
+            // serves a certificate from it.
             None => CaSet::new(Arc::clone(&new_ca), previous).with_next(Some(new_ca)),
         })
     }
@@ -404,8 +416,9 @@ impl Rotation {
         serving_ca.into_iter().chain(sort_newest_first(missed)).chain(known).collect()
     }
 
-    /// Returns the time until the next regular poll, or until a renewal, a propagation delay or a backoff needs
-    /// attention, whichever comes first.
+    /// Returns how long to wait before the next reconcile: the regular poll interval, or less if something is due
+    /// sooner. That can be the renewal of the serving certificate, the end of the wait for API servers to trust a new
+    /// CA, or the end of a write backoff.
     fn next_poll_delay(&self, config: &WebhookConfigState, now: Moment) -> Duration {
         let poll_interval = if config.verify(&self.serving.cert, now.wall).is_ok() {
             POLL_INTERVAL.saturating_sub(self.jitter.scale(POLL_INTERVAL / 3))

@@ -12,9 +12,10 @@ use crate::pki::bundle::VerifyError;
 
 /// The state that one reconcile observed.
 ///
-/// The webhook configuration must be read **before** the Secret. A bundle is only published if the configuration has
-/// not changed since that read. If another replica has meanwhile published the bundle of a newer Secret, the write
-/// fails with a conflict, so the bundle of an older Secret can never replace that of a newer one.
+/// The webhook configuration must be read **before** the CA Secret. A replica builds the `caBundle` from the Secret,
+/// and its write succeeds only if the configuration is unchanged since that first read. If another replica has
+/// meanwhile written a `caBundle` from a newer Secret, the write fails with a conflict. A `caBundle` from an older
+/// Secret can therefore never replace one from a newer Secret.
 #[derive(Clone)]
 pub struct ObservedState {
     /// The webhook configuration from the last successful read.
@@ -25,7 +26,7 @@ pub struct ObservedState {
 /// The result of reading the CA Secret.
 #[derive(Clone)]
 pub enum SecretState {
-    /// The read failed in this reconcile.
+    /// The CA Secret could not be read in this reconcile.
     Unread,
     /// The Secret does not exist.
     Absent,
@@ -41,15 +42,16 @@ pub struct StoredSecret {
     pub immutable: bool,
 }
 
-/// One action for the reconciler. After each step, whether it succeeded or not, the state must be observed again.
+/// One action for the CA reconciler. After each step, whether it succeeded or not, the reconciler must read the webhook
+/// configuration and the CA Secret again.
 #[derive(Clone)]
 pub enum Step {
     /// Create the Secret, unless another replica has created it first.
     CreateSecret { data: SecretData },
     /// Replace all of the Secret's data, if the Secret still has this `resourceVersion`.
     ReplaceSecret { version: String, data: SecretData, reason: UpdateReason },
-    /// Delete the Secret, if it still has this UID and `resourceVersion`. The Secret needs an update but does not allow
-    /// one, so a later step creates it again.
+    /// Delete the CA Secret, if it still has this UID and `resourceVersion`. This is used when the Secret needs an
+    /// update but is immutable, or the API server rejected the update as invalid. A later step creates it again.
     DeleteSecret { uid: String, version: String, reason: UpdateReason },
     /// Set the `caBundle` of every webhook, if the webhook configuration still has this `resourceVersion`.
     PublishBundle {
@@ -71,7 +73,7 @@ pub enum UpdateReason {
     /// The current CA cannot be loaded.
     #[error(transparent)]
     Unloadable(CaSetError),
-    /// Even a client that trusts the current CA would reject the certificates that it signs.
+    /// The current CA signs certificates that even a client that trusts the CA would reject.
     #[error("certificates signed by the CA fail verification: {0}")]
     SignsInvalidCertificates(Arc<VerifyError>),
     #[error("the CA has expired or is not valid yet")]
@@ -80,11 +82,12 @@ pub enum UpdateReason {
     /// until every API server trusts the replacement.
     #[error("the CA is due for renewal, so its replacement is being added")]
     RenewalDue,
-    /// The next CA must become the current CA, because it has been in the `caBundle` for long enough, or because the
-    /// current CA is no longer valid.
+    /// The next CA must take over signing from the current CA, either because it has been in the `caBundle` long enough
+    /// for every API server to trust it, or because the current CA is no longer valid.
     #[error("the next CA becomes the current CA")]
     PromoteNext,
-    /// The CA of this replica's serving certificate must be added back as a previous CA. The current CA stays.
+    /// The CA that signed this replica's serving certificate is missing from the Secret, and must be added back as a
+    /// previous CA so that it stays trusted. The CA that signs new certificates does not change.
     #[error("a CA whose certificates are still in use was missing from the Secret")]
     ServingCaMissing,
 }

@@ -4,11 +4,11 @@ use std::time::{Duration, Instant};
 
 use rustls::pki_types::CertificateDer;
 
-/// How long a new CA must be in the `caBundle` before replicas switch to it from a CA that is still trusted. Each API
-/// server instance learns of a changed webhook configuration in its own time.
+/// How long a new CA must be in the `caBundle` before replicas switch to it from a CA that is still trusted. The delay
+/// is needed because the API server instances do not all see a changed webhook configuration at once.
 pub const PROPAGATION_DELAY: Duration = Duration::from_secs(30);
 
-/// A timer for one CA at a time.
+/// Measures how long a CA has been in the `caBundle` without interruption. It tracks one CA at a time.
 #[derive(Clone, Debug, Default)]
 pub struct TrustTimer(Option<TrustedCa>);
 

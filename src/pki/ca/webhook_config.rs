@@ -99,7 +99,8 @@ impl WebhookConfig {
 pub fn required_hosts(service: &str, namespace: &str, config: &WebhookConfigState) -> Vec<String> {
     let mut hosts = service_names(service, namespace);
     for webhook in config.present().map(|config| config.webhooks.as_slice()).unwrap_or_default() {
-        // Skip an invalid host, because no certificate can be issued for it.
+        // Leave out a webhook host that is not a valid DNS name or IP address, because no certificate can be issued for
+        // it.
         if ServerName::try_from(webhook.host.as_str()).is_ok() && !hosts.contains(&webhook.host) {
             hosts.push(webhook.host.clone());
         }

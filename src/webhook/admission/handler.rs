@@ -79,8 +79,8 @@ impl Reviewer for Engine {
     }
 }
 
-/// If a field of the object has the wrong type, rejects the object with a message that names the field. Any other parse
-/// error means that the request is malformed.
+/// Handles an `AdmissionReview` that failed to parse. If a field of the submitted object has the wrong type, rejects
+/// the object with a message that names the field. Any other parse error is reported as a malformed request.
 fn handle_parse_error(text: &str, error: &serde_json::Error) -> Result<ReviewResponse, ReviewError> {
     let review = serde_json::from_str::<UidOnlyReview<'_>>(text);
     let review = review.map_err(|error| ReviewError::Malformed(format!("not JSON: {error}")))?;
@@ -184,8 +184,8 @@ fn allow(uid: &str, patch: Option<Patch>, warnings: &[Warning], labels: ReviewLa
 }
 
 fn append_base64(output: &mut Vec<u8>, input: &[u8]) {
-    // Base64 turns each group of 3 bytes into 4 characters. Chunks of whole groups therefore always fit into the
-    // buffer, and only the last chunk can be padded.
+    // Encode the input in chunks through a fixed buffer. Base64 turns each group of 3 bytes into 4 characters, so a
+    // chunk of `GROUPS_PER_CHUNK` groups fills the buffer exactly, and only the last chunk can need padding.
     const GROUPS_PER_CHUNK: usize = 400;
     let mut buffer = [0; 4 * GROUPS_PER_CHUNK];
     for chunk in input.chunks(3 * GROUPS_PER_CHUNK) {

@@ -25,7 +25,7 @@ pub struct ReviewLabels {
     /// `CREATE`, `UPDATE` or `other`.
     pub operation: &'static str,
     pub outcome: Outcome,
-    /// The diagnostic code that explains a rejection or a skip.
+    /// The diagnostic code that explains why the object was rejected, or why it was admitted without injection.
     pub code: Option<Code>,
 }
 

@@ -25,7 +25,8 @@ impl BodyBudget {
         Self(Arc::new(Semaphore::new(to_usize(bytes))))
     }
 
-    /// Reserves memory for `body`, in order of arrival, and reads it to the end.
+    /// Reserves memory for `body` from the shared budget, and reads the body to the end. Requests get their
+    /// reservations in the order in which they arrive.
     ///
     /// # Errors
     /// Fails as soon as the declared or actual size exceeds the limit, if the reservation or the read times out, or if
@@ -50,7 +51,8 @@ impl BodyBudget {
 }
 
 /// Returns how many bytes of the memory budget to reserve before reading a body. A body of unknown length reserves the
-/// maximum body size, because requests that grew their reservations while reading could deadlock.
+/// maximum body size up front. If reservations grew during reading instead, requests could deadlock, each waiting for
+/// memory that another one holds.
 fn bytes_to_reserve(content_length: Option<u64>, limits: &Limits) -> Result<u32, HttpError> {
     match content_length.map_or(Ok(limits.max_body_bytes), u32::try_from) {
         Ok(length) if length <= limits.small_body_bytes.min(limits.max_body_bytes) => Ok(0),
@@ -63,7 +65,8 @@ async fn collect(mut body: Body, max_bytes: u32) -> Result<Vec<u8>, HttpError> {
     let expected = body.size_hint().exact().and_then(|length| usize::try_from(length).ok()).unwrap_or(0);
     let mut bytes = Vec::with_capacity(expected.min(to_usize(max_bytes)));
     while let Some(frame) = body.frame().await {
-        // A frame points into the connection's read buffer. Copying the data lets the connection reuse that buffer.
+        // Copy the frame's data instead of keeping the frame. A frame points into the connection's read buffer, so
+        // keeping it would stop the connection from reusing that buffer.
         let Ok(data) = frame.map_err(|_| HttpError::IncompleteBody)?.into_data() else { continue };
         if data.len() > to_usize(max_bytes) - bytes.len() {
             return Err(HttpError::BodyTooLarge(max_bytes));

@@ -35,11 +35,12 @@ impl ReviewLimiter {
         }
     }
 
-    /// Waits for a concurrency permit and reviews `body`. `body_permit` is the body's memory reservation.
+    /// Waits for a concurrency permit, and passes the admission request in `body` to the `Reviewer`. `body_permit` is
+    /// the body's share of the memory budget.
     ///
     /// # Errors
-    /// Fails if the deadline passes while waiting for a permit or for a large review, or if the reviewer fails or
-    /// panics.
+    /// Fails if the deadline passes while the request waits for a permit, or while a large request is being processed.
+    /// Also fails if the reviewer fails or panics.
     pub async fn review(
         &self,
         body: Vec<u8>,

@@ -38,7 +38,8 @@ pub struct Drain {
     /// for 90 s before closing it. If the webhook closed the connection first, a request that was just being sent would
     /// be lost.
     pub idle_timeout: Duration,
-    /// How long in-flight requests may take to finish once the waits for `delay` and `idle_timeout` are over.
+    /// In the last stage of a graceful shutdown, after the listener has been closed, how long in-flight requests may
+    /// take to finish.
     pub finish_timeout: Duration,
 }
 
@@ -47,7 +48,8 @@ pub struct Drain {
 const DRAIN_IDLE_TIMEOUT: Duration = Duration::from_secs(92);
 
 impl Drain {
-    /// Returns the default timing with the given delay. With a zero delay, the server only waits for in-flight
+    /// Returns the default timing of a graceful shutdown, in which the server keeps serving for `delay` after it
+    /// becomes unready. With a zero delay, the server does not wait for idle connections either, only for in-flight
     /// requests.
     pub fn with_delay(delay: Duration) -> Self {
         let idle = if delay.is_zero() { Duration::ZERO } else { DRAIN_IDLE_TIMEOUT };
@@ -68,7 +70,7 @@ pub enum ServeError {
     Tls(#[from] rustls::Error),
     #[error("cannot listen on {address} ({purpose})")]
     Listen {
-        /// `webhook` or `admin`.
+        /// Which port could not be opened: `webhook` or `admin`.
         purpose: &'static str,
         address: SocketAddr,
         source: io::Error,

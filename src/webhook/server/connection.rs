@@ -32,10 +32,11 @@ use super::phase::Phase;
 /// The size of a connection's buffer, which also limits the size of the request headers. Bodies are streamed through
 /// it.
 const BUFFER_BYTES: usize = 64 * 1024;
-/// How much data is read and discarded from a closing connection before it is dropped.
+/// The maximum amount of data that the server reads and discards while it closes a connection. It reads this data
+/// because closing a socket with unread data would reset the connection.
 const MAX_LINGER_BYTES: usize = 8 * 1024 * 1024;
 
-/// The future is boxed because hyper's `poll_without_shutdown` requires it to be `Unpin`.
+/// The future of one HTTP response. It is boxed because hyper's `poll_without_shutdown` requires it to be `Unpin`.
 type ResponseFuture = Pin<Box<dyn Future<Output = Result<Response<Body>, Infallible>> + Send>>;
 
 /// The state that all connections share.
@@ -56,7 +57,7 @@ impl ConnectionContext {
 /// Serves `stream` until either side closes it, or a timeout expires.
 pub async fn run(stream: TcpStream, peer: SocketAddr, context: Arc<ConnectionContext>) {
     let _gauge_guard = context.metrics.track_connection();
-    // Responses are written in one piece, so Nagle's algorithm would only add latency.
+    // Disable Nagle's algorithm. Responses are written in one piece, so it would only add latency.
     let _ = stream.set_nodelay(true);
     match timeout(context.limits.handshake_timeout, context.acceptor.accept(stream)).await {
         Ok(Ok(stream)) => {
@@ -89,8 +90,8 @@ async fn serve_requests(
     let mut first_request_timer = pin!(sleep(context.limits.first_request_timeout));
     let mut phase = context.phase.clone();
     let mut closing = pin!(async { phase.wait_for(|phase| *phase == Phase::Closing).await.map(drop) });
-    // `is_timer_pending` and `is_closing` keep `select!` from polling `first_request_timer` and `closing` again after
-    // they have completed.
+    // `select!` must not poll a future again after it has completed. These two flags record whether the timer for the
+    // first request, and the wait for the server's `Closing` phase, have completed.
     let mut is_timer_pending = true;
     let mut is_closing = false;
     let result = loop {

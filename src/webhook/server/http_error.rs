@@ -46,7 +46,7 @@ pub enum HttpError {
         .0.name, .0.namespace
     )]
     ServiceAccountMissing(ServiceAccountRef),
-    /// The reviewer failed through no fault of the request.
+    /// The `Reviewer` failed to process the admission request because of an error in the webhook, not in the request.
     #[error("{0}")]
     Internal(String),
     #[error("internal error in dkron-ha; see the webhook's log for details")]

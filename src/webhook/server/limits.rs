@@ -11,15 +11,16 @@ pub struct Limits {
     /// The limit on the total size of the request bodies that are being read or processed. Requests that do not fit
     /// wait, and get HTTP 503 at their deadline.
     pub body_budget_bytes: u32,
-    /// A body with a `Content-Length` up to this size does not count against `body_budget_bytes`, so ordinary requests
-    /// never queue behind large or slow ones. At most `max_connections` such bodies are in memory.
+    /// A body with a `Content-Length` up to this size is exempt from the shared memory limit for bodies
+    /// (`body_budget_bytes`), so ordinary requests never queue behind large or slow ones. Their memory is still
+    /// bounded, because at most `max_connections` such bodies exist at a time.
     pub small_body_bytes: u32,
-    /// A body of at least this size is reviewed on a blocking thread and has a separate queue, so that it does not
-    /// delay smaller ones.
+    /// An admission request with a body of at least this size is processed on a blocking thread and waits in a separate
+    /// queue, so that it does not delay smaller requests.
     pub large_review_bytes: u32,
-    /// The time from accepting a connection to the end of the TLS handshake.
+    /// The time allowed from accepting a connection to the end of the TLS handshake.
     pub handshake_timeout: Duration,
-    /// The time from the end of the handshake to the end of the first request's headers.
+    /// The time allowed from the end of the TLS handshake to the end of the first request's headers.
     pub first_request_timeout: Duration,
     /// The time from a response to the end of the next request's headers, and thus how long an idle connection stays
     /// open. Keep this well above 90 s. The API server keeps idle connections for that long, and does not retry a POST

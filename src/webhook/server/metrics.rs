@@ -19,8 +19,8 @@ use crate::webhook::admission::{Outcome, ReviewLabels};
 /// The content type of the `/metrics` response.
 pub const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-/// The bucket bounds of the request duration histogram, in seconds. They roughly double, from the time that a small
-/// admission request takes to the webhook's usual `timeoutSeconds` of 3.
+/// The bucket bounds of the request duration histogram, in seconds. Each is roughly twice the previous one. They range
+/// from the time that a small admission request takes to the webhook's usual `timeoutSeconds` of 3.
 const DURATION_BUCKETS: [f64; 16] =
     [0.0001, 0.0002, 0.0004, 0.0008, 0.0015, 0.003, 0.006, 0.0125, 0.025, 0.05, 0.1, 0.2, 0.4, 0.8, 1.6, 3.2];
 
@@ -35,7 +35,8 @@ pub struct Metrics {
     in_flight: Gauge,
     http_errors: Labeled<1, Counter>,
     certificate_expiry: Gauge,
-    /// This is a family without labels, so that the series is absent unless the built-in CA is used.
+    /// When the built-in CA expires. This is a `Family` without labels instead of a plain gauge, so that the series is
+    /// absent unless the built-in CA is used.
     ca_expiry: Labeled<0, Gauge>,
     not_ready: Labeled<1, Gauge>,
     kubernetes_requests: Labeled<2, Counter>,

@@ -7,6 +7,6 @@ pub enum Phase {
     Serving,
     /// The server reports unready but still serves all requests. Every response closes its connection.
     Draining,
-    /// Idle connections are closed, and in-flight requests may finish.
+    /// The server closes its idle connections, and gives in-flight requests time to finish.
     Closing,
 }

@@ -19,8 +19,8 @@ pub fn acceptor(served: Arc<CertResolver>) -> Result<TlsAcceptor, rustls::Error>
         .with_cert_resolver(served);
     // The API server's webhook client only offers HTTP/1.1.
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
-    // The API server reuses connections and never resumes sessions. Disabling resumption also ensures that every new
-    // connection sees the current certificate.
+    // Disable TLS session resumption. The API server reuses connections and never resumes sessions, so nothing is lost,
+    // and every new connection is then sure to see the current certificate.
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
     Ok(TlsAcceptor::from(Arc::new(config)))

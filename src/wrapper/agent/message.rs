@@ -6,9 +6,11 @@ use std::time::Duration;
 /// A log message about an agent. `Display` gives the text.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AgentMessage {
-    /// A server with a leader sees this agent as alive. If the agent had been missing, the value says for how long.
+    /// A server that knows a leader lists this agent as an alive Serf member. If the agent had been missing from the
+    /// cluster, the value says for how long.
     SeenByServers(Option<Duration>),
-    /// The polled servers have never heard of this agent, so they may not be the ones that it joins.
+    /// dkron is not restarted, because the servers that the wrapper polls have never heard of this agent, and may
+    /// therefore belong to a different cluster than the one that the agent joins.
     UnknownToServers,
     /// The servers do not see this agent as alive, so dkron is restarted to rejoin the cluster.
     Restarting,
@@ -16,7 +18,7 @@ pub enum AgentMessage {
     RestartPostponed(usize),
     /// The wrapper has received SIGTERM.
     Stopping,
-    /// dkron did not exit in time for a restart, and gets SIGKILL.
+    /// dkron was sent SIGTERM for a restart but did not exit in time, so it is sent SIGKILL.
     Killing,
 }
 

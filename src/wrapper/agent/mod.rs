@@ -20,33 +20,37 @@ use crate::common::protocol::state::{MemberStatus, Name, SerfMember};
 
 pub use message::AgentMessage;
 
-/// How often the wrapper asks the servers about this agent while they see it as alive. The interval is long because a
-/// server without a wrapper can only answer by listing every agent.
+/// How often the wrapper asks the dkron servers whether this agent is an alive member, while their answer is yes. The
+/// interval is long because the request can be expensive: a server that runs without the wrapper can only answer by
+/// listing every agent.
 const SLOW_POLL_INTERVAL: Duration = Duration::from_secs(20);
 
-/// How often the wrapper asks the servers about this agent while they do not see it as alive.
+/// How often the wrapper asks the dkron servers whether this agent is an alive member, while their answer is no.
 const FAST_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// How often the wrapper asks the servers about this agent just after dkron has started. The interval is short because
-/// the pod is not ready until they see the agent.
+/// How often the wrapper asks the dkron servers whether this agent is an alive member, just after dkron has started.
+/// The interval is short because the pod is not ready until they confirm it.
 const STARTUP_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long the servers may fail to see this agent before dkron is restarted. After this long the agent will not rejoin
-/// by itself, because dkron starts within one second, and gossip takes only a few more.
+/// How long this agent may be missing from the servers' alive members before the wrapper restarts dkron. An agent that
+/// is missing for this long will not rejoin by itself: dkron starts within one second, and gossip takes only a few
+/// more.
 const UNSEEN_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The wait before dkron is restarted begins at [`UNSEEN_TIMEOUT`], and doubles after every restart that did not get
-/// the agent back into the cluster. This is its upper limit.
+/// The longest time that this agent may be missing from the cluster before dkron is restarted, not counting jitter.
+/// That time starts at [`UNSEEN_TIMEOUT`], and doubles after every restart that did not get the agent back into the
+/// cluster.
 const MAX_UNSEEN_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
 /// The upper limit of a per-agent delay that is added before dkron is restarted. It keeps agents that dropped out of
 /// the cluster at the same time from all restarting at once.
 const MAX_JITTER_MILLIS: u32 = 15_000;
 
-/// A dkron that is being restarted gets at least this long to exit, however short the grace period.
+/// The minimum time that dkron gets to exit after the SIGTERM for a restart. It applies if the pod's termination grace
+/// period is shorter.
 const MIN_EXIT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The interval between ticks while no timeout is pending.
+/// The time until the state machine needs its next `Input::Tick`, while it is not waiting for any timeout.
 const IDLE_TICK_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// This agent's identity and settings.
@@ -54,12 +58,13 @@ const IDLE_TICK_INTERVAL: Duration = Duration::from_secs(3600);
 pub struct LocalAgent {
     /// dkron's node name.
     pub node: Name,
-    /// The wrapper has names or addresses of servers to poll.
+    /// Whether the wrapper knows any server names or addresses that it can ask about this agent's membership.
     pub has_servers: bool,
-    /// Whether the servers that the wrapper polls are certainly those that dkron joins, according to dkron's own
-    /// configuration or to the join setting that the webhook added.
+    /// Whether the servers that the wrapper polls are known to be the ones that this agent joins. They are if their
+    /// addresses come from dkron's join setting, or if that setting selects their cluster's pods by label.
     pub servers_confirmed: bool,
-    /// The cluster of the polled servers, if the webhook has named it.
+    /// The dkron cluster that this agent should belong to, if the webhook has named it. Responses from servers of
+    /// another cluster are ignored.
     pub cluster: Option<ClusterRef>,
     /// The pod's termination grace period.
     pub grace_period: Duration,
@@ -72,17 +77,18 @@ pub struct ClusterRef {
     pub cluster: Name,
 }
 
-/// The response of `/v1/member/NAME`: how one server's Serf sees one member. It is small because every agent polls it.
+/// The response of a server's wrapper to `/v1/member/NAME`: the Serf status of that one member, as the server sees it.
+/// The response is kept small because every agent polls this endpoint.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberReport {
     /// The cluster that the responding server belongs to. `None` for a server without a wrapper, which cannot report
     /// it.
     #[serde(flatten)]
     pub cluster: Option<ClusterRef>,
-    /// The server's dkron knows a leader.
+    /// Whether the responding server's dkron knows a leader.
     #[serde(rename = "led")]
     pub has_leader: bool,
-    /// `None` if the server has never heard of the member.
+    /// The server's Serf entry for the requested member, or `None` if the server has never heard of that member.
     pub member: Option<SerfMember>,
 }
 
@@ -91,9 +97,9 @@ pub struct MemberReport {
 pub enum Input {
     /// Time has passed. The first tick starts dkron.
     Tick,
-    /// The servers were asked about this agent. `Err` if none answered.
+    /// The result of asking the dkron servers whether this agent is an alive member. `Err` if no server answered.
     ServersPolled(Outcome<MemberReport>),
-    /// The response to [`Action::CountJobs`].
+    /// The number of jobs that are running on this agent, in response to [`Action::CountJobs`].
     JobsCounted(usize),
     /// dkron exited with this code (128 + n after signal n).
     DkronExited(u8),
@@ -140,17 +146,19 @@ pub struct Agent {
     stage: Stage,
     /// When dkron was last started.
     started_at: Moment,
-    /// How often dkron has been started without the servers seeing this agent afterwards: the number of restarts since
-    /// they last saw it, plus one for the original start.
+    /// One for the original start of dkron, plus the number of restarts since the servers last listed this agent as
+    /// alive. The wait before the next restart doubles with each of those restarts.
     start_attempts: u32,
-    /// The latest response from a server with a leader showed this agent as alive.
+    /// Whether the latest response from a server that knows a leader listed this agent as alive.
     is_seen: bool,
-    /// Whether the polled servers are known to belong to the cluster that this agent joins, either from
-    /// `servers_confirmed` or because one of them has heard of the agent.
+    /// Whether the polled servers are known to belong to the cluster that this agent joins. They are if the join
+    /// settings show it (`LocalAgent::servers_confirmed`), or once one of them has heard of this agent.
     servers_are_ours: bool,
-    /// Since when every poll has found a server that has a leader but does not see this agent as alive.
+    /// When this agent went missing from the cluster: the start of the current unbroken run of polls in which a server
+    /// that knows a leader did not list the agent as alive.
     missing_since: Option<Moment>,
-    /// A reason for not restarting dkron has been logged since the servers last saw this agent.
+    /// Whether the wrapper has already logged why it does not restart dkron although this agent is missing from the
+    /// cluster. It is cleared when the servers list the agent as alive again.
     has_logged_skipped_restart: bool,
     /// The actions that the current step will return.
     actions: Vec<Action>,
@@ -175,15 +183,16 @@ impl Agent {
     /// Processes one input, and returns the actions to carry out.
     pub fn step(&mut self, now: Moment, input: Input) -> Vec<Action> {
         match (input, self.stage) {
-            // dkron has not exited in time after the SIGTERM for a restart. Count its jobs: it is killed if none is
-            // running, and otherwise gets the same time again.
+            // dkron was sent SIGTERM for a restart, and has not exited within `exit_timeout`. Count its running jobs.
+            // If there are none, dkron is killed. Otherwise it gets another `exit_timeout`.
             (Input::Tick, Stage::Restarting { since }) if now.since(since) >= self.exit_timeout() => {
                 self.stage = Stage::Restarting { since: now };
                 self.actions.push(Action::CountJobs);
             }
             (Input::ServersPolled(response), Stage::Running) => self.on_servers_polled(now, response),
             (Input::JobsCounted(jobs), _) => self.on_jobs_counted(now, jobs),
-            // After SIGTERM, dkron takes no new jobs and waits for the running ones by itself.
+            // Send dkron SIGTERM without counting its jobs first. On SIGTERM, dkron itself stops taking new jobs and
+            // waits for the running ones.
             (Input::Stop, Stage::Running) => {
                 self.actions.extend([Action::Log(AgentMessage::Stopping), Action::Terminate]);
                 self.stage = Stage::Stopping;
@@ -232,13 +241,14 @@ impl Agent {
         Health { live: Ok("alive".into()), ready }
     }
 
-    /// How long a restart waits for dkron to exit after SIGTERM. Even with no job process left, dkron may be waiting
-    /// for an execution that the wrapper cannot see, such as an HTTP job whose dispatching server has restarted.
+    /// How long the wrapper waits for dkron to exit after the SIGTERM for a restart, before it considers SIGKILL. dkron
+    /// may need this time even if no job process is left, because it may be waiting for an execution that the wrapper
+    /// cannot see, such as an HTTP job whose dispatching server has restarted.
     fn exit_timeout(&self) -> Duration {
         self.local.grace_period.max(MIN_EXIT_TIMEOUT)
     }
 
-    /// How long the servers must have missed this agent before dkron is restarted.
+    /// How long this agent must have been missing from the servers' alive members before dkron is restarted.
     fn restart_delay(&self) -> Duration {
         let failed_restarts = self.start_attempts.saturating_sub(1);
         let timeout = UNSEEN_TIMEOUT.saturating_mul(1 << failed_restarts.min(8)).min(MAX_UNSEEN_TIMEOUT);
@@ -278,8 +288,9 @@ impl Agent {
 
         self.is_seen = false;
         let missing_since = *self.missing_since.get_or_insert(now);
-        // Count from dkron's last start if that is later than `missing_since`, so that each new dkron process has the
-        // whole `restart_delay` to join the cluster.
+        // Do not restart dkron until the agent has been missing for `restart_delay`. If dkron was started after the
+        // agent went missing, count from that start, so that each new dkron process has the whole delay to join the
+        // cluster.
         if now.since(missing_since.max(self.started_at)) < self.restart_delay() {
             return;
         }
@@ -315,7 +326,8 @@ impl Agent {
     }
 }
 
-/// An extra delay below [`MAX_JITTER_MILLIS`] that is fixed for each node name, and evenly spread across names.
+/// Returns an extra wait before dkron is restarted, so that agents do not all restart at once. It is below
+/// [`MAX_JITTER_MILLIS`], always the same for one node name, and evenly spread across names.
 fn jitter(node: &str) -> Duration {
     // Hash the node name with FNV-1a, which takes little code and gives very different results for names that differ in
     // one digit.

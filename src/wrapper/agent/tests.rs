@@ -2,10 +2,11 @@
 
 use super::*;
 
-/// A started agent and its environment.
+/// The state machine of an agent that has started dkron, with a fake clock, a fake job count and the actions that it
+/// has returned.
 struct Harness {
     agent: Agent,
-    /// The fake clock.
+    /// The current time of the fake clock, in seconds.
     second: u64,
     /// The number of running jobs.
     jobs: usize,
@@ -26,7 +27,8 @@ fn cluster_ref(name: &str) -> ClusterRef {
     ClusterRef { namespace: "n".into(), cluster: name.into() }
 }
 
-/// The response of a server of cluster `a` that has a leader, and sees the agent with this status.
+/// Builds the response of a server that belongs to cluster `a`, knows a leader, and lists the agent with `status`. With
+/// `None`, the server has never heard of the agent.
 fn report(status: Option<MemberStatus>) -> MemberReport {
     let member = status.map(|status| SerfMember::new("w-1".into(), [10, 0, 0, 9].into(), status));
     MemberReport { cluster: Some(cluster_ref("a")), has_leader: true, member }
@@ -77,12 +79,13 @@ impl Harness {
         }
     }
 
-    /// Removes and returns the actions so far.
+    /// Removes and returns the actions that the state machine has returned so far.
     fn take_actions(&mut self) -> Vec<Action> {
         mem::take(&mut self.actions)
     }
 
-    /// Removes the actions so far, and returns whether they sent SIGTERM to dkron.
+    /// Clears the actions that the state machine has returned so far, and returns whether one of them was to send
+    /// SIGTERM to dkron.
     fn take_restart(&mut self) -> bool {
         self.take_actions().contains(&Action::Terminate)
     }
@@ -105,8 +108,8 @@ fn restarts_a_lost_agent_and_logs_its_return() {
         harness.advance(5, &Ok(report(None)));
         assert!(harness.agent.health().ready.is_err());
     }
-    // The restart comes after 15 s, plus up to 15 s of jitter, plus up to 20 s until a poll first finds the agent
-    // missing, plus up to 5 s until the poll that triggers the restart.
+    // dkron is restarted after the agent has been missing for 15 s, plus up to 15 s of jitter. Polling adds up to 20 s
+    // until a poll first finds the agent missing, and up to 5 s until the poll that triggers the restart.
     assert!((15..=55).contains(&(harness.second - start)), "{}", harness.second - start);
     harness.send(Input::DkronExited(0));
     assert_eq!(harness.take_actions(), [Action::Start]);

@@ -17,7 +17,7 @@ use crate::common::names::port;
 
 const TAG_NAME: &str = "rpc_addr";
 
-/// The key under which dkron reads its tags as a map.
+/// The name of the dkron setting that holds the Serf tags as a map, unlike `tag`, which is a list.
 const TAG_MAP_KEY: &str = "tags";
 
 /// How the `rpc_addr` Serf tag is passed to dkron.
@@ -25,7 +25,8 @@ const TAG_MAP_KEY: &str = "tags";
 pub enum TagSetting {
     /// An additional `--tag=…` argument.
     Flag(String),
-    /// An environment variable. Its value includes the user's own tags.
+    /// An environment variable (`DKRON_TAG`), whose value is any tags that the user had set in it, followed by the
+    /// `rpc_addr` tag.
     EnvVar { name: String, value: String },
 }
 
@@ -54,7 +55,8 @@ pub fn rpc_addr_tag(sources: &SettingSources<'_>, pod_ip: Option<IpAddr>) -> Opt
     Some(if can_add_flag { as_flag() } else { TagSetting::EnvVar { name, value: tag } })
 }
 
-/// Whether there may be tags in the configuration file or in `DKRON_TAGS`. The wrapper cannot append to those.
+/// Whether the user may have set Serf tags in the configuration file or in `DKRON_TAGS`. The wrapper cannot add its
+/// `rpc_addr` tag to either of them.
 fn may_have_other_tags(sources: &SettingSources<'_>) -> bool {
     sources.may_be_in_file(flag::TAG)
         || sources.may_be_in_file(TAG_MAP_KEY)
@@ -86,7 +88,8 @@ mod tests {
     use crate::wrapper::command::dkron_command::DkronCommand;
     use crate::wrapper::config::{Value, Values};
 
-    /// Returns the added flag, `NAME=value` for an environment variable, or an empty string if the tag is not set.
+    /// Returns how the wrapper would pass the `rpc_addr` tag to the command `line`: as a flag, as `NAME=value` for an
+    /// environment variable, or as an empty string if it would not set the tag.
     fn tag_setting(line: &str, variables: &[(&str, &str)], config: &Values, pod_ip: &str) -> String {
         let argv: Vec<OsString> = line.split_whitespace().map(OsString::from).collect();
         let environment = Environment::from_vars(variables.iter().map(|(name, value)| (name.into(), value.into())));
@@ -103,7 +106,7 @@ mod tests {
 
     #[test]
     fn uses_the_address_that_dkron_will_advertise() {
-        // (flags, pod IP, expected setting)
+        // Each case is (dkron's flags, the pod IP, the `--tag` flag that the wrapper should add, if any).
         let cases = [
             ("", "10.0.0.2", "--tag=rpc_addr=10.0.0.2:6868"),
             ("", "fd00::2", "--tag=rpc_addr=[fd00::2]:6868"),
@@ -128,7 +131,8 @@ mod tests {
         let file_with_tags = Values::new(vec![("tags".into(), Value::Unknown)], true);
         let unparsed_file = Values::unknown();
         let flag = "--tag=rpc_addr=10.0.0.2:6868";
-        // (command, environment variable, configuration file, expected setting)
+        // Each case is (the command, an environment variable, the configuration file, the flag or variable with which
+        // the wrapper should set the `rpc_addr` tag, if any).
         let cases = [
             ("dkron agent --tag a=b", None, &no_file, flag),
             ("dkron agent --tag a=b", Some(("DKRON_TAG", "c=d")), &no_file, flag),

@@ -7,11 +7,13 @@ use super::sources::SettingSources;
 use crate::common::dkron_args::{FlagValue, flag};
 use crate::common::names::port;
 
-/// The address for `--bind-addr`. `None` if the user chose a specific address, if that setting cannot be read, or if
-/// the pod's IP address is unknown.
+/// Returns the address that the wrapper passes as `--bind-addr`: the pod's IP address with the Serf port. Returns
+/// `None` if the user chose a specific bind address, if the user's `bind-addr` setting cannot be read, or if the pod's
+/// IP address is unknown.
 ///
-/// By default dkron looks for a private IP address, and fails if the pod has none. If it binds to all addresses
-/// instead, the leader does not recognise itself and responds to `/v1/leader` with HTTP 500.
+/// The pod's IP address is passed because both alternatives can fail. By default dkron looks for a private IP address,
+/// and fails if the pod has none. If dkron binds to all addresses instead, the leader does not recognise itself and
+/// responds to `/v1/leader` with HTTP 500.
 pub fn bind_addr(sources: &SettingSources<'_>, pod_ip: Option<IpAddr>) -> Option<SocketAddr> {
     let port = match sources.value(flag::BIND_ADDR) {
         FlagValue::Absent => port::DKRON_SERF,

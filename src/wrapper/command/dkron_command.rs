@@ -21,17 +21,19 @@ pub struct DkronCommand<'a> {
 /// How the wrapper can override dkron's flags.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OverrideMethod {
-    /// By editing the command's arguments. They are passed to dkron directly, or through a program such as `tini`.
+    /// The wrapper edits the command's arguments. This works if they are passed to dkron directly, or through a program
+    /// such as `tini`.
     Arguments,
-    /// By making an inline shell script start the wrapper in place of dkron. That second wrapper process receives the
-    /// arguments after the shell has expanded them, and edits them.
+    /// The wrapper rewrites the command's `sh -c` script so that it starts a second wrapper process in place of dkron.
+    /// That process receives dkron's arguments after the shell has expanded them, and edits them.
     InlineScript {
         /// The index of the argument that contains the script.
         script_index: usize,
         /// The byte offset in the script at which the name of the dkron binary starts.
         dkron_offset: usize,
     },
-    /// Only through environment variables, because the command is a script file or cannot be understood.
+    /// The wrapper cannot change dkron's flags and can only set environment variables, because the command is a script
+    /// file or cannot be understood.
     EnvironmentOnly,
 }
 
@@ -90,7 +92,7 @@ impl<'a> DkronCommand<'a> {
             .flat_map(split_at_whitespace)
             .filter(|arg| arg != "--")
             .collect();
-        // Without an `agent` subcommand to start from, all flags after the program are parsed.
+        // The position of the `agent` subcommand is unknown, so parse every flag that follows the program name.
         Self {
             argv,
             method: OverrideMethod::EnvironmentOnly,
@@ -239,7 +241,7 @@ mod tests {
 
     #[test]
     fn reads_the_flags_in_every_kind_of_command() {
-        // (command, value of --server, whether there is a join flag)
+        // Each case is (the command, the expected value of `--server`, whether `--join` or `--retry-join` is found).
         let cases: [(&[&str], FlagValue<'_>, bool); 10] = [
             (&["dkron", "agent"], FlagValue::Absent, false),
             (&["dkron", "agent", "--server", "--retry-join", "a"], FlagValue::Known("true"), true),

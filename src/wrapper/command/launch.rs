@@ -45,8 +45,9 @@ impl ChildCommand {
         }
     }
 
-    /// The command for an inline shell script, changed to start the wrapper at `wrapper_path` in place of dkron. That
-    /// second wrapper process applies the overrides to the expanded arguments, and then executes dkron.
+    /// Returns the user's `sh -c` command, with its script changed to start the wrapper at `wrapper_path` in place of
+    /// dkron. That second wrapper process receives dkron's arguments after the shell has expanded them, overrides the
+    /// flags that the wrapper controls, and then executes dkron.
     ///
     /// `launch` is `None` for an agent. Returns `None` if dkron is not started by an inline script.
     pub fn for_inline_script(
@@ -87,11 +88,13 @@ impl ChildCommand {
         child
     }
 
-    /// The command for a server that joins or bootstraps as `launch` specifies. `merged_config` is the wrapper's copy
-    /// of the configuration file, if it could write one.
+    /// Returns the command for a server that joins or bootstraps as `launch` specifies. `merged_config` is the path of
+    /// the wrapper's copy of dkron's configuration file, with `reconcileinterval` added, if the wrapper could write
+    /// one.
     ///
     /// The user's settings are overridden with flags, or with environment variables if the wrapper cannot change the
-    /// flags. In the second case dkron reads the user's own configuration file, because `--config` has no variable.
+    /// flags. With environment variables, `merged_config` is not used and dkron reads the user's own configuration
+    /// file, because no variable corresponds to `--config`.
     pub fn for_server(
         sources: &SettingSources<'_>,
         launch: &Launch,
@@ -150,15 +153,16 @@ impl FlagOverride {
     /// The value of the environment variable that applies the override, or `None` if the variable should be removed.
     fn to_env_value(&self, sources: &SettingSources<'_>) -> Option<String> {
         if self.values.is_empty() {
-            // If the value that cancels the setting is empty, remove the variable instead. dkron treats an empty
-            // variable as unset, so an empty one could not override the configuration file.
+            // The flag should be unset. Set its variable only if a non-empty value such as `0` is needed to cancel the
+            // setting in the configuration file, and otherwise remove the variable. An empty value could not override
+            // the file, because dkron treats an empty variable as unset.
             return self.reset_value(sources).filter(|value| !value.is_empty()).map(str::to_owned);
         }
         Some(self.values.join(","))
     }
 
-    /// The value that cancels the flag's setting in the configuration file. `None` if the file does not have that
-    /// setting, or if the flag has no such value.
+    /// The value to pass for this flag in order to cancel the same setting in the configuration file, such as `0` for
+    /// `--bootstrap-expect`. `None` if the file does not have the setting, or if no value can cancel it.
     fn reset_value(&self, sources: &SettingSources<'_>) -> Option<&'static str> {
         let value = match self.name {
             flag::BOOTSTRAP_EXPECT | flag::RETRY_MAX => "0",
@@ -205,8 +209,8 @@ fn join_overrides(sources: &SettingSources<'_>, launch: &Launch, pod_ip: Option<
             FlagOverride { name: flag::RETRY_INTERVAL, values: Vec::new() },
         ];
     }
-    // The wrapper cannot remove a `join` setting from a script. It uses `retry-join` instead, because dkron ignores
-    // `join` whenever `retry-join` is set.
+    // The wrapper cannot change this command's flags, so it cannot remove a `--join` that the user's script passes to
+    // dkron. It passes the peers in `retry-join` instead, because dkron ignores `join` whenever `retry-join` is set.
     if peers.is_empty() {
         // With no peers to join, use the server's own address, because `retry-join` only overrides `join` if it has a
         // value. Joining its own address succeeds at once and adds no peer.

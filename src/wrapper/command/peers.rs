@@ -4,7 +4,8 @@ use std::net::IpAddr;
 
 use crate::wrapper::state_machine::PeerName;
 
-/// The webhook writes DNS names that end in this suffix. The wrapper appends the cluster domain.
+/// The suffix of the in-cluster DNS names that the webhook passes to the wrapper. The wrapper appends the cluster
+/// domain to names that end in it.
 const SERVICE_SUFFIX: &str = ".svc";
 
 /// Turns the DNS name of a Service or pod into a fully qualified name with a trailing dot.

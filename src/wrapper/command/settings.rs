@@ -17,9 +17,10 @@ const HOSTNAME_ENV_VAR: &str = "HOSTNAME";
 pub enum ConfiguredRole {
     Server,
     Agent,
-    /// The webhook could not determine the role, so the wrapper derives it from dkron's configuration.
+    /// The webhook could not determine whether dkron runs as a server or an agent, so the wrapper derives that from
+    /// dkron's configuration.
     Auto,
-    /// The variable is not set, which means that the webhook did not configure this container.
+    /// `DKRON_HA_ROLE` is not set, which means that the webhook did not configure this container.
     Unset,
 }
 
@@ -34,16 +35,18 @@ pub struct WrapperSettings {
     pub pod_name: Option<String>,
     pub pod_ip: Option<IpAddr>,
     pub namespace: Option<String>,
-    /// The dkron cluster that this container is a server or agent of: the name of the servers' StatefulSet, or of their
-    /// group of bare pods.
+    /// The name of the dkron cluster that this container is a server or agent of. It is the name of the servers'
+    /// StatefulSet or, if the servers are pods without a controller, the cluster name that those pods share.
     pub cluster: Option<String>,
     /// Whether dkron's data directory outlives the pod, if the webhook could determine that.
     pub storage: Option<Storage>,
     /// The termination grace period: the time between SIGTERM and SIGKILL.
     pub grace: Option<Duration>,
-    /// The directory that only the dkron container writes to.
+    /// The directory for the wrapper's own files, such as its copy of dkron's configuration file. Only the dkron
+    /// container writes to it.
     pub run_dir: PathBuf,
-    /// The path of `desired.json`, which the sidecar writes.
+    /// The path of `desired.json`, the file in which the sidecar passes the state of the StatefulSet and its pods to
+    /// the wrapper.
     pub desired_file: PathBuf,
     /// The DNS domain of the Kubernetes cluster, without leading or trailing dots.
     pub cluster_domain: Option<String>,
@@ -57,7 +60,8 @@ pub struct WrapperSettings {
     pub wrapper_port: u16,
     /// The port of dkron's HTTP API, in this pod and in its peers.
     pub dkron_http_port: u16,
-    /// The socket of the sidecar's API proxy. It is set if dkron's HTTP API requires TLS or authentication.
+    /// The Unix socket on which the sidecar proxies the wrapper's requests to dkron. It is set if dkron's HTTP API
+    /// requires TLS or authentication.
     pub api_proxy_socket: Option<PathBuf>,
 }
 
@@ -95,7 +99,8 @@ impl WrapperSettings {
                 None => ConfiguredRole::Unset,
                 Some(value) => return Err(SettingsError::new(env::ROLE, value, "server, agent or auto")),
             },
-            // The webhook sets `DKRON_HA_SIZE` to override the user's own `INITIAL_CLUSTER_SIZE`.
+            // `DKRON_HA_SIZE` takes precedence, because the webhook sets it when it has to override an
+            // `INITIAL_CLUSTER_SIZE` that the user has set.
             initial_cluster_size: match size(env::SIZE_OVERRIDE)? {
                 Some(size) => Some(size),
                 None => size(env::INITIAL_CLUSTER_SIZE)?,

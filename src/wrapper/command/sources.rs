@@ -4,7 +4,8 @@ use super::dkron_command::DkronCommand;
 use crate::common::dkron_args::{Environment, FlagValue, env_var_name, flag};
 use crate::wrapper::config::{Value, Values};
 
-/// The three sources of dkron's settings. All methods identify a setting by its flag name.
+/// The three sources of dkron's settings: the command line, the environment and the configuration file. All methods
+/// identify a setting by its flag name.
 #[derive(Clone, Copy, Debug)]
 pub struct SettingSources<'a> {
     pub command: &'a DkronCommand<'a>,
@@ -59,7 +60,8 @@ impl<'a> SettingSources<'a> {
         }
     }
 
-    /// Whether any source sets `join` or `retry-join`, or may do so.
+    /// Whether the command line, the environment or the configuration file sets `join` or `retry-join`. Also true if
+    /// the wrapper cannot parse the file, because the file may then set them.
     pub fn has_join_setting(&self) -> bool {
         let is_in_env_or_file =
             |name: &str| self.environment.get(&env_var_name(name)).is_some() || self.may_be_in_file(name);

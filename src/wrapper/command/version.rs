@@ -2,8 +2,8 @@
 
 use crate::wrapper::state_machine::DkronVersion;
 
-/// The start of the line with the version. It is not always the first line: dkron 3 first logs that it found no
-/// configuration file.
+/// The start of the line that contains the version in the output of `dkron version`. That is not always the first line,
+/// because dkron 3 first logs that it found no configuration file.
 const VERSION_PREFIX: &str = "Version:";
 
 /// Parses the output of `dkron version`.

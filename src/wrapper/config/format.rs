@@ -6,7 +6,7 @@ use serde_json::{Map, Value};
 
 use super::values::Values;
 
-/// The file extensions that dkron recognises, in the order in which it searches for them.
+/// The extensions that dkron recognises for its configuration file, in the order in which it searches for them.
 pub const EXTENSIONS: [&str; 12] =
     ["json", "toml", "yaml", "yml", "properties", "props", "prop", "hcl", "tfvars", "dotenv", "env", "ini"];
 
@@ -41,7 +41,7 @@ impl Format {
     pub fn parse(self, text: &str) -> Result<Map<String, Value>, &'static str> {
         let root = match self {
             Self::Yaml => {
-                // dkron reads `yes` as a string, not as a boolean.
+                // Parse an unquoted `yes` in YAML as a string and not as a boolean, as dkron does.
                 let options = serde_saphyr::options! { strict_booleans: true };
                 let documents = serde_saphyr::from_multiple_with_options::<Value>(text, options);
                 documents.ok().map(|documents| documents.into_iter().next().unwrap_or_default())
@@ -53,7 +53,7 @@ impl Format {
         };
         match root {
             Some(Value::Object(map)) => Ok(map),
-            // An empty YAML file is valid.
+            // An empty YAML file is a valid configuration that sets nothing.
             Some(Value::Null) if self == Self::Yaml => Ok(Map::new()),
             Some(_) => Err("the top level of the file is not a map"),
             None => Err("the file cannot be parsed"),

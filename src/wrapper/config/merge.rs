@@ -13,15 +13,15 @@ pub const RECONCILE_INTERVAL_KEY: &str = "reconcileinterval";
 /// check costs the leader a few kilobytes of writes and negligible CPU time.
 pub const RECONCILE_INTERVAL: &str = "1s";
 
-/// How many non-blank, non-comment lines of a YAML file are tried as the position of the new key. The file's first key
-/// can be the third such line, after a directive and a `---` line.
+/// How many non-blank, non-comment lines of a YAML file are tried as the position at which to insert
+/// `reconcileinterval`. Three are needed because a YAML directive and a `---` line can precede the file's first key.
 const MAX_YAML_CANDIDATE_LINES: usize = 3;
 
 const BYTE_ORDER_MARK: char = '\u{feff}';
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MergeOutcome {
-    /// The new text of the file.
+    /// `reconcileinterval` was added. Holds the new text of the configuration file.
     Added(String),
     /// The user's file already sets `reconcileinterval`.
     AlreadySet,
@@ -50,7 +50,7 @@ pub fn add_reconcile_interval(format: Format, text: &str) -> MergeOutcome {
         Ok(settings) => settings,
         Err(reason) => return MergeOutcome::Unsupported(reason),
     };
-    // dkron's keys are case-insensitive.
+    // Look for an existing `reconcileinterval` in any letter case, because dkron's keys are case-insensitive.
     if settings.keys().any(|key| key.to_lowercase() == RECONCILE_INTERVAL_KEY) {
         return MergeOutcome::AlreadySet;
     }
@@ -88,7 +88,8 @@ fn candidate_insertions(format: Format, text: &str, has_no_keys: bool) -> Vec<In
         return after_opening_brace.into_iter().collect();
     }
 
-    // In YAML, try the line before the first key, then the inside of a flow mapping, and then the end of the file.
+    // In YAML, try to insert `reconcileinterval` before the first key, then inside a flow mapping (`{…}`), and then at
+    // the end of the file.
     let mut insertions = Vec::new();
     let mut offset = start;
     for line in text[start..].split_inclusive('\n') {

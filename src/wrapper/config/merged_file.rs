@@ -1,4 +1,5 @@
-//! Writes the copy of the user's configuration file that a server is started with. The copy adds `reconcileinterval`.
+//! Writes a copy of the user's dkron configuration file that also sets `reconcileinterval`. A dkron server is started
+//! with this copy instead of the original.
 
 use std::ffi::OsStr;
 use std::fs;
@@ -57,10 +58,11 @@ pub fn write_merged_file(run_dir: &Path, user_file: &UserFile) -> Result<PathBuf
 /// Creates a `plugins` symlink in `run_dir`, next to the copy of the configuration file, so that dkron finds the same
 /// plugins as it would with the user's original.
 ///
-/// The link points next to the user's file, or into `/etc/dkron` if there is no file. The target need not exist yet.
+/// The link points to `plugins` in the directory of the user's file, or in `/etc/dkron` if the user has no file. The
+/// target need not exist yet.
 fn link_plugins(run_dir: &Path, user_path: Option<&Path>) -> io::Result<()> {
     let directory = user_path.and_then(Path::parent).unwrap_or(Path::new(SYSTEM_CONFIG_DIR));
-    // The parent of a bare file name is the empty path, which `absolute` rejects.
+    // Use `.` if the user's path is a bare file name. The parent of such a path is empty, which `absolute` rejects.
     let directory = if directory.as_os_str().is_empty() { Path::new(".") } else { directory };
     let target = absolute(directory)?.join(PLUGINS_DIR);
     let link = run_dir.join(PLUGINS_DIR);

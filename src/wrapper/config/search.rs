@@ -29,7 +29,7 @@ mod tests {
 
     #[test]
     fn searches_by_directory_first_and_then_by_extension() {
-        // (existing files, expected result)
+        // Each case lists the files that exist, and the one that the search should find.
         let cases: [(&[&str], Option<&str>); 7] = [
             (&[], None),
             (&["config/dkron.ini"], Some("config/dkron.ini")),

@@ -31,9 +31,10 @@ impl Default for Values {
 }
 
 impl Values {
-    /// `is_complete` is true if the file has no keys other than those in `entries`.
+    /// Stores the settings of a configuration file. `is_complete` is true if the file has no keys other than those in
+    /// `entries`.
     pub fn new(entries: Vec<(String, Value)>, is_complete: bool) -> Self {
-        // dkron's keys are case-insensitive.
+        // Store the keys in lower case, because dkron's configuration keys are case-insensitive.
         let entries = entries.into_iter().map(|(key, value)| (key.to_lowercase(), value)).collect();
         Self { entries, is_complete }
     }

@@ -18,11 +18,12 @@ const RAFT_DIR: &str = "raft";
 
 const SNAPSHOTS_DIR: &str = "snapshots";
 
-/// At its next start, dkron replaces its Raft configuration with the contents of this file, and deletes the file.
+/// The file in the Raft directory that overrides the Raft configuration. At its next start, dkron replaces its Raft
+/// configuration with the contents of this file, and deletes the file.
 const PEERS_FILE: &str = "peers.json";
 
-/// The entries that can exist in the Raft directory before Raft has ever run. dkron creates the snapshot directory
-/// before the log.
+/// The files and directories that can exist in the Raft directory before Raft has ever run, and so do not count as Raft
+/// state. The snapshot directory is among them because dkron creates it before the Raft log.
 const ENTRIES_WITHOUT_STATE: [&str; 4] = [SNAPSHOTS_DIR, PEERS_FILE, "peers.json.new", "peers.info"];
 
 /// An entry of `peers.json`.
@@ -38,7 +39,7 @@ struct Peer<'a> {
 pub struct Contents {
     pub disk: DiskState,
     pub marker: Option<Marker>,
-    /// Why an existing marker file was ignored.
+    /// Why the marker file (`dkron-ha.json`) was ignored although it exists.
     pub marker_error: Option<MarkerError>,
 }
 
@@ -52,10 +53,10 @@ impl DataDir {
         Self { path: path.to_owned() }
     }
 
-    /// Determines whether the directory has Raft state, and reads the marker file.
+    /// Determines whether the directory has Raft state, and reads the wrapper's marker file, `dkron-ha.json`.
     ///
     /// The disk only counts as empty if that is certain. It counts as unknown if the Raft directory is unreadable, or
-    /// if there is Raft state but no marker file that lists its members.
+    /// if there is Raft state but no marker file that lists the Raft members.
     pub fn inspect(&self) -> Contents {
         let (marker, marker_error) = match marker::read(&self.path) {
             Ok(marker) => (marker, None),
@@ -63,14 +64,15 @@ impl DataDir {
         };
         let marker_has_members = marker.as_ref().is_some_and(|marker| !marker.members.is_empty());
         match has_raft_state(&self.raft_dir()) {
-            // There is no Raft state, so a marker file is ignored: it describes state that has since been removed.
+            // Without Raft state, ignore any marker file (`dkron-ha.json`), because it describes state that has since
+            // been removed.
             Ok(false) => Contents { disk: DiskState::Empty, marker: None, marker_error },
             Ok(true) if marker_has_members => Contents { disk: DiskState::HasRaftState, marker, marker_error },
             Ok(true) | Err(_) => Contents { disk: DiskState::Unknown, marker, marker_error },
         }
     }
 
-    /// Writes the marker file. Creates the data directory if dkron has not done so yet.
+    /// Writes the marker file, `dkron-ha.json`. Creates the data directory if dkron has not done so yet.
     ///
     /// # Errors
     /// The directory cannot be created, or the file cannot be written.
@@ -132,8 +134,8 @@ fn create_dir_like_parent(directory: &Path) -> io::Result<()> {
     create_dir_like_parent(parent)?;
     fs::create_dir(directory)?;
     let parent_metadata = fs::metadata(parent)?;
-    // A failure to set the mode or owner is harmless: either the container cannot switch users, or the volume does not
-    // support ownership.
+    // Ignore a failure to set the new directory's mode or owner. It is harmless, because it means either that the
+    // container cannot start dkron as another user, or that the volume does not support ownership.
     _ = fs::set_permissions(directory, fs::Permissions::from_mode(parent_metadata.mode() | 0o700));
     _ = chown(directory, Some(parent_metadata.uid()), Some(parent_metadata.gid()));
     Ok(())
@@ -211,7 +213,8 @@ mod tests {
             (&["raft/snapshots/", "raft/peers.json", "dkron-ha.json"], DiskState::Empty),
             (&["raft.removed-0/raft.db"], DiskState::Empty),
             (&["raft/raft.db"], DiskState::HasRaftState),
-            // Another storage engine, which uses a different file name.
+            // The Raft log of a storage engine other than dkron's default has another file name, and also counts as
+            // Raft state.
             (&["raft/log.fast"], DiskState::HasRaftState),
             (&["raft/snapshots/3-17-1/state.bin"], DiskState::HasRaftState),
             (&["raft"], DiskState::Unknown),

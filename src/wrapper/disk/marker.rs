@@ -1,7 +1,8 @@
 //! Reads and writes the marker file, `dkron-ha.json`.
 //!
-//! The file records which cluster the Raft state belongs to, and the last known Raft configuration. While the disk has
-//! no Raft state yet, it records which servers had that state when this server joined.
+//! The file records which cluster the Raft state on this disk belongs to, and the last known Raft configuration. While
+//! the disk has no Raft state yet, the file instead records which other servers had Raft state when this server began
+//! to join them.
 
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -10,13 +11,16 @@ use std::path::{Path, PathBuf};
 use crate::common::atomic_file::{self, WriteMode};
 use crate::wrapper::state_machine::Marker;
 
-/// The marker file is stored in dkron's data directory, so that it is kept or lost together with the Raft state.
+/// The name of the wrapper's marker file, which describes the Raft state on this disk. The file is stored in dkron's
+/// data directory, so that it is kept or lost together with that state.
 pub const FILE: &str = "dkron-ha.json";
 
-/// A larger marker file is rejected. The limit is far above the size of any that the wrapper writes.
+/// A marker file (`dkron-ha.json`) with more bytes than this is rejected. The limit is far above the size of any that
+/// the wrapper writes.
 const MAX_FILE_SIZE: u64 = 1 << 20;
 
-/// The marker file exists, but is unreadable or invalid. Any Raft state next to it then counts as unknown.
+/// The marker file (`dkron-ha.json`) exists, but is unreadable or invalid. If the data directory also contains Raft
+/// state, the disk then counts as `DiskState::Unknown`.
 #[derive(Debug, thiserror::Error)]
 #[error("{}: {reason}", path.display())]
 pub struct MarkerError {
@@ -24,7 +28,7 @@ pub struct MarkerError {
     reason: String,
 }
 
-/// Reads the marker file in `data_dir`. Returns `None` if it does not exist.
+/// Reads the marker file (`dkron-ha.json`) in `data_dir`. Returns `None` if it does not exist.
 ///
 /// # Errors
 /// The file exists, but is unreadable, too large or invalid.
@@ -43,7 +47,8 @@ pub fn read(data_dir: &Path) -> Result<Option<Marker>, MarkerError> {
     serde_json::from_slice(&json).map(Some).map_err(|_| marker_error("not a valid marker file".to_owned()))
 }
 
-/// Replaces the marker file atomically. After a node crash, either the old or the new file is there in full.
+/// Replaces the marker file (`dkron-ha.json`) atomically. After a node crash, either the old or the new file is there
+/// in full.
 ///
 /// # Errors
 /// The file cannot be written.

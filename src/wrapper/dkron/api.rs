@@ -9,7 +9,8 @@ use crate::common::protocol::state::{Leader, SerfMember};
 use crate::wrapper::agent::MemberReport;
 use crate::wrapper::state_machine::{DkronView, Reply, RunCounts};
 
-/// A member list with more servers is rejected. The list includes servers that have left, which Serf keeps for a day.
+/// A Serf member list with more servers than this is rejected. The count includes servers that have left, which Serf
+/// keeps in the list for a day.
 const MAX_SERVERS: usize = 1000;
 
 /// Fetches a server's view of the cluster. `on_member` is called for every Serf member, including agents.
@@ -47,9 +48,10 @@ fn try_fetch_view(
 
 /// Fetches the leader, and confirms it with a second request.
 ///
-/// A starting dkron without a leader can wrongly name itself as the leader once. It looks for the member whose Raft
-/// address equals the leader's address, which is empty. Its own address is still empty too, so it finds itself, and
-/// that address is then set before the response is written.
+/// The second request is needed because a starting dkron without a leader can wrongly name itself as the leader once.
+/// To answer `/v1/leader`, dkron looks for the Serf member whose Raft address equals the leader's, which is empty while
+/// there is no leader. During startup its own address is empty too, so it finds itself. Its address is then set before
+/// the response is written, so the response looks valid.
 fn fetch_leader(endpoint: &Endpoint, deadline: Instant) -> io::Result<Option<Leader>> {
     let fetch = || {
         let response = http::request(endpoint, Method::Get, "/v1/leader", deadline)?;
@@ -83,7 +85,7 @@ pub fn fetch_membership(endpoint: impl Into<Endpoint>, node: &str, deadline: Ins
         }
         Ok(())
     })?;
-    // The report names no cluster, because dkron does not know the namespace and name of its cluster.
+    // Leave `cluster` unset, because dkron, unlike a wrapper, does not know the namespace and name of its cluster.
     Ok(MemberReport { cluster: None, has_leader, member: found })
 }
 

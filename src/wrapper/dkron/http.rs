@@ -22,11 +22,12 @@ use crate::wrapper::state_machine::Reply;
 /// [`request`] rejects a larger response body.
 const MAX_BODY_SIZE: u64 = 256 * 1024;
 
-/// The timeout for opening a connection. It is short enough that two failed attempts, such as one at a peer's wrapper
-/// and one at its dkron, take under a second.
+/// The timeout for opening a connection. It is short enough that two failed attempts, such as one to another server's
+/// wrapper and one to that server's dkron, together take under a second.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(400);
 
-/// The size of a connection's input buffer and of its output buffer. The headers of a message must fit into it.
+/// The size of a connection's input buffer and of its output buffer. The HTTP headers of a request or response must fit
+/// into one buffer.
 const BUFFER_SIZE: usize = 4096;
 
 /// The most headers that a response from the sidecar's API proxy may have. The proxy sends only a few, because it
@@ -162,7 +163,8 @@ impl Read for DeadlineReader {
         loop {
             self.stream.set_read_timeout(Some(time_left(self.deadline)?))?;
             match self.stream.read(buffer) {
-                // The kernel reports a timeout as `WouldBlock`. `time_left` turns that into `TimedOut`.
+                // The kernel reports a read timeout as `WouldBlock`. Retry in that case, so that `time_left` returns
+                // `TimedOut` if the deadline has passed.
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {}
                 result => return result,
             }
@@ -192,7 +194,8 @@ fn send_over_tcp(address: SocketAddr, method: Method, path: &str, deadline: Inst
     Ok(Response { status: response.status().as_u16(), body: Box::new(response.into_body().into_reader()) })
 }
 
-/// Parses the IP address in the URI. The default resolver needs a thread, which may not be available.
+/// A resolver that only parses the IP address in the URI. It replaces the HTTP client's default resolver, which needs
+/// to spawn a thread and so fails if no thread is available.
 #[derive(Debug)]
 struct IpLiteralResolver;
 
@@ -205,7 +208,7 @@ impl Resolver for IpLiteralResolver {
     }
 }
 
-/// Passes the elements of an array to a callback instead of collecting them.
+/// A serde visitor that passes the elements of a JSON array to a callback instead of collecting them.
 struct ArrayVisitor<'a, T> {
     on_element: &'a mut dyn FnMut(T) -> io::Result<()>,
     element: PhantomData<T>,

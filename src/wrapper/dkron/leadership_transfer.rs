@@ -12,8 +12,9 @@ use crate::common::protocol::state::Name;
 use crate::wrapper::deadline::read_before;
 use crate::wrapper::state_machine::Outcome;
 
-/// hashicorp/raft's message type 3, then the MessagePack map `{"Addr": "x", "ID": "x", "ProtocolVersion": 3}`. The
-/// receiver ignores the sender's address and ID.
+/// A `TimeoutNow` request on the wire: hashicorp/raft's message type 3, then the MessagePack map
+/// `{"Addr": "x", "ID": "x", "ProtocolVersion": 3}`. The sender's address and ID are placeholders, because the receiver
+/// ignores them.
 const TIMEOUT_NOW: &[u8] = b"\x03\x83\xa4Addr\xa1x\xa2ID\xa1x\xafProtocolVersion\x03";
 
 /// Asks the follower whose Raft port is at `target` to become the leader.
@@ -33,7 +34,7 @@ fn send_timeout_now(target: SocketAddr, deadline: Instant) -> io::Result<()> {
     match response[..length].split_first() {
         Some((&raft_rpc::NO_ERROR, _)) => Ok(()),
         Some((_, rest)) => {
-            // The error message is only logged, so keep the printable bytes instead of decoding MessagePack.
+            // Raft's error message is only logged, so keep its printable bytes instead of decoding it as MessagePack.
             let printable = rest.iter().copied().filter(|byte| (b' '..=b'~').contains(byte));
             let message: String = printable.map(char::from).collect();
             Err(io::Error::other(format!("Raft returned an error: {message}")))

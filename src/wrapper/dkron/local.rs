@@ -1,4 +1,5 @@
-//! The client for the dkron in this pod, which listens on all addresses unless the user bound it to the pod IP.
+//! The client for the HTTP API of the dkron in this pod. That dkron listens on all addresses, unless the user bound it
+//! to the pod IP.
 
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -15,9 +16,10 @@ use crate::wrapper::state_machine::{DkronView, Outcome, Reply, RunCounts};
 pub struct LocalDkron {
     /// The endpoints at which dkron's API may be reachable. Never empty.
     endpoints: Vec<Endpoint>,
-    /// The index of the endpoint that responded last.
+    /// The index in `endpoints` of the endpoint that last gave a valid response. It is tried first.
     preferred: AtomicUsize,
-    /// dkron's TCP addresses, even if other requests go through the sidecar.
+    /// The TCP addresses of dkron's API. Liveness probes always use them, even if other requests go through the
+    /// sidecar's API proxy.
     direct_addresses: Vec<SocketAddr>,
 }
 

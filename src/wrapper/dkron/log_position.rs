@@ -1,7 +1,7 @@
 //! Reads a server's Raft term and log length, which dkron's API does not show.
 //!
-//! Raft rejects an `AppendEntries` request from an outdated term without changing any state, and its response contains
-//! both numbers.
+//! The wrapper sends the server an `AppendEntries` request with an outdated term. Raft rejects that request without
+//! changing any state, and its response contains both numbers.
 
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
@@ -13,10 +13,12 @@ use super::raft_rpc;
 use crate::wrapper::deadline::read_before;
 use crate::wrapper::state_machine::LogPosition;
 
-/// hashicorp/raft's message type 0, then the MessagePack map `{"ProtocolVersion": 3, "Term": 0}`.
+/// An `AppendEntries` request that Raft rejects because its term is outdated: hashicorp/raft's message type 0, then the
+/// MessagePack map `{"ProtocolVersion": 3, "Term": 0}`.
 const OUTDATED_APPEND_ENTRIES: &[u8] = b"\x00\x82\xafProtocolVersion\x03\xa4Term\x00";
 
-/// The most bytes that are read of Raft's response, which consists of about 100 bytes plus the server's node name.
+/// The most bytes that are read of Raft's `AppendEntries` response, which consists of about 100 bytes plus the server's
+/// node name.
 const MAX_RESPONSE_SIZE: usize = 512;
 
 #[derive(Deserialize)]

@@ -12,7 +12,7 @@ const HARMLESS_REMOVAL_ERRORS: [&str; 2] =
 
 struct Row {
     server: RaftServer,
-    /// Whether the server that printed the table considers this server the leader.
+    /// Whether the `list-peers` table shows this row's server as the leader.
     is_leader: bool,
 }
 
@@ -25,7 +25,7 @@ pub fn parse_list_peers(exit_code: u8, stdout: &str, stderr: &str) -> Outcome<Ra
     if exit_code != 0 {
         return Err(failure_message(exit_code, stderr));
     }
-    // dkron 3 also writes its log to stdout, so skip everything before the header.
+    // Skip everything before the header of the `list-peers` table, because dkron 3 also writes its log to stdout.
     let mut lines = stdout.lines().skip_while(|line| split_cells(line).ne(TABLE_HEADER));
     if lines.next().is_none() {
         return Err("`dkron raft list-peers` printed no table".into());
@@ -61,7 +61,8 @@ fn parse_row(line: &str) -> Option<Row> {
     let cells: Vec<_> = split_cells(line).collect();
     let [_node, id, address, state, voter] = cells[..] else { return None };
     let voter = voter.parse().ok()?;
-    // Require a port, so that a stray log line is not mistaken for a row.
+    // Accept a row of the `list-peers` table only if its address has a port, so that a stray log line is not mistaken
+    // for a row.
     let (_, port) = address.rsplit_once(':')?;
     port.parse::<u16>().ok()?;
     Some(Row { server: RaftServer { id: id.into(), address: address.into(), voter }, is_leader: state == "leader" })

@@ -12,7 +12,7 @@ use crate::common::protocol::state::{Leader, MemberStatus, Name, SerfMember};
 const UNEXPECTED_STATUS: &str = "the HTTP status is not one that dkron returns";
 const UNEXPECTED_BODY: &str = "the response body is not the JSON that dkron returns";
 
-/// The fields that the wrapper uses of a member in `/v1/leader` or `/v1/members`.
+/// A Serf member as `/v1/leader` or `/v1/members` returns it, reduced to the fields that the wrapper uses.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct RawMember {

@@ -11,8 +11,8 @@ use super::shared_status::SharedStatus;
 use crate::wrapper::deadline::read_before;
 use crate::wrapper::threads;
 
-/// Concurrent connections beyond this number are closed without a response. The kubelet opens at most three, and each
-/// peer opens one.
+/// Concurrent connections beyond this number are closed without a response. The kubelet opens at most three for its
+/// probes, and the wrapper of each other server opens one.
 const MAX_CONNECTIONS: usize = 16;
 
 /// A request is rejected if its headers are still incomplete after this many bytes.

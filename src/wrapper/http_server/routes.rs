@@ -18,7 +18,7 @@ const METHOD_NOT_ALLOWED: &str = "405 Method Not Allowed";
 const INTERNAL_SERVER_ERROR: &str = "500 Internal Server Error";
 const SERVICE_UNAVAILABLE: &str = "503 Service Unavailable";
 
-/// All routes. [`path::MEMBER`] is a prefix, which the name of a Serf member follows.
+/// The paths of all routes. [`path::MEMBER`] is only a prefix: requests append the name of a Serf member to it.
 const PATHS: [&str; 7] =
     [path::STATE, path::NOTICES, path::MEMBER, path::PROBE_LIVE, path::PROBE_READY, path::PROBE_START, path::METRICS];
 
@@ -80,7 +80,8 @@ pub fn find_head_end(bytes: &[u8]) -> Option<usize> {
     bytes.windows(4).position(|window| window == b"\r\n\r\n").map(|start| start + 4)
 }
 
-/// Builds the response to `request`, which holds the bytes received so far. An incomplete head is a bad request.
+/// Builds the response to `request`, which holds the bytes received so far. If the headers are incomplete, the response
+/// is 400 Bad Request.
 pub fn handle(request: &[u8], status: &SharedStatus) -> Response {
     let Some(request) = RequestLine::parse(request) else {
         return Response::text(BAD_REQUEST, "not a valid HTTP/1.0 or HTTP/1.1 request");

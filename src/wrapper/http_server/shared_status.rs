@@ -21,7 +21,7 @@ pub struct Snapshot {
     pub counters: Counters,
 }
 
-/// The counter metrics, since the wrapper started.
+/// The counters that `/metrics` exports. They count from the start of the wrapper.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
     pub dkron_starts: u64,
@@ -56,7 +56,8 @@ pub struct SharedStatus {
 #[derive(Debug, Default)]
 struct NoticeOutbox {
     notices: Option<Arc<Notices>>,
-    /// Whether the notices have ever been requested. If not, there is probably no sidecar to wait for.
+    /// Whether a client has ever requested the messages for Kubernetes Events. If not, there is probably no sidecar, so
+    /// the wrapper does not wait for one to fetch them before it exits.
     has_reader: bool,
     has_unread: bool,
 }
@@ -97,7 +98,8 @@ impl SharedStatus {
         outbox.notices.clone()
     }
 
-    /// Lets a sidecar fetch the last notices before the wrapper exits. They would otherwise never become Events.
+    /// Waits up to `timeout` for the sidecar to fetch the last notices (messages that it publishes as Kubernetes
+    /// Events). If the wrapper exited without waiting, they would never become Events.
     pub fn wait_until_notices_are_read(&self, timeout: Duration) {
         let outbox = self.outbox.lock().unwrap_or_else(PoisonError::into_inner);
         if outbox.has_reader && outbox.has_unread {

@@ -25,7 +25,8 @@ pub fn resolve(host: &Name) -> Outcome<Vec<IpAddr>> {
             Ok(addresses) => Ok(addresses.map(|address| address.ip().to_canonical()).collect()),
             Err(error) => Err(Name::from(error.to_string())),
         };
-        // The receiver is gone if the lookup has timed out.
+        // Ignore a failure to send the lookup's result. It means that the caller has timed out and dropped the
+        // receiver.
         drop(sender.send(result));
     };
     threads::spawn_detached("resolver", Box::new(lookup)).map_err(|error| Name::from(error.to_string()))?;

@@ -16,7 +16,8 @@ use crate::wrapper::state_machine::Outcome;
 /// with every agent, in that time.
 const SERVER_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How many servers one check queries in search of one that knows a leader.
+/// The most servers that one check of this agent's Serf membership queries. The check ends early at the first server
+/// that knows a leader.
 const MAX_SERVERS_PER_CHECK: usize = 3;
 
 #[derive(Debug)]
@@ -32,12 +33,14 @@ pub struct MembershipChecker {
 
 impl MembershipChecker {
     pub fn new(hosts: Vec<Name>, ports: Ports, node: &Name) -> Self {
-        // Start at a hash of the node name, so that agents that start together query different servers.
+        // Start the round-robin over the servers at a hash of the node name, so that agents that start together query
+        // different servers.
         let hash = node.bytes().fold(0_usize, |hash, byte| hash.wrapping_mul(31).wrapping_add(byte.into()));
         Self { hosts, ports, node: Name::clone(node), rotation: AtomicUsize::new(hash) }
     }
 
-    /// Returns the response of the first server that knows a leader, or else of the last server that responded.
+    /// Asks the servers, one at a time, whether they see this agent in Serf. Returns the response of the first server
+    /// that knows a leader, or else of the last server that responded.
     ///
     /// # Errors
     /// No server could be resolved or queried.
@@ -65,11 +68,12 @@ impl MembershipChecker {
         fallback
     }
 
-    /// Queries the server's wrapper, whose response is short, and falls back to dkron's full member list.
+    /// Asks the server at `ip` whether it sees this agent. Queries the server's wrapper first, whose response is short,
+    /// and falls back to fetching dkron's full Serf member list.
     fn query_server(&self, ip: IpAddr) -> io::Result<MemberReport> {
         let deadline = Instant::now() + SERVER_TIMEOUT;
-        // Skip the wrapper and query dkron if the node name would need percent-encoding in the URL. Such names are
-        // rare.
+        // Query the server's dkron instead of its wrapper if this agent's node name would need percent-encoding in the
+        // wrapper's URL. Such names are rare.
         let is_url_safe = self.node.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte));
         if is_url_safe {
             let member_path = [path::MEMBER, &self.node].concat();

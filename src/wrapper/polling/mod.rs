@@ -26,8 +26,8 @@ use crate::common::protocol::state::Name;
 /// The timeout for polling the local dkron. A busy node responds late, and a false timeout makes the pod unready.
 const LOCAL_POLL_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A Serf member list with more entries than this is not cached for `/v1/member/`. The wrappers of agents then query
-/// dkron directly.
+/// A Serf member list with more entries than this is not cached for the wrapper's `/v1/member/` route. The wrappers of
+/// agents then ask this server's dkron directly whether it sees them.
 const MAX_CACHED_MEMBERS: usize = 10_000;
 
 /// Delivers an input to the state machine from any thread.
@@ -46,7 +46,7 @@ pub struct Ports {
 #[derive(Debug, Default)]
 pub struct PollSchedule {
     last_started: Option<Instant>,
-    /// Every running poll holds a clone, so a reference count above one means that a poll is in flight.
+    /// Every running poll holds a clone of this `Arc`, so a reference count above one means that a poll is in flight.
     in_flight: Arc<()>,
 }
 
@@ -78,7 +78,8 @@ impl PollSchedule {
         let in_flight = Arc::clone(&self.in_flight);
         let work = move || {
             let result = poll();
-            // The poll must count as finished before its result wakes the main loop.
+            // Mark the poll as finished before delivering its result, so that the main loop, which the result wakes,
+            // does not see the poll as still in flight.
             drop(in_flight);
             on_result(result);
         };

@@ -135,7 +135,7 @@ fn polls_each_peer_at_its_interval_without_overlap() {
     }
     let until_next = poller.poll_due(peers(), intervals(Duration::from_secs(1000)));
     assert!((Duration::from_secs(900)..Duration::from_secs(1000)).contains(&until_next), "{until_next:?}");
-    // A forced poll does not wait for the first poll of a-0 to time out.
+    // `poll_all_now` starts a second poll of the silent peer `a-0`, without waiting for the first one to time out.
     let silent = listener.accept().expect("the first poll");
     poller.poll_all_now(peers());
     let (stream, _) = listener.accept().expect("a concurrent second poll");

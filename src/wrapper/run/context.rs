@@ -34,7 +34,8 @@ const RANDOM_UUID_FILE: &str = "/proc/sys/kernel/random/uuid";
 /// The kubelet writes the cluster's DNS search domains to this file.
 const RESOLV_CONF: &str = "/etc/resolv.conf";
 
-/// The Kubernetes default, which applies if the webhook has not passed the pod's grace period.
+/// Kubernetes' default termination grace period, which the wrapper assumes if the webhook has not passed the pod's own
+/// value.
 const DEFAULT_GRACE_PERIOD: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
@@ -74,7 +75,8 @@ impl RunContext {
         Ok(Self { settings, program, environment, argv, config_file, effective, dkron_executable, domain })
     }
 
-    /// Logs the `DKRON_*` variables that Kubernetes generated for Services. dkron would mistake them for settings.
+    /// Logs that the wrapper hides from dkron the `DKRON_*` environment variables that Kubernetes generated for
+    /// Services. They are hidden because dkron would mistake them for its own settings.
     pub fn log_service_links(&self) {
         let links = self.environment.service_links();
         if !links.is_empty() {
@@ -111,7 +113,8 @@ impl RunContext {
         let user_joins =
             self.with_sources(|sources| [sources.values(flag::RETRY_JOIN), sources.values(flag::JOIN)].concat());
         let mut hosts = parse_join_hosts(&user_joins);
-        // Whether `hosts` are certain to be the servers that the agent joins.
+        // Whether it is certain that `hosts`, the servers that are asked whether they see this agent, are the servers
+        // that the agent joins.
         let mut joins_these_hosts = !hosts.is_empty();
         let mut expected_cluster = None;
         if hosts.is_empty()
@@ -119,17 +122,17 @@ impl RunContext {
         {
             hosts.extend(settings.servers_host.as_deref());
             expected_cluster = Some(agent::ClusterRef { namespace: namespace.into(), cluster: cluster.into() });
-            // The webhook may have assigned the agent to this cluster only because it knew no other. So the hosts are
-            // certain only if the agent's join setting selects this cluster's servers by label. With a different label
-            // selector, the agent may join another cluster.
+            // It is certain that the agent joins this cluster's servers only if its join setting selects them by label.
+            // The webhook may have assigned the agent to this cluster only because it knew no other, so an agent with a
+            // different label selector may join another cluster.
             let selector = format!("{}={cluster}\"", label::SERVER_OF);
             let injected_join = settings.default_join.iter().filter(|_| user_joins.is_empty());
             joins_these_hosts = user_joins.iter().chain(injected_join).any(|join| join.contains(&selector));
         }
         let node = self.agent_node_name();
         if node.is_none() {
-            // Turn off the check that the servers see this agent. Without the right node name, it would always report
-            // the agent as missing.
+            // The agent's node name is unknown, so turn off the check that the servers see this agent in Serf. With a
+            // wrong name, that check would always report the agent as missing.
             hosts.clear();
         }
         let hosts: Vec<Name> =
@@ -167,9 +170,9 @@ impl RunContext {
         self.effective.rpc_port
     }
 
-    /// Whether the wrapper must serve the container's probes even if it does not manage a server, because the webhook
-    /// may have pointed them at the wrapper. For example, the webhook cannot rule out a server if only dkron's
-    /// configuration file sets the role.
+    /// Whether the wrapper must serve the container's probes even if it does not manage a dkron server. The webhook
+    /// points the probes at the wrapper in any container that may run a server, for example if only dkron's
+    /// configuration file says whether it is a server or an agent.
     pub fn needs_probe_server(&self) -> bool {
         self.settings.role == ConfiguredRole::Auto || self.is_server()
     }
@@ -192,7 +195,8 @@ impl RunContext {
         self.effective.data_dir.as_deref().map(DataDir::new)
     }
 
-    /// Returns a reader for the sidecar's `desired.json`, or `None` if the node's boot ID cannot be read.
+    /// Returns a reader for `desired.json`, in which the sidecar reports the state of the StatefulSet. Returns `None`
+    /// if the node's boot ID, which the reader needs, cannot be read.
     pub fn desired_file(&self) -> Option<DesiredFile> {
         Some(DesiredFile::new(&self.settings.desired_file, desired_file::boot_id()?))
     }
@@ -210,8 +214,8 @@ impl RunContext {
             }
             None => (DiskState::Unknown, None),
         };
-        // Skip the detection of dkron's version if the disk is empty. It takes as long as starting dkron, and the
-        // version only matters for the start if there may be Raft state.
+        // Do not run `dkron version` now if the disk is empty. That command takes as long as starting dkron, and the
+        // version affects how dkron is started only if there may be Raft state.
         let version = if disk == DiskState::Empty { None } else { read_dkron_version(self.dkron_executable()) };
         LocalServer {
             namespace: name_or_empty(settings.namespace.as_ref()),
@@ -231,8 +235,8 @@ impl RunContext {
         }
     }
 
-    /// Returns the command that starts a server. The copy of dkron's configuration file is written again for every
-    /// start.
+    /// Returns the command that starts a dkron server. The wrapper's copy of dkron's configuration file, which adds
+    /// `reconcileinterval`, is written again for every start.
     pub fn server_command(&self, launch: &Launch) -> ChildCommand {
         if let Some(command) = self.intercepted_shell_command(Some(launch)) {
             return command;

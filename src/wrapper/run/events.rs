@@ -37,13 +37,14 @@ impl EventQueue {
     /// Returns a callback that queues an input for a server's state machine.
     pub fn input_sender(&self) -> InputSender {
         let sender = self.sender.clone();
-        // Sending only fails while the wrapper is exiting.
+        // Ignore a failure to queue the input, which only happens while the wrapper is exiting.
         Arc::new(move |input| drop(sender.send(Event::ServerInput(input))))
     }
 
     /// Waits for the next event. Returns `None` after `timeout`.
     pub fn next(&self, timeout: Duration) -> Option<Event> {
-        // The queue holds a sender itself, so the channel never disconnects.
+        // Any error of `recv_timeout` is a timeout. The channel never disconnects, because the queue holds a sender
+        // itself.
         self.receiver.recv_timeout(timeout).ok()
     }
 }

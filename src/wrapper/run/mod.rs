@@ -104,7 +104,7 @@ fn supervise(find_dkron: bool, args: Vec<OsString>) -> Result<Exit, FatalError> 
 
 /// Takes on the duties of an init process: receiving signals and adopting orphans.
 fn set_up_init_process(sender: Sender<Event>) -> std::io::Result<()> {
-    // Sending only fails while the wrapper is exiting.
+    // Ignore a failure to queue the signal for the main loop, which only happens while the wrapper is exiting.
     signals::listen(move |caught| drop(sender.send(Event::Signal(caught))))?;
     child::adopt_orphans()
 }

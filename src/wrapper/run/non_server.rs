@@ -128,7 +128,8 @@ impl Supervisor<'_> {
                     Action::CountJobs => inputs.push_back(Input::JobsCounted(self.count_jobs())),
                     Action::Log(message) => info(message),
                     Action::Exit(code) => {
-                        // Prefer the child's own exit status, which also tells whether a signal killed it.
+                        // Exit with the child's own exit status if it matches the code that the state machine chose.
+                        // Unlike the bare code, that status also tells whether a signal killed the child.
                         let exit = self.last_child_exit.filter(|exit| exit.code() == code).unwrap_or(Exit::Code(code));
                         report::log_dkron_exit(exit, self.counters.orphans_reaped);
                         self.final_exit = Some(exit);

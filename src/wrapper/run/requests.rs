@@ -27,8 +27,8 @@ const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout for a leadership transfer request. It is short, because a follower responds immediately or not at all.
 const TRANSFER_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The timeout for reading one server's log position. Raft responds within milliseconds, unless it is writing to a slow
-/// disk.
+/// The timeout for reading one server's Raft term and last log index. Raft responds within milliseconds, unless it is
+/// writing to a slow disk.
 const LOG_POSITION_TIMEOUT: Duration = Duration::from_millis(400);
 
 pub struct Requests {
@@ -43,7 +43,7 @@ impl Requests {
         Self { dkron, node, send_input }
     }
 
-    /// Reads the log positions of these Raft servers, one after another.
+    /// Reads the Raft term and last log index of each of these servers, one after another.
     pub fn read_log_positions(&self, servers: Vec<SocketAddr>) {
         let read = |server| log_position::read(server, LOG_POSITION_TIMEOUT).ok();
         self.spawn(move || Input::LogPositions(servers.into_iter().filter_map(read).collect()));

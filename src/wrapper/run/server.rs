@@ -67,8 +67,8 @@ struct Supervisor<'a> {
     poller: Poller,
     requests: Requests,
     child: Option<Pid>,
-    /// dkron's version has yet to be detected. That is slow, and a start with an empty disk does not depend on the
-    /// version, so the detection is deferred until after that start.
+    /// Whether `dkron version` has yet to be run. It is slow, and a server with an empty disk starts dkron in the same
+    /// way for every version, so on such a server it runs only after dkron has been started.
     needs_version_check: bool,
     /// How the most recent child exited.
     last_child_exit: Option<Exit>,
@@ -125,8 +125,8 @@ impl<'a> Supervisor<'a> {
         Ok(supervisor)
     }
 
-    /// Starts the polls that are due and handles one event or tick. Then checks for exited processes, a poll by a peer
-    /// and a new `desired.json`.
+    /// Starts the polls that are due and handles one event or tick. Then reaps exited processes, and tells the state
+    /// machine if another server has polled this one or if the sidecar has written a new `desired.json`.
     fn run_iteration(&mut self) -> Result<(), FatalError> {
         let now = clock::now();
         let until_next_poll = self.poller.poll_due(self.state_machine.peers(), self.state_machine.poll_intervals());
@@ -148,8 +148,8 @@ impl<'a> Supervisor<'a> {
     fn step(&mut self, input: Input) -> Result<(), FatalError> {
         self.count_request_result(&input);
         let actions = self.state_machine.step(clock::now(), input);
-        // Publish the new state at `/v1/state` before carrying out the actions. If two servers decide at the same time
-        // and then poll each other, at least one of them sees the other's decision.
+        // Publish the new state at `/v1/state` before carrying out the actions. This ensures that, if two servers make
+        // a decision at the same time and then poll each other, at least one of them sees the other's decision.
         self.publish_snapshot();
         actions.into_iter().try_for_each(|action| self.execute(action))
     }
@@ -222,7 +222,7 @@ impl<'a> Supervisor<'a> {
         if is_warning { warn(reason) } else { info(reason) }
     }
 
-    /// Updates the metrics for the result of a leadership transfer or a leave.
+    /// Updates the metrics if `input` is the result of a leadership transfer request or of `/v1/leave`.
     fn count_request_result(&mut self, input: &Input) {
         match input {
             Input::TransferRequested(_, Ok(())) => self.counters.transfers_accepted += 1,
@@ -252,7 +252,8 @@ impl<'a> Supervisor<'a> {
         Ok(())
     }
 
-    /// Returns the path of dkron. If a script hides that path, it is taken from the running process.
+    /// Returns the path of the dkron executable. If that is unknown because a script starts dkron, the path is taken
+    /// from the running dkron process.
     fn dkron_executable(&self) -> Option<PathBuf> {
         if let Some(path) = self.context.dkron_executable() {
             return Some(path.to_owned());

@@ -4,8 +4,8 @@
 //! left the cluster knows no leader and drops the result. The execution then stays unfinished, which blocks a job with
 //! `concurrency: forbid`. So a leader first transfers leadership, and then waits for the runs that it dispatched.
 //!
-//! Runs that another server dispatched to this one need no wait here. Leaving stops new ones from arriving, and after
-//! SIGTERM dkron waits for the rest.
+//! The drain does not wait for runs that another server dispatched to this one. Leaving the cluster stops new ones from
+//! arriving, and after SIGTERM dkron itself waits for those that are still running.
 
 use std::time::Duration;
 
@@ -15,14 +15,15 @@ use super::reason::Reason;
 use super::{StateMachine, times};
 use crate::common::moment::Moment;
 
-/// What is known about the runs that the current dkron process has dispatched.
+/// What is known about the job runs that the current dkron process dispatched while it was the leader.
 #[derive(Debug, Default)]
 pub struct Dispatches {
     /// Whether dkron was the leader when it last answered.
     pub is_leading: bool,
-    /// dkron has dispatched no run after this moment. `None` if it has never led.
+    /// The last moment at which dkron may have been the leader, so it has dispatched no job run since. `None` if it has
+    /// never been the leader.
     led_until: Option<Moment>,
-    /// Runs that were dispatched up to this moment need no more waiting.
+    /// This server has finished waiting for the job runs that it dispatched up to this moment.
     drained_until: Option<Moment>,
     /// When `/v1/busy` was last requested.
     requested: Option<Moment>,
@@ -46,21 +47,23 @@ impl Dispatches {
 }
 
 impl StateMachine {
-    /// Advances the drain, which began `elapsed` ago: transfers leadership, and then waits for the job runs that this
-    /// server dispatched. Returns true when there is nothing more to wait for.
+    /// Prepares this server to stop without losing job results: transfers leadership, and then waits for the job runs
+    /// that this server dispatched. `elapsed` is the time since the shutdown or restart began. Returns true when there
+    /// is nothing more to wait for.
     ///
     /// The server may then still be the leader, if the transfer has failed.
     pub(super) fn drain(&mut self, elapsed: Duration) -> bool {
         if self.view.is_leader() {
             return !self.transfer_leadership();
         }
-        // There is nothing to wait for if no run was dispatched since the last drain. That includes a dkron process
-        // that has never been the leader, for which both moments are `None`.
+        // There is nothing to wait for if this server has not been the leader since it last finished waiting for its
+        // job runs. That includes a dkron process that has never been the leader, for which `drained_until` and
+        // `led_until` are both `None`.
         if self.dkron.dispatches.drained_until == self.dkron.dispatches.led_until {
             return true;
         }
-        // Stop waiting at the time limit, or if the leader uses other gRPC service names, which changed in dkron 4.0.9.
-        // Results cannot be forwarded to such a leader, so waiting is useless.
+        // Stop waiting for job runs at `shutdown_wait_limit`. Also stop if the leader's dkron version uses other gRPC
+        // service names (they changed in 4.0.9), because this server cannot forward job results to such a leader.
         if elapsed >= self.view.shutdown_wait_limit() || self.view.is_leader_incompatible() {
             return true;
         }
@@ -69,9 +72,10 @@ impl StateMachine {
         // Ignore a `/v1/busy` response that was requested while this server still led, because it could miss the last
         // runs that this server dispatched.
         match self.poll_runs().filter(|_| requested >= led_until) {
-            // The drain ends when all dispatched runs have ended or, after half the grace period, as soon as no run
-            // executes on this server. dkron can then exit at once, and the remaining runs report to another server. If
-            // this server waited longer, it would be sent new runs that have no time to finish.
+            // Stop waiting when all job runs that this server dispatched have ended or, after half the grace period, as
+            // soon as no run executes on this server. dkron can then exit at once, and the runs that remain on other
+            // nodes report their results to another server. If this server waited longer, the leader would send it new
+            // runs that have no time to finish.
             Some(Ok(runs)) if runs.dispatched == 0 || (runs.local == 0 && is_past_half_time) => {
                 self.dkron.dispatches.drained_until = led_until;
                 return true;

@@ -1,8 +1,8 @@
 //! The shutdown when no server will remain: a single server restarts, all servers stop together, or there is no quorum.
 //!
-//! The leader goes first. Its `/v1/leave` stops the scheduler and waits for the scheduled runs before it stops Raft,
-//! and the followers keep the quorum that records their results. They then exit before they can elect a new leader, so
-//! the Raft configuration keeps all its voters.
+//! The leader stops first. Its `/v1/leave` stops the scheduler and waits for the scheduled job runs before it stops
+//! Raft. Meanwhile the followers keep running, so that there is a quorum to record the results. The followers then exit
+//! before they can elect a new leader, so no voter is removed from the Raft configuration.
 
 use super::action::Action;
 use super::cluster_view::{ClusterView, Peer};
@@ -17,11 +17,12 @@ pub struct FullStop {
     since: Moment,
     /// When this server last had to wait for the leader's job runs to end.
     last_waited_for_runs: Moment,
-    /// When this server last knew that it had every committed entry, while it waited for the leader.
+    /// The last moment at which this server, while waiting for the leader's job runs, knew that its Raft log had every
+    /// committed entry.
     log_last_complete: Option<Moment>,
-    /// When this server, as the leader, requested its leave.
+    /// When this server, as the leader, called `/v1/leave` on its dkron.
     pub leave_requested: Option<Moment>,
-    /// The leave request has succeeded or was refused.
+    /// The `/v1/leave` request has succeeded or was refused. A timeout does not count.
     pub leave_finished: bool,
 }
 
@@ -53,8 +54,8 @@ impl StateMachine {
             return self.set_reason(Reason::FinishingRuns);
         }
 
-        // Wait for the peers with higher ordinals to exit first. The server with the lowest ordinal, which may come
-        // back alone, then has every committed entry.
+        // Wait for the peers with higher ordinals to exit first, so that the server with the lowest ordinal exits last
+        // and has every committed Raft entry. That server may later be the only one that is started again.
         let peers_have_quorum = view.peers_have_quorum();
         let higher_ordinal_is_serving = view.serving_peers().any(|peer| !view.has_lower_ordinal(peer));
         let waited = now.since(full_stop.last_waited_for_runs);
@@ -62,15 +63,16 @@ impl StateMachine {
             return;
         }
 
-        // Write the marker file only if it lists members. A file without members would make the disk count as empty at
-        // the next start, although this server may just have joined the cluster.
+        // Write the marker file (`dkron-ha.json`) only if it lists Raft members. A file without members would make the
+        // disk count as empty at the next start, although this server may just have joined the cluster.
         if !view.marker.members.is_empty() {
-            // A log that had every committed entry a moment ago still counts as complete. Servers notice the leader's
-            // leave at slightly different times, which briefly looks like a network partition.
+            // If the Raft log had every committed entry a moment ago, assume that it still does. Servers notice at
+            // slightly different times that the leader has left, which briefly looks like a network partition and so
+            // clears `has_complete_log`.
             let was_just_complete =
                 full_stop.log_last_complete.is_some_and(|moment| now.since(moment) < times::PROPAGATION_DELAY);
-            // Do not record the log as complete if the peers still have a quorum, because they could commit more
-            // entries after this server has exited.
+            // Do not record that the Raft log has every committed entry if the peers still have a quorum, because they
+            // could commit more entries after this server has exited.
             view.marker.has_complete_log = (view.has_complete_log || was_just_complete) && !peers_have_quorum;
             self.write_marker();
         }
@@ -79,13 +81,14 @@ impl StateMachine {
 }
 
 impl ClusterView {
-    /// Whether another server leads and is leaving, or leads and is about to start its leave.
+    /// Whether another server is the leader and is leaving the cluster, or is about to. The leader waits for its job
+    /// runs while it leaves, and needs this server to record their results.
     fn is_leader_finishing_runs(&self, full_stop_since: Moment) -> bool {
         let Some(leader) = self.peers().filter_map(Peer::state).find(|state| state.leads) else { return false };
         let mut pods = self.fresh_desired().into_iter().flat_map(|desired| &desired.pods);
         let is_terminating = leader.phase == Phase::Holding || pods.any(|pod| pod.name == leader.pod && pod.deleting);
-        // The leader needs at most this long to recognise that no server will remain, and its peers to see that it has
-        // begun to leave.
+        // How long to wait for a terminating leader to begin leaving the cluster. Within this time the leader
+        // recognises that no server will remain, and its peers see that it has begun to leave.
         let decision_timeout = times::DESIRED_STATE_TIMEOUT + times::PROPAGATION_DELAY;
         leader.phase == Phase::Leaving || (is_terminating && self.now.at.since(full_stop_since) < decision_timeout)
     }

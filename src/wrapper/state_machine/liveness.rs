@@ -7,8 +7,8 @@ use super::reason::Reason;
 use super::{Stage, StateMachine, times};
 use crate::common::moment::Moment;
 
-/// dkron counts as hung after this many probes in a row have timed out. That takes 30 s, like a default Kubernetes
-/// probe.
+/// dkron counts as hung after this many of the wrapper's liveness probes in a row have timed out. That takes 30 s, as
+/// long as a default Kubernetes liveness probe takes to fail.
 const FAILURE_THRESHOLD: u8 = 6;
 
 /// The liveness probes of the current dkron process.
@@ -27,7 +27,8 @@ impl Liveness {
 }
 
 impl StateMachine {
-    /// Probes a dkron whose API has stopped answering, and kills one that is hung or out of time.
+    /// Sends liveness probes to a dkron whose API has stopped answering. Kills dkron if it is hung, or if it has not
+    /// exited after SIGTERM by the end of the grace period.
     pub(super) fn check_liveness(&mut self) {
         if self.dkron.liveness.killed || matches!(self.stage, Stage::Waiting(_) | Stage::Exited) {
             return;

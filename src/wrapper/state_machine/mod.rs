@@ -8,7 +8,8 @@
 //!
 //! 1. One server bootstraps the cluster alone, and all others join it.
 //! 2. Joining never blocks: dkron starts even if the addresses that it joins do not answer.
-//! 3. A server leaves through dkron's own leave call. It has itself removed from Raft first only where necessary.
+//! 3. A server leaves the cluster through dkron's `/v1/leave`. Only where necessary does it first ask the leader to
+//!    remove it from Raft.
 //! 4. Information from Kubernetes improves decisions, but may be missing at any time.
 //! 5. Failures caused by disk loss require manual recovery, unless a specific rule covers them.
 //!
@@ -102,11 +103,12 @@ enum Stage {
     Exited,
 }
 
-/// The explanation that the readiness probe and `/v1/state` currently show.
+/// The message that explains what this server is doing or waiting for, as the readiness probe and `/v1/state` currently
+/// show it.
 #[derive(Debug)]
 struct CurrentReason {
     reason: Reason,
-    /// `reason`, formatted once.
+    /// The text of `reason`, cached so that it is formatted only once.
     text: Name,
     logged_at: Moment,
 }
@@ -137,9 +139,10 @@ pub struct StateMachine {
     crashes: Vec<Moment>,
     /// No Raft configuration is requested before this moment, because a request is in flight or has just failed.
     next_raft_read: Option<Moment>,
-    /// When this server requested the removal of a scaled-away server from Raft. Cleared when the response arrives.
+    /// When this server, as the leader, requested the removal from Raft of a server whose pod a scale-down has deleted.
+    /// Cleared when the response arrives.
     surplus_removal_requested: Option<Moment>,
-    /// The marker file as this wrapper last wrote it.
+    /// The contents of the marker file (`dkron-ha.json`) as this wrapper last wrote it.
     written_marker: Option<Marker>,
     /// Since when this server has been a voter that knows its leader.
     active_voter: ConditionTimer,
@@ -213,9 +216,9 @@ impl StateMachine {
         if let Some(dkron) = &dkron {
             self.dkron.dispatches.observe(dkron, self.view.now.at);
         }
-        // A dkron that has been signalled and knows no leader counts as not serving. While it waits for its last jobs,
-        // its API still shows the Serf members as they were when it left the cluster, and peers must not rely on that
-        // list.
+        // Once dkron has been sent SIGTERM or SIGKILL and knows no leader, treat its API as if it did not answer. While
+        // dkron waits for its last jobs, the API still shows the Serf members as they were when dkron left the cluster,
+        // and peers must not rely on that outdated list.
         let up_to_date = dkron.filter(|dkron| self.signalled_at.is_none() || dkron.leader.is_some());
         self.view.record_local_poll(up_to_date);
     }
@@ -305,7 +308,8 @@ impl StateMachine {
     /// Whether the readiness probe succeeds.
     ///
     /// If there is a leader, a server is ready while it is a voter that follows this leader. Without a leader it is
-    /// ready only if no server has ever known one, or if Kubernetes would otherwise never create the next pod.
+    /// ready only if no server has ever known one, or if an `OrderedReady` StatefulSet would otherwise never create the
+    /// next pod.
     fn is_ready(&self) -> bool {
         let view = &self.view;
         if self.phase().is_stopping() {
@@ -317,7 +321,8 @@ impl StateMachine {
         if !view.has_raft_state() && view.peers().all(Peer::has_never_known_leader) {
             return true;
         }
-        // A peer that has a pod IP but does not answer might be the leader.
+        // Do not become ready without a leader while a peer has a pod IP but does not answer, because that peer might
+        // be the leader.
         let answers_or_has_no_ip = |peer: &Peer| peer.is_reachable() || view.pod_ip(&peer.name.pod).is_none();
         view.is_blocking_next_pod() && view.peers().all(answers_or_has_no_ip)
     }

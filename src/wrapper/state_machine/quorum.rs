@@ -1,5 +1,5 @@
-//! The quorum rules: whether the cluster can spare this server, and whether it needs the vote of a server with an empty
-//! disk.
+//! The quorum rules: whether the cluster can spare this server, and whether an election needs this server's vote
+//! although its disk is empty.
 //!
 //! Every server in a Raft configuration counts as a voter here. Each wrapper applies these rules by itself, so servers
 //! that decide at the same time break ties by ordinal.
@@ -29,8 +29,9 @@ impl ClusterView {
         let servers = self.raft.iter().flat_map(|raft| &raft.servers);
         servers.filter_map(|server| self.peer(&server.id)).filter(|peer| {
             let knows_leader = peer.dkron().is_some_and(|dkron| dkron.leader.is_some());
-            // If several servers are waiting to stop, the highest ordinal goes first. A waiting peer with a lower
-            // ordinal does not count on this server, so this server can count on that peer.
+            // A peer that is also waiting to stop still counts as a remaining voter if its ordinal is lower than this
+            // server's. The highest ordinal stops first, so that peer does not rely on this server, and this server can
+            // rely on it.
             let stops_after_us = peer.phase() == Some(Phase::Holding) && self.has_lower_ordinal(peer);
             knows_leader && self.is_peer_alive(peer) && (!self.is_stopping(peer) || stops_after_us)
         })
@@ -38,14 +39,15 @@ impl ClusterView {
 
     /// Decides whether the cluster can spare this server. Both of these conditions must hold:
     ///
-    /// 1. At least half of the desired servers remain. Raft's own majority is not enough, because its configuration
-    ///    shrinks with every leave: three servers could otherwise leave one after another until only one is left.
+    /// 1. At least half of the StatefulSet's replicas remain. Raft's own majority is not enough, because its
+    ///    configuration shrinks whenever a server leaves: three servers could otherwise leave one after another until
+    ///    only one is left.
     /// 2. The remaining voters are a majority of the Raft configuration, if necessary after this server's removal.
     ///
     /// `was_readded` is true if the leader re-added this server to Raft while it was leaving.
     pub fn leave_impact(&self, was_readded: bool) -> LeaveImpact {
-        // A reading of the Raft configuration may be slightly older than the poll interval, so that it stays valid
-        // while the next request is in flight.
+        // Accept a Raft configuration that was read slightly more than one poll interval ago, so that it stays usable
+        // while the next request for it is in flight.
         let max_age = times::RAFT_POLL_INTERVAL + times::FAST_POLL_INTERVAL;
         let Some(raft) = self.raft.as_ref().filter(|raft| self.now.at.since(raft.read_at) < max_age) else {
             return LeaveImpact::Unknown;
@@ -66,22 +68,23 @@ impl ClusterView {
         }
         let voters = raft.servers.len();
         let remaining = self.remaining_voters().count();
-        // If this server leaves without being removed from Raft first, the leader has to commit the removal without
-        // this server's vote. With dkron 3 the removal always comes first, because its Raft would keep dialing this
-        // server's old IP.
+        // This server can leave without first being removed from Raft if the remaining voters are a majority of the
+        // current configuration, because the leader then has to commit the removal without this server's vote. With
+        // dkron 3 the removal always comes first, because its Raft would keep dialing this server's old IP.
         if remaining >= majority(voters) && !self.is_dkron_v3() {
             return LeaveImpact::Safe;
         }
-        // A removal before the leave lowers the quorum. With two voters, for example, it drops from 2 to 1.
+        // Removing this server from Raft before it leaves can lower the quorum enough for the remaining voters. With
+        // two voters, for example, the quorum drops from 2 to 1.
         if remaining >= majority(voters - 1) {
             return LeaveImpact::SafeAfterRemoval;
         }
         LeaveImpact::BreaksQuorum { remaining, required: majority(voters) }
     }
 
-    /// Decides whether this server can leave while there is no leader, and so no authoritative Raft configuration. The
-    /// server is needed for the election if any known configuration lists it, or if the last leader has just re-added
-    /// it.
+    /// Decides whether this server can leave while there is no leader, and so no authoritative Raft configuration. It
+    /// must stay for the election if its own or any peer's Raft configuration lists it, or if the last leader has just
+    /// re-added it to Raft.
     fn leave_impact_without_leader(&self, local_configuration: &[RaftServer], was_readded: bool) -> LeaveImpact {
         if was_readded {
             return LeaveImpact::BreaksQuorum { remaining: 0, required: 1 };
@@ -95,7 +98,8 @@ impl ClusterView {
         }
     }
 
-    /// Whether the serving peers are a majority of the members in the marker file, without this server.
+    /// Whether the peers whose dkron API answers form a quorum without this server, according to the last known Raft
+    /// configuration (in `dkron-ha.json`).
     pub fn peers_have_quorum(&self) -> bool {
         self.is_member_majority(self.serving_peers())
     }
@@ -109,7 +113,7 @@ impl ClusterView {
         !is_member || self.is_member_majority(self.serving_peers().filter(|peer| !is_terminating(peer)))
     }
 
-    /// Whether these peers include a majority of the members in the marker file.
+    /// Whether `peers` include a majority of the last known Raft configuration (in `dkron-ha.json`).
     fn is_member_majority<'a>(&self, peers: impl Iterator<Item = &'a Peer>) -> bool {
         let members = &self.marker.members;
         peers.filter(|peer| contains_server(members, peer.node())).count() >= majority(members.len())
@@ -129,8 +133,9 @@ impl ClusterView {
     /// elect a leader.
     ///
     /// A server with an empty log votes for any candidate, even one that lacks committed entries. To limit that risk,
-    /// every desired server must be reachable, every member with Raft state must already be running, and only as many
-    /// empty servers start as the quorum lacks, the lowest ordinals first.
+    /// every server within the StatefulSet's replicas must be reachable, and every member with Raft state must already
+    /// be running. Also, only as many servers with empty disks start as are missing for a quorum, the lowest ordinals
+    /// first.
     pub fn is_empty_vote_needed(&self) -> bool {
         let all_desired_are_reachable =
             self.peers().filter(|peer| self.is_desired(&peer.name.pod)).all(Peer::is_reachable);
@@ -145,7 +150,8 @@ impl ClusterView {
     /// Whether this server is one of the voters with empty disks that `configuration` needs for a quorum.
     fn lacks_our_vote(&self, configuration: &[RaftServer]) -> bool {
         let members = || self.peers().filter(|peer| contains_server(configuration, peer.node()));
-        // Wait until every member with Raft state has started dkron, because one that has not may have the newest log.
+        // A server with an empty disk may vote only after every member with Raft state has started dkron, because a
+        // member that has not started may have the newest log.
         let all_with_state_have_started = members().filter(|peer| peer.has_raft_state()).all(has_started_dkron);
         let started = members().filter(|peer| has_started_dkron(peer)).count();
         let empty_before_us =
@@ -156,9 +162,8 @@ impl ClusterView {
     }
 }
 
-/// Whether the peer's dkron process is running, even if its API does not answer yet. If the peer runs the wrapper from
-/// the first release of dkron-ha, its dkron does not answer until it has joined another server, however long that
-/// takes.
+/// Whether the peer's dkron process is running, even if its API does not answer yet. That gap can be long: under the
+/// wrapper from the first release of dkron-ha, dkron's API does not answer until dkron has joined another server.
 fn has_started_dkron(peer: &Peer) -> bool {
     peer.is_serving() || peer.phase() == Some(Phase::Starting)
 }

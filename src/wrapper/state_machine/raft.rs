@@ -1,4 +1,5 @@
-//! Reads the Raft configuration, saves it in the marker file, and removes servers that were scaled away.
+//! Reads the Raft configuration, saves it in the marker file (`dkron-ha.json`), and removes from Raft the servers whose
+//! pods a scale-down has deleted.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -11,12 +12,13 @@ use super::{Stage, StateMachine, times};
 use crate::common::moment::Moment;
 use crate::common::protocol::state::{DiskState, Name, contains_server};
 
-/// The gRPC status when the leader's services have other names than the local dkron expects. dkron 4.0.9 renamed them.
+/// The gRPC status that a call fails with if the leader's gRPC services have other names than the local dkron binary
+/// expects. That happens between dkron versions, because 4.0.9 renamed the services.
 const UNKNOWN_SERVICE: &str = "Unimplemented";
 
 impl StateMachine {
-    /// Requests the Raft configuration if the latest reading has reached `max_age`, or if the local dkron has gained
-    /// or lost its leader since.
+    /// Reads the Raft configuration again if the cached one has reached `max_age`, or if the local dkron has gained or
+    /// lost its leader since it was read.
     ///
     /// The request goes to the leader. If there is none, or if its dkron version uses other gRPC service names, the
     /// request goes to the local dkron.
@@ -37,8 +39,8 @@ impl StateMachine {
         }
     }
 
-    /// While there is no leader, reads the Raft configuration of each uninjected peer, which has no wrapper to report
-    /// whether its disk is empty.
+    /// While there is no leader, reads the Raft configuration of each peer that runs dkron without a wrapper. Such a
+    /// peer cannot report whether its disk is empty, so its configuration has to show that.
     pub(super) fn query_uninjected_peers(&mut self) {
         if self.view.leader().is_none()
             && let Some(address) = self.view.unqueried_uninjected_peer()
@@ -66,7 +68,8 @@ impl StateMachine {
             Err(error) => {
                 if error.contains(UNKNOWN_SERVICE) && view.leader_address() == Some(source) {
                     view.incompatible_leader = view.leader().map(|leader| leader.name.clone());
-                    // Skip the retry delay, because the next request goes to the local dkron instead of this leader.
+                    // Allow the next read of the Raft configuration without the usual delay after a failure, because it
+                    // goes to the local dkron instead of the leader that rejected this one.
                     self.next_raft_read = None;
                 }
                 return self.log(Reason::RequestFailed { operation: "reading the Raft configuration", error });
@@ -84,12 +87,13 @@ impl StateMachine {
         }
     }
 
-    /// Copies the latest Raft configuration to the marker file, if it shows that the local disk has Raft state.
+    /// Copies the latest Raft configuration to the marker file (`dkron-ha.json`), if that configuration proves that the
+    /// local disk has Raft state.
     fn save_raft_in_marker(&mut self) {
         let view = &mut self.view;
         let Some(raft) = &view.raft else { return };
-        // The leader's configuration says something about this disk only if it lists this server. The local dkron's own
-        // configuration proves that there is Raft state unless it is empty.
+        // A Raft configuration from the leader proves that the local disk has Raft state only if it lists this server.
+        // The local dkron's own configuration proves it unless it is empty.
         let proves_raft_state =
             if raft.from_leader { contains_server(&raft.servers, &view.local.node) } else { !raft.servers.is_empty() };
         if !proves_raft_state {
@@ -98,8 +102,8 @@ impl StateMachine {
         let mut marker = view.marker.clone();
         marker.members.clone_from(&raft.servers);
         if raft.from_leader {
-            // A leader can commit new entries, so the record that the log was complete at the last shutdown no longer
-            // applies.
+            // Clear the record that the local Raft log had every committed entry at the last shutdown, because there is
+            // now a leader that can commit new entries.
             marker.has_complete_log = false;
             marker.owner.cluster_id = view.leader_cluster_id().or(marker.owner.cluster_id);
         }
@@ -109,7 +113,7 @@ impl StateMachine {
         self.write_marker();
     }
 
-    /// Writes the marker file, unless it is unchanged since this wrapper last wrote it.
+    /// Writes the marker file (`dkron-ha.json`), unless its contents are unchanged since this wrapper last wrote it.
     pub(super) fn write_marker(&mut self) {
         let marker = &mut self.view.marker;
         if !marker.members.is_empty() {
@@ -121,7 +125,7 @@ impl StateMachine {
         }
     }
 
-    /// On the leader, removes one server from Raft that was scaled away without leaving.
+    /// On the leader, removes from Raft one server whose pod was deleted by a scale-down without leaving the cluster.
     ///
     /// dkron never removes a failed server by itself, so that server would count towards the quorum forever.
     pub(super) fn remove_surplus_server(&mut self) {
@@ -150,13 +154,14 @@ impl StateMachine {
     pub(super) fn on_peer_removed(&mut self, id: &Name, outcome: Outcome<()>) {
         let succeeded = outcome.is_ok();
         if let Err(error) = outcome {
-            // Delay the next reading of the Raft configuration. The server that was asked for the removal has probably
-            // lost leadership, and its successor needs time to be elected.
+            // After a failed removal from Raft, delay the next read of the Raft configuration. The server that was
+            // asked for the removal has probably lost leadership, and its successor needs time to be elected.
             self.next_raft_read = Some(self.view.now.at + times::RAFT_POLL_INTERVAL);
             self.log(Reason::RequestFailed { operation: "removing a server from Raft", error });
         }
-        // Drop the server from the cached Raft configuration even if the request failed. Also mark the cache as stale,
-        // so that the real configuration is read before the next decision to leave.
+        // Drop the server that was to be removed from the cached Raft configuration, even if the request failed. Also
+        // mark the cache as stale, so that this server reads the real configuration before it next decides whether it
+        // can leave the cluster.
         if let Some(raft) = &mut self.view.raft {
             raft.servers.retain(|server| server.id != *id);
             raft.read_at = Moment::default();
@@ -180,7 +185,7 @@ impl ClusterView {
         self.leader().is_some_and(|leader| leader.name == *incompatible)
     }
 
-    /// The cluster ID according to the leader, which all members copy to their marker files.
+    /// The cluster ID that the leader has. All members copy it to their marker files (`dkron-ha.json`).
     fn leader_cluster_id(&self) -> Option<Name> {
         let leader = self.leader()?;
         if leader.name != self.local.node {
@@ -205,7 +210,8 @@ impl ClusterView {
         self.marker.owner.set_uid.clone().filter(|_| all_members_report)
     }
 
-    /// Whether a majority of the members in the marker file is missing from the leader's configuration.
+    /// Whether a majority of the Raft members that this server last knew (in `dkron-ha.json`) is missing from the
+    /// leader's current configuration.
     ///
     /// The local log is then useless and dangerous: if the missing members return with empty disks, they could elect
     /// this server as their leader.

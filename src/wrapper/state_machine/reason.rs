@@ -18,13 +18,16 @@ use crate::common::protocol::state::{DiskState, Name, RaftServer};
 pub enum Reason {
     /// The wrapper has just started, and is polling its peers.
     DiscoveringPeers,
-    /// The local disk is empty, and the peers described here prevent a bootstrap.
+    /// The local disk is empty, and this server cannot bootstrap a cluster because of the peers that these texts
+    /// describe.
     WaitingForServers(Vec<Name>),
-    /// The local disk has Raft state, there is no leader, and the start waits for the members described here.
+    /// The local disk has Raft state and there is no leader. dkron is not started yet, because this server waits for
+    /// the Raft members that these texts describe.
     WaitingForMembers(Vec<Name>),
     /// This server waits for the named pod, which has to start its dkron first.
     WaitingForFirstServer(Name),
-    /// Serf still reserves this server's node name for this other IP.
+    /// Serf still reserves this server's node name for this IP, which is not the pod's current one, so dkron is not
+    /// started yet.
     NameConflict(IpAddr),
     /// DKHA-301: the local Raft state belongs to another cluster. The text describes the mismatch.
     ForeignRaftState(Name),
@@ -43,31 +46,32 @@ pub enum Reason {
     NotFollowingLeader(Name),
     /// Neither the local dkron nor any peer knows a leader.
     WaitingForElection,
-    /// dkron exited unexpectedly with this code, and is restarted after this delay.
+    /// dkron exited unexpectedly with `code`, and is restarted after `backoff`.
     Crashed { code: u8, backoff: Duration },
     /// dkron has crashed too often, most recently with this code, and the wrapper exits.
     CrashLooping(u8),
     /// The wrapper has begun to restart dkron to fix this fault.
     Restarting(RestartCause),
-    /// The leader is removing the named server, which was scaled away, from the Raft configuration.
+    /// This server is the leader, and is removing the named server from the Raft configuration because a scale-down has
+    /// deleted its pod.
     RemovingSurplus(Name),
     /// The wrapper has received SIGTERM.
     Stopping,
     /// DKHA-304: the shutdown is delayed to preserve quorum.
     WaitingForQuorum { remaining: usize, required: usize },
-    /// The shutdown cannot wait any longer, so dkron is stopped without a leave.
+    /// The grace period is almost over, so dkron is stopped without leaving the cluster.
     StopForced,
-    /// No server will remain, so dkron is stopped and this server stays in the Raft configuration.
+    /// No server will keep running, so dkron is stopped without removing this server from the Raft configuration.
     NoServerRemains,
-    /// dkron's API does not answer, so dkron is stopped without a leave.
+    /// dkron's API does not answer, so dkron is stopped without leaving the cluster.
     CannotLeave,
     /// The server at this address has been asked to take over leadership.
     TransferringLeadership(SocketAddr),
-    /// No follower took over, so this server leaves as the leader.
+    /// No follower took over leadership, so this server leaves the cluster while it is still the leader.
     TransferFailed,
-    /// This many runs that the server dispatched have not ended yet.
+    /// This server waits for this many job runs that it dispatched and that have not ended yet.
     WaitingForRuns(usize),
-    /// No server will remain, and the leader is waiting for its runs.
+    /// No server will keep running, and the shutdown waits for the leader's job runs to end.
     FinishingRuns,
     /// dkron has been asked to leave the cluster.
     Leaving,
@@ -86,7 +90,7 @@ pub enum Reason {
 /// The purpose for which dkron is started.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StartMode {
-    /// Join this server, which is the leader or is bootstrapping.
+    /// Join the named server, which is the leader or is bootstrapping the cluster.
     Join(Name),
     /// Create a new cluster, with this server as its only voter.
     Bootstrap,
@@ -94,7 +98,7 @@ pub enum StartMode {
     Elect,
     /// DKHA-303: vote with an empty log, because the servers with Raft state are too few for a quorum.
     Vote,
-    /// Replace a Raft configuration that cannot reach quorum with these servers.
+    /// Start with these servers as the Raft configuration, because the old configuration cannot reach quorum.
     Recover(Vec<RaftServer>),
 }
 

@@ -1,9 +1,9 @@
 //! Recovery from a Raft configuration that can never reach quorum again.
 //!
-//! That happens when a majority of the members was scaled away, or with dkron 3 when their IPs have changed. Each
-//! surviving member then writes `raft/peers.json` before it starts dkron, which replaces the configuration without
-//! consensus. Done carelessly, that loses committed entries or splits the cluster, so [`ClusterView::can_recover`]
-//! checks first that the survivors have all entries and agree on the members.
+//! That happens when a scale-down has deleted a majority of the members or, with dkron 3, when the IPs of a majority
+//! have changed. Each surviving member then writes `raft/peers.json` before it starts dkron, which replaces the
+//! configuration without consensus. Done carelessly, that loses committed entries or splits the cluster, so
+//! [`ClusterView::can_recover`] checks first that the survivors have all entries and agree on the members.
 
 use std::net::SocketAddr;
 
@@ -11,7 +11,8 @@ use super::cluster_view::{ClusterView, Peer, majority};
 use crate::common::protocol::state::{Name, Phase, RaftServer, contains_server};
 
 impl ClusterView {
-    /// Whether this is dkron 3, and the marker file does not list this server at its current IP.
+    /// Whether this is dkron 3, and the last known Raft configuration (in `dkron-ha.json`) does not list this server at
+    /// its current IP.
     pub fn has_stale_raft_address(&self) -> bool {
         let local_entry = self.marker.members.iter().find(|server| server.id == self.local.node);
         self.is_dkron_v3() && !local_entry.is_some_and(|server| self.is_at_raft_address(server))
@@ -22,15 +23,17 @@ impl ClusterView {
         server.address.parse().is_ok_and(|address: SocketAddr| Some(address.ip()) == self.current_ip(&server.id))
     }
 
-    /// The servers of a configuration that have not been scaled away. This server always counts.
+    /// Filters out of a Raft configuration the servers whose pods a scale-down has deleted. This server is never
+    /// filtered out.
     fn survivors<'a>(&'a self, servers: &'a [RaftServer]) -> impl Iterator<Item = &'a RaftServer> {
         servers.iter().filter(|server| server.id == self.local.node || !self.is_scaled_away(&server.id))
     }
 
-    /// Whether the members in the marker file cannot reach quorum, even if all that have not been scaled away start
-    /// dkron.
+    /// Whether the last known Raft configuration (in `dkron-ha.json`) cannot reach quorum, even if dkron starts on
+    /// every member that a scale-down has not deleted.
     ///
-    /// Returns false until Raft or all peers have confirmed the member list, because the file may lack the last change.
+    /// Returns false until Raft or all peers have confirmed that configuration, because the file may lack the last
+    /// membership change.
     pub fn is_quorum_impossible(&self) -> bool {
         let members = &self.marker.members;
         if members.is_empty() || !(self.members_confirmed || self.all_agree_on_members()) {
@@ -44,8 +47,9 @@ impl ClusterView {
         self.survivors(members).filter(can_vote).count() < majority(members.len())
     }
 
-    /// Whether the marker file lists exactly the servers of the StatefulSet, and every peer either reports the same
-    /// members or is waiting with an empty disk. No server can then have missed a membership change.
+    /// Whether the last known Raft configuration (in `dkron-ha.json`) lists exactly the servers of the StatefulSet, and
+    /// every peer either reports the same members or is waiting with an empty disk. No server can then have missed a
+    /// membership change.
     pub fn all_agree_on_members(&self) -> bool {
         let members = &self.marker.members;
         let has_same_members = |configuration: &[RaftServer]| {
@@ -60,8 +64,8 @@ impl ClusterView {
             && self.peers().all(|peer| contains_server(members, peer.node()) && agrees(peer))
     }
 
-    /// The configuration for `peers.json`: the members that have not been scaled away and that every peer with Raft
-    /// state lists, at their current IPs.
+    /// The new Raft configuration to write to `peers.json`: the members that a scale-down has not deleted and that are
+    /// in the configuration of every peer with Raft state, at their current IPs.
     ///
     /// Using the intersection of the configurations makes all survivors arrive at the same list.
     pub fn recovery_configuration(&self) -> Vec<RaftServer> {
@@ -86,8 +90,8 @@ impl ClusterView {
     /// - A majority of its servers has Raft state.
     pub fn can_recover(&self) -> bool {
         let recovered = self.recovery_configuration();
-        // Raft adds or removes one server at a time. So a server's old configuration may list at most one remaining
-        // member more than the recovered configuration does.
+        // Raft adds or removes one server at a time. So a server's old Raft configuration is consistent with the
+        // recovered one only if it lists at most one more member, not counting members that a scale-down has deleted.
         let is_within_one_change = |old: &[RaftServer]| self.survivors(old).count() <= recovered.len() + 1;
         let agrees = |peer: &Peer| {
             let Some(configuration) = peer.raft_configuration().filter(|_| peer.has_raft_state()) else {
@@ -111,8 +115,9 @@ impl ClusterView {
             && servers_with_state >= majority(recovered.len())
     }
 
-    /// Whether no committed entry can exist only on members that were scaled away. That is so if there are no such
-    /// members, or if a server in the `recovered` configuration is known to have every committed entry.
+    /// Whether replacing the Raft configuration with `recovered` keeps every committed entry, although the members that
+    /// a scale-down has deleted are dropped. That is so if there are no such members, or if a server in `recovered` is
+    /// known to have every committed entry.
     fn keeps_all_committed_entries(&self, recovered: &[RaftServer]) -> bool {
         let reports_complete_log = |id: &Name| self.peer(id).and_then(Peer::state).is_some_and(|state| state.complete);
         let members = &self.marker.members;

@@ -3,10 +3,12 @@
 //! | local disk | there is a leader | there is no leader |
 //! | --- | --- | --- |
 //! | has Raft state | join it | start for an election; if no peer is serving, one server starts first |
-//! | is empty | have the old Raft entry removed, then join | bootstrap if lowest and all are empty; otherwise wait |
+//! | is empty | have this server's old Raft entry removed, then join | bootstrap a new cluster, or wait |
 //!
-//! Two exceptions apply when there is no leader. An empty server may start in order to vote (see `quorum`), and
-//! servers with Raft state may replace a configuration that cannot reach quorum (see `recovery`).
+//! A server bootstraps only if it has the lowest ordinal and the disks of all servers are empty.
+//!
+//! Two exceptions apply when there is no leader. A server with an empty disk may start in order to vote (see `quorum`),
+//! and servers with Raft state may replace a configuration that cannot reach quorum (see `recovery`).
 
 use std::net::SocketAddr;
 
@@ -22,7 +24,7 @@ use crate::common::protocol::state::{DiskState, Name, Phase, RaftServer, contain
 enum StartupDecision {
     /// Keep waiting, and report this reason.
     Wait(Reason),
-    /// Keep waiting for a short time, without changing the reported reason.
+    /// Keep waiting for a short time, without changing the explanation in the log and the readiness probe.
     WaitSilently,
     /// Ask the leader at this address to remove this server's old Raft entry.
     RemoveOldEntry(SocketAddr),
@@ -45,9 +47,9 @@ impl StateMachine {
     }
 
     fn start_dkron(&mut self, mode: StartMode) {
-        // A request to remove this server from Raft allows its Raft state to be discarded only if the request
-        // succeeded. A leader that could not remove this server may have lost its quorum, and may need this server's
-        // log.
+        // If this server asked the leader to remove its old Raft entry, that justifies discarding the local Raft state
+        // only if the removal succeeded. A leader that could not remove this server may have lost its quorum, and may
+        // need this server's log.
         let was_removed = matches!(&self.stage, Stage::Waiting(wait) if wait.removal_succeeded == Some(true));
         let view = &mut self.view;
         let mut launch = Launch { join: view.join_addresses(), bootstrap_expect: None, disk: DiskPreparation::Keep };
@@ -69,13 +71,14 @@ impl StateMachine {
             StartMode::Join(_) | StartMode::Elect | StartMode::Vote => {}
         }
         if !view.has_raft_state() && view.local.storage == Storage::Persistent {
-            // Record which peers have Raft state. If they are scaled away before this server becomes a member, it must
-            // not bootstrap a new cluster.
+            // Record which peers have Raft state. If a scale-down deletes those peers before this server becomes a
+            // member, this record keeps it from bootstrapping a second cluster.
             view.marker.peers_with_state =
                 view.peers().filter(|peer| peer.has_raft_state()).map(|peer| peer.name.pod.clone()).collect();
         }
-        // If any peer is serving, the marker file must no longer claim that the local log has every committed entry.
-        // Such peers may elect a leader and commit entries from now on, with or without this server.
+        // If any peer's dkron API answers, the marker file (`dkron-ha.json`) must no longer claim that the local Raft
+        // log has every committed entry. Such peers may elect a leader and commit entries from now on, with or without
+        // this server.
         let loses_complete_flag = view.marker.has_complete_log && view.has_serving_peer();
         if loses_complete_flag {
             view.marker.has_complete_log = false;
@@ -83,8 +86,8 @@ impl StateMachine {
         view.raft = None;
         self.dkron = DkronProcess::new(view.now.at, mode.clone());
 
-        // Write the marker file before dkron starts, so that a crash cannot leave the file inconsistent with dkron's
-        // Raft state.
+        // Write the marker file (`dkron-ha.json`) before dkron starts, so that a crash cannot leave the file
+        // inconsistent with dkron's Raft state.
         let must_write_marker = launch.bootstrap_expect.is_some()
             || launch.disk != DiskPreparation::Keep
             || loses_complete_flag
@@ -118,9 +121,9 @@ impl ClusterView {
             return self.join_leader(&leader.name, wait);
         }
 
-        // Before it starts alone, a server gives Kubernetes time to report peers that were added or have a new IP. A
-        // dkron 3 server whose own IP has changed also waits for the peers to confirm the Raft members, so that it can
-        // start with a recovered configuration at once.
+        // If no peer's dkron API answers, wait briefly before starting dkron, so that Kubernetes can report peers that
+        // were added or have a new IP. A dkron 3 server whose own IP has changed also waits for the peers to confirm
+        // the list of Raft members, so that its first start can already use a Raft configuration with the new IPs.
         let awaits_member_agreement =
             self.has_raft_state() && self.has_stale_raft_address() && !self.all_agree_on_members();
         let lacks_information = awaits_member_agreement || !self.has_polled_all_since_first_desired();
@@ -130,7 +133,8 @@ impl ClusterView {
 
         let decision =
             if self.has_raft_state() { self.start_with_raft_state(wait) } else { self.start_with_empty_disk(wait) };
-        // A long wait is reported as DKHA-302 if there is a cluster that should be running.
+        // Report a long wait for other servers as DKHA-302 (no leader), but only if some server has or had Raft state,
+        // which shows that a cluster exists and should be running.
         let cluster_exists = self.has_raft_state()
             || self.peers().any(Peer::has_raft_state)
             || self.scaled_away_pods_with_state().next().is_some();
@@ -167,7 +171,8 @@ impl ClusterView {
     /// Decides the startup when there is no leader and the local disk has Raft state.
     fn start_with_raft_state(&self, wait: &mut StartupWait) -> StartupDecision {
         let now = self.now.at;
-        // A server that was removed from Raft has an older log than the others, so it lets them elect a leader first.
+        // If a peer's Raft configuration does not list this server, this server was removed from Raft and has an older
+        // log than the others. It therefore delays its start, so that they can elect a leader first.
         let was_removed = self
             .peers()
             .filter_map(Peer::raft_configuration)
@@ -179,8 +184,9 @@ impl ClusterView {
             return StartupDecision::Wait(Reason::WaitingForMembers(self.describe_missing_members()));
         }
 
-        // dkron only joins the peers that are serving when it starts, so servers that start at the same moment would
-        // not find each other. One goes first: a server that is already starting, or else the lowest ordinal.
+        // If no peer's dkron API answers yet, one server starts first: one that is already starting, or else the one
+        // with the lowest ordinal. dkron only joins the peers that answer when it starts, so servers that started at
+        // the same moment would not find each other.
         let starts_before_us = |peer: &&Peer| match peer.phase().filter(|_| peer.has_raft_state()) {
             Some(Phase::Starting) => true,
             Some(Phase::Waiting) => self.has_lower_ordinal(peer),
@@ -208,8 +214,8 @@ impl ClusterView {
             return StartupDecision::Start(StartMode::Join(peer.name.pod.clone()));
         }
 
-        // The server with the lowest ordinal bootstraps. Peers with no wrapper and an empty Raft configuration are left
-        // out of the comparison, because they do not follow this rule.
+        // The server with the lowest ordinal bootstraps the cluster. Peers with no wrapper and an empty Raft
+        // configuration are left out when comparing ordinals, because only a wrapper follows this rule.
         let is_lowest = !self.peers().any(|peer| !peer.is_uninjected_and_empty() && self.has_lower_ordinal(peer));
         let has_uninjected_peer = self.peers().any(Peer::is_uninjected_and_empty);
         let all_are_empty =
@@ -217,8 +223,9 @@ impl ClusterView {
                 && self.scaled_away_pods_with_state().next().is_none();
         wait.can_bootstrap.track(is_lowest && all_are_empty && self.is_local_desired(), now);
         if let Some(since) = wait.can_bootstrap.started_at() {
-            // Peers without a wrapper get time for dkron's own bootstrap. After that delay they have elected a leader
-            // or have stalled, and they stop trying to bootstrap once a server with Raft state joins them.
+            // If some peers run dkron without a wrapper, this server waits longer before it bootstraps, because those
+            // peers may be forming a cluster through dkron's own bootstrap. After the delay they have either elected a
+            // leader or stalled. Stalled peers stop trying to bootstrap once a server with Raft state joins them.
             let delay = if has_uninjected_peer { times::ELECTION_WAIT_TIMEOUT } else { times::FAST_POLL_INTERVAL };
             let all_confirmed_twice =
                 self.peers().all(|peer| peer.polled_at.is_some_and(|polled_at| polled_at > since));
@@ -246,12 +253,13 @@ impl ClusterView {
         StartupDecision::Wait(Reason::WaitingForServers(descriptions.collect()))
     }
 
-    /// The pods that had Raft state when this server started with an empty disk, and that are no longer peers.
+    /// The pods that had Raft state when this server started dkron with an empty disk, and that a scale-down has since
+    /// deleted.
     fn scaled_away_pods_with_state(&self) -> impl Iterator<Item = &Name> {
         self.marker.peers_with_state.iter().filter(|pod| !self.peers.contains_key(*pod))
     }
 
-    /// Describes, for the log, each other member in the marker file that is not serving.
+    /// Describes, for the log, each other member of the last known Raft configuration whose dkron API does not answer.
     pub fn describe_missing_members(&self) -> Vec<Name> {
         let describe = |id: &Name| match self.peer(id) {
             Some(peer) if peer.is_serving() => None,

@@ -1,11 +1,13 @@
 //! The graceful shutdown of a server after SIGTERM.
 //!
-//! The server keeps running until the cluster can spare it (see `quorum`) and its job runs are safe (see `drain`). It
-//! then leaves the cluster, and dkron gets SIGTERM. If no server will remain, `full_stop` takes over instead.
+//! The server keeps running until the cluster can spare it (see `quorum`) and the job runs that it dispatched have
+//! ended (see `drain`). It then leaves the cluster, and dkron gets SIGTERM. If no server will remain, `full_stop` takes
+//! over instead.
 //!
-//! Usually the leader removes the server from Raft after the leave. With two voters it could not commit that change,
-//! so the server has itself removed first, as it always does with dkron 3. That races with the leader, which
-//! periodically re-adds every server that is alive in Serf. The second path below deals with that race:
+//! Usually the leader removes the server from Raft after the server has left Serf. With two voters the leader could not
+//! commit that change alone, so the server asks to be removed before it leaves, as it always does with dkron 3. The
+//! leader can undo such an early removal, because it periodically re-adds every server that is alive in Serf. The
+//! second sequence of steps below deals with that race:
 //!
 //! ```text
 //! WaitUntilSafe -> Leave -> Terminate
@@ -36,13 +38,14 @@ enum ShutdownStep {
     WaitUntilSafe,
     /// Wait for the leader to remove this server from the Raft configuration.
     RemoveFromRaft,
-    /// After the first removal from Raft, wait until the leader re-adds this server, as it does whenever it reconciles
-    /// Raft with Serf. A second removal right after that leaves the most time to leave Serf before the leader
-    /// reconciles again.
+    /// After this server's first removal from Raft, wait until the leader re-adds it, as the leader does whenever it
+    /// reconciles Raft with Serf. A second removal right after that gives this server the most time to leave Serf
+    /// before the leader reconciles again.
     AwaitReconcile,
     /// Wait for `/v1/leave` to return.
     Leave,
-    /// Read the leader's configuration once, to check that it did not re-add this server during the leave.
+    /// Read the leader's Raft configuration once, to check that the leader did not re-add this server while it was
+    /// leaving Serf.
     VerifyRemoval,
     /// Wait for dkron to exit, and start it again, because the leader re-added this server and may need its vote.
     Restart,
@@ -57,26 +60,30 @@ pub struct Shutdown {
     pub since: Moment,
     step: ShutdownStep,
     step_started: Moment,
-    /// This server is not in the leader's configuration: it has been removed, or was never added.
+    /// This server is not in the leader's Raft configuration: it has been removed, or was never added.
     is_out_of_raft: bool,
-    /// The leader re-added this server after the first removal, so the next removal is the final one.
+    /// The leader has re-added this server to Raft after its first removal. After the next removal, this server
+    /// therefore leaves Serf at once.
     has_seen_reconcile: bool,
-    /// The leader re-added this server while it was leaving, and dkron is restarted because of that.
+    /// The leader re-added this server to Raft while it was leaving, so dkron is restarted to repeat the shutdown.
     was_readded: bool,
-    /// The leader's address when this server decided to leave. After the leave, dkron no longer knows the leader.
+    /// The leader's address when this server decided to leave the cluster. It is saved because dkron no longer knows
+    /// the leader once it has left.
     leader_address: Option<SocketAddr>,
-    /// dkron gets SIGTERM at this moment even if its leave has not finished.
+    /// dkron gets SIGTERM at this moment even if it has not finished leaving the cluster.
     leave_deadline: Moment,
     /// Since when there has been no leader.
     leaderless: ConditionTimer,
     /// Since when dkron's API has not answered.
     api_unreachable: ConditionTimer,
-    /// Set once it is clear that no server will remain.
+    /// The progress of a shutdown in which no server keeps running. `None` until it is clear that this is such a
+    /// shutdown.
     pub full_stop: Option<FullStop>,
 }
 
 impl Shutdown {
-    /// Whether the server still takes part in the cluster as usual.
+    /// Whether this server, despite SIGTERM, still takes part in the cluster as usual, because it has not begun to
+    /// leave.
     pub fn is_still_participating(&self) -> bool {
         self.step == ShutdownStep::WaitUntilSafe
             && self.full_stop.as_ref().is_none_or(|full_stop| full_stop.leave_requested.is_none())
@@ -105,7 +112,7 @@ impl StateMachine {
         }
     }
 
-    /// Does the periodic work of the current step, and enforces its timeout.
+    /// Does the periodic work of the current `ShutdownStep`, and enforces that step's timeout.
     pub(super) fn advance_shutdown(&mut self) {
         let Stage::Stopping(shutdown) = &mut self.stage else { return };
         let view = &self.view;
@@ -128,8 +135,8 @@ impl StateMachine {
             }
             ShutdownStep::AwaitReconcile => self.refresh_raft(times::SHUTDOWN_POLL_INTERVAL),
             ShutdownStep::Leave if now >= shutdown.leave_deadline => self.terminate_for_exit(),
-            // While this server leaves as the leader, keep polling `/v1/busy`, so that `on_runs_counted` can extend the
-            // leave's deadline while job runs execute here.
+            // While this server leaves the cluster as the leader, keep polling `/v1/busy`, so that `on_runs_counted`
+            // can postpone dkron's SIGTERM while job runs execute on this server.
             ShutdownStep::Leave if self.dkron.dispatches.is_leading => drop(self.poll_runs()),
             ShutdownStep::VerifyRemoval if step_elapsed >= times::REMOVAL_TIMEOUT => self.terminate_for_exit(),
             _ => {}
@@ -177,8 +184,8 @@ impl StateMachine {
         self.terminate_dkron();
     }
 
-    /// Once enough is known about the peers, chooses how to stop: as part of a full stop in which no server remains, by
-    /// force without leaving the cluster, or with an orderly leave.
+    /// Once enough is known about the peers, chooses how this server stops: together with all other servers (see
+    /// `full_stop`), by force without leaving the cluster, or by leaving the cluster in an orderly way.
     fn wait_until_safe(&mut self) {
         let Stage::Stopping(shutdown) = &mut self.stage else { return };
         let view = &self.view;
@@ -186,7 +193,8 @@ impl StateMachine {
         let elapsed = now.since(shutdown.since);
         let leaderless_for = shutdown.leaderless.track(view.leader().is_none(), now);
         let peers_are_current = view.has_polled_all_since_sigterm(shutdown.since);
-        // Only a `desired.json` from after SIGTERM shows whether this is a restart or a scale-down.
+        // Wait briefly for the sidecar to report the StatefulSet's state in `desired.json` again. Only a report from
+        // after SIGTERM shows whether this pod is being restarted or removed by a scale-down.
         let desired_wait_is_over =
             view.has_desired_newer_than(shutdown.since) || elapsed >= times::DESIRED_STATE_TIMEOUT;
         if peers_are_current && view.is_full_stop(desired_wait_is_over, leaderless_for) {
@@ -201,8 +209,8 @@ impl StateMachine {
             return self.terminate_without_leave(Reason::StopForced);
         }
         if let Some(unreachable_for) = shutdown.api_unreachable.track(view.local_dkron.is_none(), now) {
-            // While dkron's API does not answer, give dkron time to start or to recover. If it exits without leaving
-            // the cluster, Serf keeps its node name reserved.
+            // While dkron's API does not answer, give dkron time to start or to recover before stopping it. It needs
+            // its API to leave the cluster, and if it exits without leaving, Serf keeps its node name reserved.
             if unreachable_for >= times::STARTUP_TIMEOUT {
                 self.terminate_without_leave(Reason::CannotLeave);
             }
@@ -210,8 +218,8 @@ impl StateMachine {
         }
 
         self.retry_lost_election();
-        // If a peer is unreachable or has no wrapper, wait for `desired.json`, because only Kubernetes can tell whether
-        // that peer is stopping too.
+        // If a peer is unreachable or has no wrapper, wait for the sidecar's next report (`desired.json`) before
+        // leaving, because only Kubernetes can tell whether that peer is stopping too.
         let all_wrappers_answer = self.view.peers().all(|peer| peer.state().is_some());
         if peers_are_current && (desired_wait_is_over || all_wrappers_answer) {
             self.leave_if_safe(elapsed);
@@ -231,12 +239,13 @@ impl StateMachine {
                 return self.terminate_without_leave(Reason::StopForced);
             }
             LeaveImpact::BreaksQuorum { remaining, required } => {
-                // The wait for quorum (DKHA-304) is not reported at once, because a peer that has just restarted will
-                // count towards the quorum in a moment.
+                // Do not report at once that the shutdown is delayed to preserve quorum (DKHA-304), because a peer that
+                // has just restarted will count towards the quorum in a moment.
                 if elapsed >= times::PROPAGATION_DELAY {
                     self.set_reason(Reason::WaitingForQuorum { remaining, required });
                 }
-                // Removing a server that was scaled away can lower the quorum enough for this one to leave.
+                // If Raft still lists a server that a scale-down has deleted, remove it. That can lower the quorum
+                // enough for this server to leave.
                 self.remove_surplus_server();
                 return self.refresh_raft(times::RAFT_POLL_INTERVAL);
             }
@@ -248,7 +257,8 @@ impl StateMachine {
 
         let Stage::Stopping(shutdown) = &mut self.stage else { return };
         let view = &self.view;
-        // The leader can change the configuration at any moment, so the final decision needs a brand-new reading.
+        // Read the Raft configuration again right before the final decision to leave, because the leader can change it
+        // at any moment.
         if view.raft.as_ref().is_none_or(|raft| view.now.at.since(raft.read_at) > times::SHUTDOWN_POLL_INTERVAL) {
             return self.refresh_raft(times::SHUTDOWN_POLL_INTERVAL);
         }
@@ -256,8 +266,9 @@ impl StateMachine {
         shutdown.has_seen_reconcile = false;
         shutdown.was_readded = false;
         shutdown.leader_address = view.leader_address();
-        // Skip the removal from Raft in two cases. A leader with other gRPC service names cannot be asked for it. And
-        // if this server is the leader, removing itself can leave the cluster unable to elect another one.
+        // In two cases this server leaves without first asking to be removed from Raft. One is a leader whose dkron
+        // version uses other gRPC service names, which cannot be asked. The other is that this server is the leader,
+        // because removing itself can leave the cluster unable to elect another one.
         let can_request_removal = !view.is_leader_incompatible() && !view.is_leader();
         if view.is_leader() {
             self.log(Reason::TransferFailed);
@@ -320,13 +331,15 @@ impl StateMachine {
         }
     }
 
-    /// Whether the next Raft configuration that arrives is for [`Self::finish_removal_check`].
+    /// Whether the shutdown is checking that the leader has not re-added this server to Raft. If so, the next Raft
+    /// configuration that arrives goes to [`Self::finish_removal_check`].
     pub(super) fn is_verifying_removal(&self) -> bool {
         matches!(&self.stage, Stage::Stopping(shutdown) if shutdown.step == ShutdownStep::VerifyRemoval)
     }
 
-    /// Repeats the shutdown with a new dkron process if the leader lists this server again. If the leader does not, or
-    /// its configuration could not be read, dkron is stopped for good.
+    /// Handles the leader's Raft configuration, read after this server has left the cluster. If it lists this server
+    /// again, the shutdown is repeated with a new dkron process. If it does not, or could not be read, dkron is stopped
+    /// for good.
     pub(super) fn finish_removal_check(&mut self, response: &Outcome<RaftConfiguration>) {
         let Stage::Stopping(shutdown) = &mut self.stage else { return };
         shutdown.was_readded =
@@ -358,8 +371,9 @@ impl StateMachine {
 impl ClusterView {
     /// Whether a shutdown that has just begun should read the Raft configuration before it decides anything.
     ///
-    /// A server may have joined, or a leader may have been elected, since the last reading. If this server later comes
-    /// back alone, its marker file must name the other members and record whether its log has every committed entry.
+    /// A server may have joined, or a leader may have been elected, since the configuration was last read. The marker
+    /// file (`dkron-ha.json`) must be up to date in case this server is later started alone: it has to name the other
+    /// members, and record whether the local Raft log has every committed entry.
     fn needs_initial_raft_read(&self, sigterm_at: Moment) -> bool {
         let is_outdated = !self.members_confirmed || (self.local_knows_leader() && !self.is_voter());
         is_outdated && self.local_dkron.is_some() && self.now.at.since(sigterm_at) < times::PROPAGATION_DELAY
@@ -380,7 +394,8 @@ impl ClusterView {
         })
     }
 
-    /// Whether there is no working cluster to preserve, so that this server should stop and remain a voter.
+    /// Whether there is no working cluster to preserve, so that this server should stop without being removed from the
+    /// Raft configuration.
     ///
     /// That is always so if the StatefulSet is scaled to zero or is being deleted. Otherwise this server must be one
     /// that Kubernetes will recreate, and either all peers are stopping too, or there is no leader and this server's

@@ -20,23 +20,26 @@ const CRASH_LIMIT: usize = 5;
 #[derive(Debug, Default)]
 pub struct DkronProcess {
     started_at: Moment,
-    /// The purpose for which this process was started. `None` before the wrapper has started dkron for the first time.
+    /// The purpose for which this dkron process was started, such as bootstrapping a cluster. `None` before the wrapper
+    /// has started dkron for the first time.
     start_mode: Option<StartMode>,
-    /// The API of this process has answered at least once.
+    /// Whether the HTTP API of this dkron process has answered at least once.
     pub has_served: bool,
-    /// This process has known a leader at least once.
+    /// Whether this dkron process has known a Raft leader at least once.
     pub has_known_leader: bool,
     /// Since when the peers have not seen this server alive in Serf.
     pub unseen_by_peers: ConditionTimer,
-    /// Since when `/health` has been failing.
+    /// Since when the local dkron's `/health` endpoint has been failing.
     unhealthy: ConditionTimer,
-    /// Since when there has been no leader, with a Raft configuration that cannot reach quorum.
+    /// Since when the cluster has had no leader and also a Raft configuration in which too few members remain for a
+    /// quorum.
     quorum_impossible: ConditionTimer,
-    /// Since when this process has known no leader.
+    /// Since when this dkron process has known no Raft leader.
     leaderless: ConditionTimer,
-    /// Since when there has been no leader, with an empty local Raft configuration.
+    /// Since when the cluster has had no leader while the local dkron's Raft configuration lists no servers.
     empty_raft: ConditionTimer,
-    /// Since when the Raft configuration has listed a server that was scaled away. Only tracked on the leader.
+    /// Since when the Raft configuration has listed a server whose pod was removed by a scale-down of the StatefulSet.
+    /// Only tracked on the leader.
     pub surplus_server: ConditionTimer,
     /// Since when this server has been announcing to its peers, with `Phase::AboutToRestart`, that it will restart
     /// dkron to fix a fault.
@@ -69,8 +72,9 @@ impl StateMachine {
 
         let membership = self.dkron.track_membership(&self.view);
         let restart_cause = self.dkron.check_for_restart(&self.view, self.last_restart);
-        // Before restarting an unhealthy dkron, transfer leadership and wait for the results of the runs that it
-        // dispatched. With any other fault, dkron is no longer a working member and cannot forward those results.
+        // Before restarting a dkron whose `/health` fails, transfer leadership and wait for the results of the job runs
+        // that it dispatched. Skip both steps for any other fault, because dkron is then no longer a working member of
+        // the cluster and cannot forward those results.
         if restart_cause == Some(RestartCause::Unhealthy) {
             self.retry_lost_election();
             if !self.drain(self.dkron.restart_announced.elapsed(now).unwrap_or_default()) {
@@ -88,7 +92,8 @@ impl StateMachine {
         }
     }
 
-    /// Sends SIGTERM to dkron. The `Stage` at the time of dkron's exit decides whether it is started again.
+    /// Sends SIGTERM to dkron. When dkron exits, the wrapper starts it again, unless the wrapper is shutting down by
+    /// then (`Stage::Stopping`).
     pub(super) fn terminate_dkron(&mut self) {
         self.signalled_at = Some(self.view.now.at);
         self.actions.push(Action::Terminate);
@@ -127,12 +132,13 @@ impl DkronProcess {
         Self { started_at, start_mode: Some(start_mode), ..Self::default() }
     }
 
-    /// Whether this process was started to bootstrap a cluster, and has not known a leader yet.
+    /// Whether this dkron process was started to bootstrap a cluster, and has not known a leader yet.
     pub fn is_bootstrapping(&self) -> bool {
         self.start_mode == Some(StartMode::Bootstrap) && !self.has_known_leader
     }
 
-    /// Updates the `leaderless` timer, and returns the `Reason` that describes this server's relation to the leader.
+    /// Updates the timer of how long dkron has known no leader. Returns the `Reason` (status message) that says whether
+    /// there is a leader, whether this server follows it, and whether this server is a voter.
     fn track_membership(&mut self, view: &ClusterView) -> Reason {
         let leaderless_for = self.leaderless.track(!view.local_knows_leader(), view.now.at);
         let is_overdue = leaderless_for >= Some(times::LEADERLESS_TIMEOUT);
@@ -146,15 +152,18 @@ impl DkronProcess {
         }
     }
 
-    /// Updates the fault timers, and returns the cause of a recovery restart if one is due now.
+    /// Updates the timers of dkron's faults. If a fault has lasted so long that dkron must be restarted now, returns
+    /// that fault.
     ///
     /// This function itself checks two faults: an empty Raft configuration, and one that cannot reach quorum. Both only
-    /// occur without a leader, so their restarts need no coordination with the peers.
+    /// occur without a leader, so restarting dkron for them needs no coordination with the peers.
+    /// `check_for_coordinated_restart` checks the other faults.
     fn check_for_restart(&mut self, view: &ClusterView, last_restart: Option<Moment>) -> Option<RestartCause> {
         let now = view.now.at;
-        // An empty Raft configuration is a fault, with two exceptions. It is expected on a server that was started with
-        // an empty log to vote in an election, as long as a peer with Raft state is serving and can still win. It is
-        // also harmless if there is a leader, because the leader adds this server within a minute.
+        // An empty Raft configuration is a fault that requires a restart of dkron, with two exceptions. First, it is
+        // expected on a server that was started with an empty log to vote in an election, as long as a peer with Raft
+        // state is serving and can still win that election. Second, it is harmless if there is a leader, because the
+        // leader adds this server to Raft within a minute.
         let is_voting = self.start_mode == Some(StartMode::Vote) && view.serving_peers().any(Peer::has_raft_state);
         let is_raft_empty = view.raft.as_ref().is_some_and(|raft| !raft.from_leader && raft.servers.is_empty());
         let is_leaderless = view.leader().is_none();
@@ -171,11 +180,12 @@ impl DkronProcess {
         self.check_for_coordinated_restart(view, last_restart)
     }
 
-    /// Checks the two faults that can occur in a working cluster: the peers do not see this server in Serf, or
-    /// `/health` fails. Returns the cause if a restart is due now. The restart takes a voter away for a while.
+    /// Checks the two faults that can occur in a working cluster: the peers do not see this server in Serf, or dkron's
+    /// `/health` fails. Returns the fault if dkron must be restarted for it now.
     ///
-    /// Such a restart must not break the quorum, and happens on one server at a time. It is announced to the peers
-    /// first, so that two servers that decide at the same moment notice each other.
+    /// A restart takes a voter away for a while, so it is only allowed if the quorum survives, and on one server at a
+    /// time. A server announces its restart to the peers first, so that two servers that decide to restart at the same
+    /// moment notice each other.
     fn check_for_coordinated_restart(
         &mut self,
         view: &ClusterView,
@@ -189,9 +199,10 @@ impl DkronProcess {
             return None;
         }
 
-        // A server that its peers do not see in Serf waits twice as long before restarting if its Raft still follows a
-        // leader, or if it is the server that the peers compare themselves with (the leader, or else the serving server
-        // with the lowest ordinal). The fault may then be the peers', and their restart may fix it.
+        // A server that its peers do not see in Serf restarts dkron after `UNSEEN_TIMEOUT`. It waits twice as long in
+        // two cases: its Raft still follows a leader, or it is the server in whose Serf member list the peers look for
+        // themselves (the leader, or else the serving server with the lowest ordinal). In both cases the fault may lie
+        // with the peers, so they get time to fix it by restarting first.
         let has_raft_leader = view.raft.as_ref().is_some_and(|raft| raft.has_raft_leader);
         let restarts_last = has_raft_leader || view.is_reference_server();
         let unseen_timeout = if restarts_last { times::UNSEEN_TIMEOUT * 2 } else { times::UNSEEN_TIMEOUT };

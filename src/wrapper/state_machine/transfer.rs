@@ -1,13 +1,14 @@
 //! Leadership transfer: before a leader stops, it asks a follower to start an election at once.
 //!
-//! dkron drops the result of any run that ends while there is no leader, so the election has to be short. Raft servers
-//! only vote for a candidate whose log is at least as long as their own. The wrapper therefore reads the length of each
-//! log: before the election, to ask a follower that will win, and during it, to tell a lost election from a slow one.
-//! Asking another server during a slow election would depose the winner.
+//! dkron drops the result of any job run that ends while there is no leader, so the election has to be short. Raft
+//! servers only vote for a candidate whose log is at least as long as their own. The wrapper therefore reads the length
+//! of each server's Raft log. Before the election, the lengths show which follower will win. During the election, they
+//! tell a lost election from a slow one, which matters because asking another server to take over during a slow
+//! election would depose the winner.
 //!
-//! The leader's log also shows when it is busy. Every dispatch and every result appends an entry. The append fails if
-//! leadership moves at that moment, and dkron 4.0 can then exit with a fatal error. So the transfer waits until the log
-//! has stopped growing.
+//! The leader's Raft log also shows when the leader is busy, because every dispatch of a job and every job result
+//! appends an entry. An append fails if leadership moves at that moment, and dkron 4.0 can then exit with a fatal
+//! error. So the transfer waits until the leader's log has stopped growing.
 
 use std::net::SocketAddr;
 use std::ops::Range;
@@ -20,8 +21,9 @@ use super::{StateMachine, times};
 use crate::common::moment::{Moment, millis};
 use crate::common::protocol::state::Name;
 
-/// The milliseconds of each second in which the wrapper checks whether the leader's log has stopped growing, and may
-/// start a transfer. The range avoids the full second, when dkron starts jobs.
+/// The part of each wall-clock second, in milliseconds, in which the wrapper checks whether the leader's Raft log has
+/// stopped growing, and may start a leadership transfer. The range avoids the start of the second, because that is when
+/// dkron starts jobs.
 const TRANSFER_WINDOW: Range<u16> = 300..800;
 
 /// A leadership transfer is given up after this many rounds. In one round, every follower can be asked to take over.
@@ -33,20 +35,22 @@ pub struct Transfer {
     started: Option<Moment>,
     rounds: u8,
     next_round: Moment,
-    /// The number of Raft voters when this round began.
+    /// The number of Raft voters when the current round of the leadership transfer began. In one round, each follower
+    /// can be asked once to take over.
     voters: usize,
-    /// The followers that may take over in this round, the preferred one first.
+    /// The followers that may take over leadership in the current round of the transfer, the preferred one first.
     followers: Vec<SocketAddr>,
-    /// The servers that have not yet been asked to take over in this round.
+    /// The servers that have not yet been asked to take over leadership in the current round of the transfer.
     targets: Vec<SocketAddr>,
-    /// The election that the latest request to take over has started.
+    /// The Raft election that was started by the latest request to a server to take over leadership.
     election: Option<Election>,
     /// The term and last log index of each server, as last read. A server that did not answer is missing.
     logs: Vec<LogPosition>,
     logs_read_at: Moment,
     next_read: Moment,
     pause: Option<Pause>,
-    /// Whether this server's Raft port has ever answered a request for its log position. It never does with Dkron Pro.
+    /// Whether this server's Raft port has ever answered a request for its log position. Dkron Pro never answers that
+    /// request.
     is_log_readable: bool,
 }
 
@@ -64,7 +68,7 @@ struct Election {
 }
 
 impl Transfer {
-    /// Records the response to `Action::ReadLogPositions`.
+    /// Stores each server's Raft term and last log index, as returned for `Action::ReadLogPositions`.
     pub fn record_logs(&mut self, logs: Vec<LogPosition>, now: Moment) {
         self.logs = logs;
         self.logs_read_at = now;
@@ -75,13 +79,14 @@ impl Transfer {
         self.logs.iter().find(|log| log.server == server)
     }
 
-    /// The index of the server's last log entry, if it was read within the last polling interval.
+    /// The index of the server's last Raft log entry, or `None` unless it was read within the last `LOG_POLL_INTERVAL`.
     fn fresh_log_index(&self, server: SocketAddr, now: Moment) -> Option<u64> {
         let is_fresh = now.since(self.logs_read_at) < times::LOG_POLL_INTERVAL;
         self.log_position(server).filter(|_| is_fresh).map(|log| log.index)
     }
 
-    /// Updates `pause` and `is_log_readable`, if the leader's log was read within the last polling interval.
+    /// Records that the leader's Raft log is readable, and since when it has not grown. Does nothing unless the log's
+    /// position was read within the last `LOG_POLL_INTERVAL`.
     fn track_leader_log(&mut self, leader: SocketAddr, now: Moment) {
         let Some(index) = self.fresh_log_index(leader, now) else { return };
         self.is_log_readable = true;
@@ -90,9 +95,9 @@ impl Transfer {
         }
     }
 
-    /// Whether leadership can be transferred now: a reading from the last polling interval shows that the leader's log
-    /// has stopped growing, and that the preferred follower has all of it. [`Self::track_leader_log`] must have seen
-    /// that reading.
+    /// Whether leadership can be transferred now: a reading from the last `LOG_POLL_INTERVAL` shows that the leader's
+    /// Raft log has stopped growing, and that the preferred follower has all of its entries. Call
+    /// [`Self::track_leader_log`] first, so that the latest reading is taken into account.
     fn is_good_moment(&self, leader: SocketAddr, now: Moment) -> bool {
         let Some(index) = self.fresh_log_index(leader, now) else { return false };
         let has_paused = self.pause.is_some_and(|pause| self.logs_read_at.since(pause.since) >= times::MIN_LOG_PAUSE);
@@ -108,9 +113,11 @@ impl Transfer {
         self.voters.saturating_sub(refusals) < majority(self.voters)
     }
 
-    /// Whether every server that answered is in the term of this election, and the candidate cannot win it.
+    /// Whether the election is lost: every server that reported its log position is in the election's term, and too
+    /// many of them have a longer log than the candidate.
     ///
-    /// In an earlier term the logs may still grow, and a later term belongs to another election.
+    /// The terms must match because a log may still grow while its server is in an earlier term, and a later term
+    /// belongs to another election.
     fn is_lost(&self, election: Election) -> bool {
         self.logs.iter().all(|log| log.term == election.term) && self.cannot_win(election.candidate)
     }
@@ -146,11 +153,12 @@ impl StateMachine {
         true
     }
 
-    /// Watches the election. If the candidate cannot win, this server takes leadership back and tries again in the next
-    /// round.
+    /// Watches the election that the leadership transfer has started. If the candidate cannot win, this server, the
+    /// previous leader, takes leadership back and retries the transfer later.
     ///
-    /// Taking leadership back saves an election timeout. Another follower could be asked instead, but if that follower
-    /// has just restarted, it would replay its log for seconds before it starts the scheduler.
+    /// Taking leadership back avoids waiting for an election timeout. Another follower could be asked to take over
+    /// instead, but if that follower has just restarted, it would replay its log for seconds before it starts dkron's
+    /// scheduler.
     pub(super) fn retry_lost_election(&mut self) {
         let view = &self.view;
         let transfer = &mut self.dkron.transfer;
@@ -159,8 +167,9 @@ impl StateMachine {
         if view.now.at >= transfer.next_round || has_new_leader {
             transfer.election = None;
         } else if transfer.is_lost(election) {
-            // A lost election shows that transfer requests work, and that only the timing was bad. So until
-            // `LOG_PAUSE_TIMEOUT` has passed, this round does not count towards `MAX_ROUNDS`.
+            // A lost election shows that requests to transfer leadership work, and that only the timing was bad. So
+            // this attempt does not count towards the limit `MAX_ROUNDS`, unless the transfer has already lasted
+            // `LOG_PAUSE_TIMEOUT`.
             if transfer.started.is_some_and(|started| view.now.at.since(started) < times::LOG_PAUSE_TIMEOUT) {
                 transfer.rounds = transfer.rounds.saturating_sub(1);
             }
@@ -172,7 +181,7 @@ impl StateMachine {
     }
 
     /// Handles a server that did not accept the request to take over leadership. There is no election to wait for, so
-    /// the next follower is asked.
+    /// the next follower is asked to take over at once.
     pub(super) fn on_transfer_rejected(&mut self, error: Name) {
         self.log(Reason::RequestFailed { operation: "requesting a leadership transfer", error });
         let transfer = &mut self.dkron.transfer;
@@ -183,10 +192,11 @@ impl StateMachine {
         }
     }
 
-    /// Polls the logs of the followers and of this server, one request at a time.
+    /// Requests the Raft log positions of the followers and of this server, unless the previous request is still in
+    /// flight or was answered too recently.
     ///
-    /// The servers are read one after another while their logs grow. `last` is read last, so that it never looks
-    /// shorter than it is.
+    /// The servers are read one after another while their logs may still grow, so a log that is read early can look
+    /// shorter than the others. The server `last` is read last, so that this never happens to its log.
     fn read_logs(&mut self, last: SocketAddr) {
         let now = self.view.now.at;
         let transfer = &mut self.dkron.transfer;
@@ -198,8 +208,8 @@ impl StateMachine {
         }
     }
 
-    /// Asks one of the remaining `targets` to take over leadership: the first whose log position is known and that can
-    /// win the election, or else simply the first.
+    /// Asks a server that has not been asked yet (one of `targets`) to take over leadership. Chooses the first whose
+    /// log position is known and that can win the election, or the first of all if there is no such server.
     fn ask_next_target(&mut self) {
         let now = self.view.now.at;
         let transfer = &mut self.dkron.transfer;
@@ -217,10 +227,11 @@ impl StateMachine {
 }
 
 impl ClusterView {
-    /// The Raft addresses of the followers that may take over, the preferred one first.
+    /// The Raft addresses of the followers that may take over leadership, the preferred one first.
     ///
-    /// Terminating servers come last. Before them come servers that have just joined, because they may still be
-    /// replaying their log. Among the others the lowest ordinal comes first, because a rolling update replaces it last.
+    /// Terminating servers come last. Servers that have just joined come second to last, because they may still be
+    /// replaying their log. Among the others the lowest ordinal comes first, because a rolling update replaces that pod
+    /// last.
     fn transfer_targets(&self) -> Vec<SocketAddr> {
         let replay_time_left = |peer: &Peer| {
             let voter_for = peer.state().and_then(|state| state.voter_for).unwrap_or(0);

@@ -17,10 +17,10 @@ const MAX_CONCURRENT_REQUESTS: usize = 16;
 #[derive(Clone, Debug)]
 pub struct ApiRequest {
     pub method: &'static str,
-    /// The path, including the query string.
+    /// The path of the request's URL, including the query string.
     pub path: String,
     pub content_type: &'static str,
-    /// `Value::Null` sends an empty body.
+    /// The request's JSON body. `Value::Null` sends an empty body.
     pub body: Value,
 }
 

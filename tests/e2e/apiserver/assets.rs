@@ -5,19 +5,19 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-/// The paths of the programs.
+/// The paths of the Kubernetes programs that the tests run, such as kube-apiserver and kubectl.
 #[derive(Clone)]
 pub struct Assets {
     pub etcd: PathBuf,
     pub api_server: PathBuf,
     pub controller_manager: PathBuf,
     pub kubectl: PathBuf,
-    /// `None` if Helm could not be built.
+    /// The path of `helm`, or `None` if Helm could not be built.
     pub helm: Option<PathBuf>,
 }
 
 impl Assets {
-    /// Finds the programs in `directory`. Fails if any program other than Helm is missing.
+    /// Finds the Kubernetes programs in `directory`. Fails if any program other than Helm is missing.
     pub fn in_directory(directory: &Path) -> Result<Self> {
         let find = |name| {
             let path = directory.join(name);

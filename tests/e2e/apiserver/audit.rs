@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 /// The number of requests that one ServiceAccount has sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RequestCounts {
-    /// Reads and writes other than watches.
+    /// The number of requests other than watches, both reads and writes.
     pub non_watches: u32,
     pub watches: u32,
 }
@@ -20,14 +20,16 @@ pub struct AuditLog {
 }
 
 impl AuditLog {
-    /// Writes the audit policy into `directory`. Start kube-apiserver with [`Self::arguments`] to enable it.
+    /// Writes the audit policy into `directory`. Start kube-apiserver with [`Self::arguments`] to make it use the
+    /// policy.
     pub fn in_directory(directory: &Path) -> Result<Self> {
         let policy = json!({
             "apiVersion": "audit.k8s.io/v1",
             "kind": "Policy",
             "omitStages": ["RequestReceived"],
             "rules": [
-                // Log only ServiceAccounts, and not those of the built-in controllers.
+                // Log only the requests of ServiceAccounts, except for the accounts of Kubernetes' built-in
+                // controllers.
                 {"level": "None", "userGroups": ["system:serviceaccounts:kube-system"]},
                 {"level": "Metadata", "userGroups": ["system:serviceaccounts"]},
                 {"level": "None"},

@@ -27,8 +27,9 @@ pub const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The control plane and the webhook that all scenarios of a run share.
 ///
-/// Each scenario works in namespaces of its own, which are never deleted. A scenario must wait for the controllers to
-/// finish its work before it returns. Otherwise the next scenario would count the late admission requests as its own.
+/// Each scenario works in namespaces of its own, which are never deleted. Before it returns, a scenario must wait until
+/// the Kubernetes controllers have finished acting on its objects. Otherwise the controllers' late admission requests
+/// would be counted as part of the next scenario.
 pub struct Cluster {
     /// Declared before `control_plane` so that the webhook is dropped first, because the webhook watches the API
     /// server.
@@ -80,7 +81,8 @@ impl Cluster {
         Ok(self.bare_control_plane.get_or_init(|| started))
     }
 
-    /// Helm, connected to the bare control plane. If Helm was not built, [`crate::main`] skips the chart scenarios.
+    /// Helm, connected to the second control plane, on which dkron-ha is not installed. If Helm was not built,
+    /// [`crate::main`] skips the scenarios that test the chart.
     pub fn helm(&self) -> Result<Helm> {
         let program = Assets::in_directory(&self.assets_dir)?.helm.context("helm is not in KUBE_ASSETS")?;
         Ok(Helm::new(program, self.bare_control_plane()?.kubectl()))
@@ -105,8 +107,8 @@ impl Cluster {
         Ok(Namespace { kubectl: self.kubectl().in_namespace(&name)?, name })
     }
 
-    /// Creates a namespace named `<prefix>-<number>` that is labelled for injection, and each ServiceAccount that its
-    /// dkron pods need.
+    /// Creates a namespace named `<prefix>-<number>` that is labelled for injection, and creates in it each
+    /// ServiceAccount that dkron pods need.
     pub fn new_opted_in_namespace(&self, prefix: &str) -> Result<Namespace> {
         let namespace = self.new_namespace(prefix, &[(INJECTION, INJECTION_ENABLED)])?;
         self.create_service_accounts(&namespace.name)?;
@@ -136,8 +138,8 @@ impl Cluster {
     /// objects.
     pub fn create_service_accounts(&self, namespace: &str) -> Result<()> {
         let rendered = dkron_ha(&["manifests", "--for-namespace", namespace], "")?.ok()?.stdout;
-        // The dkron-ha controller creates the same objects. If it creates one between kubectl's GET and POST, kubectl
-        // fails with AlreadyExists, so apply again.
+        // The dkron-ha controller also creates these service accounts and RBAC objects. If it creates one between
+        // kubectl's GET and POST, kubectl fails with AlreadyExists, so apply again.
         wait_until("the ServiceAccounts to be applied", CONTROLLER_TIMEOUT, || {
             let applied = self.kubectl().apply(&rendered, &[])?;
             if applied.stderr.contains("(AlreadyExists)") { Ok(None) } else { applied.ok().map(Some) }
@@ -146,7 +148,7 @@ impl Cluster {
     }
 
     /// Runs `scenario` while the webhook configuration points at a Service without endpoints, as it does when no
-    /// replica is ready. Restores the configuration afterwards, even if the scenario fails.
+    /// webhook replica is ready. Restores the configuration afterwards, even if the scenario fails.
     pub fn while_no_replica_is_ready<T>(&self, scenario: impl FnOnce() -> Result<T>) -> Result<T> {
         let outcome = self.disconnect_webhook_and_run(scenario);
         self.installation

@@ -25,7 +25,7 @@ pub struct Ports {
 
 impl Ports {
     pub fn choose() -> Result<Self> {
-        // Keep both listeners open at once, so that the ports differ.
+        // Keep both listeners open at once, so that the operating system assigns them different ports.
         let etcd = TcpListener::bind((LOOPBACK, 0))?;
         let api_server = TcpListener::bind((LOOPBACK, 0))?;
         Ok(Self { etcd: etcd.local_addr()?.port(), api_server: api_server.local_addr()?.port() })
@@ -39,7 +39,7 @@ pub struct Files {
     api_server: CertFiles,
     account_key: PathBuf,
     account_public_key: PathBuf,
-    /// Authenticates as a member of `system:masters`.
+    /// The path of a kubeconfig that authenticates as a member of `system:masters`.
     pub admin_kubeconfig: PathBuf,
     controller_manager_kubeconfig: PathBuf,
 }
@@ -103,8 +103,8 @@ pub fn api_server_arguments(ports: &Ports, files: &Files) -> Vec<String> {
         // Do not maintain Endpoints for the `kubernetes` Service, because Endpoints cannot contain a loopback address.
         "--endpoint-reconciler-type=none".to_owned(),
         format!("--service-cluster-ip-range={SERVICE_CIDR}"),
-        // Call a webhook at the endpoints of its Service, because nothing routes cluster IPs here. If the Service has
-        // no endpoints, the call fails.
+        // Make the API server call a webhook at the endpoints of its Service, because nothing routes cluster IPs in
+        // this test cluster. If the Service has no endpoints, the call fails.
         "--enable-aggregator-routing=true".to_owned(),
         "--authorization-mode=RBAC".to_owned(),
         "--allow-privileged=true".to_owned(),
@@ -126,8 +126,8 @@ pub fn controller_manager_arguments(files: &Files) -> Vec<String> {
         format!("--kubeconfig={}", files.controller_manager_kubeconfig.display()),
         "--secure-port=0".to_owned(), // disables the HTTPS server
         "--leader-elect=false".to_owned(),
-        // Raise the API rate limit. With the default of 20 requests per second, the controllers take several seconds to
-        // start.
+        // Raise kube-controller-manager's limit on API requests. With the default of 20 requests per second, the
+        // controllers take several seconds to start.
         "--kube-api-qps=1000".to_owned(),
         "--kube-api-burst=1000".to_owned(),
         // Give each controller its own ServiceAccount, as in a real cluster.

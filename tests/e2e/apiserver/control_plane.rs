@@ -21,7 +21,7 @@ use crate::wait::{TimedOut, wait_until};
 
 const READY_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// How many times to try starting if a port turns out to be in use. Each attempt chooses new ports.
+/// How many times to try starting the control plane if a port turns out to be in use. Each attempt chooses new ports.
 const MAX_START_ATTEMPTS: usize = 3;
 
 /// The directory for the logs of all background processes. The logs are kept until the next run starts.
@@ -107,17 +107,17 @@ impl ControlPlane {
         &self.audit
     }
 
-    /// The versions of the programs, one line each.
+    /// The versions of the Kubernetes programs in use, one line for each program.
     pub fn versions(&self) -> &[String] {
         &self.versions
     }
 
-    /// How long the start took, stage by stage.
+    /// A text that says how long each stage of starting the control plane took.
     pub fn startup_times(&self) -> &str {
         &self.startup_times
     }
 
-    /// Kills the processes and removes their data. Returns how long that took.
+    /// Kills the control plane's processes and removes their data. Returns how long that took.
     pub fn stop(self) -> Result<Duration> {
         let started = Instant::now();
         let Self { processes, directory, .. } = self;
@@ -134,8 +134,9 @@ fn clear_log_dir() -> io::Result<()> {
     }
 }
 
-/// Waits for `condition`, and fails as soon as one of the processes has exited. An open port alone proves nothing,
-/// because it may belong to another program. After a timeout, the error includes the end of each process's log.
+/// Waits for `condition`, and fails as soon as one of `processes` has exited. The processes are checked because a
+/// condition such as an open port could also be met by an unrelated program. After a timeout, the error includes the
+/// end of each process's log.
 fn wait_for(processes: &mut [Process], what: &str, mut condition: impl FnMut() -> Result<bool>) -> Result<()> {
     let result = wait_until(what, READY_TIMEOUT, || {
         processes.iter_mut().try_for_each(Process::check)?;

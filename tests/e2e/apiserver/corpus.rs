@@ -13,7 +13,8 @@ use crate::kubectl::Kubectl;
 
 pub const CORPUS_DIR: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/manifests");
 
-/// Files that a plain `kubectl apply` refuses because of the very thing that they test, and the command to use instead.
+/// Test manifests that a plain `kubectl apply` refuses because of the very feature that they test. Each entry has the
+/// file name, and the kubectl subcommand and flags to use instead.
 const SPECIAL_COMMANDS: &[(&str, &[&str])] = &[
     // `apply` needs a name, and this file has only `generateName`.
     ("reject-server-generate-name.yaml", &["create"]),
@@ -21,7 +22,8 @@ const SPECIAL_COMMANDS: &[(&str, &[&str])] = &[
     ("server-unknown-future-fields.yaml", &["apply", "--validate=warn"]),
 ];
 
-/// The only file that the API server rejects, whichever command sends it.
+/// The only file in `tests/fixtures/manifests` that the API server rejects as invalid, whichever kubectl command sends
+/// it.
 pub const INVALID_FILE: &str = "reject-number-for-text.yaml";
 
 /// The kubectl subcommand and flags with which a user would send this file.
@@ -29,7 +31,7 @@ pub fn command_for(file: &Path) -> &'static [&'static str] {
     SPECIAL_COMMANDS.iter().find(|(name, _)| file.ends_with(name)).map_or(&["apply"], |(_, command)| command)
 }
 
-/// Every file that the API server accepts as valid, sorted by name.
+/// Every file in `tests/fixtures/manifests` that the API server accepts as valid, sorted by name.
 pub fn valid_files() -> Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(CORPUS_DIR).with_context(|| format!("reading {CORPUS_DIR}"))? {

@@ -20,22 +20,23 @@ use crate::service::{Endpoint, FakeService};
 use crate::wait::wait_until;
 use crate::webhook::Ports;
 
-/// How long recovery from a change to the CA Secret may take on a busy machine. A replica must notice the change, the
-/// new CA must be trusted for long enough to be used, and then every replica must poll again.
+/// How long the webhook may take on a busy machine to recover from a change to the CA Secret. Recovery has three steps:
+/// a webhook replica notices the change, the new CA stays in the `caBundle` for long enough to be put into use, and
+/// then every replica polls the Secret again.
 pub const CA_RECOVERY_TIMEOUT: Duration = Duration::from_secs(300);
 
 const REPLICA_NAMES: [&str; 2] = ["dkron-ha-serve-0", "dkron-ha-serve-1"];
 
-/// Two replicas with the default RBAC rules, and a webhook configuration that points at them. The configuration is
-/// applied without a `caBundle`, which the replicas must fill in.
+/// Two webhook replicas with the default RBAC rules, and a webhook configuration that points at them. The configuration
+/// is applied without a `caBundle`, which the replicas must fill in.
 pub struct DefaultInstall<'c> {
     pub cluster: &'c Cluster,
     pub service: FakeService,
     pub replicas: Vec<Replica>,
-    /// The webhook configuration that was applied. It differs from the rendered one only in calling the local proxy in
-    /// the `service` field.
+    /// The webhook configuration that was applied. It differs from the output of `dkron-ha manifests` only in that each
+    /// `clientConfig` has the `url` of the local proxy (`FakeService`) instead of a `service`.
     pub webhook_config: String,
-    /// The rendered manifests, without the webhook configuration.
+    /// The output of `dkron-ha manifests`, without the webhook configuration.
     pub rendered: String,
 }
 
@@ -45,7 +46,8 @@ pub struct Replica {
     pub ports: Ports,
 }
 
-/// Runs `scenario` with a default installation, and then restores the shared one, even if the scenario fails.
+/// Replaces the webhook that all scenarios share with a default installation of dkron-ha, and runs `scenario`. Restores
+/// the shared webhook afterwards, even if the scenario fails.
 pub fn run_with(cluster: &Cluster, scenario: impl FnOnce(&mut DefaultInstall<'_>) -> Result<()>) -> Result<()> {
     cluster.webhook().while_down(|| {
         let outcome = DefaultInstall::install(cluster).and_then(|mut install| scenario(&mut install));
@@ -73,7 +75,8 @@ fn delete_webhook_config_and_ca(cluster: &Cluster) -> Result<()> {
 }
 
 impl<'c> DefaultInstall<'c> {
-    /// Applies the output of `dkron-ha manifests` and starts both replicas, without waiting for them to be ready.
+    /// Applies the output of `dkron-ha manifests` and starts both webhook replicas, without waiting for them to be
+    /// ready.
     fn install(cluster: &'c Cluster) -> Result<Self> {
         delete_webhook_config_and_ca(cluster)?;
         let service = FakeService::start()?;
@@ -103,7 +106,7 @@ impl<'c> DefaultInstall<'c> {
         Ok(install)
     }
 
-    /// Waits until both replicas are ready. On failure, the error includes the end of their logs.
+    /// Waits until both webhook replicas are ready. On failure, the error includes the end of their logs.
     pub fn wait_until_ready(&mut self) -> Result<()> {
         wait_until("both replicas to be ready", CA_RECOVERY_TIMEOUT, || {
             let mut all_ready = true;
@@ -156,7 +159,8 @@ impl<'c> DefaultInstall<'c> {
 impl Replica {
     fn start(name: &'static str, kubeconfig: &Path) -> Result<Self> {
         let ports = Ports::choose()?;
-        // Pass no certificate flags: with access to a cluster, the built-in CA is the default.
+        // Pass no certificate flags, so that `dkron-ha serve` uses its built-in CA, which is the default when it has
+        // access to a cluster.
         let arguments = [
             "serve".to_owned(),
             format!("--listen={}", Ipv4Addr::LOCALHOST),

@@ -19,7 +19,7 @@ pub struct Installation {
     pub objects: Vec<Value>,
     /// The directory with the webhook's certificate and key, and the CA that the webhook configuration trusts.
     pub cert_dir: PathBuf,
-    /// Authenticates as the webhook's ServiceAccount.
+    /// The path of a kubeconfig that authenticates as the webhook's ServiceAccount.
     pub kubeconfig: PathBuf,
 }
 
@@ -29,7 +29,8 @@ impl Installation {
     pub fn apply(kubectl: &Kubectl, directory: &Path) -> Result<Self> {
         let cert_dir = directory.join("certificates");
         let cert_dir_arg = cert_dir.to_string_lossy();
-        // `manifests` requires a certificate for the Service's DNS name, but here the webhook listens on loopback.
+        // Issue the certificate for two names: the Service's DNS name, which `dkron-ha manifests` requires, and the
+        // loopback address, on which the webhook listens in these tests.
         dkron_ha(&["certs", &cert_dir_arg, "--host=dkron-ha.dkron-ha.svc", "--host=127.0.0.1"], "")?.ok()?;
         let rendered = dkron_ha(&["manifests", "--cert-dir", &cert_dir_arg], "")?.ok()?.stdout;
         let objects = kubectl.run(&["create", "--dry-run=client", "-o=json", "-f=-"], Some(&rendered))?;
@@ -41,7 +42,8 @@ impl Installation {
         Ok(Self { rendered, objects, cert_dir, kubeconfig })
     }
 
-    /// The webhook configuration as rendered. It points at the Service, which has no endpoints in this cluster.
+    /// The webhook configuration as `dkron-ha manifests` printed it. It points at the Service, which has no endpoints
+    /// in this cluster.
     pub fn rendered_webhook_config(&self) -> Result<&Value> {
         let rendered = self.objects.iter().find(|object| object["kind"] == "MutatingWebhookConfiguration");
         rendered.context("the manifests contain no webhook configuration")

@@ -24,7 +24,7 @@ const TOOL_ANNOTATIONS: [&str; 4] = [
 ];
 const MANAGED_BY_LABEL: &str = "app.kubernetes.io/managed-by";
 
-/// Indexes the objects by kind and name, without normalizing them.
+/// Indexes the objects by kind and name. Unlike `normalize`, it leaves all of their fields as they are.
 pub fn index_by_name(objects: &[Value]) -> ObjectsByName {
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     objects
@@ -40,7 +40,7 @@ pub fn fetch_live(kubectl: &Kubectl, objects: &[Value]) -> Result<Vec<Value>> {
     if found.stdout.is_empty() { Ok(Vec::new()) } else { corpus::parse_objects(found.stdout.as_bytes()) }
 }
 
-/// Removes the fields that differ even between equivalent installations.
+/// Removes the fields that differ even between equivalent installations of dkron-ha, such as UIDs.
 pub fn normalize(mut object: Value) -> Value {
     let Some(fields) = object.as_object_mut() else { return object };
     fields.shift_remove("status");
@@ -49,7 +49,7 @@ pub fn normalize(mut object: Value) -> Value {
         remove_keys(metadata, "annotations", &TOOL_ANNOTATIONS);
         remove_keys(metadata, "labels", &[MANAGED_BY_LABEL]);
     }
-    // The API server allocates a Service's cluster IP.
+    // Remove a Service's cluster IP, because the API server allocates it anew for each installation.
     if let Some(spec) = fields.get_mut("spec").and_then(Value::as_object_mut) {
         spec.retain(|field, _| !["clusterIP", "clusterIPs"].contains(&field.as_str()));
     }

@@ -9,11 +9,12 @@ use signal_hook::flag;
 
 static INTERRUPTED: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
 
-/// Installs handlers for the termination signals. The first signal sets a flag, and a second one kills the process.
+/// Installs handlers for the termination signals. The first signal sets `INTERRUPTED`, which makes `check` fail, and a
+/// second signal kills the process.
 pub fn install() -> Result<()> {
     for signal in [SIGHUP, SIGINT, SIGQUIT, SIGTERM] {
-        // Handlers run in the order of registration. The one that kills the process must come first, so that it finds
-        // the flag still unset on the first signal.
+        // Signal handlers run in the order of registration. The handler that kills the process if `INTERRUPTED` is set
+        // must come before the handler that sets it, or the very first signal would kill the process.
         flag::register_conditional_default(signal, Arc::clone(&INTERRUPTED)).context("installing a signal handler")?;
         flag::register(signal, Arc::clone(&INTERRUPTED)).context("installing a signal handler")?;
     }

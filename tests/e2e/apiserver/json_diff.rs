@@ -33,7 +33,8 @@ fn collect_differences(path: &str, left: &Value, right: &Value, lines: &mut Vec<
             };
             lines.push(format!("{path}: [{}] against [{}]", only_in_first(a, b), only_in_first(b, a)));
         }
-        // 1e9 and 1000000000 are the same JSON number, but serde_json parses them as a float and an integer.
+        // Compare numbers by value: 1e9 and 1000000000 are the same JSON number, but serde_json parses them as a float
+        // and an integer.
         (Value::Number(a), Value::Number(b)) if a.is_f64() != b.is_f64() && a.as_f64() == b.as_f64() => {}
         _ if left == right => {}
         _ => lines.push(format!("{path}: {left} against {right}")),

@@ -1,4 +1,5 @@
-//! Watches the leader labels of a namespace's pods, and records the time of every change.
+//! Watches the `dkron-ha.io/leader` label, which marks the Raft leader, on a namespace's pods, and records the time of
+//! every change.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader};
@@ -14,13 +15,14 @@ use serde_json::Value;
 use crate::interrupt;
 use crate::kubectl::Kubectl;
 
-/// How often a wait checks the recorded labels. It is much shorter than any duration that the scenarios measure.
+/// How often `LeaderLabels::wait_until` checks the recorded leader labels. The interval is much shorter than any
+/// duration that the scenarios measure.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The value of each pod's leader label, by pod name. It is `None` for a pod without the label.
 pub type LabelsByPod = BTreeMap<String, Option<bool>>;
 
-/// The labels of all pods after one watch event.
+/// The leader labels of all pods after one watch event.
 struct Observation {
     time: Instant,
     labels: LabelsByPod,
@@ -44,12 +46,13 @@ impl LeaderLabels {
         Ok(Self { kubectl: child, history })
     }
 
-    /// The labels as of the latest watch event.
+    /// Each pod's leader label as of the latest watch event.
     pub fn current(&self) -> LabelsByPod {
         self.lock_history().last().map(|latest| latest.labels.clone()).unwrap_or_default()
     }
 
-    /// Waits until the latest labels satisfy `condition`. Returns the time of the watch event that reported them.
+    /// Waits until the pods' latest leader labels satisfy `condition`. Returns the time of the watch event that
+    /// reported them.
     pub fn wait_until(&self, timeout: Duration, condition: impl Fn(&LabelsByPod) -> bool) -> Result<Instant> {
         let started = Instant::now();
         loop {

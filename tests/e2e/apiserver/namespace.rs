@@ -68,7 +68,7 @@ impl Namespace {
         self.wait_until_opted_in()
     }
 
-    /// Removes the injection label, and waits until new pods are no longer injected.
+    /// Removes the namespace's `dkron-ha.io/injection` label, and waits until new pods are no longer injected.
     pub fn opt_out(&self) -> Result<()> {
         self.run(&["label", "namespace", &self.name, &format!("{INJECTION}-")])?;
         self.wait_for_injection_state(false)

@@ -10,7 +10,7 @@ use crate::program;
 pub use shared::{Row, Times};
 
 impl Row {
-    /// Starts a row for a scenario and the requirement that it must meet.
+    /// Starts a row in the table of measurements, for a scenario and the requirement that it must meet.
     pub fn new(scenario: &'static str, requirement: &'static str) -> Self {
         Self::with_cells(vec![scenario.to_owned(), requirement.to_owned()], true)
     }
@@ -26,13 +26,14 @@ impl Row {
         self
     }
 
-    /// Adds the row to the table, and fails if any of its checks failed.
+    /// Adds the row to the table of measurements, and fails if any of its checks failed.
     pub fn finish(self) -> Result<()> {
         self.record()
     }
 }
 
-/// Prints all rows as a Markdown table, and writes the table to the file that `DKRON_HA_TABLE` names.
+/// Prints all rows as a Markdown table, and writes the table to the file that the environment variable `DKRON_HA_TABLE`
+/// names.
 pub fn print_table() -> Result<()> {
     shared::print_table_of(&["scenario", "requirement"])
 }

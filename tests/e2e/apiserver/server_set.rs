@@ -45,13 +45,13 @@ pub struct ServerSet<'c> {
 /// One server pod.
 pub struct Server {
     pub name: String,
-    /// Contains the files that would be mounted into the sidecar's container.
+    /// The directory with the files that would be mounted into the sidecar's container.
     pub directory: TempDir,
     pub dkron: MockServer,
     pub wrapper: MockServer,
     /// The messages that the mock wrapper has queued for the sidecar to publish as Events.
     notices: Arc<Mutex<Notices>>,
-    /// `None` while the sidecar is not running.
+    /// The pod's sidecar process, or `None` while it is not running.
     pub sidecar: Option<Sidecar>,
 }
 
@@ -96,8 +96,8 @@ impl<'c> ServerSet<'c> {
         *self.leader.lock().unwrap_or_else(PoisonError::into_inner) = leader;
     }
 
-    /// Waits until the leader label is `true` on this pod and `false` on all others. Returns the time of the watch
-    /// event that showed this.
+    /// Waits until the leader label is `true` on the pod with the ordinal `leader`, if any, and `false` on all other
+    /// pods. Returns the time of the watch event that showed those values.
     pub fn wait_for_leader_label(&self, leader: Option<usize>, timeout: Duration) -> Result<Instant> {
         let expected = expected_labels(leader);
         self.labels.wait_until(timeout, |labels| *labels == expected)

@@ -28,7 +28,8 @@ pub struct PodContext<'s> {
     pub api_server_port: u16,
     pub dkron_port: u16,
     pub wrapper_port: u16,
-    /// Contains the ServiceAccount's `ca.crt` and `token`. The sidecar also writes `desired.json` here.
+    /// The directory with the ServiceAccount's `ca.crt` and `token`. The sidecar also writes `desired.json`, its report
+    /// of the StatefulSet's state, there.
     pub directory: &'s Path,
 }
 
@@ -94,7 +95,8 @@ impl Sidecar {
         let read_proc_file =
             |file: &str| -> Result<String> { Ok(fs::read_to_string(format!("/proc/{}/{file}", self.process.id()))?) };
         let stat = read_proc_file("stat")?;
-        // Skip past the program name, which is in parentheses and may contain spaces.
+        // In the process's `stat` file in `/proc`, skip past the program name, which is in parentheses and may contain
+        // spaces.
         let fields: Vec<&str> = stat.rsplit(')').next().unwrap_or_default().split_whitespace().collect();
         let ticks = |field: usize| -> Result<u64> {
             Ok(fields.get(field).context("/proc/<pid>/stat has too few fields")?.parse()?)

@@ -33,8 +33,8 @@ enum ClusterState {
 }
 
 impl Suite {
-    /// Creates the suite without starting the cluster, because `--list`, or a filter that matches nothing, does not
-    /// need one.
+    /// Creates the suite without starting the cluster. The cluster starts only with the first scenario, because a run
+    /// with `--list`, or with a filter that matches no scenario, does not need it.
     pub fn new(assets_dir: PathBuf) -> Self {
         Self { assets_dir, state: Mutex::default() }
     }
@@ -44,8 +44,8 @@ impl Suite {
         interrupt::check()?;
         let mut state = self.lock_state();
         if matches!(state.cluster, ClusterState::NotStarted) {
-            // Set `Failed` first, so that it remains if the start fails. Later scenarios then fail without trying
-            // again.
+            // Set the state to `Failed` before starting the cluster, so that it stays `Failed` if the start fails.
+            // Later scenarios then fail without trying to start the cluster again.
             state.cluster = ClusterState::Failed;
             let cluster = Cluster::start(&self.assets_dir).context("starting the control plane")?;
             state.cluster = ClusterState::Running(Box::new(cluster));

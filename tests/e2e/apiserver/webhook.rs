@@ -20,7 +20,7 @@ const READY_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long to wait for the webhook to exit after SIGTERM. With `--drain=0` it only finishes the requests in flight.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How many times to try starting if a port turns out to be in use. Each attempt chooses new ports.
+/// How many times to try starting the webhook if a port turns out to be in use. Each attempt chooses new ports.
 const MAX_START_ATTEMPTS: usize = 3;
 
 /// A webhook process that runs until this value is dropped, except during [`Webhook::while_down`].
@@ -29,7 +29,8 @@ pub struct Webhook {
     ports: Ports,
     cert_dir: PathBuf,
     kubeconfig: PathBuf,
-    /// The admission requests that earlier processes handled, because a restart resets the metrics.
+    /// The counts of admission requests that earlier webhook processes handled. They are kept here because a restart
+    /// resets the webhook's metrics.
     earlier_counts: Mutex<AdmissionCounts>,
 }
 
@@ -41,7 +42,7 @@ pub struct Ports {
 
 impl Ports {
     pub fn choose() -> Result<Self> {
-        // Keep both listeners open at once, so that the ports differ.
+        // Keep both listeners open at once, so that the operating system assigns them different ports.
         let webhook = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
         let admin = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
         Ok(Self { webhook: webhook.local_addr()?.port(), admin: admin.local_addr()?.port() })
@@ -84,7 +85,8 @@ impl Webhook {
             format!("--webhook-port={}", self.ports.webhook),
             format!("--admin-port={}", self.ports.admin),
             format!("--cert-dir={}", self.cert_dir.display()),
-            // The API server calls this process directly, so there is no endpoint removal to wait for at shutdown.
+            // Shut down without a delay. The API server calls this process directly, so the webhook need not wait to be
+            // removed from a Service's endpoints.
             "--drain=0".to_owned(),
             // Watch StatefulSets, so that agents are matched to their cluster as in a real installation.
             "--watch=always".to_owned(),

@@ -30,11 +30,12 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 const PROXY_PORT: u16 = 8001;
 const PROXY_ADDRESS: (Ipv4Addr, u16) = (Ipv4Addr::LOCALHOST, PROXY_PORT);
 
-/// Creates an opted-in namespace for dry runs, and returns its name.
+/// Creates a namespace for dry runs that has the label that enables injection, and returns its name.
 pub fn create_namespace(cluster: &Cluster) -> Result<String> {
     let namespace = cluster.new_namespace_name("probe");
     // Create the default ServiceAccount here, because a pod needs it and Kubernetes can take over a minute to create it
-    // after an outage. Normally Kubernetes creates it at once, so use server-side apply, which tolerates that race.
+    // after an outage. Normally Kubernetes creates it at once and may be first, so use server-side apply, which also
+    // succeeds if the ServiceAccount already exists.
     let service_account =
         json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "default", "namespace": namespace}});
     let namespace_manifest = Cluster::namespace_manifest(&namespace, &[(INJECTION, INJECTION_ENABLED)]);
@@ -54,7 +55,8 @@ pub fn dry_run_server(kubectl: &Kubectl) -> Result<Output> {
     kubectl.run(&["create", "--dry-run=server", "-o=json", "-f=-"], Some(&server_pod().to_string()))
 }
 
-/// How many dry-run requests were sent and rejected. Displays as `REJECTED of REQUESTS`.
+/// How many dry-run requests to create a pod were sent, and how many of them were rejected. Displays as
+/// `REJECTED of REQUESTS`.
 #[derive(Debug, Default)]
 pub struct AdmissionStats {
     pub requests: usize,
@@ -75,7 +77,8 @@ impl fmt::Display for AdmissionStats {
 pub struct AdmissionProbe {
     stop: Arc<AtomicBool>,
     thread: JoinHandle<Result<AdmissionStats>>,
-    /// Requests go through `kubectl proxy`, because starting `kubectl` for each one would be slow and use much CPU.
+    /// The running `kubectl proxy` through which the probe sends its requests. Starting `kubectl` for each request
+    /// would be slow and use much CPU.
     _proxy: Process,
 }
 

@@ -25,7 +25,8 @@ pub const BUSYBOX: &str = "/bin/busybox";
 
 #[derive(Clone)]
 pub struct Assets {
-    /// The output directory of `tests/support/kubernetes/tools/build`.
+    /// The directory into which the script `tests/support/kubernetes/tools/build` puts tools such as `kubelet` and
+    /// `etcd`.
     tool_dir: PathBuf,
     /// The release build of `dkron-ha`, for running CLI commands outside the cluster.
     pub dkron_ha: PathBuf,

@@ -24,7 +24,7 @@ const DISABLE_MERGING: &str = "CAInjectorMerging=false";
 
 const ISSUE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What the CA injector does with the CAs that are already in a `caBundle`.
+/// Whether cert-manager's CA injector keeps or replaces the CAs that are already in a `caBundle`.
 #[derive(Clone, Copy)]
 pub enum InjectorMode {
     Merge,
@@ -102,7 +102,8 @@ pub fn decode_base64(value: &Value) -> Result<Vec<u8>> {
     Ok(STANDARD.decode(value.as_str().context("the value is missing")?)?)
 }
 
-/// Reads the custom resource definitions, which `tests/support/kubernetes/tools/build` puts next to the program.
+/// Reads cert-manager's custom resource definitions, which `tests/support/kubernetes/tools/build` puts next to the
+/// cert-manager executable.
 fn read_crds(cluster: &Cluster) -> Result<String> {
     fs::read_to_string(cluster.assets.tool("cert-manager.yaml")).context("reading cert-manager's CRDs")
 }

@@ -32,7 +32,8 @@ const WEBHOOK_TIMEOUT: Duration = Duration::from_secs(180);
 /// How many persistent volumes are created for each zone. This is more than all scenarios claim together.
 const VOLUMES_PER_ZONE: usize = 100;
 
-/// Prefixes of the resources whose objects change even in an idle cluster.
+/// Name prefixes of the API resources whose objects change even in an idle cluster. `Cluster::list_objects` leaves
+/// these resources out.
 const VOLATILE_RESOURCES: [&str; 5] = ["events", "leases", "componentstatuses", "endpoints", "ipaddresses"];
 
 /// The Kubernetes cluster under test. Each scenario works in its own namespaces, so several scenarios can use the
@@ -48,7 +49,7 @@ pub struct Cluster {
     pub install_time: Duration,
     objects_before_install: BTreeSet<String>,
     next_namespace_number: AtomicUsize,
-    /// The namespaces of the running scenarios. A scenario is identified by the thread that runs it.
+    /// Maps each namespace of a running scenario to the thread that runs that scenario.
     namespace_owners: Mutex<BTreeMap<String, ThreadId>>,
 }
 
@@ -123,8 +124,9 @@ impl Cluster {
         self.wait_for_webhook()
     }
 
-    /// Installs `image` over the current installation, and stops the old webhook pods at once. Otherwise they would
-    /// answer requests on the API server's existing connections for another 90 seconds.
+    /// Installs dkron-ha from `image` over the current installation, and stops the old webhook pods at once. With a
+    /// graceful shutdown, those pods would answer requests on the API server's existing connections for another 90
+    /// seconds.
     pub fn switch_image(&self, image: &str) -> Result<()> {
         self.install(image)?;
         let old_pods = || -> Result<Vec<Value>> {
@@ -138,12 +140,14 @@ impl Cluster {
         wait_until("the old webhook pods to be gone", WEBHOOK_TIMEOUT, || Ok(old_pods()?.is_empty().then_some(())))
     }
 
-    /// Replaces an installation that a scenario has broken, and waits until the webhook admits pods.
+    /// Reinstalls dkron-ha from `image` after a scenario has broken the installation, and waits until the webhook
+    /// admits pods.
     pub fn reinstall(&self, image: &str) -> Result<()> {
         let delete = ["delete", "-n", INSTALLATION, "--ignore-not-found", "deployment/dkron-ha", "secret/dkron-ha-tls"];
         self.kubectl().run(&delete, None)?.ok()?;
         self.kill_webhook_pods()?;
-        // Delete the Leases, because a webhook replica that was killed cannot release the one that it holds.
+        // Delete the Leases in dkron-ha's namespace, because a webhook replica that was killed cannot release a Lease
+        // that it holds.
         self.kubectl().run(&["delete", "-n", INSTALLATION, "lease", "--all"], None)?.ok()?;
         self.install(image)?;
         self.wait_for_admission().map(drop)
@@ -175,8 +179,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits until all webhook pods are terminating, kills them, and waits until they are gone. A graceful shutdown
-    /// would last as long as the API server keeps idle connections open, which is 90 seconds.
+    /// Waits until all webhook pods are terminating, kills them, and waits until they are gone. They are killed because
+    /// a graceful shutdown would last as long as the API server keeps idle connections open, which is 90 seconds.
     pub fn kill_webhook_pods(&self) -> Result<()> {
         let pods = || self.kubectl().list_json("pods", INSTALLATION);
         wait_until("all webhook pods to be terminating", WEBHOOK_TIMEOUT, || {
@@ -186,7 +190,8 @@ impl Cluster {
         wait_until("the webhook pods to be gone", WEBHOOK_TIMEOUT, || Ok(pods()?.is_empty().then_some(())))
     }
 
-    /// Lists all objects as `NAMESPACE KIND NAME`, except for volatile resources and objects that scenarios created.
+    /// Lists all Kubernetes objects as `NAMESPACE KIND NAME`, except for those that scenarios created and those that
+    /// change even in an idle cluster, such as Events and Leases.
     pub fn list_objects(&self) -> Result<BTreeSet<String>> {
         let resources = self.kubectl().run(&["api-resources", "--verbs=list", "-o=name"], None)?.ok()?.stdout;
         let is_volatile = |resource: &str| VOLATILE_RESOURCES.iter().any(|prefix| resource.starts_with(prefix));
@@ -253,7 +258,7 @@ impl Cluster {
     pub fn delete_scenario_namespaces(&self) {
         for name in self.scenario_namespaces() {
             self.namespace_owners().remove(&name);
-            // Errors are ignored, because leftover objects only use memory.
+            // Ignore a failure to delete the namespaces, because leftover objects only use memory.
             let _ = self.kubectl().run(&["delete", "namespace", &name, "--wait=false", "--ignore-not-found"], None);
             let _ =
                 self.kubectl().run(&["delete", "pods", "--all", "-n", &name, "--grace-period=1", "--wait=false"], None);
@@ -274,8 +279,9 @@ pub fn collapse_whitespace(output: &str) -> String {
     output.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-/// Whether a `NAMESPACE KIND NAME` line describes an object that a scenario created. The namespaces, volumes and nodes
-/// of scenarios have names that end in a number, except for [`EXAMPLE_NAMESPACE`].
+/// Whether a `NAMESPACE KIND NAME` line describes an object that a scenario created. This is decided by name: the
+/// namespaces, volumes and nodes that scenarios create have names that end in a number. The only exception is the
+/// namespace [`EXAMPLE_NAMESPACE`], which also counts.
 fn was_created_by_scenario(object: &str) -> bool {
     let is_numbered = |name: &str| name.rsplit_once('-').is_some_and(|(_, number)| number.parse::<usize>().is_ok());
     let columns: Vec<&str> = object.split(' ').collect();

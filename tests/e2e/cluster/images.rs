@@ -10,10 +10,11 @@ use serde_json::{Value, json};
 
 use crate::assets::{Assets, BUSYBOX};
 
-/// The suite's dkron image. It has the name of an official image, so that plain manifests work unchanged.
+/// The name of the dkron image that the suite builds. It is the name of an official image, so that ordinary dkron
+/// manifests work unchanged.
 pub const DKRON: &str = "dkron/dkron:4.1.2";
 
-/// The suite's simulated Dkron Pro image, which has the name of an official one.
+/// The name of the simulated Dkron Pro image that the suite builds. It is the name of an official Dkron Pro image.
 pub const DKRON_PRO: &str = "registry.gitlab.com/distribworks/dkron-pro:4.1.2";
 
 /// The name that `image/pack` gives to the dkron-ha image.

@@ -47,7 +47,7 @@ impl LeaderStats {
         format!("{:02}:{:02}:{:02}.{:03}", second / 3600, second / 60 % 60, second % 60, time.subsec_millis())
     }
 
-    /// Records a gap, which is a period without a response from a leader, that has just ended.
+    /// Records a period without a response from a leader. The period has just ended, and lasted for `length`.
     fn record_gap(&mut self, length: Duration) {
         if length > self.longest_gap {
             self.longest_gap = length;
@@ -68,14 +68,14 @@ pub struct LeaderWatcher {
 }
 
 impl LeaderWatcher {
-    /// Starts polling through the leader Service. The cluster must have a leader.
+    /// Starts polling through the Service that routes to the dkron leader. The dkron cluster must have a leader.
     pub fn via_service(servers: &Servers<'_>) -> Result<Self> {
         let service = servers.leader_service()?;
         Ok(Self::start(move || Ok(vec![service])))
     }
 
-    /// Starts polling each pod directly. Uninjected servers have no leader Service, and while a node is down the
-    /// Service may not reach the leader.
+    /// Starts polling each pod directly. Use this if the Service that routes to the leader is unsuitable: servers
+    /// without dkron-ha have no such Service, and while a node is down it may not reach the leader.
     pub fn via_pods(servers: &Servers<'_>) -> Self {
         let kubectl = servers.kubectl.clone();
         let namespace = servers.namespace.clone();
@@ -110,7 +110,7 @@ fn poll_until_stopped(stop: &AtomicBool, list_addresses: impl Fn() -> Result<Vec
     let mut polled_addresses = BTreeSet::new();
     thread::scope(|scope| {
         while !stop.load(Ordering::Relaxed) {
-            // If the addresses cannot be listed, the next iteration tries again.
+            // Ignore a failure to list the addresses to poll, because the next iteration lists them again.
             for address in list_addresses().unwrap_or_default() {
                 if polled_addresses.insert(address) {
                     let state = &state;

@@ -9,14 +9,17 @@ use anyhow::{Context, Result};
 
 use crate::pod_client::jobs::Ticks;
 
-/// The job command that appends to the ledger. It sleeps first because `date` reads a clock that can lag by 10 ms, and
-/// would then print the previous second.
+/// The job command that records a run, by appending the Unix time and the pod's name to a file on the host (the
+/// ledger). It sleeps first because `date` reads a clock that can lag by 10 ms, and could otherwise print the second
+/// before the one in which the run was due.
 pub const COMMAND: &str = "sleep 0.05; echo $(date +%s) $(hostname) >> /ledger/runs";
 
-/// A manifest of three servers that mount the ledger's directory, and keep dkron's data on persistent volumes.
+/// A manifest of three servers that keep dkron's data on persistent volumes, and mount the host directory in which jobs
+/// record their runs.
 pub const MANIFEST_WITH_VOLUMES: &str = include_str!("manifests/nodes.yaml");
 
-/// Returns a manifest of three servers that mount the ledger's directory, and have no volume for dkron's data.
+/// Returns a manifest of three servers that have no volume for dkron's data, and mount the host directory in which jobs
+/// record their runs.
 pub fn manifest_without_volumes() -> Result<String> {
     let (without_claims, _) = MANIFEST_WITH_VOLUMES
         .split_once("  volumeClaimTemplates:")
@@ -24,22 +27,23 @@ pub fn manifest_without_volumes() -> Result<String> {
     Ok(without_claims.replace("        - {name: data, mountPath: /data}\n", ""))
 }
 
-/// The ledger of one dkron cluster.
+/// The file on the host to which the jobs of one dkron cluster append a line on every run.
 pub struct Ledger {
     file: PathBuf,
 }
 
-/// One line of the ledger.
+/// One run of a job, as the job itself recorded it in a line of the `Ledger` file.
 pub struct Run {
     /// When the run started, in Unix seconds.
     pub second: u64,
-    /// The pod that ran the job. The `jobs::` scenarios write the job's name here instead.
+    /// The name of the pod that ran the job. The jobs of the backup scenarios (`scenarios::jobs`) write their own name
+    /// here instead.
     pub source: String,
 }
 
 impl Ledger {
-    /// Returns the ledger of the dkron cluster in `namespace`. The ledger's path must match the `hostPath` in
-    /// `manifests/nodes.yaml`.
+    /// Returns the file in which the jobs of the dkron cluster in `namespace` record their runs. Its path must match
+    /// the `hostPath` in `manifests/nodes.yaml`.
     pub fn for_namespace(namespace: &str) -> Self {
         Self { file: Path::new("/run/tier/ledgers").join(namespace).join("runs") }
     }

@@ -55,8 +55,8 @@ use crate::node::cgroup::{self, Cgroup};
 use crate::scenarios::Scenario;
 use crate::suite::Suite;
 
-/// Contains the PID of the outer process, which is the one that stays outside the suite's Linux namespaces.
-/// `run --kubectl` and `run --down` use it to find the cluster.
+/// The file with the PID of the suite's outer process, which is the one that stays outside the suite's Linux
+/// namespaces. The options `--kubectl` and `--down` of `tests/e2e/cluster/run` read it to find the cluster.
 const PID_FILE: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/cluster.pid");
 
 /// With this flag the program runs no scenario, and keeps the cluster running until it is interrupted.
@@ -75,7 +75,8 @@ fn main() -> ExitCode {
     })
 }
 
-/// The outer process: checks the prerequisites, and runs a copy of this program in new namespaces.
+/// The main function of the process that stays outside the suite's Linux namespaces. It checks the prerequisites, and
+/// runs a copy of this program in new namespaces.
 fn run_outer(arguments: &Arguments) -> Result<ExitCode> {
     if std::env::var_os("KUBE_ASSETS").is_none() {
         println!("SKIPPED: cluster suite: start it with tests/e2e/cluster/run");
@@ -112,7 +113,8 @@ fn ignore_all_scenarios(arguments: &Arguments) -> ExitCode {
     libtest_mimic::run(arguments, batches.concat().iter().map(ignored_trial).collect()).exit_code()
 }
 
-/// The inner process: starts the cluster, and runs the scenarios on it.
+/// The main function of the copy of this program that runs inside the suite's Linux namespaces. It starts the
+/// Kubernetes cluster, and runs the scenarios on it.
 fn run_inner(keep_running: bool, arguments: &Arguments) -> Result<ExitCode> {
     interrupt::install()?;
     let assets = Assets::from_environment()?;
@@ -140,8 +142,9 @@ fn run_inner(keep_running: bool, arguments: &Arguments) -> Result<ExitCode> {
         let arguments = Arguments { test_threads: Some(threads), ..arguments.clone() };
         libtest_mimic::run(&arguments, scenarios.iter().map(trial).collect())
     };
-    // A batch with one thread runs on the main thread. That matters for scenarios that start nodes, because a child
-    // process is killed when the thread that started it exits.
+    // If `run_batch` is given one thread, it runs the scenarios on the main thread. Scenarios that start nodes need
+    // this: a child process is killed when the thread that started it exits, so a node started from a worker thread
+    // would die with that thread.
     let slow = run_batch(&scenarios::SLOW, 4);
     // With real dkron, run the `CONCURRENT` scenarios one at a time, so that they do not distort each other's timings.
     // With the fake dkron the timings are not meaningful, so three run at a time.

@@ -8,18 +8,20 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-/// The address of the switch, which kube-apiserver, `CoreDNS` and the test process itself use.
+/// The IP address of the bridge that connects the nodes. kube-apiserver, `CoreDNS` and the test process itself use this
+/// address.
 pub const CONTROL_PLANE_IP: Ipv4Addr = Ipv4Addr::new(172, 30, 0, 2);
 pub const POD_CIDR: &str = "10.244.0.0/16";
 pub const SERVICE_CIDR: &str = "10.96.0.0/24";
-/// Kubernetes gives the first address of the Service range to the API server's Service.
+/// The cluster IP of the API server's Service, to which Kubernetes gives the first address of the Service range.
 pub const API_SERVICE_IP: &str = "10.96.0.1";
 /// The address that Kubernetes installers conventionally give to the DNS Service.
 pub const DNS_SERVICE_IP: &str = "10.96.0.10";
 
 const SWITCH: &str = "switch";
 
-/// Routes to this many nodes are set up in advance, so adding a node changes nothing on the others.
+/// The highest node number. Routes to the pod subnets of all possible nodes are set up in advance, so adding a node
+/// changes nothing on the others.
 const MAX_NODES: u8 = 9;
 
 pub const fn node_ip(node: u8) -> Ipv4Addr {
@@ -45,19 +47,21 @@ pub fn create_switch() -> Result<()> {
     interface_commands(CONTROL_PLANE_IP, SWITCH).into_iter().chain(pod_routes).try_for_each(|command| run_ip(&command))
 }
 
-/// Creates the veth pair between the switch and the network namespace of the process `init_pid`.
+/// Creates the veth pair between the bridge that connects the nodes and the network namespace of the process
+/// `init_pid`.
 pub fn create_link(node: u8, init_pid: i32) -> Result<()> {
     run_ip(&format!("link add {} type veth peer name eth0 netns {init_pid}", link_name(node)))?;
     run_ip(&format!("link set {} up", link_name(node)))?;
     connect(node)
 }
 
-/// Attaches a node's link to the switch.
+/// Attaches a node's veth pair to the bridge that connects the nodes.
 pub fn connect(node: u8) -> Result<()> {
     run_ip(&format!("link set {} master {SWITCH}", link_name(node)))
 }
 
-/// Detaches a node's link from the switch. The link stays up, so packets are dropped silently.
+/// Detaches a node's veth pair from the bridge that connects the nodes. The link stays up, so packets are dropped
+/// silently.
 pub fn disconnect(node: u8) -> Result<()> {
     run_ip(&format!("link set {} nomaster", link_name(node)))
 }
@@ -77,7 +81,8 @@ fn interface_commands(address: Ipv4Addr, device: &str) -> [String; 3] {
     [
         format!("address add {address}/24 dev {device}"),
         format!("link set {device} up"),
-        // A process outside a pod needs a route to Service addresses, although kube-proxy then rewrites them.
+        // Add a route for the Service range. A process outside a pod cannot send packets to a Service address without
+        // one, even though kube-proxy's rules then rewrite the destination.
         format!("route add {SERVICE_CIDR} dev {device}"),
     ]
 }

@@ -41,7 +41,8 @@ impl PolicyEnforcer {
             node.start_program(PROGRAM, &cluster.assets.tool(PROGRAM), flags(node, cluster))?;
         }
         wait_until("network policies to be enforced", Duration::from_secs(30), || {
-            // It is enough that one node has firewall rules for pods, because a node without pods never gets any.
+            // Treat the policies as enforced once any node has firewall rules for pods. Waiting for all nodes could
+            // hang, because a node without pods never gets such rules.
             let has_rules = enforcer.nodes.iter().any(|node| {
                 node.run("iptables", &["-w", "-S", FORWARD_CHAIN]).is_ok_and(|rules| rules.contains("-j KUBE-POD-FW-"))
             });

@@ -129,6 +129,7 @@ fn relabel_configs(selector: &Value, endpoint: &Value) -> Result<Value> {
         rules.push(json!({"sourceLabels": meta_label(source), "targetLabel": target}));
     }
     rules.extend(array_items(&endpoint["relabelings"]).cloned());
-    // The operator's keys `sourceLabels` and `targetLabel` are `source_labels` and `target_label` in Prometheus.
+    // Rename the keys of the relabeling rules: the Prometheus Operator's `sourceLabels` and `targetLabel` are
+    // `source_labels` and `target_label` in Prometheus's own configuration.
     Ok(serde_json::from_str(&json!(rules).to_string().replace("Label", "_label"))?)
 }

@@ -1,4 +1,5 @@
-//! This suite's columns and common measurements for the table that is printed at the end of a run.
+//! Adapts the results table, which is printed at the end of a run, to the cluster suite: defines its columns, and the
+//! measurements that several scenarios add to their rows.
 
 #[path = "../../support/report/mod.rs"]
 mod shared;
@@ -14,7 +15,7 @@ use crate::pod_client::jobs::Ticks;
 pub use shared::{Row, Times};
 
 impl Row {
-    /// Starts the row of a scenario. `expected` describes in words what the scenario checks.
+    /// Creates a scenario's row for the results table. `expected` describes in words what the scenario checks.
     pub fn new(cluster: &Cluster, scenario: &str, expected: &str) -> Self {
         Self::with_cells(vec![scenario.to_owned(), expected.to_owned()], cluster.assets.is_real_dkron)
     }
@@ -24,7 +25,7 @@ impl Row {
         self.measure(name, Times(vec![time]))
     }
 
-    /// Adds the longest time in which no leader responded, and checks that it is at most 3 s.
+    /// Adds to the row the longest time in which no dkron leader responded, and checks that it is at most 3 s.
     #[must_use]
     pub fn check_leader_gap(self, stats: &LeaderStats) -> Self {
         let limit = Duration::from_secs(3);
@@ -32,7 +33,7 @@ impl Row {
         row.at_most(stats.longest_gap, limit, "the longest gap between responses from a leader")
     }
 
-    /// Adds how many ticks, which are the runs of a job that is due every second, were missed or duplicated.
+    /// Adds to the row how many runs of a job that is due every second were missed or duplicated.
     #[must_use]
     pub fn measure_ticks(self, ticks: &Ticks) -> Self {
         self.measure("ticks missed", format!("{} of {}", ticks.missed, ticks.expected))

@@ -69,7 +69,7 @@ impl Server {
     }
 
     /// Returns the reason that the wrapper gives for its state, or else the reason why its container is waiting. Error
-    /// messages include it, because they may be all that is left of a failed CI run.
+    /// messages include this reason, because an error message may be the only output that is kept from a failed CI run.
     fn state_reason(&self) -> String {
         let fetch_state = |address| pod_client::get((address, WRAPPER), path::STATE, REQUEST_TIMEOUT).ok()?.json().ok();
         let wrapper_state = self.address.and_then(fetch_state);
@@ -90,7 +90,8 @@ pub struct Servers<'c> {
 }
 
 impl<'c> Servers<'c> {
-    /// Applies a new, opted-in namespace and `manifest` in a single `kubectl apply`. Does not wait for the pods.
+    /// Creates a namespace with injection enabled and applies `manifest` in it, in a single `kubectl apply`. Does not
+    /// wait for the pods.
     pub fn apply(cluster: &'c Cluster, namespace_prefix: &str, manifest: &str) -> Result<Self> {
         Self::apply_with_labels(cluster, namespace_prefix, manifest, &[])
     }
@@ -106,7 +107,7 @@ impl<'c> Servers<'c> {
         Self::apply_in_new_namespace(cluster, namespace_prefix, manifest, &labels)
     }
 
-    /// Like [`Self::apply`], but the namespace is not opted in.
+    /// Like [`Self::apply`], but injection is not enabled in the namespace.
     pub fn apply_uninjected(cluster: &'c Cluster, namespace_prefix: &str, manifest: &str) -> Result<Self> {
         Self::apply_in_new_namespace(cluster, namespace_prefix, manifest, &[])
     }
@@ -155,8 +156,8 @@ impl<'c> Servers<'c> {
         shell::run(self.cluster, &self.kubectl, script)
     }
 
-    /// Lists the server pods: those that the StatefulSet owns, whether injected or not, and those with the cluster's
-    /// `server-of` label.
+    /// Lists the server pods: those that the StatefulSet owns, whether injected or not, and those whose label
+    /// `dkron-ha.io/server-of` names this dkron cluster.
     pub fn list(&self) -> Result<Vec<Server>> {
         let is_server = |pod: &Value| {
             let metadata = &pod["metadata"];
@@ -173,8 +174,9 @@ impl<'c> Servers<'c> {
         server.with_context(|| format!("the pod {name} does not exist"))
     }
 
-    /// Returns the server with the leader label. It waits for one, because a busy machine can cause an election at any
-    /// time, and the label follows a moment later. Use `LeaderWatcher` to measure the time without a leader.
+    /// Returns the server whose pod has the label `dkron-ha.io/leader`, and waits if there is none. The wait is needed
+    /// because a busy machine can cause an election at any time, and the label follows a moment later. Use
+    /// `LeaderWatcher` to measure the time without a leader.
     pub fn leader(&self) -> Result<Server> {
         wait_until("a pod with the leader label", LEADER_LABEL_TIMEOUT, || {
             Ok(self.list()?.into_iter().find(|server| server.has_leader_label))
@@ -240,8 +242,8 @@ impl<'c> Servers<'c> {
         }
     }
 
-    /// Waits until one of `servers` is the leader, and they are the Raft voters at the addresses in this snapshot. It
-    /// only queries dkron, so it works while the API server is down.
+    /// Waits until one of `servers` is the leader, and the Raft voters are exactly `servers`, at the addresses that
+    /// they had when they were listed. It only queries dkron, so it works while the API server is down.
     pub fn wait_for_voters(&self, servers: &[Server], timeout: Duration) -> Result<()> {
         wait_until("all servers to be voters at their known addresses", timeout, || {
             let leader = servers.iter().filter_map(|server| server.address).find(|address| is_leader(*address));
@@ -324,7 +326,8 @@ impl<'c> Servers<'c> {
         let addresses = Mutex::new(Vec::new());
         Workload::start(CONTROL_PLANE_IP, jobs, move || {
             let mut addresses = addresses.lock().unwrap_or_else(PoisonError::into_inner);
-            // While the API server is down, the last known addresses are used.
+            // If the pods cannot be listed, for example while the API server is down, keep the server addresses from
+            // the last successful listing.
             if let Ok(pods) = kubectl.list_json("pods", &namespace) {
                 *addresses = pods.into_iter().filter_map(|pod| Server::from_pod(pod).address).collect();
             }
@@ -350,7 +353,7 @@ impl<'c> Servers<'c> {
         Ticks::count(&executions)
     }
 
-    /// Waits until the leader Service accepts connections, and returns its cluster IP.
+    /// Waits until the Service that routes to the dkron leader accepts connections, and returns its cluster IP.
     pub fn leader_service(&self) -> Result<Ipv4Addr> {
         let name = format!("{}-leader", self.set_name);
         let service = wait_until("the leader Service", Duration::from_secs(30), || {

@@ -1,7 +1,8 @@
 //! End-to-end tests of the wrapper. They run whole clusters, with each server in its own network namespace.
 //!
-//! `cargo test` runs three scenarios. `tests/e2e/wrapper_cluster/run` runs all of them, and the conformance checks.
-//! With `DKRON_BIN` and `DKRON_BIN_V3`, the same tests use real dkron.
+//! `cargo test` runs three scenarios. `tests/e2e/wrapper_cluster/run` runs all scenarios, and also the conformance
+//! checks, which verify that the fake dkron behaves like the real one. The tests use the fake dkron, unless `DKRON_BIN`
+//! and `DKRON_BIN_V3` name real dkron executables.
 //!
 //! When this program is invoked under the name `dkron`, it runs no tests, and acts as the fake dkron or as a
 //! [fake Dkron Pro](pro) instead.
@@ -50,8 +51,8 @@ fn main() -> ExitCode {
         return run_scenarios(&with_default_threads(Some(if uses_real_dkron { 1 } else { 10 })));
     }
     let arguments = with_default_threads((!uses_real_dkron).then_some(16));
-    // The conformance checks run in parallel on loopback. They go first, so that the scenarios have the machine to
-    // themselves.
+    // The conformance checks, which compare the fake dkron with the real one, run in parallel on the loopback
+    // interface. They run before the scenarios, so that the scenarios have the machine to themselves.
     let conformance_trials = if scenarios::is_full_suite() { conformance::trials() } else { Vec::new() };
     let conformance =
         libtest_mimic::run(&arguments, self_tests::trials().into_iter().chain(conformance_trials).collect());

@@ -14,7 +14,7 @@ use tokio::runtime::Runtime;
 
 use crate::fake_dkron_pro::ProProxy;
 
-/// Where the fake Pro image has the dkron that runs behind the proxy.
+/// The path, in the container image of the fake Dkron Pro, of the dkron executable that runs behind the proxy.
 const INNER_DKRON: &str = "/usr/lib/dkron/dkron";
 
 /// The first argument of the child process that runs the proxy.
@@ -23,7 +23,7 @@ const PROXY_SUBCOMMAND: &str = "pro-proxy";
 /// The port on which the proxy accepts clients.
 const PROXY_PORT: u16 = 8080;
 
-/// The loopback port on which the inner dkron serves its API.
+/// The loopback port on which the dkron behind the proxy serves its API.
 const INNER_PORT: u16 = 18080;
 
 /// Whether this program should act as Dkron Pro. It does so if there is a dkron at `INNER_DKRON` to run behind the
@@ -70,8 +70,8 @@ fn serve(username: &str, password: &str) -> ExitCode {
     });
     let proxy = ProProxy::new(true, username, password, SocketAddr::from((Ipv4Addr::LOCALHOST, INNER_PORT)));
     Runtime::new().expect("a runtime").block_on(async {
-        // Retry until the port is free. After a restart, the previous proxy holds the port until it notices that its
-        // dkron has exited.
+        // Retry binding the proxy's port until it is free. After a restart, the previous proxy holds the port until it
+        // notices that its dkron has exited.
         loop {
             if let Ok(listener) = TcpListener::bind((Ipv4Addr::UNSPECIFIED, PROXY_PORT)).await {
                 return proxy.serve(listener).await;

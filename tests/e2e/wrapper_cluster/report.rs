@@ -19,13 +19,14 @@ impl Times {
 }
 
 impl Row {
-    /// Starts the row of a scenario that was repeated `runs` times. `expected` describes the required result.
+    /// Starts the results table's row for a scenario that was repeated `runs` times. `expected` describes the required
+    /// result.
     pub fn new(scenario: &str, dkron: &Dkron, runs: usize, expected: &str) -> Self {
         let cells = vec![scenario.to_owned(), expected.to_owned(), dkron.to_string(), runs.to_string()];
         Self::with_cells(cells, matches!(dkron.kind(), DkronKind::Real))
     }
 
-    /// Prints the row and adds it to the table. Fails if any of its checks failed.
+    /// Prints this scenario's row and adds it to the results table. Fails if any of the row's checks failed.
     pub fn finish(self) -> Result<()> {
         if let [scenario, _, dkron, _] = &self.cells[..] {
             println!("    {scenario} | {dkron} | {} | {}", self.measurements.join("; "), self.verdict());

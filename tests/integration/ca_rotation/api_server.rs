@@ -25,9 +25,9 @@ pub struct MockApiServer {
     pub secret: Option<StoredSecret>,
     pub webhook_config: Option<WebhookConfig>,
     revision: u64,
-    /// All reads and writes fail.
+    /// While this is set, all reads and writes of the mock API server fail.
     pub is_down: bool,
-    /// All writes fail.
+    /// While this is set, all writes to the mock API server fail.
     pub is_read_only: bool,
     /// The existing Secret has a type with required keys, such as `kubernetes.io/tls`, so every update is invalid.
     pub has_typed_secret: bool,
@@ -111,7 +111,8 @@ impl MockApiServer {
         }
     }
 
-    /// Applies a replica's write, if its preconditions hold.
+    /// Applies a webhook replica's write to the Secret or the webhook configuration, if the write's preconditions, such
+    /// as the `resourceVersion`, hold.
     pub fn apply(&mut self, step: &Step) -> Result<(), WriteError> {
         if self.is_down || self.is_read_only {
             return Err(WriteError::Unavailable);

@@ -1,5 +1,6 @@
-//! Broken states that the replicas find at startup, or that occur while they run. The replicas must repair each one
-//! without manual help, so that all of them become ready and their certificates verify against the `caBundle`.
+//! Broken states, such as a damaged CA Secret or `caBundle`, that the webhook's replicas find at startup or that occur
+//! while they run. The replicas must repair each one without manual help, so that all of them become ready and their
+//! certificates verify against the `caBundle`.
 
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ use crate::replica::wall_clock;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// The time allowed for every repair. It starts once the API server accepts requests again.
+/// The time that the replicas get to repair any one broken state. It starts once the API server accepts requests again.
 const REPAIR_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Puts a cluster into a broken state.
@@ -44,8 +45,8 @@ fn write_ca_bundles(cluster: &mut Cluster, text: &str) {
     cluster.edit(|api| api.edit_ca_bundles(|_, ca_bundle| *ca_bundle = text.into()));
 }
 
-/// Deletes the Secret while replica 0 has this clock skew and replica 1 cannot reach the API server, so that the new CA
-/// is created with the wrong clock.
+/// Deletes the CA Secret while replica 0's clock is wrong by `skew_seconds` and replica 1 cannot reach the API server.
+/// Replica 0 therefore creates the new CA, using its wrong clock.
 fn rotate_with_skewed_clock(cluster: &mut Cluster, skew_seconds: i64) {
     cluster.replicas[0].skew_seconds = skew_seconds;
     cluster.replicas[1].is_partitioned = true;
@@ -54,8 +55,8 @@ fn rotate_with_skewed_clock(cluster: &mut Cluster, skew_seconds: i64) {
     cluster.replicas[1].is_partitioned = false;
 }
 
-/// Broken states that exist before any replica starts. If setting up a state involves a replica that has to wait for
-/// something, the state's function starts the replicas itself.
+/// Broken states that exist before any webhook replica starts, each with its name and the function that sets it up.
+/// That function starts the replicas itself if the setup needs a replica to wait for something.
 const AT_STARTUP: &[(&str, Damage)] = &[
     ("no Secret and no caBundle yet", |_| ()),
     ("empty Secret", |cluster| write_secret(cluster, &[])),
@@ -251,12 +252,14 @@ fn repairs_every_broken_state_without_manual_help() {
     assert!(state_count >= 20);
 }
 
-/// Asserts that the cluster becomes healthy, stays healthy, and stops writing. Returns how long the repair took.
+/// Asserts that the cluster becomes healthy, stays healthy, and that its replicas stop writing to the API server.
+/// Returns how long the repair took.
 fn assert_repaired(cluster: &mut Cluster, name: &str) -> Duration {
     let repair_time = cluster
         .run_until_healthy(REPAIR_TIMEOUT)
         .unwrap_or_else(|| panic!("{name}: not repaired within {REPAIR_TIMEOUT:?}: {}", cluster.api.describe()));
-    // A repair can start a CA rotation. Let that finish before checking that the writes have stopped.
+    // A repair can start a CA rotation. Let the rotation finish before checking that the replicas have stopped writing
+    // to the API server.
     cluster.run_for(Duration::from_secs(200));
     let versions = cluster.resource_versions();
     cluster.run_for(Duration::from_secs(300));

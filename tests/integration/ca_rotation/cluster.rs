@@ -71,7 +71,8 @@ pub struct Cluster {
     /// Every CA that was created because the current CA was due for renewal.
     renewal_cas: Vec<CertificateDer<'static>>,
     events: Vec<String>,
-    /// One message for each time that a replica published a `caBundle` that dropped trust in a served certificate.
+    /// One message for each time that a replica published a `caBundle` that stopped trusting a certificate that some
+    /// replica was serving.
     pub trust_losses: Vec<String>,
 }
 
@@ -139,7 +140,8 @@ impl Cluster {
         self.log(&format!("the replicas' clocks are skewed by {skews:?} s"));
     }
 
-    /// Makes a manual change. If it affects the webhook configuration, the replicas and API servers are notified.
+    /// Changes the objects in the mock API server, as a user would by hand. If the webhook configuration changes, the
+    /// replicas and the API servers that call them are notified.
     pub fn edit(&mut self, edit: impl FnOnce(&mut MockApiServer)) {
         let old_config = self.api.webhook_config.clone();
         edit(&mut self.api);
@@ -222,7 +224,8 @@ impl Cluster {
         self.events.join("\n")
     }
 
-    /// Runs the earliest probe, reconcile stage or webhook call. Returns `false` if none is due by `end`.
+    /// Runs the simulation's next event: a readiness probe, one stage of a replica's reconcile, or a webhook call.
+    /// Returns `false` if no event is due by `end`.
     fn run_next_event(&mut self, end: Duration) -> bool {
         let next_replica = (0..self.replicas.len()).min_by_key(|index| self.replicas[*index].wakes_at);
         let next_caller = (0..self.callers.len()).min_by_key(|index| self.callers[*index].next_call_at);
@@ -270,7 +273,8 @@ impl Cluster {
         }
     }
 
-    /// Counts a rotation if `step` made a CA current for the first time. The cluster's first CA is not a rotation.
+    /// Counts a CA rotation if the write `step` made a CA the signing CA for the first time. Creating the cluster's
+    /// first CA does not count as a rotation.
     fn count_ca_rotation(&mut self, step: &Step) {
         let Some(cas) = self.api.stored_cas() else { return };
         if let (Step::ReplaceSecret { reason: UpdateReason::RenewalDue, .. }, Some(next_ca)) = (step, cas.next()) {
@@ -286,7 +290,8 @@ impl Cluster {
         self.used_cas.push(current_ca.clone());
     }
 
-    /// Records every served certificate that was trusted before `publisher` wrote the `caBundle`, and is not now.
+    /// Records every serving certificate that the `caBundle` trusted before the replica `publisher` wrote it, and no
+    /// longer trusts.
     fn record_trust_losses(&mut self, publisher: usize, api_before: &MockApiServer) {
         let true_time = wall_clock(self.now, 0);
         for (index, replica) in self.replicas.iter().enumerate() {

@@ -5,11 +5,11 @@ use std::ops::AddAssign;
 /// Why a replica switched to a new leaf certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LeafChange {
-    /// The replica has never been ready, so this does not count as a rotation.
+    /// The replica has never been ready, so this is its initial certificate, which does not count as a rotation.
     Initial,
     /// Two thirds of the old certificate's lifetime have passed.
     RenewalDue,
-    /// The current CA has changed.
+    /// A different CA now signs the serving certificates.
     NewCa,
 }
 

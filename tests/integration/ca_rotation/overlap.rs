@@ -13,7 +13,7 @@ use crate::replica::{read_clocks, wall_clock};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
-/// Starts a healthy cluster whose bundle already has the maximum number of previous CAs.
+/// Starts a healthy cluster whose `caBundle` already holds as many previous CAs as it can keep.
 fn start_with_full_bundle(replicas: usize) -> Cluster {
     let mut cluster = Cluster::new(MockApiServer::freshly_installed(), 3, 1);
     cluster.store_aged_ca(1, MAX_PREVIOUS_CAS);
@@ -34,7 +34,8 @@ fn a_replica_that_missed_a_ca_keeps_it_in_the_bundle() {
     force_rotation(&mut cluster);
     cluster.run_for(4 * MINUTE);
     assert_eq!(cluster.counts.reissued_leaves, 1, "{}", cluster.event_log());
-    // Replica 0 missed the first rotation, and is now the only replica that can recreate the Secret.
+    // Replica 0 was partitioned from the API server and missed the first CA rotation. Reconnect it and partition
+    // replica 1, so that only replica 0 can recreate the Secret when it is deleted again.
     cluster.replicas[0].is_partitioned = false;
     cluster.replicas[1].is_partitioned = true;
     force_rotation(&mut cluster);

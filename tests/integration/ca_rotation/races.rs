@@ -1,5 +1,5 @@
 //! Replicas start at the same time, with random API latency, while the Secret is deleted or corrupted. No replica may
-//! remove the trust in another replica's certificate, and all must end up with the same CA.
+//! publish a `caBundle` that stops trusting another replica's certificate, and all must end up with the same CA.
 
 use std::time::{Duration, Instant};
 

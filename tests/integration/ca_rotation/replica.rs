@@ -60,7 +60,7 @@ pub struct Replica {
     failed_probes: Option<u32>,
 }
 
-/// The result of one stage.
+/// The result of one stage of a replica's reconcile, such as a read from or a write to the API server.
 pub enum Effect {
     None,
     /// The API server accepted this write.

@@ -1,9 +1,9 @@
 //! No handshake may fail while leaf certificates and CAs are rotated, although API servers use old and new bundles at
 //! the same time, and clocks are skewed by up to an hour.
 //!
-//! The test simulates one installation after another, each with its own seed. Each starts with a CA that becomes due
-//! after a few leaf renewals. Some CAs are therefore rotated because of their age, and others because the Secret is
-//! deleted.
+//! The test simulates one installation of the webhook after another, each with its own random seed. Each installation
+//! starts with a CA that is old enough to become due for renewal after a few renewals of leaf certificates. That way
+//! some CAs are rotated because of their age, while others are rotated because the test deletes the Secret.
 //!
 //! Each round of the simulation triggers one rotation. The Secret is deleted at most once per round, and a network
 //! partition lasts for one round. A partitioned replica thus never misses more CAs than the bundle keeps
@@ -26,13 +26,14 @@ const SETTLE_TIMEOUT: Duration = Duration::from_secs(150);
 
 const ROUNDS_PER_INSTALLATION: usize = 12;
 
-/// How often each disturbance has occurred, over all installations.
+/// How often each disturbance, such as a network partition or a deletion of the Secret, has occurred in all simulated
+/// installations together.
 #[derive(Default)]
 struct Disturbances {
     deletions: usize,
     restarts: usize,
     partitions: usize,
-    /// Installations that started with the maximum number of previous CAs.
+    /// The number of simulated installations whose `caBundle` started with the maximum number of previous CAs.
     full_bundles: usize,
 }
 
@@ -117,8 +118,8 @@ fn run_round(cluster: &mut Cluster, disturbances: &mut Disturbances) {
             cluster.skew_clocks(HOUR_SECONDS);
         }
     } else {
-        // Jump to a time up to 12 hours before the next renewal. Jitter spreads the replicas' renewals over these
-        // hours, so some replicas renew in this round and others later.
+        // Jump to a time up to 12 hours before the next certificate renewal is due. Jitter spreads the replicas'
+        // renewals over these hours, so some replicas renew in this round and others later.
         let lead_seconds = cluster.random.between(0, 12 * HOUR_SECONDS);
         cluster.skip_to_next_renewal(Duration::from_secs(lead_seconds));
         cluster.log("time jumps ahead to the next renewal");

@@ -29,8 +29,8 @@ fn inject_is_idempotent() {
         let second = run_inject(&["-f", "-"], &first.stdout);
         assert_eq!(utf8(&second.stdout), utf8(&first.stdout), "{}", file.display());
         assert!(second.status.success(), "{}: {}", file.display(), utf8(&second.stderr));
-        // The second run may only warn about objects that `inject` skips, which it reports on every run. All other
-        // warnings appear only on the run that injects the object.
+        // The second run of `inject`, on its own output, may only warn about objects that it skips, because it reports
+        // those on every run. All other warnings appear only on the run that injects the object.
         assert_eq!(utf8(&second.stderr), skip_warnings(&second.stderr), "{}", file.display());
     }
 }

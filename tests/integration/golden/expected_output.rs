@@ -75,8 +75,8 @@ fn describe_admissions(file: &Path) -> String {
     for document in &applied {
         let mut previous_pod_prefix = None;
         for record in &document.admissions {
-            // Describe only the first pod of each workload. Its other pods are recognised by their title, which differs
-            // only in the ordinal.
+            // Describe only the first pod of each workload. Skip the workload's other pods, which are recognised by a
+            // title (the heading in the golden file) that differs from the previous pod's only in the ordinal.
             let prefix = record.title.trim_end_matches(|character: char| character.is_ascii_digit());
             if record.is_pod_preview && previous_pod_prefix.replace(prefix) == Some(prefix) {
                 continue;
@@ -101,7 +101,8 @@ fn write_admission(text: &mut String, record: &AdmissionRecord, response: &Value
     for warning in &record.outcome.warnings {
         writeln!(text, "  warning: {warning}")?;
     }
-    // Warnings that need no action appear only in the audit annotation, where they are joined with "; ".
+    // Also list the warnings that need no action from the user. The webhook reports those only in the audit annotation
+    // `warnings`, where all warnings are joined with "; ".
     let parts = response["auditAnnotations"]["warnings"].as_str().unwrap_or_default().split("; DKHA-");
     let audit_warnings = parts.map(|part| format!("DKHA-{}", part.trim_start_matches("DKHA-")));
     for warning in audit_warnings.filter(|warning| warning.len() > "DKHA-".len()) {

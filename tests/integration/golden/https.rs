@@ -21,8 +21,8 @@ fn inject_prints_the_same_objects_as_the_https_webhook() {
     let mut compared = 0;
     for file in manifest_files() {
         let documents = manifest::read(&std::fs::read(&file).expect("a readable file")).expect("valid YAML or JSON");
-        // Forget the dkron clusters that earlier files defined, so that they do not affect how this file's agents are
-        // injected.
+        // Forget the dkron clusters that earlier fixture files defined, so that they do not affect how this file's
+        // agents are injected.
         known_clusters.clear();
         let cluster = OfflineCluster {
             default_namespace: "default".into(),
@@ -37,7 +37,7 @@ fn inject_prints_the_same_objects_as_the_https_webhook() {
         };
         let applied = apply_documents(&documents, &cluster, &mut call_webhook).expect("a response to every request");
         if patched_by_crate.is_empty() {
-            // The file has no object that an API server would send to the webhook.
+            // Skip this fixture file, because it has no object that an API server would send to the webhook.
             continue;
         }
         let records = applied.iter().flat_map(|document| &document.admissions);

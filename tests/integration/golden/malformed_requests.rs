@@ -117,8 +117,8 @@ fn set_many_labels(request: &mut Value) {
 fn every_body_gets_a_clear_response_and_the_server_keeps_working() {
     let runtime = Runtime::new().expect("a Tokio runtime");
     let server = runtime.block_on(TestServer::start(SharedClusters::default()));
-    // This connection only carries valid requests. Each case opens its own, because the server closes a connection
-    // after refusing a body.
+    // `healthy_client` only sends valid requests. Each malformed body is sent on a connection of its own, because the
+    // server closes a connection after refusing a body.
     let mut healthy_client = runtime.block_on(server.connect());
     for case in cases() {
         let memory_before = resident_kib();

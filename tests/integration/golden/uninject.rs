@@ -47,7 +47,8 @@ fn injected_stateful_sets() -> impl Iterator<Item = Admission> {
     admit_all_fixtures().into_iter().filter(is_injected_set)
 }
 
-/// Drops the lists and maps that injection adds to if they are null or empty, as Kubernetes does when it stores them.
+/// Removes the fields that injection can extend, such as `env` and `labels`, if they are null or empty. Kubernetes does
+/// the same when it stores an object.
 fn normalize(value: &Value) -> Value {
     const EXTENDED_FIELDS: [&str; 7] =
         ["env", "volumes", "volumeMounts", "initContainers", "labels", "annotations", "metadata"];

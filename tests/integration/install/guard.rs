@@ -55,7 +55,8 @@ fn allows_pods_if_an_expression_fails_or_dkron_ha_is_uninstalled() {
     let settings = Settings { namespace: "platform".into(), ..Settings::default() };
     let objects = guard_objects(&InstallOptions { settings, ..default_options() });
     assert_eq!(objects[0]["spec"]["failurePolicy"], "Ignore");
-    // The policy's parameter is dkron-ha's own ServiceAccount. Once that is deleted, the policy allows every pod.
+    // The `ValidatingAdmissionPolicy` has dkron-ha's own ServiceAccount as its parameter, and allows every pod if that
+    // parameter is missing. Uninstalling dkron-ha deletes the ServiceAccount, and so turns the policy off.
     assert_eq!(objects[0]["spec"]["paramKind"], json!({"apiVersion": "v1", "kind": "ServiceAccount"}));
     for binding in &objects[1..] {
         let param_ref =

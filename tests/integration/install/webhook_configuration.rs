@@ -34,8 +34,8 @@ fn every_field_with_a_server_side_default_is_explicit() {
             assert!(webhook.pointer(field).is_some(), "{} does not set {field}", webhook["name"]);
         }
         assert_eq!(webhook["admissionReviewVersions"], json!(["v1"]));
-        // The webhook that only warns must have the failure policy `Ignore`, so that an outage of dkron-ha does not
-        // block workloads that would only have received a warning.
+        // The webhook that only warns about unrecognised dkron images must have the failure policy `Ignore`, so that an
+        // outage of dkron-ha does not block workloads that would only have received a warning.
         let only_warns = webhook["name"] == WARNING_ONLY_WEBHOOK;
         assert_eq!(webhook["failurePolicy"], if only_warns { "Ignore" } else { "Fail" });
         assert_eq!(webhook["matchPolicy"], "Equivalent");

@@ -1,5 +1,5 @@
-//! YAML test cases, and how kubectl 1.34 parses each. `reading` checks dkron-ha's parser against these tables, and
-//! `kubectl` checks the tables against a real kubectl.
+//! YAML test cases, and how kubectl 1.34 parses each. The module `reading` checks dkron-ha's parser against these
+//! tables, and the module `kubectl` checks the tables against a real kubectl.
 
 /// YAML scalars, each with its value as JSON. A scalar is tested as the document `v: SCALAR`.
 pub const SCALARS: &[(&str, &str)] = &[
@@ -180,7 +180,7 @@ pub const STRUCTURES: &[(&str, &str)] = &[
     ("a: &x\nb: *x", r#"{"a":null,"b":null}"#),
     ("&x a: 1\nb: *x", r#"{"a":1,"b":"a"}"#),
     ("&x 1e6: 1\n*x : 2", r#"{"1e+06":2}"#),
-    // Merge keys. The later entry wins, so a merge even overrides explicit keys that precede it.
+    // YAML merge keys (`<<`). The later entry wins, so a merge even overrides explicit keys that precede it.
     ("a: &x {b: 1, c: 2}\nd:\n  <<: *x\n  c: 3", r#"{"a":{"b":1,"c":2},"d":{"b":1,"c":3}}"#),
     ("a: &x {b: 1, c: 2}\nd:\n  c: 3\n  <<: *x", r#"{"a":{"b":1,"c":2},"d":{"c":2,"b":1}}"#),
     ("a: {<<: {b: 1}, c: 2}", r#"{"a":{"b":1,"c":2}}"#),

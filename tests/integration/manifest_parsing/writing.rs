@@ -198,7 +198,8 @@ fn any_object(inner: impl Strategy<Value = Value>) -> impl Strategy<Value = Map<
     proptest::collection::vec((any_string(), inner), 0..6).prop_map(Map::from_iter)
 }
 
-/// Compares two values, allowing numbers to differ in the last digit. `serde_json` can be that far off for a float.
+/// Compares two values, allowing numbers to differ in the last digit. The tolerance is needed because `serde_json` can
+/// get the last digit of a float wrong.
 fn is_nearly_equal(left: &Value, right: &Value) -> bool {
     match (left, right) {
         (Value::Number(left), Value::Number(right)) => {

@@ -1,5 +1,6 @@
 //! Property tests of the injection engine, on generated objects. Every patch must give the same result with two
-//! independent JSON Patch implementations, change only the allowed paths, and leave nothing to do for a second request.
+//! independent JSON Patch implementations, change only the allowed paths, and leave nothing to patch if the patched
+//! object is submitted again.
 //!
 //! `DKRON_HA_OBJECTS` sets the number of objects: `DKRON_HA_OBJECTS=1000000 cargo test --release --test properties`.
 //! The tests print how often each outcome occurred.

@@ -34,7 +34,8 @@ impl Generator {
             if self.chance(15) {
                 push(container, "volumeMounts", json!({"name": "istio-envoy", "mountPath": "/etc/dkron/config"}));
             }
-            // Secret injectors make their own program the command, and move the original command line to `args`.
+            // Imitate a webhook that injects secrets. Such webhooks make their own program the container's command, and
+            // move the original command line to `args`.
             if self.chance(15) && is_pod {
                 let mut command_line = container["command"].as_array().cloned().unwrap_or_default();
                 command_line.extend(container["args"].as_array().cloned().unwrap_or_default());

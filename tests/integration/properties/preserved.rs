@@ -57,7 +57,8 @@ fn may_change(path: &str) -> bool {
         "/updateStrategy/type",
         "/updateStrategy/rollingUpdate",
         "/topologySpreadConstraints",
-        // These fields change from null to a list or a map when injection adds the first item.
+        // The following fields may differ after injection, because they change from null to a list or a map when
+        // injection adds their first item.
         "/env",
         "/volumeMounts",
         "/volumes",

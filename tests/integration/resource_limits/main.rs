@@ -46,14 +46,15 @@ fn measure_request(body: &str) -> Measurement {
     }
 }
 
-/// A request of eight times the size may cost sixteen times as much. The extra factor of two allows for a vector or a
-/// map that has just doubled its capacity.
+/// A request of eight times the size may take up to sixteen times the processing steps and memory. The extra factor of
+/// two allows for a vector or a map that has just doubled its capacity.
 #[test]
 fn cost_grows_linearly_with_the_request_size() {
     const SMALL_BYTES: usize = 16 * 1024;
     let seeds = std::env::var("DKRON_HA_OBJECTS").ok().and_then(|value| value.parse().ok()).unwrap_or(PADDINGS.len());
     for seed in 0..seeds {
-        // Pad two fields of the request at a time, because two fields may be expensive only together.
+        // Enlarge two fields of the request at a time, because some fields may be expensive to process only in
+        // combination.
         let first = seed % PADDINGS.len();
         let distance = 1 + seed * 7 % PADDINGS.len();
         let pair = [PADDINGS[first], PADDINGS[(first + distance) % PADDINGS.len()]];
@@ -93,9 +94,10 @@ fn the_worst_case_of_concurrent_requests_fits_into_the_memory_limit() {
     small_peaks.sort_by_key(|peak| Reverse(peak.bytes));
     let small_peak = small_peaks[0];
 
-    // Take the four paddings that used the most memory in a small request, and repeat each to nearly the longest list
-    // that the parser accepts. Fill the rest of the body with the container's name, which is the text that is copied
-    // most often.
+    // Build the most expensive large requests. Take the four paddings (pieces of JSON that are repeated to enlarge a
+    // request) that used the most memory in a small request, and repeat each until its list has nearly as many items as
+    // the parser accepts. Fill the rest of the body by lengthening the container's name, which is the text that the
+    // webhook copies most often.
     let filler = Padding::new("container", "x");
     let large_peaks = small_peaks.iter().take(4).map(|&Peak { padding, .. }| {
         let max_items = if ["containers", "inits"].contains(&padding.slot) { MAX_CONTAINERS } else { MAX_ITEMS };
@@ -154,8 +156,8 @@ fn rejects_deeply_nested_templates() {
     assert!(measurement.response.contains("recursion limit"), "{}", measurement.response);
 }
 
-/// Covers the fields that the webhook reads only for StatefulSets or for Dkron Pro. The padded pods of the other tests
-/// do not exercise them.
+/// Checks the memory use for oversized values in the fields that the webhook reads only for StatefulSets or for Dkron
+/// Pro. The other tests enlarge an ordinary dkron pod, and so do not exercise these fields.
 #[test]
 fn join_addresses_template_updates_and_passwords_use_little_memory() {
     let pod = |args: Vec<String>, env: Value| {

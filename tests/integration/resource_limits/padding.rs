@@ -1,6 +1,7 @@
 //! Builds worst-case admission requests: an ordinary dkron pod in which some fields are padded to any length.
 
-/// An admission request for a dkron pod. Each `@name@` is a slot into which padding can be inserted.
+/// An admission request for a dkron pod. Each `@name@` is a placeholder, called a slot, at which text can be inserted
+/// to make the request large.
 const TEMPLATE: &str = concat!(
     r#"{"kind":"AdmissionReview","apiVersion":"admission.k8s.io/v1","request":{"uid":"1","operation":"CREATE","#,
     r#""namespace":"billing@namespace@","kind":{"group":"","version":"v1","kind":"Pod"@kind@},"object":{"metadata":{"#,
@@ -21,9 +22,10 @@ const TEMPLATE: &str = concat!(
 /// One way to make a request large.
 #[derive(Clone, Copy, Debug)]
 pub struct Padding {
-    /// The name of a slot in the template.
+    /// The name of the `@name@` placeholder in `TEMPLATE` at which the padding is inserted.
     pub slot: &'static str,
-    /// The text that is repeated in the slot. Each `%` is replaced with the number of the repetition.
+    /// The text that is repeated at the placeholder to make the request large. Each `%` is replaced with the number of
+    /// the repetition.
     pub unit: &'static str,
 }
 
@@ -98,13 +100,14 @@ impl Padding {
         Self { slot, unit }
     }
 
-    /// Estimates the number of JSON object members and array items in one unit.
+    /// Estimates the number of JSON object members and array items that each repetition of `unit` adds to a request.
     pub fn items_per_unit(self) -> usize {
         self.unit.matches([',', '{', '[']).count().max(1)
     }
 }
 
-/// Builds an admission request that contains each padding with about the given number of bytes.
+/// Builds an admission request from `TEMPLATE`, and enlarges it by repeating the text of each `Padding` until that text
+/// has about the given number of bytes.
 pub fn padded_request(paddings: &[(Padding, usize)]) -> String {
     let mut request = TEMPLATE.to_owned();
     for (Padding { slot, unit }, bytes) in paddings {
@@ -117,9 +120,10 @@ pub fn padded_request(paddings: &[(Padding, usize)]) -> String {
         }
         let placeholder = format!("@{slot}@");
         assert!(request.contains(&placeholder), "the template has no slot {placeholder}");
-        // Keep the placeholder, because another padding may use the same slot.
+        // Insert the text before the `@name@` placeholder and keep the placeholder, because more text may have to be
+        // inserted at the same place.
         request = request.replace(&placeholder, &format!("{text}{placeholder}"));
     }
-    // Remove all placeholders.
+    // Remove all `@name@` placeholders from the request.
     request.split('@').step_by(2).collect()
 }

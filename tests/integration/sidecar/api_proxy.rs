@@ -162,7 +162,8 @@ async fn proxy_rejects_other_requests_and_an_untrusted_dkron() {
         assert!(fixture.dkron.requests_starting_with(request_line).is_empty(), "{request_line} reached dkron");
     }
 
-    // Replace the CA. The sidecar must not send the credentials to a server whose certificate it cannot verify.
+    // Make the sidecar trust a CA that did not sign dkron's certificate. The sidecar must not send the credentials to a
+    // server whose certificate it cannot verify.
     let other_ca = tempfile::tempdir().expect("a temporary directory");
     development::write(other_ca.path(), &[], SystemTime::now()).expect("write the certificates");
     fs::copy(other_ca.path().join("ca.crt"), fixture.directory.path().join("ca.crt")).expect("replace the CA");

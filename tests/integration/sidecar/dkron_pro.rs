@@ -25,7 +25,8 @@ const PASSWORD: &str = "a secret";
 const MEMBER: &str = r#"{"Name":"dkron-0","Addr":"127.0.0.1","Port":8946,"Status":1,
     "Tags":{"role":"dkron","server":"true","port":"6868","rpc_addr":"127.0.0.1:6868","expect":"1","version":"4.1.2"}}"#;
 
-/// A fake dkron executable. It prints its Raft configuration and its version, but [`serve_dkron_api`] serves its API.
+/// A fake dkron executable that only prints its Raft configuration and its version. Its HTTP API is served separately,
+/// by [`serve_dkron_api`].
 const DKRON_SCRIPT: &str = r#"#!/bin/sh
 case "$*" in
 *list-peers*) printf 'Node  ID  Address  State  Voter\ndkron-0  dkron-0  127.0.0.1:6868  leader  true\n' ;;
@@ -82,7 +83,8 @@ async fn assert_labelled_and_ready(use_tls: bool) {
 
     let mut command = wrapper_command(directory.path(), DKRON_SCRIPT, wrapper_port, dkron_port);
     command.arg(format!("--username={USERNAME}")).env("DKRON_HA_DOOR", proxy_socket);
-    // SIGTERM makes the wrapper stop the fake dkron, which SIGKILL would leave running.
+    // Stop the wrapper with SIGTERM at the end of the test, so that it also stops the fake dkron. SIGKILL would leave
+    // the fake dkron running.
     let wrapper = WrapperProcess::spawn(command, Signal::TERM);
 
     wait_until("the leader label", || kubernetes.is_labelled_leader("dkron-0")).await;

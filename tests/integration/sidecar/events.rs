@@ -131,7 +131,8 @@ async fn retries_an_event_after_a_temporary_error() {
     }
 }
 
-/// Pods that share a network namespace can reach each other's wrappers on the loopback interface.
+/// The sidecar must not publish Events for messages (notices) that the wrapper of another pod has queued. It can reach
+/// such a wrapper on the loopback interface if the two pods share a network namespace.
 #[tokio::test]
 async fn ignores_notices_from_the_wrapper_of_another_pod() {
     let fixture = Fixture::with_wrapper_of("dkron-1").await;

@@ -100,7 +100,7 @@ impl FakeKubernetes {
     pub fn update(&self, change: impl FnOnce(&mut ClusterState)) {
         change(&mut self.state());
         let object = self.state().pods.first().cloned().unwrap_or_default();
-        // An error means that no watch is open yet.
+        // Ignore a failure to send the watch event, which only means that no watch is open yet.
         let _ = self.shared.watch_events.send(format!("{}\n", json!({"type": "MODIFIED", "object": object})));
     }
 

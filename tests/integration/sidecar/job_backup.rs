@@ -97,7 +97,7 @@ fn make_jobs(count: usize, owner: &str) -> BTreeMap<String, Value> {
     names.map(|name| (name.clone(), json!({"name": name, "owner": owner, "dependent_jobs": null}))).collect()
 }
 
-/// The sidecar of a leader that starts with 20 jobs.
+/// A sidecar next to a fake dkron that is the leader and starts with 20 jobs.
 struct Fixture {
     kubernetes: FakeKubernetes,
     dkron: SharedDkron,
@@ -207,8 +207,8 @@ async fn next_leader_resumes_a_failed_restore() {
 
 #[tokio::test]
 async fn does_not_restore_into_an_adopted_cluster_or_one_that_has_jobs() {
-    // An adopted cluster is one that dkron bootstrapped without the wrapper. Its cluster ID is the StatefulSet's UID,
-    // which is `set-1` here.
+    // Jobs must not be restored into an adopted cluster, which is one that dkron bootstrapped without the wrapper. The
+    // ID of such a cluster is the StatefulSet's UID, which is `set-1` here.
     let fixture = Fixture::with_backup().await;
     fixture.replace_dkron(FakeDkron::empty("set-1")).await;
     sleep(SEVERAL_POLLS).await;
@@ -260,7 +260,8 @@ async fn neither_restores_nor_overwrites_a_backup_of_another_cluster_or_format()
 #[tokio::test]
 async fn keeps_the_last_complete_backup_when_the_secret_is_full() {
     let fixture = Fixture::with_backup().await;
-    // The backup of another cluster takes up nearly all of the Secret's 1 MiB.
+    // Fill nearly all of the backup Secret's 1 MiB with the backup of another dkron cluster, so that a larger job list
+    // no longer fits.
     let other_backup = STANDARD.encode(vec![0; (1 << 20) - 1000]);
     fixture.kubernetes.state().backup_secret.as_mut().expect("the backup Secret")["data"]["other_latest.json.gz"] =
         other_backup.into();
@@ -283,8 +284,8 @@ async fn makes_no_backup_if_disabled_or_if_jobs_can_read_the_token() {
     let exposed = Fixture::start(mount_in_dkron_container(json!({"path": "token"}))).await;
     exposed.wait_for_event("JobsNotCopied", "DKHA-404").await;
 
-    // A ServiceAccount token in the dkron container does not prevent the backup if it is for another audience, because
-    // it then gives no access to the API server.
+    // A ServiceAccount token in the dkron container normally disables the job backup, but not if it is for another
+    // audience, because it then gives no access to the API server.
     let other_audience = mount_in_dkron_container(json!({"path": "token", "audience": "a cloud"}));
     Fixture::start(other_audience).await.wait_for_backup(20).await;
 
@@ -303,7 +304,8 @@ async fn count_read_jobs(jobs: BTreeMap<String, Value>, deletions_per_page: usiz
 async fn paging_skips_no_job_despite_large_jobs_or_concurrent_deletions() {
     assert_eq!(count_read_jobs(make_jobs(1000, ""), 0).await, Some(1000));
     assert_eq!(count_read_jobs(make_jobs(2500, ""), 3).await, Some(2500));
-    // With too many deletions, the read must fail instead of returning an incomplete list.
+    // If too many jobs are deleted between two pages of the job list, reading the list must fail instead of returning
+    // an incomplete result.
     assert_eq!(count_read_jobs(make_jobs(2500, ""), 200).await, None);
     assert_eq!(count_read_jobs(make_jobs(25, &"x".repeat(100_000)), 0).await, Some(25));
 }

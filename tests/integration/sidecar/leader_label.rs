@@ -50,7 +50,8 @@ async fn labels_a_new_leader_within_two_polls() {
     assert_eq!(api_server.patched_labels(), ["false", "true"]);
     let labelled_at = api_server.requests()[1].handled_at;
     let polls = dkron.requests().iter().skip(polls_before).filter(|poll| poll.handled_at < labelled_at).count();
-    // Allow two polls of `/v1/isleader`, because one may already have been in flight when dkron became the leader.
+    // The sidecar must set the leader label within two polls of `/v1/isleader`. Two are allowed because the first may
+    // already have been in flight when dkron became the leader.
     assert!(polls <= 2, "the label was set after {polls} polls");
     sidecar.stop().await;
 }
@@ -79,7 +80,8 @@ async fn resets_the_label_on_any_response_but_ok() {
 #[tokio::test]
 async fn treats_a_dkron_that_is_not_listening_as_a_follower() {
     let api_server = MockServer::start(ACCEPT_PATCH).await;
-    // Bind the port so that no other process can take it, but do not listen on it.
+    // Get an address that refuses connections: bind a port so that no other process can take it, but do not listen on
+    // it.
     let socket = TcpSocket::new_v4().expect("create a socket");
     socket.bind((Ipv4Addr::LOCALHOST, 0).into()).expect("bind a port");
     let closed_address = socket.local_addr().expect("a local address");

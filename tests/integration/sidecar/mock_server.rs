@@ -120,8 +120,8 @@ async fn handle_request(State(state): State<SharedState>, request: Request) -> R
         return (StatusCode::NOT_FOUND, api_server_body(404)).into_response();
     }
     if head.uri.path() == "/v1/notices" {
-        // The sidecar's polls of the wrapper's `/v1/notices` are not recorded. The module `events` has its own fake
-        // wrapper for them.
+        // The sidecar's polls of the wrapper's `/v1/notices` are not recorded. Tests of that endpoint are in the module
+        // `events`, which has its own fake wrapper.
         return StatusCode::NOT_FOUND.into_response();
     }
     let body = to_bytes(body, 1 << 20).await.expect("read the request body");

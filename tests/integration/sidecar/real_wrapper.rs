@@ -49,7 +49,8 @@ async fn publishes_the_wrappers_notice_and_passes_it_the_desired_state() {
     assert!(note.starts_with("DKHA-301: ") && note.contains("jobs/old"), "{note}");
     wait_until("the leader label to be reset", || !kubernetes.is_labelled_leader("dkron-0")).await;
 
-    // The wrapper can only have learned the StatefulSet's UID from `desired.json`.
+    // Check that the wrapper has read the sidecar's `desired.json`: it must report the StatefulSet's UID, which it can
+    // only have learned from that file.
     let reports_set_uid = async || try_get(wrapper_port, "/v1/state").await.contains(r#""setUid":"set-1""#);
     let has_set_uid = poll_until(DEFAULT_TIMEOUT, Duration::from_millis(20), reports_set_uid).await;
     assert!(has_set_uid, "timed out waiting for the wrapper to report the StatefulSet's UID");

@@ -1,4 +1,4 @@
-//! The sidecar's graceful shutdown. Its last patch must set the leader label to `"false"`.
+//! The sidecar's graceful shutdown. Its last patch must set the pod's leader label to `"false"`.
 
 use std::time::Duration;
 

@@ -12,8 +12,8 @@ use tokio::time::{Instant, timeout};
 use crate::net::free_port;
 use crate::wait::DEFAULT_TIMEOUT;
 
-/// Returns much shorter intervals and timeouts than the defaults. Those that a test waits for, or that must not expire
-/// during a test, are shortened less or not at all.
+/// Returns sidecar intervals and timeouts that are much shorter than the defaults, to keep the tests fast. The ones
+/// that a test waits for, or that must not expire during a test, are shortened less or not at all.
 pub fn fast_timing() -> Timing {
     Timing {
         leader_poll_interval: Duration::from_millis(50),
@@ -79,7 +79,8 @@ impl TestSidecar {
         let port = config.port;
         let (stop_sender, stop_receiver) = oneshot::channel();
         let task = tokio::spawn(run(config, async {
-            // An error means that the test ended early and dropped the sender, which also stops the sidecar.
+            // Stop the sidecar even if receiving the stop signal fails, which means that the test ended early and
+            // dropped the sender.
             let _ = stop_receiver.await;
         }));
         Self { port, stop_sender, task }

@@ -84,7 +84,8 @@ fn three_servers() -> Vec<Value> {
     ]
 }
 
-/// Returns a timing without periodic reads, so that the sidecar can only learn of a change from a watch.
+/// Returns sidecar timing settings under which the sidecar does not periodically reread the StatefulSet and its pods,
+/// so that it can only learn of a change from a watch.
 fn timing_without_resync() -> Timing {
     Timing { resync_interval: Duration::from_secs(3600), ..fast_timing() }
 }
@@ -217,7 +218,8 @@ async fn annotates_the_pod_once_its_own_wrapper_reports_a_formed_cluster() {
 
 #[tokio::test]
 async fn idle_sidecar_makes_fewer_than_ten_api_requests_per_minute() {
-    // Each periodic resync may read the StatefulSet once, and list its pods once.
+    // Each time that the sidecar periodically rereads its Kubernetes objects (a resync), it may make two requests: one
+    // to read the StatefulSet, and one to list its pods.
     const MAX_REQUESTS_PER_RESYNC: usize = 2;
     let resync_interval = Timing::default().resync_interval;
     let fixture = Fixture::start(FOLLOWER, three_servers(), Timing::default()).await;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 
-/// Longer than any ordinary step of a test takes.
+/// The default time limit for waiting on a condition. It is longer than any ordinary step of a test takes.
 pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub const DEFAULT_POLL_INTERVAL: Duration = Duration::from_millis(2);

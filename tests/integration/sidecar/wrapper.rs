@@ -59,7 +59,7 @@ impl WrapperProcess {
 
 impl Drop for WrapperProcess {
     fn drop(&mut self) {
-        // An error means that the wrapper has already exited.
+        // Ignore a failure to send the signal, which means that the wrapper has already exited.
         let _ = kill_process(Pid::from_child(&self.child), self.stop_signal);
         let _ = self.child.wait();
     }

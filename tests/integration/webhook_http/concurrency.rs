@@ -1,4 +1,4 @@
-//! Tests the limit on concurrent reviews, and reviews that time out or panic.
+//! Tests the limit on concurrent admission reviews, and reviews that time out or panic.
 
 use std::time::Duration;
 
@@ -6,7 +6,8 @@ use crate::support::poll_until;
 use crate::support::reviewer::PANIC_MESSAGE;
 use crate::support::server::TestServer;
 
-/// Starts a server that runs every review on a blocking thread, so that a blocked review does not block the runtime.
+/// Starts a server that runs at most `permits` admission reviews at a time. Each runs on one of Tokio's blocking
+/// threads, so that a review that the test blocks does not block the async runtime.
 async fn start_server(permits: u32) -> TestServer {
     TestServer::start_with(|config| {
         config.limits.max_large_reviews = permits;
@@ -61,8 +62,9 @@ async fn a_review_that_is_still_running_at_the_deadline_fails_with_503() {
 
 #[tokio::test]
 async fn a_panic_fails_only_the_request_that_caused_it() {
-    // Test both ways of running a review. With a size threshold of 0, every review runs on a blocking thread. With
-    // `u32::MAX`, none does.
+    // Test a panic both on a blocking thread and on the async runtime. The server uses a blocking thread for a request
+    // whose body has at least `large_review_bytes` bytes: for every request if that is 0, and for none if it is
+    // `u32::MAX`.
     for threshold in [0, u32::MAX] {
         let server = TestServer::start_with(|config| config.limits.large_review_bytes = threshold).await;
         let mut client = server.connect().await;

@@ -55,7 +55,8 @@ async fn closes_an_idle_connection_at_the_idle_timeout_and_not_at_the_first_requ
     .await;
     let mut client = server.connect().await;
     assert_eq!(client.mutate("a").await.status, 200);
-    // Stay idle for three times the first-request timeout.
+    // Stay idle for three times `first_request_timeout`. That timeout must not close a connection that has already sent
+    // a request.
     sleep(Duration::from_millis(1_500)).await;
     assert_eq!(client.mutate("b").await.status, 200);
     client.wait_until_closed().await;

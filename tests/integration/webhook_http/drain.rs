@@ -13,7 +13,7 @@ use crate::support::{poll_until, raw, wait_for};
 /// A delay or timeout that is long enough not to expire during a test.
 const LONG: Duration = Duration::from_secs(20);
 
-/// A shutdown that waits only for in-flight requests.
+/// Shutdown settings with which the server waits only for in-flight requests before it exits.
 const IMMEDIATE: Drain = Drain { delay: Duration::ZERO, idle_timeout: Duration::ZERO, finish_timeout: LONG };
 
 const ONE_IN_FLIGHT: &str = "dkron_ha_admission_in_flight 1";

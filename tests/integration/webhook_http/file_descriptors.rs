@@ -11,7 +11,7 @@ use crate::support::server::TestServer;
 use crate::support::wait_for;
 
 const MAX_OPEN_FILES: u64 = 64;
-/// Names the file to which the child process writes its CA.
+/// The environment variable with the path to which the server in the child process writes its CA certificate.
 const CA_FILE_VARIABLE: &str = "DKRON_HA_TEST_BUNDLE";
 
 #[tokio::test]

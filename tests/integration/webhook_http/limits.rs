@@ -23,8 +23,8 @@ async fn accepts_a_body_of_the_maximum_size() {
 #[tokio::test]
 async fn rejects_a_body_over_the_limit_with_a_response_and_not_a_reset() {
     let server = TestServer::start().await;
-    // Try several times. Whether a TCP reset overtakes the response depends on timing, so one attempt might not show
-    // it.
+    // Send the oversized body several times. Whether a TCP reset would overtake the 413 response depends on timing, so
+    // a single attempt might miss that bug.
     for _ in 0..5 {
         let response = server.connect().await.mutate(vec![b'x'; 7 * MIB]).await;
         assert_eq!(response.status, 413);
@@ -52,7 +52,8 @@ async fn rejects_a_content_length_over_the_limit_before_the_body_is_sent() {
     stream.write_all(head_with_length(7 * MIB).as_bytes()).await.unwrap();
     assert_eq!(read_response(&mut stream).await.unwrap().status, 413);
 
-    // With `Expect: 100-continue`, the server must not send `100 Continue` first.
+    // If the client announces an oversized body with `Expect: 100-continue`, the server must respond with 413 at once,
+    // without sending `100 Continue` first.
     let mut stream = server.connect_raw().await;
     let head = request_head(&format!("content-length: {}\r\nexpect: 100-continue\r\n", 7 * MIB));
     stream.write_all(head.as_bytes()).await.unwrap();

@@ -19,8 +19,8 @@ const LAST_BYTE_DELAY: Duration = Duration::from_secs(3);
 const BUDGET_VARIABLE: &str = "DKRON_HA_TEST_BUDGET";
 const BUDGET_BYTES: usize = 8 * 1024 * 1024;
 
-/// Each client holds back the last byte of its body until all clients have got that far, or for [`LAST_BYTE_DELAY`].
-/// Prints how much the memory of this process grew.
+/// Sends large bodies from many clients at once, and prints how much the memory of this process grew. Each client holds
+/// back the last byte of its body until all clients have got that far, or until [`LAST_BYTE_DELAY`] has passed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "runs as a child process of the other test in this module"]
 async fn send_large_bodies_concurrently() {
@@ -73,7 +73,8 @@ fn read_memory_kib(field: &str) -> usize {
     value.trim_start_matches(':').trim().trim_end_matches(" kB").parse().unwrap()
 }
 
-/// Runs the clients and a server with this body budget in a child process, and returns how much its memory grew.
+/// Runs the clients and a server in a child process, and returns how much the memory of that process grew. The server
+/// holds at most `budget_bytes` of request bodies at once.
 fn measure_growth_kib(budget_bytes: usize) -> usize {
     let budget = budget_bytes.to_string();
     let mut child = ChildTest::start("memory::send_large_bodies_concurrently", &[(BUDGET_VARIABLE, &budget)]);
@@ -86,10 +87,11 @@ fn measure_growth_kib(budget_bytes: usize) -> usize {
 #[test]
 fn large_bodies_use_no_more_memory_than_the_body_budget() {
     let bounded = measure_growth_kib(BUDGET_BYTES);
-    // Control run: with a budget that fits all bodies, the same clients must use much more memory.
+    // Control run: if the server's limit on the total size of request bodies is high enough for all bodies at once, the
+    // same clients must cause much higher memory use.
     let unbounded = measure_growth_kib(2 * CLIENTS * BODY_BYTES);
-    // In addition to the body budget, allow 512 KiB for the buffers of each connection. Both ends of a connection are
-    // in the measured process.
+    // Memory may grow by the server's limit on the total size of request bodies, plus 512 KiB for the buffers of each
+    // connection. That allowance covers both ends of a connection, because both are in the measured process.
     let limit = BUDGET_BYTES / 1024 + CLIENTS * 512;
     assert!(bounded < limit, "memory grew by {bounded} KiB; the limit is {limit} KiB");
     assert!(

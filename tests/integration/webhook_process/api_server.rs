@@ -78,7 +78,8 @@ pub struct Failure {
     pub attempted_at: Instant,
 }
 
-/// The latest attempt of a request. It is stored outside the request's future, which a timeout drops.
+/// The endpoint and start time of the latest attempt to send a request. They are stored outside the request's future,
+/// so that they are still available after a timeout has dropped that future.
 struct Attempt {
     endpoint: Option<SocketAddr>,
     started: Instant,

@@ -28,14 +28,15 @@ pub struct Deployment<'a> {
     /// One task for each replica that has received SIGTERM. The task returns how long the shutdown took.
     terminating: JoinSet<Result<Duration>>,
     pub api_servers: Vec<Arc<ApiServer>>,
-    /// How long each endpoint change took to reach each proxy.
+    /// How long each change to the Service's endpoints took to reach each node's simulated kube-proxy.
     pub proxy_lags: Times,
     /// The time from SIGTERM to exit, for each replica.
     pub shutdown_times: Times,
 }
 
 impl<'a> Deployment<'a> {
-    /// Starts the replicas and waits until they are ready. The proxies know these first endpoints without any lag.
+    /// Starts the replicas and waits until they are ready. Every node's simulated kube-proxy knows these first replicas
+    /// at once, without the delay that applies to later endpoint changes.
     pub async fn start(
         config: ReplicaConfig<'a>,
         proxy_lag: Lag,
@@ -81,7 +82,8 @@ impl<'a> Deployment<'a> {
         Ok(())
     }
 
-    /// Kills the oldest replica and returns its address. Each proxy keeps routing to it until its lag has passed.
+    /// Kills the oldest replica and returns its address. Each node's simulated kube-proxy keeps routing to that address
+    /// until, after a random delay, it learns of the removal.
     pub async fn kill_oldest(&mut self) -> Result<SocketAddr> {
         let mut replica = self.replicas.pop_front().context("the Deployment has no replicas")?;
         replica.send_signal(Signal::KILL)?;
@@ -90,7 +92,7 @@ impl<'a> Deployment<'a> {
         Ok(replica.webhook_address())
     }
 
-    /// Sends the current endpoints to every proxy.
+    /// Sends the Service's current endpoints to every node's simulated kube-proxy.
     fn publish_endpoints(&mut self) {
         let endpoints = webhook_addresses(&self.replicas);
         for api_server in &self.api_servers {

@@ -16,13 +16,15 @@ use crate::api_server::{ApiServer, Failure};
 use crate::fixtures::Fixture;
 use crate::random;
 
-/// The number of steady callers per API server. With these callers, no connection stays idle for long.
+/// The number of callers per API server that send requests continuously. On an API server with such callers, no
+/// connection stays idle for long.
 const STEADY_CALLERS: usize = 4;
 const STEADY_PATTERN: CallPattern = CallPattern { concurrency: 1, max_interval: Duration::from_millis(20) };
-/// The index of the API server that has no steady callers.
+/// The index of the one API server on which no caller sends requests continuously, so that its connections can stay
+/// idle.
 const QUIET_API_SERVER: usize = 0;
 const BURST_SIZE: usize = 8;
-/// Longer than any call of `wait_for_requests` should take.
+/// The time limit for `wait_for_requests`. It is longer than any such wait should take.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
@@ -31,8 +33,8 @@ pub struct RequestStats {
     pub completed: AtomicUsize,
     /// The number of responses with `Connection: close`, which a draining replica sends.
     pub closed_connections: AtomicUsize,
-    /// How many of the `closed_connections` had been opened for the very request whose response closed them. Each shows
-    /// that a proxy still routed new connections to a draining replica.
+    /// The number of responses with `Connection: close` that answered the first request on a new connection. Each shows
+    /// that a Service proxy still routed new connections to a replica that was shutting down.
     pub opened_during_drain: AtomicUsize,
     failed: Mutex<Vec<FailedRequest>>,
 }
@@ -49,7 +51,7 @@ impl RequestStats {
     }
 }
 
-/// The running callers.
+/// The running tasks that send admission requests through the simulated API servers.
 pub struct Load {
     stats: Arc<RequestStats>,
     should_stop: Arc<AtomicBool>,

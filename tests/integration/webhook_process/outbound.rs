@@ -19,7 +19,7 @@ use crate::replica::{POLL_INTERVAL, PROGRAM, Replica, ReplicaConfig, WAIT_TIMEOU
 use crate::report::Row;
 use crate::{certificates, fixtures, kill_with_parent, seccomp};
 
-/// How often each fixture is sent.
+/// How many times the admission request for each fixture object is sent.
 const PASSES: usize = 10;
 
 /// Runs the webhook under a seccomp filter that kills it on any outbound network call, through startup, probes,

@@ -23,7 +23,7 @@ use crate::kill_with_parent;
 /// The program under test.
 pub const PROGRAM: &str = env!("CARGO_BIN_EXE_dkron-ha");
 
-/// Longer than any startup or shutdown takes, even on a slow machine.
+/// The time limit for a replica to start or to exit. It is longer than either takes, even on a slow machine.
 pub const WAIT_TIMEOUT: Duration = Duration::from_secs(150);
 
 pub const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -122,7 +122,7 @@ impl Replica {
 
 impl Drop for Replica {
     fn drop(&mut self) {
-        // An error means that the process has already exited.
+        // Ignore a failure to kill the replica, which means that its process has already exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

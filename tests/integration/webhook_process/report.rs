@@ -12,7 +12,7 @@ impl Row {
         Self::with_cells(vec![scenario.to_owned(), expected_result.to_owned()], true)
     }
 
-    /// Prints the row and adds it to the table. Fails if any of its checks failed.
+    /// Prints this scenario's row and adds it to the results table. Fails if any of the row's checks failed.
     pub fn finish(self) -> Result<()> {
         if let [scenario, _] = &self.cells[..] {
             println!("    {scenario} | {} | {}", self.measurements.join("; "), self.verdict());

@@ -1,8 +1,9 @@
-//! Scenarios that restart or kill replicas under load, and count the admission requests that fail.
+//! Scenarios that restart or kill webhook replicas under load, and count the admission requests that fail.
 //!
 //! With the default timing, a replica keeps serving for 12 s after SIGTERM (its drain), the Service proxies learn of
-//! endpoint changes up to 10 s late, and API servers keep an idle connection for 90 s. Most scenarios use the scaled
-//! timing, which divides all three by twelve. The drain then outlasts the proxies' lag by a sixth of a second.
+//! endpoint changes up to 10 s late, and API servers keep an idle connection for 90 s. Most scenarios use
+//! `SCALED_TIMING`, which divides these three durations by twelve. The drain is then only a sixth of a second longer
+//! than the longest delay of a proxy.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -34,15 +35,17 @@ const TERMINATION_GRACE_PERIOD: Duration = Duration::from_secs(110);
 const SETTLING_REQUESTS: usize = 100;
 
 struct Timing {
-    /// The value of `--drain`. `None` uses the default.
+    /// The value of the webhook's `--drain` flag: how long a replica keeps serving after SIGTERM. `None` uses the
+    /// default.
     drain_seconds: Option<u64>,
     proxy_lag: Lag,
     /// How long the API servers keep an idle connection.
     idle_timeout: Duration,
-    /// The pause after a restart, long enough for the old replicas to stop accepting connections.
+    /// How long the test pauses after each restart of the Deployment. The pause is long enough for the old replicas to
+    /// stop accepting connections.
     restart_interval: Duration,
-    /// The longest pause of a caller that only sends requests occasionally. In the restart scenarios it is longer than
-    /// the drain.
+    /// The longest time between two requests of a simulated client that calls the webhook only occasionally. In the
+    /// restart scenarios, this is longer than the time for which a replica keeps serving after SIGTERM.
     max_call_interval: Duration,
 }
 
@@ -65,14 +68,15 @@ const DEFAULT_TIMING: Timing = Timing {
     max_call_interval: Duration::from_secs(24),
 };
 
-/// Returns why the scenario with the default timing is skipped, or `None` if it should run.
+/// Returns why the slow scenario `with_default_timing` is skipped, or `None` if it should run.
 pub fn default_timing_skip_reason() -> Option<String> {
     let is_skipped = std::env::var_os(RESTARTS_VARIABLE).is_none();
     is_skipped.then(|| format!("takes 3 minutes; set {RESTARTS_VARIABLE}=200 to run it"))
 }
 
-/// Restarts the Deployment with the drain, the proxies' lag and the idle timeout at a twelfth of their defaults. No
-/// request may fail.
+/// Restarts the webhook's Deployment under load, and checks that no request fails. Three durations are cut to a twelfth
+/// of their defaults: how long a replica keeps serving after SIGTERM, how late the Service proxies learn of endpoint
+/// changes, and how long API servers keep an idle connection.
 pub fn with_scaled_timing() -> Result<()> {
     let restarts = match std::env::var(RESTARTS_VARIABLE) {
         Ok(value) => value.parse().with_context(|| format!("{RESTARTS_VARIABLE} must be a number"))?,
@@ -81,7 +85,8 @@ pub fn with_scaled_timing() -> Result<()> {
     expect_no_failures("rolling restarts, drain 1 s", &SCALED_TIMING, restarts)
 }
 
-/// Restarts the Deployment with the default timing. No request may fail.
+/// Restarts the webhook's Deployment under load with realistic, unshortened delays (`DEFAULT_TIMING`), and checks that
+/// no request fails.
 pub fn with_default_timing() -> Result<()> {
     expect_no_failures("rolling restarts, drain 12 s", &DEFAULT_TIMING, DEFAULT_TIMING_RESTARTS)
 }
@@ -91,17 +96,18 @@ pub fn without_drain() -> Result<()> {
     expect_failures("negative control: drain 0 s", &Timing { drain_seconds: Some(0), ..SCALED_TIMING })
 }
 
-/// Restarts the Deployment with proxies that remove an endpoint only after its drain has ended. Requests must fail.
+/// Restarts the webhook's Deployment with Service proxies so slow that they still route to a replica after it has
+/// stopped accepting connections. Requests must fail, which shows that the test detects failures.
 pub fn with_slow_proxies() -> Result<()> {
     let timing = Timing { proxy_lag: lag_millis(2_000, 2_000), ..SCALED_TIMING };
     expect_failures("negative control: drain 1 s, lag 2 s", &timing)
 }
 
-/// Kills a replica without warning, as a node failure does. Only the requests that it was handling, and those sent to
-/// it before the proxies removed it, may fail.
+/// Kills a webhook replica without warning, as a node failure does. Only the requests that it was handling, and those
+/// sent to it before the Service proxies removed its endpoint, may fail.
 pub fn with_sigkill() -> Result<()> {
-    // Make the proxies' lag long enough, and the calls frequent enough, that some new connections go to the killed
-    // replica.
+    // Make the Service proxies slow enough to remove an endpoint, and the requests frequent enough, that some new
+    // connections go to the killed replica.
     let timing =
         Timing { proxy_lag: lag_millis(1_000, 1_000), max_call_interval: Duration::from_millis(200), ..SCALED_TIMING };
     let ((killed, removal_times), outcome) = run_under_load(&timing, async |deployment, load| {
@@ -193,7 +199,7 @@ impl Outcome {
     }
 }
 
-/// Starts a Deployment, and sends requests to it for as long as `scenario` runs.
+/// Starts a simulated Deployment of the webhook, and sends admission requests to it for as long as `scenario` runs.
 fn run_under_load<T>(
     timing: &Timing,
     scenario: impl AsyncFnOnce(&mut Deployment, &Load) -> Result<T>,

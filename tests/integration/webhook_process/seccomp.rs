@@ -16,7 +16,8 @@ use seccompiler::{
     SeccompRule,
 };
 
-/// The first argument that makes the test program act as the launcher.
+/// When the test program gets this flag as its first argument, it runs no tests. Instead it installs the seccomp filter
+/// and executes another program.
 const LAUNCHER_FLAG: &str = "--forbid-outbound-calls";
 
 /// Turns `test_program`, a command for this test program, into one that runs `program` under the filter. Arguments that
@@ -26,8 +27,8 @@ pub fn with_filter(mut test_program: Command, program: &Path) -> Command {
     test_program
 }
 
-/// If this process was started through [`with_filter`], installs the filter and executes the real program. In that
-/// case, this function returns only on failure.
+/// If this process was started through [`with_filter`], installs the seccomp filter and replaces the process with the
+/// program that was passed to `with_filter`. In that case, this function returns only on failure.
 pub fn exec_if_filter_launcher() -> Option<ExitCode> {
     let mut arguments = std::env::args_os().skip(1);
     if arguments.next()? != LAUNCHER_FLAG {
@@ -51,7 +52,7 @@ pub fn unavailable_reason() -> Option<String> {
     }
 }
 
-/// Tries out the filter by running this test program with `--list`.
+/// Checks that the seccomp filter can be installed, by running this test program with `--list` under the filter.
 fn list_tests_under_filter() -> Result<Output> {
     let test_program = std::env::current_exe().context("finding the test program")?;
     let output = with_filter(Command::new(&test_program), &test_program).arg("--list").stdin(Stdio::null()).output();
@@ -65,16 +66,18 @@ fn install_filter() -> Result<()> {
 
 /// Builds a filter that kills the process on every system call that could start outbound traffic.
 fn build_filter() -> Result<SeccompFilter, BackendError> {
-    // `send` is `sendto` with a null address. It only writes to an existing connection, so it is allowed.
+    // Allow `sendto` if its address is null. That is how `send` is implemented, and it can only write to an existing
+    // connection.
     const SENDTO_ADDRESS_ARGUMENT: u8 = 4;
     let has_address = SeccompCondition::new(SENDTO_ADDRESS_ARGUMENT, SeccompCmpArgLen::Qword, SeccompCmpOp::Ne, 0)?;
     let rules = BTreeMap::from([
         (libc::SYS_connect, vec![]),
         (libc::SYS_sendto, vec![SeccompRule::new(vec![has_address])?]),
-        // `sendmsg` and `sendmmsg` pass their addresses in memory, which a filter cannot inspect.
+        // Forbid `sendmsg` and `sendmmsg` entirely, because they pass the destination address in memory, which a
+        // seccomp filter cannot inspect.
         (libc::SYS_sendmsg, vec![]),
         (libc::SYS_sendmmsg, vec![]),
-        // A filter does not see operations that go through io_uring.
+        // Forbid io_uring, because the operations that go through it bypass the seccomp filter.
         (libc::SYS_io_uring_setup, vec![]),
     ]);
     SeccompFilter::new(rules, SeccompAction::Allow, SeccompAction::KillProcess, std::env::consts::ARCH.try_into()?)

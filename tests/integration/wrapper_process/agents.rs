@@ -1,5 +1,5 @@
-//! The wrapper of a dkron agent. It asks the servers whether they see the agent, and restarts dkron if they do not and
-//! no job is running.
+//! Tests the wrapper of a dkron agent. The wrapper asks the servers whether they see the agent as a Serf member. If
+//! they do not, and no job is running on the agent, it restarts dkron.
 
 use std::fs;
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
@@ -28,7 +28,8 @@ const DISCOVERY_JOIN: &str = "provider=k8s label_selector=a=b";
 
 /// A fake dkron that logs each start and each SIGTERM in the file `events`.
 ///
-/// If the FIFO `job` exists, the fake's plugin process runs a job that blocks on it, and SIGTERM waits for that job.
+/// If the FIFO `job` exists, a child process that stands in for a dkron plugin runs a job that blocks on the FIFO.
+/// After SIGTERM, the fake dkron waits for that job before it exits.
 const DKRON_SCRIPT: &str = r#"cd "${0%/*}" || exit 1
 [ "$1" = agent ] || exit 0
 sh -c 'if [ -e job ]; then cat job; fi; exec sleep 600' & plugin=$!
@@ -109,7 +110,7 @@ impl TestAgent {
     }
 }
 
-/// Sets the Serf status that a server of cluster `a` reports for the agent.
+/// Sets the Serf status that `server`, a fake of a dkron server's wrapper, reports for the agent under test.
 fn set_agent_status(server: &FakeServer, status: &str) {
     let member = json!({"name": NODE_NAME, "ip": AGENT_IP, "status": status});
     let report = json!({"namespace": "n", "cluster": "a", "led": true, "member": member});

@@ -9,8 +9,8 @@ use crate::namespaces::can_run_with;
 use crate::process_tree::status_field;
 use crate::wrapper::WrapperCommand;
 
-/// The bits of signals 32 to 34, which the checks of signal masks leave out. C libraries reserve these signals, and
-/// glibc makes the children that it spawns ignore the two that it uses.
+/// The bits of signals 32 to 34, which the tests ignore when they check a signal mask. C libraries reserve these
+/// signals for themselves. glibc uses two of them, and sets those two to "ignored" in the children that it spawns.
 const LIBC_SIGNALS_MASK: u64 = 0b111 << 31;
 
 /// A command prefix that blocks and ignores some signals, as a container runtime might. It needs GNU coreutils.
@@ -76,8 +76,9 @@ fn child_inherits_directory_variables_streams_and_process_group() {
 fn keeps_the_program_name_and_executes_the_file_in_place() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let dkron = directory.path().join("dkron");
-    // Use a copy of the shell as dkron. `ls` or `cat` may be a multi-call binary, which fails under another name.
-    // `cp` makes the copy, to avoid the "Text file busy" error that `wrapper::write_executable` describes.
+    // Use a copy of the shell as the fake `dkron` executable. A copy of `ls` or `cat` would not do, because it may be a
+    // multi-call binary, which fails under another name. `cp` makes the copy, to avoid the "Text file busy" error that
+    // `wrapper::write_executable` describes.
     let shell = fs::canonicalize("/bin/sh").expect("resolve /bin/sh");
     assert!(Command::new("cp").arg(shell).arg(&dkron).status().expect("run cp").success());
     let search_path = format!("{}:/usr/bin:/bin", directory.path().display());

@@ -12,7 +12,8 @@ const RPC_TAG_FLAG: &str = "--tag=rpc_addr=127.0.0.10:6868";
 /// Sets how often an agent retries joining the cluster.
 const AGENT_RETRY_INTERVAL: &str = "DKRON_RETRY_INTERVAL=5s";
 
-/// Returns a `PATH` on which the wrapper finds the fake dkron, which it needs for subcommands such as `dkron raft`.
+/// Returns a `PATH` that contains the fake dkron. The wrapper searches `PATH` for dkron in order to run subcommands
+/// such as `dkron raft`.
 fn search_path(pod: &TestPod) -> String {
     format!("{}:/usr/bin:/bin", pod.path("").display())
 }
@@ -117,7 +118,7 @@ fn agent_keeps_its_flags_and_gets_the_default_join_unless_it_has_its_own() {
     let launch = pod.capture_launch(command().env("DKRON_RETRY_JOIN", "own").spawn());
     assert_eq!(launch.args_and_env, expected("own"));
 
-    // With the role `auto`, the wrapper infers from dkron's own settings that it is an agent.
+    // With `DKRON_HA_ROLE=auto`, the wrapper infers from dkron's own settings that dkron is an agent and not a server.
     let launch = pod.capture_launch(command().env("DKRON_HA_ROLE", "auto").spawn());
     assert_eq!(launch.args_and_env, expected(default_join));
     assert!(launch.wrapper_log.contains("starting dkron as an agent\n"), "{}", launch.wrapper_log);

@@ -27,8 +27,8 @@ fn restarts_dkron_immediately_after_a_single_crash() {
 
     let launch = pod.capture_launch(wrapper);
     let log = &launch.wrapper_log;
-    // The restart must be immediate. The semicolon directly after "restarting it" shows that the message names no
-    // delay.
+    // dkron must be restarted immediately. The log message would name a delay after "restarting it", so the semicolon
+    // directly after those words shows that there was none.
     assert!(log.contains("dkron exited unexpectedly with code 137: restarting it;"), "{log}");
     assert!(
         !launch.args_and_env.iter().any(|arg| arg.starts_with("--bootstrap-expect")),
@@ -39,7 +39,8 @@ fn restarts_dkron_immediately_after_a_single_crash() {
 
 #[test]
 fn exits_with_dkrons_code_after_five_crashes_within_a_minute() {
-    // Start the wrappers of both cases before waiting for either, so that their restart delays overlap.
+    // Start the wrappers of both test cases before waiting for either. Each wrapper pauses between restarts of dkron,
+    // and the test is faster if those pauses overlap.
     let cases = [("exit 7", 7), ("kill -KILL $$", 137)].map(|(crash, code)| {
         let pod = TestPod::standalone(&["--server"]).with_data_dir();
         pod.set_desired_state(1, &[0]);

@@ -15,7 +15,7 @@ use crate::wait::wait_until;
 
 const DNS_SERVER_IP: &str = "127.0.0.153";
 
-/// The fake DNS server has to use the standard port, because `resolv.conf` cannot name another one.
+/// The fake DNS server has to listen on the standard DNS port, because `resolv.conf` cannot specify a port.
 const DNS_PORT: u16 = 53;
 
 const HEADER_LENGTH: usize = 12;
@@ -60,7 +60,7 @@ fn parse_question(packet: &[u8]) -> Option<Question> {
         offset += label_length;
     }
     let record_type = u16::from_be_bytes([*packet.get(offset)?, *packet.get(offset + 1)?]);
-    // The type and the class take two bytes each.
+    // The question ends with its type and class fields, which take two bytes each.
     Some(Question { name, record_type, end: offset + 4 })
 }
 
@@ -68,7 +68,8 @@ fn parse_question(packet: &[u8]) -> Option<Question> {
 fn build_reply(query: &[u8], is_known: bool, record_type: u16, ip: Ipv4Addr) -> Vec<u8> {
     let answer_count = u8::from(is_known && record_type == RECORD_TYPE_A);
     let mut reply = query.to_vec();
-    // Keep the ID. Set the flags, with the code NOERROR or NXDOMAIN, and the record counts of the four sections.
+    // Build the DNS header. It keeps the query's ID, and has new flags (with the response code NOERROR or NXDOMAIN) and
+    // the record counts of the four sections.
     let code_flags = if is_known { 0x80 } else { 0x83 };
     reply[2..HEADER_LENGTH].copy_from_slice(&[0x81, code_flags, 0, 1, 0, answer_count, 0, 0, 0, 0]);
     if answer_count == 1 {

@@ -19,7 +19,8 @@ use crate::wrapper::{RunningWrapper, WrapperCommand, wrapper_path};
 /// The wrapper's path inside the root directory.
 const WRAPPER: &str = "/dkron-ha-init";
 
-/// Signals that kill a process by default. SIGPIPE is left out, because it does not kill the child used here.
+/// Signals that kill a process by default. SIGPIPE is left out, because it does not kill `dkron-ha-init --help`, which
+/// these tests run as the wrapper's child.
 const FATAL_SIGNALS: [Signal; 8] =
     [Signal::HUP, Signal::INT, Signal::QUIT, Signal::USR1, Signal::ALARM, Signal::TERM, Signal::VTALARM, Signal::SYS];
 

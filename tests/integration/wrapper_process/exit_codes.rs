@@ -6,7 +6,8 @@ use std::path::Path;
 
 use crate::wrapper::{WrapperCommand, write_executable};
 
-/// Where `--find-dkron` looks before it searches `PATH`.
+/// The paths at which the wrapper, when run with `--find-dkron`, looks for the dkron executable before it searches
+/// `PATH`.
 const DKRON_LOCATIONS: [&str; 3] = ["/usr/local/bin/dkron", "/opt/local/dkron/dkron", "/usr/bin/dkron"];
 
 #[test]

@@ -21,16 +21,16 @@ pub struct LeaderResponse {
     pub body: &'static str,
 }
 
-/// dkron's response when `a-2` is the leader.
+/// dkron's response to `/v1/leader` when another pod, `a-2`, is the leader.
 pub const REMOTE_LEADER: LeaderResponse = LeaderResponse {
     status: 200,
     body: r#"{"Name":"a-2","Addr":"10.0.0.3","Tags":{"rpc_addr":"10.0.0.3:6868"},"Status":1}"#,
 };
 
-/// dkron's response when there is no leader.
+/// dkron's response to `/v1/leader` when there is no leader.
 pub const NO_LEADER: LeaderResponse = LeaderResponse { status: 500, body: "null" };
 
-/// dkron's response while it briefly mistakes a member without an RPC address for the leader.
+/// dkron's response to `/v1/leader` while it briefly mistakes a Serf member without an RPC address for the leader.
 pub const FALSE_LEADER: LeaderResponse =
     LeaderResponse { status: 200, body: r#"{"Name":"a-2","Addr":"10.0.0.3","Tags":{},"Status":1}"# };
 
@@ -63,7 +63,7 @@ impl Response {
     }
 }
 
-/// The response for each path.
+/// The response that a fake server gives for each URL path.
 type Routes = BTreeMap<&'static str, Response>;
 
 #[derive(Default)]
@@ -107,7 +107,8 @@ impl FakeServer {
         Self { address, state, thread: Some(thread) }
     }
 
-    /// Replaces all routes with those of a dkron follower that gives this response to `/v1/leader`.
+    /// Makes this server respond like the API of a dkron follower, with `leader` as its response to `/v1/leader`. All
+    /// earlier routes are removed.
     pub fn set_leader(&self, leader: LeaderResponse) {
         self.set_routes(Some(Routes::from([
             ("/v1/leader", Response::new(leader.status, leader.body)),
@@ -121,7 +122,7 @@ impl FakeServer {
         self.set_only_route("/v1/state", state);
     }
 
-    /// Replaces all routes with a single one.
+    /// Makes this server respond to `path` with `body`, and removes all its other routes.
     pub fn set_only_route(&self, path: &'static str, body: &Value) {
         self.set_routes(Some(Routes::from([(path, Response::new(200, body.to_string()))])));
     }

@@ -69,7 +69,8 @@ fn run_script(directory: &Path, script: &str) -> ScriptResult {
 fn rewritten_script_passes_the_replaced_flags_to_dkron() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     write_fake_dkron(directory.path(), DKRON_SCRIPT);
-    // Each case is a script, and those of its dkron arguments that the wrapper must keep.
+    // Each test case is a pair: a shell script, and the arguments from that script that dkron must still receive after
+    // the wrapper has rewritten the script.
     let cases = [
         ("exec dkron agent --server", "<agent><--server>"),
         ("echo x; dkron agent --join 'a b' --tag \"c d\"; echo y", "<agent><--tag><c d>"),

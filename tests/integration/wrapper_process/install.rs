@@ -99,8 +99,8 @@ fn exits_with_73_if_the_destination_cannot_be_written() {
     fs::write(&file, "existing contents").expect("write the file");
     let subdirectory = directory.path().join("subdirectory");
     fs::create_dir(&subdirectory).expect("create the subdirectory");
-    // These destinations must all fail: two paths below a regular file, a directory, a path without a file name, and a
-    // path that even root cannot write.
+    // Installing to each of these destinations must fail: two paths below a regular file, a directory, a path without a
+    // file name, and a path that even root cannot write.
     for destination in [file.join("x/init"), file.join("init"), subdirectory, "..".into(), "/proc/init".into()] {
         let output = install(&destination);
         assert_eq!(output.code, Some(73), "{}: {}", destination.display(), output.stderr);

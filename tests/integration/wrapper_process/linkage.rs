@@ -47,7 +47,8 @@ fn mentions_crate(symbol: &str, name: &str) -> bool {
 fn links_no_async_runtime_tls_library_or_kubernetes_client() {
     let symbols = read_symbol_names();
     let count_symbols = |name: &str| symbols.iter().filter(|symbol| mentions_crate(symbol, name)).count();
-    // Make sure that the scan works, by finding crates that the wrapper does use.
+    // Make sure that searching the binary's symbols for crate names works at all, by finding crates that the wrapper
+    // does use.
     for expected in ["dkron_ha", "serde_json", "signal_hook"] {
         assert!(count_symbols(expected) > 0, "none of the {} symbols belongs to {expected}", symbols.len());
     }

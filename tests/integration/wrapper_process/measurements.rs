@@ -17,7 +17,8 @@ use crate::wrapper::WrapperCommand;
 /// reported.
 const SAMPLES: usize = 9;
 
-/// The RSS limit for Cargo's test build, which is larger than a release because of its symbols.
+/// The most resident memory that the wrapper may use when it is Cargo's test build. That build is larger than a release
+/// build because of its symbols.
 const MAX_TEST_BUILD_RSS_KIB: u64 = 64 * 1024;
 const MAX_RELEASE_RSS_KIB: u64 = 2 * 1024;
 const MAX_ANONYMOUS_RSS_KIB: u64 = 16 * 1024;
@@ -76,8 +77,8 @@ fn starts_dkron_promptly_when_there_is_nothing_to_wait_for() {
     let mut server_samples = Vec::new();
     let mut agent_samples = Vec::new();
     for _ in 0..SAMPLES {
-        // For the baseline, run the fake dkron without the wrapper, by putting it in front of the wrapper's command
-        // line. It ignores the wrapper's path, which becomes its last argument.
+        // To time dkron's start without the wrapper, put the fake dkron in front of the wrapper's command line. The
+        // fake dkron then runs instead of the wrapper, and ignores the wrapper's path, which becomes its last argument.
         baseline_samples.push(time_start(WrapperCommand::new(&[]).prefix(&dkron_command)));
         server_samples.push(time_start(pod.wrapper_command(&[0])));
         agent_samples.push(time_start(pod.wrapper_command(&[0]).env("DKRON_HA_ROLE", "agent")));

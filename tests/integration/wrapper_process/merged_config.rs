@@ -1,8 +1,10 @@
-//! Compares the wrapper's handling of dkron's configuration files with full YAML, TOML and JSON parsers.
+//! Compares the wrapper's handling of dkron's configuration files with full YAML, TOML and JSON parsers (the reference
+//! parsers).
 //!
-//! For every text that the reference parser accepts, each value that the wrapper reads must match the parser's, and
-//! merging must add `reconcileinterval` without changing anything else. The texts are random combinations of ordinary
-//! and tricky lines. Most of them are invalid, and for those the wrapper only has to avoid a panic.
+//! For every text that the reference parser accepts, each value that the wrapper reads must match the parser's. When
+//! the wrapper adds its `reconcileinterval` setting to the text, nothing else may change. The texts are random
+//! combinations of ordinary and tricky lines. Most of them are invalid, and for those the wrapper only has to avoid a
+//! panic.
 
 use std::cell::RefCell;
 use std::ops::Range;
@@ -17,7 +19,7 @@ use proptest::sample::select;
 use proptest::test_runner::TestRunner;
 use serde_json::{Map, Value as Json};
 
-/// How many texts are generated for each format, unless `DKRON_HA_TEXTS` is set.
+/// How many random configuration files are generated for each of YAML, TOML and JSON, unless `DKRON_HA_TEXTS` is set.
 const DEFAULT_TEXT_COUNT: u32 = 4000;
 
 const YAML_LINES: [&str; 63] = [
@@ -156,12 +158,13 @@ const JSON_FRAGMENTS: [&str; 24] = [
 
 const JSON_MEMBERS: Range<usize> = 8..22;
 
-/// Parses a text with the reference parser. Returns `None` if the text is invalid or its root is not a mapping.
+/// Parses a configuration file with a full YAML, TOML or JSON parser, as a reference for the wrapper's own parsing.
+/// Returns `None` if the text is invalid or its root is not a mapping.
 fn parse_with_reference(format: Format, text: &str) -> Option<Map<String, Json>> {
     let root = match format {
         Format::Yaml => {
-            // The reference parser for YAML is `manifest::read`. Like kubectl, it treats a file that starts with a
-            // brace as JSON. dkron does not, so put `---` in front of such a text.
+            // YAML is parsed with `manifest::read`, which, like kubectl, treats a file that starts with a brace as
+            // JSON. dkron reads such a file as YAML, so put `---` in front of it to get dkron's behaviour.
             let starts_with_brace = text.trim_start_matches(['\u{feff}', ' ', '\r', '\n']).starts_with('{');
             let document_start = if starts_with_brace { "---\n" } else { "" };
             let documents = manifest::read([document_start, text].concat().as_bytes()).ok()?;
@@ -174,8 +177,8 @@ fn parse_with_reference(format: Format, text: &str) -> Option<Map<String, Json>>
         _ => serde_json::to_value(toml::from_str::<toml::Table>(text).ok()?).ok()?,
     };
     let Json::Object(mut map) = root else { return None };
-    // The reference parser follows kubectl, where the YAML merge key `<<` overrides the keys above it. In dkron it does
-    // not, so restore those keys.
+    // In `manifest::read`, as in kubectl, the YAML merge key `<<` overrides the keys written above it. In dkron the
+    // explicitly written keys win, so restore their values.
     if text.contains("<<:")
         && let Some(mut explicit_keys) = parse_with_reference(format, &text.replace("<<:", "merged:"))
         && explicit_keys.remove("merged").is_some()
@@ -185,7 +188,8 @@ fn parse_with_reference(format: Format, text: &str) -> Option<Map<String, Json>>
     Some(map)
 }
 
-/// Checks a value that the wrapper read against the reference parser's. A value that the wrapper skipped always passes.
+/// Whether a value that the wrapper read from a configuration file equals `reference`, the value that a full parser
+/// read. A value that the wrapper skipped always counts as equal.
 fn matches_reference(value: &Value, reference: &Json) -> bool {
     let scalar_matches = |text: &str, reference: &Json| match reference {
         Json::String(string) => string == text,
@@ -206,19 +210,20 @@ fn matches_reference(value: &Value, reference: &Json) -> bool {
 
 #[derive(Debug, PartialEq, Eq)]
 enum Outcome {
-    /// The reference parser rejects the text.
+    /// The full YAML, TOML or JSON parser rejects the configuration file.
     Invalid,
-    /// The text sets `reconcileinterval` itself.
+    /// The configuration file already sets `reconcileinterval`.
     AlreadySet,
-    /// The text is valid, but the wrapper declines to change it.
+    /// The configuration file is valid, but the wrapper declines to add `reconcileinterval` to it.
     Unsupported,
     /// The wrapper added `reconcileinterval`.
     Added,
 }
 
-/// Has the wrapper read and merge a text, and panics if the result disagrees with the reference parser.
+/// Has the wrapper read the configuration file `text` and add `reconcileinterval` to it. Panics if either result
+/// disagrees with a full YAML, TOML or JSON parser.
 fn check_against_parser(format: Format, text: &str) -> Outcome {
-    // Run the wrapper's code first, so that it also sees the invalid texts.
+    // Run the wrapper's code before checking that the text is valid, so that invalid texts are also tested for panics.
     let values = format.parse_values(text);
     let merge_outcome = add_reconcile_interval(format, text);
     let Some(original) = parse_with_reference(format, text) else { return Outcome::Invalid };
@@ -277,7 +282,8 @@ fn random_text(pool: &'static [&'static str]) -> impl Strategy<Value = String> {
     )
 }
 
-/// Checks many generated texts, and asserts that enough of them were valid for the test to mean something.
+/// Checks the wrapper against a full parser on many random configuration files. Also asserts that enough of the files
+/// were valid, because invalid ones allow no comparison.
 fn check_random_texts(format: Format, texts: &impl Strategy<Value = String>) {
     let cases = std::env::var("DKRON_HA_TEXTS").ok().and_then(|count| count.parse().ok()).unwrap_or(DEFAULT_TEXT_COUNT);
     let config = ProptestConfig { cases, failure_persistence: None, ..ProptestConfig::default() };

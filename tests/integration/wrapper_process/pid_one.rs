@@ -49,7 +49,8 @@ fn exits_with_the_child_even_if_orphans_are_still_running() {
 
 #[test]
 fn child_is_killed_by_a_signal_that_it_does_not_handle() {
-    // The kernel protects PID 1 from signals for which it has no handler. That must not extend to the child.
+    // The kernel protects PID 1 from signals for which it has no handler. The wrapper's child is not PID 1, so such a
+    // signal must still kill it.
     let Some(unshare) = unshare_pid() else { return };
     let wrapper = WrapperCommand::run(&["sleep", "600"]).prefix(&unshare).spawn();
     let pid = host_pid(&wrapper);

@@ -96,8 +96,8 @@ fn is_ready_only_as_a_voter_with_a_valid_leader() {
     pod.set_raft_voters(&[0, 2]);
     wait_for_readiness(port, 200, "leader: a-0");
     assert!(pod.raft_calls().contains("raft list-peers --rpc-addr 127.0.0.10:6868"), "{}", pod.raft_calls());
-    // Wait for the marker file, `dkron-ha.json` in the data directory. The wrapper publishes its status before it
-    // carries out its actions, so the file can appear a little after the pod has become ready.
+    // Wait until the wrapper has written `dkron-ha.json` to the data directory. The wrapper updates its readiness
+    // before it writes that file, so the file can appear a little after the pod has become ready.
     wait_until("the marker file", || marker_path.exists());
     let marker = fs::read(&marker_path).expect("read the marker file");
     let marker: Value = serde_json::from_slice(&marker).expect("valid JSON");
@@ -240,8 +240,8 @@ fn serves_no_probes_for_an_agent() {
     assert!(TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_err());
 }
 
-/// With the role `auto`, a configuration file may make dkron a server. The pod can therefore have probes, which the
-/// wrapper must answer even if it does not know the role.
+/// With `DKRON_HA_ROLE=auto`, the wrapper may not know whether dkron is a server or an agent. A configuration file may
+/// make dkron a server, so the pod can have probes, and the wrapper must answer them even without knowing the role.
 #[test]
 fn serves_probes_but_no_state_if_the_role_is_unknown() {
     let (_wrapper, port) = start_with_role("auto");

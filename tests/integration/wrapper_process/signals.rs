@@ -50,7 +50,8 @@ pub fn signal_count() -> usize {
 #[test]
 fn forwards_every_signal_to_the_child_only() {
     let numbers = FORWARDED_SIGNALS.map(|signal| signal.as_raw().to_string()).join(" ");
-    // The grandchild is in the same process group, like dkron's plugins and jobs.
+    // The script starts a grandchild of the wrapper, which must receive no signal although it is in the same process
+    // group. dkron's plugins and jobs are in the same position.
     let script = format!(
         "listen() {{ for s in {numbers}; do trap \"echo $1 $s >> received\" $s; done; echo $1 >> ready; }}
          (listen grandchild; while :; do sleep 0.02; done) &
@@ -109,7 +110,7 @@ fn does_not_lose_a_signal_that_arrives_during_startup() {
         let wrappers: Vec<_> = (0..20).map(start_and_signal).collect();
         for wrapper in wrappers {
             let code = wrapper.wait().code;
-            // `None` means that the signal killed the wrapper before it had installed its handlers.
+            // The exit code is `None` if SIGTERM killed the wrapper before it had installed its signal handlers.
             assert!(matches!(code, Some(143) | None), "unexpected exit code {code:?}");
         }
     }

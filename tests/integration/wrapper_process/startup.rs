@@ -17,7 +17,8 @@ use crate::wait::wait_until;
 /// Long enough for several polls of the peers, which are 250 ms apart.
 const SEVERAL_POLLS: Duration = Duration::from_secs(1);
 
-/// Flags from a typical manifest. The wrapper replaces the bootstrap and join flags.
+/// dkron flags from a typical user's manifest. The wrapper replaces the bootstrap and join flags among them with its
+/// own.
 const USER_FLAGS: [&str; 4] = ["--server", "--bootstrap-expect", "2", "--retry-join=provider=k8s"];
 
 /// Returns all arguments that dkron should get, given the flag with which it should join or bootstrap.
@@ -73,7 +74,8 @@ fn does_not_bootstrap_while_a_peer_is_missing_or_from_another_cluster() {
     thread::sleep(SEVERAL_POLLS);
     assert!(!pod.has_dkron_started(), "dkron must not start while a-2 is missing");
 
-    // The IP of a-2 has been reused for a leader with the same name in another namespace.
+    // Simulate that the IP of the peer `a-2` now belongs to a pod of the same name in another namespace, which is the
+    // leader of its own cluster.
     let mut foreign_leader = leader_state(2);
     foreign_leader["namespace"] = json!("other");
     let last_peer = pod.start_peer(2, &foreign_leader);

@@ -4,7 +4,8 @@ use std::process::Command;
 
 use crate::wrapper::{WrapperCommand, wrapper_path};
 
-/// The terminal sends SIGINT to both the wrapper and the child. If the wrapper forwarded it, the child would get two.
+/// On Ctrl-C, the terminal sends SIGINT to both the wrapper and its child. The wrapper must not forward that signal, or
+/// the child would get it twice.
 #[test]
 fn control_c_reaches_the_child_once() {
     if Command::new("script").arg("--version").output().is_err() {

@@ -21,12 +21,14 @@ pub fn pod_ip(ordinal: u8) -> Ipv4Addr {
     Ipv4Addr::new(127, 0, 0, 10 + ordinal)
 }
 
-/// Returns a name for `pod` that never causes a DNS query, because one label is longer than DNS allows.
+/// Returns a host name for `pod` that fails to resolve without any DNS query being sent, because one of its labels is
+/// longer than DNS allows.
 pub fn unresolvable_name(pod: &str) -> String {
     format!("{pod}.{}.n.svc.cluster.local.", "a".repeat(64))
 }
 
-/// Returns the `/v1/state` of a waiting server with an empty disk, with the fields of `overrides` replaced.
+/// Returns the `/v1/state` response of a wrapper that has an empty disk and is waiting to start dkron. The fields in
+/// `overrides` replace those of the response.
 pub fn peer_state(ordinal: u8, overrides: Value) -> Value {
     let pod = format!("a-{ordinal}");
     let mut state = json!({
@@ -75,12 +77,14 @@ pub struct TestPod {
     /// The command that the wrapper is asked to run.
     pub dkron_command: Vec<String>,
     ordinal: u8,
-    /// Keeps the wrapper from binding its port. See [`Self::with_peers`].
+    /// A listener that occupies the wrapper's port on one address. The wrapper then cannot bind that port on all
+    /// addresses, which leaves it free for fake peers. See [`Self::with_peers`].
     port_blocker: Option<TcpListener>,
 }
 
 impl TestPod {
-    /// Creates pod `a-0`, which runs `dkron agent FLAGS` and cannot have fake peers.
+    /// Creates pod `a-0`, which runs `dkron agent FLAGS`. Its wrapper binds its port on all addresses, so the test
+    /// cannot start fake wrappers for other pods. Use `with_peers` for that.
     pub fn standalone(flags: &[&str]) -> Self {
         let directory = tempfile::tempdir().expect("a temporary directory");
         fs::create_dir(directory.path().join("run")).expect("create the run directory");
@@ -94,11 +98,12 @@ impl TestPod {
         pod
     }
 
-    /// Creates pod `a-<ordinal>`, which runs `dkron agent FLAGS` and can have fake peers.
+    /// Creates pod `a-<ordinal>`, which runs `dkron agent FLAGS`, in a way that lets the test start fake wrappers for
+    /// its peers.
     ///
-    /// All wrappers of a cluster use the same port. The wrapper under test would bind it on every address, which leaves
-    /// none for the peers. So the port is bound first at an address that no pod uses. The wrapper's own bind then
-    /// fails, and it runs without its HTTP server.
+    /// All wrappers of a cluster use the same port. The wrapper under test would bind that port on every address, which
+    /// leaves no address for the fake peers. This function therefore binds the port first, at an address that no pod
+    /// uses. The wrapper's own bind then fails, and it runs without its HTTP server.
     pub fn with_peers(ordinal: u8, flags: &[&str]) -> Self {
         let mut pod = Self::standalone(flags);
         let port_blocker = TcpListener::bind((Ipv4Addr::new(127, 0, 0, 99), 0)).expect("bind a port");
@@ -142,7 +147,8 @@ impl TestPod {
         fs::write(self.path("raft"), table).expect("write the Raft configuration");
     }
 
-    /// Writes `desired.json` as the sidecar would. `ordinals` are the pods that exist.
+    /// Writes `desired.json`, the file in which the sidecar tells the wrapper about the StatefulSet and its pods.
+    /// `ordinals` are the pods that exist.
     pub fn set_desired_state(&self, replicas: u32, ordinals: &[u8]) {
         self.write_desired_file(replicas, ordinals, false);
     }

@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Long enough for an ordinary step of a test, even on a busy machine.
+/// How long `wait_until` waits before it fails the test. This is enough for an ordinary step, even on a busy machine.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(20);
 
 const DEFAULT_POLL_INTERVAL: Duration = Duration::from_millis(10);

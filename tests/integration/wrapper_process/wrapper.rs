@@ -22,7 +22,7 @@ pub fn wrapper_path() -> String {
 
 /// Builds a command line that runs the wrapper.
 pub struct WrapperCommand {
-    /// The arguments in front of the wrapper's path.
+    /// The command, such as `unshare --pid --fork`, that comes before the wrapper's path on the command line.
     prefix: Vec<OsString>,
     arguments: Vec<OsString>,
     environment: Vec<(OsString, OsString)>,

@@ -71,7 +71,8 @@ fn every_rejection_and_warning_can_be_triggered() {
     }
 }
 
-/// Triggers the codes that have no example manifest, and returns their warnings and rejections.
+/// Triggers the error codes for which `docs/codes.md` has no example manifest, and returns the resulting warnings and
+/// rejection messages.
 fn messages_without_an_example() -> BTreeSet<String> {
     let container = |words: &[&str]| json!({"name": "dkron", "image": "dkron/dkron:4.0.9", "args": words});
     let pod_of_set = || {

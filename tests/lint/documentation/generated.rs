@@ -1,7 +1,7 @@
 //! Compares tables in the manual with rows generated from the program.
 //!
-//! `UPDATE_GOLDEN=1 cargo test --test documentation` rewrites the tables. The last column of each is written by hand, and
-//! stays with the row that has the same first cell.
+//! `UPDATE_GOLDEN=1 cargo test --test documentation` rewrites the tables. The last column of each table is not
+//! generated: a rewritten row keeps the last cell of the old row that had the same first cell.
 
 use crate::{markdown, read, root};
 

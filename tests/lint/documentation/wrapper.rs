@@ -75,7 +75,8 @@ fn server_reasons() -> impl Iterator<Item = Reason> {
     })
 }
 
-/// One value of every message of an agent's wrapper, built like [`server_reasons`].
+/// Returns an example of every variant of `AgentMessage`, the messages that the wrapper of a dkron agent reports. As in
+/// [`server_reasons`], an exhaustive `match` ensures that no variant is missing.
 fn agent_messages() -> impl Iterator<Item = AgentMessage> {
     successors(Some(AgentMessage::SeenByServers(None)), |message| {
         Some(match message {
@@ -118,7 +119,8 @@ fn every_metric_is_on_the_page() {
     assert!(missing.is_empty(), "{missing:?}");
 }
 
-/// Asserts that parsing and serializing an example does not change it, so that it shows every field and no unknown one.
+/// Asserts that parsing a JSON example from the manual as `T` and serializing it again does not change it. That proves
+/// that the example has every field of `T` and no unknown field.
 fn assert_round_trip<T: Serialize + DeserializeOwned>(example: &Value) {
     let read: T = serde_json::from_value(example.clone()).expect("an example that can be read");
     assert_eq!(&serde_json::to_value(read).expect("JSON"), example);

@@ -10,7 +10,8 @@ use super::serf::SerfStatus;
 use super::{Stage, Voters};
 
 impl World {
-    /// Returns what a wrapper reads from the HTTP API of the dkron in `slot`, or `None` if the API does not answer.
+    /// Returns what a wrapper reads from the HTTP API of the dkron in the pod `slot`, or `None` if the API does not
+    /// answer.
     pub fn query_dkron(&self, slot: Slot) -> Option<DkronView> {
         let process = self.dkron[slot].as_ref().filter(|process| process.stage >= Stage::Serving)?;
         let members = process.serf.members.iter().enumerate().filter_map(|(ordinal, entry)| {
@@ -31,8 +32,8 @@ impl World {
         })
     }
 
-    /// Returns the leader that the dkron in `slot` reports. dkron only reports Raft's leader if its Serf has an alive
-    /// member with the leader's address.
+    /// Returns the leader that the dkron in the pod `slot` reports. dkron only reports Raft's leader if its Serf has an
+    /// alive member with the leader's address.
     pub fn reported_leader(&self, slot: Slot) -> Option<Leader> {
         let process = self.dkron[slot].as_ref().filter(|process| process.stage >= Stage::Serving)?;
         let leader = process.raft.leader.filter(|_| process.raft.running)?;
@@ -46,11 +47,12 @@ impl World {
         })
     }
 
-    /// Returns the result of running `dkron raft list-peers` against `slot`.
+    /// Returns the result of running `dkron raft list-peers` against the pod `slot`.
     pub fn list_peers(&self, slot: Slot) -> Option<RaftConfiguration> {
         let process = self.dkron[slot].as_ref().filter(|process| process.raft.running)?;
         let voters = self.volumes[slot].log.voters;
-        // dkron identifies the leader by its address, so it does not mark a leader that has moved.
+        // `dkron raft list-peers` identifies the leader by its address. If the leader's address differs from the one in
+        // the Raft configuration, no server is shown as the leader.
         let is_at_configured_ip = |leader: &Slot| {
             let ordinal = ordinal_of(*leader);
             let current_ip = self.dkron[*leader].as_ref().map(|process| process.ip);
@@ -71,7 +73,7 @@ impl World {
         voters.ordinals().map(to_server).collect()
     }
 
-    /// Whether the dkron in `slot` reports a leader, and is in that leader's Raft configuration.
+    /// Whether the dkron in the pod `slot` reports a leader, and is in that leader's Raft configuration.
     pub fn is_active_voter(&self, slot: Slot) -> bool {
         self.reported_leader(slot).is_some_and(|reported| {
             let leader_ordinal = self.names.find_ordinal(&reported.name).unwrap_or_default();

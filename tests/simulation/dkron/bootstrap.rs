@@ -8,8 +8,8 @@ use super::log::EntryId;
 use super::serf::SerfStatus;
 use super::{Cluster, DkronEvent, Log, Stage, Voters};
 
-/// Before it bootstraps, dkron 4 asks the other servers for their Raft configuration. This is how long it waits for
-/// each server that does not answer.
+/// Before it bootstraps, dkron 4 asks the other servers for their Raft configuration. This is how many milliseconds it
+/// waits for each server that does not answer.
 const BOOTSTRAP_CHECK_TIMEOUT: u64 = 63_000;
 
 impl World {
@@ -22,8 +22,8 @@ impl World {
         }
     }
 
-    /// Handles the Serf join event of a server whose Serf tags are set. The dkron in `slot` then bootstraps if it knows
-    /// enough servers.
+    /// Called when the dkron in the pod `slot` gets a Serf join event for a server that has already set its Serf tags.
+    /// That dkron then bootstraps if it knows enough servers.
     ///
     /// dkron 4 first asks those servers whether they already have a Raft configuration. dkron 3 does not.
     pub fn maybe_bootstrap(&mut self, slot: Slot) {
@@ -63,8 +63,8 @@ impl World {
         }
     }
 
-    /// Returns the servers that `slot` would bootstrap with, or `None` if there are too few or if they disagree on
-    /// `--bootstrap-expect`. Like real dkron, this also counts Serf members that have failed or left.
+    /// Returns the servers that the pod `slot` would bootstrap with, or `None` if there are too few or if they disagree
+    /// on `--bootstrap-expect`. Like real dkron, this also counts Serf members that have failed or left.
     fn initial_voters(&self, slot: Slot) -> Option<Voters> {
         let process = self.dkron[slot].as_ref()?;
         let expected = process.flags.bootstrap_expect;
@@ -117,8 +117,8 @@ impl World {
     ///
     /// Servers that bootstrap with the same voters write the same first log entry, and so form one cluster. That holds
     /// even if a voter changed its address between the two bootstraps, because Raft identifies voters by ID and each
-    /// has one vote. dkron 4 finds such a voter through Serf. dkron 3 dials the configured address, so there it only
-    /// holds if no other pod has the old or the new address.
+    /// has one vote. dkron 4 finds the moved voter through Serf. dkron 3 dials the address in the Raft configuration,
+    /// so with dkron 3 the two bootstraps are only equivalent if no other pod has the voter's old or new address.
     fn find_identical_bootstrap(&self, set: usize, voters: &Voters) -> Option<usize> {
         let is_unambiguous = |earlier: &Voters, ordinal: usize| {
             let is_free_or_own = |ip| self.slot_at(ip).is_none_or(|owner| owner == slot_of(set, ordinal));

@@ -1,5 +1,5 @@
-//! How dkron leaves a cluster. Raft stops first, then Serf leaves, and then the HTTP request is answered. The process
-//! keeps running afterwards.
+//! A model of how dkron leaves a cluster. Raft stops first, then Serf leaves, and then dkron responds to
+//! `POST /v1/leave`. The process keeps running afterwards.
 
 use crate::coverage::Counter;
 use crate::names::{Slot, ordinal_of};

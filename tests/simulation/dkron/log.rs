@@ -77,8 +77,10 @@ impl Log {
         self.cluster == 0
     }
 
-    /// Whether the server with this log considers a vote request from the ordinal `candidate`. An empty server
-    /// considers every candidate. Any other server ignores candidates that are not in its own configuration.
+    /// Whether the server with this log considers a vote request from the server with the ordinal `candidate`.
+    ///
+    /// A server with an empty log considers every candidate. Any other server only considers candidates that belong to
+    /// the same Raft cluster and are in its own Raft configuration.
     pub fn accepts_candidate(&self, candidate: usize, candidate_log: &Self) -> bool {
         self.is_empty() || (self.cluster == candidate_log.cluster && self.voters.contains(candidate))
     }
@@ -106,6 +108,7 @@ pub struct Cluster {
     /// The last committed configuration.
     pub committed_voters: Voters,
     pub has_had_leader: bool,
-    /// The cluster has lost more disks than Raft tolerates, so losing entries or bootstrapping again is no violation.
+    /// Whether the cluster has lost more disks than Raft tolerates. If so, it does not count as an invariant violation
+    /// when committed entries are lost or a new cluster is bootstrapped.
     pub is_lost: bool,
 }

@@ -51,12 +51,14 @@ impl World {
 
     /// Adds a voter or updates its address, and returns whether all the necessary changes were committed.
     fn add_voter(&mut self, leader: Slot, ordinal: usize, ip: Ip) -> bool {
-        // dkron 3 removes a voter that has moved before it adds the voter again.
+        // If a voter's address has changed, dkron 3 first removes the voter, and then adds it again with the new
+        // address.
         let voters = self.volumes[leader].log.voters;
         if self.params.dkron_3 && voters.contains(ordinal) && !self.change_voters(leader, voters.without(ordinal)) {
             return false;
         }
-        // Another follower that is configured with the same address is removed first.
+        // If another follower has the same address in the Raft configuration, remove that follower before adding the
+        // voter.
         let voters = self.volumes[leader].log.voters;
         let has_same_ip = |other: &usize| *other != ordinal && *other != ordinal_of(leader) && voters.ips[*other] == ip;
         if let Some(other) = voters.ordinals().find(has_same_ip)

@@ -11,8 +11,8 @@ use crate::world::World;
 
 use super::{DkronEvent, Process, Stage};
 
-/// How long a wrapper may need to notice that an address has a new owner. It polls every 0.25 s, and a poll of an
-/// unused address takes 0.8 s to time out.
+/// How many milliseconds a wrapper may need to notice that a peer's IP address now belongs to another pod. The wrapper
+/// polls every 0.25 s, and a poll of an unused address takes 0.8 s to time out.
 const NEW_POD_DETECTION_DELAY: u64 = 1_100;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -39,7 +39,8 @@ pub struct MemberEntry {
     pub has_tags: bool,
     /// The member's tag `expect`, which is its `--bootstrap-expect`.
     pub expect_tag: u32,
-    /// When the member itself published this information. Stands for memberlist's incarnation number.
+    /// The time at which the member itself published the information in this entry. The model uses it in place of
+    /// memberlist's incarnation number.
     pub incarnation: u64,
     /// When the member becomes suspected. Zero while it answers probes.
     pub suspect_at: u64,
@@ -78,7 +79,7 @@ pub struct Serf {
     pub next_sync_at: u64,
     /// A vote on a conflict about this server's name is in progress.
     pub name_vote_pending: bool,
-    /// Join events arrived before dkron had finished starting.
+    /// Whether Serf join events arrived before dkron had finished starting, and still have to be handled.
     pub join_events_pending: bool,
 }
 
@@ -138,8 +139,8 @@ impl World {
             self.push_pull(slot, peer);
             return true;
         }
-        // Joining the other StatefulSet would merge the two clusters. That is not counted as a violation if the address
-        // changed hands too recently for any wrapper to notice.
+        // The address belongs to a server of another StatefulSet, so this join would merge two clusters. That does not
+        // count as an invariant violation if the address moved to that server too recently for any wrapper to notice.
         if self.pods[peer].as_ref().is_some_and(|pod| self.now < pod.created_at + NEW_POD_DETECTION_DELAY) {
             self.coverage.count(Counter::UnavoidableCrossJoin);
             return false;
@@ -165,7 +166,7 @@ impl World {
         }
     }
 
-    /// Merges another server's entry for the member `ordinal` into the member list of `slot`.
+    /// Merges another server's entry for the member `ordinal` into the member list of the pod `slot`.
     fn merge_entry(&mut self, slot: Slot, ordinal: usize, received: MemberEntry) {
         if ordinal == ordinal_of(slot) {
             return self.merge_own_entry(slot, received);
@@ -174,7 +175,7 @@ impl World {
         let Some(process) = self.dkron[slot].as_mut().filter(|process| process.serf.running) else { return };
         let known = &mut process.serf.members[ordinal];
         let is_alive = received.status == SerfStatus::Alive;
-        // The timers of failure detection are local to each server.
+        // Do not copy the sender's failure detection timers, because each server keeps its own.
         let updated = MemberEntry { suspect_at: 0, fail_at: 0, name_free_at: 0, ..received };
         let is_join;
         if known.status == SerfStatus::Unknown {
@@ -184,7 +185,8 @@ impl World {
                 *known = updated;
             }
         } else if received.status == SerfStatus::Failed {
-            // A reported failure only makes the member suspected. If it is alive, it hears of that and refutes it.
+            // When another server reports a member as failed, the member only becomes suspected. If the member is in
+            // fact alive, it hears of the suspicion and refutes it.
             let is_current = known.ip == received.ip && received.incarnation >= known.incarnation;
             if known.status == SerfStatus::Alive && is_current {
                 self.refute_suspicion(slot, ordinal, received.ip);
@@ -205,15 +207,16 @@ impl World {
             return;
         }
         process.serf.has_updates = true;
-        // Only a member that already has its tags when it is first seen triggers a bootstrap. If the tags follow the
-        // join, Serf coalesces the two into one update event, which does not trigger a bootstrap.
+        // A joining member only triggers a bootstrap if it already has its Serf tags when it is first seen. If the tags
+        // arrive after the join, Serf coalesces the join and the tag change into one update event, which does not
+        // trigger a bootstrap.
         if is_join && received.has_tags && process.flags.bootstrap_expect > 1 {
             let coalesce_delay = self.random.between(1_000, 1_200);
             self.enqueue_dkron(coalesce_delay, slot, DkronEvent::DeliverJoinEvents);
         }
     }
 
-    /// Handles another server's entry for the name of `slot` itself.
+    /// Handles a gossiped member list entry that describes the receiving server, `slot`, itself.
     fn merge_own_entry(&mut self, slot: Slot, received: MemberEntry) {
         let now = self.now;
         let Some(process) = self.dkron[slot].as_mut().filter(|process| process.serf.running) else { return };
@@ -264,7 +267,7 @@ impl World {
         }
     }
 
-    /// Sends the member list of `slot` to every member that it believes to be alive.
+    /// Sends the member list of the pod `slot` to every member that it believes to be alive.
     pub fn broadcast(&mut self, slot: Slot) {
         for ordinal in 0..MAX_REPLICAS {
             self.gossip_to(slot, ordinal);
@@ -283,7 +286,8 @@ impl World {
 
     /// Exchanges member lists with one alive member, and tries to reconnect to one failed member at its last address.
     ///
-    /// Reconnecting to an address that now belongs to the other StatefulSet is not modelled. No wrapper can prevent it.
+    /// Reconnecting to an address that now belongs to a pod of another StatefulSet is not modelled, because no wrapper
+    /// can prevent it.
     fn sync_with_random_members(&mut self, slot: Slot) {
         let next_sync_at = self.now + self.random.between(10_000, 30_000);
         let Some(process) = self.dkron[slot].as_mut() else { return };
@@ -338,8 +342,8 @@ impl World {
 
     /// Whether the member `ordinal` at `ip` answers a probe, either directly or through another member.
     fn answers_probe(&self, from: Slot, ordinal: usize, ip: Ip, members: &[MemberEntry; MAX_REPLICAS]) -> bool {
-        // In reality, the other StatefulSet's server with the same name would answer too. That is not modelled, because
-        // no wrapper can prevent it.
+        // In reality, a server of another StatefulSet that has the same name and has taken over the address would
+        // answer the probe too. That is not modelled, because no wrapper can prevent it.
         let is_member = |slot: &Slot| ordinal_of(*slot) == ordinal && set_of(*slot) == set_of(from);
         let target = self.slot_at(ip).filter(|slot| is_member(slot) && self.serf_process(*slot).is_some());
         let Some(target) = target else { return false };
@@ -351,8 +355,8 @@ impl World {
         self.can_reach(from, target) || members.iter().any(is_relay)
     }
 
-    /// Asks the members which address they have for the name of `slot`. Unless a majority of the responses has the
-    /// server's own address, its Serf shuts down.
+    /// Holds Serf's vote on a name conflict: the server `slot` asks the other members which address they have for its
+    /// name. Unless a majority of the responses has the server's own address, its Serf shuts down.
     pub fn resolve_name_conflict(&mut self, slot: Slot) {
         let Some(process) = self.serf_process(slot) else { return };
         let own_ordinal = ordinal_of(slot);

@@ -23,14 +23,16 @@ impl World {
             return;
         }
         let is_complete = self.create_missing_pods(set);
-        // A missing pod only blocks a scale-down under `OrderedReady`.
+        // With the `OrderedReady` policy, the controller does not scale down while a desired pod is missing. With
+        // `Parallel`, it does.
         let can_scale_down = is_complete || !self.sets[set].ordered_ready;
         if can_scale_down && self.delete_surplus_pods(set) && is_complete {
             self.advance_rolling_restart(set);
         }
     }
 
-    /// Deletes all pods. Once they are gone and `recreate_at` has passed, recreates the StatefulSet with a new UID.
+    /// Deletes all pods of the StatefulSet `set`. Once they are gone and the time `recreate_at` has passed, recreates
+    /// the StatefulSet with a new UID.
     fn delete_and_recreate_set(&mut self, set: usize) {
         let mut all_gone = true;
         for slot in Self::slots(set) {
@@ -44,8 +46,8 @@ impl World {
         }
     }
 
-    /// Creates the missing pods of `set`. Returns whether all desired pods already existed and none is terminating.
-    /// Under `OrderedReady` they must also be ready.
+    /// Creates the missing pods of the StatefulSet `set`. Returns whether all desired pods already existed and none is
+    /// terminating. Under `OrderedReady` they must also be ready.
     fn create_missing_pods(&mut self, set: usize) -> bool {
         let ordered_ready = self.sets[set].ordered_ready;
         let mut is_complete = true;

@@ -7,11 +7,12 @@ use crate::world::{Event, World};
 
 use super::Pod;
 
-/// How often the sidecar rewrites the file even if nothing has changed.
+/// The interval, in milliseconds, at which the sidecar rewrites `desired.json` even if nothing has changed.
 const REWRITE_INTERVAL: u64 = 10_000;
 
 impl World {
-    /// Makes each sidecar of `set` write `desired.json` after a random delay, because the set or its pods changed.
+    /// Makes each sidecar of the StatefulSet `set` write `desired.json` after a random delay, because the set or its
+    /// pods changed.
     pub fn notify_sidecars(&mut self, set: usize) {
         for slot in Self::slots(set) {
             let Some(pod) = self.pods[slot].as_mut().filter(|pod| !pod.desired_write_pending) else { continue };
@@ -37,7 +38,8 @@ impl World {
             let mut read_at = now + self.random.between(1, 900);
             if let Some(pod) = self.pods[slot].as_mut() {
                 pod.desired_file = Some((desired.clone(), now));
-                // The wrapper never reads an older version of the file after a newer one.
+                // Keep the wrapper's reads of `desired.json` in order, so that it never sees an older version after a
+                // newer one.
                 read_at = read_at.max(pod.desired_read_at);
                 pod.desired_read_at = read_at;
             }

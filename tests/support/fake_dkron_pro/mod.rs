@@ -17,7 +17,7 @@ use tokio_rustls::TlsAcceptor;
 const TLS_HANDSHAKE: u8 = 0x16;
 
 pub struct ProProxy {
-    /// `None` imitates `--disable-http-tls`.
+    /// Terminates TLS for incoming connections. `None` serves plain HTTP, like Dkron Pro with `--disable-http-tls`.
     acceptor: Option<TlsAcceptor>,
     /// The only `Authorization` header that is accepted.
     authorization: String,

@@ -11,7 +11,8 @@ use std::process::{self, Command, ExitCode};
 use anyhow::{Context, Result};
 use rustix::process::{Signal, set_parent_process_death_signal};
 
-/// The first argument that makes the test program act as the launcher.
+/// When the test program gets this flag as its first argument, it runs no tests. Instead it sets its parent-death
+/// signal and executes another program.
 const LAUNCHER_FLAG: &str = "--tied-to-parent";
 
 /// A command that runs `program`, and is killed when the thread that spawns it ends.
@@ -21,7 +22,8 @@ pub fn command(program: &Path) -> Result<Command> {
     Ok(command)
 }
 
-/// Call this first in `main`. If this process is a launcher, it executes the real program, and returns only on failure.
+/// Call this first in `main`. If this process was started through `command`, it sets the parent-death signal and
+/// replaces itself with the program that was passed to `command`. In that case, this function returns only on failure.
 pub fn exec_if_launcher() -> Option<ExitCode> {
     let mut arguments = std::env::args_os().skip(1);
     if arguments.next()? != LAUNCHER_FLAG {

@@ -10,7 +10,7 @@ use serde_json::{Deserializer, Value};
 
 use crate::interrupt;
 
-/// No command in these suites needs this long, so one that takes longer is considered hung.
+/// How long a command may run before it is considered hung. No command in the test suites needs this long.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The exit status and output of a finished command.
@@ -32,7 +32,7 @@ fn capture(command: &mut Command, stdin: &str, title: String) -> Result<Output> 
     let (mut input, output, errors) = (child.stdin.take(), child.stdout.take(), child.stderr.take());
     let started = Instant::now();
     thread::scope(|scope| {
-        // The write fails if the command does not read its input, which is not an error.
+        // Ignore a failure to write to the command's standard input, which happens if the command does not read it.
         scope.spawn(move || input.take().map(|mut input| input.write_all(stdin.as_bytes())));
         let output = scope.spawn(|| read_text(output));
         let errors = scope.spawn(|| read_text(errors));
@@ -55,7 +55,7 @@ fn capture(command: &mut Command, stdin: &str, title: String) -> Result<Output> 
 
 fn read_text(stream: Option<impl Read>) -> String {
     let mut bytes = Vec::new();
-    // Whatever was read before an error is still worth showing.
+    // Ignore a read error, because the output that was read before it is still worth showing.
     let _ = stream.map(|mut stream| stream.read_to_end(&mut bytes));
     String::from_utf8_lossy(&bytes).into_owned()
 }

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::ca::CertFiles;
 use super::command::{self, Output};
 
-/// How often `kubectl replace` is repeated after it has lost a race with a controller.
+/// How many times `kubectl replace` is retried after a conflict with a controller that updated the same object.
 const REPLACE_RETRIES: usize = 10;
 
 /// A kubeconfig with one context, for one user of the API server at `server`. `kubectl` accepts it as JSON.
@@ -42,8 +42,8 @@ impl Kubectl {
         Self { program, kubeconfig, home }
     }
 
-    /// The same user with another default namespace. Unlike `-n`, this still accepts manifests that name a different
-    /// namespace.
+    /// Returns a `Kubectl` for the same user with `namespace` as its default namespace. Unlike `kubectl -n`, it still
+    /// accepts manifests that name a different namespace.
     pub fn in_namespace(&self, namespace: &str) -> Result<Self> {
         let mut config = self.config()?;
         config["contexts"][0]["context"]["namespace"] = namespace.into();

@@ -103,8 +103,8 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // No data outlives a test run, so no graceful shutdown is needed. An error from `kill` means that the process
-        // has already exited.
+        // Kill the process without a graceful shutdown, because its data is not needed after the test run. An error
+        // from `kill` means that the process has already exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

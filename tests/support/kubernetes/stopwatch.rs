@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::{Duration, Instant};
 
-/// Displays as `3.2s (etcd 0.1s, kube-apiserver 2.1s, ...)`.
+/// Times the stages of a test's setup. Displays as `3.2s (etcd 0.1s, kube-apiserver 2.1s, ...)`.
 pub struct Stopwatch {
     started: Instant,
     laps: Vec<(&'static str, Duration)>,

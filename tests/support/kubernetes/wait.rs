@@ -28,7 +28,8 @@ pub fn wait_until<T>(what: &str, timeout: Duration, mut poll: impl FnMut() -> Re
         if started.elapsed() >= timeout {
             return Err(TimedOut { what: what.to_owned(), timeout }.into());
         }
-        // Polling takes CPU time from the system under test, so back off. This adds at most 2% to a measured time.
+        // Poll less often the longer the wait lasts, because polling takes CPU time from the system under test. The
+        // pause is 2% of the time waited so far, within fixed bounds, so it adds little to a measured duration.
         thread::sleep((started.elapsed() / 50).clamp(MIN_POLL_INTERVAL, 20 * MIN_POLL_INTERVAL));
     }
 }

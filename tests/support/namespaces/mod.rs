@@ -17,16 +17,18 @@ use anyhow::{Context, Result, bail, ensure};
 use rustix::process::{Pid, Signal, getuid, kill_process};
 use signal_hook::iterator::Signals;
 
-/// The environment variable that marks the inner process.
+/// The environment variable that tells a copy of the test program that it is running inside the new namespaces.
 const INSIDE: &str = "DKRON_HA_TIER_INSIDE";
 
-/// The required programs, each with an argument that makes it exit successfully.
+/// The programs that a suite needs in order to run in its own namespaces, each with an argument that makes it exit
+/// successfully.
 const TOOLS: [(&str, &str); 5] =
     [("unshare", "--version"), ("nsenter", "--version"), ("ip", "-V"), ("mount", "--version"), ("sleep", "--version")];
 
-/// Whether this is the inner process: the copy of the test program that runs in the new namespaces, and whose network
-/// namespace routes between the pods. If so, this call also makes it exit together with the outer process that started
-/// it.
+/// Whether this process is the copy of the test program that runs in the new namespaces. Its network namespace is the
+/// one that routes between the pods.
+///
+/// If so, this call also arranges for the process to exit when the original test program, which started it, dies.
 pub fn is_inside() -> bool {
     let inside = std::env::var_os(INSIDE).is_some();
     if inside {
@@ -73,18 +75,20 @@ fn run_inner_process(variables: &[(&str, &str)]) -> Result<ExitCode> {
         .env(INSIDE, "1")
         .envs(variables.iter().copied())
         .stdin(Stdio::piped())
-        // With its own process group, the inner process gets Ctrl-C only through the outer one.
+        // Put the copy of the test program in its own process group, so that it gets Ctrl-C only when this process
+        // forwards it.
         .process_group(0)
         .spawn()
         .context("entering the namespaces")?;
-    // Keep the inner process's standard input open, because the inner process exits when that pipe closes. `wait` would
-    // close the pipe if it were left in the `Child`.
+    // Keep the child's standard input open, because the child exits when that pipe closes. `wait` would close the pipe
+    // if it were left in the `Child`.
     let _held = inside.stdin.take();
     let unshared = Pid::from_child(&inside);
     thread::spawn(move || {
         for (number, _) in signals.forever().enumerate() {
             let target = if number == 0 { only_child(unshared) } else { None };
-            // The first signal asks the inner process to clean up. A second one kills `unshare`, and with it the inner process.
+            // The first termination signal sends SIGTERM to the copy of the test program in the namespaces, so that it
+            // can clean up. A second signal kills `unshare`, and with it that copy.
             let _ =
                 target.map_or_else(|| kill_process(unshared, Signal::KILL), |child| kill_process(child, Signal::TERM));
         }
@@ -93,14 +97,15 @@ fn run_inner_process(variables: &[(&str, &str)]) -> Result<ExitCode> {
     Ok(status.code().and_then(|code| u8::try_from(code).ok()).map_or(ExitCode::FAILURE, ExitCode::from))
 }
 
-/// The only child of a process, once it has one.
+/// The PID of the only child of `parent`, or `None` if it has no child yet.
 pub fn only_child(parent: Pid) -> Option<Pid> {
     let parent = parent.as_raw_nonzero();
     let children = fs::read_to_string(format!("/proc/{parent}/task/{parent}/children")).ok()?;
     Pid::from_raw(children.split_whitespace().next()?.parse().ok()?)
 }
 
-/// Blocks until the outer process closes this process's standard input by dying, and then exits.
+/// Blocks until standard input closes, and then exits. Standard input closes when the original test program, outside
+/// the namespaces, dies.
 fn exit_with_outer_process() {
     let mut buffer = [0];
     while std::io::stdin().read(&mut buffer).is_ok_and(|length| length > 0) {}

@@ -19,7 +19,8 @@ const CREATE_TIMEOUT: Duration = Duration::from_secs(30);
 pub struct Execution {
     /// When the run was due, in Unix seconds. It is derived from `group`, which is that time in nanoseconds.
     pub due: u64,
-    /// Identifies the dispatch. A run that dkron sends again keeps its group.
+    /// dkron's execution group, which identifies one scheduled run of the job. If dkron dispatches that run again, the
+    /// group stays the same.
     pub group: u64,
     pub output: String,
     /// Whether dkron has recorded the end of the run. Until then, it reports `finished_at` as the year 1.

@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 
-/// Time limits are multiplied by this with the fake dkron. Its timings say nothing about real dkron, and CI machines can
-/// pause for seconds, so these limits only detect a scenario that is stuck.
+/// The factor by which time limits are extended when a scenario runs with the fake dkron. The fake's timings say
+/// nothing about real dkron, and CI machines can pause for seconds, so the extended limits only detect a scenario that
+/// is stuck.
 const FAKE_DKRON_TIME_FACTOR: u32 = 5;
 
 static ROWS: Mutex<Vec<Row>> = Mutex::new(Vec::new());
@@ -46,7 +47,7 @@ impl fmt::Display for Times {
     }
 }
 
-/// One row of the table.
+/// One scenario's row in the table of results that a suite prints when it ends.
 #[derive(Clone, Debug)]
 pub struct Row {
     /// The leading columns, such as the scenario and its expected result.
@@ -56,7 +57,8 @@ pub struct Row {
     pub failures: Vec<String>,
     /// Why the row proves nothing about real dkron, even if all its checks pass.
     pub caveat: Option<&'static str>,
-    /// The factor by which time limits are extended.
+    /// The factor by which `at_most` multiplies its time limit. It is 1 with real dkron, and larger with the fake
+    /// dkron.
     pub time_factor: u32,
 }
 
@@ -92,7 +94,7 @@ impl Row {
         self.check(time <= limit, &text)
     }
 
-    /// Adds the row to the table, and fails if any of its checks failed.
+    /// Adds this row to the suite's table of results, and fails if any of the row's checks failed.
     pub fn record(self) -> Result<()> {
         let faults = self.failures.join("; ");
         rows().push(self);
@@ -115,8 +117,8 @@ fn rows() -> MutexGuard<'static, Vec<Row>> {
     ROWS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Prints the rows, if any, as a Markdown table whose leading columns have these headings. Also writes the table to the
-/// file that `DKRON_HA_TABLE` names.
+/// Prints the recorded scenario results, if any, as a Markdown table whose leading columns have the headings `cells`.
+/// Also writes the table to the file that `DKRON_HA_TABLE` names.
 pub fn print_table_of(cells: &[&str]) -> Result<()> {
     let rows = rows();
     if rows.is_empty() {

@@ -44,7 +44,8 @@ impl History {
         self.records.lock().unwrap_or_else(PoisonError::into_inner).entry(job.to_owned()).or_default();
     }
 
-    /// Adds the leader's current records, and returns all that were collected.
+    /// Fetches the execution records that dkron's leader currently has, and returns them together with all that were
+    /// fetched earlier.
     pub fn refresh(&self) -> Result<Records> {
         let leader = self.leader().context("the cluster has no leader")?;
         let mut records = self.records.lock().unwrap_or_else(PoisonError::into_inner);

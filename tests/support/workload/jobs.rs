@@ -97,8 +97,8 @@ impl Job {
         Self { forbid: false, ..self }
     }
 
-    /// The body for `POST /v1/jobs`. Every run of the job reports its start and end to the `Ledger` server at `ledger`,
-    /// and outputs the ID that it has there.
+    /// The body for `POST /v1/jobs`. Every run of the job reports its start and end to the test's `Ledger` server at
+    /// `ledger`, and prints the run ID that this server assigns to it.
     pub fn definition(&self, ledger: SocketAddr) -> Value {
         let Self { name, target, .. } = self;
         let seconds = self.duration.as_secs();
@@ -139,7 +139,8 @@ pub fn staggered(workers: &Tag) -> Vec<Job> {
     (0..5).map(|offset| Job::new(&format!("staggered-{offset}"), every(5, offset), 3, workers)).collect()
 }
 
-/// One job of every kind, none longer than 8 s. `workers` runs the jobs that are meant for agents.
+/// A mix of jobs that take at most 8 s each: shell and HTTP jobs, jobs with and without overlapping runs, and a parent
+/// job with a child. The jobs that are meant for agents run on the nodes with the tag `workers`.
 pub fn short(workers: &Tag) -> Vec<Job> {
     let server = &Tag::server();
     let others = [

@@ -23,7 +23,7 @@ use jobs::{Job, Schedule};
 use ledger::{Ledger, Run};
 pub use report::Report;
 
-/// The longest time without the start of any job run that a graceful restart may cause.
+/// During a graceful restart, some job run must start at least this often.
 const MAX_GAP: Duration = Duration::from_secs(2);
 
 /// How late a run may end, or its record appear, before it counts as killed or unrecorded.
@@ -38,7 +38,7 @@ pub struct Workload {
     jobs: Vec<Job>,
     ledger: Ledger,
     history: Arc<History>,
-    /// The Unix time at which the next report starts.
+    /// The Unix time from which the next call of `report` counts the job runs that were due.
     since: u64,
 }
 
@@ -118,8 +118,9 @@ impl Workload {
 }
 
 impl Row {
-    /// Checks the job runs after a crash or a partition, in which dkron itself loses runs. Adds the run counts to the
-    /// row, and records a failure if any run was duplicated.
+    /// Checks the job runs after a crash or a partition. Adds the run counts to this row of the results table, and
+    /// records a failure if any run was duplicated. Lost runs are allowed, because dkron itself loses runs in such
+    /// failures.
     #[must_use]
     pub fn no_run_duplicated(self, report: &Report) -> Self {
         self.measure("runs:", report)

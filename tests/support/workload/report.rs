@@ -11,11 +11,12 @@ use super::jobs::Job;
 use super::ledger::Run;
 use crate::pod_client::jobs::Executions;
 
-/// A run that starts up to this many seconds after it was due still counts as the run for that due time. dkron 4.1
-/// retries a run for 47 s.
+/// A job run that starts up to this many seconds after it was due counts as late, and not as missed. The limit allows
+/// for dkron 4.1, which retries a run for 47 s.
 const MAX_DELAY: u64 = 60;
 
-/// What became of the runs that were due in an interval. Each list entry names a job and a time, to search logs for.
+/// What became of the job runs that were due in an interval. Each entry in the lists names a job and a time, which
+/// helps to find the run in the logs.
 #[derive(Clone, Debug, Default)]
 pub struct Report {
     pub due: usize,
@@ -57,8 +58,8 @@ impl Report {
             let due_times = (dispatched - MAX_DELAY..=dispatched).rev().filter(|time| job.schedule.is_due(*time));
             let due = due_times.clone().next().unwrap_or(dispatched);
             let is_repeat = record.is_some_and(|record| !dispatches.insert(record.group));
-            // Assign each run, which may be late, to the latest due time that has no run yet. Due times before the
-            // job's first run are not considered.
+            // Match each run, which may have started late, to the latest time at which the job was due and that has no
+            // run yet. Times before the job's first run are not considered.
             let first = served.first().copied().unwrap_or(due).min(due);
             let is_extra = is_repeat || !due_times.filter(|time| *time >= first).any(|time| served.insert(time));
             if !interval.contains(&due) {

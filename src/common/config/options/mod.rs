@@ -118,7 +118,7 @@ options! {
         "the memory limit of each injected container";
 }
 
-/// A value is not valid for the given option. The message describes the valid values.
+/// The error for a value that the given option does not accept. Its message describes the valid values.
 #[derive(Debug, thiserror::Error)]
 #[error("allowed: {}", .0.allowed)]
 pub struct InvalidOptionValue(pub &'static OptionSpec);

@@ -189,7 +189,8 @@ fn overrides_a_config_file_that_cannot_be_parsed() {
 
 #[test]
 fn binds_to_the_pod_ip_unless_the_user_chose_an_address() {
-    // (flag, environment variable, value in the file, pod IP, expected `--bind-addr` flag)
+    // Each case is (the user's `--bind-addr` flag, `DKRON_BIND_ADDR`, `bind-addr` in the configuration file, the pod
+    // IP, the `--bind-addr` value that dkron should be started with).
     let cases = [
         ("", "", "", "10.0.0.2", Some("10.0.0.2:8946")),
         ("", "", "", "fd00::2", Some("[fd00::2]:8946")),
@@ -230,7 +231,7 @@ fn binds_to_the_pod_ip_unless_the_user_chose_an_address() {
 #[test]
 fn advertises_a_non_default_serf_port() {
     let setup = Setup { pod_ip: "10.0.0.2", ..Setup::default() };
-    // (flags, expected `--advertise-addr`)
+    // Each case is (the user's flags, the `--advertise-addr` value that dkron should be started with).
     let cases = [
         ("--bind-addr=0.0.0.0:9000", FlagValue::Known("10.0.0.2:9000")),
         ("--bind-addr=0.0.0.0:9000 --advertise-addr=1.2.3.4", FlagValue::Known("1.2.3.4")),

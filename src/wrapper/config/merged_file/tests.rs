@@ -28,7 +28,7 @@ impl Fixture {
         load(&path)
     }
 
-    /// A valid file that does not set `reconcileinterval`.
+    /// Writes and loads a valid configuration file that does not set `reconcileinterval`.
     fn simple_user_file(&self) -> UserFile {
         self.user_file("plain.yaml", "server: true\n")
     }
@@ -51,7 +51,7 @@ fn writes_a_private_copy_with_the_same_extension() {
         ("a.toml", "[tags]\n", "reconcileinterval = \"1s\"\n[tags]\n"),
     ] {
         let user_file = fixture.user_file(name, text);
-        // The second write has to replace the first copy.
+        // Write the merged file twice, to check that an existing copy is replaced.
         for _ in 0..2 {
             let copy = write_merged_file(&fixture.run_dir, &user_file).expect("write the copy");
             assert_eq!(copy, fixture.run_dir.join(name.replace('a', "dkron")));
@@ -114,7 +114,7 @@ fn links_the_users_plugins_next_to_the_copy() {
     let fixture = Fixture::new();
     let user_file = fixture.simple_user_file();
     write_merged_file(&fixture.run_dir, &user_file).expect("write the copy");
-    // The plugin directory may be created after the link.
+    // The `plugins` symlink must work even if the user's plugin directory is created after it.
     let plugins = fixture.directory.path().join("plugins");
     fs::create_dir(&plugins).expect("create the plugin directory");
     fs::write(plugins.join("dkron-executor-x"), "").expect("write a plugin");

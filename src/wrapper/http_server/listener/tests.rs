@@ -51,9 +51,11 @@ fn limits_the_size_duration_and_number_of_requests() {
     let response = send(port, &endless);
     assert!(!response.contains("200 OK"), "{response}");
 
-    // Use a new server, because the previous connection may still count against the limit.
+    // Use a new server for the test of `MAX_CONNECTIONS`, because the previous connection may still count against the
+    // old server's limit.
     let (port, _) = start_server();
-    // Idle connections use up the limit, so the next one is closed. After two seconds the idle ones time out.
+    // Open `MAX_CONNECTIONS` idle connections, so that the server closes the next one. After two seconds the idle ones
+    // time out.
     let opened = Instant::now();
     let mut idle: Vec<_> = (0..MAX_CONNECTIONS).map(|_| connect(port)).collect();
     let response = get(port, "/probe/live");

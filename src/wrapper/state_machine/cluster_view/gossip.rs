@@ -10,7 +10,7 @@ use crate::wrapper::state_machine::input::DkronView;
 use crate::wrapper::state_machine::times;
 
 impl ClusterView {
-    /// Records the result of a poll of the local dkron. `None` means that it is not serving.
+    /// Records the result of a poll of the local dkron. `None` means that its HTTP API did not answer.
     pub fn record_local_poll(&mut self, dkron: Option<DkronView>) {
         let now = self.now.at;
         let previous = mem::take(&mut self.serf_members);
@@ -35,14 +35,16 @@ impl ClusterView {
         self.serf_members.get(node).is_some_and(|tracked| tracked.member.status == MemberStatus::Alive)
     }
 
-    /// Whether Raft lists exactly the servers that are alive in Serf, so that the leader has no change to make.
+    /// Whether the Raft configuration lists exactly the servers that are alive in Serf, so that the leader has no
+    /// server to add or remove.
     pub fn is_raft_in_sync_with_serf(&self) -> bool {
         let Some(raft) = &self.raft else { return false };
         let alive = self.serf_members.values().filter(|tracked| tracked.member.status == MemberStatus::Alive).count();
         raft.servers.len() == alive && raft.servers.iter().all(|server| self.is_alive_in_local_serf(&server.id))
     }
 
-    /// The other IP for which a peer's Serf still reserves this server's node name, if there is one.
+    /// Returns the IP for which a peer's Serf still reserves this server's node name, if that is not this server's
+    /// current IP.
     ///
     /// That is the case after a pod was replaced without leaving Serf. A dkron that joins before the name is released
     /// can lose Serf's name conflict resolution, and then keeps running without Serf.
@@ -64,11 +66,12 @@ impl ClusterView {
             .find(|ip| *ip != local_ip)
     }
 
-    /// Whether this server is missing from the cluster's gossip.
+    /// Whether the other servers do not see this server as alive in Serf.
     ///
-    /// The Serf member list of a reference server decides: the leader, or without a leader the serving server with
-    /// the lowest ordinal. If the reference is this server or is not serving, this server counts as unseen only if
-    /// some peers are serving and none of them sees it.
+    /// One server's Serf member list is the reference for that: the leader's or, without a leader, that of the server
+    /// with the lowest ordinal among those whose dkron API answers. If the reference would be this server, or a leader
+    /// whose API does not answer, the result is true only if some peers' APIs answer and none of those peers sees this
+    /// server.
     pub fn is_unseen(&self) -> bool {
         let reference_peer = match self.leader() {
             Some(leader) => self.peer(&leader.name).filter(|peer| peer.is_serving()),
@@ -83,8 +86,9 @@ impl ClusterView {
         }
     }
 
-    /// Whether this server's Serf member list is the one that the peers check in [`Self::is_unseen`]. That is so if it
-    /// is the leader or, without a leader, if no serving peer has a lower ordinal.
+    /// Whether the other servers check this server's Serf member list to learn if they are missing from Serf (see
+    /// [`Self::is_unseen`]). They do if this server is the leader or, without a leader, if no peer with a lower ordinal
+    /// has a dkron API that answers.
     pub fn is_reference_server(&self) -> bool {
         match self.leader() {
             Some(leader) => leader.name == self.local.node,

@@ -13,7 +13,8 @@ use crate::common::protocol::state::Name;
 use crate::wrapper::state_machine::times;
 
 impl ClusterView {
-    /// Records a new `desired.json`. Afterwards the peers are exactly the other pods that exist or are desired.
+    /// Records a new `desired.json`, the sidecar's report of the StatefulSet's state. Afterwards the peers are exactly
+    /// the other pods that exist or whose ordinals are within the StatefulSet's replicas.
     pub fn record_desired(&mut self, desired: DesiredState, written_at: Moment) {
         if self.has_desired_newer_than(written_at) {
             return;
@@ -40,30 +41,33 @@ impl ClusterView {
         self.desired = Some(DesiredSnapshot { desired, written_at });
     }
 
-    /// The latest `desired.json`, unless it has reached the age `times::DESIRED_STATE_MAX_AGE`.
+    /// The sidecar's latest report of the StatefulSet's state (`desired.json`), unless it has reached the age
+    /// `times::DESIRED_STATE_MAX_AGE`.
     pub fn fresh_desired(&self) -> Option<&DesiredState> {
         let snapshot = self.desired.as_ref()?;
         (self.now.at.since(snapshot.written_at) < times::DESIRED_STATE_MAX_AGE).then_some(&snapshot.desired)
     }
 
-    /// Whether the latest `desired.json` was written after `moment`.
+    /// Whether the sidecar's latest report of the StatefulSet's state (`desired.json`) was written after `moment`.
     pub fn has_desired_newer_than(&self, moment: Moment) -> bool {
         self.desired.as_ref().is_some_and(|snapshot| snapshot.written_at > moment)
     }
 
-    /// Whether a `desired.json` has arrived, and every peer has been polled since the first one did.
+    /// Whether the sidecar has reported the StatefulSet's state in `desired.json`, and every peer has been polled since
+    /// the first such report arrived.
     pub fn has_polled_all_since_first_desired(&self) -> bool {
         let Some(first_desired_at) = self.first_desired_at else { return false };
         self.peers().all(|peer| peer.polled_at.is_some_and(|polled_at| polled_at >= first_desired_at))
     }
 
-    /// The pod's IP according to the latest `desired.json`, however old.
+    /// The pod's IP according to the sidecar's latest report (`desired.json`), however old that report is.
     pub fn pod_ip(&self, pod: &Name) -> Option<IpAddr> {
         find_pod_ip(&self.desired.as_ref()?.desired.pods, pod)
     }
 
-    /// Whether the pod's ordinal is within the replicas of the latest `desired.json`, however old. Before the first
-    /// one arrives, the servers that the StatefulSet was created with count as desired.
+    /// Whether the pod's ordinal is within the StatefulSet's replicas, according to the sidecar's latest report
+    /// (`desired.json`), however old. Before the first report arrives, this is true for the servers that the
+    /// StatefulSet was created with.
     pub fn is_desired(&self, pod: &Name) -> bool {
         match &self.desired {
             Some(snapshot) => ordinal(pod).is_some_and(|ordinal| snapshot.desired.ordinals().contains(&ordinal)),
@@ -80,22 +84,24 @@ impl ClusterView {
         self.fresh_desired().is_some_and(|desired| desired.replicas == 0 || desired.set_deleting)
     }
 
-    /// Whether `desired.json` is not stale, and shows that the pod is outside the StatefulSet's replicas and no longer
-    /// exists.
+    /// Whether the sidecar's report (`desired.json`) is not stale, and shows that the pod is outside the StatefulSet's
+    /// replicas and no longer exists.
     pub fn is_scaled_away(&self, pod: &Name) -> bool {
         let Some(desired) = self.fresh_desired() else { return false };
         !self.is_desired(pod) && !desired.pods.iter().any(|existing| existing.name == *pod)
     }
 
-    /// The latest `desired.json`, if it is not stale and was written after the last change to this node in the local
-    /// Serf member list. For a node that is not in the list, it must have been written after the local dkron began
-    /// serving.
+    /// The sidecar's latest report (`desired.json`), if it is not stale and is newer than what Serf knows about `node`.
+    /// That means that it was written after the node's entry in the local Serf member list last changed or, if there is
+    /// no such entry, after the local dkron's API began to answer.
     fn desired_newer_than_gossip(&self, node: &Name) -> Option<&DesiredState> {
         let changed_at = self.serf_members.get(node).map(|tracked| tracked.since).or(self.local_serving.started_at());
         self.fresh_desired().filter(|_| changed_at.is_none_or(|changed_at| self.has_desired_newer_than(changed_at)))
     }
 
-    /// Whether the node should be removed from Raft: it is scaled away, and Serf does not contradict that.
+    /// Whether `node` should be removed from Raft because a scale-down has deleted its pod. Serf must not contradict
+    /// that: the node is not alive in the local member list, and its entry has not changed since the sidecar reported
+    /// the scale-down.
     pub fn is_surplus(&self, node: &Name) -> bool {
         !self.is_alive_in_local_serf(node)
             && self.desired_newer_than_gossip(node).is_some()
@@ -104,7 +110,8 @@ impl ClusterView {
 
     /// Whether the peer is stopping, is about to restart, or has stopped.
     ///
-    /// The best available source decides: the peer's wrapper, then Kubernetes, then the peer's last response.
+    /// The phase that the peer's wrapper reports decides. If there is none, the pod's state in Kubernetes decides. If
+    /// that is not known to be current either, the result is whether the peer was stopping when it last answered.
     pub fn is_stopping(&self, peer: &Peer) -> bool {
         if let Some(phase) = peer.phase() {
             return phase.is_stopping();
@@ -115,7 +122,8 @@ impl ClusterView {
         is_terminating || (!self.is_desired(pod) && !peer.is_serving())
     }
 
-    /// Whether an `OrderedReady` StatefulSet lacks a pod with a higher ordinal, and so waits for this one to be ready.
+    /// Whether the StatefulSet uses `OrderedReady` and has yet to create a pod with a higher ordinal, which it does
+    /// only once this pod is ready.
     pub fn is_blocking_next_pod(&self) -> bool {
         let Some(desired) = self.fresh_desired().filter(|desired| desired.ordered_ready && !desired.set_deleting)
         else {
@@ -126,14 +134,15 @@ impl ClusterView {
         desired.ordinals().any(|number| number > local_ordinal && !pod_exists(number))
     }
 
-    /// How long a stopping server may wait until it can leave without breaking quorum, or for job runs to end. The rest
-    /// of the grace period is reserved for leaving the cluster.
+    /// How long a stopping server may wait, either for the cluster to keep its quorum without this server or for job
+    /// runs to end. The rest of the termination grace period is reserved for leaving the cluster.
     pub fn shutdown_wait_limit(&self) -> Duration {
         let grace_period = self.grace_period();
         grace_period.saturating_sub(times::SHUTDOWN_RESERVE).max(grace_period / 2)
     }
 
-    /// The time between the kubelet's SIGTERM and SIGKILL. A deletion can override the value in the pod's spec.
+    /// The time between the kubelet's SIGTERM and SIGKILL. This is the grace period of the request that deleted the
+    /// pod, if the sidecar has reported one, and otherwise the value in the pod's spec.
     pub fn grace_period(&self) -> Duration {
         let deletion_grace_seconds = self.fresh_desired().and_then(|desired| desired.grace_seconds);
         deletion_grace_seconds.map_or(self.local.grace_period, Duration::from_secs)

@@ -33,27 +33,27 @@ pub struct ClusterView {
     pub local: LocalServer,
     /// The other servers whose pods exist or are within the StatefulSet's replicas, by pod name.
     pub peers: BTreeMap<Name, Peer>,
-    /// What the local disk currently contains.
+    /// Whether dkron's data directory currently contains Raft state.
     pub disk: DiskState,
-    /// The contents of the marker file, including changes that have not been written yet.
+    /// The contents of the marker file (`dkron-ha.json`), including changes that have not been written yet.
     pub marker: Marker,
     /// The local Raft log has every committed entry. See [`Self::update_log_completeness`].
     pub has_complete_log: bool,
-    /// `marker.members` has been read from Raft since the wrapper started. Until then it comes from the marker file,
-    /// which may lack the last membership change.
+    /// Whether the list of Raft members in `marker.members` has been read from Raft since the wrapper started. Until
+    /// then the list comes from the file `dkron-ha.json`, which may lack the last membership change.
     pub members_confirmed: bool,
-    /// The latest response of the local dkron, or `None` if it is not serving.
+    /// The latest response of the local dkron, or `None` if its HTTP API does not answer.
     pub local_dkron: Option<DkronView>,
-    /// Since when the local dkron has been serving.
+    /// Since when the HTTP API of the local dkron has been answering.
     local_serving: ConditionTimer,
     /// The latest Raft configuration that was read since dkron started.
     pub raft: Option<RaftReading>,
     /// A leader that rejected a call from the local dkron binary, because its dkron version uses other gRPC service
     /// names.
     pub incompatible_leader: Option<Name>,
-    /// The latest `desired.json`, however old.
+    /// The sidecar's latest report of the StatefulSet's state (`desired.json`), however old.
     desired: Option<DesiredSnapshot>,
-    /// When the first `desired.json` was received.
+    /// When the sidecar's first report of the StatefulSet's state (`desired.json`) was received.
     first_desired_at: Option<Moment>,
     /// The servers in the local dkron's Serf member list, by node name.
     serf_members: BTreeMap<Name, TrackedMember>,
@@ -64,7 +64,8 @@ pub struct ClusterView {
 pub struct RaftReading {
     pub servers: Vec<RaftServer>,
     pub read_at: Moment,
-    /// The configuration is the current leader's. Otherwise it is the local dkron's own, which may be out of date.
+    /// True if the Raft configuration is the current leader's. Otherwise it is the local dkron's own, which may be out
+    /// of date.
     pub from_leader: bool,
     /// The queried server's Raft was following a leader, regardless of what Serf shows.
     pub has_raft_leader: bool,
@@ -91,12 +92,14 @@ pub fn majority(voters: usize) -> usize {
 impl ClusterView {
     /// Creates the initial view, in which no peer has been polled.
     pub fn new(local: LocalServer) -> Self {
-        // dkron creates its Raft database even if it never joins a cluster. So if the database exists, the marker file
-        // decides whether the disk counts as having Raft state.
+        // Raft's files alone do not prove that this server has been a cluster member, because dkron creates its Raft
+        // database even if it never joins a cluster. So if the database exists, the wrapper's marker file
+        // (`dkron-ha.json`) decides whether the disk counts as having Raft state.
         let disk = match &local.marker {
             _ if local.disk == DiskState::Empty => DiskState::Empty,
             Some(marker) if !marker.members.is_empty() => DiskState::HasRaftState,
-            // This server was joining a cluster, and may have become a member before the marker file was updated.
+            // This server was joining a cluster when it last ran. It may have become a member before the wrapper could
+            // record that in `dkron-ha.json`, so the disk cannot count as empty.
             Some(marker) if !marker.peers_with_state.is_empty() => DiskState::Unknown,
             Some(_) => DiskState::Empty,
             None => DiskState::Unknown,
@@ -132,12 +135,13 @@ impl ClusterView {
         view
     }
 
-    /// Updates `has_complete_log`, which `recovery` relies on to drop members without losing committed entries.
+    /// Updates `has_complete_log`, which says whether the local Raft log is known to have every committed entry.
+    /// `recovery` relies on it to drop Raft members without losing committed entries.
     ///
-    /// The log counts as complete, meaning that it has every committed entry, while this server is a voter that knows
-    /// its leader. Afterwards it stays complete only as long as no leader is known, and the other members cannot have
-    /// elected one unnoticed. An unnoticed election is possible if, while the local dkron is serving, a majority of the
-    /// members is unreachable without having announced a shutdown.
+    /// The value is true while this server is a voter that knows its leader. Afterwards it stays true only as long as
+    /// no leader is known, and the other members cannot have elected one unnoticed. An unnoticed election is possible
+    /// if, while the local dkron's API answers, a majority of the members is unreachable without having announced a
+    /// shutdown.
     pub fn update_log_completeness(&mut self) {
         let members = &self.marker.members;
         let unaccounted_members = self
@@ -190,7 +194,8 @@ impl ClusterView {
             .and_then(|dkron| dkron.leader.as_ref())
     }
 
-    /// The leader's RPC address, if the leader is verified to be at that IP. An old IP may belong to another pod now.
+    /// The leader's RPC address. Returns `None` unless the leader is verified to be at that IP, because an outdated IP
+    /// may belong to another pod by now.
     pub fn leader_address(&self) -> Option<SocketAddr> {
         let leader = self.leader()?;
         let address: SocketAddr = leader.rpc_addr.parse().ok()?;
@@ -213,7 +218,8 @@ impl ClusterView {
         Some(SocketAddr::new(self.local.ip?, self.local.rpc_port))
     }
 
-    /// The IP of this server, or the IP at which a peer answered the latest poll.
+    /// The IP of the server named `node`: the pod IP if that is this server, and otherwise the IP at which that peer
+    /// answered the latest poll.
     pub fn current_ip(&self, node: &Name) -> Option<IpAddr> {
         if *node == self.local.node { self.local.ip } else { self.peer(node)?.ip() }
     }
@@ -233,10 +239,11 @@ impl ClusterView {
         self.local.dkron_version == DkronVersion::V3
     }
 
-    /// If the local Raft state belongs to a different cluster, describes the mismatch for DKHA-301.
+    /// If the local Raft state belongs to a different cluster, describes the mismatch for the error message DKHA-301.
     ///
-    /// That is so if the marker file names another namespace or cluster, or if a peer has another cluster ID. While
-    /// there is a leader, only the peers that follow it are compared, so that one foreign disk blocks only its own pod.
+    /// The state belongs to a different cluster if the marker file (`dkron-ha.json`) names another namespace or
+    /// cluster, or if a peer has another cluster ID. While there is a leader, only the IDs of the peers that follow it
+    /// are compared, so that a disk from another cluster keeps only its own pod from starting dkron.
     pub fn foreign_raft_state(&self) -> Option<Name> {
         if !self.has_raft_state() {
             return None;

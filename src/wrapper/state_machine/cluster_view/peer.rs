@@ -28,9 +28,10 @@ pub struct Peer {
 #[derive(Debug)]
 struct PeerResponse {
     ip: IpAddr,
-    /// The wrapper's state. `None` if there is no wrapper, or one with another protocol version.
+    /// The state that the peer's wrapper reported. `None` if the peer has no wrapper, or one with another protocol
+    /// version.
     state: Option<WrapperState>,
-    /// `None` if the peer's dkron is not serving.
+    /// What the peer's dkron reports. `None` if its HTTP API does not answer.
     dkron: Option<DkronView>,
 }
 
@@ -65,7 +66,7 @@ impl Peer {
         Some(self.state()?.phase)
     }
 
-    /// What the peer's dkron reports, if it is serving.
+    /// What the peer's dkron reports. `None` if its HTTP API does not answer.
     pub fn dkron(&self) -> Option<&DkronView> {
         self.response.as_ref()?.dkron.as_ref()
     }
@@ -110,7 +111,8 @@ impl Peer {
         self.uninjected_raft.as_ref().is_some_and(Vec::is_empty)
     }
 
-    /// Whether the peer confirms that it has never known a leader.
+    /// Whether the peer confirms that it has never known a leader. A peer without a wrapper confirms that by having an
+    /// empty Raft configuration.
     pub fn has_never_known_leader(&self) -> bool {
         match self.state() {
             Some(state) => !state.formed && state.disk == DiskState::Empty,
@@ -118,18 +120,18 @@ impl Peer {
         }
     }
 
-    /// The peer's IP, if its dkron is serving without a compatible wrapper.
+    /// The peer's IP, if its dkron API answers but it has no wrapper with this protocol version.
     fn uninjected_ip(&self) -> Option<IpAddr> {
         self.ip().filter(|_| self.state().is_none() && self.is_serving())
     }
 
-    /// Updates `our_serf_entry` from the latest response.
+    /// Updates `our_serf_entry`, the peer's Serf entry for this server, from the peer's latest response.
     fn track_our_serf_entry(&mut self, local_node: &Name, now: Moment) {
         let previous = self.our_serf_entry.take();
         let Some(dkron) = self.dkron() else { return };
         let Some(member) = dkron.members.iter().find(|member| member.name == *local_node).cloned() else { return };
-        // A peer's wrapper reports how long the Serf entry has been unchanged. For a peer without a wrapper, that time
-        // counts from when this server first saw the entry.
+        // Determine since when the peer's Serf entry for this server has been unchanged. A peer's wrapper reports that.
+        // For a peer without a wrapper, use the time at which this server first saw the entry in its current form.
         let reported_since = member.seen_for.map(|age| Moment(now.0.saturating_sub(age)));
         let is_unchanged = |SerfMember { ip, status, .. }: &SerfMember| *ip == member.ip && *status == member.status;
         let observed_since = previous.filter(|previous| is_unchanged(&previous.member)).map(|previous| previous.since);
@@ -146,7 +148,8 @@ impl ClusterView {
         }
         let initial_peers = &self.local.peers;
         let name = initial_peers.iter().find(|name| name.pod == *pod).cloned().unwrap_or_else(|| {
-            // A pod from a later scale-up has the same DNS suffix as the initial pods.
+            // Derive the host name of a pod from a later scale-up by appending the DNS suffix of the StatefulSet's
+            // initial pods, which all its pods share.
             let suffix = initial_peers.iter().find_map(|name| name.host.strip_prefix(&*name.pod)).unwrap_or_default();
             PeerName { pod: pod.clone(), host: format!("{pod}{suffix}").into() }
         });
@@ -155,7 +158,8 @@ impl ClusterView {
 
     /// Adds a pod that has polled this server as a peer, if its name belongs to the same StatefulSet.
     ///
-    /// Until the first `desired.json` arrives, this is the only way to learn of servers from a later scale-up.
+    /// Until the sidecar first reports the StatefulSet's pods in `desired.json`, this is the only way to learn of
+    /// servers that a scale-up has added.
     pub fn record_polled_by(&mut self, pod: &Name) {
         if self.desired.is_none() && ordinal(pod).is_some() && set_name(pod) == set_name(&self.local.pod) {
             self.add_peer(pod);
@@ -208,7 +212,7 @@ impl ClusterView {
         Some(PeerResponse { ip, state: Some(state), dkron })
     }
 
-    /// The values for dkron's `--join`: the IPs of the peers that are serving now.
+    /// The values for dkron's `--join`: the IPs of the peers whose dkron API currently answers.
     pub fn join_addresses(&self) -> Vec<Name> {
         self.serving_peers().filter_map(Peer::ip).map(|ip| ip.to_string().into()).collect()
     }
@@ -236,7 +240,7 @@ pub fn ordinal(pod: &str) -> Option<u32> {
     pod.rsplit_once('-')?.1.parse().ok()
 }
 
-/// The StatefulSet in the name of its pod: `dkron` for `dkron-2`.
+/// Extracts the StatefulSet's name from the name of one of its pods: `dkron` for `dkron-2`.
 pub fn set_name(pod: &str) -> Option<&str> {
     Some(pod.rsplit_once('-')?.0)
 }

@@ -70,7 +70,8 @@ pub fn peer_with_state(ordinal: u32, members: &[u32]) -> WrapperState {
     }
 }
 
-/// The state of a peer that is serving, has a leader, and sees all `members` as alive.
+/// The state of a peer whose dkron is serving, knows the leader `leader_ordinal`, and sees all `members` as alive in
+/// Serf.
 pub fn healthy_peer(ordinal: u32, leader_ordinal: u32, members: &[u32]) -> WrapperState {
     WrapperState {
         phase: Phase::Serving,
@@ -83,7 +84,8 @@ pub fn healthy_peer(ordinal: u32, leader_ordinal: u32, members: &[u32]) -> Wrapp
     }
 }
 
-/// Sends SIGTERM to the wrapper, asserts that it polls at once and is no longer ready, and lets `millis` pass.
+/// Sends SIGTERM to the wrapper, asserts that it requests an immediate poll (`Action::PollNow`) and is no longer ready,
+/// and lets `millis` pass.
 pub fn after_sigterm(mut harness: Harness, millis: u64) -> Harness {
     harness.send(Input::Stop);
     assert_eq!(harness.take_actions(), [Action::PollNow]);
@@ -104,7 +106,8 @@ pub struct Harness {
     pub raft: Vec<RaftServer>,
     /// The contents of `desired.json`, in which the sidecar passes the StatefulSet's state to the wrapper.
     pub desired: Option<DesiredState>,
-    /// If set, gRPC calls to any other IP fail as they do between incompatible dkron versions.
+    /// If set, gRPC requests for the Raft configuration succeed only at this IP. At any other IP they fail as they do
+    /// between incompatible dkron versions.
     pub only_compatible_ip: Option<IpAddr>,
     /// Every message that the server has logged.
     pub logged: Vec<Reason>,
@@ -115,10 +118,11 @@ pub struct Harness {
     pub term: u64,
     /// The index of the last entry in the leader's log.
     pub last_index: u64,
-    /// How many log entries the servers with these ordinals lack.
+    /// How many entries each server's Raft log is behind the leader's, by ordinal. A server that is not listed is up to
+    /// date.
     pub lag: BTreeMap<u32, u64>,
     ordinal: u32,
-    /// The actions since the last call of [`Self::take_actions`].
+    /// The actions that the state machine has returned since the last call of [`Self::take_actions`].
     actions: Vec<Action>,
 }
 
@@ -164,7 +168,7 @@ impl Harness {
         harness
     }
 
-    /// A serving member of a healthy cluster.
+    /// A harness in which the server under test is a serving member of a healthy cluster of `members`.
     pub fn in_cluster(ordinal: u32, leader_ordinal: u32, members: &[u32]) -> Self {
         let mut harness = Self::new(ordinal, members.len() as u32, Some(marker(members)));
         for peer in members.iter().filter(|member| **member != ordinal) {
@@ -178,7 +182,8 @@ impl Harness {
         harness
     }
 
-    /// Makes the local dkron answer from now on, with this leader and these alive members.
+    /// Makes the fake local dkron answer polls from now on. It reports `leader_ordinal` as the leader, and the servers
+    /// in `alive` as alive in Serf.
     pub fn serve(&mut self, leader_ordinal: Option<u32>, alive: &[u32]) {
         self.local_dkron = Some(DkronView {
             leader: leader_ordinal.map(leader),
@@ -188,7 +193,8 @@ impl Harness {
         });
     }
 
-    /// Sets the StatefulSet's replicas, and the pods that exist.
+    /// Sets the contents of `desired.json`, the sidecar's report on the StatefulSet: the replica count, and the
+    /// ordinals of the pods that exist.
     pub fn set_desired(&mut self, replicas: u32, pods: &[u32]) {
         let pod = |ordinal: &u32| DesiredPod {
             name: name(*ordinal),
@@ -239,7 +245,8 @@ impl Harness {
         LogPosition { server, term: self.term, index: self.last_index - lag }
     }
 
-    /// Lets `millis` pass. Every 250 ms, the server gets `desired.json`, the results of all polls, and a tick.
+    /// Advances the fake clock by `millis`. Every 250 ms, the state machine receives the StatefulSet's state
+    /// (`desired.json`), the results of polling the peers and the local dkron, and an `Input::Tick`.
     pub fn advance(&mut self, millis: u64) {
         let end = self.now.at.0 + millis;
         while self.now.at.0 < end {
@@ -263,7 +270,8 @@ impl Harness {
         }
     }
 
-    /// Removes and returns the actions so far, except for log messages and read-only requests.
+    /// Empties the list of actions that the state machine has requested, and returns them without the log messages and
+    /// read-only requests.
     pub fn take_actions(&mut self) -> Vec<Action> {
         let is_read_only = |action: &Action| {
             matches!(
@@ -278,13 +286,15 @@ impl Harness {
         std::mem::take(&mut self.actions).into_iter().filter(|action| !is_read_only(action)).collect()
     }
 
-    /// Removes the actions so far, and returns the last `Marker` that they wrote to `dkron-ha.json`.
+    /// Empties the list of actions that the state machine has requested, and returns the last `Marker` that those
+    /// actions write to the file `dkron-ha.json`.
     pub fn take_marker(&mut self) -> Option<Marker> {
         let written = |action| if let Action::WriteMarker(marker) = action { Some(marker) } else { None };
         self.take_actions().into_iter().rev().find_map(written)
     }
 
-    /// Removes the actions so far, and returns the first start of dkron among them.
+    /// Empties the list of actions that the state machine has requested, and returns the launch options of the first
+    /// action that starts dkron.
     pub fn take_launch(&mut self) -> Option<Launch> {
         let launch = |action| if let Action::Start(launch) = action { Some(launch) } else { None };
         self.take_actions().into_iter().find_map(launch)

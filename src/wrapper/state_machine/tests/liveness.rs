@@ -1,4 +1,4 @@
-//! What counts as a hung dkron.
+//! Tests when the wrapper considers dkron to be hung.
 
 use super::harness::{Harness, after_sigterm, healthy_peer, marker};
 use crate::wrapper::state_machine::*;

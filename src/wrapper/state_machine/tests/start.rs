@@ -1,4 +1,4 @@
-//! When and how dkron is started.
+//! Tests when the wrapper starts dkron, and with which options.
 
 use super::harness::{
     Harness, empty_peer, healthy_peer, ip, marker, name, peer_with_state, rpc_address, server, servers,
@@ -80,7 +80,7 @@ fn joins_a_leader_at_once_with_raft_state_and_after_a_removal_with_an_empty_disk
     let peers = || [1, 2].map(|peer| (peer, healthy_peer(peer, 1, &[0, 1, 2])));
     let mut kept_disk = Harness::new(0, 3, Some(marker(&[0, 1, 2])));
     kept_disk.peers = peers().into();
-    // The pod was replaced, and the peers' Serf does not list this server.
+    // Simulate a replaced pod: the server under test is missing from its peers' Serf member lists.
     kept_disk.peers.values_mut().for_each(|peer| peer.members.clear());
     let mut lost_disk = Harness::new(0, 3, None);
     lost_disk.peers = kept_disk.peers.clone();
@@ -237,7 +237,8 @@ fn clears_the_complete_flag_before_starting_next_to_serving_peers() {
     assert!(!written.has_complete_log, "after a crash, this server could lack entries that the peers commit");
 }
 
-/// The only server that remains after a scale-down from three, once it has been without quorum for a minute.
+/// A harness for the only server that remains after a scale-down from three, once it has been without quorum for a
+/// minute. `has_complete_log` says whether its Raft log is known to have every committed entry.
 fn sole_survivor(has_complete_log: bool) -> Harness {
     let mut harness = Harness::new(0, 3, Some(Marker { has_complete_log, ..marker(&[0, 1, 2]) }));
     harness.set_desired(1, &[0]);

@@ -1,4 +1,4 @@
-//! The graceful shutdown of a server.
+//! Tests the graceful shutdown of a server.
 
 use super::harness::{Harness, after_sigterm, healthy_peer, ip, marker, name, peer_with_state, rpc_address, servers};
 use crate::wrapper::state_machine::*;

@@ -1,4 +1,4 @@
-//! The leadership transfer of a stopping leader.
+//! Tests how a leader that is stopping transfers Raft leadership to a follower.
 
 use super::harness::{Harness, after_sigterm, healthy_peer, rpc_address};
 use crate::wrapper::state_machine::*;

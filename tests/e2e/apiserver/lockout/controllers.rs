@@ -7,7 +7,8 @@ use super::fixture::{INJECTED_SET, OPTED_IN, UNINJECTED_SET};
 use super::requests::{collection_path, container, create, pod, pod_spec, template};
 use super::{ApiRequest, Fixture};
 
-/// Objects other than StatefulSets whose pod templates run dkron. The webhook sees only their pods, never the objects.
+/// Requests for workloads other than StatefulSets, such as Deployments, whose pod templates run dkron. The API server
+/// sends only their pods to the webhook, never the workloads themselves.
 pub fn workloads(_: &Fixture) -> Vec<ApiRequest> {
     let containers = [
         super::dkron::server(),
@@ -55,7 +56,7 @@ fn create_each_kind(container: &Value) -> [ApiRequest; 8] {
 }
 
 /// Requests that create dkron pods with each kind of owner. The webhook would leave the pods of an uninjected
-/// StatefulSet unchanged, but the API server cannot know that, and must call it for them too.
+/// StatefulSet unchanged, but the API server cannot know that, and must call the webhook for those pods too.
 pub fn owned_pods(_: &Fixture) -> Vec<ApiRequest> {
     let owners = [
         ("apps/v1", "StatefulSet", INJECTED_SET),

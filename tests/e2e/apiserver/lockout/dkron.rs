@@ -48,8 +48,8 @@ pub const COMMANDS: [(&[&str], &[&str]); 16] = [
     (&["sh", "-c"], &["dkron agent&wait"]),
 ];
 
-/// Pairs of `command` and `args` for a dkron image. The API server calls the webhook for such an image whatever it
-/// runs.
+/// Pairs of `command` and `args` for a dkron image. The API server calls the webhook for a pod with such an image,
+/// whichever command the pod runs.
 const ANY_COMMANDS: [(&[&str], &[&str]); 6] = [
     (&[], &[]),
     (&[], &["agent"]),
@@ -79,8 +79,9 @@ pub fn by_command(_: &Fixture) -> Vec<ApiRequest> {
         for (command, args) in COMMANDS {
             requests.push(create(&pods, pod("scheduler-0", &container(image, command, args))));
         }
-        // The webhook's match conditions do not parse a script this long. They match it if it contains both "dkron" and
-        // "agent", because a needless webhook call is better than a missed server.
+        // The webhook's match conditions do not parse a shell script as long as this one. They send the pod to the
+        // webhook if the script merely contains both "dkron" and "agent", because a needless webhook call is better
+        // than a dkron server that is not injected.
         let long_script = format!("{}; dkron --flag agent", "x".repeat(20_000));
         requests.push(create(&pods, pod("scheduler-0", &container(image, &["sh", "-c", &long_script], &[]))));
     }
@@ -90,14 +91,15 @@ pub fn by_command(_: &Fixture) -> Vec<ApiRequest> {
     dkron_container["name"] = "second".into();
     two_containers["spec"]["containers"].as_array_mut().into_iter().for_each(|list| list.push(dkron_container.clone()));
     requests.push(create(&pods, two_containers));
-    // A pod that has only `generateName`.
+    // Add a pod that has a `generateName` instead of a name.
     let mut generated = pod("", &server());
     generated["metadata"] = json!({"generateName": "dkron-"});
     requests.push(create(&pods, generated));
     requests
 }
 
-/// Objects that request injection with a label on the pod, on the StatefulSet or on its pod template.
+/// Requests that create objects which ask for injection with a label on the pod, on the StatefulSet or on its pod
+/// template.
 pub fn by_label(_: &Fixture) -> Vec<ApiRequest> {
     let mut requests = Vec::new();
     for image in ["registry.example/web:1", "registry.example/scheduler:2", "dkron-ha:0.1.0", "dkron/dkron:4.0.9"] {
@@ -123,7 +125,8 @@ pub fn new_sets(_: &Fixture) -> Vec<ApiRequest> {
     containers.map(|container| create(&sets, stateful_set("new", &container))).collect()
 }
 
-/// dkron objects that opt out with a label on the pod, on the StatefulSet or on its pod template.
+/// Requests that create dkron objects which opt out of injection with `dkron-ha.io/inject: "false"` on the pod, on the
+/// StatefulSet or on its pod template.
 pub fn opted_out(_: &Fixture) -> Vec<ApiRequest> {
     let pods = collection_path("v1", OPTED_IN, "pods");
     let sets = collection_path("apps/v1", OPTED_IN, "statefulsets");
@@ -134,7 +137,7 @@ pub fn opted_out(_: &Fixture) -> Vec<ApiRequest> {
             let mut labelled_pod = pod("out-0", &dkron_container());
             labelled_pod["metadata"]["labels"] = json!({INJECT: "false"});
             requests.push(create(&pods, labelled_pod.clone()));
-            // Opting out takes precedence over the labels of an injected pod.
+            // The opt-out label applies even if the pod also has the labels that mark it as injected.
             labelled_pod["metadata"]["labels"] = json!({INJECT: "false", INJECTED: "true", SERVER_OF: "out"});
             requests.push(create(&pods, labelled_pod));
             let mut labelled_set = stateful_set("out", &dkron_container());
@@ -148,7 +151,8 @@ pub fn opted_out(_: &Fixture) -> Vec<ApiRequest> {
     requests
 }
 
-/// dkron objects in namespaces that never opted in: those without the injection label, and one where it is `disabled`.
+/// Requests that create dkron objects in namespaces that never opted in to injection: those without the
+/// `dkron-ha.io/injection` label, and one where that label is `disabled`.
 pub fn in_other_namespaces(_: &Fixture) -> Vec<ApiRequest> {
     let mut requests = Vec::new();
     for namespace in [UNLABELLED, INJECTION_DISABLED, "default"] {

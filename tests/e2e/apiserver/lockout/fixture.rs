@@ -1,5 +1,5 @@
 //! Creates the objects that the requests in `lockout` refer to: namespaces, StatefulSets, pods, custom resources, a
-//! node and a certificate signing request. Unlike the requests, these are not dry runs.
+//! node and a certificate signing request. Those requests are dry runs, but these objects are really stored.
 
 use std::collections::BTreeMap;
 
@@ -40,9 +40,10 @@ const LOOKALIKE_KINDS: [(&str, &str); 3] =
 const NODE_NAME: &str = "lockout";
 const CSR_NAME: &str = "lockout";
 
-/// The existing objects from which the lockout requests are built.
+/// The stored objects that the `lockout` tests refer to in their requests. Those tests check that dkron-ha cannot lock
+/// users out of their cluster.
 pub struct Fixture {
-    /// Whether the webhook configuration exists while the requests are sent.
+    /// Whether the webhook configuration exists while the test requests are sent.
     pub has_webhook_config: bool,
     pub node_name: &'static str,
     pub csr_name: &'static str,
@@ -74,7 +75,8 @@ impl Fixture {
         cluster.create_namespace(INJECTION_DISABLED, &[(INJECTION, "disabled")])?;
         let server = super::dkron::server;
         opted_in.apply(&stateful_set(UNINJECTED_SET, &server()).to_string())?;
-        // An uninjected StatefulSet starts its pods in order. No pod becomes ready here, so only the first is created.
+        // Expect only one pod. An uninjected StatefulSet creates each pod once the previous one is ready, and no pod
+        // ever becomes ready in this test cluster.
         opted_in.wait_for_pods(UNINJECTED_SET, 1)?;
         unlabelled.apply(&stateful_set("dkron", &server()).to_string())?;
         for namespace in [&opted_in, &opted_out] {
@@ -126,7 +128,8 @@ impl Fixture {
         self.objects.get(&key).cloned().unwrap_or_default()
     }
 
-    /// Removes what could affect other scenarios. The objects in the fixture's own namespaces are left in place.
+    /// Removes the parts of the fixture that could affect other scenarios. The objects in the fixture's own namespaces
+    /// are left in place.
     pub fn clean_up(cluster: &Cluster) -> Result<()> {
         for name in EXCLUDED_NAMESPACES {
             set_injection_label(cluster, name, "")?;

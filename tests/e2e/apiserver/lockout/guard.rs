@@ -10,7 +10,7 @@ use super::fixture::{INJECTED_SET, OPTED_IN, OPTED_OUT, UNINJECTED_SET};
 use super::requests::{collection_path, container, create, pod, stateful_set};
 use super::{ApiRequest, Fixture};
 
-/// Pairs of `command` and `args` that visibly run a dkron server, whatever the image is.
+/// Pairs of `command` and `args` that identify a container as a dkron server, whatever its image is.
 const SERVER_COMMANDS: [(&[&str], &[&str]); 10] = [
     (&[], &["dkron", "agent", "--server"]),
     (&["dkron"], &["agent", "--server"]),
@@ -74,7 +74,8 @@ pub fn other_commands(_: &Fixture) -> Vec<ApiRequest> {
     requests
 }
 
-/// Servers that already run the wrapper. Another tool may have put its own entry point in front of the wrapper.
+/// Requests that create server pods which already run dkron under the wrapper. In some of them, another tool has put
+/// its own entry point in front of the wrapper.
 pub fn wrapped_servers(_: &Fixture) -> Vec<ApiRequest> {
     let prefixes: [&[&str]; 3] = [
         &[path::WRAPPER, "run", "--"],
@@ -97,8 +98,8 @@ pub fn wrapped_servers(_: &Fixture) -> Vec<ApiRequest> {
     requests
 }
 
-/// Server pods that the webhook would not inject either: those of an uninjected StatefulSet, those of any other kind of
-/// owner, and Windows pods.
+/// Requests that create server pods which even a working webhook would not inject: those of an uninjected StatefulSet,
+/// those of any other kind of owner, and Windows pods.
 pub fn never_injected(_: &Fixture) -> Vec<ApiRequest> {
     let mut requests = Vec::new();
     for (api, kind, name) in [
@@ -148,7 +149,8 @@ pub fn servers_by_command(_: &Fixture) -> Vec<ApiRequest> {
     images.into_iter().flat_map(requests_for_image).collect()
 }
 
-/// Pods that are servers because of `DKRON_SERVER`, the `dkron-ha.io/role` annotation, or their second container.
+/// Requests that create pods which count as dkron servers because of the `DKRON_SERVER` environment variable, the
+/// `dkron-ha.io/role` annotation, or a second container that runs the server.
 pub fn other_servers(_: &Fixture) -> Vec<ApiRequest> {
     let agent = || container("dkron/dkron:4.0.9", &[], &["agent"]);
     let mut with_variable = agent();
@@ -172,7 +174,8 @@ pub fn pods_of_injected_sets(_: &Fixture) -> Vec<ApiRequest> {
     by_image.chain(by_command).flat_map(|container| create_injected_set_pods(&container)).collect()
 }
 
-/// Creates a pod of an injected StatefulSet, once in an opted-in namespace and once in one that has opted out.
+/// Two requests that create a pod of an injected StatefulSet: one in an opted-in namespace, and one in a namespace that
+/// has opted out.
 fn create_injected_set_pods(container: &Value) -> [ApiRequest; 2] {
     [OPTED_IN, OPTED_OUT].map(|namespace| {
         let mut pod = pod(&format!("{INJECTED_SET}-9"), container);

@@ -12,8 +12,8 @@ use super::requests::{
 };
 use super::{ApiRequest, Fixture};
 
-/// dkron pods and StatefulSets for a namespace that is excluded from injection. Some have no labels, some request
-/// injection, and some are labelled as injected.
+/// Requests that create dkron pods and StatefulSets in a namespace that is excluded from injection. Some have no
+/// labels, some request injection, and some are labelled as injected.
 fn create_dkron_in(namespace: &str) -> Vec<ApiRequest> {
     let mut requests = Vec::new();
     for image in super::dkron::images() {

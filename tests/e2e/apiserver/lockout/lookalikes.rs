@@ -72,8 +72,8 @@ pub fn images_and_commands(_: &Fixture) -> Vec<ApiRequest> {
         for (command, args) in COMMANDS {
             requests.push(create(&pods, pod("dkron-20", &container(image, command, args))));
         }
-        // The webhook's match conditions match a very long script if it contains both "dkron" and "agent". Each of
-        // these scripts contains only one of the two words, so it must not match.
+        // The webhook's match conditions send a pod with a very long shell script to the webhook if the script contains
+        // both "dkron" and "agent". Each script here contains only one of the two words, so its pod must not be sent.
         for keyword in ["dkron", "agent"] {
             let long_script = format!("{} {keyword}", "x".repeat(20_000));
             requests.push(create(&pods, pod("dkron-20", &container(image, &["sh", "-c", &long_script], &[]))));

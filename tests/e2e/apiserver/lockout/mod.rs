@@ -26,7 +26,8 @@ pub use fixture::Fixture;
 pub enum Outcome {
     /// The request succeeds.
     Accepted,
-    /// The request fails because the webhook cannot be reached, or because the guard admission policy denies it.
+    /// The request fails because the webhook cannot be reached, or because it is denied by the guard, the admission
+    /// policy that blocks uninjected dkron servers.
     Rejected,
     /// The request fails Kubernetes' own validation.
     Invalid,
@@ -46,13 +47,14 @@ type BuildRequests = fn(&Fixture) -> Vec<ApiRequest>;
 
 /// A group of requests that must all have the same outcome.
 pub struct RequestClass {
-    /// The name of the class. It is the first column of the table in `README.md`, so update that table when it changes.
+    /// The name of this group of requests. It is the first column of the table in `README.md`, so update that table
+    /// when it changes.
     pub name: &'static str,
     pub expected: Outcome,
     build_requests: BuildRequests,
 }
 
-/// The outcomes of the requests of one class.
+/// The outcomes of the requests of one `RequestClass`.
 pub struct ClassResult {
     pub class: &'static RequestClass,
     pub requests: usize,
@@ -108,8 +110,9 @@ pub const WEBHOOK_DOWN_CLASSES: &[RequestClass] = &[
     invalid("dkron pods and StatefulSets without containers", dkron::without_containers),
 ];
 
-/// The expected outcomes while the webhook configuration is missing, so that only the guard admission policy applies.
-/// Every class that [`WEBHOOK_DOWN_CLASSES`] expects to be accepted must be accepted then, too.
+/// The expected outcomes while the webhook configuration is missing. Requests are then checked only by the guard, the
+/// admission policy that blocks uninjected dkron servers. Every group of requests that [`WEBHOOK_DOWN_CLASSES`] expects
+/// to be accepted must be accepted in this situation too.
 pub const GUARD_CLASSES: &[RequestClass] = &[
     accepted("agent pods, however they are started", guard::agents),
     accepted("dkron images that run another command", guard::other_commands),
@@ -129,12 +132,13 @@ const WEBHOOK_CALL_FAILED: &str = "failed calling webhook \"";
 const MAX_BODY_CHARS: usize = 300;
 
 impl RequestClass {
-    /// Sends the requests of the class, and compares each outcome with the expected one.
+    /// Sends all requests of this `RequestClass`, and compares each outcome with the expected one.
     pub fn run(&'static self, api: &ApiClient, fixture: &Fixture) -> Result<ClassResult> {
         self.run_expecting(self.expected, api, fixture)
     }
 
-    /// Sends the requests of the class, and compares each outcome with `expected` instead of the class's own.
+    /// Sends all requests of this `RequestClass`, and compares each outcome with `expected` instead of the outcome that
+    /// the class itself specifies.
     pub fn run_expecting(&'static self, expected: Outcome, api: &ApiClient, fixture: &Fixture) -> Result<ClassResult> {
         let requests = (self.build_requests)(fixture);
         let responses = api.send(&requests)?;
@@ -144,7 +148,8 @@ impl RequestClass {
             let outcome = classify(response);
             result.accepted += usize::from(outcome == Some(Outcome::Accepted));
             result.rejected += usize::from(outcome == Some(Outcome::Rejected));
-            // Older Kubernetes versions accept StatefulSets without containers.
+            // Older Kubernetes versions accept StatefulSets without containers. So if the run uses another version than
+            // the default, tolerate an accepted request that was expected to be invalid.
             let is_invalid_but_accepted = expected == Outcome::Invalid && outcome == Some(Outcome::Accepted);
             if outcome != Some(expected) && !(is_invalid_but_accepted && is_kubernetes_version_overridden()) {
                 let ApiRequest { method, path, body, .. } = request;
@@ -159,7 +164,8 @@ impl RequestClass {
     }
 }
 
-/// Whether `DKRON_HA_KUBERNETES` selects the Kubernetes version. The tables in `README.md` apply to the default one.
+/// Whether the environment variable `DKRON_HA_KUBERNETES` overrides the Kubernetes version to test against. The tables
+/// of results in `README.md` apply only to the default version.
 pub fn is_kubernetes_version_overridden() -> bool {
     std::env::var_os("DKRON_HA_KUBERNETES").is_some()
 }

@@ -103,7 +103,7 @@ pub fn stateful_set(name: &str, container: &Value) -> Value {
     })
 }
 
-/// Requests that create a pod and a StatefulSet with this container.
+/// Dry-run requests that create a pod and a StatefulSet with this container.
 pub fn create_pod_and_set(namespace: &str, name: &str, container: &Value) -> [ApiRequest; 2] {
     [
         create(&collection_path("v1", namespace, "pods"), pod(&format!("{name}-0"), container)),

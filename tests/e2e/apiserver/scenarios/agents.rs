@@ -25,8 +25,8 @@ pub fn join_the_cluster_in_their_annotation(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// An agent without the annotation is rejected while the namespace has no cluster. Once there is exactly one, agents of
-/// a Deployment, a Job and a bare pod all join it.
+/// An agent without the `dkron-ha.io/cluster` annotation is rejected while the namespace has no dkron cluster. Once
+/// there is exactly one cluster, agents of a Deployment, a Job and a bare pod all join it.
 pub fn join_the_only_cluster_in_the_namespace(cluster: &Cluster) -> Result<()> {
     let namespace = cluster.new_opted_in_namespace("agents-one")?;
     let error = namespace.kubectl.apply(&agent_pod("bare"), &[])?.expect_failure()?;
@@ -49,8 +49,8 @@ pub fn join_the_only_cluster_in_the_namespace(cluster: &Cluster) -> Result<()> {
     ensure_agents_join(&namespace, 4, "dkron")
 }
 
-/// In a namespace with several clusters, an agent is rejected unless its annotation names one. The webhook must not
-/// guess, because an agent that joined more than one cluster would merge them permanently.
+/// In a namespace with several dkron clusters, an agent is rejected unless its `dkron-ha.io/cluster` annotation names
+/// one. The webhook must not guess, because an agent that joined more than one cluster would merge them permanently.
 pub fn are_rejected_if_the_cluster_is_ambiguous(cluster: &Cluster) -> Result<()> {
     let namespace = cluster.new_opted_in_namespace("agents-several")?;
     namespace.apply(&format!("{SERVERS}---{}", servers_with_name("nightly")))?;
@@ -98,7 +98,8 @@ fn ensure_agent_joins(pod: &Value, namespace: &str, dkron_cluster: &str) -> Resu
         json!([injected::INSTALL_CONTAINER]),
     )?;
 
-    // An agent's dkron lists the server pods itself, so unlike a server's dkron it keeps the ServiceAccount token.
+    // In an agent pod, unlike in a server pod, the dkron container keeps the ServiceAccount token, because it lists the
+    // server pods through the Kubernetes API.
     let mounts = container["volumeMounts"].as_array().into_iter().flatten();
     let token_mounts = mounts.filter(|mount| mount["mountPath"] == path::SERVICE_ACCOUNT_DIR).count();
     ensure!(token_mounts == 1, "dkron has {token_mounts} token mounts, expected 1");

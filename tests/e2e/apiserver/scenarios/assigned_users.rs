@@ -10,23 +10,26 @@ use crate::inspect::is_injected_pod;
 use crate::namespace::Namespace;
 use crate::wait::wait_until;
 
-/// A server pod with the security context that the platform would have assigned.
+/// A server pod with the security context that a platform such as `OpenShift` would have assigned to it.
 const SERVER_POD: &str = include_str!("../../../fixtures/manifests/server-user-of-the-platform.yaml");
 
-/// The requirements of `restricted-v2` for a pod, as CEL expressions.
+/// The requirements that `restricted-v2`, a security context constraint of `OpenShift`, places on a pod, as CEL
+/// expressions.
 const POD_RULES: [&str; 2] = [
     "object.spec.?securityContext.?runAsUser.orValue(1000920000) >= 1000920000",
     "object.spec.?securityContext.?fsGroup.orValue(1000920000) == 1000920000",
 ];
 
-/// The requirements of `restricted-v2` for each container `c`, as CEL expressions.
+/// The requirements that `restricted-v2`, a security context constraint of `OpenShift`, places on each container `c`,
+/// as CEL expressions.
 const CONTAINER_RULES: [&str; 3] = [
     "c.?securityContext.?runAsUser.orValue(1000920000) >= 1000920000",
     "!c.?securityContext.?allowPrivilegeEscalation.orValue(true)",
     "c.?securityContext.?capabilities.?drop.orValue([]) == ['ALL']",
 ];
 
-/// The policy accepts an injected server pod, and a pod made from the webhook Deployment's template.
+/// An admission policy that imitates the `restricted-v2` constraint of `OpenShift` accepts an injected server pod, and
+/// a pod made from the webhook Deployment's template.
 pub fn injected_pods_and_webhook_pods_are_accepted(cluster: &Cluster) -> Result<()> {
     let namespace = cluster.new_opted_in_namespace("assigned")?;
     let name = format!("restricted-v2-{}", namespace.name);

@@ -9,8 +9,8 @@ use super::stateful_set::ensure_only_sidecar_has_token;
 use crate::cluster::Cluster;
 use crate::inspect::{ensure_json_eq, env_value, find_named, is_injected_pod};
 
-/// The pods `x-0` to `x-2` are configured as one cluster of three servers. The webhook removes the ServiceAccount token
-/// that the API server mounted before it called the webhook.
+/// The webhook configures the bare pods `x-0` to `x-2` as one dkron cluster of three servers. It also removes the
+/// ServiceAccount token from the dkron container, where the API server had mounted it before calling the webhook.
 pub fn injects_bare_server_pods(cluster: &Cluster) -> Result<()> {
     let namespace = cluster.new_opted_in_namespace("bare-pods")?;
     let manifest = ["x-0", "x-1", "x-2"].map(server_pod).join("---");

@@ -25,14 +25,14 @@ const RECONNECT_DELAY: Duration = Duration::from_millis(100);
 /// The number of webhooks in the webhook configuration.
 const WEBHOOK_COUNT: usize = 5;
 
-/// The body of a replica's readiness response while the webhook configuration is missing.
+/// The body of a webhook replica's readiness response while the webhook configuration is missing.
 const MISSING_CONFIG_MESSAGE: &str = "the MutatingWebhookConfiguration does not exist; apply the dkron-ha manifests";
 
 /// A base64-encoded `caBundle` that contains only the first line of a PEM certificate.
 const INVALID_CA_BUNDLE: &str = "LS0tLS1CRUdJTiBDRVJUSUZJQ0FURS0tLS0tCg==";
 
-/// Two replicas that start at the same time agree on one CA, publish it in every `caBundle`, and become ready. They
-/// need only the documented permissions, and cause no drift in the applied manifests.
+/// Two webhook replicas that start at the same time agree on one CA, publish it in every `caBundle`, and become ready.
+/// They need only the documented permissions, and cause no drift in the applied manifests.
 pub fn replicas_that_start_together_share_one_ca(cluster: &Cluster) -> Result<()> {
     default_install::run_with(cluster, |install| {
         let started = Instant::now();
@@ -69,7 +69,8 @@ fn ensure_documented_permissions(cluster: &Cluster) -> Result<()> {
     ensure_permissions(cluster, &webhook, INSTALLATION, &own_namespace_rules)
 }
 
-/// Fails unless the webhook configuration's `managedFields` show that the CA owns each `caBundle` and nothing else.
+/// Fails unless the webhook configuration's `managedFields` show that the built-in CA's field manager owns each
+/// `caBundle` and nothing else.
 fn ensure_ca_manages_only_the_bundles(install: &DefaultInstall<'_>) -> Result<()> {
     let get_config = ["get", "mutatingwebhookconfiguration", INSTALLATION, "-o=json", "--show-managed-fields"];
     let config = install.run_kubectl(&get_config, None)?.json()?;
@@ -104,8 +105,9 @@ fn ensure_reapply_changes_nothing(install: &DefaultInstall<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Fails unless the API server rejects a forced server-side apply that has an old `resourceVersion`. The CA relies on
-/// this to stop a slow replica from overwriting the `caBundle` that another replica has just published.
+/// Fails unless the API server rejects a forced server-side apply that has an old `resourceVersion`. The built-in CA
+/// relies on this to stop a slow webhook replica from overwriting the `caBundle` that another replica has just
+/// published.
 fn ensure_stale_update_conflicts(install: &DefaultInstall<'_>) -> Result<()> {
     let config = install.live_webhook_config()?;
     let stale_version = config["metadata"]["resourceVersion"].as_str().context("the configuration has no version")?;
@@ -124,8 +126,8 @@ fn ensure_stale_update_conflicts(install: &DefaultInstall<'_>) -> Result<()> {
     Ok(())
 }
 
-/// While the webhook configuration is missing, the replicas are not ready, and their readiness probe and metrics give
-/// the reason. They become ready without a restart once the configuration is applied again.
+/// While the webhook configuration is missing, the webhook replicas are not ready, and their readiness probe and
+/// metrics give the reason. They become ready without a restart once the configuration is applied again.
 pub fn readiness_reports_a_missing_webhook_config(cluster: &Cluster) -> Result<()> {
     default_install::run_with(cluster, |install| {
         install.wait_until_ready()?;
@@ -149,8 +151,8 @@ pub fn readiness_reports_a_missing_webhook_config(cluster: &Cluster) -> Result<(
     })
 }
 
-/// The replicas restore an emptied or invalid `caBundle`. If the CA's key is overwritten or its Secret is deleted, they
-/// switch to a new CA, and no admission request fails during that switch.
+/// The webhook replicas restore an emptied or invalid `caBundle`. If the CA's key is overwritten or its Secret is
+/// deleted, they switch to a new CA, and no admission request fails during that switch.
 pub fn recovers_from_a_damaged_ca_bundle_or_secret(cluster: &Cluster) -> Result<()> {
     default_install::run_with(cluster, |install| {
         install.wait_until_ready()?;
@@ -203,7 +205,8 @@ fn wait_for_new_ca(install: &DefaultInstall<'_>) -> Result<()> {
     })
 }
 
-/// How long a recovery took, and what happened to the admission requests that were sent during it.
+/// How long the webhook took to recover from damage to its CA, and what happened to the admission requests that were
+/// sent meanwhile.
 struct Recovery {
     duration: Duration,
     request_count: usize,
@@ -253,7 +256,7 @@ fn recover_under_load(
         let started = Instant::now();
         let outcome = damage_and_wait();
         let duration = started.elapsed();
-        // Send a few more requests, so that the recovered state is tested too.
+        // Let a few more admission requests through, so that the webhook is also tested after it has recovered.
         let target_count = request_count.load(Ordering::SeqCst) + 4;
         let extra_requests = wait_until("more admission requests after the recovery", CA_RECOVERY_TIMEOUT, || {
             Ok((request_count.load(Ordering::SeqCst) >= target_count).then_some(()))

@@ -16,7 +16,8 @@ use crate::installed_objects::{ObjectsByName, compare, fetch_live, index_by_name
 /// The name of the chart, the release and the default namespace.
 const DKRON_HA: &str = "dkron-ha";
 
-/// Each entry has a release namespace, Helm's flags, and the equivalent flags of `dkron-ha manifests`.
+/// Settings with which the chart and `dkron-ha manifests` must render the same objects. Each entry has the namespace of
+/// the Helm release, Helm's flags, and the equivalent flags of `dkron-ha manifests`.
 const EQUIVALENT_SETTINGS: &[(&str, &[&str], &[&str])] = &[
     (DKRON_HA, &[], &[]),
     ("platform", &[], &["--namespace=platform"]),
@@ -90,8 +91,9 @@ pub fn monitoring_objects_match_kustomize(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// With the user's own certificates, the `caBundle` value sets the CA that the API server trusts. The result equals
-/// that of `--cert-dir`, except that the chart leaves it to the user to create the TLS Secret.
+/// With the user's own certificates, the chart's `caBundle` value sets the CA that the API server trusts. The chart
+/// then renders the same objects as `dkron-ha manifests --cert-dir`, except for the TLS Secret, which the chart leaves
+/// to the user.
 pub fn ca_bundle_value_matches_the_cert_dir_flag(cluster: &Cluster) -> Result<()> {
     let cert_dir = &cluster.installation().cert_dir;
     let ca_file = cert_dir.join("ca.crt");
@@ -105,7 +107,8 @@ pub fn ca_bundle_value_matches_the_cert_dir_flag(cluster: &Cluster) -> Result<()
     Ok(())
 }
 
-/// The chart shares files with the rest of `deploy/` through symlinks. A package must contain those files too.
+/// A chart packaged with `helm package` renders the same objects as the chart's directory. The directory shares files
+/// with the rest of `deploy/` through symlinks, so the package must contain those files too.
 pub fn packaged_chart_renders_the_same_output(cluster: &Cluster) -> Result<()> {
     let helm = cluster.helm()?;
     let temp_dir = tempfile::tempdir()?;
@@ -148,8 +151,9 @@ pub fn passes_lint_and_rejects_invalid_values(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// `helm install` stores the same objects as `kubectl apply` of the manifests. An upgrade changes only the fields that
-/// its values affect, and keeps the `caBundle`. A rollback reverts the upgrade, and an uninstall leaves no objects.
+/// `helm install` stores the same objects as `kubectl apply` of the output of `dkron-ha manifests`. An upgrade changes
+/// only the fields that its values affect, and keeps the `caBundle`. A rollback reverts the upgrade, and an uninstall
+/// leaves no objects.
 pub fn release_installs_upgrades_rolls_back_and_uninstalls(cluster: &Cluster) -> Result<()> {
     let helm = cluster.helm()?;
     let kubectl = cluster.bare_control_plane()?.kubectl();

@@ -20,7 +20,7 @@ fn run_cli(kubectl: &Kubectl, arguments: &[&str]) -> Result<Output> {
 /// `podManagementPolicy` and two template labels.
 ///
 /// The command takes the original values from the `dkron-ha.io/status` annotation, which must survive
-/// `kubectl replace`. If that annotation is missing, it falls back on kubectl's last applied configuration.
+/// `kubectl replace`. If that annotation is missing, the command falls back on kubectl's last applied configuration.
 pub fn uninject_restores_the_original_set(cluster: &Cluster) -> Result<()> {
     let not_opted_in = cluster.new_namespace("uninject", &[])?;
     not_opted_in.apply(SERVERS)?;
@@ -46,7 +46,8 @@ pub fn uninject_restores_the_original_set(cluster: &Cluster) -> Result<()> {
 
 fn uninject_and_verify(namespace: &Namespace, has_status_annotation: bool, expected_spec: &Value) -> Result<()> {
     run_cli(&namespace.kubectl, &["uninject", "dkron", "--dry-run"])?.ok()?;
-    // The StatefulSet has no `--retry-join`, so `uninject` refuses to run without `--force`.
+    // Without `--retry-join` in the StatefulSet, its uninjected pods would not find each other, so `uninject` refuses
+    // to run without `--force`.
     let error = run_cli(&namespace.kubectl, &["uninject", "dkron"])?.expect_failure()?;
     ensure!(error.contains("--force"), "the error does not mention --force: {error}");
     let before = namespace.wait_for_observed_set("dkron")?;

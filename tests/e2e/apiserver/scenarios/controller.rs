@@ -94,8 +94,9 @@ pub fn restores_deleted_and_modified_objects(cluster: &Cluster) -> Result<()> {
     })
 }
 
-/// A user's Service stays as it is, and a user's PodDisruptionBudget is not duplicated. If the Service cannot give the
-/// servers their DNS names, an Event on the StatefulSet lists the reasons.
+/// The controller does not change a user's Service that has the name of the servers' headless Service, and creates no
+/// PodDisruptionBudget if the user already has one for the pods. If the user's Service cannot give the servers their
+/// DNS names, an Event on the StatefulSet lists the reasons.
 pub fn does_not_modify_user_objects(cluster: &Cluster) -> Result<()> {
     let namespace = new_controller_managed_namespace(cluster, "controller-user")?;
     namespace.apply(
@@ -128,8 +129,8 @@ pub fn does_not_modify_user_objects(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// A namespace that opts out keeps the managed objects for as long as it has injected servers. After that the
-/// controller deletes them, but not the user's objects.
+/// A namespace that opts out of injection keeps the objects that the controller created, for as long as it has injected
+/// servers. Once those servers are gone, the controller deletes its own objects, but not the user's.
 pub fn cleans_up_after_opt_out(cluster: &Cluster) -> Result<()> {
     let namespace = new_controller_managed_namespace(cluster, "controller-cleanup")?;
     namespace.apply(SERVERS)?;
@@ -180,8 +181,8 @@ pub fn warns_once_about_a_set_created_before_opt_in(cluster: &Cluster) -> Result
     Ok(())
 }
 
-/// A second replica does not take the controller's Lease from the first. When the first replica shuts down, it releases
-/// the Lease, and the second takes over.
+/// A second `dkron-ha serve` replica does not take the controller's Lease from the first. When the first replica shuts
+/// down, it releases the Lease, and the second takes over.
 pub fn only_one_replica_holds_the_lease(cluster: &Cluster) -> Result<()> {
     let first_holder = lease_holder(cluster)?;
     let installation = cluster.installation();

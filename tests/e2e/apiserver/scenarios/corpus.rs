@@ -24,8 +24,8 @@ use crate::program::dkron_ha;
 /// gets the API server's defaults, and no changes from the webhook.
 const EXCLUDED_NAMESPACE: &str = "kube-public";
 
-/// The results of the webhook and of `dkron-ha inject` for one manifest file, or for the pods of one workload. Both
-/// lists have the Pods and StatefulSets that were not rejected, in input order.
+/// The results of the webhook and of `dkron-ha inject` for one manifest file, or for the pods of one workload.
+/// `from_api_server` and `from_inject` each have the Pods and StatefulSets that were not rejected, in input order.
 struct Case {
     title: String,
     /// The objects that the API server would have stored.
@@ -40,7 +40,8 @@ struct Workload {
     pods: Vec<Value>,
 }
 
-/// Sends every file of the corpus, and the pods of every workload in it, to the API server and to `dkron-ha inject`.
+/// Sends every manifest in `tests/fixtures/manifests`, and the pods of every workload in those manifests, to the API
+/// server and to `dkron-ha inject`.
 ///
 /// The resulting objects must be equal once the API server's defaults are applied, and rejections and warnings must
 /// have the same `DKHA-nnn` codes. The webhook must also patch as many objects as `inject` changes, which shows that
@@ -112,9 +113,9 @@ fn run_pods(cluster: &Cluster, namespace: &Namespace, pods: &[Value], title: &st
     compare_outcomes(cluster, pods, dry_run, &inject_output, title.to_owned())
 }
 
-/// Calls `dry_run`, and fails unless the API server and `dkron-ha inject` agree on the `DKHA-nnn` codes, on success or
-/// failure, and on how many of `inputs` are changed and rejected. [`compare_objects`] compares the objects themselves
-/// later.
+/// Calls `dry_run`, which sends `inputs` to the API server, and fails unless the API server and `dkron-ha inject` agree
+/// on the `DKHA-nnn` codes, on success or failure, and on how many of `inputs` are changed and rejected.
+/// [`compare_objects`] compares the objects themselves later.
 fn compare_outcomes(
     cluster: &Cluster,
     inputs: &[Value],
@@ -159,8 +160,8 @@ fn compare_outcomes(
 
 /// Returns a message for each object on which the webhook and `dkron-ha inject` disagree.
 ///
-/// The output of `inject` lacks the API server's defaults. To add them, all of it is first sent to
-/// [`EXCLUDED_NAMESPACE`] in one dry run.
+/// The output of `inject` lacks the API server's defaults. To add those defaults without calling the webhook, that
+/// output is first sent to [`EXCLUDED_NAMESPACE`] in one dry run.
 fn compare_objects(kubectl: &Kubectl, cases: Vec<Case>) -> Result<Vec<String>> {
     let items = cases.iter().flat_map(|case| &case.from_inject).map(|object| {
         let mut object = object.clone();

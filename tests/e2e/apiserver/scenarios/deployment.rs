@@ -30,7 +30,8 @@ pub fn manifests_and_kustomize_store_the_same_objects(cluster: &Cluster) -> Resu
     Ok(())
 }
 
-/// Returns the objects that the first `kubectl apply` stored, and fails if the second one changes them.
+/// Installs dkron-ha twice with `kubectl apply`, and then uninstalls it. Returns the objects that the first apply
+/// stored, and fails if the second one changes them.
 fn install_twice_and_uninstall(kubectl: &Kubectl, source_flags: &[&str], stdin: Option<&str>) -> Result<ObjectsByName> {
     let run = |verb: &str| kubectl.run(&[&[verb], source_flags].concat(), stdin)?.ok();
     run("apply")?;
@@ -45,8 +46,8 @@ fn install_twice_and_uninstall(kubectl: &Kubectl, source_flags: &[&str], stdin: 
 }
 
 /// After dkron-ha is installed and uninstalled, the cluster has exactly the objects that it had before, with the same
-/// `resourceVersion`s. The guard admission policy, if left over after the webhook's namespace is deleted, blocks no
-/// pods.
+/// `resourceVersion`s. If the admission policy that blocks uninjected dkron servers (the guard) is left over after the
+/// webhook's namespace is deleted, it blocks no pods.
 pub fn install_and_uninstall_leave_no_trace(cluster: &Cluster) -> Result<()> {
     let kubectl = &cluster.bare_control_plane()?.kubectl().in_namespace("default")?;
     let label = format!("{INJECTION}={INJECTION_ENABLED}");
@@ -101,8 +102,8 @@ pub fn stored_installation(kubectl: &Kubectl) -> Result<ObjectsByName> {
     Ok(index_by_name(&stored))
 }
 
-/// Deletes the bindings of the guard admission policy and the webhook configuration, so that neither can reject dkron
-/// pods. These are the first steps of the uninstall in `docs/install.md`.
+/// Deletes the webhook configuration, and the bindings of the admission policy that blocks uninjected dkron servers
+/// (the guard), so that neither can reject dkron pods. These are the first steps of the uninstall in `docs/install.md`.
 pub fn disable_admission(kubectl: &Kubectl) -> Result<()> {
     let delete = |objects: &[&str]| kubectl.run(&[&["delete", "--ignore-not-found"], objects].concat(), None)?.ok();
     delete(&[

@@ -11,8 +11,8 @@ use crate::cluster::Cluster;
 use crate::inspect::is_untouched;
 use crate::namespace::Namespace;
 
-/// dkron workloads are not sent to the webhook if their namespace lacks the injection label, or if that label has
-/// another value.
+/// dkron workloads are not sent to the webhook if their namespace lacks the label `dkron-ha.io/injection`, or if that
+/// label has a value other than `enabled`.
 pub fn skips_namespaces_that_are_not_opted_in(cluster: &Cluster) -> Result<()> {
     for labels in [&[][..], &[(INJECTION, "disabled")]] {
         let namespace = cluster.new_namespace("not-opted-in", labels)?;
@@ -39,14 +39,15 @@ pub fn skips_workloads_other_than_dkron(cluster: &Cluster) -> Result<()> {
         ensure_untouched(&namespace.wait_for_pods("front", 1)?)?;
         ensure_untouched(&[namespace.get("statefulset", "web")?, namespace.get("pod", "standalone")?])
     })?;
-    // Send one dkron pod, to show that the webhook's request counts would have revealed a request.
+    // As a control, create one dkron pod and check that its admission request is counted. That shows that requests for
+    // the other workloads would have been counted too.
     let (_, counts) = cluster.webhook().count_during(|| namespace.apply(&server_pod("x-0")))?;
     ensure!(counts.total() == 1, "expected one admission request: {counts}");
     Ok(())
 }
 
-/// A pod with the opt-out label is not sent to the webhook, and neither is a StatefulSet that has it on itself and on
-/// its template.
+/// A pod with the opt-out label `dkron-ha.io/inject: "false"` is not sent to the webhook. Neither is a StatefulSet that
+/// has this label both in its own metadata and in its pod template.
 pub fn skips_opted_out_objects(cluster: &Cluster) -> Result<()> {
     let namespace = cluster.new_opted_in_namespace("opted-out")?;
     let opt_out = |manifest: &str| {
@@ -110,8 +111,9 @@ fn ensure_untouched(objects: &[Value]) -> Result<()> {
     Ok(())
 }
 
-/// Removes the user's own opt-out label, which would otherwise count as a change by dkron-ha. kubectl's last applied
-/// configuration is removed too, because it contains that label.
+/// Removes the label `dkron-ha.io/inject` that the user set to opt out, because the check for traces of dkron-ha would
+/// mistake it for a change by the webhook. kubectl's last applied configuration is removed too, because it contains
+/// that label.
 fn without_opt_out_label(mut object: Value) -> Value {
     if let Some(labels) = object["metadata"]["labels"].as_object_mut() {
         labels.remove(INJECT);

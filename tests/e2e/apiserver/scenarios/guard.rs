@@ -41,7 +41,8 @@ pub fn blocks_a_server_until_the_webhook_config_is_restored(cluster: &Cluster) -
 }
 
 /// An uninjected server is rejected with `--guard=deny`, accepted with a warning with `--guard=warn`, and accepted
-/// silently with `--guard=off`. A pod with the opt-out label is accepted silently even with `deny`.
+/// silently with `--guard=off`. A pod with the opt-out label `dkron-ha.io/inject: "false"` is accepted silently even
+/// with `deny`.
 pub fn denies_warns_or_allows_as_configured(cluster: &Cluster) -> Result<()> {
     let namespace = cluster.new_opted_in_namespace("guarded")?;
     let code = SERVER_WITHOUT_WRAPPER.to_string();
@@ -71,12 +72,13 @@ pub fn denies_warns_or_allows_as_configured(cluster: &Cluster) -> Result<()> {
             Ok(output.stderr.is_empty().then_some(()))
         })
     });
-    // Restore the default guard for later scenarios, even after a failure.
+    // Restore the default setting of the guard admission policy for later scenarios, even after a failure.
     run_on_guard_objects(cluster, "apply", "deny")?;
     outcome
 }
 
-/// Runs `kubectl <verb>` on the policy and the two bindings that `--guard <action>` renders.
+/// Runs `kubectl <verb>` on the admission policy and its two bindings, as `dkron-ha manifests --guard <action>` renders
+/// them.
 fn run_on_guard_objects(cluster: &Cluster, verb: &str, action: &str) -> Result<()> {
     let objects = guard_objects(action)?;
     ensure!(objects.len() == 3, "expected 3 guard objects with --guard={action}: {objects:?}");
@@ -85,7 +87,8 @@ fn run_on_guard_objects(cluster: &Cluster, verb: &str, action: &str) -> Result<(
     Ok(())
 }
 
-/// The guard's objects in the output of `dkron-ha manifests --guard <action>`.
+/// The admission policy that blocks uninjected dkron servers (the guard) and its bindings, from the output of
+/// `dkron-ha manifests --guard <action>`.
 fn guard_objects(action: &str) -> Result<Vec<Value>> {
     let is_guard =
         |object: &Value| object["metadata"]["name"].as_str().is_some_and(|name| name.starts_with("dkron-ha-guard"));

@@ -6,9 +6,10 @@ use serde_json::{Map, Value};
 use super::rendered::manifests_yaml;
 use crate::cluster::Cluster;
 
-/// The lines in which `kubectl apply` may report a change although the manifests are the same.
+/// The lines of output in which `kubectl apply` may report an object as changed, although the same manifests were
+/// applied before.
 const EXPECTED_CHANGES: [&str; 2] = [
-    // The selector of a PodDisruptionBudget is always replaced instead of merged.
+    // kubectl always reports a PodDisruptionBudget as changed, because its selector is replaced instead of merged.
     "poddisruptionbudget.policy/dkron-ha configured",
     // The suite has pointed the stored webhook configuration at a local process instead of the Service.
     "mutatingwebhookconfiguration.admissionregistration.k8s.io/dkron-ha configured",
@@ -18,7 +19,8 @@ const EXPECTED_CHANGES: [&str; 2] = [
 const SERVER_SET_FIELDS: [&str; 4] = ["uid", "resourceVersion", "generation", "creationTimestamp"];
 
 /// Applying the manifests a second time reports every object as unchanged, apart from [`EXPECTED_CHANGES`]. The webhook
-/// configuration is unchanged too if it is applied with the suite's local address.
+/// configuration, which is one of those exceptions, is unchanged too if it is applied with the address of the suite's
+/// local webhook process.
 pub fn reapplying_the_manifests_changes_nothing(cluster: &Cluster) -> Result<()> {
     let installation = cluster.installation();
     let dry_run = cluster.kubectl().apply(&installation.rendered, &["--dry-run=server"])?.ok()?;

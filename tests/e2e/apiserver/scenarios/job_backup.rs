@@ -11,8 +11,9 @@ use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
 use crate::namespace::Namespace;
 use crate::wait::wait_until;
 
-/// A ServiceAccount can read the backup only while servers use it and no dkron container mounts its token, because jobs
-/// could otherwise use that token. The Secret remains after the StatefulSet is deleted.
+/// A ServiceAccount can read the Secret with the backup of dkron's jobs only while server pods use that account and no
+/// dkron container mounts its token. The second condition exists because jobs run in the dkron container and could use
+/// the token. The Secret remains after the StatefulSet is deleted.
 pub fn only_sidecars_can_read_the_backup(cluster: &Cluster) -> Result<()> {
     let namespace = new_controller_managed_namespace(cluster, "jobs")?;
     namespace.apply(SERVERS)?;
@@ -39,7 +40,8 @@ pub fn only_sidecars_can_read_the_backup(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// RBAC lets the controller create any Secret, but an admission policy limits it to the backup Secret's name and type.
+/// RBAC lets the controller create any Secret, but an admission policy limits it to the name and type of the Secret
+/// that holds the backup of dkron's jobs.
 pub fn controller_cannot_create_other_secrets(cluster: &Cluster) -> Result<()> {
     let namespace = cluster.new_namespace("jobs", &[])?;
     let create_as_controller = |name: &str, secret_type: &str| {

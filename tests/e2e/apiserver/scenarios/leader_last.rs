@@ -67,8 +67,9 @@ pub fn recovers_from_a_broken_template(cluster: &Cluster) -> Result<()> {
     set.wait_until_replaced(0, &original_uids)
 }
 
-/// Removing the annotation during a rollout restores the `RollingUpdate` strategy, so that Kubernetes replaces the pods
-/// again. The controller then removes its status annotation.
+/// Removing the `dkron-ha.io/rollout: leader-last` annotation during a rollout restores the `RollingUpdate` strategy,
+/// so that Kubernetes replaces the pods again. The dkron-ha controller then removes its `dkron-ha.io/rollout-status`
+/// annotation.
 pub fn removing_the_annotation_restores_rolling_updates(cluster: &Cluster) -> Result<()> {
     let set = LeaderLastSet::create(cluster, "leader-last-removed")?;
     let original_uids = set.pod_uids()?;
@@ -89,7 +90,7 @@ enum Role {
     Follower,
 }
 
-/// A StatefulSet of three servers with leader-last rollouts, in a namespace of its own.
+/// A StatefulSet of three servers with the annotation `dkron-ha.io/rollout: leader-last`, in a namespace of its own.
 struct LeaderLastSet {
     namespace: Namespace,
 }
@@ -146,9 +147,10 @@ impl LeaderLastSet {
         })
     }
 
-    /// Writes the leader label and the `dkron-ha.io/formed` annotation as the sidecar would, and a ready status as the
-    /// kubelet would. The pod's readiness is dated far in the past, so that the controller does not wait for it to
-    /// settle.
+    /// Makes a pod look like a running server. As the sidecar would, it writes the leader label and the
+    /// `dkron-ha.io/formed` annotation, which records that the server has reported a leader. As the kubelet would, it
+    /// writes a ready status. That status is dated far in the past, so that the dkron-ha controller does not wait for
+    /// the pod to have been ready for long enough.
     fn mark_ready(&self, ordinal: usize, role: Role) -> Result<()> {
         let name = format!("dkron-{ordinal}");
         let is_leader = role == Role::Leader;
@@ -174,7 +176,8 @@ impl LeaderLastSet {
         self.namespace.run(&["label", "pod", &format!("dkron-{ordinal}"), &leader_label, "--overwrite"]).map(drop)
     }
 
-    /// Waits until the StatefulSet's rollout status annotation has exactly this step and note.
+    /// Waits until the JSON in the StatefulSet's `dkron-ha.io/rollout-status` annotation has exactly these values in
+    /// its `step` and `note` fields.
     fn wait_for_rollout_status(&self, step: &str, note: &str) -> Result<()> {
         wait_until(&format!("the rollout status {step:?} with the note {note:?}"), CONTROLLER_TIMEOUT, || {
             let set = self.fetch()?;

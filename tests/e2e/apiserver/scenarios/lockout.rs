@@ -13,7 +13,7 @@ use crate::lockout::{
 /// The README of the `lockout` module, which must contain the tables of results that these scenarios produce.
 const README: &str = include_str!("../lockout/README.md");
 
-/// The minimum number of requests to send while no replica is ready.
+/// The minimum number of API requests that the scenario must send while no webhook replica is ready.
 const MIN_REQUESTS: usize = 1_000;
 
 /// While no webhook replica is ready, the API server rejects only dkron pods and StatefulSets, and only if they are in
@@ -27,8 +27,9 @@ pub fn only_dkron_is_rejected_while_no_replica_is_ready(cluster: &Cluster) -> Re
     ensure_results_match_readme(cluster, "no webhook replica is ready", &results)
 }
 
-/// While the webhook configuration is missing, the guard admission policy rejects only server pods that the webhook
-/// would have injected. Every request that succeeds while the webhook is down still succeeds.
+/// While the webhook configuration is missing, dkron-ha's fallback admission policy (the guard) rejects only server
+/// pods that the webhook would have injected. Every request that succeeds while the webhook is merely down also
+/// succeeds without the configuration.
 pub fn only_servers_are_rejected_without_a_webhook_config(cluster: &Cluster) -> Result<()> {
     let (guard_results, other_results) = with_fixture(cluster, |api, fixture| {
         ensure_guard_accepts_injected_servers(api, fixture)?;
@@ -45,15 +46,17 @@ pub fn only_servers_are_rejected_without_a_webhook_config(cluster: &Cluster) -> 
     ensure_no_mismatches(&other_results)
 }
 
-/// Sends the requests that the guard admission policy rejects when the webhook configuration is missing, but this time
-/// with a working webhook. All must succeed, because the webhook injects the pods before the guard sees them.
+/// Sends the requests that dkron-ha's fallback admission policy (the guard) rejects when the webhook configuration is
+/// missing, but this time with a working webhook. All must succeed, because the webhook injects the pods before the
+/// guard sees them.
 fn ensure_guard_accepts_injected_servers(api: &ApiClient, fixture: &Fixture) -> Result<()> {
     let classes = GUARD_CLASSES.iter().filter(|class| class.expected == Outcome::Rejected);
     let results: Result<Vec<_>> = classes.map(|class| class.run_expecting(Outcome::Accepted, api, fixture)).collect();
     ensure_no_mismatches(&results?)
 }
 
-/// Creates the objects that the requests refer to, runs `scenario`, and cleans up even if the scenario fails.
+/// Creates the `Fixture`, the objects that the test requests refer to, runs `scenario`, and cleans up even if the
+/// scenario fails.
 fn with_fixture<T>(cluster: &Cluster, scenario: impl FnOnce(&ApiClient, &mut Fixture) -> Result<T>) -> Result<T> {
     let mut fixture = Fixture::create(cluster)?;
     let outcome = scenario(&ApiClient::for_user_of(cluster.kubectl())?, &mut fixture);
@@ -61,8 +64,8 @@ fn with_fixture<T>(cluster: &Cluster, scenario: impl FnOnce(&ApiClient, &mut Fix
     outcome
 }
 
-/// Adds the table of results to the summary. Fails if a request had an unexpected outcome or, with the default
-/// Kubernetes version, if the README does not contain the table.
+/// Adds a table of the requests' outcomes to the summary that is printed after the last scenario. Fails if a request
+/// had an unexpected outcome or, with the default Kubernetes version, if the README does not contain the table.
 fn ensure_results_match_readme(cluster: &Cluster, heading: &str, results: &[ClassResult]) -> Result<()> {
     let markdown = render_table(results);
     cluster.add_summary_note(format!("{heading}:\n{markdown}"));

@@ -11,8 +11,9 @@ use crate::corpus::{self, command_for, send};
 use crate::json_diff::differences;
 use crate::program::dkron_ha;
 
-/// Pairs of a text in [`SERVERS`] and its replacement. The first seven put a value of the wrong type into a field. The
-/// last two only appear to, because quantities and probe ports may be numbers as well as strings.
+/// Text replacements to make in the manifest [`SERVERS`], as pairs of the old and the new text. The first seven put a
+/// value of the wrong type into a field. The last two look like type errors but are valid, because quantities and probe
+/// ports may be numbers as well as strings.
 const TYPE_EDITS: [(&str, &str); 9] = [
     ("replicas: 3", "replicas: '3'"),
     ("replicas: 3", "replicas: 3.5"),
@@ -25,19 +26,21 @@ const TYPE_EDITS: [(&str, &str); 9] = [
     ("port: http", "port: 8080"),
 ];
 
-/// Every file of the corpus passes a server-side dry run, in a new namespace or in the namespaces that it specifies.
-/// None of those is opted in yet, so this tests only Kubernetes' own validation.
+/// Every file in `tests/fixtures/manifests` that is meant to be valid passes a server-side dry run, in a new namespace
+/// or in the namespaces that it specifies. None of those namespaces is opted in to injection yet, so this tests only
+/// Kubernetes' own validation.
 pub fn api_server_accepts_the_corpus(cluster: &Cluster) -> Result<()> {
     let files = corpus::valid_files()?;
     let kubectl = cluster.new_namespace("manifests", &[])?.kubectl;
     for name in corpus::namespaces(&files)? {
         cluster.ensure_namespace(&name)?;
-        // Some pods in the corpus refer to the ServiceAccounts of dkron-ha.
+        // Create dkron-ha's ServiceAccounts, because some pods in the test manifests refer to them.
         cluster.create_service_accounts(&name)?;
     }
     let dry_run = |files: &[PathBuf]| send(&kubectl, &[command_for(&files[0]), &["--dry-run=server"]].concat(), files);
     let (batch, mut individual): (Vec<_>, Vec<_>) = files.into_iter().partition(|file| command_for(file) == ["apply"]);
-    // One kubectl call for all files is much faster. If it fails, send them one by one to find the invalid ones.
+    // Send all files in one kubectl call, which is much faster than one call each. If that call fails, send them one by
+    // one to find the invalid ones.
     if !dry_run(&batch)?.status.success() {
         individual.extend(batch);
     }
@@ -52,7 +55,7 @@ pub fn api_server_accepts_the_corpus(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// dkron-ha and kubectl parse every file of the corpus into the same objects.
+/// dkron-ha and kubectl parse every file in `tests/fixtures/manifests` into the same objects.
 pub fn corpus_is_parsed_like_kubectl_parses_it(cluster: &Cluster) -> Result<()> {
     let files = corpus::valid_files()?;
     let output = send(cluster.kubectl(), &["create", "--dry-run=client", "-o=json"], &files)?.ok()?;
@@ -80,7 +83,8 @@ pub fn corpus_is_parsed_like_kubectl_parses_it(cluster: &Cluster) -> Result<()> 
     Ok(())
 }
 
-/// `dkron-ha inject` rejects a value of the wrong type exactly if a server-side dry run with kubectl does.
+/// `dkron-ha inject` and a server-side dry run with kubectl agree on which values they reject for having the wrong
+/// type.
 pub fn inject_rejects_the_same_values_as_the_api_server(cluster: &Cluster) -> Result<()> {
     let namespace = cluster.new_namespace("values", &[])?;
     let edited_manifests = TYPE_EDITS.iter().map(|(from, to)| SERVERS.replace(from, to));

@@ -15,7 +15,8 @@ const TOKEN_VOLUME_PREFIX: &str = "kube-api-access-";
 const IGNORED_METADATA: [&str; 4] = ["uid", "creationTimestamp", "managedFields", "namespace"];
 
 /// Removes the expected differences between the results of the webhook and of `dkron-ha inject`: generated metadata,
-/// the namespace, the name and position of the token volume, and the original values in the status annotation.
+/// the namespace, the name and position of the token volume, and the values from before the injection that the
+/// `dkron-ha.io/status` annotation records.
 pub fn normalize_injected(mut object: Value) -> Value {
     let has_generated_name = object["metadata"]["generateName"].is_string();
     if let Some(metadata) = object["metadata"].as_object_mut() {
@@ -60,9 +61,10 @@ fn normalize_status_annotation(object: &mut Value) {
 
 /// Reduces a `dkron-ha.io/status` annotation to the set of fields that the injection changed.
 ///
-/// A field that has a default is recorded as replaced by the webhook, but as added by `inject`, so the two lists are
-/// merged. Fields that only the API server writes, and that `inject` therefore never sees, are omitted: the token's
-/// volume and mounts, and the deprecated `serviceAccount`.
+/// The annotation's lists of added and of replaced fields are merged, because they differ for a field that Kubernetes
+/// gives a default: the webhook sees the default and records the field as replaced, whereas `dkron-ha inject` records
+/// it as added. Fields that only the API server writes, and that `inject` therefore never sees, are omitted: the
+/// ServiceAccount token's volume and mounts, and the deprecated `serviceAccount`.
 fn summarize_status(status: &Value) -> Value {
     let added = status["added"].as_array().into_iter().flatten().filter_map(Value::as_str);
     let replaced = status["was"].as_object().into_iter().flat_map(|originals| originals.keys()).map(String::as_str);

@@ -15,7 +15,8 @@ use crate::namespace::Namespace;
 pub fn existing_set_is_injected_only_on_restart(cluster: &Cluster) -> Result<()> {
     let namespace = cluster.new_namespace("opt-in", &[])?;
     namespace.apply(SERVERS)?;
-    // With `OrderedReady`, only the first pod is created, because it never becomes ready.
+    // With `OrderedReady`, only the first pod is created, because the second waits for it to be ready, and no pod
+    // becomes ready in this test cluster.
     let original_pods = namespace.wait_for_pods("dkron", 1)?;
     cluster.create_service_accounts(&namespace.name)?;
     namespace.opt_in()?;
@@ -31,8 +32,8 @@ pub fn existing_set_is_injected_only_on_restart(cluster: &Cluster) -> Result<()>
     let skipped_pods = counts.matching(&[("kind", "Pod"), ("outcome", "skipped"), ("code", &code)]);
     ensure!(skipped_pods > 0, "the webhook did not skip the pod with {code}: {counts}");
 
-    // A new replica count in the manifest reaches the webhook, but must not cause an injection, which would start a
-    // rollout.
+    // Applying the manifest with a new replica count sends the StatefulSet to the webhook. The webhook must not inject
+    // it then, because that would start a rollout.
     namespace.apply(&SERVERS.replace("replicas: 3", "replicas: 2"))?;
     namespace.run(&["scale", "statefulset/dkron", "--replicas=3"])?;
     let before = namespace.wait_for_observed_set("dkron")?;

@@ -9,7 +9,8 @@ use crate::cluster::Cluster;
 use crate::inspect::{is_injected_pod, is_injected_set, is_untouched};
 
 /// After its namespace opts out, a StatefulSet stays injected through a restart, and its new pods are injected too,
-/// until its template gets the opt-out label. A new StatefulSet in the namespace is not sent to the webhook.
+/// until its template gets the opt-out label `dkron-ha.io/inject: "false"`. A new StatefulSet in the namespace is not
+/// sent to the webhook.
 pub fn injected_set_stays_injected(cluster: &Cluster) -> Result<()> {
     let namespace = cluster.new_opted_in_namespace("opt-out")?;
     namespace.apply(SERVERS)?;
@@ -24,7 +25,8 @@ pub fn injected_set_stays_injected(cluster: &Cluster) -> Result<()> {
     ensure!(namespace.count_revisions(&set)? == 2, "expected 2 revisions: {set}");
 
     let ((), counts) = cluster.webhook().count_during(|| {
-        // The rollout has replaced one pod and waits for it to be ready, which never happens here.
+        // Delete the pods by hand, because the rollout is stuck: it has replaced one pod and waits for it to be ready,
+        // which never happens in this test cluster.
         namespace.run(&["delete", "pods", "--selector=app=dkron"])?;
         namespace.run(&["scale", "statefulset/dkron", "--replicas=4"])?;
         for pod in namespace.wait_for_pods("dkron", 4)? {

@@ -49,7 +49,7 @@ pub fn service_accounts_have_only_the_documented_permissions(cluster: &Cluster) 
 }
 
 /// The permissions that the webhook and the controller have in every namespace. The verbs for the webhook configuration
-/// are a parameter, because only the built-in CA needs `patch`.
+/// are a parameter, because `patch` is granted only in installations that use the built-in CA.
 pub fn webhook_cluster_rules(webhook_config_verbs: &'static str) -> [Rule; 12] {
     let manage = "get list watch create patch delete";
     [
@@ -120,7 +120,7 @@ pub fn sidecar_may_change_only_its_label_and_annotation(cluster: &Cluster) -> Re
     let set_leader_label = metadata_patch("labels", label::LEADER, "\"true\"");
     let error = patch_pod_as(&namespace, AGENT_ACCOUNT, &set_leader_label, &[])?.expect_failure()?;
     ensure!(error.contains("Forbidden"), "the agent's patch failed, but not for lack of permission: {error}");
-    // The admission policy does not restrict other users.
+    // The admission policy that limits the sidecar's pod patches does not restrict other users.
     namespace.run(&["label", "--overwrite", "pod/x-0", "app=other"])?;
     Ok(())
 }
@@ -147,7 +147,8 @@ pub fn dkron_container_has_no_token_and_cannot_write_the_shared_volume(cluster: 
         for volume in token_volumes {
             ensure!(volume["name"] == injected::TOKEN_VOLUME, "{name}: unexpected token volume: {volume}");
         }
-        // dkron must not be privileged, or it could reach the sidecar's token and write to the shared volume anyway.
+        // The dkron container must not be privileged, or it could reach the sidecar's token and write to the volume
+        // that it shares with the sidecar, whatever its mounts allow.
         ensure!(dkron["securityContext"]["privileged"] != true, "{name}: dkron is privileged: {dkron}");
 
         let sidecar = find_named(&pod["spec"]["initContainers"], injected::SIDECAR_CONTAINER);

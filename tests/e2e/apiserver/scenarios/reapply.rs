@@ -22,8 +22,8 @@ const SSA_FORCE: Command = &["apply", "--server-side", "--force-conflicts"];
 const SSA_DRY_RUN: Command = &["apply", "--server-side", "--dry-run=server"];
 const SSA_DIFF: Command = &["diff", "--server-side"];
 
-/// If a manifest omits the fields that dkron-ha sets, every command has the same exit status and output as in a
-/// namespace that is not opted in.
+/// If a manifest omits the fields that dkron-ha sets, every kubectl command that sends it again has the same exit
+/// status and output as in a namespace that is not opted in.
 pub fn plain_manifest_changes_nothing(cluster: &Cluster) -> Result<()> {
     for manifest in [&servers_without_claims(), SERVERS] {
         let opted_in = cluster.new_opted_in_namespace("reapply")?;
@@ -70,8 +70,8 @@ pub fn plain_manifest_is_reported_as_unchanged(cluster: &Cluster) -> Result<()> 
     Ok(())
 }
 
-/// A manifest whose values conflict with those that dkron-ha sets is accepted and changes nothing, whether it had those
-/// values from the start or gained them later.
+/// A manifest that gives other values to fields that dkron-ha sets is accepted, and does not change the injected
+/// StatefulSet. This holds whether the manifest had those values when the StatefulSet was created or gained them later.
 pub fn conflicting_manifest_changes_nothing(cluster: &Cluster) -> Result<()> {
     for first_manifest in [conflicting_manifest(), servers_without_claims()] {
         let namespace = cluster.new_opted_in_namespace("reapply")?;
@@ -86,8 +86,8 @@ pub fn conflicting_manifest_changes_nothing(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// A StatefulSet that only ever gets server-side applies has a single field manager. Even a conflicting manifest then
-/// needs no `--force-conflicts`, and changes nothing.
+/// A StatefulSet that only ever gets server-side applies has a single field manager. A manifest then needs no
+/// `--force-conflicts` and changes nothing, even if it gives other values to fields that dkron-ha sets.
 pub fn repeated_server_side_apply_changes_nothing(cluster: &Cluster) -> Result<()> {
     for manifest in [servers_without_claims(), conflicting_manifest()] {
         let namespace = cluster.new_opted_in_namespace("reapply")?;
@@ -102,9 +102,10 @@ pub fn repeated_server_side_apply_changes_nothing(cluster: &Cluster) -> Result<(
     Ok(())
 }
 
-/// A known limitation: after a client-side apply of a conflicting manifest, a server-side apply without
-/// `--force-conflicts` fails, because the API server checks for conflicts before it calls any webhook. The error lists
-/// the fields that dkron-ha set, and the StatefulSet does not change.
+/// A known limitation concerns a manifest that gives other values to fields that dkron-ha sets. After a client-side
+/// apply of that manifest, a server-side apply without `--force-conflicts` fails, because the API server checks for
+/// conflicts before it calls any webhook. The error lists the fields that dkron-ha set, and the StatefulSet does not
+/// change.
 pub fn conflicting_manifest_needs_force_to_switch_to_server_side_apply(cluster: &Cluster) -> Result<()> {
     let namespace = cluster.new_opted_in_namespace("reapply")?;
     send(&namespace, APPLY, &conflicting_manifest())?.ok()?;
@@ -122,8 +123,9 @@ pub fn conflicting_manifest_needs_force_to_switch_to_server_side_apply(cluster: 
     Ok(())
 }
 
-/// Imitates the drift detection of Argo CD and Flux with kubectl. Flux never sees drift. Argo CD sees none for a plain
-/// manifest, and for a conflicting one exactly the fields that `docs/operations.md` tells users to ignore.
+/// Imitates the drift detection of Argo CD and Flux with kubectl. Flux never sees drift. Argo CD sees none if the
+/// manifest omits the fields that dkron-ha sets. If the manifest gives them other values, Argo CD sees drift in exactly
+/// the fields that `docs/operations.md` tells users to ignore.
 pub fn gitops_tools_see_only_the_documented_drift(cluster: &Cluster) -> Result<()> {
     let manual = include_str!("../../../../docs/operations.md");
     let documented_paths: Vec<_> = manual.lines().filter_map(|line| line.trim().strip_prefix("- /")).collect();

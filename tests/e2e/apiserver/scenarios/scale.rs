@@ -1,4 +1,5 @@
-//! Checks that scaling an injected StatefulSet causes no rollout, and does not change the initial cluster size.
+//! Checks that scaling an injected StatefulSet causes no rollout, and does not change the initial cluster size (the
+//! number of servers at the first bootstrap).
 
 use anyhow::{Context, Result, ensure};
 use dkron_ha::common::names::env;
@@ -10,7 +11,8 @@ use crate::counts::AdmissionCounts;
 use crate::inspect::{ensure_json_eq, env_value, find_named, is_injected_pod};
 use crate::namespace::Namespace;
 
-/// `kubectl scale` uses the `scale` subresource, which is never sent to the webhook. Only the new pods are.
+/// `kubectl scale` uses the `scale` subresource, which is never sent to the webhook. The webhook receives only the pods
+/// that the scaling creates.
 pub fn kubectl_scale_sends_only_new_pods_to_the_webhook(cluster: &Cluster) -> Result<()> {
     let namespace = cluster.new_opted_in_namespace("scale")?;
     let template = create_set(&namespace)?;
@@ -80,7 +82,8 @@ fn template_json(set: &Value) -> Result<String> {
     serde_json::to_string(&set["spec"]["template"]).context("serializing the template")
 }
 
-/// Waits for `count` pods, and fails unless each is injected with the original initial cluster size of 3.
+/// Waits for `count` pods, and fails unless each is injected and still has 3 as its initial cluster size (the number of
+/// servers at the first bootstrap).
 fn wait_for_injected_pods(namespace: &Namespace, count: usize) -> Result<()> {
     for pod in namespace.wait_for_pods("dkron", count)? {
         ensure!(is_injected_pod(&pod), "the pod is not injected: {pod}");

@@ -7,7 +7,7 @@ use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
 use crate::inspect::is_controlled_by;
 use crate::wait::wait_until;
 
-/// Contains the `go.mod` files that pin the versions of `k8s.io/kubernetes` that the suite builds.
+/// The directory with the `go.mod` files that pin the versions of `k8s.io/kubernetes` that the suite builds.
 const TOOLS_DIR: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/support/kubernetes/tools");
 
 /// A StatefulSet with two replicas. It uses `Parallel` pod management, because with the default `OrderedReady` the

@@ -29,8 +29,8 @@ pub fn common_manifests_cause_no_warning(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Removes every `namespace` field, so that kubectl's default applies. The ServiceAccount subjects of a binding need an
-/// explicit namespace, so they get this one.
+/// Removes every `namespace` field from the manifest, so that kubectl's default namespace applies. The ServiceAccount
+/// subjects of an RBAC binding need an explicit namespace, so they get the argument `namespace`.
 fn move_to_namespace(manifest: &str, namespace: &str) -> String {
     let lines: Vec<&str> = manifest.lines().filter(|line| !line.trim_start().starts_with("namespace: ")).collect();
     let subject = "  - kind: ServiceAccount\n";

@@ -71,7 +71,7 @@ pub fn scheduler(credentials: &Credentials) -> Vec<String> {
     ]
 }
 
-/// Writes the Corefile, and returns the flags that refer to it.
+/// Writes the Corefile, and returns the `CoreDNS` flags that refer to it.
 pub fn coredns(state_dir: &Path, credentials: &Credentials) -> Result<Vec<String>> {
     let path = state_dir.join("Corefile");
     fs::write(&path, corefile(credentials)).context("writing the Corefile")?;

@@ -33,7 +33,7 @@ const RUN_DIR: &str = "/run";
 /// Contains all files of the cluster, including the disks of its nodes.
 const STATE_DIR: &str = "/run/tier";
 
-/// The logs of a run stay here until the next run starts.
+/// The directory for the suite's logs. The logs of one run stay in it until the next run starts.
 pub const LOG_DIR: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/cluster-logs");
 
 /// The running control plane. Dropping it kills all of its components.
@@ -52,7 +52,8 @@ impl ControlPlane {
         let mount = Command::new("mount").args(["-t", "tmpfs", "-o", "mode=0755,size=12G", "tmpfs", RUN_DIR]).status();
         ensure!(mount.context("running mount")?.success(), "could not mount a tmpfs for the cluster's state");
         let state_dir = PathBuf::from(STATE_DIR);
-        // `containerd` and `netns` are mount points, on which each node mounts its own tmpfs.
+        // Besides the state directories, create `/run/containerd` and `/run/netns`. They are mount points, on which
+        // each node mounts its own tmpfs.
         for directory in ["files", "home", "../containerd", "../netns"] {
             fs::create_dir_all(state_dir.join(directory)).with_context(|| format!("creating {directory}"))?;
         }
@@ -124,7 +125,8 @@ impl ControlPlane {
             "kube-controller-manager" => components::controller_manager(&self.state_dir, &self.credentials),
             "kube-scheduler" => components::scheduler(&self.credentials),
             "kube-proxy" => {
-                // kube-proxy needs a Node object. The control plane has none, so it uses that of the first node.
+                // kube-proxy needs a Node object. The control plane has none, so its kube-proxy uses the first node's
+                // name.
                 let config = write_kube_proxy_config(&node_name(1), &self.credentials, &self.state_dir)?;
                 vec![format!("--config={}", config.display())]
             }

@@ -1,4 +1,5 @@
-# Two agents for the job workload. They join by DNS name, which also works without injection and with the fake dkron.
+# Two dkron agents that run the test jobs. They join the servers by DNS name, which also works without injection and
+# with the fake dkron.
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: dkron-agent}

@@ -13,11 +13,12 @@ use anyhow::{Context, Result};
 
 const CGROUP_ROOT: &str = "/sys/fs/cgroup";
 
-/// Passes the name of the run's cgroup from the outer process, which creates the suite's namespaces, to the inner
-/// process, which runs in them.
+/// The environment variable with the name of the cgroup for this run of the suite. The outer process, which creates the
+/// suite's Linux namespaces, sets it for the inner process, which runs in them.
 pub const RUN_CGROUP_ENV_VAR: &str = "DKRON_HA_TIER_CGROUP";
 
-/// The name of a run's cgroup is this prefix followed by the PID of the outer process.
+/// The cgroup for one run of the suite is named with this prefix, followed by the PID of the process that created the
+/// suite's Linux namespaces.
 const RUN_CGROUP_PREFIX: &str = "dkron-ha-cluster-tier-";
 
 /// How long to retry removing a cgroup. Only an empty cgroup can be removed, and killed processes take a moment to
@@ -32,7 +33,7 @@ pub struct Cgroup {
 }
 
 impl Cgroup {
-    /// Creates the cgroup for this run, after removing those that killed runs have left behind.
+    /// Creates the cgroup for this run of the suite, after removing the cgroups that killed runs have left behind.
     pub fn create_for_run() -> Result<Self> {
         for stale in hierarchies()?.iter().flat_map(|hierarchy| find_stale(hierarchy)) {
             remove_tree(&stale);
@@ -86,7 +87,8 @@ fn hierarchies() -> Result<Vec<PathBuf>> {
     Ok(entries.into_iter().map(|entry| entry.path()).filter(is_hierarchy).collect())
 }
 
-/// Returns the cgroups of runs whose outer process no longer exists.
+/// Returns the cgroups that earlier runs of the suite have left behind, which are those whose name contains the PID of
+/// a process that no longer exists.
 fn find_stale(hierarchy: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(hierarchy).into_iter().flatten().flatten();
     let is_stale = |path: &PathBuf| {

@@ -110,8 +110,8 @@ pub fn write_kube_proxy_config(node_name: &str, credentials: &Credentials, direc
         "mode": "iptables",
         "clusterCIDR": POD_CIDR,
         "hostnameOverride": node_name,
-        // Zero tells kube-proxy to leave the kernel's conntrack settings alone. Changing them would affect the whole
-        // host.
+        // Set the conntrack values to zero, which tells kube-proxy to leave the kernel's conntrack settings alone.
+        // Changing those settings would affect the whole host.
         "conntrack": {"maxPerCore": 0, "min": 0, "tcpEstablishedTimeout": "0s", "tcpCloseWaitTimeout": "0s"},
         "oomScoreAdj": 0,
     });

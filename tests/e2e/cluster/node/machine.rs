@@ -1,4 +1,5 @@
-//! Simulates the computer of one node with network, PID and mount namespaces, and a link to the cluster's switch.
+//! Simulates the computer of one node with network, PID and mount namespaces, and a link to the bridge that connects
+//! the nodes.
 
 use std::fs;
 use std::path::Path;
@@ -23,8 +24,8 @@ const NAMESPACE_SETUP_TIMEOUT: Duration = Duration::from_secs(10);
 /// reboot empties it.
 const TMPFS_DIRS: [&str; 2] = ["/run/containerd", "/run/netns"];
 
-/// Sysctls that the kubelet sets unless they already have these values. They would affect the whole host, so regular
-/// files with the expected values are mounted over them.
+/// Sysctls that the kubelet writes unless they already have these values. Writing them would affect the whole host, so
+/// regular files with these values are mounted over them.
 const FAKE_SYSCTLS: [(&str, &str); 5] = [
     ("vm/overcommit_memory", "1"),
     ("kernel/panic", "10"),
@@ -33,7 +34,7 @@ const FAKE_SYSCTLS: [(&str, &str); 5] = [
     ("kernel/keys/root_maxbytes", "25000000"),
 ];
 
-/// Sysctls under `/proc/sys/net`, which only affect the machine's own network namespace.
+/// Sysctls under `/proc/sys/net` that are set on each machine. They only affect the machine's own network namespace.
 const NET_SYSCTLS: [(&str, &str); 3] =
     [("ipv4/ip_forward", "1"), ("bridge/bridge-nf-call-iptables", "1"), ("ipv4/conf/all/rp_filter", "0")];
 
@@ -42,7 +43,8 @@ pub struct Machine {
     number: u8,
     /// PID 1 of the machine. When it exits, the kernel kills all other processes on the machine.
     init: Pid,
-    /// The parent of `init`. Killing it kills `init`.
+    /// The `unshare` process that created the machine's namespaces, and is the parent of its PID 1. Killing it kills
+    /// that PID 1.
     _unshare: Process,
 }
 
@@ -50,7 +52,7 @@ impl Machine {
     /// Boots a machine. `disk` is the directory that represents its persistent storage.
     pub fn start(number: u8, disk: &Path, log_dir: &Path) -> Result<Self> {
         let unshare_flags = ["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", "--"];
-        // The shell is PID 1, and reaps orphaned processes.
+        // Run a shell as the machine's PID 1, so that orphaned processes are reaped.
         let init_command = ["sh", "-c", "sleep infinity & wait"];
         let arguments: Vec<_> = unshare_flags.into_iter().chain(init_command).map(str::to_owned).collect();
         let unshare =

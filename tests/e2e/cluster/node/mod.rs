@@ -21,7 +21,8 @@ use cgroup::Cgroup;
 use config::NodeConfig;
 use machine::Machine;
 
-/// Nodes are assigned to zones in rotation. Each zone has persistent volumes that any node in it can mount.
+/// The number of topology zones, to which nodes are assigned in rotation. Each zone has persistent volumes that any
+/// node in it can mount.
 pub const ZONE_COUNT: u8 = 3;
 
 pub const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
@@ -35,7 +36,7 @@ pub struct Node {
     /// The directory with everything that survives a power failure.
     disk: PathBuf,
     config: NodeConfig,
-    /// `None` while the node is powered off.
+    /// The running machine, or `None` while the node is powered off.
     powered: Mutex<Option<PoweredMachine>>,
     processes: Processes,
 }
@@ -67,8 +68,8 @@ impl Node {
         };
         node.power_on()?;
         if let Some(archive) = &assets.first_release_image {
-            // The first release's image has the same name as the current image, so give it its own tag before importing
-            // the current one.
+            // The image of dkron-ha's first release has the same name as the current dkron-ha image. Give the old image
+            // a tag of its own before the import of the current image takes over that name.
             node.ctr(&["images", "import", &archive.to_string_lossy()])?;
             node.tag_image(DKRON_HA, DKRON_HA_FIRST)?;
         }
@@ -155,7 +156,7 @@ impl Node {
 
     /// Gives an image an additional name.
     pub fn tag_image(&self, image: &str, alias: &str) -> Result<()> {
-        // Unlike the kubelet, `ctr` does not expand short Docker Hub names.
+        // Pass fully qualified image names, because `ctr`, unlike the kubelet, does not expand short Docker Hub names.
         let qualify =
             |name: &str| if name.contains('/') { name.to_owned() } else { format!("docker.io/library/{name}") };
         self.ctr(&["images", "tag", "--force", &qualify(image), &qualify(alias)]).map(drop)

@@ -21,7 +21,7 @@ use super::{IDLE_SCHEDULE, STARTUP_TIMEOUT, seconds};
 
 const OPERATIONS_PAGE: &str = include_str!("../../../../docs/operations.md");
 
-/// Three servers that form a cluster without dkron-ha. They have no volumes.
+/// A manifest of three servers that form a cluster without dkron-ha. They have no volumes.
 pub const RUNNING_MANIFEST: &str = include_str!("../manifests/running.yaml");
 const CHART_MANIFEST: &str = include_str!("../manifests/running-chart.yaml");
 
@@ -51,15 +51,17 @@ subjects:
 - {kind: ServiceAccount, name: default, namespace: billing}
 ";
 
-/// How many jobs are created only to check that none is lost. This is about as many as a small company has.
+/// How many jobs that never run are created, only to check that none is lost. This is about as many jobs as a small
+/// company has.
 pub const IDLE_JOB_COUNT: usize = 50;
 
-/// The maximum number of times that an uninjected cluster is started in order to reproduce a stalled bootstrap.
+/// How many times at most three servers without dkron-ha are started together, in an attempt to make them stall with
+/// each waiting for another to bootstrap the cluster.
 const MAX_STALL_ATTEMPTS: usize = 12;
 
-/// The time limit for replacing three servers when some of them are uninjected. An uninjected server that stops without
-/// leaving blocks its node name for up to a minute, and an uninjected leader adds servers to the Raft configuration
-/// only once a minute.
+/// The time limit for replacing three servers when some of them are uninjected. It is this long for two reasons. If an
+/// uninjected server stops without leaving the cluster, its replacement cannot use the same Serf node name for up to a
+/// minute. And an uninjected leader adds servers to the Raft configuration only once a minute.
 const ROLLOUT_LIMIT: Duration = seconds(300);
 
 pub fn opts_in_without_volumes(cluster: &Cluster) -> Result<()> {
@@ -107,12 +109,14 @@ fn test_opt_in(cluster: &Cluster, manifest: &str, variant: &str) -> Result<()> {
         .at_most(rollout_time, ROLLOUT_LIMIT, "the rollout")
         .at_most(stats.longest_gap, seconds(5), "the longest gap without a leader")
         .check(jobs_kept == IDLE_JOB_COUNT, "jobs were lost")
-        // Only check for duplicated runs. The pods that stop have no wrapper yet, so they are expected to lose runs.
+        // Check for duplicated runs, but not for lost ones. The pods that this rollout stops have no wrapper yet, so
+        // they are expected to lose runs.
         .no_run_duplicated(&workload.report()?)
         .finish()
 }
 
-/// Runs the commands that follow `marker` in docs/operations.md, in the servers' namespace.
+/// Runs the commands in the code block after `<!-- test: MARKER -->` in docs/operations.md, where `MARKER` is the value
+/// of `marker`. They run in the servers' namespace.
 fn run_documented_commands(servers: &Servers<'_>, marker: &str) -> Result<()> {
     for command in markdown::commands(OPERATIONS_PAGE, marker)? {
         servers.run_shell(&command.replace(EXAMPLE_NAMESPACE, &servers.namespace))?;
@@ -120,7 +124,8 @@ fn run_documented_commands(servers: &Servers<'_>, marker: &str) -> Result<()> {
     Ok(())
 }
 
-/// Opts the servers in, and returns how long it took until all were injected and healthy.
+/// Enables injection for running servers with the documented commands, and returns how long it took until all were
+/// injected and healthy.
 fn opt_in(servers: &Servers<'_>) -> Result<Duration> {
     let started_at = Instant::now();
     run_documented_commands(servers, "opt-in")?;
@@ -133,8 +138,8 @@ fn opt_in(servers: &Servers<'_>) -> Result<Duration> {
     Ok(elapsed)
 }
 
-/// Starts three servers in a namespace that is not opted in. They are started one after another, because uninjected
-/// servers that start at the same moment may never elect a leader.
+/// Starts three servers in a namespace in which injection is not enabled. They are started one after another, because
+/// uninjected servers that start at the same moment may never elect a leader.
 pub fn start_uninjected<'c>(cluster: &'c Cluster, manifest: &str) -> Result<Servers<'c>> {
     let servers = Servers::apply_uninjected(cluster, "running", &manifest.replace("replicas: 3", "replicas: 1"))?;
     for replicas in 1..=3 {
@@ -169,8 +174,8 @@ pub fn opts_out(cluster: &Cluster) -> Result<()> {
     test_opt_out(cluster, RUNNING_MANIFEST, "without volumes")
 }
 
-/// Opting out also works if dkron finds its servers through the Kubernetes API, for which the pods must get their
-/// original ServiceAccount and token back.
+/// `dkron-ha uninject` must also work if dkron finds its servers through the Kubernetes API. For that, the pods must
+/// get their original ServiceAccount and token back.
 pub fn opts_out_with_kubernetes_discovery(cluster: &Cluster) -> Result<()> {
     let variant = "dkron discovers its servers with `provider=k8s`";
     if !cluster.assets.is_real_dkron {
@@ -263,7 +268,8 @@ fn simultaneous_start_manifest() -> Result<String> {
     Ok(with_parallel_policy(&format!("{head}        command: [sh, -c, '{script}']\n        ports:{tail}")))
 }
 
-/// Restarts all servers until their bootstrap stalls. Returns the number of starts, or `None` if none stalled.
+/// Restarts all servers until they stall, which means that they run but elect no leader. Returns the number of starts,
+/// or `None` if none stalled.
 ///
 /// Busy threads simulate the load of other pods, because on an idle machine dkron starts too quickly to stall.
 fn restart_until_stalled(servers: &Servers<'_>) -> Result<Option<usize>> {

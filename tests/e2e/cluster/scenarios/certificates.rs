@@ -33,8 +33,9 @@ const SERVING_SECRET: &str = "dkron-ha-tls";
 /// syncs the pod, which it does every 60 to 90 seconds.
 const SECRET_PROPAGATION_TIMEOUT: Duration = seconds(150);
 
-/// Switches to cert-manager, replaces its CA, and renews both certificates, while no admission request may fail. During
-/// the switch back to the built-in CA, requests may fail for at most 10 s.
+/// Switches the webhook to cert-manager, replaces cert-manager's CA, and renews the CA certificate and the serving
+/// certificate. No admission request may fail during these steps. Then switches back to the built-in CA, during which
+/// requests may fail for at most 10 s.
 pub fn cert_manager_and_back(cluster: &Cluster) -> Result<()> {
     cluster.tag_image(images::DKRON_HA, DOCUMENTED_IMAGE)?;
     let namespace = admission_probe::create_namespace(cluster)?;
@@ -43,7 +44,8 @@ pub fn cert_manager_and_back(cluster: &Cluster) -> Result<()> {
     let times = switch_and_rotate(cluster, &mut cert_manager);
     let stats = probe.finish();
 
-    // Errors are only returned after the original installation has been restored for later scenarios.
+    // Switch back to the built-in CA before returning any error from the steps above, because later scenarios need the
+    // original installation.
     let probe = AdmissionProbe::start(cluster, &namespace);
     let switched_back = run_documented_commands(cluster, "from-cert-manager");
     let switch_back_stats = probe.and_then(AdmissionProbe::finish);
@@ -69,7 +71,8 @@ pub fn cert_manager_and_back(cluster: &Cluster) -> Result<()> {
     .finish()
 }
 
-/// How long it took until both replicas served a new certificate.
+/// How long it took until both webhook replicas served a new certificate, after the switch to cert-manager and after a
+/// renewal.
 struct ServingTimes {
     first_certificate: Duration,
     renewed_certificate: Duration,
@@ -98,14 +101,16 @@ fn switch_and_rotate(cluster: &Cluster, cert_manager: &mut CertManager<'_>) -> R
     Ok(ServingTimes { first_certificate, renewed_certificate: started_at.elapsed() })
 }
 
-/// Runs the commands that follow `marker` in docs/certificates.md.
+/// Runs the commands in the code block after `<!-- test: MARKER -->` in docs/certificates.md, where `MARKER` is the
+/// value of `marker`.
 fn run_documented_commands(cluster: &Cluster, marker: &str) -> Result<()> {
     markdown::commands(CERTIFICATES_PAGE, marker)?
         .iter()
         .try_for_each(|command| shell::run(cluster, cluster.kubectl(), command).map(drop))
 }
 
-/// Waits until both replicas serve the certificate in the Secret, according to the expiry time in their metrics.
+/// Waits until both webhook replicas serve the certificate that is now in the Secret `dkron-ha-tls`, according to the
+/// expiry time in their metrics.
 fn wait_until_served(cluster: &Cluster) -> Result<()> {
     let read = |key| read_secret(cluster, SERVING_SECRET, key);
     let certificate = ServingCert::from_pem(&read("tls.crt")?, &read("tls.key")?)?;

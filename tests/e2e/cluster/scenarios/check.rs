@@ -14,7 +14,7 @@ use super::{PLAIN_MANIFEST, STARTUP_TIMEOUT, seconds};
 
 pub const STOP_WEBHOOK: &str = "kubectl -n dkron-ha scale deployment dkron-ha --replicas=0";
 
-/// Installs dkron-ha again, with certificate files that expire in one day.
+/// A shell script that installs dkron-ha again, with certificate files that expire in one day.
 pub const INSTALL_EXPIRING_CERTIFICATE: &str = r#"cd "$(mktemp -d -p "$HOME")"
     openssl req -x509 -days 1 -nodes -newkey rsa:2048 -keyout tls.key -out tls.crt -subj /CN=short \
         -addext subjectAltName=DNS:dkron-ha.dkron-ha.svc
@@ -35,9 +35,9 @@ const SHELL_PRELUDE: &str = r#"ADMISSION=admissionregistration.k8s.io/v1
 
 /// One fault that `dkron-ha check` must report.
 struct Case {
-    /// The number of the fault's `DKHA-` code.
+    /// The number in the error code that `dkron-ha check` must report, such as 505 for `DKHA-505`.
     code: u16,
-    /// A part of the fault's description.
+    /// Text that must appear in the description that `dkron-ha check` gives of the fault.
     message: &'static str,
     /// The shell script that causes the fault, or `None` if the fault is already present.
     cause: Option<&'static str>,
@@ -156,8 +156,8 @@ const CASES_WITH_WEBHOOK: &[Case] = &[
     },
 ];
 
-/// Faults that are caused while dkron-ha is stopped, so that its controller cannot repair them. Most are left in place,
-/// so each case adds to the earlier ones.
+/// Faults that are caused while dkron-ha is stopped, so that its controller cannot repair them. The test does not
+/// repair most of them either, so each case runs with the faults of earlier cases still present.
 const CASES_WITHOUT_WEBHOOK: &[Case] = &[
     Case { code: 505, message: "scaled to 0", cause: None, repair: Repair::Skip },
     Case {
@@ -294,9 +294,10 @@ fn run_case(servers: &Servers<'_>, case: &Case) -> Result<()> {
     })
 }
 
-/// Runs `dkron-ha check`. If it reports the case's fault, returns the fix that it suggests.
+/// Runs `dkron-ha check`. If the command reports the fault that `case` describes, returns the fix that it suggests.
 fn find_fix(servers: &Servers<'_>, case: &Case) -> Result<Option<String>> {
-    // Failed and inconclusive checks are expected here. Only exit code 2 is an error.
+    // `dkron-ha check` is expected to report failed and inconclusive checks here, so only its exit code 2 is treated as
+    // an error.
     let report: Value = serde_json::from_str(&run_script(servers, "dkron-ha check -n $NS -o json || [ $? != 2 ]")?)?;
     let code = format!("DKHA-{}", case.code);
     let mut faults = array_items(&report["checks"]).flat_map(|check| array_items(&check["faults"]));

@@ -1,4 +1,5 @@
-//! Applies the same manifest with and without injection, disrupts both clusters alike, and prints one table.
+//! Compares dkron with and without dkron-ha. Starts one dkron cluster of each kind from the same manifest, disrupts
+//! both in the same way, and prints their measurements side by side.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -21,7 +22,8 @@ const PROBES: &str = "        readinessProbe: {httpGet: {path: /v1/leader, port:
         livenessProbe: {httpGet: {path: /health, port: http}}
 ";
 
-/// Both clusters are observed for this long after a restart begins, so that the same number of runs is due in each.
+/// How long the injected and the uninjected cluster are each observed after a restart begins. The period is fixed, so
+/// that the same number of job runs is due in both.
 const OBSERVATION_PERIOD: Duration = seconds(180);
 
 /// One cell of the table that compares uninjected and injected dkron. A lower value is better.
@@ -47,7 +49,8 @@ pub fn plain_and_injected(cluster: &Cluster) -> Result<()> {
     let mut table = vec!["| disruption | measurement | plain dkron | dkron-ha |\n| --- | --- | --- | --- |".to_owned()];
     let mut row = Row::new(cluster, "plain and injected dkron side by side", "no row is worse with dkron-ha");
     for Disruption { name, measure } in DISRUPTIONS {
-        // Start new clusters for each disruption, because a job that one disruption has blocked stays blocked.
+        // Start new dkron clusters for each disruption. A disruption can leave a run recorded as still running, and
+        // dkron then never starts that job again if it has `concurrency: forbid`.
         cluster.delete_scenario_namespaces();
         let plain = adoption::start_uninjected(cluster, &manifest)?;
         let injected = Servers::apply(cluster, "injected", &manifest)?;
@@ -101,8 +104,9 @@ fn under_workload(servers: &Servers<'_>, disrupt: impl FnOnce() -> Result<()>) -
     ])
 }
 
-/// Freezes the leader with SIGSTOP, and measures how long it takes to be a voter again. Runs are not compared, because
-/// a frozen leader loses the results of the runs that it dispatched, with or without injection.
+/// Freezes the leader's dkron with SIGSTOP, and measures how long it takes until that server is a Raft voter again. Job
+/// runs are not measured, because a frozen leader loses the results of the runs that it dispatched, with or without
+/// injection.
 fn leader_frozen(servers: &Servers<'_>) -> Result<Vec<Measurement>> {
     let pid = servers.find_dkron_process(&find_leader(servers)?)?;
     let frozen_at = Instant::now();

@@ -1,4 +1,5 @@
-//! Routine operations under the job workload: none of them may kill, duplicate or fail to record a run.
+//! Performs routine operations, such as rollouts, node drains and scaling, while dkron is running jobs. No operation
+//! may cause a run to be killed, duplicated or left unrecorded.
 
 use std::time::{Duration, Instant};
 
@@ -22,7 +23,8 @@ const LEADER_LAST_PATCH: &str =
 /// How long to wait for pods to be replaced. It allows each of three servers to use its whole grace period.
 const ROLLOUT_TIMEOUT: Duration = seconds(1000);
 
-/// Runs the README's quick start on three nodes, and then each routine operation in turn.
+/// Runs the README's quick start on three nodes. Then, while jobs are running, restarts the servers and the agents,
+/// drains each node, and scales the servers up and down.
 pub fn routine_operations(cluster: &Cluster) -> Result<()> {
     nodes::ensure_three_nodes(cluster)?;
     quick_start::with_servers(cluster, |servers, _| {
@@ -60,8 +62,8 @@ pub fn long_run_on_a_follower(cluster: &Cluster) -> Result<()> {
     })
 }
 
-/// Restarts all servers while an agent executes a run that is longer than the servers' grace period. The run must end
-/// and be recorded.
+/// Restarts all servers while an agent executes a job run that takes longer than the servers' termination grace period.
+/// The run must finish, and dkron must record its result.
 pub fn run_longer_than_the_grace_period(cluster: &Cluster) -> Result<()> {
     let servers = start_tagged_servers(cluster)?;
     let mut loaded = LoadedCluster::start(&servers)?;
@@ -69,8 +71,8 @@ pub fn run_longer_than_the_grace_period(cluster: &Cluster) -> Result<()> {
     loaded.measure("a rolling restart of the servers during a 360 s run on an agent", [&servers], restart_servers)
 }
 
-/// Deletes a server whose current run is longer than its grace period, so that dkron has to be killed. A `DkronKilled`
-/// Event must report this to the operator.
+/// Deletes a server whose current job run takes longer than the pod's termination grace period, so that dkron has to be
+/// killed. A `DkronKilled` Event must report the kill.
 pub fn kill_is_reported(cluster: &Cluster) -> Result<()> {
     let servers = start_tagged_servers(cluster)?;
     let follower = servers.follower()?;
@@ -89,7 +91,8 @@ pub fn kill_is_reported(cluster: &Cluster) -> Result<()> {
         .finish()
 }
 
-/// Starts the example's servers, each with its pod name in the tag `pod`.
+/// Starts the servers of `deploy/example/dkron.yaml`. Each gets its pod name in the dkron tag `pod`, so that a job can
+/// target one particular server.
 fn start_tagged_servers(cluster: &Cluster) -> Result<Servers<'_>> {
     let tag =
         "/data, '--tag=pod=$(NAME)']\n        env: [{name: NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}]";
@@ -115,7 +118,8 @@ fn restart_agents(servers: &Servers<'_>) -> Result<()> {
     servers.wait_for_members(5, STARTUP_TIMEOUT)
 }
 
-/// Three servers and two agents that run the full job workload, which includes jobs of up to 45 s.
+/// A dkron cluster of three servers and two agents that is running the test jobs of `jobs::full`, which take up to 45 s
+/// each.
 struct LoadedCluster<'c> {
     cluster: &'c Cluster,
     workload: Workload,

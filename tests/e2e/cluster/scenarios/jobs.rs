@@ -40,7 +40,8 @@ pub fn restores_after_losing_all_pods(cluster: &Cluster) -> Result<()> {
     row.check(!events_and_logs.stdout.contains(PASSWORD_PREFIX), "an Event or a log contains a password").finish()
 }
 
-/// Destroys two of three volumes. The remaining volume still has the jobs, so the backup must not be restored.
+/// Destroys the volumes of two of three servers. The remaining volume still has the jobs, so the sidecar must not
+/// restore them from the job backup.
 pub fn survives_losing_two_volumes(cluster: &Cluster) -> Result<()> {
     let fixture = BackedUpCluster::start(cluster, ledger::MANIFEST_WITH_VOLUMES, 200)?;
     let servers = &fixture.servers;
@@ -56,8 +57,8 @@ pub fn survives_losing_two_volumes(cluster: &Cluster) -> Result<()> {
         .finish()
 }
 
-/// Denies the sidecar access to the backup for five minutes after all pods were lost. It must report the failure, and
-/// restore all jobs once it has access again.
+/// Denies the sidecar access to the job backup for five minutes after all pods were lost. The sidecar must report that
+/// the restore fails, and restore all jobs once it has access again.
 pub fn retries_a_failing_restore(cluster: &Cluster) -> Result<()> {
     let fixture = BackedUpCluster::start(cluster, &ledger::manifest_without_volumes()?, 200)?;
     let servers = &fixture.servers;
@@ -71,14 +72,15 @@ pub fn retries_a_failing_restore(cluster: &Cluster) -> Result<()> {
     wait_until("five minutes to pass", seconds(310), || Ok((elected_at.elapsed() > seconds(300)).then_some(())))?;
     ensure!(job_definitions(servers)?.is_empty(), "jobs were restored although access to the backup was revoked");
     servers.run_kubectl(&["delete", "rolebinding", "dkron-ha-jobs"])?;
-    // The controller only watches RoleBindings with its `managed-by` label, so it misses the deletion of this one.
-    // Annotate the StatefulSet to trigger a reconcile, which recreates the binding.
+    // The controller only watches RoleBindings with its `managed-by` label, so it misses the deletion of the sidecar's
+    // RoleBinding, from which that label was removed. Annotate the StatefulSet to trigger a reconcile, which recreates
+    // the binding.
     servers.run_kubectl(&["annotate", "statefulset", "dkron", "example.com/reconcile=again"])?;
     fixture.check_jobs_return(Row::new(cluster, "200 jobs, and the restore fails for five minutes", EXPECTED))?.finish()
 }
 
-/// Deletes the leader while it is restoring thousands of jobs. The next leader must finish the restore, and the sidecar
-/// must stay below 24 MiB while backing up and while restoring.
+/// Deletes the leader's pod while its sidecar is restoring thousands of jobs. The next leader must finish the restore,
+/// and the sidecar's memory use must stay below 24 MiB while backing up and while restoring.
 pub fn resumes_a_large_restore(cluster: &Cluster) -> Result<()> {
     let job_count = if cluster.assets.is_real_dkron { 10_000 } else { 2_000 };
     let fixture = BackedUpCluster::start(cluster, &ledger::manifest_without_volumes()?, job_count)?;
@@ -122,7 +124,8 @@ pub fn resumes_a_large_restore(cluster: &Cluster) -> Result<()> {
 /// Moves jobs to another namespace with `dkron-ha jobs export` and `restore`. Restoring into a cluster that has jobs
 /// must require `--missing`. Real dkron's `/v1/restore` must also accept the exported file.
 pub fn exports_and_restores_manually(cluster: &Cluster) -> Result<()> {
-    // Replacing every 3 with 1 changes both `replicas` and `--bootstrap-expect`.
+    // Turn the three-server manifest into a single-server one. Replacing every 3 with 1 changes both `replicas` and
+    // `--bootstrap-expect`.
     let single_server = ledger::manifest_without_volumes()?.replace('3', "1");
     let source = BackedUpCluster::start(cluster, &single_server, 20)?;
     let target = start_servers(cluster, &single_server)?;
@@ -163,7 +166,8 @@ struct BackedUpCluster<'c> {
 }
 
 impl<'c> BackedUpCluster<'c> {
-    /// Starts the servers, creates the jobs, and waits until all are in the backup and the one-off job has run.
+    /// Starts the servers, and creates `job_count` jobs. Waits until all jobs are in the backup, and `ONE_OFF_JOB`,
+    /// which is scheduled to run only once, has run.
     fn start(cluster: &'c Cluster, manifest: &str, job_count: usize) -> Result<Self> {
         let servers = start_servers(cluster, manifest)?;
         let leader = wait_for_leader(&servers)?;
@@ -233,20 +237,22 @@ impl<'c> BackedUpCluster<'c> {
     }
 }
 
-// A job's number modulo 5 selects its kind. Each of these constants is both a kind and the number of the first job of
-// that kind, which is due while the scenario runs. The fifth kind is a job with `concurrency: forbid`.
+// The generated jobs are numbered, and a job's number modulo 5 selects its kind. Each constant below is the remainder
+// for one kind, and so also the number of the first job of that kind. These first jobs are the ones that are due while
+// the scenario runs. The remainder 4 has no constant, and selects a job with `concurrency: forbid`.
 const CRON_JOB: usize = 0;
 const CHILD_JOB: usize = 1;
 const ONE_OFF_JOB: usize = 2;
 const DISABLED_JOB: usize = 3;
 
-/// Returns a name that sorts earlier for a higher `number`. dkron therefore lists a child job before its parent, and a
-/// restore has to reorder them.
+/// Returns a job name that sorts earlier for a higher `number`. A child job has a higher number than its parent, so
+/// dkron lists it before the parent, and a restore has to reorder the two.
 fn job_name(number: usize) -> String {
     format!("invoice-{}", 99_999 - number)
 }
 
-/// Returns the definition of a job that writes its name to the ledger. By default it is only due on 29 February.
+/// Returns the definition of a job that appends its name to the `Ledger` file on every run. Unless `number` selects a
+/// kind of job with another schedule, it is only due on 29 February.
 fn generate_job(number: usize) -> Value {
     let mut random = fastrand::Rng::with_seed(number as u64);
     let mut job = json!({
@@ -297,7 +303,7 @@ fn job_definitions(servers: &Servers<'_>) -> Result<Vec<Value>> {
     Ok(jobs)
 }
 
-/// What a process has used since it started.
+/// The resources that a process has used since it started.
 struct ResourceUsage {
     cpu_time: Duration,
     peak_rss_kib: u64,

@@ -108,7 +108,8 @@ pub const EXCLUSIVE: [(&str, Scenario); 19] = [
 /// A typical dkron cluster of three servers and two agents, with nothing specific to dkron-ha.
 const PLAIN_MANIFEST: &str = include_str!("../manifests/plain.yaml");
 
-/// How long scenarios wait for a cluster to form. A scenario that measures this time checks a tighter limit itself.
+/// How long scenarios wait for a new dkron cluster to become healthy. A scenario that measures this time checks a
+/// tighter limit itself.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// A cron schedule that fires only on 1 January, for jobs that should exist but not run.

@@ -31,7 +31,8 @@ pub fn status_shows_each_state(cluster: &Cluster) -> Result<()> {
     let waiting_reason = "for all servers to be up with empty disks";
     wait_for_status(&servers, &["NO LEADER", "  waiting  ", "  missing  ", waiting_reason, "exit 1"])?;
 
-    // Annotating the StatefulSet makes its controller retry creating the third server at once.
+    // Annotate the StatefulSet, so that Kubernetes retries at once to create the third server, which the deleted quota
+    // had blocked.
     servers.run_shell("kubectl delete quota few; kubectl annotate statefulset dkron example.com/try=again")?;
     let headline = "is the leader; 3 of 3 voters are up";
     let agents = if cluster.assets.is_real_dkron { "Agents: 2 joined" } else { "Agents: 0 joined" };
@@ -102,7 +103,7 @@ pub fn alerts_fire(cluster: &Cluster) -> Result<()> {
 }
 
 /// Causes the condition of each alert, waits for the alert to fire, and returns the alerts' names. This leaves the
-/// installation broken.
+/// dkron-ha installation broken.
 fn trigger_each_alert(servers: &Servers<'_>, prometheus: &Prometheus) -> Result<BTreeSet<&'static str>> {
     let mut fired = BTreeSet::new();
     let mut wait_for_alert = |alert: &'static str| {
@@ -114,8 +115,8 @@ fn trigger_each_alert(servers: &Servers<'_>, prometheus: &Prometheus) -> Result<
     servers.create_tick_job("news")?;
     wait_for_alert("DkronJobsNotCopied")?;
 
-    // The pod `other` has bootstrapped its own cluster. With the `server-of` label, it counts as a second leader of the
-    // cluster `dkron`.
+    // The pod `other` has bootstrapped a separate dkron cluster, and is its leader. Label it as a server of the cluster
+    // `dkron`, so that this cluster appears to have two leaders.
     servers.run_kubectl(&["label", "--overwrite", "pod", "other", "dkron-ha.io/server-of=dkron"])?;
     wait_for_alert("DkronTwoLeaders")?;
     servers.kill(&["other"])?;

@@ -1,4 +1,5 @@
-//! Applies a plain dkron manifest in an opted-in namespace, and checks the resulting cluster.
+//! Applies an ordinary dkron manifest, with nothing specific to dkron-ha, in a namespace that has injection enabled.
+//! Then checks the resulting dkron cluster.
 
 use std::time::Instant;
 
@@ -20,7 +21,8 @@ pub fn forms_a_cluster(cluster: &Cluster) -> Result<()> {
     let servers = Servers::apply(cluster, "plain", PLAIN_MANIFEST)?;
     servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
     let startup_time = servers.applied_at.elapsed();
-    // The wrapper queues the Event `FoundingCluster` for the sidecar to publish, so seeing it proves that this works.
+    // Check that the wrapper's Events reach Kubernetes. The wrapper only queues the Event `FoundingCluster`, so it can
+    // only appear if the sidecar has published it.
     wait_until("the Event FoundingCluster", seconds(30), || {
         let events = servers.kubectl.list_json("events", &servers.namespace)?;
         Ok(events.iter().any(|event| event["reason"] == "FoundingCluster").then_some(()))

@@ -29,8 +29,9 @@ const SERVER_PORTS: [u16; 4] = [DKRON_RPC, DKRON_HTTP, DKRON_SERF, WRAPPER];
 /// The name of a pod that is not part of the dkron cluster, and whose egress is unrestricted.
 const UNRELATED_POD: &str = "stranger";
 
-/// The cluster must not form until the generated policies are applied. Afterwards it must work normally, while
-/// unrelated pods cannot reach the servers and jobs cannot reach arbitrary addresses.
+/// In a namespace that denies all traffic, the dkron servers must not become ready until the network policies that
+/// dkron-ha generates are applied. Afterwards the dkron cluster must work normally, while unrelated pods cannot reach
+/// the servers and jobs cannot reach arbitrary addresses.
 pub fn default_deny(cluster: &Cluster) -> Result<()> {
     let _enforcer = PolicyEnforcer::start(cluster)?;
     // Restart the webhook, to check that new replicas become ready under the network policy that is installed with
@@ -41,7 +42,8 @@ pub fn default_deny(cluster: &Cluster) -> Result<()> {
     let servers = apply_with_default_deny(cluster)?;
     let server = wait_for_wrappers(&servers)?;
     let agent = servers.find_agent()?;
-    // Give the cluster a chance to form: 15 s is twice as long as it needs when no traffic is denied.
+    // Wait before checking that the denied traffic keeps the servers from becoming ready. 15 s is twice as long as they
+    // need when no traffic is denied.
     thread::sleep(seconds(15));
     let ready_while_denied = servers.list()?.iter().filter(|server| server.is_ready || server.has_leader_label).count();
     let open_while_denied = reachable_ports(&servers, &agent, server)?;
@@ -58,8 +60,9 @@ pub fn default_deny(cluster: &Cluster) -> Result<()> {
     start_unrelated_pod(&servers, webhook)?;
     let open_to_agent = reachable_ports(&servers, &agent, leader)?;
     let open_to_unrelated_pod = reachable_ports(&servers, UNRELATED_POD, leader)?;
-    // Test DNS and the Kubernetes API directly, because the cluster can be healthy without reaching them. Wrappers only
-    // need DNS when the Kubernetes API is unavailable, and the fake dkron has no Kubernetes discovery.
+    // Test directly that an agent pod can reach DNS and the Kubernetes API, because the dkron cluster can be healthy
+    // without them. Wrappers only need DNS when the Kubernetes API is unavailable, and the fake dkron has no Kubernetes
+    // discovery.
     let peer_service = format!("dkron.{}.svc.cluster.local", servers.namespace);
     let dns_lookup = servers.kubectl.run(&["exec", &agent, "-c=dkron", "--", "nslookup", &peer_service], None)?;
     let reaches_api_server = can_connect(&servers, &agent, API_SERVICE_IP.parse()?, 443)?;
@@ -87,7 +90,8 @@ pub fn default_deny(cluster: &Cluster) -> Result<()> {
         .finish()
 }
 
-/// Applies the plain manifest in a namespace that denies all traffic, except for requests from the test process.
+/// Applies `PLAIN_MANIFEST`, an ordinary dkron cluster, in a namespace that denies all traffic except for requests from
+/// the test process.
 fn apply_with_default_deny(cluster: &Cluster) -> Result<Servers<'_>> {
     let deny_all = network_policy("default-deny", &json!({"podSelector": {}, "policyTypes": ["Ingress", "Egress"]}));
     // The test process is neither a pod nor on the servers' nodes, so it has to be allowed by its address.
@@ -97,8 +101,8 @@ fn apply_with_default_deny(cluster: &Cluster) -> Result<Servers<'_>> {
     Servers::apply(cluster, "closed", &format!("{deny_all}\n---\n{allow_tests}\n---\n{PLAIN_MANIFEST}"))
 }
 
-/// Runs the command from docs/install.md, with `--api-server-address` added to get the strictest policies. Without
-/// that flag, the API server's ports are allowed for every address.
+/// Generates and applies the network policies with the command from docs/install.md. `--api-server-address` is added to
+/// get the strictest policies. Without that flag, the API server's ports are allowed for every address.
 fn apply_generated_policies(servers: &Servers<'_>) -> Result<()> {
     for command in markdown::commands(INSTALL_PAGE, "default-deny")? {
         let command = command
@@ -109,7 +113,8 @@ fn apply_generated_policies(servers: &Servers<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Applies the example policy for dkron's API from docs/install.md, and labels the unrelated pod to match it.
+/// Applies the example network policy from docs/install.md that opens dkron's API to pods with a certain label. Also
+/// gives that label to `UNRELATED_POD`, a pod that is not part of the dkron cluster.
 fn allow_api_access(servers: &Servers<'_>) -> Result<()> {
     let mut examples = INSTALL_PAGE.split("```").filter_map(|block| block.strip_prefix("yaml\n"));
     let policy =

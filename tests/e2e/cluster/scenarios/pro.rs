@@ -13,7 +13,7 @@ use super::{STARTUP_TIMEOUT, seconds};
 
 const PRO_MANIFEST: &str = include_str!("../manifests/pro.yaml");
 
-/// The password in the manifest's Secret.
+/// The password for Dkron Pro's API, which must match the Secret in `manifests/pro.yaml`.
 const PASSWORD: &str = "a-secret-of-ops";
 
 /// The cluster must form, accept its agents, and survive a rolling restart. No log may contain the password.

@@ -15,7 +15,8 @@ const README: &str = include_str!("../../../../README.md");
 /// The image name in the README's commands.
 const DOCUMENTED_IMAGE: &str = "registry.example/dkron-ha:0.1.0";
 
-/// Follows the quick start, and calls `body` with its servers and the output of its last command.
+/// Runs the README's quick start, and calls `body` with the dkron servers that it created and the output of its last
+/// command, `dkron-ha status`.
 pub fn with_servers<T>(cluster: &Cluster, body: impl FnOnce(&Servers<'_>, String) -> Result<T>) -> Result<T> {
     cluster.tag_image(images::DKRON_HA, DOCUMENTED_IMAGE)?;
     cluster.track_namespace(EXAMPLE_NAMESPACE);
@@ -41,8 +42,8 @@ pub fn works_as_written(cluster: &Cluster) -> Result<()> {
         .finish()
 }
 
-/// Runs all commands, and returns the output of the last one, `dkron-ha status`, which is repeated until it shows a
-/// leader.
+/// Runs all commands of the README's quick start, and returns the output of the last one. That is `dkron-ha status`,
+/// which is repeated until it shows a leader.
 fn run_commands(cluster: &Cluster) -> Result<String> {
     let mut commands = markdown::commands(README, "quick-start")?;
     let status_command = commands.pop().context("the quick start has no commands")?;

@@ -13,8 +13,8 @@ use super::{PLAIN_MANIFEST, STARTUP_TIMEOUT, repetitions, seconds};
 /// most 3 s. Jobs must keep being scheduled, and every run that starts must end and be recorded.
 pub fn recovers_from_pod_deletion(cluster: &Cluster) -> Result<()> {
     let servers = start_servers(cluster)?;
-    // Measure the times before starting any jobs. The limits are for idle servers, because a busy server also waits for
-    // its runs before it stops.
+    // Measure the recovery times before starting any jobs. The time limits apply to idle servers, because a busy server
+    // also waits for its job runs to finish before it stops.
     let stats = replace_follower_and_leader(&servers, &[], repetitions(1, 10))?;
     let mut workload = servers.start_short_workload()?;
     replace_follower_and_leader(&servers, &[], repetitions(1, 10))?;
@@ -29,8 +29,8 @@ pub fn recovers_from_pod_deletion(cluster: &Cluster) -> Result<()> {
         .finish()
 }
 
-/// A forced deletion kills dkron after 2 s, so the other servers have to detect that it is gone. The server must be
-/// back within 75 s, and no run may be duplicated.
+/// `kubectl delete pod --force` kills dkron after 2 s, so the other servers have to detect by themselves that it is
+/// gone. The deleted server must be back within 75 s, and no job run may be duplicated.
 pub fn recovers_from_forced_deletion(cluster: &Cluster) -> Result<()> {
     let servers = start_servers(cluster)?;
     let mut workload = servers.start_short_workload()?;
@@ -45,14 +45,14 @@ pub fn recovers_from_forced_deletion(cluster: &Cluster) -> Result<()> {
         .finish()
 }
 
-/// The measurements of all rounds. Each round replaces a follower and then the leader.
+/// The measurements from repeatedly deleting server pods. Each round deletes a follower and then the leader.
 #[derive(Default)]
 struct RestartStats {
     follower_recovery: Times,
     leader_recovery: Times,
-    /// The longest time without a response from a leader, per round.
+    /// The longest time without a response from a leader, for each round of deleting a follower and the leader.
     leader_gaps: Times,
-    /// How often the leader changed, per round.
+    /// How often the leader changed, for each round of deleting a follower and the leader.
     leader_changes: Vec<usize>,
     follower_responses: u32,
     requests: u32,

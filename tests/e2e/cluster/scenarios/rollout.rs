@@ -23,8 +23,8 @@ const TEMPLATE_METADATA: &str = "    metadata:\n      labels: {app: dkron, role:
 const LEADER_LAST_METADATA: &str =
     "    metadata:\n      annotations: {dkron-ha.io/rollout: leader-last}\n      labels: {app: dkron, role: server}";
 
-/// Kubernetes replaces the pods by ordinal, regardless of which is the leader, so the leader may change up to three
-/// times.
+/// Restarts the servers with the default rollout. Kubernetes replaces the pods by ordinal, regardless of which is the
+/// leader, so the leader may change up to three times.
 pub fn rolling_restart(cluster: &Cluster) -> Result<()> {
     let rollout = Rollout::run(cluster, PLAIN_MANIFEST)?;
     let expected = "the leader Service is unavailable <= 3 s; <= 3% of ticks missed, none duplicated; \
@@ -35,7 +35,8 @@ pub fn rolling_restart(cluster: &Cluster) -> Result<()> {
         .finish()
 }
 
-/// With `rollout: leader-last`, the controller replaces the leader's pod last, so the leader must change exactly once.
+/// With the annotation `dkron-ha.io/rollout: leader-last`, dkron-ha's controller replaces the leader's pod last, so the
+/// leader must change exactly once during a rollout.
 pub fn leader_last(cluster: &Cluster) -> Result<()> {
     let rollout = Rollout::run(cluster, &PLAIN_MANIFEST.replacen(TEMPLATE_METADATA, LEADER_LAST_METADATA, 1))?;
     let expected = "exactly 1 leader change; <= 60 s; <= 3% of ticks missed, none duplicated";
@@ -75,7 +76,8 @@ impl Rollout {
         })
     }
 
-    /// Adds the measurements, and the checks that apply to every rollout.
+    /// Adds this rollout's measurements to a row of the results table, together with the checks that apply to every
+    /// rollout.
     fn add_to(&self, row: Row) -> Row {
         let stats = &self.leader_stats;
         row.measure_time("rollout", self.duration)

@@ -34,7 +34,8 @@ pub fn up_and_down(cluster: &Cluster) -> Result<()> {
         .finish()
 }
 
-/// After scaling to zero and back, the cluster must still have its job, and real dkron's agents must rejoin.
+/// Creates a job, and scales the servers to zero and back. The job must still exist afterwards, and with real dkron the
+/// agents must rejoin.
 pub fn to_zero_and_back(cluster: &Cluster) -> Result<()> {
     let servers = Servers::apply(cluster, "zero", PLAIN_MANIFEST)?;
     servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
@@ -62,7 +63,8 @@ pub fn to_zero_and_back(cluster: &Cluster) -> Result<()> {
         .finish()
 }
 
-/// Deletes the StatefulSet, which keeps its volumes, and applies it again. The cluster must still have its job.
+/// Creates a job, deletes the StatefulSet, and applies it again. The job must still exist afterwards, because the
+/// volumes outlive the StatefulSet.
 pub fn deleted_and_applied_again(cluster: &Cluster) -> Result<()> {
     let servers = Servers::apply(cluster, "again", PLAIN_MANIFEST)?;
     servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;

@@ -22,14 +22,16 @@ const RESOURCE_QUOTA: &str = include_str!("../manifests/quota.yaml");
 const BARE_POD_CLAIMS: &str = include_str!("../manifests/claims.yaml");
 
 pub fn official_chart(cluster: &Cluster) -> Result<()> {
-    // Remove `--config`, because the suite's image does not contain the file, and dkron fails if it is missing.
+    // Remove the `--config` flag, because the suite's dkron image does not contain the configuration file that it
+    // names, and dkron fails if that file is missing.
     let manifest = OFFICIAL_CHART.replace("            - --config=/etc/dkron/dkron.yaml\n", "");
     let servers = Servers::apply(cluster, "chart", &manifest)?.with_set_name("scheduler-dkron-server");
     check_startup(&servers, "a manifest like that of the official chart")
 }
 
 pub fn shell_script(cluster: &Cluster) -> Result<()> {
-    // Use the images and the shell that the nodes have, and do not wait two minutes for the first probe.
+    // Adapt the manifest to the test cluster: use the images and the shell that exist there, and shorten the two-minute
+    // delay before the first probe.
     let manifest = SHELL_SCRIPT
         .replace("bitnami/kubectl:1.17", PAUSE)
         .replace("/bin/bash", "/bin/sh")
@@ -41,7 +43,8 @@ pub fn shell_script(cluster: &Cluster) -> Result<()> {
     check_startup(&servers, "a start script, and the user's own sidecar for the leader label")
 }
 
-/// Bare pods must also get a PodDisruptionBudget that allows one of the three to be evicted.
+/// Three servers that are bare pods, without a StatefulSet, must start a healthy cluster. They must also get a
+/// PodDisruptionBudget that allows one of them to be evicted.
 pub fn bare_pods(cluster: &Cluster) -> Result<()> {
     let servers = Servers::apply(cluster, "bare", &format!("{BARE_POD_CLAIMS}---\n{BARE_PODS}"))?;
     check_startup(&servers, "bare pods, in one file with their namespace")?;
@@ -93,7 +96,8 @@ pub fn custom_serf_port(cluster: &Cluster) -> Result<()> {
     servers.wait_for_members(if cluster.assets.is_real_dkron { 5 } else { 3 }, seconds(60))
 }
 
-/// The pods of an injected StatefulSet must still be injected after the namespace's opt-in label is removed.
+/// After the label that enables injection is removed from the namespace, new pods of a StatefulSet that was already
+/// injected must still be injected.
 pub fn namespace_opted_out(cluster: &Cluster) -> Result<()> {
     let servers = Servers::apply(cluster, "opted-out", PLAIN_MANIFEST)?;
     servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;

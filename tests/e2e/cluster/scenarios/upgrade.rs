@@ -18,8 +18,8 @@ use crate::servers::{Server, Servers, job_names};
 use super::adoption::{IDLE_JOB_COUNT, create_idle_jobs};
 use super::{PLAIN_MANIFEST, STARTUP_TIMEOUT, seconds};
 
-/// Upgrading dkron-ha must not replace any dkron pod. A pod that is created afterwards gets the new release, and must
-/// join the servers of the old one.
+/// Upgrading dkron-ha must not replace any dkron pod. A pod that is created afterwards is injected with the new
+/// dkron-ha release, and must join the servers that still run the old release.
 pub fn two_releases_in_one_set(cluster: &Cluster) -> Result<()> {
     let servers = Servers::apply(cluster, "upgrade", PLAIN_MANIFEST)?;
     servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
@@ -45,8 +45,8 @@ pub fn two_releases_in_one_set(cluster: &Cluster) -> Result<()> {
     .finish()
 }
 
-/// Rolls the servers from the first release to the current one and back, so that both releases run side by side during
-/// each rollout. No job may be lost.
+/// Rolls the servers from dkron-ha's first release to the current one and back, so that both releases run side by side
+/// during each rollout. No job may be lost.
 pub fn from_the_first_release(cluster: &Cluster) -> Result<()> {
     let row = Row::new(
         cluster,
@@ -79,8 +79,8 @@ pub fn from_the_first_release(cluster: &Cluster) -> Result<()> {
         .finish()
 }
 
-/// Runs four servers, one for each combination of an old or new wrapper with an old or new sidecar. The cluster must be
-/// healthy after each of them restarts, and keep its jobs.
+/// Runs four servers, one for each way to combine a wrapper and a sidecar from dkron-ha's first and current releases.
+/// The cluster must be healthy after each server restarts, and keep its jobs.
 pub fn mixed_wrappers_and_sidecars(cluster: &Cluster) -> Result<()> {
     let row = Row::new(
         cluster,
@@ -91,7 +91,8 @@ pub fn mixed_wrappers_and_sidecars(cluster: &Cluster) -> Result<()> {
         return row.measure("skipped:", "DKRON_HA_FIRST_IMAGE_TAR is not set").finish();
     }
     let servers = start_on_first_release(cluster)?;
-    // The partition keeps dkron-0 and dkron-1 on the first release, while dkron-2 and dkron-3 get the current one.
+    // Set `rollingUpdate.partition` to 2, so that dkron-0 and dkron-1 stay on dkron-ha's first release, while dkron-2
+    // and dkron-3 get the current release.
     let partition = "spec: {updateStrategy: {rollingUpdate: {partition: 2}}}";
     servers.run_kubectl(&["patch", "statefulset", "dkron", "-p", partition])?;
     set_injected_image(&servers, images::DKRON_HA)?;
@@ -100,7 +101,8 @@ pub fn mixed_wrappers_and_sidecars(cluster: &Cluster) -> Result<()> {
         let is_upgraded = |server: &&Server| *wrapper_image(server) == images::DKRON_HA && server.is_ready;
         Ok((servers.list()?.iter().filter(is_upgraded).count() == 2).then_some(()))
     })?;
-    // Give one server of each release the sidecar of the other release.
+    // Mix the dkron-ha releases within two pods: dkron-1 keeps the first release's wrapper and gets the current
+    // sidecar, and dkron-3 keeps the current wrapper and gets the first release's sidecar.
     for (pod, image) in [("dkron-1", images::DKRON_HA), ("dkron-3", images::DKRON_HA_FIRST)] {
         servers.run_kubectl(&["set", "image", "pod", pod, &format!("{SIDECAR_CONTAINER}={image}")])?;
     }
@@ -108,8 +110,8 @@ pub fn mixed_wrappers_and_sidecars(cluster: &Cluster) -> Result<()> {
         let before = servers.get(name)?;
         let node = cluster.nodes().values().find(|node| before.pod["spec"]["nodeName"] == *node.name).cloned();
         let node = node.context("the pod is not on any node")?;
-        // Restart the dkron container. After its image is changed, the old sidecar waits for the wrapper to stop, and
-        // only then can the new sidecar start.
+        // Restart the dkron container, so that a change of the sidecar's image takes effect. The old sidecar does not
+        // exit until the wrapper has stopped, and only then can the new sidecar start.
         node.terminate_container(&before.uid, "dkron")?;
         wait_until("the wrapper to restart next to the desired sidecar", seconds(360), || {
             let current = servers.get(name)?;
@@ -126,7 +128,8 @@ pub fn mixed_wrappers_and_sidecars(cluster: &Cluster) -> Result<()> {
         .finish()
 }
 
-/// Starts three servers that are injected with the first release's image, and creates idle jobs on them.
+/// Starts three servers that are injected with the image of dkron-ha's first release, and creates jobs on them that
+/// never run.
 fn start_on_first_release(cluster: &Cluster) -> Result<Servers<'_>> {
     let labels = "      labels: {app: dkron, role: server}";
     let annotated = format!("      annotations: {{dkron-ha.io/image: '{}'}}\n{labels}", images::DKRON_HA_FIRST);
@@ -136,7 +139,8 @@ fn start_on_first_release(cluster: &Cluster) -> Result<Servers<'_>> {
     Ok(servers)
 }
 
-/// Selects the dkron-ha image in the pod template, which starts a rollout.
+/// Sets the annotation `dkron-ha.io/image` in the servers' pod template, which selects the dkron-ha image to inject.
+/// This starts a rollout.
 fn set_injected_image(servers: &Servers<'_>, image: &str) -> Result<()> {
     let patch = json!({"spec": {"template": {"metadata": {"annotations": {"dkron-ha.io/image": image}}}}});
     servers.run_kubectl(&["patch", "statefulset", "dkron", "-p", &patch.to_string()]).map(drop)
@@ -147,7 +151,8 @@ fn wrapper_image(server: &Server) -> &Value {
     &server.pod["spec"]["initContainers"][0]["image"]
 }
 
-/// Calls `body` while the simulated next release is installed, and then installs the current release again.
+/// Simulates an upgrade by installing the current dkron-ha image under another tag, calls `body`, and then installs the
+/// original tag again.
 fn with_next_release<T>(cluster: &Cluster, body: impl FnOnce() -> Result<T>) -> Result<T> {
     let result = cluster.switch_image(images::DKRON_HA_NEXT).and_then(|()| body());
     cluster.switch_image(images::DKRON_HA)?;

@@ -44,7 +44,8 @@ impl Container {
         let (reader, writer) = std::io::pipe().context("creating the container's output pipe")?;
         let mut child = Command::new("nsenter")
             .args(["--target", &sandbox.pid().to_string(), "--net", "--uts", "--mount", "--"])
-            // Every process in the container dies with its PID 1, and PID 1 dies with the test program.
+            // `--kill-child` kills the container's PID 1 when `unshare` dies, and all other processes in the container
+            // die with that PID 1. The container also dies with the test program, which runs in its own PID namespace.
             .args(["unshare", "--pid", "--fork", "--kill-child", "--mount-proc", "--"])
             .args(&spec.argv)
             .env_clear()
@@ -106,7 +107,8 @@ impl Drop for Container {
     }
 }
 
-/// Returns the host PID of the container's PID 1. `nsenter` execs `unshare`, whose only child is that process.
+/// Waits for the container's PID 1 to start, and returns its PID on the host. `child` starts as `nsenter` and execs
+/// `unshare`, so the container's PID 1 is the only child process of `child`.
 fn wait_for_init(child: &mut Child) -> Result<Pid> {
     let started = Instant::now();
     loop {

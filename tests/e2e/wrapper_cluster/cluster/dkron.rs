@@ -12,7 +12,7 @@ use anyhow::{Context, Result, bail, ensure};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DkronKind {
     Real,
-    /// This test program, invoked under the name `dkron`.
+    /// The fake dkron, which is this test program when it is invoked under the name `dkron`.
     Fake,
 }
 
@@ -47,7 +47,7 @@ impl Dkron {
         Ok(Self { raft_tls: true, ..Self::fake("4")? })
     }
 
-    /// The releases that `DKRON_BINS` lists, separated by colons and oldest first.
+    /// The dkron releases that `DKRON_BINS` lists, separated by colons and oldest first.
     pub fn releases() -> Result<Vec<Self>> {
         let server_bin_dir = std::env::var_os("DKRON_BINS").unwrap_or_default();
         let paths = std::env::split_paths(&server_bin_dir).filter(|program| !program.as_os_str().is_empty());
@@ -68,8 +68,8 @@ impl Dkron {
         self.kind
     }
 
-    /// Since 4.1, dkron retries a run on another server if the first is not ready, and reports dead plugins in
-    /// `/health`.
+    /// Whether this is dkron 4.1 or later. Those versions retry a run on another server if the first is not ready, and
+    /// report dead plugins in `/health`.
     pub fn is_v4_1_or_later(&self) -> bool {
         let mut numbers = self.version.split('.').map(|number| number.parse().unwrap_or(0));
         (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0)) >= (4, 1)
@@ -88,8 +88,9 @@ impl Dkron {
             symlink(&self.program, &program).with_context(|| format!("linking {}", program.display()))?;
             return Ok(program);
         }
-        // Start the fake dkron through a script that sets its `DKRON_STANDIN_*` variables, because the wrapper may
-        // change the environment that it passes on.
+        // Start the fake dkron through a script that sets the `DKRON_STANDIN_*` variables that configure it. Setting
+        // them on the container would be unreliable, because the wrapper may change the environment that it passes on
+        // to dkron.
         let link_dir = dir.join("fake");
         std::fs::create_dir_all(&link_dir).with_context(|| format!("creating {}", link_dir.display()))?;
         let link = link_dir.join("dkron");

@@ -51,7 +51,7 @@ impl Hosts {
     fn update(&self, update: impl FnOnce(&mut BTreeMap<String, Ipv4Addr>)) -> Result<()> {
         let mut names = self.names.lock().unwrap_or_else(PoisonError::into_inner);
         update(&mut names);
-        // Clients look names up both with and without the trailing dot.
+        // List each name both with and without the trailing dot, because clients look up both forms.
         let lines = names.iter().map(|(name, address)| format!("{address} {name} {name}.\n"));
         let text = format!("127.0.0.1 localhost\n{}", lines.collect::<String>());
         self.file.write_all_at(text.as_bytes(), 0).context("writing the hosts file")?;

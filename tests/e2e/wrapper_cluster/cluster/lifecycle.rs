@@ -33,7 +33,8 @@ impl Cluster {
         self.start_as(ordinal, self.spec.launch_mode)
     }
 
-    /// Creates the pod with a new IP address, overriding the cluster's launch mode.
+    /// Creates the pod with a new IP address. `launch_mode` decides whether dkron runs under the wrapper in this pod,
+    /// and overrides the cluster's default.
     pub fn start_as(&self, ordinal: Ordinal, launch_mode: LaunchMode) -> Result<()> {
         let pod = self.pod(ordinal)?;
         if !self.spec.persistent {
@@ -67,7 +68,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Creates the sandbox for a new instance of the pod, and opens the pod's log.
+    /// Creates the namespaces and the network link that the pod needs each time it is created, and opens the pod's log.
     pub(super) fn create_sandbox(&self, pod: &Pod) -> Result<(Sandbox, Log)> {
         let sandbox = Sandbox::build(pod.name(), self.hosts.path(), &self.resolv_conf, &self.network)?;
         Ok((sandbox, Log::open(&self.dir.join(format!("{}.log", pod.name())), self.clock)?))
@@ -167,13 +168,15 @@ impl Cluster {
         self.pod(ordinal)?.wipe_disk()
     }
 
-    /// Sets `spec.replicas` in `desired.json`. The caller must start or stop the pods itself.
+    /// Changes the StatefulSet's replica count in `desired.json`, the file from which each wrapper reads it. The caller
+    /// must start or stop the pods itself.
     pub fn set_replicas(&self, replicas: u32) {
         self.log.line(format_args!("scaling to {replicas} replicas"));
         self.sidecar.set_replicas(replicas);
     }
 
-    /// Stops all updates of `desired.json`, as if the sidecars had died.
+    /// Simulates the death of all sidecars: stops updating `desired.json`, the file through which they pass the
+    /// StatefulSet's state to the wrappers.
     pub fn stop_sidecars(&self) {
         self.sidecar.stop_writing();
     }

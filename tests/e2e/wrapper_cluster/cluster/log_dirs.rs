@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 
 thread_local! {
-    /// The directories of the scenario that is running on this thread.
+    /// The log directories of the scenario that is running on this thread.
     static LOG_DIRS: RefCell<Vec<PathBuf>> = const { RefCell::new(Vec::new()) };
 }
 
@@ -20,7 +20,7 @@ pub fn create(name: &str) -> Result<PathBuf> {
     Ok(dir)
 }
 
-/// Removes the current scenario's directories, unless `DKRON_HA_KEEP` is set.
+/// Removes the current scenario's log directories, unless `DKRON_HA_KEEP` is set.
 pub fn remove() -> Result<()> {
     let dirs = LOG_DIRS.take();
     if std::env::var_os("DKRON_HA_KEEP").is_some() {
@@ -29,7 +29,7 @@ pub fn remove() -> Result<()> {
     dirs.iter().try_for_each(|dir| fs::remove_dir_all(dir).with_context(|| format!("removing {}", dir.display())))
 }
 
-/// Keeps the current scenario's directories, and returns their paths separated by spaces.
+/// Keeps the current scenario's log directories, and returns their paths separated by spaces.
 pub fn keep() -> String {
     let dirs = LOG_DIRS.take();
     dirs.iter().map(|dir| dir.display().to_string()).collect::<Vec<_>>().join(" ")

@@ -75,7 +75,8 @@ static ROUTER: LazyLock<Result<Router>> = LazyLock::new(Router::set_up);
 /// The index of a pod in its StatefulSet.
 pub type Ordinal = u32;
 
-/// A simulated StatefulSet with its pods, network and observers.
+/// A simulated StatefulSet of dkron servers, with its pods, its network, and the threads that record which server is
+/// the leader.
 pub struct Cluster {
     spec: ClusterSpec,
     dir: PathBuf,
@@ -145,8 +146,9 @@ impl Cluster {
         self.pods.get(ordinal as usize).with_context(|| format!("there is no pod {ordinal}"))
     }
 
-    /// Until the cluster is finished, restarts exited containers as the kubelet does. Also does the sidecar's task of
-    /// setting `formed` in `desired.json` for each pod whose dkron has reported a leader.
+    /// Acts as the kubelet until the scenario ends, by restarting containers that have exited. Also does one task of
+    /// the sidecar: once a pod's dkron has reported a leader, it records that for the wrappers, in the pod's `formed`
+    /// field in `desired.json`.
     fn run_kubelet(&self) {
         let mut formed_instances = Vec::new();
         for round in 0_u32.. {
@@ -167,8 +169,8 @@ impl Cluster {
         }
     }
 
-    /// Sets a pod's `formed` field in `desired.json` the first time that its dkron reports a leader. This happens once
-    /// per instance, so again after the pod is recreated.
+    /// Tells the wrappers which pods have seen a leader, by setting a pod's `formed` field in `desired.json` the first
+    /// time that its dkron reports one. A recreated pod is marked again, once its new dkron reports a leader.
     fn mark_formed_pods(&self, formed_instances: &mut Vec<String>) {
         for (pod, (instance, address)) in self.pods.iter().filter_map(|pod| Some((pod, pod.instance()?))) {
             if !formed_instances.contains(&instance)

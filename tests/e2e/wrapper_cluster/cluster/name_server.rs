@@ -1,7 +1,7 @@
 //! A DNS server that answers every query with NXDOMAIN.
 //!
-//! Existing pods are in the hosts file, so only lookups of missing pods get here. A real cluster's DNS rejects those
-//! immediately. Without a server, each resolver would wait for its own timeout.
+//! The names of existing pods are in the hosts file, so only lookups of missing pods reach this server. It makes them
+//! fail immediately, as a real cluster's DNS does. Without it, each resolver would wait for its own timeout.
 
 use std::net::{Ipv4Addr, UdpSocket};
 use std::thread;

@@ -20,11 +20,12 @@ const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 #[derive(Default)]
 struct Observations {
     timeline: Timeline,
-    /// The pod instances that claimed leadership at their latest poll, with their addresses.
+    /// The pods that claimed leadership at their latest poll, with their addresses. The key identifies one creation of
+    /// a pod, such as `dkron-0.2` for the second creation of `dkron-0`.
     leaders: BTreeMap<String, Ipv4Addr>,
 }
 
-/// Runs one polling thread per pod instance.
+/// Records which server is the leader, with one polling thread for each running server pod.
 pub struct Observer {
     clock: Clock,
     log: Log,
@@ -85,7 +86,8 @@ impl Observer {
         }
     }
 
-    /// The name and address of the pod instance that was the leader at the latest poll.
+    /// The name and address of the pod that was the leader at the latest poll. The name includes how many times the pod
+    /// has been created, as in `dkron-0.2`.
     pub fn leader(&self) -> Option<(String, Ipv4Addr)> {
         lock(&self.observations).leaders.iter().next().map(|(instance, address)| (instance.clone(), *address))
     }

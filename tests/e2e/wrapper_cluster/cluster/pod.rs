@@ -1,5 +1,6 @@
-//! One pod name of the StatefulSet. Each time the pod is created, it is a new *instance* with its own address and
-//! sandbox. The data volume is kept from one instance to the next.
+//! Simulates one pod of the StatefulSet, such as `dkron-0`, across deletions and recreations. Each time the pod is
+//! created, it is a new *instance* with its own address and sandbox. The data volume is kept from one instance to the
+//! next.
 
 use std::fs;
 use std::net::Ipv4Addr;
@@ -13,7 +14,8 @@ use super::container::{Container, ContainerSpec};
 use super::log::Log;
 use super::sandbox::Sandbox;
 
-/// The kubelet restarts an exited container immediately the first time, and backs off after that.
+/// The delays before successive restarts of an exited container. The kubelet restarts it immediately the first time,
+/// and backs off after that.
 const RESTART_BACKOFF_SECONDS: [u64; 3] = [0, 10, 20];
 
 pub struct Pod {
@@ -40,7 +42,7 @@ struct Instance {
     exited_at: Option<Instant>,
 }
 
-/// The volumes of one pod instance.
+/// The directories that serve as a pod's volumes, from its creation to its deletion.
 pub struct PodDirs {
     pub data: PathBuf,
     pub shared: PathBuf,
@@ -48,7 +50,7 @@ pub struct PodDirs {
 }
 
 impl Pod {
-    /// Creates a pod that has no running instance yet.
+    /// Creates a pod that is not running yet.
     pub fn new(name: String, dir: PathBuf) -> Self {
         Self { name, dir, state: Mutex::default() }
     }
@@ -58,7 +60,7 @@ impl Pod {
         &self.name
     }
 
-    /// The data volume, which all instances share.
+    /// The directory of the pod's data volume, which stays the same when the pod is recreated.
     pub fn data_dir(&self) -> PathBuf {
         self.dir.join("data")
     }
@@ -71,8 +73,8 @@ impl Pod {
         Ok(())
     }
 
-    /// Starts a new instance in this sandbox. Returns its volumes and its name, such as `dkron-0.2` for the second
-    /// instance.
+    /// Starts the pod in this sandbox, as a new `Instance` that lasts until the pod is deleted. Returns the instance's
+    /// name, such as `dkron-0.2` for the second start of `dkron-0`, and its volumes.
     pub fn start_instance(
         &self,
         sandbox: Sandbox,
@@ -103,7 +105,8 @@ impl Pod {
         Ok((name, dirs))
     }
 
-    /// The name and address of the current instance, if there is one.
+    /// The name and address of the running pod, or `None` if it does not exist at present. The name includes how many
+    /// times the pod has been created, as in `dkron-0.2`.
     pub fn instance(&self) -> Option<(String, Ipv4Addr)> {
         self.lock().instance.as_ref().map(|instance| (instance.name.clone(), instance.sandbox.address()))
     }
@@ -128,7 +131,7 @@ impl Pod {
         }
     }
 
-    /// Kills the current instance's processes, and removes its network link.
+    /// Kills the running pod's processes, and removes its network link.
     pub fn destroy(&self) {
         let instance = self.lock().instance.take();
         drop(instance);
@@ -150,7 +153,7 @@ impl Pod {
         Ok(Some(format!("restarted the container, which had exited with {status}")))
     }
 
-    /// The directory that contains the volumes of all instances.
+    /// The directory that contains all volumes of the pod, including those from before it was last recreated.
     pub fn dir(&self) -> &Path {
         &self.dir
     }

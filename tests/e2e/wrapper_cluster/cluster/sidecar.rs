@@ -1,4 +1,5 @@
-//! Simulates the sidecars. Writes `desired.json` for every wrapper, once a second and after every change.
+//! Simulates the sidecars, which pass the state of the StatefulSet and its pods to the wrappers in the file
+//! `desired.json`. Writes that file for every wrapper, once a second and after every change.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,7 +17,7 @@ use serde::Serialize;
 /// How often each pod's `desired.json` is rewritten while nothing changes.
 const WRITE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The contents of `desired.json`.
+/// The contents of `desired.json`: the state of the StatefulSet and its pods, and the time at which it was written.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct FileContents<'a> {
@@ -37,7 +38,8 @@ struct State {
     readers: Vec<Reader>,
 }
 
-/// A pod whose wrapper reads a `desired.json`.
+/// A pod for which the simulated sidecar writes a `desired.json`, from which the pod's wrapper reads the StatefulSet's
+/// state.
 struct Reader {
     pod: String,
     path: PathBuf,
@@ -54,7 +56,7 @@ pub struct FakeSidecar {
 }
 
 impl FakeSidecar {
-    /// Starts the writer thread for a StatefulSet with this `spec.replicas`.
+    /// Starts the thread that writes each pod's `desired.json`, for a StatefulSet with this `spec.replicas`.
     pub fn start(set_uid: &str, replicas: u32, ordered_ready: bool) -> Result<Self> {
         let desired = DesiredState {
             replicas,
@@ -75,12 +77,12 @@ impl FakeSidecar {
         Ok(Self { state, wake: Some(wake), stopped, writer: Some(writer) })
     }
 
-    /// Simulates the loss of all sidecars. The existing files remain, but are no longer updated.
+    /// Simulates the loss of all sidecars. The pods' `desired.json` files remain, but are no longer updated.
     pub fn stop_writing(&self) {
         self.stopped.store(true, Ordering::Relaxed);
     }
 
-    /// Sets `spec.replicas`.
+    /// Changes the StatefulSet's replica count that is reported to the wrappers.
     pub fn set_replicas(&self, replicas: u32) {
         self.update(|state| state.desired.replicas = replicas);
     }

@@ -31,14 +31,15 @@ pub enum LaunchMode {
     Wrapped,
     /// dkron is PID 1, with the join and bootstrap flags that users typically write.
     Plain,
-    /// The wrapper is given the command of [`LaunchMode::Plain`], as after migrating an existing StatefulSet.
+    /// The wrapper is PID 1, but its dkron command still has the join and bootstrap flags that users typically write
+    /// ([`LaunchMode::Plain`]). This is the case after an existing StatefulSet has been migrated to dkron-ha.
     WrappedPlainCommand,
 }
 
 #[derive(Clone)]
 pub struct ClusterSpec {
     pub dkron: Dkron,
-    /// The value of `INITIAL_CLUSTER_SIZE`.
+    /// The number of servers at the first bootstrap, which the wrapper reads from `INITIAL_CLUSTER_SIZE`.
     pub initial_size: u32,
     /// The initial `spec.replicas`.
     pub replicas: u32,
@@ -47,7 +48,7 @@ pub struct ClusterSpec {
     /// The termination grace period.
     pub grace: Duration,
     pub dead_address: DeadAddress,
-    /// The default launch mode of the servers.
+    /// How servers start dkron, with or without the wrapper, unless a scenario overrides this for a pod.
     pub launch_mode: LaunchMode,
     /// Whether gossip is encrypted.
     pub encrypted: bool,
@@ -93,9 +94,9 @@ fn service_name(pod: &str) -> String {
     format!("{pod}.{NAME}.{NAMESPACE}.svc")
 }
 
-/// The directories that one instance of a pod uses.
+/// The directories that a pod's dkron container uses.
 pub struct ContainerPaths<'a> {
-    /// Contains `dkron`.
+    /// The directory that contains the `dkron` executable.
     pub bin_dir: &'a Path,
     /// The data volume.
     pub data: PathBuf,
@@ -120,12 +121,13 @@ pub fn server_container(
     }
     argv.extend(["dkron", "agent", "--server", "--disable-usage-stats"].map(OsString::from));
     argv.push(format!("--data-dir={}", paths.data.display()).into());
-    // Jobs use these tags to target any one server, or this particular server.
+    // Set the dkron tags by which a job selects a server: `any` matches every server, and `pod` matches only this one.
     argv.extend([format!("--tag=any={NAME}").into(), format!("--tag=pod={pod}").into()]);
     argv.extend(spec.encrypt_flag());
     if launch_mode != LaunchMode::Wrapped {
         argv.push(format!("--bootstrap-expect={}", spec.initial_size).into());
-        // All pods of a StatefulSet share one template, so each pod also has its own name in the join list.
+        // The `--retry-join` list includes the pod's own name, as in a real StatefulSet, whose pods all share one
+        // template.
         argv.extend(peers.iter().map(|peer| format!("--retry-join={}", host_name(peer)).into()));
         argv.push("--retry-interval=1s".into());
     }

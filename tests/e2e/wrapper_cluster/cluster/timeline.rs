@@ -6,7 +6,7 @@ use std::time::Duration;
 /// An unbroken series of polls in which one server claimed leadership.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tenure {
-    /// The name of the pod instance.
+    /// The pod's name, followed by how many times the pod has been created, as in `dkron-0.2`.
     pub instance: String,
     pub first: Duration,
     pub last: Duration,
@@ -23,7 +23,7 @@ pub struct Timeline {
 pub struct LeadershipSummary {
     /// The length of each leaderless period.
     pub gaps: Vec<Duration>,
-    /// How often leadership moved to a different pod instance.
+    /// How often leadership moved to a different pod. A recreated pod counts as a different one.
     pub changes: usize,
     /// The longest period in which two servers both claimed leadership.
     pub longest_overlap: Duration,
@@ -41,8 +41,8 @@ impl LeadershipSummary {
 }
 
 impl Timeline {
-    /// Records that this instance claimed leadership at time `at`. `was_leader` says whether it also did at its
-    /// previous poll.
+    /// Records that the pod `instance` claimed leadership at time `at`. If it also did at its previous poll
+    /// (`was_leader`), this extends its latest period as the leader. Otherwise a new period starts.
     pub fn record_leader(&mut self, instance: &str, at: Duration, was_leader: bool) {
         let latest = self.tenures.iter_mut().rev().find(|tenure| tenure.instance == instance);
         match latest {
@@ -88,7 +88,7 @@ impl Timeline {
         leadership
     }
 
-    /// The last poll that found a leader may be this much older than the end of the summarized time window, without the
-    /// remainder counting as a leaderless period.
+    /// The time between the last poll that found a leader and the end of a summarized time window only counts as a
+    /// leaderless period if it is longer than this.
     const POLL_TOLERANCE: Duration = Duration::from_millis(100);
 }

@@ -1,4 +1,4 @@
-//! How dkron agents join and stop. An agent that has lost its servers never finds them again by itself.
+//! Checks how dkron agents join and stop. An agent that has lost its servers never finds them again by itself.
 
 use std::thread;
 

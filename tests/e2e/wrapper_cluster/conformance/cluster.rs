@@ -1,4 +1,4 @@
-//! A cluster of three servers: listing and removing Raft peers, and transferring leadership.
+//! Checks how a cluster of three dkron servers lists and removes Raft peers, and transfers leadership.
 
 use std::thread;
 
@@ -112,7 +112,7 @@ fn removes_peers_on_the_leader_only(subject: &Subject) -> Result<(), Failed> {
         ),
     }
     assert_eq!(voter_count(subject, leader), 2);
-    // The removed server learns of its removal, and stops hearing from the leader.
+    // The server that was removed from the Raft configuration must learn of its removal, and stop reporting a leader.
     poll(seconds(5), || follower.leader().is_none().then_some(()))
         .ok_or("the removed server still reports a leader")?;
     assert!(!list_peers(subject, follower).iter().any(|peer| peer[1] == follower.name));
@@ -124,7 +124,8 @@ fn removes_peers_on_the_leader_only(subject: &Subject) -> Result<(), Failed> {
 fn transfers_leadership(subject: &Subject) -> Result<(), Failed> {
     let env = TestEnv::new(subject);
     let nodes = form_cluster(&env, 3, &[])?;
-    // Retry the leadership transfer, because a follower whose log lags behind loses the election that it starts.
+    // Try the leadership transfer up to four times. `TimeoutNow` makes a follower start an election, which it loses if
+    // its log lags behind.
     for _ in 0..4 {
         let (_, follower) = leader_and_follower(&nodes)?;
         let response = rpc::timeout_now(follower)?;
@@ -143,7 +144,8 @@ fn reports_its_log_position(subject: &Subject) -> Result<(), Failed> {
     let env = TestEnv::new(subject);
     let nodes = form_cluster(&env, 3, &[])?;
     let read = |node: &Node| log_position::read(node.rpc_address().parse().ok()?, seconds(5)).ok();
-    // Retry the check, because a busy machine can cause an unrelated election in the middle of it.
+    // Try up to four times to see the follower's log grow within one Raft term, because a busy machine can cause an
+    // unrelated election during an attempt.
     for attempt in 0..4 {
         let (leader, follower) = leader_and_follower(&nodes)?;
         let before = read(leader).ok_or("the leader did not respond")?;
@@ -162,8 +164,8 @@ fn reports_its_log_position(subject: &Subject) -> Result<(), Failed> {
 fn does_not_elect_a_lagging_server(subject: &Subject) -> Result<(), Failed> {
     let env = TestEnv::new(subject);
     let mut nodes = form_cluster(&env, 3, &[])?;
-    // Retry the check, because the up-to-date server may win an election of its own before the lagging server receives
-    // `TimeoutNow`.
+    // Try up to four times to make a server with a lagging log start an election, because the up-to-date follower may
+    // win an election of its own before the lagging server receives `TimeoutNow`.
     for _ in 0..4 {
         let leader_index = poll(seconds(10), || nodes.iter().position(Node::is_leader)).ok_or("no leader")?;
         let behind = (leader_index + 1) % 3;

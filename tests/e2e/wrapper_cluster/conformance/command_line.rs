@@ -1,4 +1,4 @@
-//! dkron's command line, without a running node.
+//! Checks the behaviour of dkron's command line that does not need a running node.
 
 use std::time::Instant;
 

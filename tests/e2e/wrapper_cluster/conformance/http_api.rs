@@ -1,4 +1,4 @@
-//! The status codes, headers and bodies of the HTTP API, on a single server.
+//! Checks the status codes, headers and bodies of dkron's HTTP API, on a single server.
 
 use libtest_mimic::Failed;
 use serde_json::json;

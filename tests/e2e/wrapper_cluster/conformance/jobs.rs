@@ -1,6 +1,8 @@
-//! The job behaviour that the scenarios' measurements rely on: schedules, results and lost results.
+//! Checks how dkron schedules jobs, records their results, and loses results. The scenarios' measurements rely on this
+//! behaviour.
 //!
-//! These checks need dkron 4. The executors of dkron 3 are separate programs, which a build of dkron alone lacks.
+//! These checks need dkron 4. In dkron 3 the job executors are separate programs, so a dkron 3 executable cannot run
+//! jobs by itself.
 
 use std::thread;
 
@@ -151,7 +153,8 @@ fn selects_nodes_by_tag(subject: &Subject) -> Result<(), Failed> {
     Ok(())
 }
 
-/// Starts three servers, each with its name in the tag `pod`, and waits for a leader.
+/// Starts three servers, and waits for a leader. Each server has its name in the dkron tag `pod`, so that a job can
+/// target it.
 pub fn tagged_servers(env: &TestEnv) -> Result<Vec<Node>, Failed> {
     let mut nodes = Vec::new();
     for host in 1..=3 {

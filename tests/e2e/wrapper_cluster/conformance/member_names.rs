@@ -16,7 +16,8 @@ pub const CHECKS: &[Check] = &[
     Check::new("keeps its name when it restarts at the same address", 3..=4, keeps_its_name_at_the_same_address),
 ];
 
-/// Returns the number in the name of `node`, and the numbers of the other two servers.
+/// Returns the number in the name of `node`, such as 2 for `dkron-2`, and the numbers of the other two servers in its
+/// cluster of three.
 fn node_numbers(node: &Node) -> Result<(u8, Vec<u8>), Failed> {
     let own = node.name.trim_start_matches("dkron-").parse()?;
     Ok((own, (1..=3).filter(|other| *other != own).collect()))
@@ -70,7 +71,8 @@ fn reserves_the_name_after_a_kill(subject: &Subject) -> Result<(), Failed> {
     Ok(())
 }
 
-/// A server that joins under the name of a live member keeps running and looks healthy, although its Serf shuts down.
+/// A server that joins under the name of a live member keeps running and looks healthy, although the name conflict
+/// makes it shut down Serf.
 fn becomes_a_zombie_on_a_name_conflict(subject: &Subject) -> Result<(), Failed> {
     let env = TestEnv::new(subject);
     let mut nodes = form_cluster(&env, 3, &[])?;

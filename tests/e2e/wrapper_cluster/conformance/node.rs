@@ -47,7 +47,8 @@ impl<'a> TestEnv<'a> {
         self.path(name).display().to_string()
     }
 
-    /// Starts the node `dkron-<number>` at the address `host`, with the data directory `data-<number>`.
+    /// Starts the node `dkron-<number>` with the data directory `data-<number>`, at the loopback address whose last
+    /// octet is `host`.
     pub fn start(&self, number: u8, host: u8, args: &[&str]) -> Node {
         self.start_with(number, host, args, &[])
     }

@@ -1,4 +1,5 @@
-//! How dkron keeps or loses a run in progress when a server stops. The wrapper's shutdown relies on these facts.
+//! Checks when dkron keeps and when it loses a job run that is in progress while a server stops. The wrapper's shutdown
+//! relies on this behaviour.
 
 use std::net::Ipv4Addr;
 use std::thread;

@@ -34,7 +34,8 @@ fn keeps_running_after_it_leaves(subject: &Subject) -> Result<(), Failed> {
     let elapsed = started.elapsed().as_secs_f64();
     assert_eq!(response.status, 200);
     assert!((1.0..4.0).contains(&elapsed), "{elapsed} s");
-    // The response to `/v1/leave` lists the servers that the leaving node saw joining, which may not be all of them.
+    // The response to `/v1/leave` only lists the servers whose join the leaving node has seen. It may lack some
+    // servers, so check its entries but not their number.
     let remaining = response.json();
     for server in remaining["global"].as_array().into_iter().flatten() {
         assert_ne!(server["Name"], leaving.name.as_str(), "{remaining}");
@@ -128,7 +129,8 @@ fn replaces_a_leader_that_leaves(subject: &Subject) -> Result<(), Failed> {
     assert_eq!(leader.post("/v1/leave", "").map(|response| response.status), Some(200));
     let others: Vec<_> = nodes.iter().filter(|node| node.name != leader.name).collect();
     poll(seconds(6), || others.iter().any(|node| node.is_leader()).then_some(())).ok_or("no leader")?;
-    // The new leader's first reconcile removes the server that left.
+    // The new leader removes the server that left from the Raft configuration, when it first reconciles that
+    // configuration with the Serf members.
     poll(seconds(4), || (list_peers(subject, others[0]).len() == 2).then_some(()))
         .ok_or("the server that left is still a voter")?;
     Ok(())

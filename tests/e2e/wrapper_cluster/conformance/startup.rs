@@ -82,8 +82,9 @@ fn reports_that_it_has_no_leader(subject: &Subject) -> Result<(), Failed> {
     Ok(())
 }
 
-/// A member whose startup is blocked takes part in gossip, but its RPC address is still empty. While there is no
-/// leader, Raft's leader address is empty too, so `/v1/leader` returns this member.
+/// A member whose startup is blocked takes part in gossip, but its RPC address is still empty. `/v1/leader` returns the
+/// member whose RPC address equals Raft's leader address. While there is no leader, that address is empty too, so it
+/// returns the blocked member.
 fn mistakes_a_starting_member_for_the_leader(subject: &Subject) -> Result<(), Failed> {
     let env = TestEnv::new(subject);
     let blocked = env.start_server(1, 1, &[9], &[]);
@@ -154,7 +155,8 @@ fn leaves_plugins_behind_when_killed(subject: &Subject) -> Result<(), Failed> {
     Ok(())
 }
 
-/// Lists the subcommands of the live processes in a process group, except for `agent`.
+/// Lists the dkron plugins that are running in a process group, by their subcommands. Every live process whose
+/// subcommand is not `agent` counts as a plugin.
 fn plugins_of(group: i32) -> Vec<String> {
     let processes = std::fs::read_dir("/proc").expect("/proc").filter_map(Result::ok);
     let plugin = |entry: std::fs::DirEntry| {

@@ -12,7 +12,7 @@ pub struct Subject {
     pub program: PathBuf,
     /// "fake" or "real", a space, and the version that this dkron reports.
     pub label: String,
-    /// 3 or 4.
+    /// dkron's major version: 3 or 4.
     pub major_version: u8,
     pub is_fake: bool,
 }
@@ -56,7 +56,8 @@ impl Subject {
     }
 }
 
-/// Returns a symlink named `dkron` to this test program, which makes it act as the fake dkron.
+/// Returns a symlink named `dkron` that points to this test program. When it is invoked under that name, the program
+/// acts as the fake dkron.
 fn fake_dkron_link() -> &'static Path {
     static LINK: OnceLock<PathBuf> = OnceLock::new();
     LINK.get_or_init(|| {

@@ -45,7 +45,8 @@ pub fn run(settings: Settings) -> Result<u8, String> {
                 leaving_node.log.error("unable to stop agent", &[("error", &error)]);
             }
         });
-        // Like real dkron, wait only for the jobs that run on this node, and not until the node has left the cluster.
+        // Before exiting, wait for the jobs that run on this node. Like real dkron, do not wait until the node has left
+        // the cluster.
         while node.running_jobs.load(Ordering::SeqCst) > 0 {
             thread::sleep(Duration::from_secs(1));
         }
@@ -166,8 +167,8 @@ fn join_cluster(settings: &Settings, serf: &Arc<Serf>, log: &Logger) {
         }
         attempts += 1;
         if settings.retry_max > 0 && attempts > settings.retry_max {
-            // Hang after the last join attempt, as real dkron does. It sends the error to a channel that has no reader
-            // yet.
+            // Hang forever after the last join attempt has failed, as real dkron does. Real dkron blocks because it
+            // sends the join error to a Go channel that has no reader yet.
             loop {
                 thread::park();
             }

@@ -1,4 +1,5 @@
-//! The subcommands `version`, `leave` and `raft`, and the way in which the command line reports errors.
+//! Implements the fake dkron's subcommands `version`, `leave` and `raft`, and reports command-line errors as dkron
+//! does.
 
 use std::process::ExitCode;
 
@@ -104,7 +105,8 @@ fn target_address(rpc_addr: Option<&str>) -> Result<String, String> {
     address::expand_template(rpc_addr.unwrap_or("{{ GetPrivateIP }}:6868"))
 }
 
-/// Calls a node, and logs a failure as dkron does. `method` is the gRPC method name for that log line.
+/// Sends an RPC request to the dkron node at `address`, and logs a failure as dkron does. `method` is the gRPC method
+/// name for that log line.
 fn call<T: DeserializeOwned>(method: &str, address: &str, request: &Request) -> Result<T, String> {
     rpc::call_grpc(address, request).map_err(|error| {
         let message = if matches!(error, GrpcError::Dial(_)) {

@@ -68,8 +68,9 @@ fn handle_join(node: &Node, member: &Member, bootstrap_expect: &mut u64) {
 
 /// Writes the first Raft configuration if Serf knows at least `bootstrap_expect` servers.
 ///
-/// Like dkron, this counts and includes servers of any status, even those that have failed or left. A node tries to
-/// bootstrap at most once, and never if it has a Raft log. Setting `bootstrap_expect` to 0 prevents further attempts.
+/// Like dkron, this counts servers of any Serf status, even those that have failed or left, and puts them all in the
+/// configuration. A node tries to bootstrap at most once, and never if it has a Raft log. In both cases this function
+/// sets `bootstrap_expect` to 0 to prevent further attempts.
 fn maybe_bootstrap(node: &Node, raft: &Raft, bootstrap_expect: &mut u64) {
     if raft.core().storage.last_index() != 0 {
         *bootstrap_expect = 0;

@@ -1,4 +1,4 @@
-//! Failures that tests can inject into the fake through environment variables.
+//! Failures that tests can inject into the fake dkron through environment variables.
 
 use std::env;
 

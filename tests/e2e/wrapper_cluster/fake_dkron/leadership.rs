@@ -9,7 +9,8 @@ use super::raft::storage::Server;
 use super::raft::{Raft, Role};
 use super::version::MajorVersion;
 
-/// Runs the leader loop whenever this node is the leader. Returns when Raft shuts down.
+/// Performs the leader's duties (scheduling jobs and updating the Raft configuration) whenever this node is the leader.
+/// Returns when Raft shuts down.
 pub fn monitor(node: &Arc<Node>, raft: &Arc<Raft>) {
     let mut core = raft.core();
     while core.role() != Role::Shutdown {
@@ -31,10 +32,11 @@ pub fn monitor(node: &Arc<Node>, raft: &Arc<Raft>) {
     }
 }
 
-/// Starts the scheduler, and then reconciles the members immediately and after every `reconcile_interval`. Returns when
-/// this node is no longer the leader of `term`.
+/// Starts the scheduler, and then reconciles the Raft configuration with Serf's member list, both immediately and after
+/// every `reconcile_interval`. Returns when this node is no longer the leader of `term`.
 fn run_leader_loop(node: &Arc<Node>, raft: &Arc<Raft>, term: u64) {
-    // Wait until an entry of this term is committed. Only then is the job store known to be up to date.
+    // Wait until a Raft log entry of this leader's term is committed. Only then is the job store known to be up to
+    // date.
     let mut core = raft.core();
     while core.storage.term_at(core.commit_index()) != term {
         if !core.is_leader_in(term) {
@@ -82,7 +84,8 @@ fn reconcile_member(node: &Node, raft: &Raft, member: &Member) -> Result<(), Str
     }
 }
 
-/// Makes `member` a voter at its current address, after removing any entry that conflicts with it.
+/// Makes `member` a Raft voter at its current address, after removing any conflicting entry from the Raft
+/// configuration.
 fn add_raft_peer(node: &Node, raft: &Raft, member: &Member, is_local: bool) -> Result<(), String> {
     let servers = raft.core().servers();
     let is_other_bootstrapper =
@@ -91,7 +94,8 @@ fn add_raft_peer(node: &Node, raft: &Raft, member: &Member, is_local: bool) -> R
         node.log.error("dkron: more than one node in bootstrap mode, not adding Raft peer.", &[("peer", &member.name)]);
         return Ok(());
     }
-    // Like dkron, the leader does not update its own entry in a cluster of fewer than three servers.
+    // Like dkron, the leader does not update its own entry in the Raft configuration if that has fewer than three
+    // servers.
     if is_local && servers.len() < 3 {
         return Ok(());
     }
@@ -100,7 +104,8 @@ fn add_raft_peer(node: &Node, raft: &Raft, member: &Member, is_local: bool) -> R
         return Ok(());
     }
     for server in servers {
-        // When a server's address has changed, dkron 3 removes and re-adds it. dkron 4 updates the entry in place.
+        // When a server's address has changed, dkron 3 removes the server from the Raft configuration and adds it
+        // again. dkron 4 updates the server's entry in place.
         let must_readd = server.id == desired.id && node.version == MajorVersion::V3;
         if server.address == desired.address || must_readd {
             raft.remove_server(&server.id)?;

@@ -61,7 +61,7 @@ impl Member {
         self.tags.get(name).map_or("", String::as_str)
     }
 
-    /// Whether the member is a server that has finished starting. A server has no `port` tag until then.
+    /// Whether the member is a dkron server that has finished starting, which is when a server sets its `port` tag.
     pub fn is_server(&self) -> bool {
         self.tag("role") == "dkron" && self.tag("server") == "true" && self.tag("port").parse::<u16>().is_ok()
     }
@@ -99,7 +99,7 @@ impl Member {
         serde_json::to_value(member).unwrap_or_default()
     }
 
-    /// The member as `/v1/members` lists it. The `id` is different in every response.
+    /// The member as `/v1/members` lists it. The member's `id` field is different in every response.
     pub fn to_list_item_json(&self) -> Value {
         let mut json = self.to_json();
         json["id"] = random::uuid().into();

@@ -19,7 +19,8 @@ use super::settings::Settings;
 use super::sync::lock;
 use super::version::MajorVersion;
 
-/// dkron's error for using the job store after leaving the cluster has closed it.
+/// The error that dkron returns for any use of the job store after the node has left the cluster, which closes the
+/// store.
 pub const STORE_CLOSED_ERROR: &str = "database closed";
 
 pub struct Node {
@@ -28,7 +29,7 @@ pub struct Node {
     pub faults: Faults,
     pub log: Logger,
     pub serf: Arc<Serf>,
-    /// Unset on an agent, and on a server that has not started Raft yet.
+    /// The node's Raft instance. It is unset on an agent, and on a server that has not started Raft yet.
     pub raft: OnceLock<Arc<Raft>>,
     pub server_lookup: Arc<ServerLookup>,
     /// The servers that have joined and not left or failed since, by name. `/v1/leave` returns them.
@@ -75,8 +76,8 @@ impl Node {
 
     /// The member whose `rpc_addr` tag equals the Raft leader's address.
     ///
-    /// This reproduces a bug in dkron. Without a leader the address is empty, and so is the tag of a member that is
-    /// still starting, so that member is reported as the leader.
+    /// This reproduces a bug in dkron. While there is no leader, the leader's address is an empty string. A member that
+    /// is still starting has an empty `rpc_addr` tag, so it matches and is wrongly reported as the leader.
     pub fn leader_member(&self) -> Option<Member> {
         let leader_address = self.raft()?.leader_address();
         self.serf.members().into_iter().find(|member| member.tag("rpc_addr") == leader_address)

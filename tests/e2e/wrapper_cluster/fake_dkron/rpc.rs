@@ -16,7 +16,7 @@ use super::wire;
 /// How long dkron's gRPC client tries to connect.
 pub const GRPC_DIAL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A call to another node. Each call gets one [`Reply`], except `AgentRun`.
+/// A call to another node. Each call gets one [`Reply`], except `AgentRun`, which gets two.
 #[derive(Serialize, Deserialize)]
 pub enum Request {
     AppendEntries(AppendRequest),

@@ -1,4 +1,5 @@
-//! Serves the RPC port: calls from other fakes and from the command line, and real Raft requests from the wrapper.
+//! Serves the RPC port: calls from other fake dkron nodes and from the command line, and real Raft requests from the
+//! wrapper.
 
 use std::io::{self, Write};
 use std::net::{TcpListener, TcpStream};
@@ -75,8 +76,8 @@ fn handle_timeout_now(node: &Arc<Node>, stream: &mut TcpStream) -> io::Result<()
 }
 
 fn handle_request(node: &Arc<Node>, request: Request) -> Reply {
-    // A node without Raft rejects every call here, because only servers provide them. The only call that an agent
-    // handles is `AgentRun`.
+    // Only servers provide the calls that this function handles, so a node without Raft rejects all of them. The only
+    // call that an agent accepts is `AgentRun`, which is handled elsewhere.
     let Some(raft) = node.raft() else {
         return Err("unknown service types.v1.Dkron".to_owned());
     };
@@ -95,7 +96,7 @@ fn handle_request(node: &Arc<Node>, request: Request) -> Reply {
         Request::ExecutionDone(execution) => empty_reply(handle_execution_done(node, raft, execution)),
         Request::SetExecution(execution) => {
             if let Err(error) = raft.apply_command(Command::SetExecution(execution)) {
-                // Real dkron also exits if it cannot commit the start of an execution.
+                // Like real dkron, exit if the start of an execution cannot be committed to the Raft log.
                 node.log.fatal("agent: error applying SetExecutionType", &[("error", &error)]);
             }
             empty_reply(Ok(()))

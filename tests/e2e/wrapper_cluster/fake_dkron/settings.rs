@@ -63,8 +63,9 @@ impl Sources {
                 _ => Value::from(values.first().cloned().unwrap_or_default()),
             });
         }
-        // dkron 4's configuration library only checks the environment for keys that it knows from a flag or from the
-        // file. The version of that library in dkron 3 checks it for every key.
+        // Decide whether an environment variable can set this key. dkron 4's configuration library only looks in the
+        // environment for keys that it knows from a flag or from the configuration file. The version of that library in
+        // dkron 3 looks there for every key.
         let checks_every_key = MajorVersion::from_environment() == MajorVersion::V3;
         if checks_every_key || flag.is_some() || self.file.contains_key(key) {
             let variable = format!("DKRON_{}", key.to_uppercase().replace('-', "_"));
@@ -103,8 +104,8 @@ impl Sources {
         parse_duration(&text).ok_or_else(|| decoding_error(key, &format!("time: invalid duration {text:?}")))
     }
 
-    /// The user's Serf tags. Any `--tag` or `DKRON_TAG` replaces all of the file's `tags`. `DKRON_TAG` is split at
-    /// whitespace.
+    /// The Serf tags that the user has configured. Any `--tag` or `DKRON_TAG` replaces all of the configuration file's
+    /// `tags`. `DKRON_TAG` is split at whitespace.
     fn tags(&self) -> Result<BTreeMap<String, String>, String> {
         let pairs = match self.find("tag") {
             Some(Value::String(text)) => text.split_whitespace().map(str::to_owned).collect(),

@@ -1,4 +1,4 @@
-//! The framing of TCP messages between fakes: a magic byte, a 4-byte big-endian length, and a JSON body.
+//! The framing of TCP messages between fake dkron nodes: a magic byte, a 4-byte big-endian length, and a JSON body.
 //!
 //! Real dkron does not understand this format.
 
@@ -9,8 +9,8 @@ use std::time::Duration;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// The first byte of every message. It tells these messages from real Raft requests, which start with a byte from 0 to
-/// 4, and from HTTP/2, which starts with `P`.
+/// The first byte of every message. It distinguishes the fake dkron's messages from real Raft requests, which start
+/// with a byte from 0 to 4, and from HTTP/2, which starts with `P`.
 pub const MAGIC_BYTE: u8 = b'S';
 
 const MAX_BODY_BYTES: usize = 64 << 20;

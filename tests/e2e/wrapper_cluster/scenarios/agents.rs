@@ -15,10 +15,11 @@ const RESTART_MESSAGES: &[&str] = &["no job is running: restarting dkron", "no j
 
 const REJOIN_TIMEOUT: Duration = seconds(180);
 
-/// The agent that runs the long job.
+/// The index of the agent that is kept busy with a long-running job.
 const BUSY_AGENT: u32 = 0;
 
-/// How long the job on the busy agent runs. It must still be running when the wrappers restart the idle agents.
+/// How long the job that keeps one agent busy runs. The job must still be running when the wrappers of the other, idle
+/// agents restart their dkron to rejoin the servers.
 const JOB_SECONDS: u64 = 100;
 
 /// Part of the line that an agent's wrapper logs when it postpones restarting dkron because jobs are running. The
@@ -26,7 +27,7 @@ const JOB_SECONDS: u64 = 100;
 const RESTART_DEFERRED_MESSAGES: &[&str] =
     &["will be restarted when its jobs have finished", "not restarting it while"];
 
-/// What happened to the agents and the long job after the servers moved.
+/// What happened to the agents, and to the long-running job on one of them, after all servers moved to new addresses.
 #[derive(Default)]
 struct Outcome {
     rejoin_times: Times,
@@ -99,16 +100,16 @@ fn row(scenario: &str, dkron: &Dkron, count: u32, outcome: &Outcome) -> Row {
 /// Starts three servers, `count` agents and a long job. Then kills all servers, restarts them at new addresses, and
 /// waits for the agents to rejoin.
 fn move_all_servers(spec: ClusterSpec, count: u32) -> Result<Outcome> {
-    // A real dkron 3 is tested without the long job, because its executors are separate programs, which may not be
-    // installed.
+    // A real dkron 3 is tested without running a job on an agent, because its executors are separate programs, which
+    // may not be installed.
     let runs_jobs = spec.dkron.kind() == DkronKind::Fake || spec.dkron.is_v4_or_later();
     Cluster::with(spec, "agents", |cluster| {
         let servers = form_cluster(cluster, 3)?;
         let start = cluster.now();
         cluster.start_agents(count)?;
         cluster.wait_for_agents(count, start, seconds(60))?;
-        // Wait until the agents are in a steady state. Their wrappers poll every second at first. Also, when many
-        // agents start at once, a dkron may crash 5 s later, at the end of its startup.
+        // Wait until the agents are in a steady state, for two reasons. Their wrappers poll faster (every second) just
+        // after startup. And when many agents start at once, a dkron may crash 5 s later, at the end of its startup.
         pause(seconds(7))?;
         let mut outcome = Outcome::default();
         let done_file = cluster.job_done_file(BUSY_AGENT);

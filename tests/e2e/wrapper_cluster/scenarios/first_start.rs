@@ -47,8 +47,8 @@ fn measure_starts(scenario: &str, size: u32, runs: usize, max_delay: Duration) -
             Err(error) => stalls.push(format!("{error:#}")),
         }
     }
-    // The test starts each container after a random delay of up to `max_delay`. Add that to the time limit, because the
-    // wrapper does not cause it.
+    // The test starts each container after a random delay of up to `max_delay`. Add `max_delay` to the time limit for
+    // the bootstrap, because the wrapper does not cause that delay.
     let limit = seconds(5) + max_delay;
     Row::new(scenario, &dkron, runs, "0 stalls; median to a leader and all voters <= 5 s")
         .measure("stalls", stalls.len())

@@ -126,8 +126,8 @@ pub fn frozen_follower() -> Result<()> {
     freeze("a follower's dkron is frozen", |leader| (leader + 1) % 3)
 }
 
-/// Freezes dkron on the server that `choose` picks, given the leader. The wrapper must bring that server back as a
-/// voter.
+/// Freezes dkron on one server, which `choose` picks from the leader's ordinal. The wrapper must make that server a
+/// working Raft voter again.
 fn freeze(scenario: &str, choose: fn(Ordinal) -> Ordinal) -> Result<()> {
     let dkron = Dkron::primary()?;
     let recovery_time = Cluster::with(ClusterSpec::new(&dkron, 3), "frozen", |cluster| {

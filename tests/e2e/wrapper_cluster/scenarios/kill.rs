@@ -59,7 +59,7 @@ pub fn with_a_new_address() -> Result<()> {
             recovery_times.push(cluster.wait_until_settled(&servers, start, seconds(240))?);
             leaderless.push(cluster.leadership_since(start).longest_gap());
             // Check for zombies: dkron processes that keep running after a name conflict has shut down their Serf. Give
-            // Serf time to notice one, and then compare its alive members with the running pods.
+            // Serf time to detect such a process, and then compare Serf's alive members with the running pods.
             pause(seconds(5))?;
             let alive = cluster.alive_members().context("listing the Serf members")?;
             zombies += usize::from(alive != cluster.running_members());

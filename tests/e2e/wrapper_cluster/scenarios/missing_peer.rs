@@ -1,5 +1,5 @@
 //! One of three servers never starts. The other two must not bootstrap a new cluster, and must keep logging which peer
-//! is missing. If the cluster already exists, the two must be able to restart it.
+//! is missing. If the cluster already exists, those two servers must be able to bring it back up without the third.
 
 use std::time::Duration;
 

@@ -83,10 +83,11 @@ const JOB_RUN_SCENARIOS: [(&str, Scenario); 6] = [
     ("job_runs_transfer_rejected", job_runs::transfer_rejected),
 ];
 
-/// The scenarios that `cargo test` runs. `tests/e2e/wrapper_cluster/run` runs all of them.
+/// The scenarios that `cargo test` runs. `tests/e2e/wrapper_cluster/run` also runs all other scenarios.
 const QUICK_SCENARIOS: [&str; 3] = ["first_start_of_3", "leader_restart", "all_at_once_deleted"];
 
-/// Enables the full suite, and sets how often scenarios repeat: `few`, `full` or a number.
+/// The environment variable that enables the full test suite. Its value sets how often scenarios repeat: `few`, `full`
+/// or a number.
 const REPEAT_VARIABLE: &str = "DKRON_HA_REPEAT";
 
 /// Whether to run every scenario and the conformance checks, instead of only [`QUICK_SCENARIOS`].
@@ -98,7 +99,8 @@ pub fn trials() -> Vec<Trial> {
     runnable(&SCENARIOS)
 }
 
-/// The job run scenarios. They are skipped without `wget`, which their shell jobs call.
+/// The scenarios that count lost and duplicated job runs. They are skipped if `wget` is not installed, because their
+/// shell jobs call it.
 pub fn job_run_trials() -> Vec<Trial> {
     let has_wget = Command::new("wget").arg("--help").output().is_ok();
     if has_wget { runnable(&JOB_RUN_SCENARIOS) } else { skipped(&JOB_RUN_SCENARIOS, "wget is not installed") }

@@ -11,8 +11,8 @@ use crate::report::{Row, Times};
 
 use super::{repetitions, seconds};
 
-/// How many times to start dkron without the wrapper in order to get a stalled bootstrap. It stalls in up to 7 of 10
-/// starts, but rarely on a fast machine.
+/// The maximum number of attempts to provoke a stalled bootstrap, in which dkron servers without the wrapper never
+/// elect a leader. The bootstrap stalls in up to 7 of 10 starts, but rarely on a fast machine.
 const MAX_START_ATTEMPTS: usize = 30;
 
 /// The number of spinning threads that compete with the servers for CPU time.
@@ -76,11 +76,11 @@ pub fn mixed_start() -> Result<()> {
         .finish()
 }
 
-/// Starts the servers from scratch and without the wrapper until their bootstrap stalls, and returns the number of
-/// attempts. Meanwhile it loads the CPUs, as other pods would, which makes the bootstrap race between the servers more
-/// likely.
+/// Repeatedly starts the servers from scratch and without the wrapper, until their bootstrap stalls and they elect no
+/// leader. Returns the number of attempts. Meanwhile it loads the CPUs, as other pods would, because load makes the
+/// race condition that causes the stall more likely.
 fn start_until_stalled(cluster: &Cluster, kind: DkronKind) -> Result<usize> {
-    // The fake dkron stalls even without CPU load.
+    // Only real dkron needs CPU load to provoke a stalled bootstrap. The fake dkron's bootstrap stalls without it.
     let load_threads = if kind == DkronKind::Fake { 0 } else { CPU_LOAD_THREADS };
     let done = AtomicBool::new(false);
     thread::scope(|scope| {

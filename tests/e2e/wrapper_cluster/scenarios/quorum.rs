@@ -1,4 +1,5 @@
-//! A server is deleted while another is down. It must delay its shutdown until the cluster has a quorum without it.
+//! A server is deleted while another is down. The deleted server must delay its shutdown until the cluster has a quorum
+//! without it.
 
 use std::time::Duration;
 
@@ -22,12 +23,13 @@ pub fn roll_while_one_is_down() -> Result<()> {
         for run in 0..runs {
             let order = leader_last(cluster, &servers);
             let down = order[0];
-            // The repetitions alternate between restarting the follower that stays up and restarting the leader.
+            // Choose the server to restart while one follower is down. The repetitions alternate between the other
+            // follower and the leader.
             let rolled = order[1 + run % 2];
             cluster.kill(down)?;
             pause(seconds(3))?;
             let start = cluster.now();
-            // The killed server returns 10 s after the other server's restart begins.
+            // Restart one server, and start the server that was killed 10 s after that restart begins.
             let pair: [Ordinal; 2] = [rolled, down];
             let stops = in_parallel(&pair, &[Duration::ZERO, seconds(10)], |server| {
                 if server == down { cluster.start(down).map(|()| None) } else { cluster.restart(server).map(Some) }

@@ -81,8 +81,8 @@ fn roll_with_job(scenario: &str, dead_address: DeadAddress, runs: usize) -> Resu
         cluster.executions(JOB, &mut executions)
     })?;
     let ticks = Ticks::count(&executions)?;
-    // Allow more missed runs before dkron 4.1. If a job is sent to a server that is not ready yet, dkron 4.0 loses the
-    // run, whereas 4.1 retries it.
+    // Allow more missed job runs with dkron versions older than 4.1. If a job is sent to a server that is not ready
+    // yet, dkron 4.0 loses the run, whereas 4.1 retries it.
     let max_missed_percent = if dkron.is_v4_1_or_later() { 1 } else { 3 };
     let expected = "1 leader change each; <= 20 s each; at most 3 in 100 ticks missed (v4.1: 1); none run twice";
     Row::new(scenario, &dkron, runs, expected)

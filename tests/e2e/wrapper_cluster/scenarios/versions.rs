@@ -1,7 +1,8 @@
 //! Upgrades dkron itself, one server at a time.
 //!
-//! The CLI of dkron 4.0.8 cannot talk to later versions, nor the reverse. This scenario therefore waits for readiness,
-//! and does not query the Raft configuration after an upgrade.
+//! The CLI of dkron 4.0.8 cannot talk to servers of later versions, nor the reverse, so it cannot be relied on to read
+//! the Raft configuration during an upgrade. After upgrading a server, this scenario therefore only waits for that
+//! server to be ready.
 
 use anyhow::Result;
 

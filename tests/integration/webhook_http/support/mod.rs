@@ -8,7 +8,8 @@ pub mod server;
 
 use std::time::Duration;
 
-/// Only detects a test that is stuck. Nothing in this suite takes this long, even on a slow machine.
+/// The time limit for every wait in these tests. It only serves to detect a test that is stuck: nothing in this suite
+/// takes this long, even on a slow machine.
 pub const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Awaits `future`. Panics after [`WAIT_TIMEOUT`], with a message that names what was `expected`.

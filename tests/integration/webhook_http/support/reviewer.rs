@@ -11,8 +11,9 @@ use super::WAIT_TIMEOUT;
 /// The message with which the mock panics for the body `panic`.
 pub const PANIC_MESSAGE: &str = "the test asked for this panic";
 
-/// Responds with the length of the body. The bodies `malformed`, `internal` and `panic` cause those failures instead,
-/// `reject` is counted as a rejection, and `wait` blocks until [`MockReviewer::release`] is called.
+/// A mock injection engine that responds with the length of the request body. Some bodies have special effects:
+/// `malformed`, `internal` and `panic` cause a malformed-request error, an internal error and a panic, `reject` is
+/// counted as a rejection in the metrics, and `wait` blocks until [`MockReviewer::release`] is called.
 #[derive(Default)]
 pub struct MockReviewer {
     is_released: Mutex<bool>,

@@ -1,4 +1,5 @@
-//! Starts the real HTTPS server on the loopback interface, with the mock reviewer and without a drain delay.
+//! Starts the real HTTPS server on the loopback interface. It uses a mock in place of the injection engine, and shuts
+//! down without the usual delay.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -17,8 +17,8 @@ use crate::wait::wait_until;
 const COUNT_UPDATE_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Each notice (a log message that the wrapper queues for the sidecar) becomes an Event on the server's pod, which
-/// `kubectl describe` shows. A repeated notice increases the count of its Event, and a notice from during an API server
-/// outage is published afterwards.
+/// `kubectl describe` shows. A repeated notice increases the count of its Event, and a notice that is queued during an
+/// API server outage is published when the outage ends.
 pub fn publishes_notices_as_events(cluster: &Cluster) -> Result<()> {
     let servers = ServerSet::start(cluster, "events")?;
     let server = &servers.members[1];
@@ -62,7 +62,8 @@ pub fn publishes_notices_as_events(cluster: &Cluster) -> Result<()> {
         .finish()
 }
 
-/// Fails unless `kubectl describe` shows the scenario's first three Events for this pod, and not for `dkron-0`.
+/// Fails unless `kubectl describe` shows three warning Events for the pod `pod_name`: one about a delayed shutdown and
+/// two about restarts of dkron. Also fails if it shows the shutdown Event for another pod, `dkron-0`.
 fn ensure_kubectl_describe_shows_events(servers: &ServerSet<'_>, pod_name: &str) -> Result<()> {
     let description = servers.namespace.run(&["describe", "pod", pod_name])?.stdout;
     let events_section = description.split("\nEvents:").nth(1).unwrap_or_default();

@@ -13,8 +13,9 @@ use crate::server_set::ServerSet;
 /// How long to wait before measuring, so that the requests that a sidecar makes at startup are not counted.
 const WARM_UP_DELAY: Duration = Duration::from_secs(10);
 
-/// How long the idle sidecars are measured. It is not a multiple of 13 s, the interval at which a sidecar reads from
-/// the API server, because it would then be a matter of chance whether the last read is counted.
+/// How long the idle sidecars are measured. This is deliberately not a multiple of 13 s, the interval at which a
+/// sidecar reads from the API server. With a multiple, a read would coincide with the end of the measurement, and
+/// chance would decide whether it is counted.
 const MEASUREMENT_DURATION: Duration = Duration::from_secs(75);
 
 /// There is one sidecar for each server.
@@ -31,8 +32,8 @@ pub fn idle_sidecars_use_few_resources(cluster: &Cluster) -> Result<()> {
     sleep_interruptibly(WARM_UP_DELAY)?;
 
     let read_usage = || -> Result<Vec<_>> { servers.members.iter().map(|server| server.sidecar()?.usage()).collect() };
-    // Start the clock before counting the requests in the audit log. Counting takes seconds on a busy machine, and that
-    // time is part of the measured interval.
+    // Start the clock before the first count of the requests in the audit log. Counting takes seconds on a busy
+    // machine, and those seconds must be included in the measured interval.
     let started = Instant::now();
     let usage_before = read_usage()?;
     let requests_before = servers.request_counts()?;

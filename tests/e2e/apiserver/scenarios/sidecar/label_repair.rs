@@ -21,16 +21,16 @@ const REPAIR_LIMIT: Duration = Duration::from_secs(5);
 /// still measured.
 const LABEL_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The servers whose tokens are rotated: the leader and one follower.
+/// The ordinals of the servers whose ServiceAccount tokens the scenario rotates: the leader and one follower.
 const ROTATED_ORDINALS: [usize; 2] = [0, 2];
 
-/// How long to wait for a revoked token to stop working. This is longer than the API server caches the result of
-/// authenticating a token.
+/// How long to wait for a revoked token to stop working. The API server caches the result of authenticating a token, so
+/// this delay is longer than that cache's lifetime.
 const TOKEN_CACHE_DELAY: Duration = Duration::from_secs(12);
 
 /// The leader label is corrected within 5 s after a manual edit, after the pod is recreated, and after an edit that
-/// follows a token rotation. The leader's sidecar also sets the label to `false` before it exits. `dkron-0` is always
-/// the leader.
+/// follows a rotation of the sidecar's ServiceAccount token. The leader's sidecar also sets the label to `false` before
+/// it exits. `dkron-0` is always the leader.
 pub fn repairs_the_label_after_edits_pod_recreation_and_token_rotation(cluster: &Cluster) -> Result<()> {
     let mut servers = ServerSet::start(cluster, "label-repair")?;
     servers.set_leader(Some(0));
@@ -85,19 +85,21 @@ fn ensure_ready_and_formed(servers: &ServerSet<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Passes `edit` to `kubectl label`, and returns how long it takes until all labels are correct again.
+/// Passes `edit` to `kubectl label`, and returns how long it takes until the leader labels of all pods are correct
+/// again.
 fn edit_label_and_time_repair(servers: &ServerSet<'_>, ordinal: usize, edit: &str) -> Result<Duration> {
     let edited_at = Instant::now();
     servers.namespace.run(&["label", "--overwrite", &format!("pod/dkron-{ordinal}"), edit])?;
     let context = || format!("after the edit {edit} on dkron-{ordinal}");
-    // Wait for the watch to report the edit, so that the state from before it is not mistaken for the repair.
+    // Wait until the pod watch reports the edited label. Otherwise the still correct labels from before the edit would
+    // be mistaken for the repair.
     servers.labels.wait_until(LABEL_TIMEOUT, |labels| *labels != expected_labels(Some(0))).with_context(context)?;
     let repaired_at = servers.wait_for_leader_label(Some(0), LABEL_TIMEOUT).with_context(context)?;
     Ok(repaired_at.saturating_duration_since(edited_at))
 }
 
 /// Deletes a pod, waits for its replacement, and starts a new sidecar as the kubelet would. Returns the time from that
-/// start until all labels are correct.
+/// start until the leader labels of all pods are correct.
 fn recreate_pod_and_time_repair(servers: &mut ServerSet<'_>, ordinal: usize) -> Result<Duration> {
     let name = servers.members[ordinal].name.clone();
     let old_uid = servers.namespace.get("pod", &name)?["metadata"]["uid"].clone();
@@ -135,7 +137,7 @@ fn rotate_token(servers: &ServerSet<'_>, ordinal: usize) -> Result<()> {
 }
 
 /// Stops the leader's wrapper and sends SIGTERM to its sidecar, as at the end of a pod's shutdown. Fails unless the
-/// sidecar sets its label to `false` before it exits, and returns how long the exit took.
+/// sidecar sets its pod's leader label to `false` before it exits, and returns how long the exit took.
 fn terminate_leader_sidecar(servers: &mut ServerSet<'_>) -> Result<Duration> {
     let leader = &mut servers.members[0];
     let sidecar = leader.sidecar.take().context("the leader's sidecar is not running")?;

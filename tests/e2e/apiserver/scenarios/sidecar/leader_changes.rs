@@ -29,11 +29,13 @@ pub fn label_follows_100_leader_changes(cluster: &Cluster) -> Result<()> {
         let context = || format!("leader change {change}");
         let leader = (change + change / 7) % SERVER_COUNT;
         if servers.labels.current() == expected_labels(Some(leader)) {
-            // This server is the leader already, so simulate an election that it wins again.
+            // The server chosen as the next leader is the leader already. Simulate an election that it wins again, by
+            // first having no leader.
             servers.set_leader(None);
             servers.wait_for_leader_label(None, LABEL_TIMEOUT).with_context(context)?;
         }
-        // Spread the leader changes over the 500 ms between two of the sidecar's polls of dkron.
+        // The sidecar polls dkron every 500 ms. Vary the delay, so that the leader changes fall at different points
+        // between two polls.
         thread::sleep(Duration::from_millis((change as u64 * 37) % 500));
         let changed_at = Instant::now();
         servers.set_leader(Some(leader));

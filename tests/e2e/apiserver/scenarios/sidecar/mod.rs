@@ -20,7 +20,8 @@ pub use desired_state::desired_json_tracks_the_stateful_set;
 pub use label_repair::repairs_the_label_after_edits_pod_recreation_and_token_rotation;
 pub use stale_label::clears_the_stale_label_of_a_killed_leader;
 
-/// Runs four scenarios concurrently, because each takes a minute or more. Each has a StatefulSet of its own.
+/// Runs the sidecar scenarios for leader changes, an API server outage, idle resource use and Events. They run
+/// concurrently, because each takes a minute or more. Each has a StatefulSet of its own.
 pub fn handles_leader_changes_outages_idling_and_events(cluster: &Cluster) -> Result<()> {
     let scenarios: [(&str, Scenario); 4] = [
         ("leader_changes", leader_changes::label_follows_100_leader_changes),

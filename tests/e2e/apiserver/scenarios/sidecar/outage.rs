@@ -22,8 +22,8 @@ const UPDATE_TIMEOUT: Duration = Duration::from_secs(60);
 /// other scenarios use the API server at the same time. The leader dies during the outage, which leaves a stale leader
 /// label.
 ///
-/// The sidecars must stay ready and keep polling dkron throughout. After the outage they must correct the labels within
-/// 5 s, and rewrite `desired.json`.
+/// The sidecars must stay ready and keep polling dkron throughout. After the outage they must correct the leader labels
+/// within 5 s, and rewrite `desired.json`, their report of the StatefulSet's state.
 pub fn catches_up_after_a_failover_during_an_outage(cluster: &Cluster) -> Result<()> {
     let mut servers = ServerSet::start(cluster, "outage")?;
     servers.set_leader(Some(0));

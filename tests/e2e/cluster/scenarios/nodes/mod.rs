@@ -1,7 +1,8 @@
-//! Node maintenance and node failures.
+//! Tests node maintenance and node failures.
 //!
 //! Each disruption is applied to two dkron clusters at once: one with persistent volumes, which any node in their zone
-//! can mount, and one without. No run may be duplicated, and no job may be lost unless all storage is.
+//! can mount, and one without. No job run may be duplicated, and a dkron cluster may only lose jobs if all of its
+//! servers lose their data.
 
 mod monitored_cluster;
 
@@ -29,7 +30,8 @@ const RECOVERY_PAGE: &str = include_str!("../../../../../docs/recovery.md");
 /// How long a node stays partitioned. This is long enough for Kubernetes to notice that the node is unreachable.
 const PARTITION_DURATION: Duration = seconds(60);
 
-/// With three nodes, each must get one server. With only two schedulable nodes, all three servers must still start.
+/// With three nodes, each node must get one dkron server. With only two schedulable nodes, all three servers must still
+/// start.
 pub fn spreads_servers(cluster: &Cluster) -> Result<()> {
     ensure_three_nodes(cluster)?;
     let on_three_nodes = Servers::apply(cluster, "spread", PLAIN_MANIFEST)?;
@@ -78,8 +80,8 @@ pub fn drain(cluster: &Cluster) -> Result<()> {
     report(cluster, &expectation, pair, longest_recovery)
 }
 
-/// The node that hosts both dkron clusters' leaders loses power, and later boots again with its disk. The other servers
-/// must elect a leader within 5 s.
+/// Cuts the power of the node that hosts the leaders of two dkron clusters, one with volumes and one without. Later the
+/// node boots again with its disk. The other servers must elect a leader within 5 s.
 pub fn failure_and_recovery(cluster: &Cluster) -> Result<()> {
     let pair = start_pair(cluster, "death")?;
     let node = cluster.ensure_node(node_of(&pair[0].servers.leader()?)?)?;
@@ -96,8 +98,9 @@ pub fn failure_and_recovery(cluster: &Cluster) -> Result<()> {
     report(cluster, &expectation, pair, recovery_times)
 }
 
-/// The node that hosts both dkron clusters' leaders fails permanently. After the commands in docs/recovery.md, which
-/// delete the node and the volume claim, the lost server must rejoin from another node with an empty disk.
+/// Destroys the node that hosts the leaders of two dkron clusters, one with volumes and one without. After the commands
+/// in docs/recovery.md, which delete the node and the volume claim, the lost server must rejoin from another node with
+/// an empty disk.
 pub fn permanent_loss(cluster: &Cluster) -> Result<()> {
     let pair = start_pair(cluster, "given-up")?;
     // Run the recovery commands only for the dkron cluster with volumes, because only it has a claim to delete. The
@@ -132,8 +135,8 @@ fn unix_seconds() -> Result<u64> {
     Ok(SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs())
 }
 
-/// The node that hosts both dkron clusters' leaders is partitioned from the network, but keeps running. In each
-/// cluster, the majority must elect a new leader, and the isolated server must stop running jobs.
+/// Partitions the node that hosts the leaders of two dkron clusters, one with volumes and one without. The node keeps
+/// running. In each cluster, the majority must elect a new leader, and the isolated server must stop running jobs.
 pub fn network_partition(cluster: &Cluster) -> Result<()> {
     let pair = start_pair(cluster, "cut-off")?;
     let number = node_of(&pair[0].servers.leader()?)?;
@@ -153,8 +156,8 @@ pub fn network_partition(cluster: &Cluster) -> Result<()> {
         disruption: Disruption::NodeFailure,
         recovery_limit: seconds(120),
     };
-    // Allow runs in the first seconds of the partition, because an isolated leader takes up to two seconds to notice
-    // that it has lost its followers.
+    // Allow the isolated server to start job runs in the first seconds of the partition, because an isolated leader
+    // takes up to two seconds to notice that it has lost its followers.
     let forbidden_period = partitioned_at + 3..healed_at;
     let results = pair.into_iter().zip(recovery_times).zip(isolated_servers).map(|((monitored, time), isolated)| {
         let observations = monitored.finish()?;
@@ -173,8 +176,8 @@ pub fn network_partition(cluster: &Cluster) -> Result<()> {
     run_all(results)
 }
 
-/// Each leader's container restarts while the API server is down. The servers must recover without the API server, and
-/// the webhook must admit pods within 10 s of its return.
+/// Restarts the leader's dkron container in each of two dkron clusters while the API server is down. The servers must
+/// recover without the API server, and the webhook must admit pods within 10 s after the API server is back.
 pub fn api_server_outage(cluster: &Cluster) -> Result<()> {
     let pair = start_pair(cluster, "api-away")?;
     let snapshots = pair.iter().map(|monitored| monitored.servers.list()).collect::<Result<Vec<_>>>()?;
@@ -192,8 +195,8 @@ pub fn api_server_outage(cluster: &Cluster) -> Result<()> {
     }
     cluster.control_plane.start_component("kube-apiserver")?;
     cluster.control_plane.wait_for_api_server()?;
-    // Time how soon a pod is admitted, not how soon a new dkron cluster is up. Admission is the part of that startup
-    // that depends on dkron-ha.
+    // Measure how soon after the API server's return a pod is admitted, rather than how soon a new dkron cluster is up.
+    // Of the steps in starting a dkron cluster after this outage, admission is the one that depends on dkron-ha.
     let api_server_ready_at = Instant::now();
     cluster.wait_for_admission()?;
     let admission_time = api_server_ready_at.elapsed();
@@ -215,8 +218,8 @@ pub fn api_server_outage(cluster: &Cluster) -> Result<()> {
         .and(outage_result)
 }
 
-/// All nodes lose power at once. Both clusters must be healthy within 60 s after the nodes are back, and the one with
-/// volumes must still have its jobs.
+/// Cuts the power of all nodes at once, under one dkron cluster with volumes and one without. Both clusters must be
+/// healthy within 60 s after the nodes are back, and the one with volumes must still have its jobs.
 pub fn power_outage(cluster: &Cluster) -> Result<()> {
     let [with_volumes, without_volumes] = start_pair(cluster, "blackout")?;
     let nodes: Vec<_> = cluster.nodes().values().cloned().collect();
@@ -298,13 +301,14 @@ fn drain_node(cluster: &Cluster, number: u8) -> Result<()> {
     Ok(())
 }
 
-/// Waits until both clusters are healthy, and returns for each how long after `since` that was.
+/// Waits until both dkron clusters in `pair` are healthy, and returns for each how long after `since` that was.
 fn wait_for_recovery(pair: &[MonitoredCluster<'_>; 2], since: Instant) -> Result<[Duration; 2]> {
     let [with_volumes, without_volumes] = pair;
     Ok([with_volumes.wait_until_healthy(since)?, without_volumes.wait_until_healthy(since)?])
 }
 
-/// Waits until both clusters are healthy, and updates the longest time that each has needed so far.
+/// Waits until both dkron clusters in `pair` are healthy. `longest` holds each cluster's longest recovery time so far,
+/// and is raised if this recovery took longer.
 fn track_longest_recovery(pair: &[MonitoredCluster<'_>; 2], longest: &mut [Duration; 2]) -> Result<()> {
     for (time, longest) in wait_for_recovery(pair, Instant::now())?.into_iter().zip(longest) {
         *longest = time.max(*longest);
@@ -312,7 +316,7 @@ fn track_longest_recovery(pair: &[MonitoredCluster<'_>; 2], longest: &mut [Durat
     Ok(())
 }
 
-/// Stops monitoring both dkron clusters, and adds a row for each to the results table.
+/// Stops monitoring the dkron cluster with volumes and the one without, and adds a row for each to the results table.
 fn report(
     cluster: &Cluster,
     expectation: &Expectation<'_>,
@@ -323,7 +327,8 @@ fn report(
     run_all(clusters.map(|(monitored, time)| monitored.finish()?.to_row(cluster, expectation, time).finish()))
 }
 
-/// Runs the iterator to its end, so that every row is reported, and then returns the first error.
+/// Consumes all of `results`, and then returns the first error. Evaluating an item adds a row to the results table, so
+/// stopping at the first error would leave rows out.
 fn run_all(results: impl Iterator<Item = Result<()>>) -> Result<()> {
     results.collect::<Vec<_>>().into_iter().collect()
 }

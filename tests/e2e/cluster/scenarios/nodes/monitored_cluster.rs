@@ -32,7 +32,7 @@ const JOB_COUNT: usize = IDLE_JOB_COUNT + 1;
 
 /// Three servers with a job that runs every second, a `Workload` of short jobs, and a client that polls for the leader.
 pub struct MonitoredCluster<'c> {
-    /// "with volumes" or "without volumes", for the report.
+    /// The text "with volumes" or "without volumes", which identifies this dkron cluster in the results table.
     pub storage: &'static str,
     pub servers: Servers<'c>,
     ledger: Ledger,
@@ -49,7 +49,8 @@ pub enum Disruption {
     PowerOutage,
 }
 
-/// What a scenario does, and the limits that apply to both of its clusters.
+/// The description of a node scenario, and the limits that it applies to both the dkron cluster with volumes and the
+/// one without.
 pub struct Expectation<'a> {
     pub scenario: &'a str,
     /// The scenario's limits in words, for the results table.
@@ -66,7 +67,7 @@ pub struct Observations {
     ticks: Ticks,
     /// The runs of the job that is due every second.
     pub runs: Vec<Run>,
-    /// How many jobs the cluster has at the end, apart from those of the workload.
+    /// How many jobs the dkron cluster has at the end of the scenario, not counting those that the `Workload` created.
     job_count: usize,
     workload: Report,
 }

@@ -90,9 +90,10 @@ pub struct Response {
 
 enum ContentType {
     Json,
-    /// The handler set no type, so Go detects plain text from the body and writes that header last.
+    /// dkron's handler set no content type, so Go's HTTP server detects plain text from the body, and writes
+    /// `Content-Type` as the last header.
     Sniffed,
-    /// The type of gin's response for an unknown route.
+    /// The content type that gin, dkron's web framework, sends in its response for an unknown route.
     PlainText,
     None,
 }
@@ -107,7 +108,8 @@ impl Response {
         Self::new(status, body, ContentType::Json)
     }
 
-    /// A response from a dkron handler that sends its status before it sets a content type, so Go detects the type.
+    /// A response whose `Content-Type` is plain text. It imitates a dkron handler that sends its status before it sets
+    /// a content type, which makes Go's HTTP server detect the type from the body.
     pub fn sniffed(status: u16, body: &str) -> Self {
         Self::new(status, body.to_owned(), ContentType::Sniffed)
     }

@@ -8,9 +8,9 @@ use crate::fake_dkron::time::{self, UnixNanos};
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Execution {
     pub job_name: String,
-    /// 0 until the execution starts.
+    /// When the execution started, or 0 if it has not started.
     pub started_at: UnixNanos,
-    /// 0 until the execution finishes.
+    /// When the execution finished, or 0 if it has not finished.
     pub finished_at: UnixNanos,
     pub success: bool,
     pub output: String,

@@ -29,8 +29,8 @@ const PLUGIN_NAMES: [&str; 2] = ["shell", "http"];
 
 /// Whether `subcommand` starts a plugin.
 ///
-/// dkron 3 ships its plugins as separate programs. As version 3, the fake therefore only accepts these subcommands when
-/// it has started the process itself.
+/// dkron 3 has no such subcommands, because it ships its plugins as separate programs. When the fake imitates dkron 3,
+/// it therefore only accepts them in a process that the fake itself started as a plugin.
 pub fn is_plugin_subcommand(subcommand: &str) -> bool {
     let has_plugin_subcommands =
         MajorVersion::from_environment() == MajorVersion::V4 || std::env::var_os(COOKIE_VARIABLE).is_some();
@@ -62,7 +62,7 @@ impl JobResult {
     }
 }
 
-/// The channels that wait for a result, by request ID.
+/// For each job run that the shell plugin has not finished, the channel on which to deliver its result, by request ID.
 type PendingResults = Mutex<BTreeMap<u64, Sender<JobResult>>>;
 
 /// The node's handle to its plugin processes.
@@ -157,7 +157,8 @@ pub fn run() -> ExitCode {
             let _ = writeln!(io::stdout().lock(), "{line}");
         });
     }
-    // The node has exited without stopping this plugin. A real plugin would not notice, and would keep running.
+    // Stdin has closed, so the node has exited without stopping this plugin. Keep running, because a real plugin would
+    // not notice that exit.
     loop {
         thread::park();
     }

@@ -24,7 +24,7 @@ use crate::fake_dkron::wire;
 
 const BROKEN_STREAM_ERROR: &str = "grpc: Error on execution streaming, agent connection was abruptly terminated";
 
-/// Runs a job that its schedule or its parent has triggered, unless its concurrency policy forbids that. Logs any
+/// Runs a job that its schedule or its parent job has triggered, unless its concurrency policy forbids that. Logs any
 /// error.
 pub fn run_due_job(node: &Arc<Node>, job: &Job) {
     let raft = node.raft();
@@ -64,7 +64,7 @@ pub fn run_job(node: &Arc<Node>, name: &str) -> Result<Job, String> {
     let raft = node.raft().ok_or("raft not initialized")?;
     let stored_job = raft.core().store.job(name).cloned();
     let mut job = stored_job.ok_or_else(|| format!("agent: Run error retrieving job: {name} from store: not found"))?;
-    // A job with a parent is not in the scheduler, and has no next run.
+    // A job that has a parent job is triggered by that parent, not by the scheduler, so it has no next run time.
     let next_run = if job.parent_job.is_empty() { node.scheduler.next_run(name) } else { Some(0) };
     let next_run = next_run.ok_or_else(|| format!("agent: Run error retrieving job: {name} from scheduler"))?;
     job.next = time::format_rfc3339(next_run);
@@ -120,8 +120,8 @@ fn dispatch(node: &Arc<Node>, address: &str, job: Job, mut execution: Execution)
     let mut stream = rpc::dial_with_retries(address)?;
     let request = Request::AgentRun { job, execution: execution.clone() };
     wire::send(&mut stream, &request).map_err(|error| error.to_string())?;
-    // The target node sets the start time and the node name, so the execution's ID is only known after that node's
-    // first reply.
+    // An execution's ID contains its start time and node name. The target node sets both, so the ID is only known after
+    // that node's first reply.
     let mut execution_id = None;
     let stream_result = loop {
         match wire::receive::<Reply>(&mut stream) {

@@ -8,7 +8,8 @@ use k8s_openapi::jiff::Timestamp;
 use crate::fake_dkron::settings;
 use crate::fake_dkron::time::{self, DateTime, NANOS_PER_SECOND, UnixNanos};
 
-/// How far ahead to search for a time that matches a cron expression. Four years include a leap day.
+/// How far ahead to search for a time that matches a cron expression. The limit is four years, so that the search
+/// includes a leap day.
 const SEARCH_LIMIT_SECONDS: u64 = 4 * 366 * 86_400;
 
 #[derive(Debug, Clone)]
@@ -121,7 +122,8 @@ impl CronExpression {
 /// One field of a cron expression.
 #[derive(Debug, Clone)]
 struct CronField {
-    /// Indexed by value, and true for the values that the field matches.
+    /// Whether the cron field matches each possible value. For example, index 5 of the minute field is true if minute 5
+    /// matches.
     is_selected: Vec<bool>,
 }
 

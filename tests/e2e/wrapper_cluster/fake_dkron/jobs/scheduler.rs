@@ -33,7 +33,7 @@ struct Entry {
 #[derive(Default)]
 pub struct Scheduler {
     state: Mutex<State>,
-    /// Notified when a job is set or a run finishes.
+    /// Notified when a job is added or replaced, and when a run finishes.
     changed: Condvar,
 }
 
@@ -85,7 +85,8 @@ impl Scheduler {
         lock(&self.state).entries.get(name).map(|entry| entry.next_run.unwrap_or(0))
     }
 
-    /// Runs each due job in a new thread whenever the scheduler is started. Never returns.
+    /// The scheduler's main loop, which never returns. While the scheduler is in the started state, the loop runs each
+    /// due job in a new thread.
     pub fn run(node: &Arc<Node>) {
         let scheduler = &node.scheduler;
         let mut state = lock(&scheduler.state);

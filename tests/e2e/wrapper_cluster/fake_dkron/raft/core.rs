@@ -218,7 +218,8 @@ impl Core {
         let next_index = self.storage.last_index() + 1;
         let initial_progress = |server: Server| (server.id, Progress { next_index, match_index: 0, last_contact: now });
         self.progress = self.servers().into_iter().map(initial_progress).collect();
-        // A configuration from `peers.json` is not in the log. Append it, so that it reaches servers without that file.
+        // A Raft configuration that was recovered from `peers.json` is not in the log. The new leader appends it as its
+        // first entry, so that it also reaches the servers that do not have that file.
         let first_payload =
             if self.storage.is_from_peers_json() { Payload::Configuration(self.servers()) } else { Payload::Noop };
         self.append(first_payload, now);
@@ -234,8 +235,9 @@ impl Core {
             let initial_progress = Progress { next_index: index, match_index: 0, last_contact: now };
             let progress = self.progress.entry(server.id).or_insert(initial_progress);
             if is_added {
-                // A server that was removed and is added again still has its old time of last contact. Reset that time,
-                // so that the server's absence from the configuration does not count against the leader lease.
+                // If a server was removed from the Raft configuration and is added again, the leader still has its old
+                // time of last contact. Reset that time. Otherwise the period in which the server was not a member
+                // would count as lost contact when the leader checks its lease.
                 progress.last_contact = now;
             }
         }
@@ -243,7 +245,8 @@ impl Core {
         index
     }
 
-    /// Commits and applies the entries that a majority has. Shuts down if that commits this server's own removal.
+    /// Commits and applies the log entries that a majority of the servers has stored. Shuts Raft down if one of those
+    /// entries removes this server from the configuration.
     fn advance_commit_index(&mut self) {
         let servers = self.servers();
         let mut match_indexes: Vec<u64> = servers.iter().map(|server| self.match_index_of(&server.id)).collect();
@@ -353,7 +356,8 @@ impl Core {
 
     pub fn handle_vote_request(&mut self, request: &VoteRequest, now: Instant) -> VoteResponse {
         let rejection = |core: &Self| VoteResponse { term: core.storage.term, granted: false };
-        // A server with an empty configuration does not check whether the candidate is a member.
+        // A candidate that is not in this server's Raft configuration gets no vote. A server whose configuration is
+        // empty skips that check.
         let is_non_member = !self.servers().is_empty() && !self.is_voter(&request.candidate_id);
         let has_other_leader = self.leader.as_ref().is_some_and(|leader| leader.id != request.candidate_id);
         let is_transfer = request.kind == ElectionKind::LeadershipTransfer;

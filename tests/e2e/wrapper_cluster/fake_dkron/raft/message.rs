@@ -1,4 +1,4 @@
-//! The Raft messages that fakes exchange: `AppendEntries` and `RequestVote`, with their responses.
+//! The Raft messages that fake dkron servers exchange: `AppendEntries` and `RequestVote`, with their responses.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,4 @@
-//! Raft between fakes: elections, log replication, membership changes and `TimeoutNow`.
+//! Raft between fake dkron servers: elections, log replication, membership changes and `TimeoutNow`.
 //!
 //! This module runs the threads and the network calls. The Raft rules are in [`self::core`].
 
@@ -122,7 +122,7 @@ impl Raft {
         true
     }
 
-    /// Checks the timeouts and starts replication threads, until Raft shuts down.
+    /// Checks the election timeout and the leader lease, and starts replication threads, until Raft shuts down.
     fn run_timer_loop(self: &Arc<Self>) {
         loop {
             thread::sleep(TICK_INTERVAL);

@@ -1,4 +1,5 @@
-//! The two messages of hashicorp/raft's wire protocol that the wrapper sends. Among themselves the fakes speak JSON.
+//! The two messages of hashicorp/raft's wire protocol that the wrapper sends: `AppendEntries` and `TimeoutNow`. Among
+//! themselves, fake dkron servers use JSON instead.
 //!
 //! A request is one byte for its type and a MessagePack map. A response is an error string and a MessagePack map.
 
@@ -44,6 +45,7 @@ pub fn read_request(stream: &mut TcpStream) -> io::Result<()> {
 /// Encodes the response to an `AppendEntries` request from an outdated term.
 pub fn encode_rejection(term: u64, last_log: u64) -> Vec<u8> {
     let response = rmp_serde::to_vec_named(&AppendEntriesResponse { last_log, success: false, term });
-    // `\xa0` is the empty error string.
+    // A response starts with an error string. `\xa0` is the empty string in MessagePack, which means that there is no
+    // error.
     [b"\xa0".to_vec(), response.expect("encoding numbers and a boolean cannot fail")].concat()
 }

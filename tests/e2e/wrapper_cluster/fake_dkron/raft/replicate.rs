@@ -28,7 +28,7 @@ pub type Replicators = BTreeMap<(String, u64), u64>;
 
 static NEXT_REPLICATOR_ID: AtomicU64 = AtomicU64::new(0);
 
-/// The next request for a replicator to send.
+/// The next request for a replication thread to send to its follower.
 struct PendingRequest {
     follower: Server,
     request: AppendRequest,
@@ -37,7 +37,7 @@ struct PendingRequest {
 }
 
 impl Raft {
-    /// On the leader, starts a replicator for every follower that has none in the current term.
+    /// On the leader, starts a replication thread for every follower that has none in the current term.
     pub(super) fn start_replicators(self: &Arc<Self>) {
         let core = self.core();
         let term = core.storage.term;
@@ -47,8 +47,8 @@ impl Raft {
         let servers = core.servers();
         drop(core);
         let mut replicators = self.replicators();
-        // Forget the replicators of removed servers. A server that is added again needs a new one, because the old one
-        // may be blocked in a dial.
+        // Forget the replication threads of servers that were removed from the Raft configuration. A server that is
+        // added again needs a new thread, because the old one may still be blocked trying to connect.
         replicators.retain(|(follower_id, _), _| servers.iter().any(|server| server.id == *follower_id));
         for follower in servers.into_iter().filter(|server| server.id != self.local.id) {
             if let Entry::Vacant(slot) = replicators.entry((follower.id.clone(), term)) {
@@ -66,7 +66,8 @@ impl Raft {
         lock(&self.replicators)
     }
 
-    /// Whether the replicator is still responsible for the follower, and has not been replaced by a newer one.
+    /// Whether the replication thread `replicator_id` is still responsible for the follower, and has not been replaced
+    /// by a newer one.
     fn is_current_replicator(&self, follower_id: &str, term: u64, replicator_id: u64) -> bool {
         self.replicators().get(&(follower_id.to_owned(), term)) == Some(&replicator_id)
     }
@@ -106,7 +107,7 @@ impl Raft {
     }
 
     /// Waits until there are new entries or a new commit index to send, or until a heartbeat is due. Returns `None` if
-    /// the replicator should stop.
+    /// the replication thread should stop.
     ///
     /// `last_known` is the follower's configuration entry at the previous request. It provides the address once the
     /// follower has been removed.

@@ -23,7 +23,7 @@ pub struct Server {
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum Payload {
-    /// The first entry of a new leader.
+    /// An entry without content, which a new leader appends at the start of its term.
     Noop,
     Configuration(Vec<Server>),
     Command(Command),
@@ -83,7 +83,8 @@ impl Storage {
         let file = OpenOptions::new().create(true).append(true).open(&path)?;
         file.lock()?;
         let mut storage = Self { file, term: 0, voted_for: None, entries: Vec::new(), configurations: Vec::new() };
-        // Stop at the first invalid line, which is one that was cut short when the process was killed.
+        // Stop reading `raft.db` at the first invalid line. Such a line is a record that was cut short when the process
+        // was killed.
         for record in fs::read_to_string(&path)?.lines().map_while(|line| serde_json::from_str(line).ok()) {
             storage.apply(record);
         }

@@ -26,7 +26,8 @@ const SUSPICION_TIMEOUT: Duration = Duration::from_secs(4);
 const RECONNECT_INTERVAL: Duration = Duration::from_secs(30);
 
 impl Serf {
-    /// Gossips, expires members, reconnects and delivers coalesced events until Serf shuts down.
+    /// Runs Serf's periodic work until Serf shuts down: gossips, declares suspect members dead, removes expired
+    /// members, reconnects to failed ones, and delivers the buffered member events.
     pub(super) fn run_timer_loop(self: &Arc<Self>) {
         let mut last_gossip = Instant::now();
         let mut last_reconnect = Instant::now();
@@ -55,7 +56,7 @@ impl Serf {
         }
     }
 
-    /// Sends the member table to at most `max_peers` random live members.
+    /// Sends this node's list of Serf members to at most `max_peers` random live members.
     fn gossip(&self, max_peers: usize) {
         let mut peers = lock(&self.table).live_peers();
         random::shuffle(&mut peers);

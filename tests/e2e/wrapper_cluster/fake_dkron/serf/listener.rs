@@ -34,7 +34,8 @@ impl Serf {
         let setup = stream.set_nonblocking(false).and_then(|()| stream.set_read_timeout(Some(READ_TIMEOUT)));
         let mut first_byte = [0];
         if setup.is_ok() && stream.peek(&mut first_byte).is_ok() && first_byte[0] == push_pull::MESSAGE_TYPE {
-            // Ignore errors, because an interrupted push/pull exchange leaves the member table unchanged.
+            // Ignore a failure of the memberlist push/pull exchange, because an interrupted exchange leaves this node's
+            // list of members unchanged.
             let _ = self.handle_push_pull(&mut stream);
             return;
         }
@@ -53,8 +54,8 @@ impl Serf {
         let _ = wire::send(&mut stream, &response);
     }
 
-    /// Handles a memberlist push/pull exchange: sends this node's member records and merges the caller's. The caller is
-    /// not a Serf member, but may relay the records to another node. See [`push_pull`].
+    /// Handles a memberlist push/pull exchange: sends this node's member records, and merges those of the caller. The
+    /// caller is not a Serf member, but a relay that may pass the records on to another node. See [`push_pull`].
     fn handle_push_pull(self: &Arc<Self>, stream: &mut TcpStream) -> io::Result<()> {
         let remote_records = push_pull::read(stream)?;
         if !self.encrypt_key.is_empty() {

@@ -31,7 +31,7 @@ use super::random;
 use super::sync::lock;
 use super::wire;
 
-/// The timeout for connecting to a member to exchange tables, and also for its response.
+/// The timeout for connecting to another Serf member to exchange member lists, and also for that member's response.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long a node stays in the status `leaving` before it announces that it has left.
@@ -43,7 +43,7 @@ const LEAVE_PROPAGATION_DELAY: Duration = Duration::from_secs(1);
 /// How long Serf takes to decide which of two nodes with the same name may keep it.
 const NAME_CONFLICT_DELAY: Duration = Duration::from_millis(3200);
 
-/// The timeout for asking one member about a name conflict.
+/// The timeout for asking another member which address it has for a name that two nodes claim.
 const NAME_QUERY_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A request over TCP.
@@ -93,7 +93,7 @@ pub struct Config {
     pub advertise: SocketAddr,
     pub tags: BTreeMap<String, String>,
     pub encrypt_key: String,
-    /// How long a failed member stays in the table.
+    /// How long a failed member stays in the member list before it is removed.
     pub reconnect_timeout: Duration,
 }
 
@@ -184,8 +184,8 @@ impl Serf {
         }
     }
 
-    /// Exchanges tables with every address that `hosts` resolve to, and returns how many answered. This node's own
-    /// address counts too.
+    /// Joins a Serf cluster by exchanging member lists with every address that `hosts` resolve to. Returns how many
+    /// addresses answered, including this node's own if it is among them.
     ///
     /// # Errors
     /// Returns the last error if `hosts` is not empty and no address answered.
@@ -208,7 +208,7 @@ impl Serf {
         if joined == 0 && !hosts.is_empty() { Err(last_error) } else { Ok(joined) }
     }
 
-    /// Exchanges tables with the node at `address`.
+    /// Sends this node's list of Serf members to the node at `address`, and merges the list that comes back.
     fn sync_with(self: &Arc<Self>, address: SocketAddr) -> io::Result<()> {
         let local_records = lock(&self.table).records_to_gossip();
         let Response::Sync(remote_records) = self.call(address, Request::Sync(local_records), SYNC_TIMEOUT)? else {
@@ -258,7 +258,8 @@ impl Serf {
         }
     }
 
-    /// Queues the events from a change to the table, and starts resolving a name conflict if there is a new one.
+    /// Acts on a change to the member list: queues the resulting member events, and starts resolving a name conflict if
+    /// the change revealed a new one.
     fn handle_outcome(self: &Arc<Self>, outcome: MergeOutcome) {
         let now = Instant::now();
         for event in outcome.events {
@@ -270,13 +271,15 @@ impl Serf {
         }
     }
 
-    /// Asks the live members which address they have for this node's name.
+    /// Decides whether this node may keep its name when another node claims it too. Asks the live members which address
+    /// they have for the name, and counts each answer as a vote. Unless a majority votes for this node's address, Serf
+    /// shuts down. The rest of the process keeps running.
     ///
     /// Unless a majority of the votes is for this node's address, Serf shuts down. The rest of the process keeps
     /// running.
     fn resolve_name_conflict(&self) {
         let deadline = Instant::now() + NAME_CONFLICT_DELAY;
-        // This node votes for itself.
+        // In the vote on which address may keep the contested name, this node votes for its own.
         let mut total_votes = 1;
         let mut votes_for_local = 1;
         let peers = lock(&self.table).live_peers();

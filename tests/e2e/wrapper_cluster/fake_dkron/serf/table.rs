@@ -59,7 +59,7 @@ struct Entry {
     record: MemberRecord,
     /// When the member's liveness last changed.
     changed_at: Instant,
-    /// Whether the member has been dead or gone for [`NAME_RELEASE_DELAY`], so that another node may use its name.
+    /// Whether the member failed or left at least [`NAME_RELEASE_DELAY`] ago, so that another node may use its name.
     is_name_released: bool,
 }
 
@@ -69,7 +69,7 @@ pub enum EventKind {
     Update,
     Leave,
     Failed,
-    /// A failed member was removed from the table.
+    /// A failed member was removed from the member list.
     Reap,
 }
 
@@ -79,7 +79,7 @@ pub struct MemberEvent {
     pub member: Member,
 }
 
-/// The effects of a change to the table.
+/// The effects of a change to the member list: member events, and possibly a name conflict.
 #[derive(Debug, Default)]
 pub struct MergeOutcome {
     pub events: Vec<MemberEvent>,
@@ -115,7 +115,8 @@ impl MemberTable {
         self.entries.values().map(|entry| entry.record.to_member()).collect()
     }
 
-    /// The records to send to other nodes. Members whose name has been released are left out.
+    /// The member records to send to other nodes. Members that failed or left so long ago that another node may use
+    /// their name are left out.
     pub fn records_to_gossip(&self) -> Vec<MemberRecord> {
         self.entries.values().filter(|entry| !entry.is_name_released).map(|entry| entry.record.clone()).collect()
     }
@@ -160,8 +161,8 @@ impl MemberTable {
         self.entries.values().filter(is_expired).map(|entry| entry.record.name.clone()).collect()
     }
 
-    /// Releases the names of members that failed or left at least [`NAME_RELEASE_DELAY`] ago, and removes members that
-    /// failed at least `reconnect_timeout` ago. Returns an event for each removed member.
+    /// Makes the names of members that failed or left at least [`NAME_RELEASE_DELAY`] ago available to other nodes, and
+    /// removes members that failed at least `reconnect_timeout` ago. Returns an event for each removed member.
     pub fn reap(&mut self, reconnect_timeout: Duration, now: Instant) -> Vec<MemberEvent> {
         for entry in self.entries.values_mut() {
             let is_gone = entry.record.liveness >= Liveness::Dead && entry.record.name != self.local_name;
@@ -179,8 +180,8 @@ impl MemberTable {
         events
     }
 
-    /// Merges a record into the table. The record is ignored if it is outdated, or if its name is still bound to
-    /// another address.
+    /// Merges a gossiped member record into the member list. The record is ignored if it is outdated, or if its name
+    /// still belongs to a member at another address.
     pub fn merge(&mut self, record: &MemberRecord, now: Instant) -> MergeOutcome {
         if record.name == self.local_name {
             return self.merge_local(record, now);

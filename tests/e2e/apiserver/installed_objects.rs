@@ -49,7 +49,7 @@ pub fn normalize(mut object: Value) -> Value {
         remove_keys(metadata, "annotations", &TOOL_ANNOTATIONS);
         remove_keys(metadata, "labels", &[MANAGED_BY_LABEL]);
     }
-    // Remove a Service's cluster IP, because the API server allocates it anew for each installation.
+    // Remove a Service's cluster IP, because the API server allocates a new one for each installation.
     if let Some(spec) = fields.get_mut("spec").and_then(Value::as_object_mut) {
         spec.retain(|field, _| !["clusterIP", "clusterIPs"].contains(&field.as_str()));
     }

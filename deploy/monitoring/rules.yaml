@@ -32,6 +32,14 @@ spec:
       annotations:
         summary: dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} is missing a Raft voter. Another failure may break quorum.
         description: Run "dkron-ha status -n {{ $labels.namespace }}" to see which server is missing.
+    # A drained server leaves Raft, and is not scraped while its new pod is Pending, so no other alert notices it.
+    - alert: DkronTooFewVoters
+      expr: max by (namespace, dkron_cluster) (dkron_ha_wrapper_raft_servers{voter="true"}) < max by (namespace, dkron_cluster) (dkron_ha_label_desired_replicas)
+      for: 10m
+      labels: {severity: warning}
+      annotations:
+        summary: dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} has fewer Raft voters than its StatefulSet has replicas. Another failure may break quorum.
+        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see which server is missing, and "kubectl describe pod" if its pod is Pending.
     - alert: DkronServerNotReady
       expr: dkron_ha_wrapper_ready == 0 or up{job="dkron-ha-wrapper"} == 0
       for: 10m
@@ -46,6 +54,30 @@ spec:
       annotations:
         summary: dkron exited unexpectedly in pod {{ $labels.namespace }}/{{ $labels.pod }} and was restarted.
         description: Run "kubectl logs -n {{ $labels.namespace }} {{ $labels.pod }}" to find the cause.
+    # Only the leader's gauge counts. Followers report 0, and the leader's sidecar may be too old to have the metric.
+    - alert: DkronSchedulerStopped
+      expr: max by (namespace, dkron_cluster) (dkron_ha_label_scheduler_running and on (namespace, pod) dkron_ha_wrapper_leads == 1) == 0
+      for: 5m
+      labels: {severity: critical}
+      annotations:
+        summary: dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} has a leader, but its scheduler is not running, so no jobs are starting.
+        description: Run "dkron-ha status -n {{ $labels.namespace }}" to find the leader, and read its log with "kubectl logs".
+    - alert: DkronJobBlocked
+      expr: max by (namespace, dkron_cluster) (dkron_ha_label_jobs_blocked) > 0
+      for: 1m
+      labels: {severity: warning}
+      annotations:
+        summary: A job of dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} cannot run, because an unfinished execution blocks it.
+        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see which jobs are blocked, and "dkron-ha explain DKHA-601" for the fix.
+    # A timestamp also works for a new pod, whose series has no earlier sample to compare with. max_over_time keeps the
+    # alert firing if the leader that reported the gap is replaced.
+    - alert: DkronRunsMissed
+      expr: time() - (max by (namespace, dkron_cluster) (max_over_time(dkron_ha_label_missed_runs_timestamp_seconds[1h])) > 0) < 3600
+      for: 0m
+      labels: {severity: warning}
+      annotations:
+        summary: dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} missed scheduled runs during a gap that ended within the last hour.
+        description: Run "dkron-ha jobs missed -n {{ $labels.namespace }} {{ $labels.dkron_cluster }}" to list them. They are not rerun automatically; "dkron-ha jobs run" starts a job.
     - alert: DkronJobsNotCopied
       expr: dkron_ha_label_jobs_copy_problem == 1
       for: 10m

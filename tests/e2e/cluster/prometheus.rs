@@ -4,11 +4,13 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::io::ErrorKind;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use dkron_ha::cli::check::{array_items, str_or_empty};
 use dkron_ha::common::k8s::manifest;
 use serde_json::{Value, json};
@@ -31,6 +33,24 @@ pub fn program() -> Option<PathBuf> {
 pub fn read_monitoring_file(file: &str) -> Result<Value> {
     let contents = fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join("deploy/monitoring").join(file))?;
     Ok(serde_json::from_str(&manifest::read(&contents)?[0].json)?)
+}
+
+/// Runs the unit tests in `alert_rule_tests.yaml` with the `promtool` in `PATH`. Returns "passed", or "skipped" if
+/// there is no `promtool`.
+pub fn run_rule_tests() -> Result<&'static str> {
+    let directory = tempfile::tempdir()?;
+    fs::write(directory.path().join("rules"), read_monitoring_file("rules.yaml")?["spec"].to_string())?;
+    fs::write(directory.path().join("tests"), include_str!("alert_rule_tests.yaml"))?;
+    let output = match Command::new("promtool").args(["test", "rules", "tests"]).current_dir(&directory).output() {
+        Err(error) if error.kind() == ErrorKind::NotFound => {
+            println!("SKIPPED: the unit tests of the alert rules: promtool is not in PATH");
+            return Ok("skipped");
+        }
+        output => output.context("running promtool")?,
+    };
+    let report = [output.stdout, output.stderr].concat();
+    ensure!(output.status.success(), "the unit tests of the alert rules failed: {}", String::from_utf8_lossy(&report));
+    Ok("passed")
 }
 
 /// A running Prometheus. To keep the test short, it scrapes every second and fires alerts after two seconds.

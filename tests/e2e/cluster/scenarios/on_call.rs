@@ -8,7 +8,7 @@ use dkron_ha::cli::check::{array_items, str_or_empty};
 use crate::cluster::{Cluster, collapse_whitespace};
 use crate::images::{self, DKRON};
 use crate::kubernetes::wait::wait_until;
-use crate::prometheus::{Prometheus, read_monitoring_file};
+use crate::prometheus::{Prometheus, read_monitoring_file, run_rule_tests};
 use crate::report::Row;
 use crate::servers::Servers;
 
@@ -20,6 +20,9 @@ const STATUS_SCRIPT: &str = concat!(
     r#"ln -sf "$(command -v dkron-ha)" "$HOME/kubectl-dkron_ha"; "#,
     "set +e; PATH=$PATH:$HOME kubectl dkron_ha status; echo exit $?",
 );
+
+/// The alerts that [`alerts_fire`] does not trigger in the cluster. They only fire in the unit tests of the rules.
+const UNIT_TESTED_ALERTS: [&str; 2] = ["DkronJobBlocked", "DkronSchedulerStopped"];
 
 /// `dkron-ha status` must describe a cluster that is waiting to bootstrap, a healthy one, a rollout and a lost quorum,
 /// each with the right exit code.
@@ -72,8 +75,9 @@ fn break_quorum(servers: &Servers<'_>) -> Result<()> {
 }
 
 /// In a healthy cluster, every dashboard query must return data and no alert may be active. Each alert must then fire
-/// when its condition is caused.
+/// when its condition is caused, in the cluster or in the unit tests of the rules.
 pub fn alerts_fire(cluster: &Cluster) -> Result<()> {
+    let rule_tests = run_rule_tests()?;
     let servers = Servers::apply(cluster, "alerts", PLAIN_MANIFEST)?;
     servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
     let prometheus = Prometheus::start(cluster, &servers.namespace)?;
@@ -95,15 +99,17 @@ pub fn alerts_fire(cluster: &Cluster) -> Result<()> {
     let rules = read_monitoring_file("rules.yaml")?;
     let defined: BTreeSet<_> =
         array_items(&rules["spec"]["groups"][0]["rules"]).map(|rule| str_or_empty(&rule["alert"])).collect();
-    Row::new(cluster, "a real Prometheus", "each panel has data; each alert is inactive at first, and then fires")
+    let covered: BTreeSet<_> = fired.iter().copied().chain(UNIT_TESTED_ALERTS).collect();
+    Row::new(cluster, "a real Prometheus", "each panel has data; alerts are inactive at first, and fire when triggered")
         .measure("panels", array_items(&dashboard["panels"]).count())
         .measure("alerts", fired.len())
-        .check(fired == defined, "rules.yaml has an alert that this scenario does not trigger")
+        .measure("unit tests of the rules", rule_tests)
+        .check(covered == defined, "rules.yaml has an alert that this scenario does not trigger")
         .finish()
 }
 
-/// Causes the condition of each alert, waits for the alert to fire, and returns the alerts' names. This leaves the
-/// dkron-ha installation broken.
+/// Causes the condition of each alert except [`UNIT_TESTED_ALERTS`], waits for the alert to fire, and returns the
+/// alerts' names. This leaves the dkron-ha installation broken.
 fn trigger_each_alert(servers: &Servers<'_>, prometheus: &Prometheus) -> Result<BTreeSet<&'static str>> {
     let mut fired = BTreeSet::new();
     let mut wait_for_alert = |alert: &'static str| {
@@ -121,9 +127,17 @@ fn trigger_each_alert(servers: &Servers<'_>, prometheus: &Prometheus) -> Result<
     wait_for_alert("DkronTwoLeaders")?;
     servers.kill(&["other"])?;
 
-    servers.run_shell(&format!("kill -KILL {}", servers.find_process("dkron-0", "--bind-addr")?))?;
+    // Freeze every dkron before killing it, so that the job `news` misses runs however fast the next election is.
+    let pids = ["dkron-0", "dkron-1", "dkron-2"].map(|pod| servers.find_process(pod, "--bind-addr"));
+    let pids = pids.into_iter().collect::<Result<Vec<_>>>()?.join(" ");
+    servers.run_shell(&format!("kill -STOP {pids}; sleep 5; kill -KILL {pids}"))?;
     wait_for_alert("DkronDied")?;
     servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
+    wait_for_alert("DkronRunsMissed")?;
+
+    // The quota keeps the two additional servers from being created.
+    servers.run_shell("kubectl create quota no-growth --hard=pods=0; kubectl scale statefulset dkron --replicas=5")?;
+    wait_for_alert("DkronTooFewVoters")?;
 
     break_quorum(servers)?;
     for alert in ["DkronNoLeader", "DkronVoterMissing", "DkronServerNotReady"] {

@@ -32,6 +32,12 @@ pub const PAUSE: &str = "docker.io/tier/pause:1";
 /// The path of the dkron program, relative to the root of its image.
 const DKRON_PATH: &str = "usr/local/bin/dkron";
 
+/// The only time zone in the dkron image, apart from UTC. It has no daylight saving time.
+pub const TIME_ZONE: &str = "Asia/Kathmandu";
+
+/// How many seconds [`TIME_ZONE`] is ahead of UTC.
+pub const TIME_ZONE_OFFSET: u64 = (5 * 60 + 45) * 60;
+
 /// The commands that jobs, hooks and scenarios run in containers.
 const BUSYBOX_APPLETS: [&str; 9] = ["sh", "true", "sleep", "cat", "date", "hostname", "nslookup", "wget", "kill"];
 
@@ -61,6 +67,12 @@ impl Images {
 fn build_dkron(assets: &Assets, directory: &Path) -> Result<PathBuf> {
     let rootfs = create_rootfs(directory, "dkron")?;
     install_program(&assets.dkron, &rootfs.join(DKRON_PATH))?;
+    // Real dkron rejects a job whose time zone has no file. The fake does not need one, so the host may lack it.
+    let zone_file = Path::new("usr/share/zoneinfo").join(TIME_ZONE);
+    let host_zone_file = Path::new("/").join(&zone_file);
+    if host_zone_file.exists() {
+        install_program(&host_zone_file, &rootfs.join(zone_file))?;
+    }
     pack(directory, &rootfs, &format!("docker.io/{DKRON}"), &json!([format!("/{DKRON_PATH}")]))
 }
 

@@ -156,7 +156,7 @@ fn run_inner(keep_running: bool, arguments: &Arguments) -> Result<ExitCode> {
     Ok(failed.map_or(ExitCode::SUCCESS, |conclusion| conclusion.exit_code()))
 }
 
-/// Scenarios that cannot run on this machine because an optional tool is missing.
+/// Scenarios that cannot run on this machine because an optional program is missing.
 struct Skip {
     name_prefix: &'static str,
     reason: &'static str,
@@ -168,5 +168,7 @@ fn unavailable_scenarios(assets: &Assets) -> Vec<Skip> {
     let alerts = prometheus::program()
         .is_none()
         .then_some(Skip { name_prefix: "on_call::alerts", reason: "DKRON_HA_PROMETHEUS does not name a program" });
-    policies.into_iter().chain(certificates).chain(alerts).collect()
+    let benchmark = (!assets.is_real_dkron)
+        .then_some(Skip { name_prefix: "job_recovery::benchmark", reason: "DKRON_BIN does not name real dkron" });
+    policies.into_iter().chain(certificates).chain(alerts).chain(benchmark).collect()
 }

@@ -47,6 +47,13 @@ pub struct Server {
 }
 
 impl Server {
+    /// Whether the command line of a process in this pod contains `text`. It also works if the pod's node is
+    /// partitioned, or if the pod has been deleted from the API server.
+    pub fn has_process(&self, text: &str) -> Result<bool> {
+        let is_in_pod = |pid: &str| read_proc_file(pid, "mountinfo").contains(&self.uid);
+        Ok(list_proc_entries()?.any(|pid| read_proc_file(&pid, "cmdline").contains(text) && is_in_pod(&pid)))
+    }
+
     fn from_pod(pod: Value) -> Self {
         let metadata = &pod["metadata"];
         let string = |value: &Value| value.as_str().unwrap_or_default().to_owned();
@@ -167,6 +174,12 @@ impl<'c> Servers<'c> {
         };
         let pods = self.kubectl.list_json("pods", &self.namespace)?;
         Ok(pods.into_iter().filter(is_server).map(Server::from_pod).collect())
+    }
+
+    /// Lists the pods of the agents in `manifests/agents.yaml`.
+    pub fn list_agents(&self) -> Result<Vec<Server>> {
+        let pods = self.kubectl.list_json("pods", &self.namespace)?.into_iter();
+        Ok(pods.filter(|pod| pod["metadata"]["labels"]["app"] == "dkron-agent").map(Server::from_pod).collect())
     }
 
     pub fn get(&self, name: &str) -> Result<Server> {

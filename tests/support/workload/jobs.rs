@@ -53,7 +53,7 @@ impl Schedule {
 
     /// Returns the schedule as a cron expression for dkron. It avoids `@every`, which restarts its period whenever the
     /// leader changes.
-    fn cron(self) -> String {
+    pub fn cron(self) -> String {
         match self {
             Self::Every { period, offset } => format!("{offset}/{period} * * * * *"),
             Self::At(due) => format!("{} {} {} * * *", due % 60, due / 60 % 60, due / 3600 % 24),

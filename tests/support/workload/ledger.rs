@@ -1,5 +1,6 @@
 //! An HTTP server to which every job run reports its start and its end, independently of what dkron records.
 
+use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -25,10 +26,16 @@ pub struct Run {
 }
 
 #[derive(Clone, Default)]
-struct Runs(Arc<Mutex<Vec<Run>>>);
+struct Runs(Arc<Mutex<Entries>>);
+
+#[derive(Default)]
+struct Entries {
+    runs: Vec<Run>,
+    end_times: BTreeMap<String, Duration>,
+}
 
 impl Runs {
-    fn lock(&self) -> MutexGuard<'_, Vec<Run>> {
+    fn lock(&self) -> MutexGuard<'_, Entries> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -58,20 +65,27 @@ impl Ledger {
 
     /// All runs so far, in the order in which they started.
     pub fn runs(&self) -> Vec<Run> {
-        self.runs.lock().clone()
+        self.runs.lock().runs.clone()
+    }
+
+    /// When the run reported its end, as Unix time.
+    pub fn end_time(&self, run: &Run) -> Option<Duration> {
+        self.runs.lock().end_times.get(&run.id).copied()
     }
 }
 
 async fn start(State(runs): State<Runs>, Path(job): Path<String>) -> String {
-    let mut runs = runs.lock();
+    let runs = &mut runs.lock().runs;
     let id = format!("run-{}", runs.len());
     runs.push(Run { id: id.clone(), job, started: unix_time(), ended: false });
     id
 }
 
 async fn end(State(runs): State<Runs>, Path(id): Path<String>) -> String {
-    if let Some(run) = runs.lock().iter_mut().rfind(|run| run.id == id) {
+    let mut entries = runs.lock();
+    if let Some(run) = entries.runs.iter_mut().rfind(|run| run.id == id) {
         run.ended = true;
+        entries.end_times.insert(id.clone(), unix_time());
     }
     id
 }

@@ -65,6 +65,10 @@ impl Workload {
         self.jobs.len()
     }
 
+    pub fn ledger(&self) -> &Ledger {
+        &self.ledger
+    }
+
     /// Adds a job that runs once, and waits until it has started.
     pub fn run_once(&mut self, job: impl FnOnce(Schedule) -> Job) -> Result<()> {
         let leader = self.history.wait_for_leader()?;
@@ -149,6 +153,6 @@ fn pause() -> Result<()> {
     interrupt::check()
 }
 
-fn unix_time() -> Duration {
+pub fn unix_time() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }

@@ -48,8 +48,7 @@ impl Report {
     }
 
     fn add(&mut self, job: &Job, runs: &[Run], executions: &Executions, interval: &Range<u64>) {
-        let label =
-            |time: u64| format!("{} at {:02}:{:02}:{:02}", job.name, time / 3600 % 24, time / 60 % 60, time % 60);
+        let label = |time: u64| run_label(&job.name, time);
         let mut served = BTreeSet::new();
         let mut dispatches = BTreeSet::new();
         for run in runs.iter().filter(|run| run.job == job.name) {
@@ -82,6 +81,11 @@ impl Report {
         self.blocked.extend(stuck.map(|execution| label(execution.due)));
     }
 
+    /// Whether the job was due at this Unix time, and that run never started.
+    pub fn was_missed(&self, job: &str, due: u64) -> bool {
+        self.missed.contains(&run_label(job, due))
+    }
+
     /// Describes the runs that were duplicated, killed or unrecorded, and the jobs that are blocked.
     pub fn damage(&self) -> Option<String> {
         let Self { duplicated, killed, unrecorded, blocked, .. } = self;
@@ -90,6 +94,10 @@ impl Report {
             format!("duplicated {duplicated:?}, killed {killed:?}, unrecorded {unrecorded:?}, blocked {blocked:?}")
         })
     }
+}
+
+fn run_label(job: &str, time: u64) -> String {
+    format!("{job} at {:02}:{:02}:{:02}", time / 3600 % 24, time / 60 % 60, time % 60)
 }
 
 fn longest_gap(runs: &[Run], interval: &Range<u64>) -> Duration {

@@ -148,10 +148,22 @@ impl Node {
 
     /// Sends SIGTERM to one container of a pod. The kubelet restarts the container after it has exited.
     pub fn terminate_container(&self, pod_uid: &str, container: &str) -> Result<()> {
+        let ids = self.container_ids(pod_uid, container)?;
+        ids.split_whitespace().try_for_each(|id| self.ctr(&["tasks", "kill", "--signal=SIGTERM", id]).map(drop))
+    }
+
+    /// Sends SIGKILL to the first process of a pod's container, which ends all processes in it.
+    pub fn kill_container(&self, pod_uid: &str, container: &str) -> Result<()> {
+        let ids = self.container_ids(pod_uid, container)?;
+        // The list includes earlier instances of the container, which have exited and cannot be killed.
+        let killed = ids.split_whitespace().find(|id| self.ctr(&["tasks", "kill", "--signal=SIGKILL", id]).is_ok());
+        killed.map(drop).with_context(|| format!("the pod {pod_uid} has no running container {container}"))
+    }
+
+    fn container_ids(&self, pod_uid: &str, container: &str) -> Result<String> {
         let filter =
             format!("labels.\"io.kubernetes.pod.uid\"=={pod_uid},labels.\"io.kubernetes.container.name\"=={container}");
-        let ids = self.ctr(&["containers", "ls", "--quiet", &filter])?;
-        ids.split_whitespace().try_for_each(|id| self.ctr(&["tasks", "kill", "--signal=SIGTERM", id]).map(drop))
+        self.ctr(&["containers", "ls", "--quiet", &filter])
     }
 
     /// Gives an image an additional name.

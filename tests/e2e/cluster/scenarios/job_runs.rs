@@ -14,7 +14,7 @@ use crate::workload::jobs::{self, Job, Tag};
 
 use super::{STARTUP_TIMEOUT, nodes, quick_start, repetitions, scale, seconds};
 
-const EXAMPLE_MANIFEST: &str = include_str!("../../../../deploy/example/dkron.yaml");
+pub const EXAMPLE_MANIFEST: &str = include_str!("../../../../deploy/example/dkron.yaml");
 pub const AGENTS_MANIFEST: &str = include_str!("../manifests/agents.yaml");
 
 const LEADER_LAST_PATCH: &str =
@@ -91,17 +91,22 @@ pub fn kill_is_reported(cluster: &Cluster) -> Result<()> {
         .finish()
 }
 
-/// Starts the servers of `deploy/example/dkron.yaml`. Each gets its pod name in the dkron tag `pod`, so that a job can
-/// target one particular server.
-fn start_tagged_servers(cluster: &Cluster) -> Result<Servers<'_>> {
+/// Starts the servers of `deploy/example/dkron.yaml`, with the tags of [`start_with_pod_tags`].
+pub fn start_tagged_servers(cluster: &Cluster) -> Result<Servers<'_>> {
+    start_with_pod_tags(cluster, EXAMPLE_MANIFEST)
+}
+
+/// Starts the three servers of `manifest`. Each gets its pod name in the dkron tag `pod`, so that a job can target one
+/// particular server.
+pub fn start_with_pod_tags<'c>(cluster: &'c Cluster, manifest: &str) -> Result<Servers<'c>> {
     let tag =
         "/data, '--tag=pod=$(NAME)']\n        env: [{name: NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}]";
-    let servers = Servers::apply(cluster, "runs", &EXAMPLE_MANIFEST.replace("/data]", tag))?;
+    let servers = Servers::apply(cluster, "runs", &manifest.replace("/data]", tag))?;
     servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
     Ok(servers)
 }
 
-fn restart_servers(servers: &Servers<'_>) -> Result<()> {
+pub fn restart_servers(servers: &Servers<'_>) -> Result<()> {
     servers.run_kubectl(&["rollout", "restart", "statefulset/dkron"])?;
     servers.wait_for_rollout(ROLLOUT_TIMEOUT)?;
     servers.wait_until_healthy(3, STARTUP_TIMEOUT)

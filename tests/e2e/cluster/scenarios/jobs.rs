@@ -285,7 +285,7 @@ fn generate_job(number: usize) -> Value {
 }
 
 /// Waits until any server reports that it is the leader, and returns its address.
-fn wait_for_leader(servers: &Servers<'_>) -> Result<Ipv4Addr> {
+pub fn wait_for_leader(servers: &Servers<'_>) -> Result<Ipv4Addr> {
     wait_until("a leader", STARTUP_TIMEOUT, || {
         Ok(servers.list()?.iter().filter_map(|server| server.address).find(|address| is_leader(*address)))
     })
@@ -304,12 +304,12 @@ fn job_definitions(servers: &Servers<'_>) -> Result<Vec<Value>> {
 }
 
 /// The resources that a process has used since it started.
-struct ResourceUsage {
+pub struct ResourceUsage {
     cpu_time: Duration,
-    peak_rss_kib: u64,
+    pub peak_rss_kib: u64,
 }
 
-fn leader_sidecar_usage(servers: &Servers<'_>) -> Result<ResourceUsage> {
+pub fn leader_sidecar_usage(servers: &Servers<'_>) -> Result<ResourceUsage> {
     let pid = servers.find_process(&servers.leader()?.name, "dkron-ha\0label")?;
     let number_after = |file: &str, prefix: &str| -> Result<u64> {
         let contents = fs::read_to_string(format!("/proc/{pid}/{file}"))?;

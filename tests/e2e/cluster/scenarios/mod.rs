@@ -7,6 +7,7 @@ mod adoption;
 mod certificates;
 mod check;
 mod comparison;
+mod job_recovery;
 mod job_runs;
 mod jobs;
 mod nodes;
@@ -32,7 +33,14 @@ pub type Scenario = fn(&Cluster) -> Result<()>;
 
 /// Scenarios that spend minutes waiting for dkron's own timers. Load hardly affects them, so several run at a time even
 /// with real dkron.
-pub const SLOW: [(&str, Scenario); 11] = [
+pub const SLOW: [(&str, Scenario); 18] = [
+    ("job_recovery::crashes::leader", job_recovery::crashes::leader),
+    ("job_recovery::crashes::follower", job_recovery::crashes::follower),
+    ("job_recovery::crashes::agent", job_recovery::crashes::agent),
+    ("job_recovery::live_runs::dispatcher_killed", job_recovery::live_runs::dispatcher_killed),
+    ("job_recovery::missed::rolling_restarts", job_recovery::missed::rolling_restarts),
+    ("job_recovery::missed::outage_without_volumes", job_recovery::missed::outage_without_volumes),
+    ("job_recovery::missed::outage_with_volumes", job_recovery::missed::outage_with_volumes),
     ("adoption::opts_in_without_volumes", adoption::opts_in_without_volumes),
     ("adoption::opts_in_with_volumes", adoption::opts_in_with_volumes),
     ("adoption::opts_in_parallel_without_volumes", adoption::opts_in_parallel_without_volumes),
@@ -47,7 +55,9 @@ pub const SLOW: [(&str, Scenario); 11] = [
 ];
 
 /// Scenarios that only use their own namespaces, and so can run at the same time.
-pub const CONCURRENT: [(&str, Scenario); 19] = [
+pub const CONCURRENT: [(&str, Scenario); 21] = [
+    ("job_recovery::unblocks::automatically", job_recovery::unblocks::automatically),
+    ("job_recovery::unblocks::manually", job_recovery::unblocks::manually),
     ("restart::recovers_from_forced_deletion", restart::recovers_from_forced_deletion),
     ("jobs::restores_after_losing_all_pods", jobs::restores_after_losing_all_pods),
     ("on_call::status_shows_each_state", on_call::status_shows_each_state),
@@ -70,12 +80,13 @@ pub const CONCURRENT: [(&str, Scenario); 19] = [
 ];
 
 /// Scenarios that need several nodes. They run one at a time, and leave the cluster with three nodes.
-pub const MULTI_NODE: [(&str, Scenario); 8] = [
+pub const MULTI_NODE: [(&str, Scenario); 9] = [
     ("nodes::spreads_servers", nodes::spreads_servers),
     ("nodes::drain", nodes::drain),
     ("nodes::failure_and_recovery", nodes::failure_and_recovery),
     ("nodes::permanent_loss", nodes::permanent_loss),
     ("nodes::network_partition", nodes::network_partition),
+    ("job_recovery::live_runs::node_partitioned", job_recovery::live_runs::node_partitioned),
     ("nodes::api_server_outage", nodes::api_server_outage),
     ("nodes::power_outage", nodes::power_outage),
     ("nodes::pool_replacement", nodes::pool_replacement),
@@ -83,7 +94,7 @@ pub const MULTI_NODE: [(&str, Scenario); 8] = [
 
 /// Scenarios that run one at a time, because they have tight time limits or disrupt what other scenarios need. The
 /// order matters: the last one uninstalls dkron-ha.
-pub const EXCLUSIVE: [(&str, Scenario); 19] = [
+pub const EXCLUSIVE: [(&str, Scenario); 20] = [
     ("quick_start::works_as_written", quick_start::works_as_written),
     ("restart::recovers_from_pod_deletion", restart::recovers_from_pod_deletion),
     ("rollout::rolling_restart", rollout::rolling_restart),
@@ -94,6 +105,7 @@ pub const EXCLUSIVE: [(&str, Scenario); 19] = [
     ("comparison::plain_and_injected", comparison::plain_and_injected),
     ("job_runs::routine_operations", job_runs::routine_operations),
     ("jobs::resumes_a_large_restore", jobs::resumes_a_large_restore),
+    ("job_recovery::benchmark::many_jobs", job_recovery::benchmark::many_jobs),
     ("policies::default_deny", policies::default_deny),
     ("outage::webhook_down", outage::webhook_down),
     ("check::reports_each_fault", check::reports_each_fault),

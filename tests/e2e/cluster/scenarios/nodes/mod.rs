@@ -22,8 +22,8 @@ use crate::servers::{Server, Servers};
 
 use super::{PLAIN_MANIFEST, STARTUP_TIMEOUT, is_full_run, repetitions, seconds};
 
-pub use monitored_cluster::ensure_three_nodes;
-use monitored_cluster::{Disruption, Expectation, MonitoredCluster, RECOVERY_TIMEOUT, node_of, server_on, start_pair};
+use monitored_cluster::{Disruption, Expectation, MonitoredCluster, RECOVERY_TIMEOUT, server_on, start_pair};
+pub use monitored_cluster::{ensure_three_nodes, node_of};
 
 const RECOVERY_PAGE: &str = include_str!("../../../../../docs/recovery.md");
 

@@ -1,0 +1,143 @@
+//! Measures how the scheduler's start and the sidecar's checks scale with the number of jobs. It needs real dkron.
+
+use std::fs;
+use std::net::Ipv4Addr;
+use std::ops::Range;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use dkron_ha::common::names::port::DKRON_HTTP;
+use serde_json::json;
+
+use crate::cluster::Cluster;
+use crate::kubernetes::wait::wait_until;
+use crate::ledger::MANIFEST_WITH_VOLUMES;
+use crate::pod_client;
+use crate::report::Row;
+use crate::scenarios::jobs::{leader_sidecar_usage, wait_for_leader};
+use crate::scenarios::{STARTUP_TIMEOUT, seconds};
+use crate::servers::Servers;
+use crate::workload::jobs::Schedule;
+use crate::workload::unix_time;
+
+use super::{
+    annotate_template, scale, sleep_until, stop_all_servers, wait_for_backup, wait_for_gap, wait_for_heartbeat,
+};
+
+const JOB_COUNT: usize = 10_000;
+
+/// All jobs are due this long after the first is created. The server must be down by then, with all jobs created.
+const SETUP_TIME: Duration = seconds(170);
+
+const MEMORY_LIMIT_KIB: u64 = 32 << 10;
+
+/// The unit of the CPU times in `/proc/PID/stat`.
+const CLOCK_TICK: Duration = Duration::from_millis(10);
+
+/// Restarts a single server with 100, 1,000 and 10,000 `forbid` jobs. All jobs are due while it is down for the last
+/// time. The sidecar must stay below 32 MiB, and its checks must cost dkron less than 2% of a core.
+pub fn many_jobs(cluster: &Cluster) -> Result<()> {
+    let manifest = MANIFEST_WITH_VOLUMES.replace("replicas: 3", "replicas: 1").replace("expect=3", "expect=1");
+    let servers = Servers::apply(cluster, "many", &annotate_template(&manifest, "dkron-ha.io/jobs-copy: none")?)?;
+    servers.wait_until_healthy(1, STARTUP_TIMEOUT)?;
+    wait_for_heartbeat(&servers)?;
+    let due = unix_time() + SETUP_TIME;
+    let mut row = Row::new(cluster, "a single server restarts with many jobs", "no limit");
+    for numbers in [0..100, 100..1_000, 1_000..JOB_COUNT] {
+        let count = numbers.end;
+        create_jobs(&servers, numbers, due)?;
+        stop_all_servers(&servers)?;
+        if count == JOB_COUNT {
+            println!("    all jobs were created {} s before they were due", due.saturating_sub(unix_time()).as_secs());
+            sleep_until(due + seconds(1))?;
+        }
+        scale(&servers, 1)?;
+        let start_time = measure_scheduler_start(wait_for_leader(&servers)?)?;
+        row = row.measure_time(&format!("from leader to scheduler with {count} jobs"), start_time);
+    }
+    row.finish()?;
+    measure_sidecar(&servers, due)
+}
+
+/// Creates jobs that are due daily at the time of day of `due`, which is a Unix time.
+fn create_jobs(servers: &Servers<'_>, numbers: Range<usize>, due: Duration) -> Result<()> {
+    let leader = wait_for_leader(servers)?;
+    for number in numbers {
+        ensure!(unix_time() + seconds(15) < due, "only {number} jobs could be created within {SETUP_TIME:?}");
+        let job = json!({
+            "name": format!("invoice-{number:05}"),
+            "schedule": Schedule::At(due.as_secs()).cron(),
+            "timezone": "UTC",
+            "concurrency": "forbid",
+            "executor": "shell",
+            "executor_config": {"command": "true"},
+        });
+        pod_client::jobs::send(leader, &job)?;
+    }
+    Ok(())
+}
+
+/// Returns how long a server that has just become the leader takes to start its scheduler.
+fn measure_scheduler_start(leader: Ipv4Addr) -> Result<Duration> {
+    let elected_at = Instant::now();
+    wait_until("the scheduler to start", seconds(400), || {
+        let variables = pod_client::get((leader, DKRON_HTTP), "/debug/vars", seconds(10));
+        let is_started = |body: &[u8]| String::from_utf8_lossy(body).contains("\"scheduler_started\": 1");
+        Ok(variables.is_ok_and(|response| is_started(&response.body)).then(|| elected_at.elapsed()))
+    })
+}
+
+/// Measures a sidecar whose scheduler has just started, after an outage in which all jobs were due at `due`.
+fn measure_sidecar(servers: &Servers<'_>, due: Duration) -> Result<()> {
+    let started_at = unix_time();
+    let gaps = wait_for_gap(servers, seconds(due.as_secs()), seconds(300))?;
+    let report_time = unix_time().saturating_sub(started_at);
+    let reported: usize = gaps.iter().map(|gap| gap.missed.len() + gap.omitted).sum();
+    let peak_rss = || leader_sidecar_usage(servers).map(|usage| usage.peak_rss_kib);
+    let rss_after_outage = peak_rss()?;
+
+    sleep_until(started_at + seconds(20))?;
+    let server = servers.leader()?;
+    let dkron = servers.find_dkron_process(&server)?;
+    let with_sidecar = measure_cpu_percent(&dkron, seconds(120))?;
+    let rss_after_checks = peak_rss()?;
+    let sidecar = servers.find_process(&server.name, "dkron-ha\0label")?;
+    servers.run_shell(&format!("kill -STOP {sidecar}"))?;
+    let without_sidecar = measure_cpu_percent(&dkron, seconds(60));
+    servers.run_shell(&format!("kill -CONT {sidecar}"))?;
+    let without_sidecar = without_sidecar?;
+
+    servers.run_kubectl(&["annotate", "pod", &server.name, "--overwrite", "dkron-ha.io/jobs-copy=secret"])?;
+    let is_backed_up = wait_for_backup(servers, JOB_COUNT).is_ok();
+    let rss_with_backup = peak_rss()?;
+    let expected = "all are reported; the sidecar uses < 32 MiB, and adds < 2% of a core to dkron";
+    Row::new(servers.cluster, "10,000 `forbid` jobs, all of which were due during an outage", expected)
+        .measure("jobs reported as missed", reported)
+        .measure_time("reported after", report_time)
+        .measure("dkron's CPU with the sidecar", format!("{with_sidecar:.2}%"))
+        .measure("with the sidecar stopped", format!("{without_sidecar:.2}%"))
+        .measure("the sidecar's peak RSS in KiB after the report", rss_after_outage)
+        .measure("after 120 s of checks", rss_after_checks)
+        .measure("after the backup was turned on", rss_with_backup)
+        .measure("backup written", is_backed_up)
+        .check(reported == JOB_COUNT, "not all jobs were reported")
+        .check(with_sidecar - without_sidecar < 2.0, "the checks cost dkron too much CPU time")
+        .check(rss_with_backup < MEMORY_LIMIT_KIB, "the sidecar used too much memory")
+        .finish()
+}
+
+/// Returns the percentage of one core that all threads of a process use during the next `interval`.
+fn measure_cpu_percent(pid: &str, interval: Duration) -> Result<f64> {
+    let initial = cpu_time(pid)?;
+    thread::sleep(interval);
+    Ok(100.0 * cpu_time(pid)?.saturating_sub(initial).div_duration_f64(interval))
+}
+
+fn cpu_time(pid: &str) -> Result<Duration> {
+    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).context("reading dkron's CPU time")?;
+    let (_, after_name) = stat.rsplit_once(')').context("/proc/PID/stat has no process name")?;
+    // The user time and the system time are the 12th and 13th fields after the name.
+    let ticks = after_name.split_whitespace().skip(11).take(2).map(str::parse::<u32>).sum::<Result<u32, _>>()?;
+    Ok(CLOCK_TICK * ticks)
+}

@@ -1,0 +1,89 @@
+//! Kills the leader while it runs a `forbid` job. That leaves an unfinished execution, which blocks the job until it is
+//! closed.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+
+use crate::cluster::Cluster;
+use crate::kubernetes::wait::wait_until;
+use crate::report::Row;
+use crate::scenarios::job_runs::{EXAMPLE_MANIFEST, start_tagged_servers, start_with_pod_tags};
+use crate::scenarios::{STARTUP_TIMEOUT, seconds};
+use crate::servers::Servers;
+use crate::workload::ledger::Run;
+use crate::workload::{Workload, unix_time};
+
+use super::{
+    Crash, Execution, UNBLOCK_LIMIT, annotate_template, executions, expect_cli_error, pinned_job, run_cli, runs_of,
+    wait_for_blocked_status, wait_for_event, wait_for_unfinished_execution,
+};
+
+const JOB: &str = "nightly-report";
+const PERIOD: u64 = 15;
+const RUN_SECONDS: u64 = 28;
+
+/// Kills only the dkron process, so that the shell job runs on. Its execution must stay open until the job has ended.
+/// Then it must be closed with an Event, and the job must run again.
+pub fn automatically(cluster: &Cluster) -> Result<()> {
+    let servers = start_tagged_servers(cluster)?;
+    let (workload, killed_at) = crash_during_a_run(&servers, Crash::Process)?;
+    let ledger = workload.ledger();
+    wait_until("the execution to be closed", seconds(180), || Ok(is_closed(&servers)?.then_some(())))?;
+    let closed_at = unix_time();
+    let lost_run = runs_of(ledger, JOB).into_iter().next().context("the job never ran")?;
+    let ended_at = ledger.end_time(&lost_run).context("the execution was closed, but its run has not ended")?;
+    wait_for_event(&servers, "JobUnblocked", JOB)?;
+    let next_run = wait_for_second_run(&workload)?;
+    let delay = next_run.started.saturating_sub(ended_at);
+    let expected = "closed only after the run has ended, with an Event; the next run <= 90 s + its period after that";
+    Row::new(cluster, "the leader's dkron is killed, and its `forbid` shell job runs on", expected)
+        .measure_time("ran on for", ended_at.saturating_sub(killed_at))
+        .measure_time("closed after another", closed_at.saturating_sub(ended_at))
+        .measure_time("from its end to the next run", delay)
+        .check(next_run.started >= ended_at, "two runs overlapped")
+        .at_most(delay, UNBLOCK_LIMIT + seconds(PERIOD), "running the job again")
+        .finish()
+}
+
+/// Kills the container of a server with `dkron-ha.io/unblock-jobs: manual`. The job must be reported as blocked, and
+/// stay blocked until `dkron-ha jobs unblock` is run.
+pub fn manually(cluster: &Cluster) -> Result<()> {
+    let manifest = annotate_template(EXAMPLE_MANIFEST, "dkron-ha.io/unblock-jobs: manual")?;
+    let servers = start_with_pod_tags(cluster, &manifest)?;
+    let (workload, killed_at) = crash_during_a_run(&servers, Crash::Container)?;
+    let event = wait_for_event(&servers, "JobBlocked", JOB)?;
+    servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
+    wait_for_blocked_status(&servers, JOB)?.ok()?;
+    expect_cli_error(&servers, &["check"], "DKHA-601")?;
+    expect_cli_error(&servers, &["jobs", "run", JOB], "DKHA-603")?;
+    ensure!(!is_closed(&servers)?, "the execution was closed automatically");
+    ensure!(runs_of(workload.ledger(), JOB).len() == 1, "the blocked job ran");
+
+    run_cli(&servers, &["jobs", "unblock", JOB])?.ok()?;
+    let unblocked_at = unix_time();
+    let next_run = wait_for_second_run(&workload)?;
+    let expected = "an Event, `status` and `check` report the job; `jobs run` refuses; it runs after `jobs unblock`";
+    Row::new(cluster, "the leader's container is killed during a `forbid` job, with `unblock-jobs: manual`", expected)
+        .measure_time("JobBlocked after", event.time.saturating_sub(killed_at))
+        .measure_time("from `jobs unblock` to the next run", next_run.started.saturating_sub(unblocked_at))
+        .check(is_closed(&servers)?, "the execution's output does not say that dkron-ha closed it")
+        .finish()
+}
+
+/// Starts [`JOB`] on the leader, and kills the leader during the first run. Returns the Unix time of the kill.
+fn crash_during_a_run(servers: &Servers<'_>, crash: Crash) -> Result<(Workload, Duration)> {
+    let leader = servers.leader()?;
+    let workload = servers.start_workload(vec![pinned_job(JOB, &leader, PERIOD, RUN_SECONDS)])?;
+    wait_for_unfinished_execution(servers, JOB)?;
+    ensure!(servers.leader()?.name == leader.name, "the leader changed before it could be killed");
+    Ok((workload, crash.cause(servers, &leader)?))
+}
+
+fn is_closed(servers: &Servers<'_>) -> Result<bool> {
+    Ok(executions(servers, JOB)?.iter().any(Execution::was_closed_by_dkron_ha))
+}
+
+fn wait_for_second_run(workload: &Workload) -> Result<Run> {
+    wait_until("the job to run again", seconds(120), || Ok(runs_of(workload.ledger(), JOB).into_iter().nth(1)))
+}

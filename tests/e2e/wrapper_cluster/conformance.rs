@@ -9,6 +9,7 @@ mod agents;
 mod cluster;
 mod command_line;
 mod configuration;
+mod cron;
 mod faults;
 mod http;
 mod http_api;
@@ -18,7 +19,10 @@ mod node;
 mod raft_membership;
 mod restart;
 mod rpc;
+mod run_evidence;
 mod runs;
+mod scheduling;
+mod set_execution;
 mod shutdown;
 mod startup;
 mod subject;
@@ -62,11 +66,15 @@ pub fn trials() -> Vec<Trial> {
             restart::CHECKS,
             jobs::CHECKS,
             runs::CHECKS,
+            run_evidence::CHECKS,
+            scheduling::CHECKS,
+            set_execution::CHECKS,
         ]
         .concat()
     };
-    let mut trials = Vec::new();
-    for subject in Subject::all() {
+    let subjects = Subject::all();
+    let mut trials = cron::trials(&subjects);
+    for subject in subjects {
         let fault_checks = if subject.is_fake { faults::CHECKS } else { &[] };
         for Check { name, versions, run } in checks().into_iter().chain(fault_checks.iter().cloned()) {
             if versions.contains(&subject.major_version) {

@@ -6,6 +6,7 @@
 
 use std::thread;
 
+use k8s_openapi::jiff::Timestamp;
 use libtest_mimic::Failed;
 use serde_json::{Value, json};
 
@@ -41,6 +42,23 @@ fn job_json(name: &str, schedule: &str, command: &str, tags: &Value) -> String {
     json!({"name": name, "schedule": schedule, "executor": "shell", "tags": tags,
         "executor_config": {"command": command, "shell": "true"}})
     .to_string()
+}
+
+/// Creates or replaces a job.
+pub fn create_job(node: &Node, job: &Value) -> Result<(), Failed> {
+    let response = node.post("/v1/jobs", &job.to_string()).ok_or("no response")?;
+    if response.status == 201 { Ok(()) } else { Err(format!("dkron rejected {job}: {}", response.body).into()) }
+}
+
+pub fn stored_job(node: &Node, job: &str) -> Result<Value, Failed> {
+    let response = node.get(&format!("/v1/jobs/{job}")).filter(|response| response.status == 200);
+    Ok(response.ok_or_else(|| format!("cannot read the job {job}"))?.json())
+}
+
+/// A job's `next`, or `None` if that is Go's zero time.
+pub fn next_run(node: &Node, job: &str) -> Result<Option<Timestamp>, Failed> {
+    let next: Timestamp = stored_job(node, job)?["next"].as_str().unwrap_or_default().parse()?;
+    Ok(Some(next).filter(|next| *next > Timestamp::UNIX_EPOCH))
 }
 
 /// Lists a job's executions, newest first.

@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 use std::net::{SocketAddr, TcpStream};
 use std::os::unix::process::{CommandExt, ExitStatusExt};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
@@ -21,6 +21,8 @@ use super::subject::Subject;
 pub struct TestEnv<'a> {
     pub subject: &'a Subject,
     directory: TempDir,
+    /// dkron's `TMPDIR`. It is not below `directory`, because the path of a Unix socket is limited to 107 bytes.
+    temp_dir: TempDir,
     network: u32,
 }
 
@@ -28,7 +30,8 @@ impl<'a> TestEnv<'a> {
     pub fn new(subject: &'a Subject) -> Self {
         static NEXT_NETWORK: AtomicU32 = AtomicU32::new(1);
         let directory = TempDir::new_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory below target/tmp");
-        Self { subject, directory, network: NEXT_NETWORK.fetch_add(1, Ordering::SeqCst) }
+        let temp_dir = TempDir::new().expect("a temporary directory");
+        Self { subject, directory, temp_dir, network: NEXT_NETWORK.fetch_add(1, Ordering::SeqCst) }
     }
 
     /// The loopback address that ends in `host`. Its subnet is derived from the process ID and a counter, so that
@@ -39,6 +42,11 @@ impl<'a> TestEnv<'a> {
 
     pub fn path(&self, name: &str) -> PathBuf {
         self.directory.path().join(name)
+    }
+
+    /// The directory in which dkron and its plugins create their sockets.
+    pub fn temp_dir(&self) -> &Path {
+        self.temp_dir.path()
     }
 
     /// Writes a file in the check's directory, and returns its path.
@@ -62,6 +70,7 @@ impl<'a> TestEnv<'a> {
         command.args(["--bind-addr", &format!("{address}:8946"), "--advertise-addr", &format!("{address}:8946")]);
         command.args(["--http-addr", &format!("{address}:8080")]);
         command.arg("--data-dir").arg(self.path(&format!("data-{number}")));
+        command.env("TMPDIR", self.temp_dir()).env("TZ", "UTC");
         command.args(args).envs(variables.iter().copied()).current_dir(self.directory.path());
         command.stdin(Stdio::null()).stdout(file.try_clone().expect("a second handle")).stderr(file);
         let child = command.process_group(0).spawn().expect("the program starts");

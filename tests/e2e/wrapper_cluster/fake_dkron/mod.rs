@@ -8,10 +8,11 @@
 //! - Raft, with elections, membership changes, persistence and `TimeoutNow`
 //! - leaving the cluster, signal handling, and plugins as child processes
 //! - enough of jobs to count scheduled runs, and to lose or keep the result of a long run
+//! - the processes and sockets by which the wrapper recognises a run, and the gRPC call `SetExecution`
 //!
-//! It does not model gRPC, snapshots, TLS, encryption (`--encrypt` only keeps out nodes with another key), the web UI,
-//! restore, pause, metrics, discovery providers, executors other than `shell` and `http` (GET only), retries, time
-//! zones, or the start and expiry dates of jobs.
+//! It does not model other gRPC calls, snapshots, TLS, encryption (`--encrypt` only keeps out nodes with another key),
+//! the web UI, restore, pause, metrics, discovery providers, executors other than `shell` and `http` (GET only),
+//! retries, time zones, or the start and expiry dates of jobs.
 //!
 //! Fakes talk to each other in their own protocol ([`wire`]), so a real dkron cannot join their cluster.
 //!
@@ -27,6 +28,7 @@ mod config_file;
 mod events;
 mod faults;
 mod flags;
+mod grpc;
 mod http;
 mod jobs;
 mod leadership;

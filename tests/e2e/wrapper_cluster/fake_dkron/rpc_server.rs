@@ -1,5 +1,5 @@
-//! Serves the RPC port: calls from other fake dkron nodes and from the command line, and real Raft requests from the
-//! wrapper.
+//! Serves the RPC port: calls from other fake dkron nodes and from the command line, real Raft requests from the
+//! wrapper, and real gRPC calls from the sidecar.
 
 use std::io::{self, Write};
 use std::net::{TcpListener, TcpStream};
@@ -16,7 +16,7 @@ use super::jobs::store::Command;
 use super::node::Node;
 use super::raft::{Raft, real_protocol};
 use super::rpc::{self, Reply, Request};
-use super::wire;
+use super::{grpc, wire};
 
 pub const PARENT_NOT_FOUND_ERROR: &str = "specified parent job not found";
 const RAFT_SHUTDOWN_ERROR: &str = "raft is already shutdown";
@@ -38,6 +38,10 @@ fn handle_connection(node: &Arc<Node>, mut stream: TcpStream) {
         let result = match first_byte[0] {
             real_protocol::APPEND_ENTRIES if !node.faults.raft_tls => reject_append_entries(node, &mut stream),
             real_protocol::TIMEOUT_NOW if !node.faults.raft_tls => handle_timeout_now(node, &mut stream),
+            grpc::FIRST_BYTE if !node.faults.raft_tls => {
+                let _ = grpc::serve(node, stream);
+                return;
+            }
             wire::MAGIC_BYTE => match wire::receive(&mut stream) {
                 Ok(Request::AgentRun { job, execution }) => {
                     return run::handle_agent_run(node, stream, &job, execution);
@@ -75,7 +79,7 @@ fn handle_timeout_now(node: &Arc<Node>, stream: &mut TcpStream) -> io::Result<()
     Ok(())
 }
 
-fn handle_request(node: &Arc<Node>, request: Request) -> Reply {
+pub fn handle_request(node: &Arc<Node>, request: Request) -> Reply {
     // Only servers provide the calls that this function handles, so a node without Raft rejects all of them. The only
     // call that an agent accepts is `AgentRun`, which is handled elsewhere.
     let Some(raft) = node.raft() else {
@@ -96,7 +100,8 @@ fn handle_request(node: &Arc<Node>, request: Request) -> Reply {
         Request::ExecutionDone(execution) => empty_reply(handle_execution_done(node, raft, execution)),
         Request::SetExecution(execution) => {
             if let Err(error) = raft.apply_command(Command::SetExecution(execution)) {
-                // Like real dkron, exit if the start of an execution cannot be committed to the Raft log.
+                // Like dkron 4.0.9, exit if the execution cannot be committed to the Raft log, even on a follower.
+                // dkron 4.1 returns an error instead.
                 node.log.fatal("agent: error applying SetExecutionType", &[("error", &error)]);
             }
             empty_reply(Ok(()))

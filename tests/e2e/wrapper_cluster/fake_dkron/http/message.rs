@@ -18,6 +18,8 @@ pub struct Request {
     pub pretty: bool,
     /// The range of list items that the query parameters `_start` and `_end` select.
     pub page: Range<usize>,
+    /// The query parameter `output_size_limit`: how many bytes of each execution's output to return.
+    pub output_size_limit: usize,
     pub body: Vec<u8>,
     /// Whether to close the connection after the response.
     pub closes_connection: bool,
@@ -60,6 +62,7 @@ impl Request {
             method: method.to_owned(),
             path: path.to_owned(),
             page: query_number("_start=").unwrap_or(0)..query_number("_end=").unwrap_or(usize::MAX),
+            output_size_limit: query_number("output_size_limit=").unwrap_or(usize::MAX),
             pretty: query.split('&').any(|pair| pair.split('=').next() == Some("pretty")),
             closes_connection: connection == "close" || (version == "HTTP/1.0" && connection != "keep-alive"),
             body: buffer.drain(..body_length).collect(),
@@ -112,6 +115,12 @@ impl Response {
     /// a content type, which makes Go's HTTP server detect the type from the body.
     pub fn sniffed(status: u16, body: &str) -> Self {
         Self::new(status, body.to_owned(), ContentType::Sniffed)
+    }
+
+    /// A response in the layout of Go's expvar package: a JSON object with one variable on each line.
+    pub fn expvar(variables: &[(&str, Value)]) -> Self {
+        let lines: Vec<String> = variables.iter().map(|(name, value)| format!("{name:?}: {value}")).collect();
+        Self::new(200, format!("{{\n{}\n}}\n", lines.join(",\n")), ContentType::Json).without_whom_header()
     }
 
     pub fn empty(status: u16) -> Self {

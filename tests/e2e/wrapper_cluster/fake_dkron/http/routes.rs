@@ -18,6 +18,7 @@ pub fn handle_request(node: &Arc<Node>, request: &Request) -> Response {
     let segments: Vec<&str> = request.path.trim_start_matches('/').split('/').collect();
     match (request.method.as_str(), segments.as_slice()) {
         ("GET", ["health"]) => Response::json(200, &json!({"status": "healthy"}), false).without_whom_header(),
+        ("GET", ["debug", "vars"]) => debug_variables(node),
         ("GET", ["v1"] | ["v1", ""]) => ok_response(request, &node_status(node)),
         ("GET", ["v1", "members"]) => list_members(node, request),
         ("GET", ["v1", "leader"]) => get_leader(node, request),
@@ -41,6 +42,15 @@ fn ok_response(request: &Request, value: &Value) -> Response {
 fn list_response(request: &Request, items: Vec<Value>) -> Response {
     let count = items.len().to_string();
     ok_response(request, &Value::from(items)).with_header("X-Total-Count", count)
+}
+
+fn debug_variables(node: &Node) -> Response {
+    Response::expvar(&[
+        ("cmdline", std::env::args().collect()),
+        ("cron_entries", json!({})),
+        ("memstats", json!({})),
+        ("scheduler_started", u8::from(node.scheduler.is_started()).into()),
+    ])
 }
 
 /// The response body of `/v1`.
@@ -166,5 +176,6 @@ fn list_executions(node: &Node, request: &Request, name: &str) -> Response {
         return Response::empty(404);
     }
     let executions = node.raft().map(|raft| raft.core().store.executions(name)).unwrap_or_default();
-    list_response(request, executions.iter().map(Execution::to_history_json).collect())
+    let items = executions.iter().map(|execution| execution.to_history_json(request.output_size_limit));
+    list_response(request, items.collect())
 }

@@ -51,10 +51,13 @@ impl Execution {
         json
     }
 
-    /// The execution as `/v1/jobs/{name}/executions` lists it.
-    pub fn to_history_json(&self) -> Value {
-        let mut json = self.to_json();
-        json["output_truncated"] = false.into();
+    /// The execution as `/v1/jobs/{name}/executions` lists it, with at most the last `output_limit` bytes of its
+    /// output.
+    pub fn to_history_json(&self, output_limit: usize) -> Value {
+        let excess = self.output.len().saturating_sub(output_limit);
+        let output = String::from_utf8_lossy(&self.output.as_bytes()[excess..]).into_owned();
+        let mut json = Self { output, ..self.clone() }.to_json();
+        json["output_truncated"] = (excess > 0).into();
         json
     }
 }

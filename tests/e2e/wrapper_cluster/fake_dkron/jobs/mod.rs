@@ -3,6 +3,7 @@
 pub mod execution;
 pub mod job;
 pub mod plugin;
+pub mod plugin_socket;
 pub mod run;
 pub mod schedule;
 pub mod scheduler;

@@ -18,12 +18,16 @@ use std::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 
 use super::job::Job;
+use super::plugin_socket::{self, PluginSocket};
 use crate::fake_dkron::sync::lock;
 use crate::fake_dkron::version::MajorVersion;
 use crate::fake_dkron::{random, settings};
 
 /// The environment variable from which a plugin knows that dkron started it.
 const COOKIE_VARIABLE: &str = "DKRON_PLUGIN_MAGIC_COOKIE";
+
+/// The environment variable with the path on which a plugin listens.
+const SOCKET_VARIABLE: &str = "FAKE_PLUGIN_SOCKET";
 
 const PLUGIN_NAMES: [&str; 2] = ["shell", "http"];
 
@@ -68,6 +72,7 @@ type PendingResults = Mutex<BTreeMap<u64, Sender<JobResult>>>;
 /// The node's handle to its plugin processes.
 pub struct Plugins {
     children: Mutex<Vec<Child>>,
+    socket_paths: [PathBuf; 2],
     shell_stdin: Mutex<ChildStdin>,
     pending: Arc<PendingResults>,
 }
@@ -79,11 +84,13 @@ impl Plugins {
     /// Fails if a plugin process cannot be started.
     pub fn start() -> io::Result<Self> {
         let mut children = Vec::new();
-        for name in PLUGIN_NAMES {
+        let socket_paths = PLUGIN_NAMES.map(|_| plugin_socket::random_path());
+        for (name, socket_path) in PLUGIN_NAMES.iter().zip(&socket_paths) {
             let child = Command::new("/proc/self/exe")
                 .arg0(invoked_path())
                 .arg(name)
                 .env(COOKIE_VARIABLE, "1")
+                .env(SOCKET_VARIABLE, socket_path)
                 .stdin(Stdio::piped())
                 .stdout(Stdio::piped())
                 .stderr(Stdio::null())
@@ -105,7 +112,7 @@ impl Plugins {
             // The plugin has exited. Dropping the senders wakes the threads that still wait for a result.
             lock(&reader_pending).clear();
         });
-        Ok(Self { children: Mutex::new(children), shell_stdin: Mutex::new(shell_stdin), pending })
+        Ok(Self { children: Mutex::new(children), socket_paths, shell_stdin: Mutex::new(shell_stdin), pending })
     }
 
     /// Sends a job to the shell plugin. The returned channel delivers the result, or closes if the plugin has exited.
@@ -120,11 +127,14 @@ impl Plugins {
         receiver
     }
 
-    /// Kills the plugins. Commands that they have started keep running.
+    /// Kills the plugins, and removes their sockets. Commands that they have started keep running.
     pub fn stop(&self) {
         for child in lock(&self.children).iter_mut() {
             let _ = child.kill();
             let _ = child.wait();
+        }
+        for path in &self.socket_paths {
+            let _ = std::fs::remove_file(path);
         }
     }
 }
@@ -148,6 +158,7 @@ pub fn run() -> ExitCode {
     }
     // Ignore SIGINT, by installing a handler that sets an unused flag.
     let _ = signal_hook::flag::register(signal_hook::consts::SIGINT, Arc::new(AtomicBool::new(false)));
+    let _socket = std::env::var_os(SOCKET_VARIABLE).and_then(|path| PluginSocket::open(path.into()));
     for line in io::stdin().lines().map_while(Result::ok) {
         let Ok(request) = serde_json::from_str::<PluginRequest>(&line) else { continue };
         thread::spawn(move || {
@@ -185,6 +196,7 @@ fn run_shell_job(job: &Job) -> JobResult {
     let mut command = Command::new(program);
     command.args(args).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).env_remove(COOKIE_VARIABLE);
     command.envs(job.executor_option("env").split(',').filter_map(|pair| pair.split_once('=')));
+    command.env("ENV_JOB_NAME", &job.name).env_remove(SOCKET_VARIABLE);
     if !job.executor_option("cwd").is_empty() {
         command.current_dir(job.executor_option("cwd"));
     }

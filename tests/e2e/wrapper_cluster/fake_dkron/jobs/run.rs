@@ -14,6 +14,7 @@ use std::time::Duration;
 use super::execution::Execution;
 use super::job::Job;
 use super::plugin::JobResult;
+use super::plugin_socket::{self, PluginSocket};
 use super::store::Command;
 use crate::fake_dkron::member::{Member, Status};
 use crate::fake_dkron::node::Node;
@@ -167,6 +168,7 @@ pub fn handle_agent_run(node: &Arc<Node>, mut stream: TcpStream, job: &Job, mut 
     let has_executor = ["shell", "http"].contains(&job.executor.as_str());
     if has_executor {
         node.running_jobs.fetch_add(1, Ordering::SeqCst);
+        let _socket = PluginSocket::open(plugin_socket::random_path());
         let result = node.plugins.execute(job).recv().unwrap_or_else(|_| JobResult::failure("plugin exited"));
         execution.success = result.success;
         execution.output = result.output;

@@ -92,14 +92,19 @@ impl CronExpression {
         })
     }
 
+    /// If both the day of the month and the weekday are restricted, it is enough that one of them matches.
+    fn matches_day(&self, date: &DateTime) -> bool {
+        let day = self.days.matches(date.day);
+        let weekday = self.weekdays.matches(date.weekday);
+        if self.days.has_wildcard || self.weekdays.has_wildcard { day && weekday } else { day || weekday }
+    }
+
     fn next_after(&self, from: UnixNanos) -> Option<UnixNanos> {
         let mut unix_seconds = from / NANOS_PER_SECOND + 1;
         let limit = unix_seconds + SEARCH_LIMIT_SECONDS;
         while unix_seconds < limit {
             let candidate = DateTime::from_unix_nanos(unix_seconds * NANOS_PER_SECOND);
-            let date_matches = self.months.matches(candidate.month)
-                && self.days.matches(candidate.day)
-                && self.weekdays.matches(candidate.weekday);
+            let date_matches = self.months.matches(candidate.month) && self.matches_day(&candidate);
             // If the candidate time does not match the cron expression, skip to the start of the next day, hour, minute
             // or second, depending on the largest unit that does not match.
             let seconds_to_skip = if !date_matches {
@@ -125,6 +130,8 @@ struct CronField {
     /// Whether the cron field matches each possible value. For example, index 5 of the minute field is true if minute 5
     /// matches.
     is_selected: Vec<bool>,
+    /// Whether an item is `*` or `?` without a step greater than 1.
+    has_wildcard: bool,
 }
 
 impl CronField {
@@ -132,6 +139,7 @@ impl CronField {
     fn parse(text: &str, bounds: RangeInclusive<u64>) -> Option<Self> {
         let (min, max) = bounds.into_inner();
         let mut is_selected = vec![false; usize::try_from(max).ok()? + 1];
+        let mut has_wildcard = false;
         for item in text.split(',') {
             let (range, step) = item.split_once('/').map_or((item, None), |(range, step)| (range, Some(step)));
             let (first, last) = match range.split_once('-') {
@@ -144,11 +152,12 @@ impl CronField {
             if first < min || last > max || first > last {
                 return None;
             }
+            has_wildcard |= step == 1 && (range == "*" || range == "?");
             for value in (first..=last).step_by(step) {
                 is_selected[usize::try_from(value).ok()?] = true;
             }
         }
-        Some(Self { is_selected })
+        Some(Self { is_selected, has_wildcard })
     }
 
     fn matches(&self, value: u64) -> bool {

@@ -3,10 +3,12 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use k8s_openapi::jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::execution::Execution;
 use super::job::Job;
+use super::schedule::Schedule;
 use crate::fake_dkron::time;
 
 /// dkron keeps only this many of a job's latest executions.
@@ -65,6 +67,7 @@ impl Store {
         let mut job = job.clone();
         job.id.clone_from(&job.name);
         job.processors.get_or_insert_default();
+        job.next = self.next_to_store(&job);
         if let Some(existing) = self.jobs.get(&job.name) {
             job.success_count = existing.success_count;
             job.error_count = existing.error_count;
@@ -80,9 +83,23 @@ impl Store {
         self.jobs.insert(job.name.clone(), job);
     }
 
+    /// The `next` of a job that is being stored. For a new or changed schedule it is computed from the present, even
+    /// when the Raft log is replayed. Otherwise it never moves back.
+    fn next_to_store(&self, job: &Job) -> String {
+        let Some(existing) = self.jobs.get(&job.name).filter(|existing| existing.schedule == job.schedule) else {
+            let next = Schedule::parse(&job.schedule).ok().and_then(|schedule| schedule.next_after(time::now()));
+            return time::format_rfc3339(next.unwrap_or(0));
+        };
+        std::cmp::max_by_key(&job.next, &existing.next, |next| next.parse::<Timestamp>().ok()).clone()
+    }
+
+    /// Stores an execution, unless it is already stored with a later end. Like dkron 4.0.9, this compares whole
+    /// seconds. dkron 4.1 compares nanoseconds.
     fn set_execution(&mut self, execution: &Execution) {
+        let end_second = |execution: &Execution| execution.finished_at / time::NANOS_PER_SECOND;
         let executions = self.executions.entry(execution.job_name.clone()).or_default();
         match executions.iter_mut().find(|existing| existing.id() == execution.id()) {
+            Some(existing) if end_second(existing) > end_second(execution) => {}
             Some(existing) => *existing = execution.clone(),
             None => executions.push(execution.clone()),
         }

@@ -1,6 +1,8 @@
 //! Reads the system clocks. The state machines never read a clock themselves: their callers read the time here, and
 //! pass it in as an input.
 
+use std::time::Duration;
+
 use nix::sys::time::TimeSpec;
 use nix::time::{ClockId, clock_gettime};
 
@@ -20,14 +22,19 @@ pub fn now() -> Now {
     }
 }
 
+/// The time since the machine booted, which is the clock of the process start times in `/proc`.
+pub fn since_boot() -> Duration {
+    read_clock(ClockId::CLOCK_BOOTTIME).into()
+}
+
 fn read_clock(clock: ClockId) -> TimeSpec {
-    // Every Linux kernel has `CLOCK_MONOTONIC` and `CLOCK_REALTIME`, so the fallback to zero is never used.
+    // Every Linux kernel has the clocks that this module reads, so the fallback to zero is never used.
     clock_gettime(clock).unwrap_or(TimeSpec::new(0, 0))
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::{Duration, SystemTime};
+    use std::time::SystemTime;
 
     use super::*;
 

@@ -59,6 +59,13 @@ pub mod annotation {
     /// Whether the jobs are backed up. The webhook writes it on server pods that have job backup enabled, and the
     /// sidecar and the controller read it from those pods.
     pub const JOB_BACKUP: &str = "dkron-ha.io/jobs-copy";
+    /// `manual` on a server pod whose sidecar must not close lost executions by itself.
+    pub const UNBLOCK_JOBS: &str = "dkron-ha.io/unblock-jobs";
+    /// The request of `dkron-ha jobs unblock` to the leader's sidecar, as JSON on the leader's pod. The key is not under
+    /// [`DOMAIN`](super::DOMAIN), where the webhook rejects every annotation that is not an option.
+    pub const UNBLOCK_REQUEST: &str = "request.dkron-ha.io/unblock";
+    /// The prefix of the annotations on the scheduler Lease. It is followed by the name of a dkron cluster.
+    pub const HEARTBEAT_PREFIX: &str = "scheduler.dkron-ha.io/";
     /// The version of the default options that a server pod template was first injected with. dkron-ha's first release
     /// did not write this annotation. An injected workload that lacks it therefore keeps that release's default, which
     /// is to have no job backup.
@@ -145,6 +152,8 @@ pub mod env {
     pub const CLUSTER_DOMAIN: &str = "DKRON_HA_CLUSTER_DOMAIN";
     /// Overrides [`port::WRAPPER`](super::port::WRAPPER).
     pub const WRAPPER_PORT: &str = "DKRON_HA_WRAPPER_PORT";
+    /// `false` keeps an agent's wrapper from listening on its port. The webhook sets it if the port may be taken.
+    pub const REPORT_RUNS: &str = "DKRON_HA_REPORT_RUNS";
     /// Overrides `port::SIDECAR`.
     pub const SIDECAR_PORT: &str = "DKRON_HA_LABEL_PORT";
     /// Overrides [`port::DKRON_HTTP`](super::port::DKRON_HTTP).
@@ -200,6 +209,11 @@ pub mod path {
     /// The route on which a wrapper reports the status of one Serf member, as its own dkron server sees it. The
     /// member's name follows this prefix.
     pub const MEMBER: &str = "/v1/member/";
+    /// The route on which a wrapper lists what could be a run of one job in its container. The job's name follows this
+    /// prefix.
+    pub const RUNS: &str = "/v1/runs/";
+    /// The route on which the leader's sidecar reports whether jobs are running.
+    pub const JOBS_STATUS: &str = "/v1/jobs-status";
     /// The wrapper's route for the liveness probe of the dkron container.
     pub const PROBE_LIVE: &str = "/probe/live";
     /// The wrapper's route for the readiness probe of the dkron container.
@@ -249,6 +263,10 @@ pub mod object {
     /// The name of the job backup Secret in a workload namespace, and of the role and role binding that grant access to
     /// it.
     pub const JOB_BACKUP_SECRET: &str = "dkron-ha-jobs";
+    /// The Lease in a workload namespace that records when each dkron cluster's scheduler was last seen running.
+    pub const SCHEDULER_LEASE: &str = "dkron-ha-scheduler";
+    /// The ConfigMap in a workload namespace that lists each dkron cluster's missed runs.
+    pub const MISSED_RUNS_CONFIG_MAP: &str = "dkron-ha-missed-runs";
     /// The `type` of the job backup Secret.
     pub const JOB_BACKUP_SECRET_TYPE: &str = "dkron-ha.io/jobs";
 }

@@ -21,6 +21,7 @@
 //! | `find` | locates executables | files |
 //! | `signals`, `child`, `process_tree` | receive signals; start, signal, reap and identify processes | processes |
 //! | `jobs` | counts the jobs that run on an agent | files |
+//! | `run_activity` | lists the processes and sockets that could be a run of a job | files |
 //! | `threads`, `deadline` | helpers for spawning threads and for socket deadlines | threads, sockets |
 //! | `exit` | exit codes | none |
 //! | `log`, `report` | log output | clock, stderr |
@@ -45,6 +46,7 @@ pub mod polling;
 mod process_tree;
 mod report;
 mod run;
+mod run_activity;
 mod signals;
 pub mod state_machine;
 mod threads;

@@ -1,7 +1,9 @@
 //! Inspects the wrapper's descendants through `/proc`, to find dkron behind a shell, its jobs, and orphaned plugins.
 
-use std::fs;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
+use std::{fs, io};
 
 use rustix::process::{Pid, Signal, getpid};
 
@@ -14,6 +16,12 @@ const DKRON_PREFIX: &[u8] = b"dkron";
 /// The subcommands with which dkron runs its built-in plugins.
 const BUILT_IN_PLUGINS: [&[u8]; 2] = [b"shell", b"http"];
 
+/// The variable in which dkron's shell plugin passes a job its name.
+const JOB_NAME_VARIABLE: &str = "ENV_JOB_NAME";
+
+/// The unit of the times in `/proc/PID/stat`. It is the same on all supported architectures.
+const MILLIS_PER_TICK: u64 = 10;
+
 struct Process {
     pid: i32,
     parent_pid: i32,
@@ -21,6 +29,7 @@ struct Process {
     argv: Vec<Vec<u8>>,
     /// The process has exited, but has not been reaped yet.
     is_zombie: bool,
+    started_after_boot: Duration,
 }
 
 impl Process {
@@ -31,9 +40,19 @@ impl Process {
         let mut fields = stat.rsplit_once(") ")?.1.split(' ');
         let is_zombie = fields.next()? == "Z";
         let parent_pid = fields.next()?.parse().ok()?;
+        let start_ticks: u64 = fields.nth(17)?.parse().ok()?;
+        let started_after_boot = Duration::from_millis(start_ticks.saturating_mul(MILLIS_PER_TICK));
         let cmdline = fs::read(format!("/proc/{pid}/cmdline")).ok()?;
         let argv = cmdline.split(|byte| *byte == 0).map(<[u8]>::to_vec).collect();
-        Some(Self { pid, parent_pid, argv, is_zombie })
+        Some(Self { pid, parent_pid, argv, is_zombie, started_after_boot })
+    }
+
+    /// Reads a variable from the environment that the process was started with. That of another user is unreadable.
+    fn variable(&self, name: &str) -> Option<String> {
+        let environment = fs::read(format!("/proc/{}/environ", self.pid)).ok()?;
+        let mut entries = environment.split(|byte| *byte == 0);
+        let value = entries.find_map(|entry| entry.strip_prefix(name.as_bytes())?.strip_prefix(b"="))?;
+        Some(String::from_utf8_lossy(value).into_owned())
     }
 
     fn file_name(&self) -> &[u8] {
@@ -92,16 +111,85 @@ pub fn count_job_processes(dkron: Pid) -> usize {
     processes.iter().filter(|process| !process.is_zombie && is_child_of_dkron(process.parent_pid)).count()
 }
 
+/// A process that is not part of dkron itself, together with its descendants.
+pub struct JobTree {
+    /// The job that the process's environment names.
+    pub job: Option<String>,
+    pub started_after_boot: Duration,
+    /// Whether the parent is not a dkron plugin.
+    pub is_orphaned: bool,
+}
+
+/// Lists the wrapper's descendants that may be jobs: everything except dkron, its plugins and the script that starts it.
+///
+/// # Errors
+/// Fails if `/proc` does not even list the wrapper.
+pub fn list_job_trees() -> io::Result<Vec<JobTree>> {
+    let processes = list_processes();
+    let own_pid = getpid().as_raw_pid();
+    let wrapper = processes.iter().find(|process| process.pid == own_pid).ok_or(io::ErrorKind::NotFound)?;
+    let mut children = BTreeMap::<i32, Vec<&Process>>::new();
+    for process in processes.iter().filter(|process| !process.is_zombie) {
+        children.entry(process.parent_pid).or_default().push(process);
+    }
+    let mut trees = Vec::new();
+    let mut parents = vec![wrapper];
+    while let Some(parent) = parents.pop() {
+        for process in children.remove(&parent.pid).unwrap_or_default() {
+            let job = process.variable(JOB_NAME_VARIABLE);
+            let is_plugin_child = parent.pid != own_pid && parent.is_plugin();
+            if job.is_none() && !is_plugin_child && is_part_of_dkron(process, &children) {
+                parents.push(process);
+            } else {
+                let started_after_boot = process.started_after_boot;
+                trees.push(JobTree { job, started_after_boot, is_orphaned: !is_plugin_child });
+            }
+        }
+    }
+    Ok(trees)
+}
+
+/// Whether `process` is dkron, one of its plugins, or an ancestor of `dkron agent`.
+fn is_part_of_dkron(process: &Process, children: &BTreeMap<i32, Vec<&Process>>) -> bool {
+    let mut pending = vec![process];
+    while let Some(next) = pending.pop() {
+        if next.is_dkron_agent() {
+            return true;
+        }
+        pending.extend(children.get(&next.pid).into_iter().flatten().filter(|child| child.pid != process.pid));
+    }
+    process.is_plugin() || process.file_name() == DKRON_PREFIX
+}
+
+/// Reads a variable from the environment of the running dkron, which a start script may have changed.
+pub fn dkron_variable(name: &str) -> Option<String> {
+    let own_pid = getpid().as_raw_pid();
+    // The wrapper's own command line also looks like `dkron… agent`.
+    list_processes().iter().find(|process| process.pid != own_pid && process.is_dkron_agent())?.variable(name)
+}
+
+/// Returns the inodes of the sockets that dkron's plugins have open, as far as they can be read.
+pub fn sockets_of_plugins() -> BTreeSet<u64> {
+    let plugins = list_processes().into_iter().filter(Process::is_plugin);
+    let descriptors = plugins.filter_map(|plugin| fs::read_dir(format!("/proc/{}/fd", plugin.pid)).ok()).flatten();
+    let inode = |target: PathBuf| target.to_str()?.strip_prefix("socket:[")?.strip_suffix(']')?.parse().ok();
+    descriptors.flatten().filter_map(|descriptor| inode(fs::read_link(descriptor.path()).ok()?)).collect()
+}
+
 pub fn executable_path(pid: Pid) -> Option<PathBuf> {
     fs::read_link(format!("/proc/{}/exe", pid.as_raw_pid())).ok()
 }
 
-/// Kills the plugins that the wrapper has adopted because their dkron has exited.
-pub fn kill_orphaned_plugins() {
+/// Lists the plugins that the wrapper has adopted because their dkron has exited.
+pub fn orphaned_plugins() -> Vec<Pid> {
     let own_pid = getpid().as_raw_pid();
     let processes = list_processes();
     let orphans = processes.iter().filter(|process| process.parent_pid == own_pid && process.is_plugin());
-    for plugin in orphans.filter_map(|process| Pid::from_raw(process.pid)) {
+    orphans.filter_map(|process| Pid::from_raw(process.pid)).collect()
+}
+
+pub fn kill_orphaned_plugins() {
+    for plugin in orphaned_plugins() {
         child::send_signal(plugin, Signal::KILL);
     }
 }

@@ -7,4 +7,5 @@
 pub mod desired;
 pub mod desired_file;
 pub mod notices;
+pub mod runs;
 pub mod state;

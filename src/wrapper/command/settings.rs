@@ -58,6 +58,8 @@ pub struct WrapperSettings {
     pub json_log: bool,
     /// The port on which the wrapper serves its probes, state and metrics.
     pub wrapper_port: u16,
+    /// Whether an agent's wrapper may listen on its port to report job runs. A server's wrapper always listens.
+    pub reports_runs: bool,
     /// The port of dkron's HTTP API, in this pod and in its peers.
     pub dkron_http_port: u16,
     /// The Unix socket on which the sidecar proxies the wrapper's requests to dkron. It is set if dkron's HTTP API
@@ -128,6 +130,7 @@ impl WrapperSettings {
             cluster_domain: environment.get(env::CLUSTER_DOMAIN).map(|domain| domain.trim_matches('.').to_owned()),
             default_join: string(env::DEFAULT_JOIN),
             servers_host: string(env::SERVERS_HOST),
+            reports_runs: environment.get(env::REPORT_RUNS) != Some("false"),
             json_log: match environment.get(env::LOG_FORMAT) {
                 None | Some("text") => false,
                 Some("json") => true,
@@ -233,6 +236,7 @@ mod tests {
             default_join: Some("provider=k8s".into()),
             servers_host: Some("s.n.svc".into()),
             json_log: true,
+            reports_runs: true,
             wrapper_port: 9947,
             dkron_http_port: 9080,
             api_proxy_socket: Some("/dkron-ha/dkron.sock".into()),

@@ -1,12 +1,12 @@
 //! The wrapper's HTTP server. It serves this server's state to the other wrappers, notices (messages that become
 //! Kubernetes Events) to the sidecar, the container's probes, and metrics.
 //!
-//! Every response comes from the in-memory `SharedStatus`, so the server works before dkron starts and while it hangs.
+//! No response needs an answer from dkron, so the server works before dkron starts and while it hangs.
 //!
 //! | module | purpose | I/O |
 //! | --- | --- | --- |
 //! | `shared_status` | the data that is served | none |
-//! | `routes` | turns a request into a response | none |
+//! | `routes` | turns a request into a response | reads `/proc` for `/v1/runs/JOB` |
 //! | `metrics` | renders the Prometheus metrics | none |
 //! | `listener` | accepts connections and enforces limits | sockets |
 

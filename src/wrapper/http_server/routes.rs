@@ -1,5 +1,6 @@
 //! Routes an HTTP request and builds its response.
 
+use percent_encoding::percent_decode_str;
 use serde::Serialize;
 
 use super::metrics;
@@ -18,9 +19,17 @@ const METHOD_NOT_ALLOWED: &str = "405 Method Not Allowed";
 const INTERNAL_SERVER_ERROR: &str = "500 Internal Server Error";
 const SERVICE_UNAVAILABLE: &str = "503 Service Unavailable";
 
-/// The paths of all routes. [`path::MEMBER`] is only a prefix: requests append the name of a Serf member to it.
-const PATHS: [&str; 7] =
-    [path::STATE, path::NOTICES, path::MEMBER, path::PROBE_LIVE, path::PROBE_READY, path::PROBE_START, path::METRICS];
+/// The paths of all routes. [`path::MEMBER`] and [`path::RUNS`] are only prefixes, to which requests append a name.
+const PATHS: [&str; 8] = [
+    path::STATE,
+    path::NOTICES,
+    path::MEMBER,
+    path::RUNS,
+    path::PROBE_LIVE,
+    path::PROBE_READY,
+    path::PROBE_START,
+    path::METRICS,
+];
 
 #[derive(Debug, PartialEq, Eq)]
 pub struct Response {
@@ -88,7 +97,8 @@ pub fn handle(request: &[u8], status: &SharedStatus) -> Response {
     };
     let snapshot = status.snapshot();
     let member_name = request.path.strip_prefix(path::MEMBER);
-    if !PATHS.contains(&request.path) && member_name.is_none() {
+    let job_name = request.path.strip_prefix(path::RUNS);
+    if !PATHS.contains(&request.path) && member_name.is_none() && job_name.is_none() {
         return Response::text(NOT_FOUND, &format!("unknown path; try one of {}", PATHS.join(", ")));
     }
     if request.method != "GET" {
@@ -96,6 +106,12 @@ pub fn handle(request: &[u8], status: &SharedStatus) -> Response {
     }
     if let Some(name) = member_name {
         return get_member(name, snapshot.state.as_ref(), status);
+    }
+    if let Some(job) = job_name {
+        return match status.runs.observe(&percent_decode_str(job).decode_utf8_lossy()) {
+            Ok(activity) => Response::json(&activity),
+            Err(error) => Response::text(SERVICE_UNAVAILABLE, &format!("cannot read /proc: {error}")),
+        };
     }
     match request.path {
         path::STATE => get_state(request.query, snapshot.state.as_ref(), status),

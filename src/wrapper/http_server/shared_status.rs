@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::common::protocol::notices::Notices;
 use crate::common::protocol::state::{Name, SerfMember, WrapperState};
+use crate::wrapper::run_activity::RunObserver;
 use crate::wrapper::state_machine::Health;
 
 /// How long the wrapper delays its exit after the sidecar has requested the last notices (messages for Kubernetes
@@ -50,6 +51,7 @@ pub struct SharedStatus {
     members: Mutex<Option<Vec<SerfMember>>>,
     /// The pod whose wrapper requested `/v1/state` most recently.
     last_caller: Mutex<Option<Name>>,
+    pub runs: RunObserver,
 }
 
 /// The notices (messages that the sidecar publishes as Kubernetes Events), and whether the sidecar has fetched them.
@@ -70,7 +72,13 @@ impl SharedStatus {
             notices_read: Condvar::new(),
             members: Mutex::default(),
             last_caller: Mutex::default(),
+            runs: RunObserver::default(),
         }
+    }
+
+    #[must_use]
+    pub fn with_run_observer(self, runs: RunObserver) -> Self {
+        Self { runs, ..self }
     }
 
     pub fn set_snapshot(&self, snapshot: Snapshot) {

@@ -24,6 +24,7 @@ use crate::wrapper::exit::Exit;
 use crate::wrapper::find;
 use crate::wrapper::log::{self, info, warn};
 use crate::wrapper::polling::Ports;
+use crate::wrapper::run_activity::RunObserver;
 use crate::wrapper::state_machine::{DkronVersion, Launch, LocalServer, Storage};
 
 const HOSTNAME_FILE: &str = "/proc/sys/kernel/hostname";
@@ -163,6 +164,13 @@ impl RunContext {
             (_, FlagValue::Known(name)) => Some(Name::from(name)),
             (_, FlagValue::Absent) => read_hostname().or_else(|| self.settings.pod_name.as_deref().map(Name::from)),
         })
+    }
+
+    /// Returns the observer of this container's job runs, which identifies itself by pod and dkron node name.
+    pub fn run_observer(&self) -> RunObserver {
+        let name = |text: &Option<String>| Name::from(text.as_deref().unwrap_or_default());
+        let node = if self.is_server() { Some(self.server_node_name()) } else { self.agent_node_name() };
+        RunObserver::new(name(&self.settings.namespace), name(&self.settings.pod_name), node)
     }
 
     /// Returns dkron's gRPC port.

@@ -55,8 +55,8 @@ pub fn run(context: &RunContext, events: &EventQueue) -> Result<Exit, FatalError
     let state_machine = Agent::new(config);
     let counters = Counters::default();
     let snapshot = Snapshot { health: health(is_agent, &state_machine), state: None, counters };
-    let status = Arc::new(SharedStatus::new(snapshot));
-    if context.needs_probe_server() {
+    let status = Arc::new(SharedStatus::new(snapshot).with_run_observer(context.run_observer()));
+    if context.needs_probe_server() || (is_agent && context.settings.reports_runs) {
         server::start_http_server(context, Arc::clone(&status));
     }
     info(if is_agent { "starting dkron as an agent" } else { "starting the command unchanged" });
@@ -152,6 +152,7 @@ impl Supervisor<'_> {
         if is_restart {
             process_tree::kill_orphaned_plugins();
         }
+        self.status.runs.record_dkron_start();
         self.child = Some(child::start(&self.context.program, &self.context.non_server_command())?);
         self.counters.dkron_starts += 1;
         Ok(())

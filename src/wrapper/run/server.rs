@@ -93,7 +93,7 @@ impl<'a> Supervisor<'a> {
         let counters = Counters::default();
         let notices = Notices::new(Name::clone(&state.namespace), Name::clone(&state.pod), now.at);
         let snapshot = Snapshot { health: state_machine.health(), state: Some(state), counters };
-        let status = Arc::new(SharedStatus::new(snapshot));
+        let status = Arc::new(SharedStatus::new(snapshot).with_run_observer(context.run_observer()));
         status.set_notices(&notices);
         // Start the HTTP server before polling any peer, because all servers may start and poll each other at the same
         // moment.
@@ -243,6 +243,7 @@ impl<'a> Supervisor<'a> {
                 "cannot prepare the Raft directory: {error}; check whether the data volume is full or read-only"
             ));
         }
+        self.status.runs.record_dkron_start();
         self.child = Some(child::start(&self.context.program, &self.context.server_command(launch))?);
         self.counters.dkron_starts += 1;
         self.poller.poll_local_now();

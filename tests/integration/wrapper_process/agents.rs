@@ -8,6 +8,7 @@ use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use dkron_ha::common::protocol::runs::RunActivity;
 use rustix::process::Signal;
 use serde_json::json;
 use tempfile::TempDir;
@@ -103,6 +104,8 @@ impl TestAgent {
         .env("POD_IP", AGENT_IP.to_string())
         .env("DKRON_HA_WRAPPER_PORT", self.wrapper_port.to_string())
         .env("DKRON_HA_DKRON_PORT", free_port().to_string())
+        // The fake server's wrapper needs the same port on this machine.
+        .env("DKRON_HA_REPORT_RUNS", "false")
     }
 
     fn events(&self) -> String {
@@ -208,6 +211,28 @@ fn polls_the_injected_server_address_when_the_join_flag_names_no_host() {
     wait_until("the wrapper to poll the server", || server.request_count() > requests_before + 2);
     let log = wrapper.read("stderr");
     assert!(!log.contains("the servers see"), "a server of another cluster must be ignored: {log}");
+}
+
+#[test]
+fn reports_runs_unless_it_must_leave_its_port_free() {
+    let agent = TestAgent::new();
+    let wrapper = agent.start();
+    assert!(TcpStream::connect((AGENT_IP, agent.wrapper_port)).is_err());
+    drop(wrapper);
+
+    let agent = TestAgent::new();
+    let _wrapper = agent.start_with(agent.wrapper_command(DISCOVERY_JOIN).env("DKRON_HA_REPORT_RUNS", "true"));
+    wait_until("the wrapper to report the fake dkron's child process", || {
+        let mut response = ureq::get(format!("http://{AGENT_IP}:{}/v1/runs/any", agent.wrapper_port))
+            .config()
+            .proxy(None)
+            .build()
+            .call()
+            .expect("a response");
+        let body = response.body_mut().read_to_string().expect("a body");
+        let activity: RunActivity = serde_json::from_str(&body).expect("a valid report");
+        activity.node.as_deref() == Some(NODE_NAME) && activity.since.is_some() && !activity.processes.is_empty()
+    });
 }
 
 #[test]

@@ -1,0 +1,55 @@
+//! The response of `GET /v1/runs/JOB`, in which a wrapper reports the signs of job runs in its container. The leader's
+//! sidecar uses them to find out whether a run has ended.
+//!
+//! Times are Unix milliseconds on the container's clock, which is also the clock of dkron's `started_at`.
+
+use serde::{Deserialize, Serialize};
+
+use super::state::Name;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct RunActivity {
+    pub namespace: Name,
+    pub pod: Name,
+    /// dkron's node name, if the wrapper knows it.
+    pub node: Option<Name>,
+    /// When dkron was first started in this container. The response says nothing about earlier runs.
+    pub since: Option<i64>,
+    pub now: i64,
+    /// The process trees that belong to the requested job, or to an unknown job.
+    pub processes: Vec<JobProcess>,
+    /// The sockets on which dkron listens for its plugins. It opens one for each run, and closes it when the run ends.
+    pub sockets: Vec<PluginSocket>,
+    /// The number of plugins that have outlived their dkron. Such a plugin can continue a run that has no socket.
+    pub orphaned_plugins: usize,
+    /// The time zone in which dkron evaluates schedules that name none, if the wrapper can tell.
+    pub local_zone: Option<LocalZone>,
+}
+
+/// The topmost process of a process tree that is not part of dkron itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct JobProcess {
+    pub started_at: i64,
+    /// Whether the environment names the requested job. If false, it names no job or cannot be read.
+    pub identified: bool,
+    /// Whether the parent is not a dkron plugin, for example because dkron or the job's shell has died.
+    pub orphaned: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct PluginSocket {
+    /// `None` if the socket's file has been deleted.
+    pub created_at: Option<i64>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum LocalZone {
+    /// A name from the time zone database, such as `Europe/Berlin`.
+    Name(String),
+    /// A POSIX rule, such as `CET-1CEST,M3.5.0,M10.5.0/3`.
+    Rule(String),
+}

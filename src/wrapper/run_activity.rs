@@ -1,0 +1,169 @@
+//! Collects the signs of job runs in this container for `/v1/runs/JOB`. It only observes: the leader's sidecar decides
+//! what they mean.
+
+use std::collections::BTreeSet;
+use std::io::{self, ErrorKind};
+use std::path::Path;
+use std::sync::OnceLock;
+use std::time::{SystemTime, UNIX_EPOCH};
+use std::{env, fs};
+
+use super::process_tree;
+use crate::common::clock;
+use crate::common::protocol::runs::{JobProcess, LocalZone, PluginSocket, RunActivity};
+use crate::common::protocol::state::Name;
+
+const UNIX_SOCKET_TABLE: &str = "/proc/net/unix";
+
+/// The value in the flags column of `/proc/net/unix` for a listening socket.
+const LISTENING: &str = "00010000";
+
+const LOCAL_TIME_FILE: &str = "/etc/localtime";
+
+/// Identifies this container, and remembers since when dkron has run in it.
+#[derive(Debug, Default)]
+pub struct RunObserver {
+    namespace: Name,
+    pod: Name,
+    node: Option<Name>,
+    first_start: OnceLock<i64>,
+}
+
+impl RunObserver {
+    pub fn new(namespace: Name, pod: Name, node: Option<Name>) -> Self {
+        Self { namespace, pod, node, first_start: OnceLock::new() }
+    }
+
+    /// Records that dkron is about to be started. Only the first call has an effect.
+    pub fn record_dkron_start(&self) {
+        self.first_start.get_or_init(|| unix_millis(SystemTime::now()));
+    }
+
+    /// Lists what could be a run of `job`.
+    ///
+    /// # Errors
+    /// Fails if `/proc` cannot be read. An empty list would wrongly say that nothing is running.
+    pub fn observe(&self, job: &str) -> io::Result<RunActivity> {
+        let now = SystemTime::now();
+        let booted_at = now - clock::since_boot();
+        let trees = process_tree::list_job_trees()?;
+        let processes = trees.iter().filter(|tree| tree.job.as_deref().is_none_or(|name| name == job)).map(|tree| {
+            let started_at = unix_millis(booted_at + tree.started_after_boot);
+            JobProcess { started_at, identified: tree.job.is_some(), orphaned: tree.is_orphaned }
+        });
+        let table = fs::read(UNIX_SOCKET_TABLE)?;
+        let table = String::from_utf8_lossy(&table);
+        // Each plugin listens on a socket of its own for as long as it lives. Only dkron's sockets belong to runs.
+        let sockets = plugin_sockets(&table, &process_tree::sockets_of_plugins());
+        let created_at = |path| fs::metadata(path).and_then(|file| file.modified()).ok().map(unix_millis);
+        Ok(RunActivity {
+            namespace: self.namespace.clone(),
+            pod: self.pod.clone(),
+            node: self.node.clone(),
+            since: self.first_start.get().copied(),
+            now: unix_millis(now),
+            processes: processes.collect(),
+            sockets: sockets.into_iter().map(|path| PluginSocket { created_at: created_at(path) }).collect(),
+            orphaned_plugins: process_tree::orphaned_plugins().len(),
+            local_zone: local_zone(),
+        })
+    }
+}
+
+fn unix_millis(time: SystemTime) -> i64 {
+    time.duration_since(UNIX_EPOCH).map_or(0, |elapsed| elapsed.as_millis().try_into().unwrap_or(i64::MAX))
+}
+
+/// Returns the paths of the listening sockets that are named `plugin<digits>`, except those with an `excluded` inode.
+/// Each line of `table` has the form `SLOT: REFERENCES PROTOCOL FLAGS TYPE STATE INODE PATH`.
+fn plugin_sockets<'a>(table: &'a str, excluded: &BTreeSet<u64>) -> Vec<&'a Path> {
+    let listening = table.lines().filter(|line| line.split_whitespace().nth(3) == Some(LISTENING));
+    let paths = listening.filter_map(|line| {
+        let inode = line.split_whitespace().nth(6)?.parse().ok()?;
+        let path = Path::new(line.get(line.find('/')?..)?);
+        let number = path.file_name()?.to_str()?.strip_prefix("plugin")?;
+        (number.parse::<u64>().is_ok() && !excluded.contains(&inode)).then_some(path)
+    });
+    paths.collect()
+}
+
+/// Finds dkron's local time zone the way Go does: from the variable `TZ`, or else from `/etc/localtime`.
+fn local_zone() -> Option<LocalZone> {
+    let utc = || Some(LocalZone::Name("UTC".into()));
+    match process_tree::dkron_variable("TZ").or_else(|| env::var("TZ").ok()) {
+        Some(name) => match name.trim_start_matches(':') {
+            "" => utc(),
+            path if path.starts_with('/') => zone_rule(&fs::read(path).ok()?),
+            name => Some(LocalZone::Name(name.into())),
+        },
+        None => match fs::read(LOCAL_TIME_FILE) {
+            Ok(file) => zone_rule(&file),
+            Err(error) if error.kind() == ErrorKind::NotFound => utc(),
+            Err(_) => None,
+        },
+    }
+}
+
+/// Returns the rule in the last line of a time zone file (RFC 8536), which describes the zone's present and future.
+fn zone_rule(file: &[u8]) -> Option<LocalZone> {
+    let last_line = file.strip_prefix(b"TZif")?.strip_suffix(b"\n")?.rsplit(|byte| *byte == b'\n').next()?;
+    str::from_utf8(last_line).ok().filter(|rule| !rule.is_empty()).map(|rule| LocalZone::Rule(rule.into()))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::net::UnixListener;
+    use std::process::Command;
+
+    use super::*;
+
+    #[test]
+    fn finds_only_listening_plugin_sockets() {
+        let table = concat!(
+            "Num       RefCount Protocol Flags    Type St Inode Path\n",
+            "0000000000000000: 00000002 00000000 00010000 0001 01 11 /tmp/plugin123\n",
+            "0000000000000000: 00000003 00000000 00000000 0001 03 12 /tmp/plugin123\n",
+            "0000000000000000: 00000002 00000000 00010000 0001 01 13 /my dir/plugin4\n",
+            "0000000000000000: 00000002 00000000 00010000 0001 01 14 /run/plugin.sock\n",
+            "0000000000000000: 00000002 00000000 00010000 0001 01 15\n",
+            "0000000000000000: 00000002 00000000 00010000 0001 01 16 /tmp/plugin5\n",
+        );
+        assert_eq!(plugin_sockets(table, &BTreeSet::from([16])), ["/tmp/plugin123", "/my dir/plugin4"].map(Path::new));
+    }
+
+    #[test]
+    fn reports_a_live_process_for_its_own_job_only() {
+        let observer = RunObserver::default();
+        let identified = |job| {
+            let activity = observer.observe(job).expect("/proc is readable");
+            activity.processes.into_iter().filter(|process| process.identified).collect::<Vec<_>>()
+        };
+        let before = unix_millis(SystemTime::now());
+        let mut job = Command::new("sleep").arg("60").env("ENV_JOB_NAME", "bill").spawn().expect("sleep starts");
+        // A new process has an empty environment until its `exec` has completed.
+        let found = (0..1000).map(|_| identified("bill")).find(|found| !found.is_empty()).unwrap_or_default();
+        let other = identified("billing");
+        job.kill().and_then(|()| job.wait()).expect("sleep ends");
+
+        assert_eq!((found.len(), other.len(), identified("bill").len()), (1, 0, 0));
+        assert!((before - 100..unix_millis(SystemTime::now()) + 100).contains(&found[0].started_at), "{found:?}");
+    }
+
+    #[test]
+    fn reports_when_a_socket_was_created() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let path = directory.path().join("plugin42");
+        let _listener = UnixListener::bind(&path).expect("a socket");
+        let created_at = fs::metadata(&path).and_then(|file| file.modified()).ok().map(unix_millis);
+        let activity = RunObserver::default().observe("job").expect("/proc is readable");
+        assert!(activity.sockets.contains(&PluginSocket { created_at }), "{activity:?}");
+    }
+
+    #[test]
+    fn reads_the_rule_of_a_time_zone_file() {
+        let rule = "CET-1CEST,M3.5.0,M10.5.0/3";
+        assert_eq!(zone_rule(format!("TZif2\0\n\u{1}\n{rule}\n").as_bytes()), Some(LocalZone::Rule(rule.into())));
+        assert_eq!(zone_rule(b"TZif2\0\n\n"), None);
+        assert_eq!(zone_rule(b"Europe/Berlin\n"), None);
+    }
+}

@@ -16,7 +16,7 @@ use super::verdict::{Decision, Flow, OrReject, Rejection, Verdict, Warning};
 use super::warnings::RoleDetails;
 use super::workload::{LeaveHook, Workload};
 use super::{Engine, Request, role, service_account, volumes};
-use crate::common::config::options::{JobBackupMode, Role, SidecarMode, Storage, is_dns_name};
+use crate::common::config::options::{JobBackupMode, Role, SidecarMode, Storage, UnblockMode, is_dns_name};
 use crate::common::diagnostics;
 use crate::common::names::{annotation, env, injected, label, path, port};
 use crate::injection::json::{Pointer, escaped, quoted};
@@ -218,9 +218,19 @@ impl PodInjection<'_, '_> {
         agent_env.extend([
             (env::CLUSTER, cluster.as_ref().map(|cluster| &*cluster.name)),
             (env::SERVERS_HOST, servers.as_deref()),
+            (env::REPORT_RUNS, self.may_need_wrapper_port().then_some("false")),
         ]);
         self.add_env(&mut edit, &agent_env, None);
         Continue(self.finish(edit, &[(label::INJECTED, "true")], Role::Agent))
+    }
+
+    /// Whether another program may need the wrapper's port: a container declares it, or the pod shares the node's
+    /// network with a dkron server or anything else.
+    fn may_need_wrapper_port(&self) -> bool {
+        let spec = self.workload.spec();
+        let wrapper_port = Some(self.engine.settings.ports.wrapper);
+        let mut ports = spec.all_containers().flat_map(|entry| entry.container.ports.iter());
+        spec.host_network.parse_or_default() || ports.any(|port| wrapper_port == port.number.parse_or_default())
     }
 
     /// Starts the patch with the changes that servers and agents share: the ServiceAccount, volumes, mounts, wrapped
@@ -389,6 +399,9 @@ impl PodInjection<'_, '_> {
         annotations.extend(join_port.as_deref().map(|port| (annotation::JOIN_PORT, port)));
         if role == Role::Server && self.workload.job_backup().value == Some(JobBackupMode::Secret) {
             annotations.push((annotation::JOB_BACKUP, JobBackupMode::Secret.text()));
+        }
+        if role == Role::Server && self.workload.options.unblock_jobs == Some(UnblockMode::Manual) {
+            annotations.push((annotation::UNBLOCK_JOBS, UnblockMode::Manual.text()));
         }
         edit.merge_map(&metadata.annotations, &metadata_path, "annotations", &annotations);
 

@@ -47,7 +47,9 @@ fn flag(name: &str, value: impl std::fmt::Display) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::common::config::options::{JobBackupMode, Options, Role, RolloutMode, SidecarMode, Storage};
+    use crate::common::config::options::{
+        JobBackupMode, Options, Role, RolloutMode, SidecarMode, Storage, UnblockMode,
+    };
     use crate::install::Certificates;
 
     fn all_options_set() -> Options {
@@ -63,6 +65,7 @@ mod tests {
             grace_seconds: Some(600),
             rollout: Some(RolloutMode::LeaderLast),
             job_backup: Some(JobBackupMode::None),
+            unblock_jobs: Some(UnblockMode::Manual),
             sidecar_mode: Some(SidecarMode::Container),
             image: Some("registry.example/dkron-ha:1".into()),
             image_pull_policy: Some("Always".into()),

@@ -7,7 +7,8 @@
 mod values;
 
 pub use values::{
-    JobBackupMode, Role, RolloutMode, SidecarMode, Storage, is_dns_name, is_valid_cluster_size, parse_cluster_size,
+    JobBackupMode, Role, RolloutMode, SidecarMode, Storage, UnblockMode, is_dns_name, is_valid_cluster_size,
+    parse_cluster_size,
 };
 
 use crate::common::k8s::quantity;
@@ -95,6 +96,9 @@ options! {
     job_backup: JobBackupMode = JobBackupMode::parse, "jobs-copy",
         "secret | none",
         "where dkron's jobs are backed up";
+    unblock_jobs: UnblockMode = UnblockMode::parse, "unblock-jobs",
+        "auto | manual",
+        "whether a job that is blocked by a lost result is unblocked automatically";
     sidecar_mode: SidecarMode = SidecarMode::parse, "sidecar-mode",
         "native | container",
         "whether the sidecar is added as a native sidecar or as a regular container";

@@ -75,6 +75,14 @@ keyword_enums! {
         Agent = "agent",
     }
 
+    /// Who closes an execution whose result was lost, so that its job can run again.
+    UnblockMode {
+        /// The leader's sidecar, once it has proof that the run has ended.
+        Auto = "auto",
+        /// Only an operator, with `dkron-ha jobs unblock`.
+        Manual = "manual",
+    }
+
     /// The kind of volume that contains dkron's data directory.
     Storage {
         /// The data outlives the pod.

@@ -10,16 +10,17 @@
 //! | [`webhook`] | in the `dkron-ha` Deployment | answers the API server's admission requests |
 //! | [`controller`] | in the same process | creates what dkron pods need, and runs leader-last rollouts |
 //! | [`wrapper`] | as PID 1 of each dkron container | starts, watches and stops dkron |
-//! | [`sidecar`] | in each server pod | labels the leader, relays Kubernetes state, and backs up the jobs |
+//! | [`sidecar`] | in each server pod | labels the leader, relays Kubernetes state, and backs up and monitors the jobs |
 //! | [`cli`] | everywhere | the command line of `dkron-ha`, including `check`, `status` and `demo` |
 //!
-//! They build on five libraries.
+//! They build on six libraries.
 //!
 //! | library | job |
 //! | --- | --- |
 //! | [`injection`] | decides what to add to a Pod or StatefulSet, and how to undo it |
 //! | [`pki`] | the webhook's certificates and its built-in CA |
 //! | [`job_backup`] | the format of the job backup, and when to write or restore it |
+//! | [`job_runs`] | dkron's schedules and executions, and the reports of blocked jobs and missed runs |
 //! | [`install`] | the manifests that install dkron-ha |
 //! | [`common`] | names, error codes, settings and data types that several parts share |
 //!
@@ -44,6 +45,8 @@ pub mod injection;
 pub mod install;
 #[cfg(feature = "webhook")]
 pub mod job_backup;
+#[cfg(feature = "webhook")]
+pub mod job_runs;
 #[cfg(feature = "webhook")]
 pub mod pki;
 #[cfg(feature = "webhook")]

@@ -33,3 +33,25 @@ rules:
   verbs:
   - create
   - patch
+# The leader's sidecar records when the scheduler last ran, and which runs were missed. It creates both objects with
+# server-side apply, for which resourceNames also restricts `create`.
+- apiGroups:
+  - coordination.k8s.io
+  resources:
+  - leases
+  resourceNames:
+  - dkron-ha-scheduler
+  verbs:
+  - get
+  - create
+  - patch
+- apiGroups:
+  - ""
+  resources:
+  - configmaps
+  resourceNames:
+  - dkron-ha-missed-runs
+  verbs:
+  - get
+  - create
+  - patch

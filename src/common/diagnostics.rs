@@ -20,6 +20,7 @@ pub const DOCS_URL: &str = match option_env!("DKRON_HA_RELEASE_DOCS") {
 /// | 3xx | reported by the wrapper at run time |
 /// | 4xx | a problem with job backup |
 /// | 5xx | found by `dkron-ha check` |
+/// | 6xx | a problem with job runs |
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Code {
     number: u16,
@@ -123,6 +124,13 @@ codes! {
     REJECTED_BY_QUOTA = 509, "a ResourceQuota or LimitRange rejects the pod";
     IMAGE_PULL_FAILED = 510, "an image cannot be pulled";
     REJECTED_BY_POLICY = 511, "an admission policy rejects the pod";
+
+    JOB_BLOCKED = 601, "a job is blocked by an execution whose result was lost";
+    RUNS_MISSED = 602, "runs were missed while no scheduler was running";
+    RUN_IN_PROGRESS = 603, "a run of the job may still be in progress";
+    LONG_EVERY_PERIOD = 604, "a long @every period restarts at every change of leader";
+    RUNS_NOT_CHECKED = 605, "blocked jobs or missed runs cannot be detected";
+    JOB_NOT_AVAILABLE = 606, "the job does not exist or cannot be started";
 }
 
 /// Warnings that need no action. They appear in `inject --explain` and in the audit log, but not in `kubectl apply`.

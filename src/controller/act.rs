@@ -12,9 +12,9 @@ use kube::runtime::events::{Event, EventType, Recorder, Reporter};
 use kube::{Api, Client};
 use serde_json::{Value, json};
 
-use super::event_limiter::EventLimiter;
 use super::plan::{Plan, PlannedEvent, RolloutStatusUpdate};
 use super::rollout::Replacement;
+use crate::common::k8s::event_limiter::EventLimiter;
 use crate::common::names::{annotation, object};
 
 /// The `action` field of every Event.

@@ -26,7 +26,6 @@
 //! | `backup_access` | which `ServiceAccount`s may access the job backup | no |
 //! | [`rollout`] | the next step of a leader-last rollout | no |
 //! | [`diff`] | whether an object needs to be applied | no |
-//! | `event_limiter` | when an Event is repeated | no |
 //! | `uninjected` | explains why a dkron StatefulSet is not injected | no |
 
 pub mod accounts;
@@ -42,7 +41,6 @@ pub mod uninjected;
 
 pub mod account_cache;
 mod act;
-mod event_limiter;
 mod lease;
 mod read;
 mod run;

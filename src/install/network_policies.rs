@@ -40,17 +40,17 @@ pub fn network_policies(namespace: &str, allowed: &AllowedTraffic) -> Vec<(&'sta
     let injected_pods = json!({ "matchLabels": { (label::INJECTED): "true" } });
     let server_pods = json!({ "matchExpressions": [{ "key": label::SERVER_OF, "operator": "Exists" }] });
     let common_ports = [tcp(port::DKRON_RPC), tcp(port::DKRON_SERF), udp(port::DKRON_SERF)];
-    // dkron's HTTP port and the wrapper's port are only opened on server pods, because an agent may share its pod with
-    // an application that uses the same port numbers.
+    // dkron's HTTP port is only opened on server pods, because an agent may share its pod with an application that uses
+    // the same port number. The wrapper's port on an agent is only opened to the servers, whose sidecars ask it about
+    // job runs.
     let server_ports = [tcp(port::DKRON_HTTP), tcp(allowed.wrapper_port)];
     let mut specs = Vec::new();
     if allowed.ingress {
-        let ingress = |selector: &Value, ports: &[Value]| {
-            let rule = json!({ "from": [{ "podSelector": injected_pods }], "ports": ports });
-            json!({ "podSelector": selector, "policyTypes": ["Ingress"], "ingress": [rule] })
-        };
-        specs.push(("dkron-ha-ingress", ingress(&injected_pods, &common_ports)));
-        specs.push(("dkron-ha-server-ingress", ingress(&server_pods, &server_ports)));
+        let rule = |from: &Value, ports: &[Value]| json!({ "from": [{ "podSelector": from }], "ports": ports });
+        let ingress = |selector: &Value, rules: &[Value]| json!({ "podSelector": selector, "policyTypes": ["Ingress"], "ingress": rules });
+        let common_rules = [rule(&injected_pods, &common_ports), rule(&server_pods, &[tcp(allowed.wrapper_port)])];
+        specs.push(("dkron-ha-ingress", ingress(&injected_pods, &common_rules)));
+        specs.push(("dkron-ha-server-ingress", ingress(&server_pods, &[rule(&injected_pods, &server_ports)])));
     }
     if let Some(api_servers) = &allowed.egress {
         let dkron_ports = [&common_ports[..], &server_ports].concat();

@@ -175,6 +175,11 @@ impl<'a> ClusterBackup<'a> {
         }
     }
 
+    /// Returns the time and size of the most recent backup, if there is one.
+    pub fn latest(&self) -> Option<ListSummary> {
+        self.record.versions.get(&Version::Latest).copied()
+    }
+
     /// Decides whether to back up the cluster's jobs, restore them or do nothing, and updates the in-memory Secret data
     /// to what the caller must write. Changed jobs are backed up no sooner than `min_interval` after the last backup.
     ///
@@ -188,7 +193,7 @@ impl<'a> ClusterBackup<'a> {
         min_interval: Duration,
     ) -> Result<BackupAction, BackupError> {
         let kept_expired = self.expire_kept(now);
-        let latest = self.record.versions.get(&Version::Latest).copied();
+        let latest = self.latest();
         // Whether the most recent backup (`latest`) was taken from this cluster, or has been fully restored to it.
         let is_own_backup = self.record.cluster_id == live.id && !self.record.restoring;
         let unrestored = latest.filter(|latest| !is_own_backup && latest.job_count > 0);

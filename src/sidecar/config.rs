@@ -30,6 +30,10 @@ pub struct SidecarConfig {
     pub timing: Timing,
 }
 
+/// Each dkron job lengthens the interval between two reads of the job list by this much. Long lists are therefore read
+/// less often: one with 10,000 jobs, once a minute.
+const POLL_DELAY_PER_JOB: Duration = Duration::from_micros(4500);
+
 /// The sidecar's intervals and timeouts.
 #[derive(Clone, Copy, Debug)]
 pub struct Timing {
@@ -55,16 +59,32 @@ pub struct Timing {
     /// needed because a server that has just started does not have all jobs until it has applied its Raft log. This is
     /// also the retry delay after a transient backup failure.
     pub backup_start_delay: Duration,
-    /// The base interval at which the job list is read from dkron for the backup. The actual interval is a few
-    /// milliseconds longer for each job in the list.
+    /// The base interval at which the job list is read from dkron. See [`Self::job_list_interval`].
     pub job_poll_interval: Duration,
     /// The minimum time between two job backups. It is also how long a transient backup failure may last before it is
     /// reported in a warning Event.
     pub backup_interval: Duration,
+    /// The base interval at which the leader's dkron is asked whether its scheduler is running.
+    pub scheduler_poll_interval: Duration,
+    /// The minimum time between two records in the Lease that the scheduler is running.
+    pub heartbeat_interval: Duration,
+    /// How long after the start of the scheduler the missed runs are worked out.
+    pub gap_report_delay: Duration,
+    /// How often the sidecar checks whether the run behind an unfinished execution has ended.
+    pub unfinished_poll_interval: Duration,
+    /// How long an unfinished execution must have been neither running nor closed before its job counts as blocked.
+    pub blocked_delay: Duration,
     /// At shutdown, how long the sidecar keeps trying to set this pod's leader label to `"false"` before it exits.
     pub label_reset_timeout: Duration,
     /// How long the sidecar waits after SIGTERM for the wrapper to exit. The kubelet normally sends SIGKILL sooner.
     pub wrapper_exit_timeout: Duration,
+}
+
+impl Timing {
+    /// The interval at which a list of this many jobs is read from dkron.
+    pub fn job_list_interval(&self, jobs: usize) -> Duration {
+        self.job_poll_interval + POLL_DELAY_PER_JOB * u32::try_from(jobs).unwrap_or(u32::MAX)
+    }
 }
 
 impl Default for Timing {
@@ -80,6 +100,11 @@ impl Default for Timing {
             backup_start_delay: Duration::from_secs(5),
             job_poll_interval: Duration::from_secs(15),
             backup_interval: Duration::from_secs(60),
+            scheduler_poll_interval: Duration::from_millis(4500),
+            heartbeat_interval: Duration::from_secs(14),
+            gap_report_delay: Duration::from_secs(5),
+            unfinished_poll_interval: Duration::from_secs(5),
+            blocked_delay: Duration::from_secs(30),
             label_reset_timeout: Duration::from_secs(3),
             wrapper_exit_timeout: Duration::from_secs(3600),
         }

@@ -59,6 +59,8 @@ struct EventSeries {
 pub(super) struct WrapperState {
     namespace: String,
     pod: String,
+    #[serde(default)]
+    pub cluster: String,
     formed: bool,
     pub owner: Option<DiskOwner>,
 }

@@ -1,4 +1,4 @@
-//! The sidecar's HTTP server, for its readiness probe and its metrics.
+//! The sidecar's HTTP server, for its readiness probe, its metrics and the status of the jobs.
 //!
 //! The sidecar reports the wrapper's readiness as its own. A pod is ready only while all its containers are, so the pod
 //! is then ready only while the wrapper considers its dkron server a working member of the cluster. The probes that the
@@ -13,22 +13,39 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use tokio::net::TcpListener;
+use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::SidecarConfig;
 use super::local_client;
 use super::metrics::{self, Metrics};
 use crate::common::names::path;
+use crate::job_runs::status::JobsStatus;
 
-/// Serves the sidecar's readiness and metrics endpoints forever. Binding the port can fail, for example with
+/// What the routes for metrics and status read.
+#[derive(Clone)]
+struct Reports {
+    metrics: Arc<Metrics>,
+    status: watch::Receiver<JobsStatus>,
+    is_leader: watch::Receiver<bool>,
+}
+
+/// Serves the sidecar's readiness, metrics and status routes forever. Binding the port can fail, for example with
 /// `hostNetwork` while another pod still holds it. The bind is then retried and the sidecar keeps running, because
 /// maintaining the leader label matters more than these endpoints.
-pub(super) async fn serve(config: SidecarConfig, metrics: Arc<Metrics>) {
+pub(super) async fn serve(
+    config: SidecarConfig,
+    metrics: Arc<Metrics>,
+    status: watch::Receiver<JobsStatus>,
+    is_leader: watch::Receiver<bool>,
+) {
+    let reports = Reports { metrics, status, is_leader };
     let port = config.port;
     let retry_delay = config.timing.retry_delay;
     let router = Router::new()
         .route(path::READYZ, get(get_readiness).with_state(Arc::new(config)))
-        .route(path::METRICS, get(get_metrics).with_state(metrics));
+        .route(path::METRICS, get(get_metrics).with_state(reports.clone()))
+        .route(path::JOBS_STATUS, get(get_jobs_status).with_state(reports));
     // `[::]` accepts both IPv6 and IPv4. `0.0.0.0` is the fallback for nodes without IPv6.
     let addresses = [SocketAddr::from((Ipv6Addr::UNSPECIFIED, port)), SocketAddr::from((Ipv4Addr::UNSPECIFIED, port))];
     loop {
@@ -57,8 +74,19 @@ async fn get_readiness(State(config): State<Arc<SidecarConfig>>) -> Response {
     }
 }
 
-async fn get_metrics(State(metrics): State<Arc<Metrics>>) -> Response {
-    match metrics.render() {
+async fn get_jobs_status(State(reports): State<Reports>) -> Response {
+    if !*reports.is_leader.borrow() {
+        return (StatusCode::SERVICE_UNAVAILABLE, "this server is not the leader\n").into_response();
+    }
+    match serde_json::to_string(&*reports.status.borrow()) {
+        Ok(json) => ([(header::CONTENT_TYPE, "application/json")], json).into_response(),
+        Err(_) => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
+    }
+}
+
+async fn get_metrics(State(reports): State<Reports>) -> Response {
+    reports.metrics.set_jobs_status(&reports.status.borrow());
+    match reports.metrics.render() {
         Ok(text) => ([(header::CONTENT_TYPE, metrics::CONTENT_TYPE)], text).into_response(),
         Err(_) => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
     }

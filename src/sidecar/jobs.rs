@@ -2,7 +2,6 @@
 //!
 //! This module does the I/O. [`crate::job_backup`] decides when to write or restore a backup.
 
-use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -19,21 +18,15 @@ use super::metrics::Metrics;
 use super::stateful_set::Snapshot;
 use super::{SidecarConfig, events};
 use crate::common::diagnostics::{self, Code};
+use crate::common::k8s::event_limiter::EventLimiter;
 use crate::common::names::{injected, object};
 use crate::job_backup::store::{BackupAction, ClusterBackup, ListSummary, LiveCluster};
 use crate::job_backup::{BackupError, dkron, list, order};
+use crate::job_runs::status::{BackupStatus, JobsStatus};
 
 /// How often the backup Secret is read even though no job has changed. This is needed because the Secret may have been
 /// deleted, and because old backups in it expire.
 const SECRET_RESYNC_INTERVAL: Duration = Duration::from_secs(600);
-
-/// Each dkron job lengthens the interval between two reads of the job list by this much. Long lists are therefore read
-/// less often: one with 10,000 jobs, once a minute.
-const POLL_DELAY_PER_JOB: Duration = Duration::from_micros(4500);
-
-/// While a backup or restore problem lasts, its warning Event is published again at this interval, before Kubernetes
-/// expires the previous one.
-const WARNING_REPEAT_INTERVAL: Duration = Duration::from_secs(50 * 60);
 
 /// The timeout for reading or writing the backup Secret. It is long enough to transfer a 1 MiB Secret with a tenth of a
 /// CPU.
@@ -44,11 +37,12 @@ struct BackupLoop<'a> {
     client: &'a Client,
     config: &'a SidecarConfig,
     metrics: &'a Metrics,
+    status: &'a watch::Sender<JobsStatus>,
     /// The number of jobs that were last read from dkron.
-    job_count: u32,
+    job_count: usize,
     last_sync: Option<LastSync>,
-    /// When a warning Event was last published for each backup or restore problem, by diagnostic code.
-    warned_at: BTreeMap<Code, Instant>,
+    /// Limits the warning Events, by diagnostic code.
+    limiter: EventLimiter,
 }
 
 /// The last time that the backup Secret was known to match dkron's jobs.
@@ -66,21 +60,28 @@ pub(super) async fn run(
     metrics: Arc<Metrics>,
     snapshots: watch::Receiver<Option<Snapshot>>,
     mut is_leader: watch::Receiver<bool>,
+    status: watch::Sender<JobsStatus>,
 ) {
     while is_leader.wait_for(|is_leader| *is_leader).await.is_ok() {
         // Cancel the backup loop as soon as this server loses leadership. That is safe at any point, because the backup
         // Secret holds everything that the next leader needs to continue.
         tokio::select! {
-            () = BackupLoop::new(&client, &config, &metrics).run(&snapshots) => {}
+            () = BackupLoop::new(&client, &config, &metrics, &status).run(&snapshots) => {}
             _ = is_leader.wait_for(|is_leader| !*is_leader) => {}
         }
         metrics.set_backup_problem(None);
+        status.send_modify(|status| status.backup = BackupStatus::Pending);
     }
 }
 
 impl<'a> BackupLoop<'a> {
-    fn new(client: &'a Client, config: &'a SidecarConfig, metrics: &'a Metrics) -> Self {
-        Self { client, config, metrics, job_count: 0, last_sync: None, warned_at: BTreeMap::new() }
+    fn new(
+        client: &'a Client,
+        config: &'a SidecarConfig,
+        metrics: &'a Metrics,
+        status: &'a watch::Sender<JobsStatus>,
+    ) -> Self {
+        Self { client, config, metrics, status, job_count: 0, last_sync: None, limiter: EventLimiter::default() }
     }
 
     async fn run(mut self, snapshots: &watch::Receiver<Option<Snapshot>>) {
@@ -89,19 +90,22 @@ impl<'a> BackupLoop<'a> {
         let mut failing_since = None;
         loop {
             sleep(delay).await;
-            let Some(snapshot) = snapshots.borrow().clone().filter(|snapshot| snapshot.backup_enabled) else {
+            let Some(snapshot) = snapshots.borrow().clone() else { continue };
+            if !snapshot.backup_enabled {
                 self.metrics.set_backup_problem(None);
+                self.set_status(BackupStatus::Disabled);
+                self.last_sync = None;
                 continue;
-            };
+            }
             let problem = self.reconcile(&snapshot).await.err();
             // Two restore problems are detected only once: the restore was skipped because the cluster already has
-            // jobs, or dkron rejected some of the restored jobs. Keep showing such a problem in the metric for
-            // `WARNING_REPEAT_INTERVAL` after its warning Event, so that an alert has time to fire.
+            // jobs, or dkron rejected some of the restored jobs. Keep showing such a problem in the metric while
+            // its warning Event is recent, so that an alert has time to fire.
             let recent_restore_problem = [diagnostics::CLUSTER_HAS_JOBS, diagnostics::JOBS_REJECTED]
                 .into_iter()
                 .find(|code| self.has_warned_recently(*code));
             self.metrics.set_backup_problem(problem.as_ref().map(|problem| problem.code).or(recent_restore_problem));
-            delay = timing.job_poll_interval + POLL_DELAY_PER_JOB * self.job_count;
+            delay = timing.job_list_interval(self.job_count);
             let is_transient = problem.as_ref().is_some_and(|problem| problem.code == diagnostics::JOBS_INACCESSIBLE);
             failing_since = is_transient.then(|| failing_since.unwrap_or_else(Instant::now));
             match problem {
@@ -111,7 +115,11 @@ impl<'a> BackupLoop<'a> {
                     tracing::info!("{problem}");
                     delay = timing.backup_start_delay;
                 }
-                Some(problem) => self.warn(&snapshot, &problem).await,
+                Some(problem) => {
+                    self.set_status(BackupStatus::Failed { error: problem.to_string() });
+                    self.last_sync = None;
+                    self.warn(&snapshot, &problem).await;
+                }
                 None => {}
             }
         }
@@ -134,7 +142,7 @@ impl<'a> BackupLoop<'a> {
         let was_adopted = owner.set_uid.iter().chain(&owner.former).any(|uid| uid == cluster_id);
         let jobs = dkron::read_jobs(&self.config.dkron, list::MAX_JSON_BYTES).await?;
         let live = LiveCluster { id: cluster_id.to_string(), bootstrapped: !was_adopted, jobs };
-        self.job_count = live.jobs.names.len().try_into().unwrap_or_default();
+        self.job_count = live.jobs.names.len();
         self.metrics.set_backup_size(live.jobs.compressed.len());
 
         let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one((&live.id, &live.jobs.compressed));
@@ -144,11 +152,17 @@ impl<'a> BackupLoop<'a> {
         self.last_sync = None;
         let mut secret = self.read_secret().await?;
         let backups = self.open_backups(&mut secret, &owner.cluster)?;
+        let latest = backups.latest();
         match backups.reconcile(&live, Timestamp::now(), self.config.timing.backup_interval)? {
-            BackupAction::Wait => return Ok(()),
-            BackupAction::UpToDate => {}
+            BackupAction::Wait => {
+                self.set_saved(latest, false);
+                return Ok(());
+            }
+            BackupAction::UpToDate => self.set_saved(latest, true),
             BackupAction::Write(not_restored) => {
+                let written = self.open_backups(&mut secret, &owner.cluster)?.latest();
                 self.write_secret(secret).await?;
+                self.set_saved(written, true);
                 self.metrics.record_backup();
                 tracing::info!(jobs = self.job_count, "backed up the jobs to Secret {}", object::JOB_BACKUP_SECRET);
                 if let Some(ListSummary { created_at: at, job_count: jobs }) = not_restored {
@@ -185,6 +199,7 @@ impl<'a> BackupLoop<'a> {
         let mut secret = self.read_secret().await?;
         self.open_backups(&mut secret, cluster)?.finish_restore(rejected.is_empty(), Timestamp::now())?;
         self.write_secret(secret).await?;
+        self.set_saved(Some(backup), rejected.is_empty());
         let restored = backup.job_count.saturating_sub(rejected.len());
         let note = format!("restored {restored} jobs from the backup taken at {:.0}", backup.created_at);
         tracing::info!("{note}");
@@ -193,6 +208,15 @@ impl<'a> BackupLoop<'a> {
             self.warn(snapshot, &problem).await;
         }
         Ok(())
+    }
+
+    fn set_status(&self, backup: BackupStatus) {
+        self.status.send_modify(|status| status.backup = backup);
+    }
+
+    fn set_saved(&self, latest: Option<ListSummary>, current: bool) {
+        let saved = |list: ListSummary| BackupStatus::Saved { at: list.created_at, jobs: list.job_count, current };
+        self.set_status(latest.map_or(BackupStatus::Empty, saved));
     }
 
     fn secrets(&self) -> Api<Secret> {
@@ -214,7 +238,7 @@ impl<'a> BackupLoop<'a> {
     }
 
     fn has_warned_recently(&self, code: Code) -> bool {
-        self.warned_at.get(&code).is_some_and(|at| at.elapsed() < WARNING_REPEAT_INTERVAL)
+        !self.limiter.is_due(&code.to_string(), Instant::now())
     }
 
     /// Logs the problem and publishes a warning Event, unless a problem with the same code was reported recently.
@@ -230,7 +254,7 @@ impl<'a> BackupLoop<'a> {
         };
         tracing::warn!("{problem}");
         if self.publish_event(snapshot, EventType::Warning, reason, &problem.to_string()).await {
-            self.warned_at.insert(problem.code, Instant::now());
+            self.limiter.record_published(problem.code.to_string(), Instant::now());
         }
     }
 

@@ -1,4 +1,5 @@
-//! The HTTP client for the other two processes in the pod: dkron and the wrapper.
+//! The HTTP client for the other two processes in the pod: dkron and the wrapper. It also reaches the wrappers of
+//! other pods.
 //!
 //! Requests to dkron use TLS and credentials if those are configured. The CA and credentials files are read for every
 //! request, because Secrets can be updated while the pod runs.
@@ -33,6 +34,9 @@ use crate::job_backup::dkron::DkronTransport;
 
 /// The name that dkron's certificate must be valid for, unless another one is configured.
 pub(super) const DEFAULT_SERVER_NAME: &str = "localhost";
+
+/// dkron responds with 200 on this path if it is the leader, and with 404 if it is not.
+pub(super) const IS_LEADER_PATH: &str = "/v1/isleader";
 
 /// The size limit for the wrapper's responses. The response to a probe has only a line or two, and the wrapper's state
 /// document has one entry per server.
@@ -218,10 +222,24 @@ pub(super) async fn get_dkron_status(config: &SidecarConfig, path: &str) -> Resu
     with_timeout(config.timing.local_request_timeout, loopback(config.dkron.port), get_status).await
 }
 
+/// Asks dkron whether it is the leader. A failed request counts as "no".
+pub(super) async fn is_leader(config: &SidecarConfig) -> bool {
+    get_dkron_status(config, IS_LEADER_PATH).await.is_ok_and(|status| status == 200)
+}
+
 /// Sends a GET request to the wrapper, and returns the HTTP status and the trimmed body. The body is empty if it is too
 /// large or cannot be read.
 pub(super) async fn get_from_wrapper(config: &SidecarConfig, path: &str) -> Result<(u16, String), RequestError> {
-    let address = loopback(config.wrapper_port);
+    get_from_wrapper_at(config, Ipv4Addr::LOCALHOST.into(), path).await
+}
+
+/// Like [`get_from_wrapper`], for the wrapper of the pod with the address `ip`.
+pub(super) async fn get_from_wrapper_at(
+    config: &SidecarConfig,
+    ip: IpAddr,
+    path: &str,
+) -> Result<(u16, String), RequestError> {
+    let address = SocketAddr::new(ip, config.wrapper_port);
     let get = async {
         let request = RequestSpec::get(path).build("http", address)?;
         let response = send_on_new_connection(HttpConnector::new(), address, request).await?;

@@ -7,6 +7,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::{Metric, Registry};
 
 use crate::common::diagnostics::Code;
+use crate::job_runs::status::{JobsStatus, SchedulerState};
 
 /// The content type of the `/metrics` response.
 pub(super) const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
@@ -24,6 +25,13 @@ pub struct Metrics {
     backups: Counter,
     backup_size: Gauge,
     backup_problem: Family<[(&'static str, String); 1], Gauge>,
+    desired_replicas: Gauge,
+    scheduler_running: Gauge,
+    jobs: Gauge,
+    blocked_jobs: Gauge,
+    unblocks: Counter,
+    missed_runs: Gauge,
+    missed_runs_time: Gauge,
 }
 
 impl Default for Metrics {
@@ -41,6 +49,25 @@ impl Default for Metrics {
                 &mut registry,
                 "jobs_copy_problem",
                 "1 if the error with the given code prevents a job backup or restore",
+            ),
+            desired_replicas: register(
+                &mut registry,
+                "desired_replicas",
+                "The StatefulSet's replicas, or 0 without one",
+            ),
+            scheduler_running: register(
+                &mut registry,
+                "scheduler_running",
+                "1 on a leader, unless its scheduler is stopped",
+            ),
+            jobs: register(&mut registry, "jobs", "Jobs in the cluster; 0 on a follower"),
+            blocked_jobs: register(&mut registry, "jobs_blocked", "Jobs that are blocked by an unfinished execution"),
+            unblocks: register(&mut registry, "jobs_unblocked", "Lost executions that the sidecar has closed"),
+            missed_runs: register(&mut registry, "missed_runs", "Runs missed in the last gap in which any were missed"),
+            missed_runs_time: register(
+                &mut registry,
+                "missed_runs_timestamp_seconds",
+                "When the last gap with missed runs ended",
             ),
             registry,
         }
@@ -102,6 +129,25 @@ impl Metrics {
         if let Some(code) = code {
             self.backup_problem.get_or_create(&[("code", code.to_string())]).set(1);
         }
+    }
+
+    pub fn set_desired_replicas(&self, replicas: Option<i32>) {
+        self.desired_replicas.set(replicas.unwrap_or(0).into());
+    }
+
+    pub fn record_unblock(&self) {
+        self.unblocks.inc();
+    }
+
+    /// Sets the gauges that describe the jobs.
+    pub fn set_jobs_status(&self, status: &JobsStatus) {
+        let value = |count: usize| count.try_into().unwrap_or(i64::MAX);
+        let gap = status.last_gap_with_missed_runs;
+        self.scheduler_running.set((status.scheduler != SchedulerState::Stopped).into());
+        self.jobs.set(value(status.count.unwrap_or(0)));
+        self.blocked_jobs.set(value(status.blocked.len()));
+        self.missed_runs.set(gap.map_or(0, |gap| value(gap.missed_runs)));
+        self.missed_runs_time.set(gap.map_or(0, |gap| gap.end.as_second()));
     }
 
     /// Renders all metrics in the `OpenMetrics` text format.

@@ -1,7 +1,7 @@
 //! The sidecar (`dkron-ha label`), which makes all Kubernetes API calls for a dkron server pod.
 //!
 //! It keeps the label `dkron-ha.io/leader` in sync with dkron, passes the StatefulSet's state to the wrapper, publishes
-//! the wrapper's notices as Events, and backs up the jobs.
+//! the wrapper's notices as Events, and backs up and monitors the jobs.
 //!
 //! | module | purpose |
 //! | --- | --- |
@@ -10,10 +10,11 @@
 //! | `desired` | derives the desired state from those objects, without I/O |
 //! | `events` | publishes the wrapper's notices as Events |
 //! | `jobs` | backs up and restores the jobs while this server is the leader |
-//! | `local_client` | HTTP client for dkron and the wrapper in this pod |
+//! | `job_monitor` | unblocks jobs and reports missed runs while this server is the leader |
+//! | `local_client` | HTTP client for this pod's dkron and for the wrappers |
 //! | `self_signed` | TLS configuration for the self-signed certificate of Dkron Pro |
 //! | `api_proxy` | Unix socket through which the wrapper calls a dkron that needs TLS or credentials |
-//! | `http_server`, `metrics` | the sidecar's readiness and metrics endpoints |
+//! | `http_server`, `metrics` | the sidecar's readiness, status and metrics endpoints |
 //! | `config`, `api_server` | the sidecar's settings, and its Kubernetes client |
 //!
 //! A native sidecar receives SIGTERM after dkron has exited, but an ordinary container receives it at the same time as
@@ -26,6 +27,7 @@ mod config;
 mod desired;
 mod events;
 mod http_server;
+mod job_monitor;
 mod jobs;
 mod labels;
 mod local_client;
@@ -46,11 +48,9 @@ pub use local_client::DkronApi;
 pub use metrics::Metrics;
 
 use crate::common::names::path;
+use crate::job_runs::status::JobsStatus;
 use labels::LeaderLabels;
-use local_client::RequestError;
-
-/// dkron responds with 200 on this path if it is the leader, and with 404 if it is not.
-const IS_LEADER_PATH: &str = "/v1/isleader";
+use local_client::{IS_LEADER_PATH, RequestError};
 
 /// How often the sidecar checks during shutdown whether the wrapper has exited.
 const WRAPPER_EXIT_POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -67,14 +67,23 @@ pub async fn run(config: SidecarConfig, shutdown: impl Future<Output = ()>) -> R
     let metrics = Arc::new(Metrics::default());
     let (snapshot_tx, snapshots) = watch::channel(None);
     let is_leader_tx = watch::Sender::new(false);
+    let status = watch::Sender::new(JobsStatus::default());
 
     // Dropping the `JoinSet` aborts these tasks when this function returns.
     let mut tasks = JoinSet::new();
-    tasks.spawn(http_server::serve(config.clone(), Arc::clone(&metrics)));
+    tasks.spawn(http_server::serve(config.clone(), Arc::clone(&metrics), status.subscribe(), is_leader_tx.subscribe()));
     tasks.spawn(stateful_set::run(client.clone(), config.clone(), Arc::clone(&metrics), snapshot_tx));
     tasks.spawn(events::run(client.clone(), config.clone(), Arc::clone(&metrics), snapshots.clone()));
-    let is_leader_rx = is_leader_tx.subscribe();
-    tasks.spawn(jobs::run(client.clone(), config.clone(), Arc::clone(&metrics), snapshots.clone(), is_leader_rx));
+    let context = job_monitor::Context {
+        client: client.clone(),
+        config: config.clone(),
+        metrics: Arc::clone(&metrics),
+        snapshots: snapshots.clone(),
+        status: status.clone(),
+    };
+    tasks.spawn(job_monitor::run(context, is_leader_tx.subscribe()));
+    let is_leader = is_leader_tx.subscribe();
+    tasks.spawn(jobs::run(client.clone(), config.clone(), Arc::clone(&metrics), snapshots.clone(), is_leader, status));
     if config.dkron.needs_proxy() {
         tasks.spawn(api_proxy::serve(config.clone()));
     }

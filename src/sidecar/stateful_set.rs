@@ -27,11 +27,13 @@ use super::desired;
 use super::metrics::Metrics;
 use crate::common::atomic_file::{self, WriteMode};
 use crate::common::clock;
+use crate::common::config::options::UnblockMode;
 use crate::common::k8s::watch::reconnect_backoff;
 use crate::common::moment::Moment;
-use crate::common::names::label;
+use crate::common::names::{annotation, label};
 use crate::common::protocol::desired_file;
 use crate::job_backup::eligibility;
+use crate::job_runs::status::UnblockRequest;
 
 /// The number of pods per page when listing pods. Paging is needed because a selector can match far more pods than its
 /// StatefulSet owns, and the sidecar has only 64 MiB of memory.
@@ -43,6 +45,7 @@ const DEBOUNCE_DELAY: Duration = Duration::from_millis(100);
 
 /// What the sidecar's other tasks need to know from one read of this pod, its StatefulSet and its peers.
 #[derive(Clone, Debug)]
+#[allow(clippy::struct_excessive_bools, reason = "independent facts about the pod")]
 pub(super) struct Snapshot {
     pub read_started: Instant,
     /// This pod's leader label, or `None` if it is missing or invalid.
@@ -54,6 +57,11 @@ pub(super) struct Snapshot {
     /// The name of a container in this pod, other than the sidecar, that mounts the ServiceAccount token. If there is
     /// one, the job backup is refused, because that container could read the backup Secret.
     pub token_shared_with: Option<String>,
+    pub is_terminating: bool,
+    /// Whether the sidecar may close lost executions by itself.
+    pub unblocks_jobs: bool,
+    /// The request that `dkron-ha jobs unblock` has put on this pod.
+    pub unblock_request: Option<UnblockRequest>,
     /// The names of the cluster's other pods whose leader label is `"true"`.
     pub other_labeled_leaders: Vec<String>,
     /// A reference to this pod, for Events.
@@ -112,6 +120,7 @@ pub(super) async fn run(
                     // hang, or be in a long backoff.
                     changes = None;
                 }
+                metrics.set_desired_replicas(objects.set.as_ref().and_then(|set| set.spec.as_ref()?.replicas));
                 write_desired_file(&objects, &config, boot_id.as_deref());
                 snapshots.send_replace(Some(to_snapshot(&objects)));
                 changes = changes.or_else(|| Some(watch_changes(peers.as_ref()?, &client, &config.namespace)));
@@ -202,12 +211,16 @@ async fn list_peers(pods: &Api<Pod>, peers: &PeerSelector) -> kube::Result<Vec<P
 
 fn to_snapshot(objects: &Objects) -> Snapshot {
     let own_pod = &objects.own_pod;
+    let annotation = |key| own_pod.metadata.annotations.as_ref()?.get(key);
     Snapshot {
         read_started: objects.started_instant,
         leader_label: desired::leader_label(own_pod),
         has_formed_annotation: desired::has_formed_annotation(own_pod),
         backup_enabled: eligibility::is_backup_enabled(own_pod),
         token_shared_with: eligibility::find_container_with_token(own_pod).map(str::to_owned),
+        is_terminating: own_pod.metadata.deletion_timestamp.is_some(),
+        unblocks_jobs: annotation(annotation::UNBLOCK_JOBS).is_none_or(|mode| mode == UnblockMode::Auto.text()),
+        unblock_request: annotation(annotation::UNBLOCK_REQUEST).and_then(|json| serde_json::from_str(json).ok()),
         other_labeled_leaders: desired::other_labeled_leaders(objects.set.as_ref(), &objects.pods, own_pod),
         pod: own_pod.object_ref(&()),
         set: objects.set.as_ref().map(|set| set.object_ref(&())),

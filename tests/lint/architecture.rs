@@ -19,14 +19,18 @@ struct Part {
 }
 
 /// All top-level modules of the crate. Each may only use modules that come later in this list.
-const PARTS: [Part; 10] = [
-    Part { name: "cli", may_use: &["webhook", "controller", "sidecar", "injection", "pki", "job_backup", "install"] },
+const PARTS: [Part; 11] = [
+    Part {
+        name: "cli",
+        may_use: &["webhook", "controller", "sidecar", "injection", "pki", "job_runs", "job_backup", "install"],
+    },
     Part { name: "controller", may_use: &["injection", "job_backup", "install"] },
     Part { name: "webhook", may_use: &["injection", "pki"] },
-    Part { name: "sidecar", may_use: &["job_backup"] },
+    Part { name: "sidecar", may_use: &["job_runs", "job_backup"] },
     Part { name: "wrapper", may_use: &[] },
     Part { name: "injection", may_use: &[] },
     Part { name: "pki", may_use: &[] },
+    Part { name: "job_runs", may_use: &["job_backup"] },
     Part { name: "job_backup", may_use: &[] },
     Part { name: "install", may_use: &[] },
     Part { name: "common", may_use: &[] },
@@ -57,6 +61,10 @@ const PURE: &[&str] = &[
 
 /// Modules that must do no I/O themselves. Unlike those in `PURE`, they may share types with modules that do I/O.
 const WITHOUT_IO: &[&str] = &[
+    "job_runs::schedule",
+    "sidecar::job_monitor::missed",
+    "sidecar::job_monitor::proof",
+    "sidecar::job_monitor::scan",
     "wrapper::command",
     "wrapper::config::format",
     "wrapper::config::merge",

@@ -1,6 +1,7 @@
-//! Helpers for Kubernetes: ServiceAccount references, manifest files, resource quantities and watches.
+//! Helpers for Kubernetes: ServiceAccount references, repeated Events, manifest files, resource quantities and watches.
 
 pub mod account;
+pub mod event_limiter;
 pub mod manifest;
 pub mod quantity;
 pub mod watch;

@@ -48,7 +48,7 @@ fn policies_are_opt_in_and_cover_only_the_requested_direction() {
 }
 
 #[test]
-fn dkron_pods_reach_each_other_and_only_servers_expose_the_api_and_wrapper_ports() {
+fn dkron_pods_reach_each_other_and_agents_expose_the_wrapper_port_only_to_servers() {
     let policies = run_manifests(&["--network-policies=both", "--wrapper-port=9947"]).expect("policies");
     assert_eq!(names(&policies), ["dkron-ha-ingress", "dkron-ha-server-ingress", "dkron-ha-egress"]);
     let injected = json!({"matchLabels": {"dkron-ha.io/injected": "true"}});
@@ -59,10 +59,13 @@ fn dkron_pods_reach_each_other_and_only_servers_expose_the_api_and_wrapper_ports
         [(&policies[0], &injected, common_ports), (&policies[1], &servers, server_ports)]
     {
         assert_eq!(&policy["spec"]["podSelector"], pod_selector);
-        let [rule] = list_at(policy, "/spec/ingress") else { panic!("expected one ingress rule: {policy}") };
+        let rule = &policy["spec"]["ingress"][0];
         assert_eq!(rule["from"], json!([{"podSelector": injected}]));
         assert_eq!(ports(rule), expected);
     }
+    let from_servers = json!({"from": [{"podSelector": servers}], "ports": [{"protocol": "TCP", "port": 9947}]});
+    assert_eq!(list_at(&policies[0], "/spec/ingress")[1..], [from_servers]);
+    assert_eq!(list_at(&policies[1], "/spec/ingress").len(), 1);
     assert_eq!(policies[2]["spec"]["podSelector"], injected);
     let [dkron, dns, api_servers] = list_at(&policies[2], "/spec/egress") else {
         panic!("expected three egress rules")

@@ -144,7 +144,12 @@ fn dkron_service_accounts_get_minimal_permissions_in_their_own_namespace() {
         ("apps", "statefulsets", &["get", "list", "watch"]),
         ("", "events", event_verbs),
         ("events.k8s.io", "events", event_verbs),
+        ("coordination.k8s.io", "leases", &["get", "create", "patch"]),
+        ("", "configmaps", &["get", "create", "patch"]),
     ];
+    let rules = &find_object(&default_options(), "ClusterRole", object::SERVER_ACCOUNT)["rules"];
+    assert_eq!(rules[3]["resourceNames"], json!([object::SCHEDULER_LEASE]));
+    assert_eq!(rules[4]["resourceNames"], json!([object::MISSED_RUNS_CONFIG_MAP]));
     let role = |name: &str| granted_permissions(&find_object(&default_options(), "ClusterRole", name));
     assert_eq!(role(object::SERVER_ACCOUNT), permissions(server_rules));
     assert_eq!(role(object::AGENT_ACCOUNT), permissions(&[("", "pods", &["list"])]));

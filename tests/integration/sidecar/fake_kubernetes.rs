@@ -1,6 +1,7 @@
-//! A fake API server for namespace `jobs`. It holds the StatefulSet `dkron`, pods, Events and the job backup Secret,
-//! and supports the reads, watches and writes that the sidecar uses.
+//! A fake API server for namespace `jobs`. It holds the StatefulSet `dkron`, pods, Events and the objects that the sidecar
+//! writes, and supports the reads, watches and writes that the sidecar uses.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -20,6 +21,10 @@ pub struct ClusterState {
     pub pods: Vec<Value>,
     pub events: Vec<Value>,
     pub backup_secret: Option<Value>,
+    /// The Leases and ConfigMaps, by their path.
+    pub applied: BTreeMap<String, Value>,
+    /// A write to this path fails with HTTP 403.
+    pub forbidden_write: Option<&'static str>,
     /// While this is set, every request except a watch hangs.
     pub is_unresponsive: bool,
     /// The next request for an Event fails with this status.
@@ -80,6 +85,8 @@ impl FakeKubernetes {
             pods,
             events: Vec::new(),
             backup_secret: None,
+            applied: BTreeMap::new(),
+            forbidden_write: None,
             is_unresponsive: false,
             next_event_failure: None,
             request_count: 0,
@@ -126,6 +133,9 @@ async fn handle_request(State(shared): State<Shared>, request: Request) -> Respo
         {
             return failure(status);
         }
+        if head.method != Method::GET && state.forbidden_write == Some(head.uri.path()) {
+            return failure(StatusCode::FORBIDDEN);
+        }
         if !state.is_unresponsive {
             let object = route(&mut state, &head.method, head.uri.path(), query, &body);
             return object.map_or_else(not_found, |object| object.to_string().into_response());
@@ -168,6 +178,12 @@ fn route(state: &mut ClusterState, method: &Method, path: &str, query: &str, bod
             *secret = parse_body();
         }
         return Some(secret.clone());
+    }
+    if path.contains("/leases/") || path.contains("/configmaps/") {
+        if method == Method::PATCH {
+            state.applied.insert(path.into(), parse_body());
+        }
+        return state.applied.get(path).cloned();
     }
     if path.ends_with("/statefulsets/dkron") {
         return Some(state.stateful_set.clone());

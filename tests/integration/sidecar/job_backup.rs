@@ -55,6 +55,8 @@ async fn handle_request(
     let mut dkron = dkron.lock().expect("an unpoisoned lock");
     let (status, response) = match uri.path() {
         "/v1/isleader" if !dkron.is_follower => (StatusCode::OK, Value::Null),
+        // The scheduler never starts, so only the backup reads the jobs.
+        "/debug/vars" => return (StatusCode::OK, "{\n\"scheduler_started\": 0\n}\n".into()),
         "/v1/state" => {
             let owner =
                 json!({"namespace": "jobs", "cluster": "dkron", "setUid": "set-1", "founding": dkron.cluster_id});

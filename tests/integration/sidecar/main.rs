@@ -17,6 +17,7 @@ mod dkron_pro;
 mod events;
 mod http_server;
 mod job_backup;
+mod job_monitor;
 mod leader_label;
 mod real_wrapper;
 mod shutdown;

@@ -124,6 +124,10 @@ async fn handle_request(State(state): State<SharedState>, request: Request) -> R
         // `events`, which has its own fake wrapper.
         return StatusCode::NOT_FOUND.into_response();
     }
+    if head.uri.path() == "/debug/vars" {
+        // The scheduler never starts, so the sidecar does not monitor jobs. The module `job_monitor` tests that.
+        return "{\n\"scheduler_started\": 0\n}\n".into_response();
+    }
     let body = to_bytes(body, 1 << 20).await.expect("read the request body");
     if let Behaviour::RespondAfter(delay, _) = behaviour {
         sleep(delay).await;

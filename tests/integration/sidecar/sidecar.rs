@@ -26,6 +26,11 @@ pub fn fast_timing() -> Timing {
         backup_start_delay: Duration::from_millis(100),
         job_poll_interval: Duration::from_millis(50),
         backup_interval: Duration::from_millis(300),
+        scheduler_poll_interval: Duration::from_millis(50),
+        heartbeat_interval: Duration::from_millis(200),
+        gap_report_delay: Duration::from_millis(50),
+        unfinished_poll_interval: Duration::from_millis(50),
+        blocked_delay: Duration::from_millis(200),
         // Do not let the sidecar wait for the wrapper to exit during shutdown, because a fake wrapper never exits.
         wrapper_exit_timeout: Duration::ZERO,
         label_reset_timeout: Timing::default().label_reset_timeout,
@@ -69,6 +74,7 @@ pub struct TestSidecar {
 
 impl TestSidecar {
     /// Starts a sidecar with [`config_without_files`] and the given timing.
+    #[allow(clippy::large_types_passed_by_value, reason = "the value is stored")]
     pub async fn start(dkron: SocketAddr, wrapper: SocketAddr, api_server: SocketAddr, timing: Timing) -> Self {
         let mut config = config_without_files(dkron, wrapper, api_server).await;
         config.timing = timing;

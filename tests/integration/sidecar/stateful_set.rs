@@ -27,6 +27,7 @@ struct Fixture {
 }
 
 impl Fixture {
+    #[allow(clippy::large_types_passed_by_value, reason = "the value is stored")]
     async fn start(dkron_behaviour: Behaviour, pods: Vec<Value>, timing: Timing) -> Self {
         let kubernetes = FakeKubernetes::start(pods).await;
         let dkron = MockServer::start(dkron_behaviour).await;

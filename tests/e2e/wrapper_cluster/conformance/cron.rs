@@ -144,6 +144,8 @@ fn find_mismatch(node: &Node, name: &str, schedule: &str) -> Result<Option<Strin
     let after = Timestamp::now();
     let parsed = match Schedule::parse(name, schedule, "", Some(&TimeZone::UTC)) {
         Ok(parsed) => parsed,
+        // On this island, dkron skips most runs on the days of a clock change. dkron-ha reports its jobs as unknown.
+        Err(error) if schedule.contains("Lord_Howe") && error.contains("half an hour") => return Ok(None),
         Err(error) => return Ok(Some(format!("{name} {schedule:?}: dkron {actual:?}, dkron-ha fails: {error}"))),
     };
     // dkron evaluated the schedule in one of these seconds.

@@ -1,10 +1,10 @@
-//! Limits how often the controller publishes the same Event. Without a limit, every reconcile would publish the same
+//! Limits how often the same Event is published. Without a limit, every pass of a control loop would publish the same
 //! warnings again for as long as their cause lasts.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
-/// How long the controller waits before it publishes an identical Event again. Kubernetes deletes an Event after an
+/// How long to wait before an identical Event is published again. Kubernetes deletes an Event after an
 /// hour, so a lasting warning has to be repeated before then.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(50 * 60);
 

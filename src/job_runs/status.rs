@@ -1,0 +1,107 @@
+//! What the leader's sidecar and the CLI exchange: the response of `GET /v1/jobs-status`, and the request to unblock a
+//! job. Fields may be added, and readers ignore those that they do not know.
+
+use k8s_openapi::jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::gap_log::GapSummary;
+
+/// Whether a cluster's jobs are running, as the leader's sidecar sees it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct JobsStatus {
+    pub scheduler: SchedulerState,
+    /// The number of jobs. `None` until the scheduler has started and the jobs have been read.
+    pub count: Option<usize>,
+    pub blocked: Vec<BlockedJob>,
+    /// The jobs with a run that is still in progress, although no server is waiting for its result.
+    pub running: Vec<String>,
+    /// The enabled jobs with an `@every` period of an hour or more.
+    pub long_periods: Vec<String>,
+    pub last_gap: Option<GapSummary>,
+    /// The most recent gap in which a run was missed.
+    pub last_gap_with_missed_runs: Option<GapSummary>,
+    /// Why blocked jobs cannot be detected at the moment.
+    pub blocked_error: Option<String>,
+    /// Why missed runs cannot be detected or stored at the moment.
+    pub gap_error: Option<String>,
+    pub backup: BackupStatus,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum SchedulerState {
+    Running,
+    /// A new leader has not started its scheduler yet, or a stopping leader has stopped it.
+    #[default]
+    Stopped,
+    /// dkron does not report the state of its scheduler.
+    #[serde(other)]
+    Unknown,
+}
+
+/// A job with `concurrency: forbid` that does not run, because one of its executions is unfinished.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct BlockedJob {
+    pub job: String,
+    /// The dkron node that ran the unfinished execution.
+    pub node: String,
+    pub started_at: Timestamp,
+    pub cause: BlockCause,
+    /// The cause and the next step, in words.
+    pub detail: String,
+}
+
+/// Why the sidecar has not closed an unfinished execution.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum BlockCause {
+    /// The node's wrapper does not answer, so the run may still be in progress.
+    NodeUnreachable,
+    /// The node runs in a new container, but Kubernetes did not report the end of the old one.
+    PodReplaced,
+    /// The node has failed or was replaced, but the dispatching server is still waiting for the result.
+    StillDispatched,
+    /// The container has a leftover process or socket that may or may not belong to the run.
+    Ambiguous,
+    /// The node's dkron version is one for which the wrapper can only observe shell jobs.
+    UnsupportedVersion,
+    /// The run has ended, but automatic unblocking is off.
+    Manual,
+    /// The run has ended, but dkron did not accept the call that closes the execution.
+    CloseFailed,
+    /// A cause that this release does not know.
+    #[serde(other)]
+    Other,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "state", rename_all = "camelCase")]
+pub enum BackupStatus {
+    Saved {
+        at: Timestamp,
+        jobs: usize,
+        /// Whether the backup matched the jobs when they were last read.
+        current: bool,
+    },
+    /// The cluster has never had a job.
+    Empty,
+    Disabled,
+    Failed {
+        error: String,
+    },
+    /// The leader has not compared the jobs with the backup yet, or is restoring them.
+    #[default]
+    #[serde(other)]
+    Pending,
+}
+
+/// The value of the annotation with which `dkron-ha jobs unblock` asks the leader's sidecar to close executions.
+///
+/// It names each execution, so a request that is left behind can never close a later one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UnblockRequest {
+    pub job: String,
+    pub executions: Vec<String>,
+}

@@ -1,0 +1,93 @@
+//! The clients and shared state of the job monitor's loops.
+
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
+
+use k8s_openapi::jiff::SignedDuration;
+use k8s_openapi::jiff::tz::TimeZone;
+use kube::Client;
+use kube::runtime::events::{Event, EventType};
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use crate::common::names::path;
+use crate::common::protocol::runs::RunActivity;
+use crate::job_runs::dkron::{self, DkronError, Job, Reader};
+use crate::job_runs::schedule;
+use crate::job_runs::status::JobsStatus;
+use crate::sidecar::config::SidecarConfig;
+use crate::sidecar::events;
+use crate::sidecar::local_client::{self, DkronApi};
+use crate::sidecar::metrics::Metrics;
+use crate::sidecar::stateful_set::Snapshot;
+
+/// An `@every` period of this length is likely to be cut short by a change of leader.
+const LONG_PERIOD: SignedDuration = SignedDuration::from_hours(1);
+
+pub struct Context {
+    pub client: Client,
+    pub config: SidecarConfig,
+    pub metrics: Arc<Metrics>,
+    pub snapshots: watch::Receiver<Option<Snapshot>>,
+    pub status: watch::Sender<JobsStatus>,
+}
+
+impl Context {
+    pub(super) fn dkron(&self) -> Reader<'_, DkronApi> {
+        Reader(&self.config.dkron)
+    }
+
+    /// Reads all jobs, and publishes what the status says about them.
+    pub(super) async fn read_jobs(&self) -> Result<Vec<Job>, DkronError> {
+        let jobs = self.dkron().jobs().await?;
+        let has_long_period = |job: &&Job| schedule::every_period(&job.schedule) >= Some(LONG_PERIOD);
+        let long_periods = jobs.iter().filter(|job| job.is_scheduled()).filter(has_long_period);
+        self.status.send_modify(|status| {
+            status.count = Some(jobs.len());
+            status.long_periods = long_periods.map(|job| job.name.to_string()).collect();
+        });
+        Ok(jobs)
+    }
+
+    /// Reads all jobs, and retries until that succeeds.
+    pub(super) async fn wait_for_jobs(&self) -> Vec<Job> {
+        loop {
+            match self.read_jobs().await {
+                Ok(jobs) => return jobs,
+                Err(error) => self.status.send_modify(|status| status.blocked_error = Some(error.to_string())),
+            }
+            sleep(self.config.timing.job_poll_interval).await;
+        }
+    }
+
+    /// Asks the wrapper at `ip` what could be a run of `job`. Returns `None` if it does not say.
+    pub(super) async fn run_activity(&self, ip: IpAddr, job: &str) -> Option<RunActivity> {
+        let path = format!("{}{}", path::RUNS, dkron::escape_name(job));
+        let (status, body) = local_client::get_from_wrapper_at(&self.config, ip, &path).await.ok()?;
+        serde_json::from_str(&body).ok().filter(|_| status == 200)
+    }
+
+    /// Asks this pod's wrapper for the time zone in which dkron evaluates schedules that name none.
+    pub(super) async fn local_zone(&self) -> Option<TimeZone> {
+        for _attempt in 0..3 {
+            if let Some(activity) = self.run_activity(Ipv4Addr::LOCALHOST.into(), "").await {
+                return schedule::resolve_local_zone(&activity.local_zone?);
+            }
+            sleep(self.config.timing.retry_delay).await;
+        }
+        None
+    }
+
+    /// Logs `note`, and publishes it as a warning Event on the StatefulSet, or on this pod if it has none. Returns
+    /// `false` if the attempt should be retried.
+    pub(super) async fn warn(&self, reason: &str, note: &str) -> bool {
+        tracing::warn!("{note}");
+        let Some(snapshot) = self.snapshots.borrow().clone() else { return false };
+        let note = Some(events::truncate_note(note));
+        let action = "MonitoringJobs".into();
+        let event = Event { type_: EventType::Warning, reason: reason.into(), note, action, secondary: None };
+        let recorder = events::new_recorder(&self.client, &self.config);
+        let regarding = snapshot.set.as_ref().unwrap_or(&snapshot.pod);
+        events::publish(&recorder, &event, regarding, &self.metrics, self.config.timing.api_timeout).await
+    }
+}

@@ -1,0 +1,153 @@
+//! Watches whether jobs are running while this server is the leader. It unblocks jobs whose result was lost, and
+//! reports the runs that were missed while no scheduler was running. It never starts a job.
+//!
+//! | module | purpose | I/O |
+//! | --- | --- | --- |
+//! | `proof` | whether the run behind an unfinished execution has ended | no |
+//! | `scan` | whose executions to read next | no |
+//! | `missed` | which runs were missed in a gap | no |
+//! | `context` | the clients and shared state of the loops below | yes |
+//! | `unblock` | finds and closes lost executions | yes |
+//! | `gaps` | writes the scheduler's heartbeat, and reports the gap before it | yes |
+
+mod context;
+mod gaps;
+mod missed;
+mod proof;
+mod scan;
+mod unblock;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::StreamExt as _;
+use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::jiff::Timestamp;
+use kube::Api;
+use kube::runtime::{WatchStreamExt as _, watcher};
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+pub(super) use context::Context;
+
+use crate::common::k8s::watch::reconnect_backoff;
+use crate::common::names::label;
+use crate::job_runs::status::{JobsStatus, SchedulerState};
+use gaps::{GapReporter, Sighting};
+use proof::Terminations;
+use unblock::Unblocker;
+
+/// Each job lengthens the interval between two checks of the scheduler by this much, because dkron's answer lists all
+/// jobs.
+const SCHEDULER_POLL_DELAY_PER_JOB: Duration = Duration::from_millis(1);
+
+/// The number of consecutive polls that may fail to show this server as the leader before monitoring stops.
+const TOLERATED_LEADER_POLLS: u32 = 6;
+
+/// If the scheduler is seen this much later than planned, the pod may have been frozen in between.
+const MAX_SIGHTING_DELAY: Duration = Duration::from_secs(10);
+
+/// The number of pods per page of the watch's initial list. It keeps the sidecar's memory low.
+const PAGE_SIZE: u32 = 50;
+
+/// Monitors the jobs whenever this server is the leader.
+pub(super) async fn run(context: Context, mut is_leader: watch::Receiver<bool>) {
+    let terminations = watch::Sender::new(Terminations::default());
+    let monitor = async {
+        while is_leader.wait_for(|is_leader| *is_leader).await.is_ok() {
+            let mut gaps = GapReporter::new(&context);
+            // Stopping at any point is safe. The heartbeat only moves on once the gap before it has been reported.
+            tokio::select! {
+                () = monitor_scheduler(&context, &mut gaps, &terminations) => {}
+                () = wait_for_lost_leadership(&context, &mut is_leader) => {}
+            }
+            context
+                .status
+                .send_modify(|status| *status = JobsStatus { backup: status.backup.clone(), ..JobsStatus::default() });
+            gaps.record_stop().await;
+        }
+    };
+    tokio::join!(monitor, watch_terminations(&context, &terminations));
+}
+
+/// Returns once dkron has not been the leader for several polls. A single poll can fail because dkron is busy.
+async fn wait_for_lost_leadership(context: &Context, is_leader: &mut watch::Receiver<bool>) {
+    let limit = context.config.timing.leader_poll_interval * TOLERATED_LEADER_POLLS;
+    while is_leader.wait_for(|is_leader| !*is_leader).await.is_ok()
+        && timeout(limit, is_leader.wait_for(|is_leader| *is_leader)).await.is_ok_and(|result| result.is_ok())
+    {}
+}
+
+/// Waits for dkron's scheduler to start, and monitors the jobs until it stops.
+async fn monitor_scheduler(context: &Context, gaps: &mut GapReporter<'_>, terminations: &watch::Sender<Terminations>) {
+    // A new leader's job list is incomplete until its scheduler has started.
+    while !matches!(check_scheduler(context).await, Some(SchedulerState::Running | SchedulerState::Unknown)) {
+        sleep(context.config.timing.leader_poll_interval).await;
+    }
+    let started_by = Timestamp::now();
+    if context.status.borrow().scheduler == SchedulerState::Unknown {
+        sleep(context.config.timing.backup_start_delay).await;
+    }
+    let sighting = watch::Sender::new(Sighting { at: started_by, next_within: Duration::ZERO });
+    let work = async {
+        let jobs = Arc::new(context.wait_for_jobs().await);
+        let zone = context.local_zone().await;
+        let unblocker = Unblocker::new(context, terminations, zone.clone());
+        tokio::join!(unblocker.run(Arc::clone(&jobs)), gaps.run(started_by, jobs, zone, sighting.subscribe()));
+    };
+    tokio::select! {
+        () = work => {}
+        () = follow_scheduler(context, &sighting) => {}
+    }
+}
+
+/// Keeps `sighting` up to date, and returns when the scheduler has stopped or may have been interrupted.
+async fn follow_scheduler(context: &Context, sighting: &watch::Sender<Sighting>) {
+    let timing = context.config.timing;
+    let mut previous: Option<Sighting> = None;
+    let mut snapshots = context.snapshots.clone();
+    loop {
+        let at = Timestamp::now();
+        let jobs = u32::try_from(context.status.borrow().count.unwrap_or(0)).unwrap_or(0);
+        let interval = timing.scheduler_poll_interval + SCHEDULER_POLL_DELAY_PER_JOB * jobs;
+        match check_scheduler(context).await {
+            Some(SchedulerState::Stopped) => return,
+            Some(_) if previous.is_some_and(|seen| at > seen.at + seen.next_within + MAX_SIGHTING_DELAY) => return,
+            Some(_) => drop(sighting.send_replace(*previous.insert(Sighting { at, next_within: interval }))),
+            None => {}
+        }
+        // The scheduler of a terminating pod is about to stop. Check it more often, so that the gap starts precisely.
+        sleep(timing.leader_poll_interval).await;
+        let terminating = snapshots.wait_for(|snapshot| snapshot.as_ref().is_some_and(|pod| pod.is_terminating));
+        let _ = timeout(interval, terminating).await;
+    }
+}
+
+/// Reads and publishes the scheduler's state. Returns `None` if the request fails.
+async fn check_scheduler(context: &Context) -> Option<SchedulerState> {
+    let state = match context.dkron().is_scheduler_running().await {
+        Ok(Some(true)) => SchedulerState::Running,
+        Ok(Some(false)) => SchedulerState::Stopped,
+        Ok(None) => SchedulerState::Unknown,
+        Err(error) => {
+            tracing::debug!(%error, "failed to ask dkron whether its scheduler is running");
+            return None;
+        }
+    };
+    context.status.send_modify(|status| status.scheduler = state);
+    Some(state)
+}
+
+/// Records the terminations of all dkron containers in the namespace. Followers do this too, because the status of a
+/// deleted pod is gone by the time that another server has become the leader.
+async fn watch_terminations(context: &Context, terminations: &watch::Sender<Terminations>) {
+    let pods = Api::<Pod>::namespaced(context.client.clone(), &context.config.namespace);
+    let filter = watcher::Config::default().labels(&format!("{}=true", label::INJECTED)).page_size(PAGE_SIZE);
+    let mut pods = watcher(pods, filter).backoff(reconnect_backoff()).touched_objects().boxed();
+    while let Some(event) = pods.next().await {
+        match event {
+            Ok(pod) => terminations.send_modify(|terminations| terminations.record(&pod)),
+            Err(error) => tracing::debug!(%error, "the watch of dkron containers was interrupted"),
+        }
+    }
+}

@@ -1,0 +1,347 @@
+//! Decides whether the run behind an unfinished execution has ended.
+//!
+//! dkron's records cannot tell: a healthy run whose dispatching server has restarted looks exactly like one that died.
+//! Only two things count as proof. Either the wrapper of the container that ran it sees nothing that could be the run,
+//! or Kubernetes has reported that this container terminated.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+
+use crate::common::names::env;
+use crate::common::protocol::runs::{JobProcess, RunActivity};
+use crate::job_runs::dkron::{Execution, Member};
+use crate::job_runs::status::BlockCause;
+
+/// dkron opens a run's socket and starts its process within this time after the execution's `started_at`.
+const START_WINDOW_MILLIS: i64 = 10_000;
+
+/// The times of processes and files come from coarse clocks, and can appear this much too early.
+const CLOCK_TOLERANCE_MILLIS: i64 = 500;
+
+/// A process that names the job, but is this much older than the execution, was left behind by an earlier run. The
+/// margin allows for adjustments of the wall clock.
+const EARLIER_RUN_MILLIS: i64 = 60_000;
+
+/// Kubernetes truncates its timestamps to seconds.
+const KUBERNETES_RESOLUTION: SignedDuration = SignedDuration::from_secs(1);
+
+/// The number of pods whose terminated containers are remembered.
+const MAX_TERMINATIONS: usize = 1000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// A server is waiting for the result, so dkron will record it.
+    Dispatched,
+    /// Something that may be the run is still active in its container.
+    Running,
+    Ended(Proof),
+    Unproven(BlockCause),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Proof {
+    NothingRunning,
+    ContainerTerminated,
+}
+
+impl Proof {
+    pub fn text(self) -> &'static str {
+        match self {
+            Self::NothingRunning => "the run is no longer active in its container",
+            Self::ContainerTerminated => "the container that ran it has terminated",
+        }
+    }
+}
+
+/// What is known about an execution and its node.
+pub struct Evidence<'a> {
+    /// Whether the job uses the shell executor, whose runs are processes that name their job.
+    pub is_shell_job: bool,
+    /// Whether dkron's `/v1/busy` lists the execution.
+    pub is_dispatched: bool,
+    pub member: Option<&'a Member>,
+    /// The answer of the wrapper at the member's address.
+    pub activity: Option<&'a RunActivity>,
+    pub namespace: &'a str,
+    pub terminations: &'a Terminations,
+}
+
+pub fn assess(execution: &Execution, evidence: &Evidence<'_>) -> Verdict {
+    let is_alive = evidence.member.is_some_and(Member::is_alive);
+    // The address of a member that has failed may belong to another pod by now.
+    let activity = evidence.activity.filter(|activity| {
+        let is_same_node = activity.node.as_deref().map_or(is_alive, |node| node == execution.node_name);
+        is_same_node && *activity.namespace == *evidence.namespace
+    });
+    let started_at = execution.started_at.as_millisecond();
+    let same_container = activity.filter(|activity| activity.since.is_some_and(|since| since <= started_at));
+    if evidence.is_dispatched {
+        let seems_healthy = is_alive || evidence.member.is_some_and(Member::has_left);
+        let may_deliver_result = if activity.is_some() { same_container.is_some() } else { seems_healthy };
+        return if may_deliver_result { Verdict::Dispatched } else { Verdict::Unproven(BlockCause::StillDispatched) };
+    }
+    if let Some(activity) = same_container {
+        return assess_live_container(started_at, activity, evidence);
+    }
+    let pod = activity.map_or(&*execution.node_name, |activity| &activity.pod);
+    if evidence.terminations.covers(pod, execution.started_at) {
+        return Verdict::Ended(Proof::ContainerTerminated);
+    }
+    Verdict::Unproven(if activity.is_some() { BlockCause::PodReplaced } else { BlockCause::NodeUnreachable })
+}
+
+/// Assesses a run that started at `started_at` in the container that reports `activity`.
+fn assess_live_container(started_at: i64, activity: &RunActivity, evidence: &Evidence<'_>) -> Verdict {
+    let start_window = started_at - CLOCK_TOLERANCE_MILLIS..=started_at + START_WINDOW_MILLIS;
+    let is_the_run = |process: &JobProcess| match (process.identified, process.orphaned) {
+        (true, false) => true,
+        (true, true) => process.started_at >= started_at - EARLIER_RUN_MILLIS,
+        (false, orphaned) => !orphaned && start_window.contains(&process.started_at),
+    };
+    if activity.now <= *start_window.end() || activity.processes.iter().any(is_the_run) {
+        return Verdict::Running;
+    }
+    // An orphan may have been started at any time during the run, by a parent that has died since. It may also be
+    // unrelated and never end, so the job is reported while the sidecar waits for it.
+    let mut is_ambiguous =
+        activity.processes.iter().any(|process| process.orphaned && process.started_at >= *start_window.start());
+    if !evidence.is_shell_job {
+        // The socket per run is a detail of how dkron calls its plugins, so its absence only proves something for the
+        // versions that are known to open it.
+        let release = evidence.member.and_then(|member| member.tags.release());
+        if !release.is_some_and(|release| ([4, 0, 9]..[4, 2, 0]).contains(&release)) {
+            return Verdict::Unproven(BlockCause::UnsupportedVersion);
+        }
+        if activity.sockets.iter().filter_map(|socket| socket.created_at).any(|time| start_window.contains(&time)) {
+            return Verdict::Running;
+        }
+        is_ambiguous |=
+            activity.orphaned_plugins > 0 || activity.sockets.iter().any(|socket| socket.created_at.is_none());
+    }
+    if is_ambiguous {
+        return Verdict::Unproven(BlockCause::Ambiguous);
+    }
+    Verdict::Ended(Proof::NothingRunning)
+}
+
+/// The dkron containers that a kubelet has reported as terminated, by pod UID.
+#[derive(Debug, Default)]
+pub struct Terminations(BTreeMap<String, Termination>);
+
+/// Every run that started in the pod between `pod_started_at` and `finished_at` has ended.
+#[derive(Debug)]
+struct Termination {
+    pod: String,
+    pod_started_at: Timestamp,
+    finished_at: Timestamp,
+}
+
+impl Terminations {
+    /// Remembers the last termination of the pod's dkron container, if its status shows one.
+    pub fn record(&mut self, pod: &Pod) {
+        if let Some((uid, termination)) = pod.metadata.uid.clone().zip(last_termination(pod)) {
+            self.0.insert(uid, termination);
+        }
+        if self.0.len() > MAX_TERMINATIONS
+            && let Some((oldest, _)) = self.0.iter().min_by_key(|(_, termination)| termination.finished_at)
+        {
+            self.0.remove(&oldest.clone());
+        }
+    }
+
+    /// Whether a run that started at `time` in a pod with this name has ended. A later pod with the same name, such as
+    /// the replacement of a force-deleted one, proves nothing about it.
+    fn covers(&self, pod: &str, time: Timestamp) -> bool {
+        self.0.values().any(|termination| {
+            termination.pod == pod
+                && time.duration_since(termination.pod_started_at) >= KUBERNETES_RESOLUTION
+                && time.duration_since(termination.finished_at) < KUBERNETES_RESOLUTION
+        })
+    }
+}
+
+fn last_termination(pod: &Pod) -> Option<Termination> {
+    let status = pod.status.as_ref()?;
+    let mut containers = pod.spec.as_ref()?.containers.iter();
+    let dkron = containers.find(|container| container.env.iter().flatten().any(|entry| entry.name == env::ROLE))?;
+    let container = status.container_statuses.iter().flatten().find(|container| container.name == dkron.name)?;
+    let states = [&container.state, &container.last_state].into_iter().flatten();
+    // With this reason, the kubelet has lost track of the container and only assumes that it has terminated.
+    let observed = states
+        .filter_map(|state| state.terminated.as_ref())
+        .filter(|terminated| terminated.reason.as_deref() != Some("ContainerStatusUnknown"));
+    let finished_at = observed.filter_map(|terminated| Some(terminated.finished_at.as_ref()?.0)).max()?;
+    Some(Termination { pod: pod.metadata.name.clone()?, pod_started_at: status.start_time.as_ref()?.0, finished_at })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::common::protocol::runs::PluginSocket;
+    use crate::job_runs::dkron::Tags;
+
+    /// When the run under test started, in Unix milliseconds.
+    const START: i64 = 1_000_000_300;
+
+    const ENDED: Verdict = Verdict::Ended(Proof::NothingRunning);
+    const AMBIGUOUS: Verdict = Verdict::Unproven(BlockCause::Ambiguous);
+
+    /// A shell job on the live node `dkron-0`, whose container has been idle for a minute.
+    struct Case {
+        is_shell_job: bool,
+        is_dispatched: bool,
+        member: Member,
+        activity: Option<RunActivity>,
+        terminations: Terminations,
+    }
+
+    fn assess_with(change: impl FnOnce(&mut Case)) -> Verdict {
+        let activity = RunActivity {
+            namespace: "jobs".into(),
+            pod: "dkron-0".into(),
+            node: Some("dkron-0".into()),
+            since: Some(START - 3_600_000),
+            now: START + 60_000,
+            ..RunActivity::default()
+        };
+        let member =
+            Member { status: 1, tags: Tags { version: "4.1.2".into(), ..Tags::default() }, ..Member::default() };
+        let terminations = Terminations::default();
+        let mut case =
+            Case { is_shell_job: true, is_dispatched: false, member, activity: Some(activity), terminations };
+        change(&mut case);
+        let started_at = Timestamp::from_millisecond(START).unwrap();
+        let evidence = Evidence {
+            is_shell_job: case.is_shell_job,
+            is_dispatched: case.is_dispatched,
+            member: Some(&case.member),
+            activity: case.activity.as_ref(),
+            namespace: "jobs",
+            terminations: &case.terminations,
+        };
+        assess(&Execution { node_name: "dkron-0".into(), started_at, ..Execution::default() }, &evidence)
+    }
+
+    impl Case {
+        fn activity(&mut self) -> &mut RunActivity {
+            self.activity.as_mut().unwrap()
+        }
+
+        /// Records a pod that started and terminated this many seconds after the run started.
+        fn record_pod(&mut self, started: i64, finished: i64, reason: &str) {
+            let time = |offset: i64| Value::from(Timestamp::from_second(START / 1000 + offset).unwrap().to_string());
+            let terminated = json!({"exitCode": 137, "reason": reason, "finishedAt": time(finished)});
+            let status = json!({
+                "name": "cron", "image": "", "imageID": "", "ready": false, "restartCount": 1,
+                "lastState": {"terminated": terminated},
+            });
+            let pod = json!({
+                "metadata": {"name": "dkron-0", "uid": format!("uid{started}")},
+                "spec": {"containers": [{"name": "app"}, {"name": "cron", "env": [{"name": env::ROLE}]}]},
+                "status": {"startTime": time(started), "containerStatuses": [status]},
+            });
+            self.terminations.record(&serde_json::from_value(pod).unwrap());
+        }
+    }
+
+    #[test]
+    fn an_idle_container_proves_the_end_once_the_run_had_time_to_start() {
+        assert_eq!(assess_with(|_| {}), ENDED);
+        assert_eq!(assess_with(|case| case.activity().now = START + 9000), Verdict::Running);
+    }
+
+    #[test]
+    fn waits_for_every_process_that_may_belong_to_the_run() {
+        let verdict = |offset: i64, identified, orphaned| {
+            let process = JobProcess { started_at: START + offset, identified, orphaned };
+            assess_with(|case| case.activity().processes.push(process))
+        };
+        for orphaned in [false, true] {
+            assert_eq!(verdict(10, true, orphaned), Verdict::Running);
+            assert_eq!(verdict(-5000, false, orphaned), ENDED);
+        }
+        assert_eq!(verdict(10, false, false), Verdict::Running);
+        assert_eq!(verdict(50_000, false, true), AMBIGUOUS, "the run may have left a child behind");
+        assert_eq!(verdict(50_000, false, false), ENDED, "a later run of a job that hides its name");
+        assert_eq!(verdict(-600_000, true, true), ENDED, "a daemon from an earlier run");
+    }
+
+    #[test]
+    fn other_executors_are_judged_by_their_socket_on_known_versions_only() {
+        let verdict = |version: &str, created_at| {
+            assess_with(|case| {
+                case.is_shell_job = false;
+                case.member.tags.version = version.into();
+                case.activity().sockets.push(PluginSocket { created_at });
+            })
+        };
+        assert_eq!(verdict("4.0.9", Some(START - 4)), Verdict::Running);
+        assert_eq!(verdict("4.1.2", None), AMBIGUOUS);
+        assert_eq!(verdict("4.1.2", Some(START - 5000)), ENDED);
+        assert_eq!(verdict("4.1.2", Some(START + 30_000)), ENDED);
+        for version in ["4.2.0", "devel"] {
+            assert_eq!(verdict(version, Some(0)), Verdict::Unproven(BlockCause::UnsupportedVersion));
+        }
+    }
+
+    #[test]
+    fn a_plugin_that_outlives_dkron_may_still_be_running_an_http_job() {
+        let verdict = assess_with(|case| {
+            case.is_shell_job = false;
+            case.activity().orphaned_plugins = 1;
+        });
+        assert_eq!(verdict, AMBIGUOUS);
+    }
+
+    #[test]
+    fn an_execution_that_a_server_waits_for_is_never_closed() {
+        let verdict = |serf_status, container_started: Option<i64>| {
+            assess_with(|case| {
+                case.is_dispatched = true;
+                case.member.status = serf_status;
+                case.activity().since = container_started.map(|offset| START + offset);
+                case.activity.take_if(|activity| activity.since.is_none());
+            })
+        };
+        let [alive, left, failed] = [1, 3, 4];
+        let stuck = Verdict::Unproven(BlockCause::StillDispatched);
+        assert_eq!(verdict(alive, None), Verdict::Dispatched);
+        assert_eq!(verdict(left, None), Verdict::Dispatched, "a stopping agent finishes its runs");
+        assert_eq!(verdict(failed, Some(-5000)), Verdict::Dispatched);
+        assert_eq!(verdict(failed, None), stuck);
+        assert_eq!(verdict(alive, Some(30_000)), stuck, "the replacement of a pod whose node lost power");
+    }
+
+    #[test]
+    fn silence_or_the_answer_of_another_pod_is_no_proof() {
+        let unreachable = Verdict::Unproven(BlockCause::NodeUnreachable);
+        assert_eq!(assess_with(|case| case.activity = None), unreachable);
+        assert_eq!(assess_with(|case| case.activity().node = Some("dkron-1".into())), unreachable);
+        assert_eq!(assess_with(|case| case.activity().namespace = "other".into()), unreachable);
+        let nameless_at_failed_address = assess_with(|case| {
+            case.activity().node = None;
+            case.member.status = 4;
+        });
+        assert_eq!(nameless_at_failed_address, unreachable);
+    }
+
+    #[test]
+    fn only_the_termination_of_the_container_that_ran_it_is_proof() {
+        let verdict = |started, finished, reason| {
+            assess_with(|case| {
+                case.activity().since = Some(START + 30_000);
+                case.record_pod(started, finished, reason);
+            })
+        };
+        let unproven = Verdict::Unproven(BlockCause::PodReplaced);
+        assert_eq!(verdict(-100, 20, "OOMKilled"), Verdict::Ended(Proof::ContainerTerminated));
+        assert_eq!(verdict(-100, 0, "Error"), Verdict::Ended(Proof::ContainerTerminated));
+        assert_eq!(verdict(-100, -1, "Error"), unproven, "an earlier container");
+        assert_eq!(verdict(0, 20, "Error"), unproven, "the replacement of a force-deleted pod");
+        assert_eq!(verdict(-100, 20, "ContainerStatusUnknown"), unproven);
+    }
+}

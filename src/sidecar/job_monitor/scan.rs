@@ -1,0 +1,131 @@
+//! Decides whose executions to read next, in the search for unfinished ones.
+//!
+//! dkron has no query for unfinished executions, and reading one job's executions costs it a scan of its whole store.
+//! Reading them for 10,000 jobs would take two minutes of CPU time. The search therefore starts with the likely jobs,
+//! and is limited to a small share of dkron's time.
+
+use std::time::Duration;
+
+use k8s_openapi::jiff::tz::TimeZone;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+
+use crate::common::moment::Moment;
+use crate::job_runs::dkron::Job;
+use crate::job_runs::schedule::Schedule;
+
+/// The share of the time that dkron may spend on the search.
+const BUDGET_SHARE: f64 = 0.006;
+
+/// The time that dkron may spend on the search at once. It lets a new leader read the executions of hundreds of jobs.
+const MAX_BUDGET: Duration = Duration::from_secs(5);
+
+/// A run that was due this long ago should have an execution.
+const DISPATCH_DELAY: SignedDuration = SignedDuration::from_secs(2);
+
+/// A run that was due this long before a read of the executions may have been dispatched after it.
+const MAX_DISPATCH_DELAY: SignedDuration = SignedDuration::from_secs(12);
+
+/// How far back to look for a due time of a job that has neither a result nor been read.
+const FIRST_LOOKBACK: SignedDuration = SignedDuration::from_hours(24);
+
+/// How often to read the executions of a job whose due times are unknown, such as a child job.
+const UNSCHEDULED_INTERVAL: SignedDuration = SignedDuration::from_secs(60);
+
+/// How often to read the executions of any other job. This finds the lost result of a run that was started by hand.
+const ROUTINE_INTERVAL: SignedDuration = SignedDuration::from_mins(5);
+
+/// Why a job's executions should be read. The most urgent reason sorts first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Priority {
+    /// The job has been due since its last result, or had an unfinished execution at the last read.
+    ResultMissing,
+    Unscheduled,
+    Routine,
+}
+
+/// Returns why the executions of `job` should be read at `now`, if they should. `last_read` is the previous read.
+pub fn priority(job: &Job, last_read: Option<Timestamp>, now: Timestamp, zone: Option<&TimeZone>) -> Option<Priority> {
+    let is_stale = |interval| last_read.is_none_or(|time| now.duration_since(time) >= interval);
+    let schedule = Schedule::parse(&job.name, &job.schedule, &job.timezone, zone);
+    let Some(schedule) = schedule.ok().filter(|_| job.parent_job.is_empty()) else {
+        return is_stale(UNSCHEDULED_INTERVAL).then_some(Priority::Unscheduled);
+    };
+    let accounted_until = job.last_result().max(last_read.map(|time| time - MAX_DISPATCH_DELAY));
+    let next_due = schedule.next_after(accounted_until.unwrap_or(now - FIRST_LOOKBACK));
+    if next_due.is_some_and(|due| now.duration_since(due) >= DISPATCH_DELAY) {
+        return Some(Priority::ResultMissing);
+    }
+    is_stale(ROUTINE_INTERVAL).then_some(Priority::Routine)
+}
+
+/// The time that dkron may still spend on the search. It is a token bucket.
+pub struct Budget {
+    seconds: f64,
+    refilled_at: Moment,
+}
+
+impl Budget {
+    pub fn new(now: Moment) -> Self {
+        Self { seconds: MAX_BUDGET.as_secs_f64(), refilled_at: now }
+    }
+
+    /// Whether another request may be sent.
+    pub fn is_available(&mut self, now: Moment) -> bool {
+        let earned = now.since(self.refilled_at).as_secs_f64() * BUDGET_SHARE;
+        self.seconds = (self.seconds + earned).min(MAX_BUDGET.as_secs_f64());
+        self.refilled_at = now;
+        self.seconds > 0.0
+    }
+
+    /// Charges the duration of a request. The debt is limited, because a request that took very long was waiting
+    /// rather than working, and must not pause the search for an hour.
+    pub fn charge(&mut self, duration: Duration) {
+        self.seconds = (self.seconds - duration.as_secs_f64()).max(-0.1);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(time: &str) -> Timestamp {
+        format!("2026-06-01T{time}Z").parse().unwrap()
+    }
+
+    #[test]
+    fn a_daily_job_is_suspect_as_soon_as_its_result_is_missing() {
+        let check = |last_success: Timestamp, last_read: Option<&str>, now| {
+            let job = Job { schedule: "0 0 9 * * *".into(), last_success: Some(last_success), ..Job::default() };
+            priority(&job, last_read.map(at), at(now), Some(&TimeZone::UTC))
+        };
+        let yesterday = at("09:00:05") - SignedDuration::from_hours(24);
+        assert_eq!(check(yesterday, Some("08:59:00"), "08:59:30"), None);
+        assert_eq!(check(yesterday, Some("08:59:00"), "09:00:10"), Some(Priority::ResultMissing));
+        assert_eq!(check(yesterday, None, "15:00:00"), Some(Priority::ResultMissing));
+        assert_eq!(check(yesterday, Some("09:00:30"), "09:01:00"), None);
+        assert_eq!(check(at("09:00:05"), Some("08:59:00"), "09:00:10"), None);
+        assert_eq!(check(at("09:00:05"), Some("08:59:00"), "09:04:00"), Some(Priority::Routine));
+    }
+
+    #[test]
+    fn a_child_job_is_read_every_minute() {
+        let job = Job { parent_job: "parent".into(), ..Job::default() };
+        let check = |now| priority(&job, Some(at("09:00:00")), at(now), None);
+        assert_eq!([check("09:00:59"), check("09:01:00")], [None, Some(Priority::Unscheduled)]);
+    }
+
+    #[test]
+    fn the_search_takes_less_than_one_percent_of_an_hour() {
+        let request = Duration::from_millis(12);
+        let start = Moment(0);
+        let mut budget = Budget::new(start);
+        let mut spent = Duration::ZERO;
+        for minute in 0..=60 {
+            while budget.is_available(start + Duration::from_secs(minute * 60)) {
+                budget.charge(request);
+                spent += request;
+            }
+        }
+        assert!((Duration::from_secs(25)..Duration::from_secs(36)).contains(&spent), "{spent:?}");
+    }
+}

@@ -1,0 +1,415 @@
+//! Finds the unfinished executions of jobs with `concurrency: forbid`, closes those whose run has provably ended, and
+//! reports the jobs that stay blocked.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use k8s_openapi::jiff::tz::TimeZone;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use tokio::sync::watch;
+use tokio::task::coop::consume_budget;
+use tokio::time::timeout;
+
+use super::context::Context;
+use super::proof::{self, Evidence, Proof, Terminations, Verdict};
+use super::scan::{self, Budget, Priority};
+use crate::common::k8s::event_limiter::EventLimiter;
+use crate::common::{clock, diagnostics};
+use crate::job_runs::dkron::{DkronError, Execution, Job, Member};
+use crate::job_runs::status::{BlockCause, BlockedJob, UnblockRequest};
+use crate::job_runs::{RunError, grpc, list_names};
+use crate::sidecar::local_client;
+use crate::sidecar::stateful_set::Snapshot;
+
+/// The start of the output of every execution that the sidecar closes.
+const CLOSED_OUTPUT: &str = "dkron-ha closed this execution because its result was lost";
+
+/// While a server is waiting for a run, its wrapper is asked about it only once the run is this old.
+const LONG_RUN: SignedDuration = SignedDuration::from_secs(60);
+
+/// An unfinished execution that the sidecar follows until it is finished or closed.
+struct Unfinished {
+    execution: Execution,
+    is_shell_job: bool,
+    /// The result of the previous check.
+    verdict: Verdict,
+    /// Since when the execution has been neither closed nor seen running.
+    stuck_since: Option<Instant>,
+    /// Why the execution has not been closed.
+    obstacle: Option<Obstacle>,
+    /// Whether the execution has been stuck for long enough to report its job as blocked.
+    is_overdue: bool,
+}
+
+struct Obstacle {
+    cause: BlockCause,
+    /// The error of the call that failed, if there was one.
+    error: String,
+}
+
+pub struct Unblocker<'a> {
+    context: &'a Context,
+    terminations: &'a watch::Sender<Terminations>,
+    zone: Option<TimeZone>,
+    budget: Budget,
+    /// When each job's executions were last read.
+    last_read: HashMap<Box<str>, Timestamp>,
+    /// The unfinished executions, by job name.
+    unfinished: BTreeMap<String, Vec<Unfinished>>,
+    /// The last request from `dkron-ha jobs unblock` that was carried out.
+    handled_request: Option<UnblockRequest>,
+    limiter: EventLimiter,
+}
+
+impl<'a> Unblocker<'a> {
+    pub fn new(context: &'a Context, terminations: &'a watch::Sender<Terminations>, zone: Option<TimeZone>) -> Self {
+        Self {
+            context,
+            terminations,
+            zone,
+            budget: Budget::new(clock::now().at),
+            last_read: HashMap::new(),
+            unfinished: BTreeMap::new(),
+            handled_request: None,
+            limiter: EventLimiter::default(),
+        }
+    }
+
+    /// Runs forever. `jobs` is the job list for the first search.
+    pub async fn run(mut self, jobs: Arc<Vec<Job>>) {
+        let timing = self.context.config.timing;
+        let mut snapshots = self.context.snapshots.clone();
+        let mut first_jobs = Some(jobs);
+        let mut next_search = Instant::now();
+        loop {
+            let mut result = self.handle_request().await;
+            if Instant::now() >= next_search {
+                result = result.and(self.search(first_jobs.take()).await);
+                let jobs = self.context.status.borrow().count.unwrap_or(0);
+                let delay =
+                    if result.is_ok() { timing.job_list_interval(jobs) } else { timing.unfinished_poll_interval };
+                next_search = Instant::now() + delay;
+            }
+            result = result.and(self.follow_up().await);
+            self.report(result.err()).await;
+
+            let until_search = next_search.saturating_duration_since(Instant::now());
+            let limit = if self.unfinished.is_empty() { Duration::MAX } else { timing.unfinished_poll_interval };
+            let seen = self.request();
+            let has_new_request = |snapshot: &Option<Snapshot>| {
+                snapshot.as_ref().is_some_and(|snapshot| snapshot.unblock_request != seen)
+            };
+            let is_pending = seen != self.handled_request;
+            let limit = if is_pending { timing.retry_delay } else { limit };
+            let _ = timeout(until_search.min(limit), snapshots.wait_for(has_new_request)).await;
+        }
+    }
+
+    /// Reads the executions of the jobs that are most likely to have an unfinished one, as far as the budget allows.
+    async fn search(&mut self, jobs: Option<Arc<Vec<Job>>>) -> Result<(), DkronError> {
+        let now = Timestamp::now();
+        let jobs = match jobs {
+            Some(jobs) => jobs,
+            None => Arc::new(self.context.read_jobs().await?),
+        };
+        let can_block = |job: &&Job| job.forbids_overlap() && !job.disabled;
+        let jobs: BTreeMap<&str, &Job> = jobs.iter().filter(can_block).map(|job| (&*job.name, job)).collect();
+        self.last_read.retain(|name, _| jobs.contains_key(&**name));
+        self.unfinished.retain(|name, _| jobs.contains_key(&**name));
+        if jobs.is_empty() || !self.context.dkron().own_tags().await?.blocks_on_lost_results() {
+            return Ok(());
+        }
+        // A job that a server is waiting for needs no search: `/v1/busy` already shows its execution.
+        let mut dispatched = BTreeMap::<_, Vec<_>>::new();
+        for execution in self.context.dkron().dispatched_executions().await? {
+            dispatched.entry(execution.job_name.clone()).or_default().push(execution);
+        }
+        let mut queue = Vec::new();
+        for job in jobs.into_values() {
+            consume_budget().await;
+            let last_read = self.last_read.get(&job.name).copied();
+            let priority = if let Some(executions) = dispatched.remove(&*job.name) {
+                self.track(job, executions);
+                // Once the run has left `/v1/busy`, the job is a suspect until it has a newer result.
+                self.last_read.remove(&job.name);
+                None
+            } else if self.unfinished.contains_key(&*job.name) {
+                Some(Priority::ResultMissing)
+            } else {
+                scan::priority(job, last_read, now, self.zone.as_ref())
+            };
+            queue.extend(priority.map(|priority| Candidate { priority, last_read, job }));
+        }
+        queue.sort_by_key(|candidate| (candidate.priority, candidate.last_read));
+        for Candidate { job, .. } in queue {
+            let started = Instant::now();
+            if !self.budget.is_available(clock::now().at) {
+                break;
+            }
+            let read_at = Timestamp::now();
+            let executions = self.read_unfinished(&job.name).await?;
+            self.budget.charge(started.elapsed());
+            if executions.is_empty() || self.unfinished.contains_key(&*job.name) {
+                self.last_read.insert(job.name.clone(), read_at);
+            }
+            self.track(job, executions);
+        }
+        Ok(())
+    }
+
+    async fn read_unfinished(&self, job: &str) -> Result<Vec<Execution>, DkronError> {
+        match self.context.dkron().executions(job).await {
+            Ok(executions) => Ok(executions.into_iter().filter(|execution| execution.finished_at.is_none()).collect()),
+            Err(error) if error.is_not_found() => Ok(Vec::new()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Replaces the job's unfinished executions, and keeps what is known about those that were already followed.
+    fn track(&mut self, job: &Job, executions: Vec<Execution>) {
+        let mut known = self.unfinished.remove(&*job.name).unwrap_or_default();
+        let is_shell_job = &*job.executor == "shell";
+        let follow = |execution: Execution| match known.iter().position(|other| other.execution.is_same(&execution)) {
+            Some(index) => known.swap_remove(index),
+            None => Unfinished {
+                execution,
+                is_shell_job,
+                verdict: Verdict::Dispatched,
+                stuck_since: None,
+                obstacle: None,
+                is_overdue: false,
+            },
+        };
+        if !executions.is_empty() {
+            self.unfinished.insert(job.name.to_string(), executions.into_iter().map(follow).collect());
+        }
+    }
+
+    /// Checks each unfinished execution, and closes those whose run has ended.
+    async fn follow_up(&mut self) -> Result<(), DkronError> {
+        if self.unfinished.is_empty() {
+            return Ok(());
+        }
+        let dispatched = self.context.dkron().dispatched_executions().await?;
+        let members = self.context.dkron().members().await?;
+        let mut check = Check { dispatched, members, unreachable: BTreeSet::new() };
+        let mut unblocked = Vec::new();
+        for (job, entries) in std::mem::take(&mut self.unfinished) {
+            let mut remaining = Vec::new();
+            for mut entry in entries {
+                match self.advance(&mut entry, &mut check).await {
+                    Progress::Open => remaining.push(entry),
+                    Progress::LeftToDkron => {}
+                    Progress::Closed => unblocked.push(job.clone()),
+                }
+            }
+            if !remaining.is_empty() {
+                self.unfinished.insert(job, remaining);
+            }
+        }
+        unblocked.dedup();
+        if !unblocked.is_empty() {
+            self.announce_unblocked(&unblocked, "its run had ended").await;
+        }
+        Ok(())
+    }
+
+    async fn advance(&self, entry: &mut Unfinished, check: &mut Check) -> Progress {
+        let verdict = self.assess(entry, check).await;
+        let previous = std::mem::replace(&mut entry.verdict, verdict);
+        let obstacle = |cause| Some(Obstacle { cause, error: String::new() });
+        entry.obstacle = match verdict {
+            // dkron will record the result. If it loses the result instead, a later search finds the execution again.
+            Verdict::Dispatched => return Progress::LeftToDkron,
+            Verdict::Running => None,
+            Verdict::Unproven(cause) => obstacle(cause),
+            // Act only on the second observation. A single one can miss a process that is just handing over to its
+            // child, or come just before the real result.
+            Verdict::Ended(_) if verdict != previous => entry.obstacle.take(),
+            Verdict::Ended(_) if self.is_manual() => obstacle(BlockCause::Manual),
+            Verdict::Ended(proof) => match self.close_if_unfinished(&entry.execution, proof).await {
+                Ok(progress) => return progress,
+                Err(error) => Some(Obstacle { cause: BlockCause::CloseFailed, error }),
+            },
+        };
+        entry.stuck_since = entry.obstacle.as_ref().map(|_| entry.stuck_since.unwrap_or_else(Instant::now));
+        let delay = self.context.config.timing.blocked_delay;
+        let is_overdue = entry.stuck_since.is_some_and(|since| since.elapsed() >= delay);
+        // The real result may have arrived since the last search.
+        if is_overdue && !entry.is_overdue && self.is_unfinished(&entry.execution).await == Ok(false) {
+            return Progress::LeftToDkron;
+        }
+        entry.is_overdue = is_overdue;
+        Progress::Open
+    }
+
+    async fn is_unfinished(&self, execution: &Execution) -> Result<bool, DkronError> {
+        Ok(self.read_unfinished(&execution.job_name).await?.iter().any(|other| other.is_same(execution)))
+    }
+
+    async fn assess(&self, entry: &Unfinished, check: &mut Check) -> Verdict {
+        let execution = &entry.execution;
+        let is_dispatched = check.dispatched.iter().any(|other| other.is_same(execution));
+        let member = check.members.iter().find(|member| member.name == execution.node_name);
+        let mut activity = None;
+        if let Some(ip) = member.and_then(|member| member.addr)
+            && (!is_dispatched || Timestamp::now().duration_since(execution.started_at) >= LONG_RUN)
+            && !check.unreachable.contains(&execution.node_name)
+        {
+            activity = self.context.run_activity(ip, &execution.job_name).await;
+            check.unreachable.extend(activity.is_none().then(|| execution.node_name.clone()));
+        }
+        let evidence = Evidence {
+            is_shell_job: entry.is_shell_job,
+            is_dispatched,
+            member,
+            activity: activity.as_ref(),
+            namespace: &self.context.config.namespace,
+            terminations: &self.terminations.borrow(),
+        };
+        proof::assess(execution, &evidence)
+    }
+
+    async fn close_if_unfinished(&self, execution: &Execution, proof: Proof) -> Result<Progress, String> {
+        if !self.is_unfinished(execution).await.map_err(|error| error.to_string())? {
+            return Ok(Progress::LeftToDkron);
+        }
+        self.close(execution, proof.text()).await.map(|()| Progress::Closed)
+    }
+
+    async fn close(&self, execution: &Execution, reason: &str) -> Result<(), String> {
+        let tags = self.context.dkron().own_tags().await.map_err(|error| error.to_string())?;
+        let address = tags.rpc_address().ok_or("dkron does not report the address of its gRPC API")?;
+        // dkron 4.0.9 exits if it gets the call after it has lost leadership, which a terminating leader is about to.
+        let is_terminating = self.context.snapshots.borrow().as_ref().is_some_and(|pod| pod.is_terminating);
+        if is_terminating || !local_client::is_leader(&self.context.config).await {
+            return Err("this server is stopping or is no longer the leader".into());
+        }
+        let output = format!("{CLOSED_OUTPUT}: {reason}. Whether the run succeeded is unknown.");
+        grpc::close_execution(address, execution, &output).await?;
+        self.context.metrics.record_unblock();
+        tracing::info!(job = ?execution.job_name, execution = ?execution.id(), reason, "closed a lost execution");
+        Ok(())
+    }
+
+    /// Carries out a new request from `dkron-ha jobs unblock`.
+    async fn handle_request(&mut self) -> Result<(), DkronError> {
+        let request = self.request();
+        if let Some(UnblockRequest { job, executions }) = request.as_ref().filter(|_| request != self.handled_request) {
+            let mut requested = self.read_unfinished(job).await?;
+            requested.retain(|execution| executions.contains(&execution.id()));
+            for execution in &requested {
+                if let Err(cause) = self.close(execution, "an operator ran `dkron-ha jobs unblock`").await {
+                    self.handled_request.clone_from(&request);
+                    tracing::warn!(?job, cause, "failed to unblock the job on request");
+                    return Ok(());
+                }
+            }
+            if !requested.is_empty() {
+                self.unfinished.remove(job);
+                self.announce_unblocked(std::slice::from_ref(job), "an operator asked for it").await;
+            }
+        }
+        self.handled_request = request;
+        Ok(())
+    }
+
+    fn request(&self) -> Option<UnblockRequest> {
+        self.context.snapshots.borrow().as_ref()?.unblock_request.clone()
+    }
+
+    /// Whether the sidecar must leave executions open. That includes the time before it has read its pod.
+    fn is_manual(&self) -> bool {
+        !self.context.snapshots.borrow().as_ref().is_some_and(|snapshot| snapshot.unblocks_jobs)
+    }
+
+    async fn announce_unblocked(&self, jobs: &[String], reason: &str) {
+        let note = format!(
+            "unblocked {}: an execution whose result was lost is now recorded as failed, because {reason}; \
+             check whether that run did its work",
+            list_names(jobs.iter().map(String::as_str))
+        );
+        self.context.warn("JobUnblocked", &note).await;
+    }
+
+    /// Publishes the blocked jobs in the status, and in an Event if any has not been reported recently.
+    async fn report(&mut self, error: Option<DkronError>) {
+        let entries = || self.unfinished.values().flatten();
+        let is_overdue = |entry: &&Unfinished| entry.is_overdue;
+        let blocked: Vec<_> =
+            self.unfinished.values().filter_map(|entries| entries.iter().find(is_overdue)?.to_blocked_job()).collect();
+        let running = entries().filter(|entry| entry.verdict == Verdict::Running);
+        let running: BTreeSet<_> = running.map(|entry| entry.execution.job_name.clone()).collect();
+        self.context.status.send_modify(|status| {
+            status.blocked.clone_from(&blocked);
+            status.running = running.into_iter().collect();
+            status.blocked_error = error.map(|error| error.to_string());
+        });
+
+        let now = Instant::now();
+        let key = |job: &BlockedJob| format!("{}/{}", job.job, job.started_at);
+        let due: Vec<_> = blocked.iter().filter(|job| self.limiter.is_due(&key(job), now)).collect();
+        let detail = match due[..] {
+            [] => return,
+            [job] => format!("{}: {}", list_names([&*job.job]), job.detail),
+            _ => format!("{}; run `dkron-ha status` for the causes", list_names(due.iter().map(|job| &*job.job))),
+        };
+        if self.context.warn("JobBlocked", &RunError::new(diagnostics::JOB_BLOCKED, detail).to_string()).await {
+            for job in due {
+                self.limiter.record_published(key(job), now);
+            }
+        }
+    }
+}
+
+struct Candidate<'a> {
+    priority: Priority,
+    last_read: Option<Timestamp>,
+    job: &'a Job,
+}
+
+/// What one round of checks has read from dkron and the wrappers.
+struct Check {
+    dispatched: Vec<Execution>,
+    members: Vec<Member>,
+    /// The nodes whose wrapper did not answer. They are not asked again in this round.
+    unreachable: BTreeSet<String>,
+}
+
+enum Progress {
+    Open,
+    /// dkron has recorded the run's real result, or is waiting for it.
+    LeftToDkron,
+    Closed,
+}
+
+impl Unfinished {
+    fn to_blocked_job(&self) -> Option<BlockedJob> {
+        let Execution { job_name, node_name: node, started_at, .. } = &self.execution;
+        let Obstacle { cause, error } = self.obstacle.as_ref()?;
+        let verify = "make sure that the run has ended, then run `dkron-ha jobs unblock`";
+        let detail = match cause {
+            BlockCause::NodeUnreachable => format!("the wrapper of {node} cannot be asked about the run; {verify}"),
+            BlockCause::PodReplaced => {
+                format!("{node} was replaced, and Kubernetes did not confirm that its old container stopped; {verify}")
+            }
+            BlockCause::StillDispatched => format!(
+                "{node} has failed or restarted, but a server is still waiting for its result; make sure that the run has ended, \
+                 then restart the server that was the leader when the run started"
+            ),
+            BlockCause::Ambiguous => format!("a leftover process or socket on {node} may belong to the run; {verify}"),
+            BlockCause::UnsupportedVersion | BlockCause::Other => {
+                format!("with the dkron version on {node}, only shell jobs can be observed; {verify}")
+            }
+            BlockCause::Manual => {
+                "the run has ended, but automatic unblocking is off; run `dkron-ha jobs unblock`".into()
+            }
+            BlockCause::CloseFailed => format!(
+                "the run has ended, but its execution cannot be closed ({error}); see `dkron-ha explain {}`",
+                diagnostics::JOB_BLOCKED
+            ),
+        };
+        Some(BlockedJob { job: job_name.clone(), node: node.clone(), started_at: *started_at, cause: *cause, detail })
+    }
+}

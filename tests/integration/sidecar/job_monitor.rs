@@ -1,0 +1,207 @@
+//! The leader's sidecar reports blocked jobs and missed runs. The cluster suite tests the closing of executions, which
+//! needs dkron's gRPC API.
+
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use axum::Router;
+use axum::extract::State;
+use axum::http::{StatusCode, Uri};
+use dkron_ha::job_runs::status::{BlockCause, JobsStatus, SchedulerState};
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use serde_json::{Value, json};
+use tokio::time::sleep;
+
+use crate::fake_kubernetes::{FakeKubernetes, server_pod};
+use crate::net::{free_port, get, listen_on_loopback};
+use crate::sidecar::{TestSidecar, fast_timing};
+use crate::wait::{DEFAULT_TIMEOUT, poll_until, wait_until};
+
+const LEASE: &str = "/apis/coordination.k8s.io/v1/namespaces/jobs/leases/dkron-ha-scheduler";
+const CONFIG_MAP: &str = "/api/v1/namespaces/jobs/configmaps/dkron-ha-missed-runs";
+const HEARTBEAT: &str = "scheduler.dkron-ha.io/dkron";
+
+/// Long enough for several rounds of every check, and for a job to be reported as blocked.
+const SEVERAL_POLLS: Duration = Duration::from_millis(700);
+
+/// The state of a fake that serves both dkron's API and the wrapper's on one port.
+struct FakeDkron {
+    is_scheduling: bool,
+    version: &'static str,
+    /// A port on which nothing listens.
+    rpc_port: u16,
+    jobs: Value,
+    executions: Value,
+    /// The job processes that the wrapper reports, or `None` if it does not answer.
+    processes: Option<Value>,
+}
+
+async fn handle_request(State(dkron): State<Arc<Mutex<FakeDkron>>>, uri: Uri) -> Result<String, StatusCode> {
+    let dkron = dkron.lock().expect("an unpoisoned lock");
+    let tags = json!({"version": dkron.version, "rpc_addr": format!("127.0.0.1:{}", dkron.rpc_port)});
+    let response = match uri.path() {
+        "/debug/vars" => return Ok(format!("{{\n\"scheduler_started\": {}\n}}\n", u8::from(dkron.is_scheduling))),
+        "/v1/isleader" => Value::Null,
+        "/v1/state" => json!({"namespace": "jobs", "cluster": "dkron", "pod": "dkron-0", "formed": true}),
+        "/v1" => json!({"tags": tags}),
+        "/v1/members" => json!([{"Name": "dkron-0", "Addr": "127.0.0.1", "Status": 1, "Tags": tags}]),
+        "/v1/busy" => json!([]),
+        "/v1/jobs" => dkron.jobs.clone(),
+        path if path.ends_with("/executions") => dkron.executions.clone(),
+        path if path.starts_with("/v1/runs/") => json!({
+            "namespace": "jobs", "pod": "dkron-0", "node": "dkron-0", "since": 0,
+            "now": Timestamp::now().as_millisecond(), "sockets": [], "orphanedPlugins": 0,
+            "processes": dkron.processes.as_ref().ok_or(StatusCode::NOT_FOUND)?, "localZone": {"name": "UTC"},
+        }),
+        _ => return Err(StatusCode::NOT_FOUND),
+    };
+    Ok(response.to_string())
+}
+
+fn hours_ago(hours: i64) -> Timestamp {
+    Timestamp::now() - SignedDuration::from_hours(hours)
+}
+
+/// A sidecar next to a leader whose scheduler has not started yet.
+struct Fixture {
+    kubernetes: FakeKubernetes,
+    dkron: Arc<Mutex<FakeDkron>>,
+    sidecar: TestSidecar,
+}
+
+impl Fixture {
+    async fn start(jobs: Value, executions: Value) -> Self {
+        let rpc_port = free_port().await;
+        let dkron = FakeDkron {
+            is_scheduling: false,
+            version: "4.1.2",
+            rpc_port,
+            jobs,
+            executions,
+            processes: Some(json!([])),
+        };
+        let dkron = Arc::new(Mutex::new(dkron));
+        let (listener, address) = listen_on_loopback().await;
+        let router = Router::new().fallback(handle_request).with_state(Arc::clone(&dkron));
+        tokio::spawn(axum::serve(listener, router).into_future());
+        let kubernetes = FakeKubernetes::start(vec![server_pod("dkron-0", "127.0.0.1", true)]).await;
+        let sidecar = TestSidecar::start(address, address, kubernetes.address, fast_timing()).await;
+        Self { kubernetes, dkron, sidecar }
+    }
+
+    /// Starts with a `forbid` job whose run started an hour ago, and has no result.
+    async fn with_lost_result() -> Self {
+        let job = json!({"name": "bill", "schedule": "@manually", "concurrency": "forbid", "executor": "shell"});
+        let execution = json!({"job_name": "bill", "node_name": "dkron-0", "started_at": hours_ago(1)});
+        Self::start(json!([job]), json!([execution])).await
+    }
+
+    /// Starts after an outage of three hours, during which the job `bill` and a disabled job were due.
+    async fn after_an_outage() -> Self {
+        let schedule = format!("@at {:.0}", hours_ago(1));
+        let jobs =
+            json!([{"name": "bill", "schedule": schedule}, {"name": "off", "schedule": schedule, "disabled": true}]);
+        let fixture = Self::start(jobs, json!([])).await;
+        let heartbeat = json!({"runningAt": hours_ago(3), "stoppedBy": hours_ago(3)}).to_string();
+        let lease = json!({"metadata": {"annotations": {HEARTBEAT: heartbeat}}});
+        fixture.kubernetes.state().applied.insert(LEASE.into(), lease);
+        fixture
+    }
+
+    fn dkron(&self) -> MutexGuard<'_, FakeDkron> {
+        self.dkron.lock().expect("an unpoisoned lock")
+    }
+
+    async fn status(&self) -> JobsStatus {
+        let body = get(self.sidecar.port, "/v1/jobs-status").await.body;
+        serde_json::from_str(&body).unwrap_or_default()
+    }
+
+    async fn wait_for_status(&self, condition: impl Fn(&JobsStatus) -> bool) {
+        let is_met = poll_until(DEFAULT_TIMEOUT, Duration::from_millis(20), async || condition(&self.status().await));
+        assert!(is_met.await, "unexpected status: {:?}", self.status().await);
+    }
+
+    async fn wait_until_blocked(&self, cause: BlockCause) {
+        self.wait_for_status(|status| status.blocked.iter().any(|job| job.job == "bill" && job.cause == cause)).await;
+    }
+
+    fn notes(&self, reason: &str) -> Vec<String> {
+        let state = self.kubernetes.state();
+        state.events.iter().filter(|event| event["reason"] == reason).map(|event| event["note"].to_string()).collect()
+    }
+
+    fn heartbeat_time(&self) -> Timestamp {
+        let text = self.kubernetes.state().applied[LEASE]["metadata"]["annotations"][HEARTBEAT].clone();
+        let heartbeat: Value = serde_json::from_str(text.as_str().expect("an annotation")).expect("JSON");
+        serde_json::from_value(heartbeat["runningAt"].clone()).expect("a time")
+    }
+}
+
+#[tokio::test]
+async fn a_gap_ends_when_the_scheduler_starts_and_is_reported_once() {
+    let fixture = Fixture::after_an_outage().await;
+    sleep(SEVERAL_POLLS).await;
+    assert_eq!(fixture.status().await.scheduler, SchedulerState::Stopped);
+    assert!(fixture.heartbeat_time() < hours_ago(2), "being the leader is not enough for a heartbeat");
+
+    for _term in 0..2 {
+        let started = Timestamp::now();
+        fixture.dkron().is_scheduling = true;
+        wait_until("a heartbeat", || fixture.heartbeat_time() > started).await;
+        assert_eq!(fixture.status().await.last_gap_with_missed_runs.map(|gap| gap.missed_runs), Some(1));
+        fixture.dkron().is_scheduling = false;
+        fixture.wait_for_status(|status| status.scheduler == SchedulerState::Stopped).await;
+    }
+    let notes = fixture.notes("RunsMissed");
+    assert!(notes.len() == 1 && notes[0].contains("1 run did not start: bill;"), "{notes:?}");
+    assert!(fixture.kubernetes.state().applied.contains_key(CONFIG_MAP));
+}
+
+#[tokio::test]
+async fn a_refused_config_map_does_not_hold_back_the_event_or_the_heartbeat() {
+    let fixture = Fixture::after_an_outage().await;
+    fixture.kubernetes.state().forbidden_write = Some(CONFIG_MAP);
+    fixture.dkron().is_scheduling = true;
+    wait_until("a heartbeat", || fixture.heartbeat_time() > hours_ago(1)).await;
+    assert_eq!(fixture.notes("RunsMissed").len(), 1);
+    fixture.wait_for_status(|status| status.gap_error.is_some()).await;
+}
+
+#[tokio::test]
+async fn waits_for_a_live_process_and_reports_the_job_if_grpc_is_out_of_reach() {
+    let fixture = Fixture::with_lost_result().await;
+    let orphan = json!({"startedAt": hours_ago(1).as_millisecond(), "identified": true, "orphaned": true});
+    fixture.dkron().processes = Some(json!([orphan]));
+    fixture.dkron().is_scheduling = true;
+    fixture.wait_for_status(|status| status.running == ["bill"]).await;
+    sleep(SEVERAL_POLLS).await;
+    assert_eq!(fixture.status().await.blocked, []);
+
+    fixture.dkron().processes = Some(json!([]));
+    fixture.wait_until_blocked(BlockCause::CloseFailed).await;
+    sleep(SEVERAL_POLLS).await;
+    assert_eq!((fixture.notes("JobBlocked").len(), fixture.notes("JobUnblocked").len()), (1, 0));
+    let metrics = get(fixture.sidecar.port, "/metrics").await.body;
+    assert!(metrics.contains("dkron_ha_label_jobs_blocked 1\n"), "{metrics}");
+}
+
+#[tokio::test]
+async fn a_job_without_proof_is_blocked_until_its_result_arrives() {
+    let fixture = Fixture::with_lost_result().await;
+    fixture.dkron().processes = None;
+    fixture.dkron().is_scheduling = true;
+    fixture.wait_until_blocked(BlockCause::NodeUnreachable).await;
+    fixture.dkron().executions[0]["finished_at"] = json!(Timestamp::now());
+    fixture.wait_for_status(|status| status.count == Some(1) && status.blocked.is_empty()).await;
+}
+
+#[tokio::test]
+async fn a_lost_result_blocks_nothing_before_dkron_4_0_9() {
+    let fixture = Fixture::with_lost_result().await;
+    fixture.dkron().version = "4.0.8";
+    fixture.dkron().is_scheduling = true;
+    fixture.wait_for_status(|status| status.count == Some(1)).await;
+    sleep(SEVERAL_POLLS).await;
+    assert_eq!(fixture.status().await.blocked, []);
+}

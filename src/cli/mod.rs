@@ -19,6 +19,7 @@ mod log;
 pub mod log_targets;
 mod manifests;
 pub mod offline;
+mod output;
 mod progress;
 mod serve;
 mod status;

@@ -35,6 +35,11 @@ impl<'a> PodProxy<'a> {
         Self::new(client, pod, &port_from_env(pod, env::WRAPPER_PORT).unwrap_or(port::WRAPPER).to_string())
     }
 
+    /// Targets the sidecar in a server pod.
+    pub fn to_sidecar(client: &'a Client, pod: &Value) -> Self {
+        Self::new(client, pod, &port_from_env(pod, env::SIDECAR_PORT).unwrap_or(port::SIDECAR).to_string())
+    }
+
     /// Targets dkron's HTTP API in a server pod.
     pub fn to_dkron(client: &'a Client, pod: &Value) -> Self {
         Self::new(client, pod, &port_from_env(pod, env::DKRON_HTTP_PORT).unwrap_or(port::DKRON_HTTP).to_string())
@@ -45,18 +50,7 @@ impl<'a> PodProxy<'a> {
     /// # Errors
     /// Fails if the cluster cannot be found, or none of its pods has the leader label.
     pub async fn to_leader(client: &'a Client, cluster: Option<&str>) -> anyhow::Result<Self> {
-        let namespace = client.default_namespace();
-        let path = format!("/api/v1/namespaces/{namespace}/pods?labelSelector={}", label::SERVER_OF);
-        let pods = super::get(client, &path).await?;
-        let clusters =
-            array_items(&pods["items"]).map(|pod| str_or_empty(&pod["metadata"]["labels"][label::SERVER_OF])).collect();
-        let description = format!("running dkron cluster in namespace {namespace}");
-        let cluster = super::select_cluster(cluster, &clusters, &description)?;
-        let is_leader = |labels: &Value| labels[label::SERVER_OF] == cluster && labels[label::LEADER] == "true";
-        let leader = array_items(&pods["items"])
-            .find(|pod| is_leader(&pod["metadata"]["labels"]))
-            .with_context(|| format!("cluster {cluster} has no leader; run `dkron-ha status` to see why"))?;
-        Ok(Self::to_dkron(client, leader))
+        Ok(Self::to_dkron(client, &find_leader_pod(client, cluster).await?))
     }
 
     /// Sends a GET request to the pod.
@@ -67,6 +61,25 @@ impl<'a> PodProxy<'a> {
         let result = timeout(POD_TIMEOUT, super::get(self.client, &format!("{}{path}", self.base_path))).await;
         result.unwrap_or_else(|_| Err(ApiError { status: 0, message: format!("no response within {POD_TIMEOUT:?}") }))
     }
+}
+
+/// Returns the pod that is labelled as the leader of `cluster`, or of the only cluster in the namespace.
+///
+/// # Errors
+/// Fails if the cluster cannot be found, or none of its pods has the leader label.
+pub async fn find_leader_pod(client: &Client, cluster: Option<&str>) -> anyhow::Result<Value> {
+    let namespace = client.default_namespace();
+    let path = format!("/api/v1/namespaces/{namespace}/pods?labelSelector={}", label::SERVER_OF);
+    let pods = super::get(client, &path).await?;
+    let clusters =
+        array_items(&pods["items"]).map(|pod| str_or_empty(&pod["metadata"]["labels"][label::SERVER_OF])).collect();
+    let description = format!("running dkron cluster in namespace {namespace}");
+    let cluster = super::select_cluster(cluster, &clusters, &description)?;
+    let is_leader = |labels: &Value| labels[label::SERVER_OF] == cluster && labels[label::LEADER] == "true";
+    let leader = array_items(&pods["items"])
+        .find(|pod| is_leader(&pod["metadata"]["labels"]))
+        .with_context(|| format!("cluster {cluster} has no leader; run `dkron-ha status` to see why"))?;
+    Ok(leader.clone())
 }
 
 fn port_from_env(pod: &Value, variable: &str) -> Option<u16> {

@@ -2,12 +2,13 @@
 
 use std::io::{self, Write as _};
 
-use clap::{Args, ValueEnum};
+use clap::Args;
 use serde_json::json;
 
 use crate::cli::check::{Outcome, fetch};
 use crate::cli::exit::Exit;
 use crate::cli::kubernetes::ClusterFlags;
+use crate::cli::output::OutputFormat;
 use crate::cli::progress::with_progress;
 
 /// Check the dkron-ha installation for problems, and suggest fixes
@@ -15,7 +16,8 @@ use crate::cli::progress::with_progress;
 /// Checks the installation and every opted-in namespace, or only the namespace given with --namespace. Nothing in the
 /// cluster is changed: objects are only created as dry runs.
 ///
-/// The exit code is 0 if all checks pass, 1 if any fails, and 3 if none fails but some could not be run.
+/// The exit code is 0 if all checks pass, 1 if any fails, and 3 if none fails but some could not be run. Warnings
+/// do not affect it.
 #[derive(Debug, Args)]
 pub struct Check {
     /// Run pre-installation checks instead: whether dkron-ha can be installed in the namespace dkron-ha, or in the one
@@ -27,12 +29,6 @@ pub struct Check {
     output: OutputFormat,
     #[command(flatten)]
     cluster: ClusterFlags,
-}
-
-#[derive(Clone, Copy, Debug, ValueEnum)]
-enum OutputFormat {
-    Text,
-    Json,
 }
 
 impl Check {

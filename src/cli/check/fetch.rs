@@ -13,10 +13,10 @@ use crate::cli::api_client::{PodProxy, get, send};
 use crate::cli::check::installation::{FIX_INSTALL_AS_ADMIN, FIX_REINSTALL};
 use crate::cli::check::namespace::{self, NamespaceSnapshot};
 use crate::cli::check::{
-    ApiError, ApiResult, CheckResult, Outcome, installation, list_items, object_name, str_or_empty,
+    ApiError, ApiResult, CheckResult, Outcome, installation, jobs, list_items, object_name, str_or_empty,
 };
 use crate::cli::offline::pods_for_workload;
-use crate::cli::status::fetch::with_stateful_set_kind;
+use crate::cli::status::fetch::{fetch_jobs_status, with_stateful_set_kind};
 use crate::common::names::object::INSTALLATION;
 use crate::common::names::{label, path};
 use crate::controller::api_resource;
@@ -181,6 +181,12 @@ async fn check_namespace(client: &Client, name: &str, install_namespace: &str) -
         namespace_object: read("/api/v1", "").await,
     };
     let mut results = snapshot.run_checks();
+    for pod in list_items(&snapshot.injected_pods).into_iter().flatten().filter(|pod| !is_terminating(pod)) {
+        let labels = &pod["metadata"]["labels"];
+        if let Some(cluster) = labels[label::SERVER_OF].as_str().filter(|_| labels[label::LEADER] == "true") {
+            results.push(jobs::check_jobs(name, cluster, fetch_jobs_status(client, pod).await));
+        }
+    }
 
     let pod_exists = |pod: &Value| {
         let mut existing_pods = list_items(&snapshot.injected_pods).into_iter().flatten();

@@ -1,11 +1,12 @@
 //! `dkron-ha check`: finds problems in an installation and in the namespaces that run dkron.
 //!
-//! `fetch` sends the API requests. [`installation`] and [`namespace`] evaluate the responses, and do no I/O. This file
+//! `fetch` sends the API requests. [`installation`], [`namespace`] and `jobs` evaluate the responses, and do no I/O. This file
 //! has the result types, whose serialized form is the stable output of `check -o json`, and helpers for untyped JSON.
 
 pub(super) mod command;
 mod fetch;
 pub mod installation;
+mod jobs;
 pub mod namespace;
 
 use std::fmt;
@@ -72,6 +73,9 @@ pub struct CheckResult {
     failure_summary: String,
     pub outcome: Outcome,
     faults: Vec<Fault>,
+    /// Risks that do not affect the outcome.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<Fault>,
     /// Why the outcome is unknown. Empty for other outcomes.
     #[serde(rename = "why", skip_serializing_if = "String::is_empty")]
     error: String,
@@ -86,6 +90,7 @@ impl CheckResult {
             failure_summary: failure_summary.into(),
             outcome: Outcome::Ok,
             faults: Vec::new(),
+            warnings: Vec::new(),
             error: String::new(),
         };
         match findings {
@@ -103,6 +108,10 @@ impl CheckResult {
         result
     }
 
+    fn with_warnings(self, warnings: Vec<Fault>) -> Self {
+        Self { warnings, ..self }
+    }
+
     fn passed(description: String) -> Self {
         Self::new(description, "", Ok(Vec::new()))
     }
@@ -114,10 +123,10 @@ impl CheckResult {
 
 impl fmt::Display for CheckResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        /// The indentation of a check's detail lines. It is as wide as the first column, which shows `ok`, `unknown` or
-        /// `FAILED`.
+        /// The indentation of a check's detail lines. It is as wide as the first column, which shows the outcome.
         const INDENT: &str = "         ";
         let (outcome, summary) = match self.outcome {
+            Outcome::Ok if !self.warnings.is_empty() => ("warning", &self.description),
             Outcome::Ok => ("ok", &self.description),
             Outcome::Unknown => ("unknown", &self.description),
             Outcome::Failed => ("FAILED", &self.failure_summary),
@@ -126,7 +135,7 @@ impl fmt::Display for CheckResult {
         if !self.error.is_empty() {
             f.write_str(&wrap(&format!("could not check: {}", self.error), INDENT))?;
         }
-        for Fault { code, problem, fix, docs_url } in &self.faults {
+        for Fault { code, problem, fix, docs_url } in self.faults.iter().chain(&self.warnings) {
             f.write_str(&wrap(&format!("{code}: {problem}"), INDENT))?;
             // The suggested fix is not word-wrapped, because it is often a command to copy.
             writeln!(f, "{INDENT}fix:  {fix}")?;

@@ -7,13 +7,15 @@ use clap::Args;
 
 use crate::cli::exit::Exit;
 use crate::cli::kubernetes::ClusterFlags;
+use crate::cli::output::OutputFormat;
 use crate::cli::progress::with_progress;
-use crate::cli::status::fetch::fetch_clusters;
+use crate::cli::status::fetch::{fetch_all_clusters, fetch_clusters};
+use crate::cli::status::json;
 
 const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 const CLEAR_SCREEN: &str = "\u{1b}[H\u{1b}[J";
 
-/// Show the leader, quorum and servers of a dkron cluster
+/// Show whether a dkron cluster's jobs are running, and its leader, quorum and servers
 ///
 /// Queries each server through the Kubernetes API server's pod proxy, and shows what any of them is waiting for. The
 /// exit code is 1 unless every cluster shown has exactly one leader.
@@ -21,9 +23,15 @@ const CLEAR_SCREEN: &str = "\u{1b}[H\u{1b}[J";
 pub struct Status {
     /// Name of the StatefulSet, or the cluster name of bare pods [default: all clusters in the namespace]
     set: Option<String>,
+    /// Show the clusters of all namespaces
+    #[arg(short = 'A', long, conflicts_with = "set")]
+    all_namespaces: bool,
     /// Refresh every two seconds until interrupted
     #[arg(short, long)]
     watch: bool,
+    /// Output format
+    #[arg(short, long, value_name = "FORMAT", default_value = "text")]
+    output: OutputFormat,
     #[command(flatten)]
     cluster: ClusterFlags,
 }
@@ -31,11 +39,21 @@ pub struct Status {
 impl Status {
     pub fn run(self) -> anyhow::Result<Exit> {
         self.cluster.with_client(async |client| {
+            let fetch = async || {
+                if self.all_namespaces {
+                    fetch_all_clusters(&client).await
+                } else {
+                    fetch_clusters(&client, self.set.as_deref()).await
+                }
+            };
             let poll = async || {
-                let clusters = with_progress("Querying servers", fetch_clusters(&client, self.set.as_deref())).await?;
+                let clusters = with_progress("Querying servers", fetch()).await?;
                 let all_have_leader = clusters.iter().all(|cluster| cluster.leader().is_some());
                 let exit = if all_have_leader { Exit::Success } else { Exit::Failure };
-                let output = clusters.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n");
+                let output = match self.output {
+                    OutputFormat::Text => clusters.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"),
+                    OutputFormat::Json => serde_json::to_string_pretty(&json::Output::new(&clusters))? + "\n",
+                };
                 anyhow::Ok((output, exit))
             };
             let (mut output, exit) = poll().await?;
@@ -43,12 +61,17 @@ impl Status {
                 write!(io::stdout(), "{output}")?;
                 return Ok(exit);
             }
-            let clear = if io::stdout().is_terminal() { CLEAR_SCREEN } else { "" };
+            let is_text = self.output == OutputFormat::Text;
+            let clear = if is_text && io::stdout().is_terminal() { CLEAR_SCREEN } else { "" };
             loop {
                 writeln!(io::stdout(), "{clear}{output}")?;
                 tokio::time::sleep(WATCH_INTERVAL).await;
                 // Show errors and keep polling, because an outage is exactly when users watch.
-                output = poll().await.map_or_else(|error| format!("{error:#}\n"), |(output, _)| output);
+                output = match poll().await {
+                    Ok((output, _)) => output,
+                    Err(error) if is_text => format!("{error:#}\n"),
+                    Err(error) => writeln!(io::stderr(), "{error:#}").map(|()| String::new())?,
+                };
             }
         })
     }

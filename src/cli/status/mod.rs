@@ -1,17 +1,22 @@
-//! `dkron-ha status`: shows the leader, quorum and servers of a dkron cluster.
+//! `dkron-ha status`: shows whether a dkron cluster's jobs are running, and its leader, quorum and servers.
 //!
 //! `fetch` collects the data from Kubernetes, the wrappers and dkron. This file formats it, and does no I/O.
 
 pub mod command;
 pub mod fetch;
+mod jobs;
+mod json;
 
 use std::fmt;
 
+use k8s_openapi::jiff::Timestamp;
 use serde_json::Value;
 
 use crate::cli::text_wrap::{COLUMNS, wrap};
 use crate::common::names::{annotation, env};
 use crate::common::protocol::state::{Phase, WrapperState};
+use crate::job_runs::status::JobsStatus;
+use jobs::{format_age, format_jobs};
 
 /// The `Status` of a Serf member that is alive.
 const SERF_STATUS_ALIVE: u8 = 1;
@@ -23,14 +28,18 @@ const MAX_NAME_WIDTH: usize = COLUMNS - 56;
 /// Everything that was observed about one dkron cluster.
 #[derive(Debug, Default)]
 pub struct ClusterStatus {
-    /// `namespace/name`.
-    pub title: String,
+    pub namespace: String,
+    pub name: String,
     /// The StatefulSet, or null for a cluster of bare pods.
     pub set: Value,
     /// The server pods that exist or should exist.
     pub servers: Vec<ServerStatus>,
     /// The response of dkron's `/v1/members`, or `None` if it could not be fetched.
     pub members: Option<Vec<Value>>,
+    /// What the leader's sidecar reports about the jobs, or why it could not be asked. `None` without a leader.
+    pub jobs: Option<Result<JobsStatus, String>>,
+    /// When the data was collected.
+    pub observed_at: Timestamp,
 }
 
 #[derive(Debug)]
@@ -98,19 +107,31 @@ impl ClusterStatus {
         }
     }
 
+    fn jobs(&self) -> Result<&JobsStatus, &str> {
+        self.jobs.as_ref().ok_or("there is no single leader to ask")?.as_ref().map_err(String::as_str)
+    }
+
+    fn dkron_version(&self, server: &ServerStatus) -> Option<&str> {
+        self.members.iter().flatten().find(|member| member["Name"] == server.node())?["Tags"]["version"].as_str()
+    }
+
+    fn agent_count(&self) -> Option<usize> {
+        let is_live_agent =
+            |member: &&Value| member["Status"] == SERF_STATUS_ALIVE && member["Tags"]["server"] != "true";
+        Some(self.members.as_ref()?.iter().filter(is_live_agent).count())
+    }
+
     fn row(&self, server: &ServerStatus) -> TableRow {
         let state = server.state.as_ref().ok();
-        let node = state.map_or(&*server.name, |state| &state.node);
-        let member = self.members.iter().flatten().find(|member| member["Name"] == node);
         // Values come from pods, so strip control characters to prevent terminal escape injection.
         let cell = |value: Option<&str>| value.unwrap_or("-").replace(char::is_control, "");
         TableRow {
             name: cell(Some(&server.name)),
             role: server.role(),
-            voter: if self.voters().contains(&node) { "yes" } else { "no" },
+            voter: if self.voters().contains(&server.node()) { "yes" } else { "no" },
             since: cell(state.and_then(|state| state.voter_for).map(format_age).as_deref()),
             storage: cell(env_value(&server.pod, env::STORAGE)),
-            dkron: cell(member.and_then(|member| member["Tags"]["version"].as_str())),
+            dkron: cell(self.dkron_version(server)),
             wrapper: cell(state.map(|state| &*state.version)),
         }
     }
@@ -136,6 +157,11 @@ impl ClusterStatus {
 }
 
 impl ServerStatus {
+    /// dkron's node name, which is the pod's name unless the wrapper reports another.
+    fn node(&self) -> &str {
+        self.state.as_ref().map_or(&self.name, |state| &state.node)
+    }
+
     fn is_uninjected(&self) -> bool {
         !self.pod.is_null() && env_value(&self.pod, env::ROLE).is_none()
     }
@@ -218,7 +244,7 @@ impl TableRow {
 
 impl fmt::Display for ClusterStatus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "{}", wrap(&format!("{}: {}", self.title, self.headline()), ""))?;
+        writeln!(f, "{}", wrap(&format!("{}/{}: {}", self.namespace, self.name, self.headline()), ""))?;
 
         let header = TableRow::header();
         let longest_name = self.servers.iter().map(|server| server.name.len()).max().unwrap_or(0);
@@ -229,30 +255,20 @@ impl fmt::Display for ClusterStatus {
             f.write_str(&wrap(&server.note().unwrap_or_default(), "  "))?;
         }
 
-        let is_live_agent =
-            |member: &&Value| member["Status"] == SERF_STATUS_ALIVE && member["Tags"]["server"] != "true";
-        match &self.members {
-            Some(members) => writeln!(f, "\nAgents: {} joined", members.iter().filter(is_live_agent).count())?,
+        match self.agent_count() {
+            Some(count) => writeln!(f, "\nAgents: {count} joined")?,
             None => writeln!(f, "\nAgents: unknown (could not get the member list from dkron)")?,
         }
+        f.write_str(&format_jobs(self.jobs(), self.observed_at))?;
         f.write_str(&wrap(&self.rollout_summary().unwrap_or_default(), ""))
     }
 }
 
 /// Returns the literal value of an environment variable, from the first container in the pod that defines it.
 pub fn env_value<'a>(pod: &'a Value, name: &str) -> Option<&'a str> {
-    let env_lists = pod["spec"]["containers"].as_array()?.iter().filter_map(|container| container["env"].as_array());
+    let containers = ["containers", "initContainers"].into_iter().filter_map(|list| pod["spec"][list].as_array());
+    let env_lists = containers.flatten().filter_map(|container| container["env"].as_array());
     env_lists.flatten().find(|variable| variable["name"] == name)?["value"].as_str()
-}
-
-/// Formats a duration in the largest unit of which it has at least two, such as `90s`, `5m`, `2h` or `3d`.
-fn format_age(milliseconds: u64) -> String {
-    match milliseconds / 1000 {
-        seconds @ ..120 => format!("{seconds}s"),
-        seconds @ 120..7_200 => format!("{}m", seconds / 60),
-        seconds @ 7_200..172_800 => format!("{}h", seconds / 3600),
-        seconds => format!("{}d", seconds / 86_400),
-    }
 }
 
 #[cfg(test)]

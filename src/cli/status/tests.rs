@@ -17,7 +17,7 @@ fn server(name: &str, overrides: &Value) -> ServerStatus {
 }
 
 fn cluster<const N: usize>(servers: [ServerStatus; N]) -> ClusterStatus {
-    ClusterStatus { title: "n/d".into(), servers: servers.into(), ..ClusterStatus::default() }
+    ClusterStatus { namespace: "n".into(), name: "d".into(), servers: servers.into(), ..ClusterStatus::default() }
 }
 
 #[test]

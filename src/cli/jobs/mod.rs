@@ -1,4 +1,7 @@
-//! `dkron-ha jobs`: exports a dkron cluster's jobs to a file, and restores them from one.
+//! `dkron-ha jobs`: exports and restores a dkron cluster's jobs, lists missed runs, and starts or unblocks a job.
+
+mod control;
+mod missed;
 
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
@@ -11,6 +14,7 @@ use kube::Client;
 use super::exit::Exit;
 use super::inject::read_input;
 use super::kubernetes::ClusterFlags;
+use super::output::OutputFormat;
 use super::progress::with_progress;
 use crate::cli::api_client::{self, PodProxy};
 use crate::common::diagnostics;
@@ -19,9 +23,9 @@ use crate::common::names::object;
 use crate::job_backup::store::{self, Version};
 use crate::job_backup::{BackupError, dkron, list, order};
 
-/// Export or restore the jobs of a dkron cluster
+/// Export, restore, start or unblock the jobs of a dkron cluster, or list missed runs
 ///
-/// Reaches dkron through the Kubernetes API server. Jobs are in dkron's own JSON format. Executions are not included.
+/// Reaches dkron through the Kubernetes API server. Exports are in dkron's own JSON format, without executions.
 #[derive(Debug, Args)]
 pub struct Jobs {
     #[command(subcommand)]
@@ -51,6 +55,35 @@ enum Command {
         #[arg(long)]
         missing: bool,
     },
+    /// List the runs that were due while no scheduler was running
+    Missed {
+        /// Name of the StatefulSet, or the cluster name of bare pods [default: the only cluster in the namespace]
+        set: Option<String>,
+        /// Output format
+        #[arg(short, long, value_name = "FORMAT", default_value = "text")]
+        output: OutputFormat,
+    },
+    /// Start one run of a job now, unless that would violate `concurrency: forbid`
+    ///
+    /// Returns once the run has started. Child jobs run after it, as usual.
+    Run {
+        /// Name of the job
+        job: String,
+        /// Name of the StatefulSet, or the cluster name of bare pods [default: the only cluster in the namespace]
+        set: Option<String>,
+    },
+    /// Record a blocked job's unfinished executions as failed, so that the job runs again
+    ///
+    /// First make sure that the run has really ended. Otherwise the next run will overlap with it.
+    Unblock {
+        /// Name of the job
+        job: String,
+        /// Name of the StatefulSet, or the cluster name of bare pods [default: the only cluster in the namespace]
+        set: Option<String>,
+        /// Do it even if the job is not reported as blocked, or its run seems to be active
+        #[arg(long)]
+        force: bool,
+    },
 }
 
 impl Jobs {
@@ -58,8 +91,32 @@ impl Jobs {
         match &self.command {
             Command::Export { set, copy } => self.export(set.as_deref(), *copy)?,
             Command::Restore { set, filename, missing } => self.restore(set.as_deref(), filename, *missing)?,
+            Command::Missed { set, output } => {
+                let log = self.cluster.with_client(async |client| missed::read_log(&client, set.as_deref()).await)?;
+                match output {
+                    OutputFormat::Text => write!(io::stdout(), "{}", missed::format_log(&log)?)?,
+                    OutputFormat::Json => writeln!(io::stdout(), "{}", serde_json::to_string_pretty(&log)?)?,
+                }
+            }
+            Command::Run { job, set } => {
+                self.print_outcome("Starting the job", async |client| control::run(client, set.as_deref(), job).await)?;
+            }
+            Command::Unblock { job, set, force } => {
+                let unblock = async |client: &Client| control::unblock(client, set.as_deref(), job, *force).await;
+                self.print_outcome("Unblocking the job", unblock)?;
+            }
         }
         Ok(Exit::Success)
+    }
+
+    /// Runs `action` with a progress message, and prints the message that it returns.
+    fn print_outcome(
+        &self,
+        progress: &'static str,
+        action: impl AsyncFnOnce(&Client) -> anyhow::Result<String>,
+    ) -> anyhow::Result<()> {
+        let message = self.cluster.with_client(async |client| with_progress(progress, action(&client)).await)?;
+        Ok(writeln!(io::stdout(), "{message}")?)
     }
 
     fn export(&self, set: Option<&str>, backup_version: Option<Version>) -> anyhow::Result<()> {

@@ -1,0 +1,168 @@
+//! `dkron-ha jobs run` and `dkron-ha jobs unblock`: the operator's decisions about one job.
+
+use std::pin::pin;
+use std::time::{Duration, Instant};
+
+use anyhow::{bail, ensure};
+use hyper::{Method, StatusCode};
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::{Patch, PatchParams};
+use kube::{Api, Client};
+use serde_json::{Value, json};
+use tokio::time::{sleep, timeout};
+
+use crate::cli::api_client::{self, PodProxy};
+use crate::cli::check::object_name;
+use crate::cli::status::fetch::fetch_jobs_status;
+use crate::common::diagnostics::{JOB_BLOCKED, JOB_NOT_AVAILABLE, RUN_IN_PROGRESS, RUNS_NOT_CHECKED};
+use crate::common::names::{annotation, injected};
+use crate::job_backup::dkron::DkronTransport as _;
+use crate::job_runs::dkron::{self, Execution, Job, Reader};
+use crate::job_runs::status::{SchedulerState, UnblockRequest};
+use crate::job_runs::{RunError, count_of};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// How long to wait for a run to start. dkron tries an unreachable node for 47 s.
+const START_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// How long to wait for the sidecar to close the executions.
+const UNBLOCK_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Starts one run of a job, and returns a message once dkron has recorded its start. It does not wait for the end.
+pub async fn run(client: &Client, set: Option<&str>, name: &str) -> anyhow::Result<String> {
+    let leader = PodProxy::to_leader(client, set).await?;
+    let dkron = Reader(&leader);
+    let job = read_job(&dkron, name).await?;
+    ensure!(!job.disabled, RunError::new(JOB_NOT_AVAILABLE, format!("{name} is disabled; enable it first")));
+    let is_stopped = dkron.is_scheduler_running().await? == Some(false);
+    ensure!(!is_stopped, RunError::new(JOB_NOT_AVAILABLE, "the scheduler is not running; see `dkron-ha status`"));
+    let before = dkron.executions(name).await?;
+    // dkron's own route ignores `concurrency: forbid`.
+    if job.forbids_overlap() {
+        let is_stored_state_reliable = dkron.own_tags().await?.blocks_on_lost_results();
+        let stored = before.iter().filter(|execution| is_stored_state_reliable && execution.finished_at.is_none());
+        let dispatched = dkron.dispatched_executions().await?;
+        if let Some(other) = dispatched.iter().chain(stored).find(|execution| execution.job_name == name) {
+            let detail = format!(
+                "{name} forbids overlapping runs, and {} is unfinished; wait for it, or see `dkron-ha status`",
+                describe(other)
+            );
+            bail!(RunError::new(RUN_IN_PROGRESS, detail));
+        }
+    }
+
+    // dkron answers only when the run and its child jobs have ended. Closing the connection cancels nothing.
+    let path = format!("/v1/jobs/{}/run", dkron::escape_name(name));
+    let mut request = pin!(leader.request(Method::POST, &path, Vec::new()));
+    let deadline = Instant::now() + START_TIMEOUT;
+    loop {
+        let response = timeout(POLL_INTERVAL, &mut request).await.ok();
+        let status = response.as_ref().and_then(|response| response.as_ref().ok()).map(hyper::Response::status);
+        let executions = match dkron.executions(name).await {
+            // dkron deletes an ephemeral job after its run.
+            Err(error) if error.is_not_found() => return Ok(format!("started {name}, which no longer exists")),
+            result => result?,
+        };
+        if let Some(started) = executions.iter().find(|execution| !before.iter().any(|old| old.is_same(execution))) {
+            return Ok(format!("started {name} on {}", printable(&started.node_name)));
+        }
+        let detail = match status {
+            Some(StatusCode::NOT_FOUND) => "no live node has the job's tags",
+            _ if response.is_some() || Instant::now() >= deadline => {
+                "dkron has recorded no new execution; check the job's executions before you try again, because the \
+                 run may still start"
+            }
+            _ => continue,
+        };
+        bail!(RunError::new(JOB_NOT_AVAILABLE, format!("{name}: {detail}")));
+    }
+}
+
+/// Closes the unfinished executions of a job, and returns a message.
+///
+/// The CLI cannot reach dkron's gRPC port, so it annotates the leader's pod, whose sidecar then makes the call.
+pub async fn unblock(client: &Client, set: Option<&str>, name: &str, force: bool) -> anyhow::Result<String> {
+    let pod = api_client::find_leader_pod(client, set).await?;
+    let leader = PodProxy::to_dkron(client, &pod);
+    let dkron = Reader(&leader);
+    read_job(&dkron, name).await?;
+    let unfinished = read_unfinished(&dkron, name).await?;
+    if let Some(execution) = dkron.dispatched_executions().await?.iter().find(|execution| execution.job_name == name) {
+        let detail = format!(
+            "a server is still waiting for {}, so closing it would not unblock {name}; if that node is gone, restart \
+             the server that was the leader when the run started",
+            describe(execution)
+        );
+        bail!(RunError::new(RUN_IN_PROGRESS, detail));
+    }
+    if unfinished.is_empty() {
+        return Ok(format!("{name} has no unfinished execution"));
+    }
+    if !force {
+        ensure_not_running(client, &pod, name).await?;
+    }
+
+    let request = UnblockRequest { job: name.into(), executions: unfinished.iter().map(Execution::id).collect() };
+    annotate(client, &pod, Some(serde_json::to_string(&request)?)).await?;
+    let is_closed = async {
+        while read_unfinished(&dkron, name).await?.iter().any(|other| request.executions.contains(&other.id())) {
+            sleep(POLL_INTERVAL).await;
+        }
+        anyhow::Ok(())
+    };
+    let result = timeout(UNBLOCK_TIMEOUT, is_closed).await;
+    // A request that stays behind is harmless, so a failure to remove it does not fail the command.
+    let _ = annotate(client, &pod, None).await;
+    let logs = format!(
+        "kubectl logs -n {} {} -c {}",
+        client.default_namespace(),
+        object_name(&pod),
+        injected::SIDECAR_CONTAINER
+    );
+    result
+        .map_err(|_| RunError::new(JOB_BLOCKED, format!("the sidecar did not close the execution; run `{logs}`")))??;
+    Ok(format!("unblocked {name}: recorded {} as failed", count_of(unfinished.len(), "unfinished execution")))
+}
+
+/// Fails if the leader's sidecar sees the job running, or has not reported it as blocked.
+async fn ensure_not_running(client: &Client, pod: &Value, name: &str) -> anyhow::Result<()> {
+    let status = fetch_jobs_status(client, pod).await;
+    let status = status.map_err(|error| RunError::new(RUNS_NOT_CHECKED, format!("{error}; or pass --force")))?;
+    let problem = if status.running.iter().any(|job| job == name) {
+        "a run is still active in its container"
+    } else if status.scheduler == SchedulerState::Stopped || status.blocked.iter().all(|job| job.job != name) {
+        "it has not been reported as blocked, so its run may be healthy; try again in a minute"
+    } else {
+        return Ok(());
+    };
+    bail!(RunError::new(RUN_IN_PROGRESS, format!("{name}: {problem}; pass --force if you know that the run has ended")))
+}
+
+async fn read_job(dkron: &Reader<'_, PodProxy<'_>>, name: &str) -> anyhow::Result<Job> {
+    let not_found =
+        || RunError::new(JOB_NOT_AVAILABLE, format!("no job is named {name:?}; see `dkron-ha jobs export`"));
+    // dkron allows no other characters in a name. Checking them also keeps `..` out of the URL.
+    let is_valid = !name.is_empty() && name.chars().all(|letter| letter.is_alphanumeric() || "-_".contains(letter));
+    ensure!(is_valid, not_found());
+    dkron.job(name).await.map_err(|error| if error.is_not_found() { not_found().into() } else { error.into() })
+}
+
+async fn read_unfinished(dkron: &Reader<'_, PodProxy<'_>>, job: &str) -> anyhow::Result<Vec<Execution>> {
+    Ok(dkron.executions(job).await?.into_iter().filter(|execution| execution.finished_at.is_none()).collect())
+}
+
+/// Sets or removes the unblock request on the leader's pod.
+async fn annotate(client: &Client, pod: &Value, request: Option<String>) -> kube::Result<()> {
+    let patch = Patch::Merge(json!({"metadata": {"annotations": {annotation::UNBLOCK_REQUEST: request}}}));
+    let pods = Api::<Pod>::default_namespaced(client.clone());
+    pods.patch_metadata(object_name(pod), &PatchParams::default(), &patch).await.map(drop)
+}
+
+fn describe(execution: &Execution) -> String {
+    format!("the run that started on {} at {:.0}", printable(&execution.node_name), execution.started_at)
+}
+
+fn printable(text: &str) -> String {
+    text.replace(char::is_control, "")
+}

@@ -1,0 +1,145 @@
+//! The part of `dkron-ha status` that says whether jobs are running. Does no I/O.
+
+use k8s_openapi::jiff::Timestamp;
+
+use crate::cli::text_wrap::wrap;
+use crate::common::diagnostics::{JOB_BLOCKED, RUNS_NOT_CHECKED};
+use crate::job_runs::gap_log::GapSummary;
+use crate::job_runs::status::{BackupStatus, JobsStatus, SchedulerState};
+use crate::job_runs::{count_of, list_names};
+
+/// The number of blocked jobs whose cause the text output explains. The JSON output has all of them.
+const MAX_EXPLAINED_JOBS: usize = 5;
+
+/// Formats the status of the jobs, or the reason why it is unknown.
+pub fn format_jobs(status: Result<&JobsStatus, &str>, now: Timestamp) -> String {
+    let status = match status {
+        Ok(status) => status,
+        Err(reason) => return wrap(&format!("Scheduler: unknown ({reason})"), ""),
+    };
+    let jobs = status.count.map(|count| format!(", {}", count_of(count, "job"))).unwrap_or_default();
+    let scheduler = match status.scheduler {
+        SchedulerState::Running => format!("running{jobs}"),
+        SchedulerState::Unknown => format!("unknown (dkron does not report it){jobs}"),
+        SchedulerState::Stopped => "NOT RUNNING, so no jobs start; the leader is starting or stopping".into(),
+    };
+    let mut text = wrap(&format!("Scheduler: {scheduler}"), "");
+    if status.scheduler != SchedulerState::Stopped {
+        text += &format_blocked(status);
+        text += &format_gaps(status, now);
+    }
+    text + &wrap(&format!("Backup: {}", describe_backup(&status.backup, now)), "")
+}
+
+fn format_blocked(status: &JobsStatus) -> String {
+    let summary = match (&status.blocked[..], &status.blocked_error) {
+        ([], Some(error)) => format!("unknown ({RUNS_NOT_CHECKED}: {error})"),
+        ([], None) if status.count.is_none() => "not checked yet".into(),
+        ([], None) => "none".into(),
+        (blocked, _) => format!("{} ({JOB_BLOCKED})", list_names(blocked.iter().map(|job| &*job.job))),
+    };
+    let mut text = wrap(&format!("Blocked: {summary}"), "");
+    for job in status.blocked.iter().take(MAX_EXPLAINED_JOBS) {
+        text += &wrap(&format!("{}, since {:.0}: {}", job.job, job.started_at, job.detail), "  ");
+    }
+    if !status.running.is_empty() {
+        let names = list_names(status.running.iter().map(String::as_str));
+        text += &wrap(&format!("waiting for runs that are still active but no longer tracked by dkron: {names}"), "  ");
+    }
+    text
+}
+
+fn format_gaps(status: &JobsStatus, now: Timestamp) -> String {
+    let last = status.last_gap.map_or_else(|| "none recorded".into(), |gap| describe_gap(gap, now));
+    let mut text = wrap(&format!("Last gap: {last}"), "");
+    if let Some(gap) = status.last_gap_with_missed_runs.filter(|gap| Some(*gap) != status.last_gap) {
+        text += &wrap(&format!("earlier: {}", describe_gap(gap, now)), "  ");
+    }
+    if let Some(error) = &status.gap_error {
+        text += &wrap(&format!("missed runs are not being recorded ({RUNS_NOT_CHECKED}: {error})"), "  ");
+    }
+    text
+}
+
+fn describe_gap(gap: GapSummary, now: Timestamp) -> String {
+    let GapSummary { start, end, missed_runs, missed_jobs, unknown_jobs } = gap;
+    let mut findings = match missed_runs {
+        0 => "no run is known to be missed".to_owned(),
+        _ => format!("{} of {} MISSED", count_of(missed_runs, "run"), count_of(missed_jobs, "job")),
+    };
+    if unknown_jobs > 0 {
+        findings = format!("{findings}, {} unknown", count_of(unknown_jobs, "job"));
+    }
+    let hint = if missed_jobs + unknown_jobs > 0 { "; see `dkron-ha jobs missed`" } else { "" };
+    format!("at most {}, ended {} ago; {findings}{hint}", age(start, end), age(end, now))
+}
+
+fn describe_backup(backup: &BackupStatus, now: Timestamp) -> String {
+    match backup {
+        BackupStatus::Saved { at, jobs, current } => {
+            let changes = if *current { "unchanged since" } else { "the jobs have changed since" };
+            format!("{}, saved {} ago; {changes}", count_of(*jobs, "job"), age(*at, now))
+        }
+        BackupStatus::Empty => "none, because the cluster has no jobs".into(),
+        BackupStatus::Disabled => "none, because it is off; set the annotation dkron-ha.io/jobs-copy: secret".into(),
+        BackupStatus::Failed { error } => format!("FAILING: {error}"),
+        BackupStatus::Pending => "not checked yet, or being restored".into(),
+    }
+}
+
+fn age(from: Timestamp, to: Timestamp) -> String {
+    format_age(to.duration_since(from).as_millis().try_into().unwrap_or(0))
+}
+
+/// Formats a duration in the largest unit of which it has at least two, such as `90s`, `5m`, `2h` or `3d`.
+pub fn format_age(milliseconds: u64) -> String {
+    match milliseconds / 1000 {
+        seconds @ ..120 => format!("{seconds}s"),
+        seconds @ 120..7_200 => format!("{}m", seconds / 60),
+        seconds @ 7_200..172_800 => format!("{}h", seconds / 3600),
+        seconds => format!("{}d", seconds / 86_400),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn format(status: serde_json::Value) -> String {
+        format_jobs(Ok(&serde_json::from_value(status).unwrap()), "2026-06-01T12:00:00Z".parse().unwrap())
+    }
+
+    #[test]
+    fn a_clean_restart_does_not_hide_the_runs_that_were_missed_before_it() {
+        let gap = |start: &str, end: &str, runs: usize| {
+            let [start, end] = [start, end].map(|time| format!("2026-06-01T{time}Z"));
+            json!({"start": start, "end": end, "missedRuns": runs, "missedJobs": runs.min(1), "unknownJobs": 0})
+        };
+        let blocked = json!({
+            "job": "bill", "node": "a", "startedAt": "2026-06-01T09:00:00.5Z", "cause": "new", "detail": "why\u{1b}",
+        });
+        let text = format(json!({
+            "scheduler": "running", "count": 12, "blocked": [blocked],
+            "lastGap": gap("11:59:00", "11:59:03", 0), "lastGapWithMissedRuns": gap("08:00:00", "09:00:00", 3),
+            "backup": {"state": "saved", "at": "2026-05-29T12:00:00Z", "jobs": 12, "current": true},
+        }));
+        let expected = "\
+Scheduler: running, 12 jobs
+Blocked: bill (DKHA-601)
+  bill, since 2026-06-01T09:00:00Z: why
+Last gap: at most 3s, ended 57s ago; no run is known to be missed
+  earlier: at most 60m, ended 3h ago; 3 runs of 1 job MISSED; see `dkron-ha jobs
+  missed`
+Backup: 12 jobs, saved 3d ago; unchanged since
+";
+        assert_eq!(text, expected);
+    }
+
+    #[test]
+    fn a_leader_without_a_scheduler_does_not_claim_that_no_job_is_blocked() {
+        let text = format(json!({"scheduler": "stopped"}));
+        assert!(text.starts_with("Scheduler: NOT RUNNING") && !text.contains("Blocked"), "{text}");
+    }
+}

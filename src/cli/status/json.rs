@@ -1,0 +1,65 @@
+//! The output of `dkron-ha status -o json`. Its keys are a stable interface.
+
+use serde::Serialize;
+
+use super::ClusterStatus;
+use crate::job_runs::status::JobsStatus;
+
+#[derive(Serialize)]
+pub struct Output<'a> {
+    clusters: Vec<Cluster<'a>>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Cluster<'a> {
+    namespace: &'a str,
+    name: &'a str,
+    /// `None` unless there is exactly one leader.
+    leader: Option<&'a str>,
+    summary: String,
+    servers: Vec<Server<'a>>,
+    agents: Option<usize>,
+    jobs: Option<&'a JobsStatus>,
+    jobs_error: Option<&'a str>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Server<'a> {
+    name: &'a str,
+    role: &'static str,
+    voter: bool,
+    dkron_version: Option<&'a str>,
+    wrapper_version: Option<&'a str>,
+    note: Option<String>,
+}
+
+impl<'a> Output<'a> {
+    pub fn new(clusters: &'a [ClusterStatus]) -> Self {
+        Self { clusters: clusters.iter().map(Cluster::new).collect() }
+    }
+}
+
+impl<'a> Cluster<'a> {
+    fn new(status: &'a ClusterStatus) -> Self {
+        let servers = status.servers.iter().map(|server| Server {
+            name: &server.name,
+            role: server.role(),
+            voter: status.voters().contains(&server.node()),
+            dkron_version: status.dkron_version(server),
+            wrapper_version: server.state.as_ref().ok().map(|state| &*state.version),
+            note: server.note(),
+        });
+        Self {
+            namespace: &status.namespace,
+            name: &status.name,
+            leader: status.leader(),
+            summary: status.headline(),
+            servers: servers.collect(),
+            agents: status.agent_count(),
+            jobs: status.jobs().ok(),
+            jobs_error: status.jobs().err(),
+        }
+    }
+}

@@ -128,8 +128,11 @@ impl<'c> Fixture<'c> {
         servers.kubectl.apply(AGENTS_MANIFEST, &[])?.ok()?;
         servers.wait_for_members(5, STARTUP_TIMEOUT)?;
         let mut jobs = jobs::full(&Tag::agent());
-        // Give each server a job of its own, so that every crash of a server costs a run.
-        jobs.extend(servers.list()?.iter().map(|server| pinned_job(&pinned_job_name(server), server, 10, 7)));
+        // Give each server a shell job and an HTTP job of its own, so that every crash of a server costs a run of each.
+        for server in &servers.list()? {
+            jobs.push(pinned_job(&pinned_job_name(server), server, 10, 7));
+            jobs.push(pinned_job(&format!("http-on-{}", server.name), server, 10, 7).over_http());
+        }
         let forbid_jobs = jobs.iter().filter(|job| job.forbid).cloned().collect();
         let workload = servers.start_workload(jobs)?;
         Ok(Self { servers, workload, forbid_jobs, kills: Vec::new(), closed: BTreeSet::new() })

@@ -59,6 +59,8 @@ impl Crash {
 /// dkron's record of a run.
 #[derive(Debug, Deserialize)]
 struct Execution {
+    /// Empty if the node failed before it had confirmed the run's start.
+    #[serde(default)]
     node_name: String,
     started_at: String,
     finished_at: Option<String>,

@@ -47,6 +47,14 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 type Failure = Box<dyn Error + Send + Sync>;
 
+/// When this server's scheduler started.
+#[derive(Clone, Copy)]
+pub struct SchedulerStart {
+    /// The last time at which it was seen not to be running yet, if it was.
+    pub idle_at: Option<Timestamp>,
+    pub started_by: Timestamp,
+}
+
 /// The last time that this server's scheduler was seen running.
 #[derive(Clone, Copy)]
 pub struct Sighting {
@@ -91,10 +99,10 @@ impl<'a> GapReporter<'a> {
         Self { context, reported: None }
     }
 
-    /// Reports the gap that ended at `started_by`, and then writes heartbeats forever. `jobs` were read at that time.
+    /// Reports the gap that ended at `start`, and then writes heartbeats forever. `jobs` were read at that time.
     pub async fn run(
         &mut self,
-        started_by: Timestamp,
+        start: SchedulerStart,
         jobs: Arc<Vec<Job>>,
         zone: Option<TimeZone>,
         mut sighting: watch::Receiver<Sighting>,
@@ -106,7 +114,7 @@ impl<'a> GapReporter<'a> {
             sleep(delay).await;
             let attempt = async {
                 let cluster = self.identify_cluster().await?;
-                let storage_error = self.report_gap(&cluster, started_by, &jobs, zone.as_ref()).await?;
+                let storage_error = self.report_gap(&cluster, start, &jobs, zone.as_ref()).await?;
                 Ok::<_, Failure>((cluster, storage_error))
             };
             match attempt.await {
@@ -116,7 +124,7 @@ impl<'a> GapReporter<'a> {
             delay = (delay * 2).min(timing.heartbeat_interval);
         };
         drop(jobs);
-        self.reported = Some(Reported { cluster, started_by, sighting: sighting.clone() });
+        self.reported = Some(Reported { cluster, started_by: start.started_by, sighting: sighting.clone() });
         loop {
             let started = Instant::now();
             let error = self.write_heartbeat(None).await.err();
@@ -152,7 +160,7 @@ impl<'a> GapReporter<'a> {
     async fn report_gap(
         &self,
         cluster: &Identity,
-        started_by: Timestamp,
+        SchedulerStart { idle_at, started_by }: SchedulerStart,
         jobs: &[Job],
         zone: Option<&TimeZone>,
     ) -> Result<Option<String>, Failure> {
@@ -165,6 +173,7 @@ impl<'a> GapReporter<'a> {
             scheduler_since: heartbeat.running_since,
             start,
             uncertain_until: heartbeat.stopped_by,
+            idle_at,
             end: started_by,
             is_history_lost: heartbeat.cluster_id.zip(cluster.id.as_ref()).is_some_and(|(old, new)| old != *new),
         };

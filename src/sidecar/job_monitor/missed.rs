@@ -30,6 +30,8 @@ pub struct Interval {
     pub start: Timestamp,
     /// Until this time, the previous scheduler may still have been running.
     pub uncertain_until: Timestamp,
+    /// The last time at which the new scheduler was seen not to be running yet, if it was.
+    pub idle_at: Option<Timestamp>,
     pub end: Timestamp,
     /// Whether the cluster has been bootstrapped again, so that dkron has no executions from before the gap.
     pub is_history_lost: bool,
@@ -70,19 +72,19 @@ pub struct Audit<'a> {
 impl Audit<'_> {
     /// Returns how much the finding depends on the job's executions, or `None` if the job was not due in the gap.
     pub fn history_need(&self) -> Option<HistoryNeed> {
-        let Interval { start, uncertain_until, end, .. } = self.interval;
+        let Interval { start, uncertain_until, idle_at, end, .. } = self.interval;
         if matches!(self.schedule, Schedule::Every(_)) {
             return (self.job.is_active_at(start) || self.job.is_active_at(end)).then_some(HistoryNeed::PeriodStart);
         }
         let first_due = self.due_times(start, start).next().filter(|due| *due <= end)?;
-        let is_near_a_bound = first_due <= uncertain_until || end.duration_since(first_due) <= MAX_LATENESS;
+        let is_near_a_bound = first_due <= uncertain_until || first_due >= idle_at.unwrap_or(end - MAX_LATENESS);
         let may_have_run = is_near_a_bound || self.job.last_result().is_some_and(|result| result >= first_due);
         Some(if may_have_run { HistoryNeed::Required } else { HistoryNeed::Confirms })
     }
 
     /// Compares the due times with the job's executions. `history` is `None` if they have not been read.
     pub fn evaluate(&self, history: Option<History<'_>>) -> Finding {
-        let Interval { scheduler_since, start, uncertain_until, end, is_history_lost } = self.interval;
+        let Interval { scheduler_since, start, uncertain_until, end, is_history_lost, .. } = self.interval;
         if history.is_none() && self.history_need() == Some(HistoryNeed::Required) {
             return self.unknown(HISTORY_NOT_READ);
         }
@@ -188,6 +190,7 @@ mod tests {
             scheduler_since: at(0),
             start: at(start),
             uncertain_until: at(start + 20),
+            idle_at: None,
             end: at(end),
             is_history_lost: false,
         }
@@ -272,6 +275,14 @@ mod tests {
 
         assert!(evaluate(&job("@hourly"), gap(3590, 7300), None).missed.is_none());
         assert!(evaluate(&job("0 0 2 * * *"), gap(3590, 7300), None).missed.is_some());
+    }
+
+    #[test]
+    fn a_run_that_was_due_while_the_new_scheduler_was_seen_idle_is_missed_without_its_history() {
+        let finding = |idle_at: Option<i64>| {
+            evaluate(&job("0 0 2 * * *"), Interval { idle_at: idle_at.map(at), ..gap(3000, 7210) }, None)
+        };
+        assert_eq!([Some(7209), Some(7199), None].map(|idle| finding(idle).missed.is_some()), [true, false, false]);
     }
 
     #[test]

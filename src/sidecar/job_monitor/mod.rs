@@ -33,7 +33,7 @@ pub(super) use context::Context;
 use crate::common::k8s::watch::reconnect_backoff;
 use crate::common::names::label;
 use crate::job_runs::status::{JobsStatus, SchedulerState};
-use gaps::{GapReporter, Sighting};
+use gaps::{GapReporter, SchedulerStart, Sighting};
 use proof::Terminations;
 use unblock::Unblocker;
 
@@ -81,7 +81,14 @@ async fn wait_for_lost_leadership(context: &Context, is_leader: &mut watch::Rece
 /// Waits for dkron's scheduler to start, and monitors the jobs until it stops.
 async fn monitor_scheduler(context: &Context, gaps: &mut GapReporter<'_>, terminations: &watch::Sender<Terminations>) {
     // A new leader's job list is incomplete until its scheduler has started.
-    while !matches!(check_scheduler(context).await, Some(SchedulerState::Running | SchedulerState::Unknown)) {
+    let mut idle_at = None;
+    loop {
+        let asked_at = Timestamp::now();
+        match check_scheduler(context).await {
+            Some(SchedulerState::Running | SchedulerState::Unknown) => break,
+            Some(SchedulerState::Stopped) => idle_at = Some(asked_at),
+            None => {}
+        }
         sleep(context.config.timing.leader_poll_interval).await;
     }
     let started_by = Timestamp::now();
@@ -93,7 +100,10 @@ async fn monitor_scheduler(context: &Context, gaps: &mut GapReporter<'_>, termin
         let jobs = Arc::new(context.wait_for_jobs().await);
         let zone = context.local_zone().await;
         let unblocker = Unblocker::new(context, terminations, zone.clone());
-        tokio::join!(unblocker.run(Arc::clone(&jobs)), gaps.run(started_by, jobs, zone, sighting.subscribe()));
+        tokio::join!(
+            unblocker.run(Arc::clone(&jobs)),
+            gaps.run(SchedulerStart { idle_at, started_by }, jobs, zone, sighting.subscribe())
+        );
     };
     tokio::select! {
         () = work => {}

@@ -9,9 +9,11 @@ use serde_json::{Value, json};
 /// The number of requests that one ServiceAccount has sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RequestCounts {
-    /// The number of requests other than watches, both reads and writes.
+    /// The number of requests other than watches and heartbeats, both reads and writes.
     pub non_watches: u32,
     pub watches: u32,
+    /// The number of writes to a Lease.
+    pub heartbeats: u32,
 }
 
 #[derive(Clone)]
@@ -63,6 +65,9 @@ impl AuditLog {
             let is_start = entry["stage"] == "ResponseStarted";
             match (is_watch, is_start) {
                 (true, true) => counts.watches += 1,
+                (false, false) if entry["verb"] == "patch" && entry["objectRef"]["resource"] == "leases" => {
+                    counts.heartbeats += 1
+                }
                 (false, false) => counts.non_watches += 1,
                 _ => {}
             }

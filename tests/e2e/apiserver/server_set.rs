@@ -162,12 +162,18 @@ fn pod_name(ordinal: usize) -> String {
 /// Starts the mock dkron and the mock wrapper of one pod, but not its sidecar.
 fn start_mocks(namespace: &str, ordinal: usize, leader: &Arc<Mutex<Option<usize>>>) -> Result<Server> {
     let leader = Arc::clone(leader);
-    let dkron = MockServer::start(move |_| {
+    let dkron = MockServer::start(move |path| {
         let is_leader = *leader.lock().unwrap_or_else(PoisonError::into_inner) == Some(ordinal);
-        if is_leader { (200, "\"I am a leader\"".into()) } else { (404, "\"I am a follower\"".into()) }
+        match path {
+            "/debug/vars" => (200, format!("{{\n\"scheduler_started\": {}\n}}\n", u8::from(is_leader))),
+            "/v1/jobs" | "/v1/busy" => (200, "[]".into()),
+            _ if is_leader => (200, "\"I am a leader\"".into()),
+            _ => (404, "\"I am a follower\"".into()),
+        }
     })?;
     let notices = Arc::new(Mutex::new(Notices::new(namespace.into(), pod_name(ordinal).into(), clock::now().at)));
-    let state = json!({"namespace": namespace, "pod": pod_name(ordinal), "formed": true}).to_string();
+    let state =
+        json!({"namespace": namespace, "cluster": "dkron", "pod": pod_name(ordinal), "formed": true}).to_string();
     let served_notices = Arc::clone(&notices);
     let wrapper = MockServer::start(move |path| match path {
         STATE => (200, state.clone()),

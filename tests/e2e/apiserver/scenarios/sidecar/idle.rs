@@ -23,8 +23,8 @@ const SIDECAR_COUNT: f64 = 3.0;
 
 const LABEL_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// An idle sidecar sends fewer than 10 API requests a minute, not counting watches. A release binary must also use less
-/// than 16 MiB of memory.
+/// An idle sidecar sends fewer than 10 API requests a minute, not counting watches. The leader's also writes at most 5
+/// heartbeats a minute. A release binary must use less than 16 MiB of memory.
 pub fn idle_sidecars_use_few_resources(cluster: &Cluster) -> Result<()> {
     let servers = ServerSet::start(cluster, "idle")?;
     servers.set_leader(Some(0));
@@ -45,6 +45,7 @@ pub fn idle_sidecars_use_few_resources(cluster: &Cluster) -> Result<()> {
     let per_sidecar_minute = |total: f64| total / minutes / SIDECAR_COUNT;
     let request_rate = per_sidecar_minute(f64::from(requests_after.non_watches - requests_before.non_watches));
     let watch_rate = per_sidecar_minute(f64::from(requests_after.watches - requests_before.watches));
+    let heartbeat_rate = f64::from(requests_after.heartbeats - requests_before.heartbeats) / minutes;
     let usage_pairs = usage_before.iter().zip(&usage_after);
     let cpu_seconds: f64 = usage_pairs.map(|(before, after)| after.cpu.as_secs_f64() - before.cpu.as_secs_f64()).sum();
     let cpu_millis = per_sidecar_minute(cpu_seconds * 1000.0);
@@ -58,6 +59,8 @@ pub fn idle_sidecars_use_few_resources(cluster: &Cluster) -> Result<()> {
             request_rate > 0.0 && request_rate < 10.0,
             &format!("{request_rate:.1} requests a minute, expected more than 0 and fewer than 10"),
         )
+        .measure("the leader's heartbeats", format!("{heartbeat_rate:.1} a minute"))
+        .check(heartbeat_rate > 0.0 && heartbeat_rate <= 5.0, "expected 1 to 5 heartbeats a minute")
         .check_if_release_binary(max_resident_kib < 16 * 1024, "a sidecar uses 16 MiB of memory or more")
         .finish()
 }

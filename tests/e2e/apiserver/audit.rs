@@ -66,7 +66,7 @@ impl AuditLog {
             match (is_watch, is_start) {
                 (true, true) => counts.watches += 1,
                 (false, false) if entry["verb"] == "patch" && entry["objectRef"]["resource"] == "leases" => {
-                    counts.heartbeats += 1
+                    counts.heartbeats += 1;
                 }
                 (false, false) => counts.non_watches += 1,
                 _ => {}

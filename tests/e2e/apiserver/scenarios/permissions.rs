@@ -32,6 +32,8 @@ pub fn service_accounts_have_only_the_documented_permissions(cluster: &Cluster) 
         ("statefulsets.apps", "get list watch"),
         ("events", "create patch"),
         ("secrets", "get update"),
+        ("configmaps", "get create patch"),
+        ("leases.coordination.k8s.io", "get create patch"),
         ("events.events.k8s.io", "create patch"),
     ];
     ensure_permissions(cluster, &server, &namespace.name, &server_rules)?;

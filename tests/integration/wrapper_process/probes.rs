@@ -235,9 +235,10 @@ fn starts_dkron_even_if_the_wrappers_port_is_in_use() {
 }
 
 #[test]
-fn serves_no_probes_for_an_agent() {
+fn serves_run_reports_but_no_state_for_an_agent() {
     let (_wrapper, port) = start_with_role("agent");
-    assert!(TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_err());
+    assert_eq!(get_status(port, "/v1/runs/job"), 200);
+    assert_eq!(get_status(port, "/v1/state"), 404);
 }
 
 /// With `DKRON_HA_ROLE=auto`, the wrapper may not know whether dkron is a server or an agent. A configuration file may

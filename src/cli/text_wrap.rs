@@ -14,6 +14,11 @@ pub fn wrap(text: &str, indent: &str) -> String {
             None => lines.push([indent, word].concat()),
         }
     }
-    // The text can come from pods and other objects, so strip control characters to prevent terminal escape injection.
-    lines.into_iter().map(|line| line.replace(char::is_control, "") + "\n").collect()
+    lines.iter().map(|line| printable(line) + "\n").collect()
+}
+
+/// Strips control characters from text that comes from pods, jobs or other objects, to prevent terminal escape
+/// injection.
+pub fn printable(text: &str) -> String {
+    text.replace(char::is_control, "")
 }

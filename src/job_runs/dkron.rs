@@ -29,7 +29,7 @@ const MAX_RESPONSE_BYTES: u64 = 32 << 20;
 pub const MAX_EXECUTIONS: usize = 100;
 
 /// The `Status` of a Serf member that is alive.
-const SERF_STATUS_ALIVE: u8 = 1;
+pub const SERF_STATUS_ALIVE: u8 = 1;
 
 /// The `Status` values of a Serf member that is leaving, and of one that has left.
 const SERF_STATUSES_LEFT: [u8; 2] = [2, 3];

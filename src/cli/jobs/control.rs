@@ -14,6 +14,7 @@ use tokio::time::{sleep, timeout};
 use crate::cli::api_client::{self, PodProxy};
 use crate::cli::check::object_name;
 use crate::cli::status::fetch::fetch_jobs_status;
+use crate::cli::text_wrap::printable;
 use crate::common::diagnostics::{JOB_BLOCKED, JOB_NOT_AVAILABLE, RUN_IN_PROGRESS, RUNS_NOT_CHECKED};
 use crate::common::names::{annotation, injected};
 use crate::job_backup::dkron::DkronTransport as _;
@@ -161,8 +162,4 @@ async fn annotate(client: &Client, pod: &Value, request: Option<String>) -> kube
 
 fn describe(execution: &Execution) -> String {
     format!("the run that started on {} at {:.0}", printable(&execution.node_name), execution.started_at)
-}
-
-fn printable(text: &str) -> String {
-    text.replace(char::is_control, "")
 }

@@ -8,7 +8,7 @@ use kube::Client;
 
 use crate::cli::api_client;
 use crate::cli::check::{array_items, str_or_empty};
-use crate::cli::text_wrap::wrap;
+use crate::cli::text_wrap::{printable, wrap};
 use crate::common::names::{label, object};
 use crate::job_runs::count_of;
 use crate::job_runs::gap_log::{Gap, GapLog, KEY_SUFFIX};
@@ -46,7 +46,6 @@ pub fn format_log(log: &GapLog) -> Result<String, fmt::Error> {
 
 fn format_gap(text: &mut String, gap: &Gap) -> fmt::Result {
     writeln!(text, "Scheduling was interrupted between {:.0} and {:.0}", gap.start, gap.end)?;
-    let printable = |name: &str| name.replace(char::is_control, "");
     // The name comes last, so that a long one does not push the other columns out of line.
     let mut row =
         |runs: &str, first: &str, last: &str, job: &str| writeln!(text, "{runs:7}  {first:20}  {last:20}  {job}");

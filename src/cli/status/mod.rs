@@ -12,14 +12,12 @@ use std::fmt;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::Value;
 
-use crate::cli::text_wrap::{COLUMNS, wrap};
+use crate::cli::text_wrap::{COLUMNS, printable, wrap};
 use crate::common::names::{annotation, env};
 use crate::common::protocol::state::{Phase, WrapperState};
+use crate::job_runs::dkron::SERF_STATUS_ALIVE;
 use crate::job_runs::status::JobsStatus;
 use jobs::{format_age, format_jobs};
-
-/// The `Status` of a Serf member that is alive.
-const SERF_STATUS_ALIVE: u8 = 1;
 
 /// The maximum width of the server name in the status table. The other columns and their separators take up 56
 /// characters of the line.
@@ -123,8 +121,7 @@ impl ClusterStatus {
 
     fn row(&self, server: &ServerStatus) -> TableRow {
         let state = server.state.as_ref().ok();
-        // Values come from pods, so strip control characters to prevent terminal escape injection.
-        let cell = |value: Option<&str>| value.unwrap_or("-").replace(char::is_control, "");
+        let cell = |value: Option<&str>| printable(value.unwrap_or("-"));
         TableRow {
             name: cell(Some(&server.name)),
             role: server.role(),

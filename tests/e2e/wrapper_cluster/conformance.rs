@@ -13,6 +13,7 @@ mod cron;
 mod faults;
 mod http;
 mod http_api;
+mod job_updates;
 mod jobs;
 mod member_names;
 mod node;
@@ -25,6 +26,7 @@ mod scheduling;
 mod set_execution;
 mod shutdown;
 mod startup;
+mod storage;
 mod subject;
 
 use std::ops::RangeInclusive;
@@ -64,7 +66,9 @@ pub fn trials() -> Vec<Trial> {
             shutdown::CHECKS,
             member_names::CHECKS,
             restart::CHECKS,
+            storage::CHECKS,
             jobs::CHECKS,
+            job_updates::CHECKS,
             runs::CHECKS,
             run_evidence::CHECKS,
             scheduling::CHECKS,
@@ -74,6 +78,7 @@ pub fn trials() -> Vec<Trial> {
     };
     let subjects = Subject::all();
     let mut trials = cron::trials(&subjects);
+    trials.extend(storage::read_only_trials(&subjects));
     for subject in subjects {
         let fault_checks = if subject.is_fake { faults::CHECKS } else { &[] };
         for Check { name, versions, run } in checks().into_iter().chain(fault_checks.iter().cloned()) {

@@ -11,6 +11,7 @@
 
 mod cluster;
 mod conformance;
+mod damage;
 mod fake_dkron;
 #[path = "../../support/fake_dkron_pro/mod.rs"]
 mod fake_dkron_pro;

@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::net::{SocketAddr, TcpStream};
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -62,16 +62,22 @@ impl<'a> TestEnv<'a> {
     }
 
     pub fn start_with(&self, number: u8, host: u8, args: &[&str], variables: &[(&str, &str)]) -> Node {
+        let mut command = self.subject.command();
+        command.envs(variables.iter().copied());
+        self.start_command(command, number, host, args)
+    }
+
+    /// Starts a node like `start`, by appending dkron's arguments to `command`.
+    pub fn start_command(&self, mut command: Command, number: u8, host: u8, args: &[&str]) -> Node {
         let address = self.address(host);
         let log = self.path(&format!("log-{number}-{host}"));
         let file = File::options().create(true).append(true).open(&log).expect("a log file");
-        let mut command = self.subject.command();
         command.args(["agent", "--node-name", &format!("dkron-{number}"), "--disable-usage-stats"]);
         command.args(["--bind-addr", &format!("{address}:8946"), "--advertise-addr", &format!("{address}:8946")]);
         command.args(["--http-addr", &format!("{address}:8080")]);
         command.arg("--data-dir").arg(self.path(&format!("data-{number}")));
         command.env("TMPDIR", self.temp_dir()).env("TZ", "UTC");
-        command.args(args).envs(variables.iter().copied()).current_dir(self.directory.path());
+        command.args(args).current_dir(self.directory.path());
         command.stdin(Stdio::null()).stdout(file.try_clone().expect("a second handle")).stderr(file);
         let child = command.process_group(0).spawn().expect("the program starts");
         Node { child, name: format!("dkron-{number}"), address, log }

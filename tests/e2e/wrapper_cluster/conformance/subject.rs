@@ -45,7 +45,16 @@ impl Subject {
 
     /// Builds a command that runs this dkron without any inherited `DKRON_` variables.
     pub fn command(&self) -> Command {
-        let mut command = Command::new(&self.program);
+        self.with_environment(Command::new(&self.program))
+    }
+
+    /// Like `command`, but `launcher` starts this dkron, whose path becomes its next argument.
+    pub fn command_through(&self, mut launcher: Command) -> Command {
+        launcher.arg(&self.program);
+        self.with_environment(launcher)
+    }
+
+    fn with_environment(&self, mut command: Command) -> Command {
         for (name, _) in env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("DKRON_")) {
             command.env_remove(name);
         }

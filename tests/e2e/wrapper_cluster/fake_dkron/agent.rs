@@ -193,9 +193,7 @@ fn start_raft(node: &Arc<Node>, listen_address: &str) {
     }
     let raft = match Raft::start(config) {
         Ok(raft) => raft,
-        Err(error) => {
-            node.log.fatal("agent: Raft layer failed to start", &[("error", &format!("recovery failed: {error}"))])
-        }
+        Err(error) => node.log.fatal("agent: Raft layer failed to start", &[("error", &error)]),
     };
     let _ = node.raft.set(Arc::clone(&raft));
     let monitor_node = Arc::clone(node);

@@ -6,6 +6,7 @@
 //! - the parts of the HTTP API that the wrapper and the tests use
 //! - Serf gossip, with its member states, name conflicts and timers
 //! - Raft, with elections, membership changes, persistence and `TimeoutNow`
+//! - the failure to start on a corrupt `raft.db`, or on a volume that cannot be written
 //! - leaving the cluster, signal handling, and plugins as child processes
 //! - enough of jobs to count scheduled runs, and to lose or keep the result of a long run
 //! - the processes and sockets by which the wrapper recognises a run, and the gRPC call `SetExecution`

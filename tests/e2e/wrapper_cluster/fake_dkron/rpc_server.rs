@@ -19,6 +19,7 @@ use super::rpc::{self, Reply, Request};
 use super::{grpc, wire};
 
 pub const PARENT_NOT_FOUND_ERROR: &str = "specified parent job not found";
+const HAS_DEPENDENTS_ERROR: &str = "store: could not delete job with dependent jobs, delete children first";
 const RAFT_SHUTDOWN_ERROR: &str = "raft is already shutdown";
 const NOT_LEADER_ERROR: &str = "grpc: Error, server is not leader, this operation should be run on the leader";
 
@@ -143,11 +144,15 @@ fn delete_job(node: &Node, raft: &Raft, name: &str) -> Result<Job, String> {
     let job = raft.core().store.job(name).cloned();
     raft.apply_command(Command::DeleteJob(name.to_owned()))?;
     let job = job.ok_or("grpc: Error wrong response from apply in DeleteJob: not found")?;
+    if job.dependent_jobs.is_some() {
+        return Err(HAS_DEPENDENTS_ERROR.to_owned());
+    }
     node.scheduler.remove_job(name);
     Ok(job)
 }
 
-/// Records a finished execution, and runs the job's dependent jobs if it succeeded.
+/// Records a finished execution, and runs the job's dependent jobs if it succeeded. An ephemeral job is deleted after
+/// that.
 ///
 /// A server that is not the leader forwards the execution to the leader, and returns an error even if that worked.
 fn handle_execution_done(node: &Arc<Node>, raft: &Raft, execution: Execution) -> Result<(), String> {
@@ -161,9 +166,12 @@ fn handle_execution_done(node: &Arc<Node>, raft: &Raft, execution: Execution) ->
     let job_name = execution.job_name.clone();
     raft.apply_command(Command::ExecutionDone(execution))?;
     let find_job = |name: &str| raft.core().store.job(name).cloned();
-    let dependents = find_job(&job_name).filter(|job| job.status == "success").and_then(|job| job.dependent_jobs);
-    for job in dependents.iter().flatten().filter_map(|name| find_job(name)).filter(|job| !job.disabled) {
-        run::run_due_job(node, &job);
+    let Some(job) = find_job(&job_name).filter(|job| job.status == "success") else { return Ok(()) };
+    for child in job.dependent_jobs.iter().flatten().filter_map(|name| find_job(name)).filter(|child| !child.disabled) {
+        run::run_due_job(node, &child);
+    }
+    if job.ephemeral {
+        delete_job(node, raft, &job_name)?;
     }
     Ok(())
 }

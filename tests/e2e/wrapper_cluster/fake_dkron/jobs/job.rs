@@ -38,7 +38,7 @@ pub struct Job {
     pub executor_config: Option<BTreeMap<String, String>>,
     pub status: String,
     pub next: String,
-    ephemeral: bool,
+    pub ephemeral: bool,
     starts_at: Option<String>,
     expires_at: Option<String>,
 }
@@ -94,6 +94,14 @@ impl Job {
             return Err("Error parsing job timeout value".to_owned());
         }
         Ok(())
+    }
+
+    /// Replaces empty maps and lists with null. dkron stores jobs as Protocol Buffers, which cannot tell the two apart.
+    pub fn clear_empty_collections(&mut self) {
+        for map in [&mut self.tags, &mut self.metadata, &mut self.executor_config] {
+            map.take_if(|map| map.is_empty());
+        }
+        self.dependent_jobs.take_if(|names| names.is_empty());
     }
 
     /// A value from `executor_config`, or an empty string if it is not set.

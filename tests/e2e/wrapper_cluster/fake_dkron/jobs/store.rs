@@ -53,10 +53,7 @@ impl Store {
     pub fn apply(&mut self, command: &Command) {
         match command {
             Command::SetJob(job) => self.set_job(job),
-            Command::DeleteJob(name) => {
-                self.jobs.remove(name);
-                self.executions.remove(name);
-            }
+            Command::DeleteJob(name) => self.delete_job(name),
             Command::SetExecution(execution) => self.set_execution(execution),
             Command::ExecutionDone(execution) => self.finish_execution(execution),
         }
@@ -67,6 +64,7 @@ impl Store {
         let mut job = job.clone();
         job.id.clone_from(&job.name);
         job.processors.get_or_insert_default();
+        job.clear_empty_collections();
         job.next = self.next_to_store(&job);
         if let Some(existing) = self.jobs.get(&job.name) {
             job.success_count = existing.success_count;
@@ -81,6 +79,19 @@ impl Store {
             parent.dependent_jobs.get_or_insert_default().push(job.name.clone());
         }
         self.jobs.insert(job.name.clone(), job);
+    }
+
+    /// Deletes a job and its executions, and removes it from its parent's dependent jobs. A job that has dependent jobs
+    /// is not deleted.
+    fn delete_job(&mut self, name: &str) {
+        let Some(job) = self.jobs.get(name).filter(|job| job.dependent_jobs.is_none()) else { return };
+        let parent_name = job.parent_job.clone();
+        self.jobs.remove(name);
+        self.executions.remove(name);
+        if let Some(parent) = self.jobs.get_mut(&parent_name) {
+            parent.dependent_jobs.get_or_insert_default().retain(|dependent| dependent != name);
+            parent.clear_empty_collections();
+        }
     }
 
     /// The `next` of a job that is being stored. For a new or changed schedule it is computed from the present, even

@@ -3,13 +3,13 @@
 //! This module runs the threads and the network calls. The Raft rules are in [`self::core`].
 
 mod core;
+mod files;
 pub mod message;
 pub mod real_protocol;
 mod replicate;
 pub mod storage;
 
 use std::collections::BTreeMap;
-use std::io;
 use std::path::Path;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::thread;
@@ -62,8 +62,8 @@ impl Raft {
     /// Loads the Raft state from disk and starts the timer thread.
     ///
     /// # Errors
-    /// Fails if the data directory cannot be used, or if recovery from `peers.json` fails.
-    pub fn start(config: Config) -> io::Result<Arc<Self>> {
+    /// Returns dkron's message if the Raft state cannot be loaded, or if recovery from `peers.json` fails.
+    pub fn start(config: Config) -> Result<Arc<Self>, String> {
         let storage = Storage::open(config.data_dir)?;
         let has_state = storage.has_state();
         let election_timeout = Duration::from_secs(1) * config.timeout_multiplier;

@@ -3,12 +3,13 @@
 //! Every change is appended as one line of JSON to `<data-dir>/raft/raft.db`, and replayed on startup. There are no
 //! snapshots, so the log is never compacted.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
+use super::files;
 use crate::fake_dkron::jobs::store::Command;
 
 /// The panic message for a failed write to the storage.
@@ -75,23 +76,23 @@ impl Storage {
     /// process has `raft.db` locked.
     ///
     /// # Errors
-    /// Fails on an I/O error, if `peers.json` is invalid, or if `peers.json` exists but there is no Raft state.
-    pub fn open(data_dir: &Path) -> io::Result<Self> {
+    /// Returns dkron's message if the data directory cannot be used, if `raft.db` is corrupt, if `peers.json` is
+    /// invalid, or if `peers.json` exists but there is no Raft state.
+    pub fn open(data_dir: &Path) -> Result<Self, String> {
         let raft_dir = data_dir.join("raft");
-        fs::create_dir_all(raft_dir.join("snapshots"))?;
-        let path = raft_dir.join("raft.db");
-        let file = OpenOptions::new().create(true).append(true).open(&path)?;
-        file.lock()?;
+        files::prepare_snapshot_dir(&raft_dir).map_err(|error| format!("file snapshot store: {error}"))?;
+        let (file, records) = files::open_database(&raft_dir.join("raft.db"))
+            .map_err(|error| format!("error creating new raft store: {error}"))?;
         let mut storage = Self { file, term: 0, voted_for: None, entries: Vec::new(), configurations: Vec::new() };
-        // Stop reading `raft.db` at the first invalid line. Such a line is a record that was cut short when the process
-        // was killed.
-        for record in fs::read_to_string(&path)?.lines().map_while(|line| serde_json::from_str(line).ok()) {
+        for record in records {
             storage.apply(record);
         }
         let peers_path = raft_dir.join("peers.json");
         if peers_path.is_file() {
-            storage.recover(&fs::read_to_string(&peers_path)?)?;
-            fs::remove_file(peers_path)?;
+            fs::read_to_string(&peers_path)
+                .and_then(|peers_json| storage.recover(&peers_json))
+                .and_then(|()| fs::remove_file(&peers_path))
+                .map_err(|error| format!("recovery failed: {error}"))?;
         }
         Ok(storage)
     }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use super::message::{AppendRequest, AppendResponse, ElectionKind, VoteRequest, VoteResponse};
-use super::storage::{Entry, Payload, Server, Storage, WRITE_FAILED};
+use super::storage::{Entry, Payload, Server, Storage};
 use crate::fake_dkron::jobs::store::Store;
 use crate::fake_dkron::random;
 
@@ -135,7 +135,7 @@ impl Core {
 
     fn become_follower(&mut self, term: u64, now: Instant) {
         if term > self.storage.term {
-            self.storage.set_term(term, None).expect(WRITE_FAILED);
+            self.storage.set_term(term, None);
         }
         self.role = Role::Follower;
         self.election = None;
@@ -187,7 +187,7 @@ impl Core {
         let is_pre_vote = kind == ElectionKind::PreVote;
         self.role = Role::Candidate;
         if !is_pre_vote {
-            self.storage.set_term(term, Some(self.id.clone())).expect(WRITE_FAILED);
+            self.storage.set_term(term, Some(self.id.clone()));
         }
         self.election = Some(Election { term, is_pre_vote, votes: BTreeSet::from([self.id.clone()]) });
         let last_log_index = self.storage.last_index();
@@ -229,7 +229,7 @@ impl Core {
     pub fn append(&mut self, payload: Payload, now: Instant) -> u64 {
         let index = self.storage.last_index() + 1;
         let previous_servers = self.servers();
-        self.storage.put_entry(index, Entry { term: self.storage.term, payload }).expect(WRITE_FAILED);
+        self.storage.put_entry(index, Entry { term: self.storage.term, payload });
         for server in self.servers() {
             let is_added = !previous_servers.iter().any(|previous| previous.id == server.id);
             let initial_progress = Progress { next_index: index, match_index: 0, last_contact: now };
@@ -346,7 +346,7 @@ impl Core {
         }
         for (index, entry) in (request.prev_log_index + 1..).zip(&request.entries) {
             if self.storage.term_at(index) != entry.term {
-                self.storage.put_entry(index, entry.clone()).expect(WRITE_FAILED);
+                self.storage.put_entry(index, entry.clone());
             }
         }
         self.commit_index = self.commit_index.max(request.leader_commit.min(request.last_index()));
@@ -378,7 +378,7 @@ impl Core {
         if has_voted_for_other || is_candidate_behind {
             return rejection(self);
         }
-        self.storage.set_term(request.term, Some(request.candidate_id.clone())).expect(WRITE_FAILED);
+        self.storage.set_term(request.term, Some(request.candidate_id.clone()));
         self.election_timer_start = now;
         VoteResponse { term: request.term, granted: true }
     }

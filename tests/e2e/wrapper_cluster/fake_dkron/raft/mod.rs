@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 pub use self::core::Role;
 use self::core::{Core, Timeouts};
 use message::{AppendRequest, AppendResponse, VoteRequest, VoteResponse};
-use storage::{Entry, Payload, Server, Storage, WRITE_FAILED};
+use storage::{Entry, Payload, Server, Storage};
 
 use super::jobs::store::Command;
 use super::rpc::{self, Request};
@@ -118,7 +118,8 @@ impl Raft {
             return false;
         }
         let entry = Entry { term: 1, payload: Payload::Configuration(servers) };
-        core.storage.set_term(1, None).and_then(|()| core.storage.put_entry(1, entry)).expect(WRITE_FAILED);
+        core.storage.set_term(1, None);
+        core.storage.put_entry(1, entry);
         true
     }
 

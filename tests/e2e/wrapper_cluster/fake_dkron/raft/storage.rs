@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 use super::files;
 use crate::fake_dkron::jobs::store::Command;
 
-/// The panic message for a failed write to the storage.
-pub const WRITE_FAILED: &str = "the fake dkron failed to write to raft.db";
+/// The exit code of a Go program that panics.
+const PANIC_EXIT_CODE: i32 = 2;
 
 /// A server in the Raft configuration, or in `peers.json`. As in dkron, every server is a voter.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -105,7 +105,8 @@ impl Storage {
                 "refused to recover cluster with no initial state, this is probably an operator error",
             ));
         }
-        self.persist(Record::Recovered { servers })
+        self.persist(Record::Recovered { servers });
+        Ok(())
     }
 
     /// Whether a term or a log entry has ever been stored.
@@ -147,28 +148,26 @@ impl Storage {
     }
 
     /// Stores the current term, and the candidate that this server has voted for in that term.
-    ///
-    /// # Errors
-    /// Fails if the file cannot be written.
-    pub fn set_term(&mut self, term: u64, voted_for: Option<String>) -> io::Result<()> {
-        self.persist(Record::Term { term, voted_for })
+    pub fn set_term(&mut self, term: u64, voted_for: Option<String>) {
+        self.persist(Record::Term { term, voted_for });
     }
 
     /// Stores `entry` at `index`, and discards any existing entries at or after that index.
-    ///
-    /// # Errors
-    /// Fails if the file cannot be written.
-    pub fn put_entry(&mut self, index: u64, entry: Entry) -> io::Result<()> {
-        self.persist(Record::Entry { index, entry })
+    pub fn put_entry(&mut self, index: u64, entry: Entry) {
+        self.persist(Record::Entry { index, entry });
     }
 
     /// Appends `record` to the file, and then applies it to the state in memory.
-    fn persist(&mut self, record: Record) -> io::Result<()> {
-        let mut line = serde_json::to_string(&record)?;
-        line.push('\n');
-        self.file.write_all(line.as_bytes())?;
+    ///
+    /// Exits if the file cannot be written. Real dkron only does so for the term: if it cannot store a log entry, it
+    /// rejects the entry and keeps running.
+    fn persist(&mut self, record: Record) {
+        let line = serde_json::to_string(&record).expect("a record is valid JSON") + "\n";
+        if let Err(error) = self.file.write_all(line.as_bytes()) {
+            eprintln!("panic: failed to write to raft.db: {error}");
+            std::process::exit(PANIC_EXIT_CODE);
+        }
         self.apply(record);
-        Ok(())
     }
 
     fn apply(&mut self, record: Record) {

@@ -36,7 +36,7 @@ pub fn post(at: (Ipv4Addr, u16), path: &str, body: &Value, timeout: Duration) ->
 }
 
 /// Sends one request. It uses HTTP/1.0, so that the response is not chunked and ends when the connection closes.
-fn request(
+pub fn request(
     at: (Ipv4Addr, u16),
     method: &str,
     path: &str,

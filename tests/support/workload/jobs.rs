@@ -93,7 +93,8 @@ impl Job {
         Self { executor: Executor::Http, ..self }
     }
 
-    fn allow_overlap(self) -> Self {
+    #[must_use]
+    pub fn allow_overlap(self) -> Self {
         Self { forbid: false, ..self }
     }
 

@@ -1,16 +1,22 @@
 //! Creates jobs in the cluster, and reads their executions.
 
+use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use serde_json::json;
 
+use crate::pod_client;
 use crate::pod_client::jobs::{self, EACH_SECOND, Executions};
 use crate::workload::Workload;
 use crate::workload::jobs::Job;
 
 use super::spec::NAME;
-use super::{Cluster, Ordinal, pod_name};
+use super::wait::wait_until;
+use super::{Cluster, HTTP_PORT, Ordinal, pod_name};
+
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Cluster {
     /// Creates these jobs in dkron, and returns the `Workload` that tracks what happens to their runs.
@@ -21,6 +27,38 @@ impl Cluster {
     /// Creates a job that runs every second on any one server.
     pub fn create_job_every_second(&self, name: &str) -> Result<()> {
         jobs::create(self.leader_address()?, name, EACH_SECOND, "true", &json!({"any": format!("{NAME}:1")}))
+    }
+
+    /// Creates or replaces a job that never runs. This adds one entry to the Raft log.
+    pub fn create_idle_job(&self, name: &str) -> Result<()> {
+        let job = json!({"name": name, "schedule": "@manually", "disabled": true, "executor": "shell"});
+        let poll = || Ok(self.leader_address().ok());
+        let (leader, _) = wait_until("a leader", Duration::from_secs(60), Duration::from_millis(100), poll)?;
+        jobs::send(leader, &job)
+    }
+
+    pub fn delete_job(&self, name: &str) -> Result<()> {
+        let leader = (self.leader_address()?, HTTP_PORT);
+        let response = pod_client::request(leader, "DELETE", &format!("/v1/jobs/{name}"), None, REQUEST_TIMEOUT);
+        response.and_then(|response| response.json()).map(drop).with_context(|| format!("deleting the job {name}"))
+    }
+
+    /// The names of the jobs in this server's own store.
+    pub fn job_names(&self, ordinal: Ordinal) -> Result<BTreeSet<String>> {
+        let list = pod_client::get((self.address(ordinal)?, HTTP_PORT), "/v1/jobs", REQUEST_TIMEOUT)?.json()?;
+        let jobs = list.as_array().context("the response is not a list of jobs")?;
+        Ok(jobs.iter().filter_map(|job| job["name"].as_str()).map(str::to_owned).collect())
+    }
+
+    /// Waits until this server's own store has exactly these jobs.
+    pub fn wait_for_jobs(&self, ordinal: Ordinal, expected: &BTreeSet<String>, timeout: Duration) -> Result<()> {
+        let mut names = BTreeSet::new();
+        let poll = || {
+            names = self.job_names(ordinal).unwrap_or_default();
+            Ok((names == *expected).then_some(()))
+        };
+        let result = wait_until(&format!("the jobs on server {ordinal}"), timeout, Duration::from_millis(200), poll);
+        result.map(drop).with_context(|| format!("missing {:?}, unexpected {:?}", expected - &names, &names - expected))
     }
 
     /// Creates a job that runs once on this server, two seconds from now.

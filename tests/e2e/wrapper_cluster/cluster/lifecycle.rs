@@ -6,14 +6,15 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
 use dkron_ha::common::protocol::desired::DesiredPod;
+use dkron_ha::wrapper::dkron::leadership_transfer::transfer_leadership;
 use rustix::process::Signal;
 
 use super::log::Log;
 use super::pod::Pod;
 use super::sandbox::Sandbox;
 use super::spec::{self, ContainerPaths, LaunchMode, host_name};
-use super::wait::pause;
-use super::{Cluster, Dkron, Ordinal};
+use super::wait::{pause, wait_until};
+use super::{Cluster, Dkron, Ordinal, RPC_PORT};
 
 /// The time that Kubernetes takes to replace a pod: to schedule it, mount its volumes and start its containers.
 pub const POD_RECREATE_DELAY: Duration = Duration::from_secs(2);
@@ -152,6 +153,19 @@ impl Cluster {
         let pod = self.pod(ordinal)?;
         self.log.line(format_args!("the plugins of {} are killed", pod.name()));
         if pod.container()?.kill_plugins() { Ok(()) } else { Err(anyhow!("no plugin is running in {}", pod.name())) }
+    }
+
+    /// Asks this server to start an election, until it is the leader.
+    pub fn make_leader(&self, ordinal: Ordinal) -> Result<()> {
+        let poll = || {
+            if self.leader() == Some(ordinal) {
+                return Ok(Some(()));
+            }
+            let _ = transfer_leadership((self.address(ordinal)?, RPC_PORT).into(), Duration::from_secs(1));
+            Ok(None)
+        };
+        wait_until(&format!("server {ordinal} to lead"), Duration::from_secs(60), Duration::from_secs(3), poll)
+            .map(drop)
     }
 
     /// Makes all servers that start from now on run this dkron.

@@ -10,6 +10,8 @@
 //! | `agents` | dkron agents outside the StatefulSet |
 //! | `jobs` | jobs and their executions |
 //! | `lifecycle` | starts, deletes and kills pods |
+//! | `volume` | reads and damages a server's data volume |
+//! | `notices` | what a wrapper reports |
 //! | `watch`, `wait` | query the cluster, and wait for it to reach a state |
 //! | `log`, `state_dump`, `log_dirs` | logs for debugging a failure |
 
@@ -23,6 +25,7 @@ mod log;
 pub mod log_dirs;
 mod name_server;
 mod network;
+mod notices;
 mod observer;
 mod pod;
 mod sandbox;
@@ -30,10 +33,12 @@ mod sidecar;
 mod spec;
 mod state_dump;
 mod timeline;
+mod volume;
 mod wait;
 mod watch;
 
 use std::fs;
+use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{LazyLock, Mutex};
@@ -48,6 +53,7 @@ pub use lifecycle::{Rng, in_parallel};
 pub use network::DeadAddress;
 pub use spec::{ClusterSpec, LaunchMode, agent_name, pod_name};
 pub use timeline::Timeline;
+pub use volume::{Files, VolumeFault};
 pub use wait::{pause, wait_until};
 
 use crate::pod_client;
@@ -144,6 +150,11 @@ impl Cluster {
 
     fn pod(&self, ordinal: Ordinal) -> Result<&Pod> {
         self.pods.get(ordinal as usize).with_context(|| format!("there is no pod {ordinal}"))
+    }
+
+    fn address(&self, ordinal: Ordinal) -> Result<Ipv4Addr> {
+        let (_, address) = self.pod(ordinal)?.instance().with_context(|| format!("pod {ordinal} is not running"))?;
+        Ok(address)
     }
 
     /// Acts as the kubelet until the scenario ends, by restarting containers that have exited. Also does one task of

@@ -111,6 +111,11 @@ impl Pod {
         self.lock().instance.as_ref().map(|instance| (instance.name.clone(), instance.sandbox.address()))
     }
 
+    /// The PID of a process in the running pod's namespaces.
+    pub fn sandbox_pid(&self) -> Option<u32> {
+        self.lock().instance.as_ref().map(|instance| instance.sandbox.pid())
+    }
+
     pub fn container(&self) -> Result<Arc<Container>> {
         let state = self.lock();
         let instance = state.instance.as_ref().with_context(|| format!("{} is not running", self.name))?;

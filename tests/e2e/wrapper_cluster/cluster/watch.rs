@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use dkron_ha::common::names::path::PROBE_READY;
+use dkron_ha::wrapper::dkron::log_position;
 use serde_json::Value;
 
 use super::pod::Pod;
@@ -58,6 +59,12 @@ impl Cluster {
     pub fn raft_config_of(&self, ordinal: Ordinal) -> Result<Vec<Server>> {
         let (_, address) = self.pod(ordinal)?.instance().context("the pod is not running")?;
         raft::list(&self.dkron_cli, address)
+    }
+
+    /// The index of the last entry in this server's Raft log.
+    pub fn last_log_index(&self, ordinal: Ordinal) -> Result<u64> {
+        let position = log_position::read((self.address(ordinal)?, RPC_PORT).into(), Duration::from_secs(10));
+        Ok(position.with_context(|| format!("reading the log position of server {ordinal}"))?.index)
     }
 
     /// Waits until the leader's Raft configuration consists of exactly these pods, as voters at their current
@@ -141,10 +148,19 @@ impl Cluster {
         self.pods.iter().filter_map(member).collect()
     }
 
+    fn pod_log(&self, ordinal: Ordinal) -> Result<String> {
+        let path = self.dir.join(format!("{}.log", pod_name(ordinal)));
+        fs::read_to_string(&path).with_context(|| format!("reading {}", path.display()))
+    }
+
+    /// How often the wrapper and dkron have logged `needle` in this pod, including before it was last recreated.
+    pub fn count_in_log(&self, ordinal: Ordinal, needle: &str) -> Result<usize> {
+        Ok(self.pod_log(ordinal)?.matches(needle).count())
+    }
+
     /// The longest period, from the pod's first log line until now, in which no line contained `needle`.
     pub fn longest_silence(&self, ordinal: Ordinal, needle: &str) -> Result<Duration> {
-        let path = self.dir.join(format!("{}.log", pod_name(ordinal)));
-        let text = fs::read_to_string(&path).with_context(|| format!("reading {}", path.display()))?;
+        let text = self.pod_log(ordinal)?;
         let time = |line: &str| line.split_whitespace().next()?.parse().ok().map(Duration::from_secs_f64);
         let first = text.lines().next().and_then(time).context("the log is empty")?;
         let mentions = text.lines().filter(|line| line.contains(needle)).filter_map(time);

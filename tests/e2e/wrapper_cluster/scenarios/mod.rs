@@ -2,10 +2,12 @@
 
 mod agents;
 mod all_at_once;
+mod damaged_storage;
 mod first_start;
 mod job_runs;
 mod kill;
 mod long_job;
+mod merged_snapshot;
 mod missing_peer;
 mod plain;
 mod plugins;
@@ -16,6 +18,7 @@ mod scale;
 mod two_servers;
 mod versions;
 
+use std::collections::BTreeSet;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -27,8 +30,8 @@ use crate::cluster::{Cluster, Ordinal, Rng, log_dirs};
 /// A scenario fails if the cluster misbehaves or a measurement exceeds its limit.
 type Scenario = fn() -> Result<()>;
 
-/// All scenarios except those in [`JOB_RUN_SCENARIOS`].
-const SCENARIOS: [(&str, Scenario); 42] = [
+/// All scenarios except those in the lists below.
+const SCENARIOS: [(&str, Scenario); 51] = [
     ("first_start_of_3", first_start::three_servers),
     ("first_start_of_5", first_start::five_servers),
     ("first_start_of_2", first_start::two_servers),
@@ -71,6 +74,23 @@ const SCENARIOS: [(&str, Scenario); 42] = [
     ("plain_stalled_set", plain::stalled_set_gets_the_wrapper),
     ("mixed_start", plain::mixed_start),
     ("peer_never_starts", missing_peer::never_starts),
+    ("storage_corrupt_header", damaged_storage::overwritten_header),
+    ("storage_corrupt_in_new_pod", damaged_storage::overwritten_header_in_a_new_pod),
+    ("storage_corrupt_without_quorum", damaged_storage::without_a_quorum),
+    ("storage_corrupt_only_server", damaged_storage::on_the_only_server),
+    ("storage_intact_other_crash", damaged_storage::crash_for_another_reason),
+    ("storage_full", damaged_storage::full_volume),
+    ("storage_full_and_corrupt", damaged_storage::full_volume_with_corrupt_database),
+    ("storage_read_only", damaged_storage::read_only_volume),
+    ("snapshot_placed_after_restart", merged_snapshot::placed_by_the_test),
+];
+
+/// Scenarios that depend on real dkron's database format or on its snapshots. They only run with `--full`, and the last
+/// one takes about ten minutes.
+const REAL_DKRON_SCENARIOS: [(&str, Scenario); 3] = [
+    ("storage_corrupt_truncated", damaged_storage::truncated),
+    ("storage_corrupt_data_pages", damaged_storage::overwritten_data_pages),
+    ("snapshot_missed_deletion", merged_snapshot::deleted_job_stays_deleted),
 ];
 
 /// Scenarios that count lost and duplicated job runs. `.ci/run` selects them by the prefix `job_runs_`.
@@ -95,8 +115,19 @@ pub fn is_full_suite() -> bool {
     std::env::var_os(REPEAT_VARIABLE).is_some()
 }
 
+/// Whether the suite was started with `--full`.
+fn repeats_fully() -> bool {
+    std::env::var(REPEAT_VARIABLE).is_ok_and(|value| value == "full")
+}
+
 pub fn trials() -> Vec<Trial> {
-    runnable(&SCENARIOS)
+    let mut trials = runnable(&SCENARIOS);
+    trials.extend(if repeats_fully() && std::env::var_os("DKRON_BIN").is_some() {
+        runnable(&REAL_DKRON_SCENARIOS)
+    } else {
+        skipped(&REAL_DKRON_SCENARIOS, "needs --full and DKRON_BIN")
+    });
+    trials
 }
 
 /// The scenarios that count lost and duplicated job runs. They are skipped if `wget` is not installed, because their
@@ -125,7 +156,7 @@ fn runnable(scenarios: &[(&'static str, Scenario)]) -> Vec<Trial> {
 
 /// Lists every scenario as skipped, for a machine that cannot run them.
 pub fn all_skipped(reason: &str) -> Vec<Trial> {
-    skipped(&[&SCENARIOS[..], &JOB_RUN_SCENARIOS].concat(), reason)
+    skipped(&[&SCENARIOS[..], &REAL_DKRON_SCENARIOS, &JOB_RUN_SCENARIOS].concat(), reason)
 }
 
 fn skipped(scenarios: &[(&str, Scenario)], reason: &str) -> Vec<Trial> {
@@ -157,6 +188,13 @@ fn form_cluster(cluster: &Cluster, replicas: u32) -> Result<Vec<Ordinal>> {
     cluster.start_all(Duration::ZERO, &mut Rng::new(1))?;
     cluster.wait_until_settled(&ordinals, Duration::ZERO, seconds(90))?;
     Ok(ordinals)
+}
+
+/// Creates `count` jobs that never run, and returns their names.
+fn create_idle_jobs(cluster: &Cluster, count: usize) -> Result<BTreeSet<String>> {
+    let names: BTreeSet<String> = (0..count).map(|number| format!("idle-{number}")).collect();
+    names.iter().try_for_each(|name| cluster.create_idle_job(name))?;
+    Ok(names)
 }
 
 /// Orders the servers with the followers first and the leader last.

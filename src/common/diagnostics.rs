@@ -97,6 +97,8 @@ codes! {
     UNSUPPORTED_ARCHITECTURE = 121, "the wrapper is not available for the selected CPU architecture";
     MALFORMED_COMMAND_LINE = 122, "dkron would not accept the command line as written";
     ORDERED_READY_REPLACED = 123, "podManagementPolicy was changed from OrderedReady to Parallel";
+    BACKUP_NEEDS_OPT_IN = 124, "the jobs are not backed up unless you allow them to read the backup";
+    BACKUP_READABLE_BY_JOBS = 125, "jobs can read the job backup with the token of the pod's ServiceAccount";
 
     PATCH_DOES_NOT_APPLY = 201, "the generated patch does not apply to the object";
 
@@ -104,6 +106,9 @@ codes! {
     NO_LEADER = 302, "the cluster has Raft state but no leader";
     EMPTY_DISK_VOTES = 303, "a server with an empty disk must vote because too few servers have Raft state";
     SHUTDOWN_DELAYED = 304, "shutdown is delayed because the cluster would lose quorum";
+    RAFT_STATE_CORRUPT = 305, "dkron cannot read its Raft state";
+    SNAPSHOT_MERGED = 306, "this server may still have jobs that were deleted while it was away";
+    VOLUME_UNUSABLE = 307, "the data volume is full or read-only";
 
     BACKUP_FROM_OTHER_CLUSTER = 401, "the job backup belongs to another cluster";
     BACKUP_UNREADABLE = 402, "the job backup cannot be read";
@@ -112,6 +117,7 @@ codes! {
     CLUSTER_HAS_JOBS = 405, "the backup was not restored because the cluster already has jobs";
     JOBS_REJECTED = 406, "dkron rejected some jobs during the restore";
     JOBS_INACCESSIBLE = 407, "cannot access dkron's jobs or the job backup Secret";
+    JOBS_VANISHED = 408, "jobs disappeared during a change of leader";
 
     KUBERNETES_TOO_OLD = 501, "the Kubernetes version is too old";
     INSTALLATION_INCOMPLETE = 502, "part of the dkron-ha installation is missing";
@@ -134,7 +140,8 @@ codes! {
 }
 
 /// Warnings that need no action. They appear in `inject --explain` and in the audit log, but not in `kubectl apply`.
-pub const INFORMATIONAL: &[Code] = &[EXPECT_BELOW_REPLICAS, LEAVE_HOOK_REMOVED, SERVICE_ACCOUNT_KEPT, ROLE_AT_RUN_TIME];
+pub const INFORMATIONAL: &[Code] =
+    &[EXPECT_BELOW_REPLICAS, LEAVE_HOOK_REMOVED, SERVICE_ACCOUNT_KEPT, ROLE_AT_RUN_TIME, BACKUP_READABLE_BY_JOBS];
 
 /// Codes that only earlier releases report. Their numbers must never be reused.
 pub const RETIRED: &[Code] = &[Code { number: 117, title: "the initial cluster size exceeds the replica count" }];

@@ -6,6 +6,9 @@
 /// The prefix of dkron-ha's labels and annotations.
 pub const DOMAIN: &str = "dkron-ha.io";
 
+/// The key in a dkron job's `metadata` that marks the job as disabled by an unfinished restore.
+pub const RESTORE_MARK_KEY: &str = "dkron-ha.io/restore";
+
 /// The maximum length of a user-supplied value, argument or script that dkron-ha parses.
 ///
 /// Linux refuses to start a program with a longer argument or environment variable.
@@ -28,6 +31,9 @@ pub mod label {
     pub const SERVER_OF: &str = "dkron-ha.io/server-of";
     /// `"true"` on the pod of the current Raft leader. The sidecar maintains this label.
     pub const LEADER: &str = "dkron-ha.io/leader";
+    /// `"true"` on a StatefulSet whose ServiceAccount may access the job backup although jobs can read its token. Users
+    /// set this label. It is not on the pods, because that token can also patch pods.
+    pub const ALLOW_BACKUP_ACCESS: &str = "dkron-ha.io/allow-backup-access";
     /// The standard Kubernetes label. Its value is [`object::CONTROLLER`](super::object::CONTROLLER) on every object
     /// that the controller creates.
     pub const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
@@ -68,7 +74,7 @@ pub mod annotation {
     pub const HEARTBEAT_PREFIX: &str = "scheduler.dkron-ha.io/";
     /// The version of the default options that a server pod template was first injected with. dkron-ha's first release
     /// did not write this annotation. An injected workload that lacks it therefore keeps that release's default, which
-    /// is to have no job backup.
+    /// is to have no job backup. From version 3, servers with their own ServiceAccount can have a backup by default.
     ///
     /// This key is not under [`DOMAIN`](super::DOMAIN), because the first release rejects unknown annotations with that
     /// prefix, and users must be able to downgrade to that release.

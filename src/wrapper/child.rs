@@ -15,6 +15,7 @@ use rustix::process::{Pid, Signal, WaitOptions, getpid, kill_process, set_child_
 use super::command::ChildCommand;
 use super::dkron_cli::RUNNING_PIDS;
 use super::exit::Exit;
+use super::output_relay::Streams;
 
 #[derive(Debug, thiserror::Error)]
 #[error("cannot execute {}: {source}{}", program.display(), interpreter_hint(source))]
@@ -46,9 +47,14 @@ pub fn adopt_orphans() -> io::Result<()> {
     if own_pid.is_init() { Ok(()) } else { Ok(set_child_subreaper(Some(own_pid))?) }
 }
 
-/// Starts `program`, which inherits the wrapper's working directory, standard streams and process group.
-pub fn start(program: &Path, prepared: &ChildCommand) -> Result<Pid, StartError> {
-    match build_command(program, prepared).spawn() {
+/// Starts `program`, which inherits the wrapper's working directory and process group. It also inherits the standard
+/// streams, except for those in `output`.
+pub fn start(program: &Path, prepared: &ChildCommand, output: Option<Streams>) -> Result<Pid, StartError> {
+    let mut command = build_command(program, prepared);
+    if let Some(Streams { stdout, stderr }) = output {
+        command.stdout(stdout).stderr(stderr);
+    }
+    match command.spawn() {
         Ok(child) => Ok(Pid::from_child(&child)),
         Err(source) => Err(StartError { program: program.to_owned(), source }),
     }

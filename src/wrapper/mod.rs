@@ -20,6 +20,7 @@
 //! | [`http_server`] | serves the wrapper's state, probes and metrics | sockets |
 //! | `find` | locates executables | files |
 //! | `signals`, `child`, `process_tree` | receive signals; start, signal, reap and identify processes | processes |
+//! | `output_relay` | reads dkron's output after a crash | pipes |
 //! | `jobs` | counts the jobs that run on an agent | files |
 //! | `run_activity` | lists the processes and sockets that could be a run of a job | files |
 //! | `threads`, `deadline` | helpers for spawning threads and for socket deadlines | threads, sockets |
@@ -42,6 +43,7 @@ mod invocation;
 mod jobs;
 mod log;
 pub mod notices;
+mod output_relay;
 pub mod polling;
 mod process_tree;
 mod report;

@@ -1,17 +1,20 @@
 //! dkron's data directory, which contains the Raft log, the Raft snapshots and the wrapper's marker file,
 //! `dkron-ha.json`.
 
+use std::collections::BTreeSet;
+use std::ffi::OsString;
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
 use std::path::{Path, PathBuf};
 
+use rustix::fs::{StatVfsMountFlags, statvfs};
 use serde::Serialize;
 
 use super::marker::{self, MarkerError};
 use crate::common::atomic_file::{self, WriteMode};
 use crate::common::protocol::state::{DiskState, RaftServer};
-use crate::wrapper::state_machine::Marker;
+use crate::wrapper::state_machine::{Marker, VolumeFault};
 
 /// The subdirectory in which dkron keeps its Raft state.
 const RAFT_DIR: &str = "raft";
@@ -25,6 +28,9 @@ const PEERS_FILE: &str = "peers.json";
 /// The files and directories that can exist in the Raft directory before Raft has ever run, and so do not count as Raft
 /// state. The snapshot directory is among them because dkron creates it before the Raft log.
 const ENTRIES_WITHOUT_STATE: [&str; 4] = [SNAPSHOTS_DIR, PEERS_FILE, "peers.json.new", "peers.info"];
+
+/// A volume with less free space than this counts as full. A write to the Raft log needs several pages.
+const MIN_FREE_BYTES: u64 = 64 << 10;
 
 /// An entry of `peers.json`.
 #[derive(Serialize)]
@@ -87,27 +93,71 @@ impl DataDir {
     /// # Errors
     /// A directory cannot be listed, renamed or deleted.
     pub fn move_raft_state_aside(&self) -> io::Result<()> {
+        let mut earlier = self.rename_raft_dir("removed")?;
+        earlier.pop();
+        earlier.into_iter().try_for_each(fs::remove_dir_all)
+    }
+
+    /// Renames the Raft directory to `raft.corrupt-<n>`, and deletes nothing.
+    ///
+    /// # Errors
+    /// The directory cannot be listed or renamed.
+    pub fn quarantine_raft_state(&self) -> io::Result<()> {
+        self.rename_raft_dir("corrupt").map(drop)
+    }
+
+    /// Renames the Raft directory, if it exists, to `raft.<label>-<n>`. Returns the earlier such directories, oldest first.
+    fn rename_raft_dir(&self, label: &str) -> io::Result<Vec<PathBuf>> {
         if !self.raft_dir().try_exists()? {
-            return Ok(());
+            return Ok(Vec::new());
         }
+        let prefix = format!("{RAFT_DIR}.{label}-");
         let mut old_numbers = Vec::new();
         let mut next_number = 0;
         for entry in fs::read_dir(&self.path)? {
             let name = entry?.file_name();
-            let suffix = name.to_str().and_then(|name| name.strip_prefix(RAFT_DIR)?.strip_prefix(".removed-"));
+            let suffix = name.to_str().and_then(|name| name.strip_prefix(&prefix));
             if let Some(number) = suffix.and_then(|suffix| suffix.parse::<u32>().ok()) {
                 next_number = next_number.max(number.saturating_add(1));
                 old_numbers.push(number);
             }
         }
-        let backup_path = |number| self.path.join(format!("{RAFT_DIR}.removed-{number}"));
+        let backup_path = |number| self.path.join(format!("{prefix}{number}"));
         fs::rename(self.raft_dir(), backup_path(next_number))?;
         old_numbers.sort_unstable();
-        old_numbers.pop();
-        for number in old_numbers {
-            fs::remove_dir_all(backup_path(number))?;
+        Ok(old_numbers.into_iter().map(backup_path).collect())
+    }
+
+    /// Returns the names of the complete Raft snapshots.
+    ///
+    /// # Errors
+    /// The snapshot directory exists, but cannot be listed.
+    pub fn snapshots(&self) -> io::Result<BTreeSet<OsString>> {
+        let entries = match fs::read_dir(self.raft_dir().join(SNAPSHOTS_DIR)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(BTreeSet::new()),
+            entries => entries?,
+        };
+        let mut names = entries.map(|entry| Ok(entry?.file_name())).collect::<io::Result<BTreeSet<_>>>()?;
+        names.retain(|name| !name.as_encoded_bytes().ends_with(b".tmp"));
+        Ok(names)
+    }
+
+    /// Whether dkron has created its Raft directory. It does not with `--dev`.
+    pub fn is_in_use(&self) -> bool {
+        self.raft_dir().exists()
+    }
+
+    /// Checks the file system that holds the Raft directory, or would hold it.
+    pub fn volume_fault(&self) -> Option<VolumeFault> {
+        let raft_dir = std::path::absolute(self.raft_dir()).ok()?;
+        let volume = raft_dir.ancestors().find_map(|path| statvfs(path).ok())?;
+        if volume.f_flag.contains(StatVfsMountFlags::RDONLY) {
+            return Some(VolumeFault::ReadOnly);
         }
-        Ok(())
+        // Some file systems have no fixed number of blocks or inodes, and report a total of 0.
+        let lacks_space = volume.f_blocks > 0 && volume.f_bavail.saturating_mul(volume.f_frsize) < MIN_FREE_BYTES;
+        let lacks_inodes = volume.f_files > 0 && volume.f_ffree == 0;
+        (lacks_space || lacks_inodes).then_some(VolumeFault::Full)
     }
 
     /// Writes `peers.json`, so that Raft uses `servers` as its configuration at the next start.
@@ -172,7 +222,7 @@ mod tests {
             owner,
             members: vec![server("a-0", true); members],
             peers_with_state: vec!["a-1".into()],
-            has_complete_log: false,
+            ..Marker::default()
         }
     }
 
@@ -252,6 +302,26 @@ mod tests {
             assert_eq!(data_dir.inspect().disk, DiskState::Empty);
         }
         assert_eq!(fs::read(directory.path().join("raft.removed-9/raft.db")).expect("kept"), b"log");
+    }
+
+    #[test]
+    fn corrupt_state_is_never_deleted() {
+        let (directory, data_dir) = data_dir_with(&["raft/raft.db", "raft.corrupt-0/", "raft.corrupt-1/"]);
+        data_dir.quarantine_raft_state().expect("moved");
+        for _ in 0..3 {
+            fs::create_dir(directory.path().join("raft")).expect("a new directory");
+            data_dir.move_raft_state_aside().expect("moved");
+        }
+        for path in ["raft.corrupt-0", "raft.corrupt-1", "raft.corrupt-2/raft.db"] {
+            assert!(directory.path().join(path).exists(), "{path}");
+        }
+    }
+
+    #[test]
+    fn lists_only_complete_snapshots() {
+        let (_directory, data_dir) = data_dir_with(&["raft/snapshots/3-17-1/", "raft/snapshots/3-90-2.tmp/"]);
+        assert_eq!(data_dir.snapshots().expect("a list"), ["3-17-1".into()].into());
+        assert!(data_dir_with(&[]).1.snapshots().expect("a list").is_empty());
     }
 
     #[test]

@@ -72,7 +72,7 @@ mod tests {
             cluster_id: Some("f0".into()),
         };
         let member = RaftServer { id: "a-0".into(), address: "10.0.0.1:6868".into(), voter: true };
-        Marker { owner, members: vec![member], peers_with_state: vec!["a-1".into()], has_complete_log: false }
+        Marker { owner, members: vec![member], peers_with_state: vec!["a-1".into()], ..Marker::default() }
     }
 
     #[test]

@@ -10,6 +10,7 @@
 //! | `leadership_transfer` | asks a follower to become the leader | sockets |
 //! | `log_position` | reads a server's Raft term and log length | sockets |
 //! | `raft_output` | parses the output of `dkron raft` | none |
+//! | `storage_error` | recognizes corrupt Raft state in dkron's log | none |
 
 pub mod api;
 pub mod http;
@@ -21,3 +22,4 @@ pub(super) mod mock_server;
 pub mod raft_output;
 mod raft_rpc;
 mod responses;
+pub mod storage_error;

@@ -5,10 +5,11 @@ use crate::wrapper::state_machine::{Outcome, RaftConfiguration};
 
 const TABLE_HEADER: [&str; 5] = ["Node", "ID", "Address", "State", "Voter"];
 
-/// Errors of `remove-peer` that count as success: the server had already been removed, or the leader stepped down
-/// before it could confirm the removal.
-const HARMLESS_REMOVAL_ERRORS: [&str; 2] =
-    ["was not found in the Raft configuration", "leadership lost while committing log"];
+/// The error of `remove-peer` if the server had already been removed. It counts as success.
+const ALREADY_REMOVED: &str = "was not found in the Raft configuration";
+
+/// The error of `remove-peer` if the leader stepped down before it could confirm the removal.
+const UNCONFIRMED: &str = "leadership lost while committing log";
 
 struct Row {
     server: RaftServer,
@@ -46,9 +47,11 @@ pub fn parse_list_peers(exit_code: u8, stdout: &str, stderr: &str) -> Outcome<Ra
 /// Parses the result of `remove-peer`. `exit_code` is 128 + n after signal n.
 ///
 /// # Errors
-/// The command failed, for a reason other than that the server was already gone or the leader stepped down.
-pub fn parse_remove_peer(exit_code: u8, stderr: &str) -> Outcome<()> {
-    let is_removed = exit_code == 0 || HARMLESS_REMOVAL_ERRORS.iter().any(|error| stderr.contains(error));
+/// The command failed, for a reason other than that the server was already gone. That the leader stepped down is only
+/// an error with `must_be_committed`.
+pub fn parse_remove_peer(exit_code: u8, stderr: &str, must_be_committed: bool) -> Outcome<()> {
+    let is_removed =
+        exit_code == 0 || stderr.contains(ALREADY_REMOVED) || (!must_be_committed && stderr.contains(UNCONFIRMED));
     if is_removed { Ok(()) } else { Err(failure_message(exit_code, stderr)) }
 }
 
@@ -138,11 +141,12 @@ mod tests {
     fn removing_an_already_removed_server_succeeds() {
         let error =
             |message: &str| format!("level=error msg=x\nError: rpc error: code = Unknown desc = {message}\nUsage:\n");
-        assert_eq!(parse_remove_peer(0, "level=info msg=\"Peer removed\"\n"), Ok(()));
-        assert_eq!(parse_remove_peer(1, &error("id \"a\" was not found in the Raft configuration")), Ok(()));
-        assert_eq!(parse_remove_peer(1, &error("leadership lost while committing log")), Ok(()));
-        let failed = parse_remove_peer(1, &error("node is not the leader")).expect_err("a failure");
+        assert_eq!(parse_remove_peer(0, "level=info msg=\"Peer removed\"\n", true), Ok(()));
+        assert_eq!(parse_remove_peer(1, &error("id \"a\" was not found in the Raft configuration"), true), Ok(()));
+        assert_eq!(parse_remove_peer(1, &error("leadership lost while committing log"), false), Ok(()));
+        assert!(parse_remove_peer(1, &error("leadership lost while committing log"), true).is_err());
+        let failed = parse_remove_peer(1, &error("node is not the leader"), false).expect_err("a failure");
         assert_eq!(&*failed, "rpc error: code = Unknown desc = node is not the leader");
-        assert_eq!(parse_remove_peer(137, ""), Err("dkron exited with code 137".into()));
+        assert_eq!(parse_remove_peer(137, "", false), Err("dkron exited with code 137".into()));
     }
 }

@@ -4,15 +4,15 @@
 use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use super::FatalError;
 use super::requests::read_dkron_version;
 use crate::common::dkron_args::{Environment, FlagValue, flag, is_dkron};
 use crate::common::names::label;
-use crate::common::protocol::desired_file;
 use crate::common::protocol::desired_file::DesiredFile;
 use crate::common::protocol::state::{DiskState, Name};
+use crate::common::protocol::{cluster_id, desired_file};
 use crate::wrapper::agent;
 use crate::wrapper::command::{
     ChildCommand, ConfiguredRole, DkronCommand, EffectiveConfig, OverrideMethod, SettingSources, WrapperSettings,
@@ -239,7 +239,7 @@ impl RunContext {
             http_port: self.http_port(),
             disk,
             marker,
-            new_cluster_id: fs::read_to_string(RANDOM_UUID_FILE).ok().map(|uuid| uuid.trim().into()),
+            new_cluster_id: new_cluster_id(),
         }
     }
 
@@ -282,6 +282,11 @@ impl RunContext {
         let form = DkronCommand::parse(&self.argv, &self.environment);
         read(&SettingSources { command: &form, environment: &self.environment, config: &self.config_file.values })
     }
+}
+
+fn new_cluster_id() -> Option<Name> {
+    let random = fs::read_to_string(RANDOM_UUID_FILE).ok()?;
+    cluster_id::new(random.trim(), UNIX_EPOCH.elapsed().unwrap_or_default()).map(Name::from)
 }
 
 fn read_hostname() -> Option<Name> {

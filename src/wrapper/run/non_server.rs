@@ -153,7 +153,7 @@ impl Supervisor<'_> {
             process_tree::kill_orphaned_plugins();
         }
         self.status.runs.record_dkron_start();
-        self.child = Some(child::start(&self.context.program, &self.context.non_server_command())?);
+        self.child = Some(child::start(&self.context.program, &self.context.non_server_command(), None)?);
         self.counters.dkron_starts += 1;
         Ok(())
     }

@@ -90,11 +90,12 @@ impl Requests {
     }
 
     /// Asks the leader to remove the server `id` from the Raft configuration.
-    pub fn remove_peer(&self, executable: Option<PathBuf>, leader: SocketAddr, id: Name) {
+    pub fn remove_peer(&self, executable: Option<PathBuf>, leader: SocketAddr, id: Name, must_be_committed: bool) {
         self.spawn(move || {
             let args = ["raft", "remove-peer", "--rpc-addr", &leader.to_string(), "--peer-id", &id];
-            let result = run_dkron(executable.as_deref(), &args)
-                .and_then(|output| raft_output::parse_remove_peer(output.exit.code(), &output.stderr));
+            let result = run_dkron(executable.as_deref(), &args).and_then(|output| {
+                raft_output::parse_remove_peer(output.exit.code(), &output.stderr, must_be_committed)
+            });
             Input::PeerRemoved(id, result)
         });
     }

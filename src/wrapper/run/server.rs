@@ -16,13 +16,14 @@ use crate::common::protocol::desired_file::DesiredFile;
 use crate::common::protocol::notices::Notices;
 use crate::common::protocol::state::{DiskState, Name};
 use crate::wrapper::child;
-use crate::wrapper::disk::DataDir;
+use crate::wrapper::disk::{self, DataDir};
 use crate::wrapper::dkron::local::LocalDkron;
 use crate::wrapper::exit::Exit;
 use crate::wrapper::http_server::listener::Listener;
 use crate::wrapper::http_server::shared_status::{Counters, SharedStatus, Snapshot};
 use crate::wrapper::log::{info, warn};
 use crate::wrapper::notices;
+use crate::wrapper::output_relay::OutputRelay;
 use crate::wrapper::polling::Poller;
 use crate::wrapper::process_tree;
 use crate::wrapper::report;
@@ -55,6 +56,11 @@ pub fn start_http_server(context: &RunContext, status: Arc<SharedStatus>) {
     }
 }
 
+/// Whether dkron exited after logging a fatal error (code 1), or after a panic (code 2).
+fn is_fatal_error(exit: Exit) -> bool {
+    matches!(exit, Exit::Code(1 | 2))
+}
+
 struct Supervisor<'a> {
     context: &'a RunContext,
     events: EventQueue,
@@ -67,6 +73,8 @@ struct Supervisor<'a> {
     poller: Poller,
     requests: Requests,
     child: Option<Pid>,
+    /// Reads the child's output, if the previous child may have exited because of a storage error.
+    output_relay: Option<OutputRelay>,
     /// Whether `dkron version` has yet to be run. It is slow, and a server with an empty disk starts dkron in the same
     /// way for every version, so on such a server it runs only after dkron has been started.
     needs_version_check: bool,
@@ -104,6 +112,11 @@ impl<'a> Supervisor<'a> {
             Arc::new(LocalDkron::new(context.http_port(), settings.pod_ip, settings.api_proxy_socket.as_deref()));
         let send_input = events.input_sender();
         let poller = Poller::new(context.ports(), Arc::clone(&dkron), Arc::clone(&status), Arc::clone(&send_input));
+        if let Some(data_dir) = &data_dir
+            && let Err(error) = disk::watch::start(data_dir.clone(), Arc::clone(&send_input))
+        {
+            warn(format_args!("cannot watch the data directory: {error}; check the pod's PID limit"));
+        }
         let mut supervisor = Self {
             context,
             state_machine,
@@ -116,6 +129,7 @@ impl<'a> Supervisor<'a> {
             requests: Requests::new(dkron, node, send_input),
             events,
             child: None,
+            output_relay: None,
             needs_version_check,
             last_child_exit: None,
             shutdown_signal: None,
@@ -180,7 +194,11 @@ impl<'a> Supervisor<'a> {
             Action::Kill => process_tree::signal_dkron(self.child, Signal::KILL),
             Action::KillPlugins => process_tree::kill_orphaned_plugins(),
             Action::ListRaft(server) => self.requests.list_peers(self.dkron_executable(), server),
-            Action::RemovePeer { leader, id } => self.requests.remove_peer(self.dkron_executable(), leader, id),
+            Action::RemovePeer { leader, id } => {
+                // Before a start, a successful removal allows the Raft state to be discarded, so it must be certain.
+                let must_be_committed = self.child.is_none();
+                self.requests.remove_peer(self.dkron_executable(), leader, id, must_be_committed);
+            }
             Action::ReadLogPositions(servers) => self.requests.read_log_positions(servers),
             Action::TransferLeadership(target) => self.requests.transfer_leadership(target),
             Action::Leave => self.requests.leave(),
@@ -236,6 +254,7 @@ impl<'a> Supervisor<'a> {
         let prepared = match (&self.data_dir, &launch.disk) {
             (None, _) | (_, DiskPreparation::Keep) => Ok(()),
             (Some(data_dir), DiskPreparation::MoveAside) => data_dir.move_raft_state_aside(),
+            (Some(data_dir), DiskPreparation::Quarantine) => data_dir.quarantine_raft_state(),
             (Some(data_dir), DiskPreparation::WritePeersJson(servers)) => data_dir.write_peers_json(servers),
         };
         if let Err(error) = prepared {
@@ -244,7 +263,10 @@ impl<'a> Supervisor<'a> {
             ));
         }
         self.status.runs.record_dkron_start();
-        self.child = Some(child::start(&self.context.program, &self.context.server_command(launch))?);
+        let relay = self.last_child_exit.filter(|exit| is_fatal_error(*exit)).and_then(|_| OutputRelay::start().ok());
+        let (relay, output) = relay.unzip();
+        self.output_relay = relay;
+        self.child = Some(child::start(&self.context.program, &self.context.server_command(launch), output)?);
         self.counters.dkron_starts += 1;
         self.poller.poll_local_now();
         if std::mem::take(&mut self.needs_version_check) {
@@ -288,6 +310,15 @@ impl<'a> Supervisor<'a> {
     fn reap(&mut self) -> Result<(), FatalError> {
         let Some(exit) = child::reap(&mut self.child, &mut self.counters.orphans_reaped) else { return Ok(()) };
         self.last_child_exit = Some(exit);
+        let storage_error = self.output_relay.take().and_then(OutputRelay::finish);
+        if is_fatal_error(exit) {
+            // A faulty volume explains a storage error too, and an empty Raft directory would not fix it.
+            match (self.data_dir.as_ref().and_then(DataDir::volume_fault), storage_error) {
+                (Some(fault), _) => self.step(Input::VolumeUnusable(fault))?,
+                (None, Some(error)) => self.step(Input::StateCorrupt(error.into()))?,
+                (None, None) => {}
+            }
+        }
         self.step(Input::DkronExited(exit.code()))
     }
 

@@ -25,6 +25,7 @@
 //! | `quorum` | whether the cluster can spare this server, or needs its vote |
 //! | `raft` | reading the Raft configuration, saving it in the marker file, and removing servers from it |
 //! | `recovery` | replacing a Raft configuration that can never reach quorum again |
+//! | `reset` | discarding Raft state that is corrupt, or that may contain deleted jobs |
 //! | `reason` | the messages for logs and Events |
 //! | `times` | the timeouts and intervals, and the reasons for their values |
 //!
@@ -46,6 +47,7 @@ mod quorum;
 mod raft;
 mod reason;
 mod recovery;
+mod reset;
 mod start;
 mod stop;
 mod supervise;
@@ -60,9 +62,9 @@ use std::time::Duration;
 pub use action::{Action, DiskPreparation, Launch, SIGTERM_EXIT_CODE};
 pub use input::{
     AddressPoll, DkronVersion, DkronView, Input, LocalServer, LogPosition, Marker, Outcome, PeerName,
-    RaftConfiguration, Reply, RunCounts, Storage,
+    RaftConfiguration, Reply, RunCounts, Storage, VolumeFault,
 };
-pub use reason::{Reason, RestartCause, StartMode};
+pub use reason::{Reason, RestartCause, StartMode, StateFault};
 pub use times::{EVENT_RESERVE, PROBE_TIMEOUT};
 
 use crate::common::moment::{ConditionTimer, Moment, Now, millis};
@@ -171,6 +173,10 @@ impl StateMachine {
 
     /// Processes one input, re-evaluates the rules of the current stage, and returns the actions to carry out.
     pub fn step(&mut self, now: Now, input: Input) -> Vec<Action> {
+        // A long gap between two inputs means that the whole pod was frozen.
+        if now.at.since(self.view.now.at) >= times::CONTACT_LOSS_TIME {
+            self.dkron.catch_up.observe(true, now.at);
+        }
         self.view.now = now;
         self.view.wrapper_started.get_or_insert(now.at);
         self.handle_input(input);
@@ -201,6 +207,10 @@ impl StateMachine {
             Input::Desired(desired, written_at) => self.view.record_desired(desired, written_at),
             Input::DkronVersion(major_version) => self.view.local.dkron_version = major_version,
             Input::DkronExited(code) => self.on_dkron_exited(code),
+            Input::StateCorrupt(error) => self.on_state_corrupt(error),
+            Input::SnapshotSaved => self.on_snapshot_saved(),
+            Input::VolumeUnusable(fault) => self.log(Reason::VolumeUnusable(fault)),
+            Input::VolumeRecovered => self.dkron.catch_up.observe(true, self.view.now.at),
             Input::RaftListed(_, response) if self.is_verifying_removal() => self.finish_removal_check(&response),
             Input::RaftListed(source, response) => self.on_raft_listed(source, response),
             Input::PeerRemoved(id, outcome) => self.on_peer_removed(&id, outcome),

@@ -9,6 +9,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use super::cluster_view::Peer;
+use super::input::VolumeFault;
 use super::times;
 use crate::common::diagnostics::{self, Code};
 use crate::common::protocol::state::{DiskState, Name, RaftServer};
@@ -50,6 +51,14 @@ pub enum Reason {
     Crashed { code: u8, backoff: Duration },
     /// dkron has crashed too often, most recently with this code, and the wrapper exits.
     CrashLooping(u8),
+    /// DKHA-305: dkron exited with this error about its Raft state.
+    StateCorrupt(Name),
+    /// DKHA-306: dkron has merged a snapshot from the leader into its older state.
+    SnapshotMerged,
+    /// The Raft state is moved aside because of this fault.
+    StateReset(StateFault),
+    /// DKHA-307: dkron cannot write to its data directory.
+    VolumeUnusable(VolumeFault),
     /// The wrapper has begun to restart dkron to fix this fault.
     Restarting(RestartCause),
     /// This server is the leader, and is removing the named server from the Raft configuration because a scale-down has
@@ -113,6 +122,15 @@ pub enum RestartCause {
     UnseenByPeers,
     /// `/health` fails, which since dkron 4.1 means that a plugin has exited.
     Unhealthy,
+    /// dkron has merged a snapshot, so its Raft state must be discarded.
+    MergedSnapshot,
+}
+
+/// Why the local Raft state must be discarded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StateFault {
+    Corrupt,
+    MergedSnapshot,
 }
 
 impl Reason {
@@ -173,6 +191,31 @@ impl fmt::Display for Reason {
                 f,
                 "dkron exited unexpectedly with code {code}, its fifth crash within a minute: exiting the container; \
                  see dkron's log for the cause"
+            ),
+            Self::StateCorrupt(error) => write_with_code(
+                f,
+                diagnostics::RAFT_STATE_CORRUPT,
+                &format!("{error}; this server will rejoin with an empty disk if the other servers have a quorum"),
+            ),
+            Self::SnapshotMerged => write_with_code(
+                f,
+                diagnostics::SNAPSHOT_MERGED,
+                "dkron merged the leader's snapshot into its old state; \
+                 this server will rejoin with an empty disk once the other servers have a quorum without it",
+            ),
+            Self::StateReset(StateFault::Corrupt) => f.write_str(
+                "moving the corrupt Raft state to raft.corrupt-N in the data directory, and rejoining with an empty disk",
+            ),
+            Self::StateReset(StateFault::MergedSnapshot) => f.write_str(
+                "moving the outdated Raft state to raft.removed-N in the data directory, and rejoining with an empty disk",
+            ),
+            Self::VolumeUnusable(VolumeFault::Full) => {
+                write_with_code(f, diagnostics::VOLUME_UNUSABLE, "it is full; enlarge the volume, or free space on it")
+            }
+            Self::VolumeUnusable(VolumeFault::ReadOnly) => write_with_code(
+                f,
+                diagnostics::VOLUME_UNUSABLE,
+                "it is read-only; mount a writable volume at dkron's data directory, or check the node for disk errors",
             ),
             Self::Restarting(cause) => cause.fmt(f),
             Self::RemovingSurplus(server) => {
@@ -258,6 +301,7 @@ impl fmt::Display for RestartCause {
                 "dkron's health check fails because a plugin has exited: restarting dkron; \
                  see dkron's log for the cause"
             }
+            Self::MergedSnapshot => "restarting dkron to discard jobs that were deleted while this server was away",
         })
     }
 }

@@ -9,16 +9,18 @@
 //!
 //! Two exceptions apply when there is no leader. A server with an empty disk may start in order to vote (see `quorum`),
 //! and servers with Raft state may replace a configuration that cannot reach quorum (see `recovery`).
+//! If there is a leader, Raft state with a fault is discarded (see `reset`).
 
 use std::net::SocketAddr;
 
 use super::action::{Action, DiskPreparation, Launch};
 use super::cluster_view::{ClusterView, Peer, ordinal};
 use super::input::Storage;
-use super::reason::{self, Reason, StartMode};
+use super::reason::{self, Reason, StartMode, StateFault};
 use super::supervise::DkronProcess;
 use super::wait::StartupWait;
 use super::{Stage, StateMachine, times};
+use crate::common::protocol::cluster_id;
 use crate::common::protocol::state::{DiskState, Name, Phase, RaftServer, contains_server};
 
 enum StartupDecision {
@@ -51,14 +53,24 @@ impl StateMachine {
         // only if the removal succeeded. A leader that could not remove this server may have lost its quorum, and may
         // need this server's log.
         let was_removed = matches!(&self.stage, Stage::Waiting(wait) if wait.removal_succeeded == Some(true));
+        let fault = match (&self.stage, &mode) {
+            (Stage::Waiting(wait), StartMode::Join(_)) if was_removed => self.view.state_fault(wait),
+            _ => None,
+        };
         let view = &mut self.view;
         let mut launch = Launch { join: view.join_addresses(), bootstrap_expect: None, disk: DiskPreparation::Keep };
         match &mode {
             StartMode::Bootstrap => {
-                view.marker.owner.cluster_id.clone_from(&view.local.new_cluster_id);
+                let waited = view.now.at.since(view.wrapper_started.unwrap_or(view.now.at));
+                view.marker.owner.cluster_id =
+                    view.local.new_cluster_id.as_ref().map(|id| cluster_id::postpone(id, waited).into());
                 view.marker.members = vec![view.local_raft_entry()];
                 view.disk = DiskState::HasRaftState;
                 launch.bootstrap_expect = Some(1);
+            }
+            StartMode::Join(_) if fault == Some(StateFault::Corrupt) => {
+                view.forget_raft_state();
+                launch.disk = DiskPreparation::Quarantine;
             }
             StartMode::Join(_) if view.has_raft_state() && (was_removed || view.is_raft_state_obsolete()) => {
                 view.forget_raft_state();
@@ -85,6 +97,7 @@ impl StateMachine {
         }
         view.raft = None;
         self.dkron = DkronProcess::new(view.now.at, mode.clone());
+        self.dkron.catch_up.is_first_snapshot_harmless = !view.has_raft_state() || launch.disk != DiskPreparation::Keep;
 
         // Write the marker file (`dkron-ha.json`) before dkron starts, so that a crash cannot leave the file
         // inconsistent with dkron's Raft state.
@@ -95,6 +108,7 @@ impl StateMachine {
         if must_write_marker {
             self.write_marker();
         }
+        self.actions.extend(fault.map(|fault| Action::Log(Reason::StateReset(fault))));
         self.set_reason(Reason::Starting(mode));
         self.actions.push(Action::Start(launch));
         self.stage = Stage::Running;
@@ -155,7 +169,11 @@ impl ClusterView {
         }
         // Remove our old Raft entry before rejoining. A voter with an empty log could help elect a stale leader, and
         // dkron 3 would keep dialing our previous IP address. If the removal fails or times out, dkron starts anyway.
-        let needs_removal = !self.has_raft_state() || self.has_stale_raft_address();
+        // Faulty Raft state is discarded after a successful removal, which makes this a server with an empty log too.
+        let needs_removal = match self.state_fault(wait) {
+            Some(_) => wait.removal_requested.is_some() || self.has_quorum_elsewhere(),
+            None => !self.has_raft_state() || self.has_stale_raft_address(),
+        };
         if needs_removal && wait.removal_succeeded.is_none() {
             match (wait.removal_requested, self.leader_address()) {
                 (None, Some(address)) => return StartupDecision::RemoveOldEntry(address),
@@ -281,5 +299,6 @@ impl ClusterView {
         self.disk = DiskState::Empty;
         self.marker.members.clear();
         self.marker.owner.cluster_id = None;
+        self.marker.has_merged_snapshot = false;
     }
 }

@@ -8,6 +8,7 @@ use super::cluster_view::{ClusterView, Peer};
 use super::drain::Dispatches;
 use super::liveness::Liveness;
 use super::reason::{self, Reason, RestartCause, StartMode};
+use super::reset::CatchUp;
 use super::transfer::Transfer;
 use super::wait::StartupWait;
 use super::{Stage, StateMachine, times};
@@ -44,6 +45,9 @@ pub struct DkronProcess {
     /// Since when this server has been announcing to its peers, with `Phase::AboutToRestart`, that it will restart
     /// dkron to fix a fault.
     pub restart_announced: ConditionTimer,
+    /// Whether this dkron process has reported that it cannot read its Raft state.
+    pub is_state_corrupt: bool,
+    pub catch_up: CatchUp,
     pub transfer: Transfer,
     pub dispatches: Dispatches,
     pub liveness: Liveness,
@@ -64,6 +68,8 @@ impl StateMachine {
             self.dkron.has_served = true;
             self.log(Reason::ApiUp(now.since(self.dkron.started_at)));
         }
+        let has_lost_contact = self.dkron.leaderless.elapsed(now) >= Some(times::CONTACT_LOSS_TIME);
+        self.dkron.catch_up.observe(!self.dkron.has_known_leader || has_lost_contact, now);
         self.dkron.has_known_leader |= self.view.local_knows_leader();
 
         let is_stable = self.view.is_active_voter() && self.view.is_raft_in_sync_with_serf();
@@ -72,10 +78,9 @@ impl StateMachine {
 
         let membership = self.dkron.track_membership(&self.view);
         let restart_cause = self.dkron.check_for_restart(&self.view, self.last_restart);
-        // Before restarting a dkron whose `/health` fails, transfer leadership and wait for the results of the job runs
-        // that it dispatched. Skip both steps for any other fault, because dkron is then no longer a working member of
-        // the cluster and cannot forward those results.
-        if restart_cause == Some(RestartCause::Unhealthy) {
+        // If dkron is still a working member of the cluster, first transfer leadership and wait for the results of the
+        // job runs that it dispatched. With any other fault, it could not forward those results.
+        if matches!(restart_cause, Some(RestartCause::Unhealthy | RestartCause::MergedSnapshot)) {
             self.retry_lost_election();
             if !self.drain(self.dkron.restart_announced.elapsed(now).unwrap_or_default()) {
                 return;
@@ -110,7 +115,8 @@ impl StateMachine {
         if matches!(self.stage, Stage::Stopping(_)) {
             return self.on_dkron_exited_during_shutdown(code);
         }
-        let mut wait = StartupWait { since: Some(now), ..StartupWait::default() };
+        let mut wait =
+            StartupWait { since: Some(now), is_state_corrupt: self.dkron.is_state_corrupt, ..StartupWait::default() };
         if has_crashed {
             self.crashes.retain(|crash| now.since(*crash) < times::CRASH_WINDOW);
             let earlier_crashes = self.crashes.len() as u64;
@@ -180,8 +186,8 @@ impl DkronProcess {
         self.check_for_coordinated_restart(view, last_restart)
     }
 
-    /// Checks the two faults that can occur in a working cluster: the peers do not see this server in Serf, or dkron's
-    /// `/health` fails. Returns the fault if dkron must be restarted for it now.
+    /// Checks the faults that can occur in a working cluster: the peers do not see this server in Serf, dkron's `/health`
+    /// fails, or dkron has merged a snapshot. Returns the fault if dkron must be restarted for it now.
     ///
     /// A restart takes a voter away for a while, so it is only allowed if the quorum survives, and on one server at a
     /// time. A server announces its restart to the peers first, so that two servers that decide to restart at the same
@@ -210,6 +216,8 @@ impl DkronProcess {
             Some(RestartCause::UnseenByPeers)
         } else if unhealthy_for >= Some(times::UNHEALTHY_TIMEOUT) {
             Some(RestartCause::Unhealthy)
+        } else if view.marker.has_merged_snapshot && view.local_knows_leader() && view.keeps_quorum_during_restart() {
+            Some(RestartCause::MergedSnapshot)
         } else {
             None
         };

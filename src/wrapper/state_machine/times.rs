@@ -117,6 +117,13 @@ pub const CRASH_WINDOW: Duration = Duration::from_secs(60);
 /// from Raft. The delay prevents the removal of a new server that Serf does not show yet.
 pub const SURPLUS_REMOVAL_DELAY: Duration = Duration::from_secs(3);
 
+/// A server that has known no leader for this long may have missed entries that the leader has since compacted.
+pub const CONTACT_LOSS_TIME: Duration = Duration::from_secs(10);
+
+/// How long after regaining contact a server may still receive a snapshot. The leader retries a follower at least every
+/// 10 s. This must stay below the 120 s after which a new dkron process first takes a snapshot itself.
+pub const CATCH_UP_TIME: Duration = Duration::from_secs(60);
+
 /// The timeout of one liveness probe that the wrapper sends to dkron, and the interval between two such probes.
 pub const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 

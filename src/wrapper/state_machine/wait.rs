@@ -10,6 +10,8 @@ pub struct StartupWait {
     pub since: Option<Moment>,
     /// After a crash, dkron is not started before this moment.
     pub backoff_until: Option<Moment>,
+    /// Whether the last dkron process exited because it could not read its Raft state.
+    pub is_state_corrupt: bool,
     /// Since when no server has had Raft state on its disk, and this server has been the one that should bootstrap the
     /// cluster.
     pub can_bootstrap: ConditionTimer,

@@ -12,7 +12,7 @@ use dkron_ha::common::protocol::notices::Notices;
 use dkron_ha::common::protocol::state::{RaftServer, WrapperState};
 use dkron_ha::wrapper::agent::{AgentMessage, MemberReport};
 use dkron_ha::wrapper::notices;
-use dkron_ha::wrapper::state_machine::{Marker, Reason, RestartCause, StartMode};
+use dkron_ha::wrapper::state_machine::{Marker, Reason, RestartCause, StartMode, StateFault, VolumeFault};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -54,7 +54,14 @@ fn server_reasons() -> impl Iterator<Item = Reason> {
             Reason::Restarting(RestartCause::EmptyRaft) => Reason::Restarting(RestartCause::QuorumImpossible),
             Reason::Restarting(RestartCause::QuorumImpossible) => Reason::Restarting(RestartCause::UnseenByPeers),
             Reason::Restarting(RestartCause::UnseenByPeers) => Reason::Restarting(RestartCause::Unhealthy),
-            Reason::Restarting(RestartCause::Unhealthy) => Reason::RemovingSurplus("dkron-4".into()),
+            Reason::Restarting(RestartCause::Unhealthy) => Reason::StateCorrupt("invalid database".into()),
+            Reason::StateCorrupt(_) => Reason::StateReset(StateFault::Corrupt),
+            Reason::StateReset(StateFault::Corrupt) => Reason::SnapshotMerged,
+            Reason::SnapshotMerged => Reason::Restarting(RestartCause::MergedSnapshot),
+            Reason::Restarting(RestartCause::MergedSnapshot) => Reason::StateReset(StateFault::MergedSnapshot),
+            Reason::StateReset(StateFault::MergedSnapshot) => Reason::VolumeUnusable(VolumeFault::Full),
+            Reason::VolumeUnusable(VolumeFault::Full) => Reason::VolumeUnusable(VolumeFault::ReadOnly),
+            Reason::VolumeUnusable(VolumeFault::ReadOnly) => Reason::RemovingSurplus("dkron-4".into()),
             Reason::RemovingSurplus(_) => Reason::Stopping,
             Reason::Stopping => Reason::WaitingForQuorum { remaining: 1, required: 2 },
             Reason::WaitingForQuorum { .. } => Reason::StopForced,

@@ -49,7 +49,7 @@ pub fn marker(members: &[u32]) -> Marker {
         former: Vec::new(),
         cluster_id: Some("id".into()),
     };
-    Marker { owner, members: servers(members), peers_with_state: Vec::new(), has_complete_log: false }
+    Marker { owner, members: servers(members), ..Marker::default() }
 }
 
 /// The state of a peer that is waiting to start dkron with an empty disk.

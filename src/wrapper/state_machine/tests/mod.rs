@@ -5,6 +5,7 @@
 mod harness;
 mod job_runs;
 mod liveness;
+mod reset;
 mod start;
 mod stop;
 mod supervise;

@@ -1,0 +1,44 @@
+//! Watches dkron's data directory for new snapshots, and for a volume that is full or read-only.
+//!
+//! This runs on its own thread, so that a volume that stops responding does not block the main loop.
+
+use std::io;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use super::DataDir;
+use crate::wrapper::polling::InputSender;
+use crate::wrapper::state_machine::Input;
+use crate::wrapper::threads;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How often a lasting fault of the volume is reported again.
+const REPORT_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Starts the thread. The snapshots that exist when this is called are not reported.
+///
+/// # Errors
+/// The thread cannot be spawned.
+pub fn start(data_dir: DataDir, send_input: InputSender) -> io::Result<()> {
+    let mut known = data_dir.snapshots().unwrap_or_default();
+    let mut reported_at: Option<Instant> = None;
+    let watch = move || {
+        loop {
+            sleep(POLL_INTERVAL);
+            match data_dir.volume_fault().filter(|_| data_dir.is_in_use()) {
+                Some(fault) if reported_at.is_none_or(|at| at.elapsed() >= REPORT_INTERVAL) => {
+                    reported_at = Some(Instant::now());
+                    send_input(Input::VolumeUnusable(fault));
+                }
+                None if reported_at.take().is_some() => send_input(Input::VolumeRecovered),
+                Some(_) | None => {}
+            }
+            if let Ok(snapshots) = data_dir.snapshots() {
+                snapshots.difference(&known).for_each(|_| send_input(Input::SnapshotSaved));
+                known = snapshots;
+            }
+        }
+    };
+    threads::spawn_detached("disk", Box::new(watch))
+}

@@ -14,3 +14,5 @@ pub mod protocol;
 pub mod config;
 #[cfg(feature = "webhook")]
 pub mod k8s;
+#[cfg(feature = "webhook")]
+pub mod text;

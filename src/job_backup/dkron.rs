@@ -1,19 +1,16 @@
-//! Reads and creates jobs through dkron's HTTP API.
+//! Reads and writes jobs through dkron's HTTP API.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use axum::body::{Body, Bytes, to_bytes};
-use futures_util::StreamExt as _;
-use futures_util::stream::FuturesUnordered;
 use http_body_util::LengthLimitError;
 use hyper::{Method, Response, StatusCode};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::value::RawValue;
 use tokio::time::timeout;
 
 use super::BackupError;
 use super::list::{JobList, JobListBuilder};
-use super::order::Job;
 use crate::common::diagnostics;
 
 const JOBS_PATH: &str = "/v1/jobs";
@@ -24,15 +21,10 @@ const INITIAL_PAGE_SIZE: usize = 1000;
 /// The size limit of a response body. If a page of jobs exceeds it, the page is requested again with half as many jobs.
 const MAX_RESPONSE_BYTES: usize = 2 << 20;
 
-/// The maximum number of jobs that a restore creates at once. Creating them concurrently lets Raft commit several
-/// together.
-const MAX_CONCURRENT_CREATES: usize = 8;
-
 /// The timeout of one request to dkron. It matches the time that dkron itself waits for Raft.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The number of rejected jobs that an error message lists by name.
-const MAX_NAMES_IN_MESSAGE: usize = 5;
+const ESCAPED_IN_PATHS: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_');
 
 /// Sends requests to dkron's HTTP API. The sidecar connects directly, and the CLI through the API server's pod proxy.
 pub trait DkronTransport: Sync {
@@ -73,7 +65,7 @@ pub async fn read_jobs(dkron: &impl DkronTransport, max_json_bytes: usize) -> Re
             if page_size <= 2 {
                 // Even a page of two jobs exceeds the response limit of 2 MiB, so at least one of the two exceeds 1
                 // MiB.
-                return Err(BackupError::new(diagnostics::BACKUP_TOO_LARGE, "a single job is larger than 1 MiB"));
+                return Err(job_too_large());
             }
             page_size = page_size.div_ceil(2);
             continue;
@@ -101,59 +93,41 @@ pub async fn read_jobs(dkron: &impl DkronTransport, max_json_bytes: usize) -> Re
     }
 }
 
-/// Creates the `jobs` that are not in `existing`, in the order of `Job::batch`. Returns the sorted names of the jobs
-/// that dkron rejected permanently.
-///
-/// Each job gets its own request, because dkron's `/v1/restore` is unsuitable. That endpoint only accepts a child job
-/// together with its parent job, so it cannot resume an interrupted restore. It also fails if a single job is invalid.
+/// Reads the JSON of one job. Returns `None` if it does not exist.
 ///
 /// # Errors
-/// Fails if a job could not be created but a retry may succeed.
-pub async fn restore_jobs(
-    dkron: &impl DkronTransport,
-    jobs: &[Job<'_>],
-    existing: &BTreeSet<String>,
-) -> Result<Vec<String>, BackupError> {
-    let mut rejected = Vec::new();
-    let mut in_flight = FuturesUnordered::new();
-    let mut current_batch = 0;
-    for job in jobs {
-        // Wait until fewer than `MAX_CONCURRENT_CREATES` requests are in flight. If this job is the first of a new
-        // batch, wait for all requests, because it may depend on jobs in the earlier batches.
-        while (in_flight.len() >= MAX_CONCURRENT_CREATES || job.batch > current_batch)
-            && let Some(result) = in_flight.next().await
-        {
-            rejected.extend(result?);
+/// Fails if the request fails.
+pub async fn read_job(dkron: &impl DkronTransport, name: &str) -> Result<Option<String>, BackupError> {
+    let path = format!("{JOBS_PATH}/{}", escape_name(name));
+    match send(dkron, Method::GET, &path, Vec::new()).await? {
+        BufferedResponse { status: StatusCode::NOT_FOUND, .. } => Ok(None),
+        BufferedResponse { status: StatusCode::OK, body: Some(body) } => {
+            Ok(Some(String::from_utf8_lossy(&body).into()))
         }
-        current_batch = job.batch;
-        if !existing.contains(&*job.name) {
-            in_flight.push(create_job(dkron, job));
-        }
+        BufferedResponse { status: StatusCode::OK, body: None } => Err(job_too_large()),
+        BufferedResponse { status, .. } => Err(BackupError::transient(format!("GET {path} returned {status}"))),
     }
-    while let Some(result) = in_flight.next().await {
-        rejected.extend(result?);
-    }
-    rejected.sort();
-    Ok(rejected)
 }
 
-/// Returns the error that reports the jobs that dkron rejected, or `None` if there are none.
-pub fn rejected_jobs_error(names: &[String]) -> Option<BackupError> {
-    if names.is_empty() {
-        return None;
-    }
-    let (listed, omitted) = names.split_at(names.len().min(MAX_NAMES_IN_MESSAGE));
-    let suffix = if omitted.is_empty() { String::new() } else { format!(" and {} more", omitted.len()) };
-    Some(BackupError::new(diagnostics::JOBS_REJECTED, listed.join(", ") + &suffix))
-}
-
-/// Creates one job. Returns its name if dkron rejects it as invalid, or because its parent is missing.
-async fn create_job(dkron: &impl DkronTransport, job: &Job<'_>) -> Result<Option<String>, BackupError> {
-    match send(dkron, Method::POST, JOBS_PATH, job.request_body()?).await?.status {
-        status if status.is_success() => Ok(None),
-        StatusCode::BAD_REQUEST | StatusCode::NOT_FOUND => Ok(Some(job.name.to_string())),
+/// Creates or replaces one job. Returns `false` if dkron rejects it as invalid, or because its parent is missing.
+///
+/// # Errors
+/// Fails if the request fails in a way that a retry may fix.
+pub async fn write_job(dkron: &impl DkronTransport, json: String) -> Result<bool, BackupError> {
+    match send(dkron, Method::POST, JOBS_PATH, json.into_bytes()).await?.status {
+        status if status.is_success() => Ok(true),
+        StatusCode::BAD_REQUEST | StatusCode::NOT_FOUND => Ok(false),
         status => Err(BackupError::transient(format!("POST {JOBS_PATH} returned {status}"))),
     }
+}
+
+/// Escapes a job name for use as one segment of a URL path.
+pub fn escape_name(job: &str) -> String {
+    utf8_percent_encode(job, ESCAPED_IN_PATHS).to_string()
+}
+
+fn job_too_large() -> BackupError {
+    BackupError::new(diagnostics::BACKUP_TOO_LARGE, "a single job is larger than 1 MiB")
 }
 
 /// Sends a request and reads the response body, both within [`REQUEST_TIMEOUT`].

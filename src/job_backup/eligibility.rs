@@ -1,4 +1,4 @@
-//! Decides which pods back up their jobs, and whether their ServiceAccount may safely access the backup.
+//! Decides which pods back up their jobs, and whether their jobs can read the token that gives access to the backup.
 
 use k8s_openapi::api::core::v1::{Container, Pod, Volume};
 
@@ -11,6 +11,11 @@ pub fn is_backup_enabled(pod: &Pod) -> bool {
     let annotations = pod.metadata.annotations.as_ref();
     let value = annotations.and_then(|annotations| annotations.get(annotation::JOB_BACKUP));
     value.is_some_and(|value| value == JobBackupMode::Secret.text())
+}
+
+/// Returns the name of the pod's ServiceAccount.
+pub fn account_name(pod: &Pod) -> Option<&str> {
+    pod.spec.as_ref()?.service_account_name.as_deref()
 }
 
 /// Returns the name of a container, other than the sidecar, that mounts a token of the pod's ServiceAccount. With that

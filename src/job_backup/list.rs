@@ -7,9 +7,11 @@ use std::io::{self, Read as _, Write as _};
 use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
-use serde_json::value::RawValue;
+use k8s_openapi::jiff::Timestamp;
+use serde_json::value::{RawValue, to_raw_value};
 
 use super::BackupError;
+use super::pause::{self, Mark};
 use crate::common::diagnostics;
 
 /// The size limit of a list that the sidecar backs up, before compression. A restore keeps the whole list in memory.
@@ -27,6 +29,9 @@ pub const DEPENDENTS_FIELD: &str = "dependent_jobs";
 /// already listed there would appear twice, and so run twice.
 pub const BACKUP_DEPENDENTS_FIELD: &str = "dkron_ha_dependent_jobs";
 
+/// The field of a job in the `kept` list that says when it was added to that list. dkron ignores it.
+pub const KEPT_AT_FIELD: &str = "dkron_ha_kept_at";
+
 /// The fields of a job, with each value exactly as dkron encoded it.
 pub type JobFields<'a> = BTreeMap<String, &'a RawValue>;
 
@@ -36,12 +41,22 @@ pub struct JobList {
     /// The compressed JSON. The same jobs give the same bytes, so lists can be compared without decompressing them.
     pub compressed: Vec<u8>,
     pub names: BTreeSet<String>,
+    /// The jobs that an unfinished restore has paused. `compressed` has them as they will be once they are enabled.
+    pub paused: BTreeMap<String, Mark>,
+}
+
+impl JobList {
+    /// Whether any job is paused with `mark`.
+    pub fn has_mark(&self, mark: Mark) -> bool {
+        self.paused.values().any(|paused| *paused == mark)
+    }
 }
 
 /// Builds a [`JobList`], and compresses each job as it is added.
 pub struct JobListBuilder {
     encoder: GzEncoder<Vec<u8>>,
     names: BTreeSet<String>,
+    paused: BTreeMap<String, Mark>,
     remaining_bytes: usize,
 }
 
@@ -49,7 +64,7 @@ impl JobListBuilder {
     /// Starts a list of at most `max_json_bytes` before compression.
     pub fn new(max_json_bytes: usize) -> Self {
         let encoder = GzEncoder::new(Vec::new(), Compression::default());
-        Self { encoder, names: BTreeSet::new(), remaining_bytes: max_json_bytes }
+        Self { encoder, names: BTreeSet::new(), paused: BTreeMap::new(), remaining_bytes: max_json_bytes }
     }
 
     /// Adds a job, unless the list already has one with the same name. Returns whether the job was added.
@@ -57,13 +72,32 @@ impl JobListBuilder {
     /// # Errors
     /// Fails if `job` is not an object with a name, or if the list exceeds its size limit.
     pub fn add(&mut self, job: &RawValue) -> Result<bool, BackupError> {
+        self.add_with_time(job, None)
+    }
+
+    /// Like [`Self::add`], but also records in the job when it was added to the `kept` list.
+    ///
+    /// # Errors
+    /// The same as for [`Self::add`].
+    pub fn add_kept(&mut self, job: &RawValue, kept_at: Timestamp) -> Result<bool, BackupError> {
+        self.add_with_time(job, Some(kept_at))
+    }
+
+    fn add_with_time(&mut self, job: &RawValue, kept_at: Option<Timestamp>) -> Result<bool, BackupError> {
         let invalid_job = || BackupError::transient("dkron's job list contains an item that is not a valid job");
-        let mut fields: JobFields<'_> = serde_json::from_str(job.get()).map_err(|_| invalid_job())?;
-        let name = fields.get("name").and_then(|name| serde_json::from_str(name.get()).ok()).ok_or_else(invalid_job)?;
+        let mark = pause::find_mark(job.get());
+        let enabled = mark.map(|_| pause::set_mark(job.get(), None)).transpose().map_err(|_| invalid_job())?;
+        let kept_at = kept_at.map(|time| to_raw_value(&time)).transpose().map_err(|_| invalid_job())?;
+        let mut fields: JobFields<'_> =
+            serde_json::from_str(enabled.as_deref().unwrap_or(job.get())).map_err(|_| invalid_job())?;
+        let name: String =
+            fields.get("name").and_then(|name| serde_json::from_str(name.get()).ok()).ok_or_else(invalid_job)?;
         let mut line = if self.names.is_empty() { b"[\n" } else { b",\n" }.to_vec();
+        self.paused.extend(mark.map(|mark| (name.clone(), mark)));
         if !self.names.insert(name) {
             return Ok(false);
         }
+        fields.extend(kept_at.as_deref().map(|time| (KEPT_AT_FIELD.to_owned(), time)));
         fields.retain(|field, value| !RUNTIME_FIELDS.contains(&field.as_str()) && value.get() != "null");
         if let Some(dependents) = fields.remove(DEPENDENTS_FIELD) {
             fields.insert(BACKUP_DEPENDENTS_FIELD.into(), dependents);
@@ -80,7 +114,7 @@ impl JobListBuilder {
     pub fn finish(mut self) -> Result<JobList, BackupError> {
         self.write(if self.names.is_empty() { b"[]\n" } else { b"\n]\n" })?;
         let compressed = self.encoder.finish().map_err(|error| compression_error(&error))?;
-        Ok(JobList { compressed, names: self.names })
+        Ok(JobList { compressed, names: self.names, paused: self.paused })
     }
 
     fn write(&mut self, json: &[u8]) -> Result<(), BackupError> {
@@ -152,6 +186,13 @@ pub(super) mod tests {
     fn stores_dependent_jobs_under_a_name_that_dkron_ignores() {
         let stored = to_json(&job_list(&[json!({"name": "a", "dependent_jobs": ["b"]})]));
         assert_eq!(stored, json!([{"name": "a", "dkron_ha_dependent_jobs": ["b"]}]));
+    }
+
+    #[test]
+    fn stores_a_paused_job_as_it_will_be_after_the_restore() {
+        let list = job_list(&[json!({"name": "a", "disabled": true, "metadata": {"dkron-ha.io/restore": "manual"}})]);
+        assert_eq!(to_json(&list), json!([{"name": "a", "disabled": false}]));
+        assert_eq!(list.paused, [("a".into(), Mark::Manual)].into());
     }
 
     #[test]

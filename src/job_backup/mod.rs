@@ -1,19 +1,27 @@
 //! The job backup: saves a cluster's jobs in the Secret `dkron-ha-jobs`, and restores them after the cluster has lost
 //! all its disks. The leader's sidecar does this automatically, and `dkron-ha jobs` does it on request.
 //!
-//! | module | contents |
-//! | --- | --- |
-//! | `store` | the Secret's format, and the rules for when to back up and when to restore |
-//! | [`list`] | the format of one compressed job list |
-//! | [`order`] | the order in which jobs are restored |
-//! | [`eligibility`] | which pods back up their jobs, and whether their ServiceAccount may safely access the Secret |
-//! | [`dkron`] | reads and creates jobs through dkron's HTTP API; the only module here that does I/O |
+//! | module | contents | I/O |
+//! | --- | --- | --- |
+//! | [`store`] | the Secret's format, and the rules for when to back up and when to restore | no |
+//! | [`list`] | the format of one compressed job list | no |
+//! | [`kept`] | the list that retains jobs for a manual restore | no |
+//! | [`order`] | the order in which jobs are restored | no |
+//! | [`pause`] | how a job is kept from running during a restore | no |
+//! | [`eligibility`] | which pods back up their jobs, and whether jobs can read the pod's token | no |
+//! | [`dkron`] | reads and writes jobs through dkron's HTTP API | yes |
+//! | [`restore`] | the two passes of a restore | yes |
+//! | [`sync`] | one round of the automatic backup | yes |
 
 pub mod dkron;
 pub mod eligibility;
+pub mod kept;
 pub mod list;
 pub mod order;
+pub mod pause;
+pub mod restore;
 pub mod store;
+pub mod sync;
 
 use crate::common::diagnostics::{self, Code};
 

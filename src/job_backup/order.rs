@@ -11,7 +11,7 @@ use serde::Deserialize;
 use serde_json::value::{RawValue, to_raw_value};
 
 use super::BackupError;
-use super::list::{BACKUP_DEPENDENTS_FIELD, DEPENDENTS_FIELD, JobFields};
+use super::list::{BACKUP_DEPENDENTS_FIELD, DEPENDENTS_FIELD, JobFields, KEPT_AT_FIELD};
 use crate::common::diagnostics;
 
 /// A job to restore.
@@ -40,13 +40,14 @@ impl Job<'_> {
     ///
     /// # Errors
     /// Fails if the job is not a JSON object.
-    pub fn request_body(&self) -> Result<Vec<u8>, BackupError> {
+    pub fn request_body(&self) -> Result<String, BackupError> {
         let encode = || {
             let dependents = to_raw_value(&self.dependents.as_ref().filter(|names| !names.is_empty()))?;
             let mut fields: JobFields<'_> = serde_json::from_str(self.json)?;
             fields.remove(BACKUP_DEPENDENTS_FIELD);
+            fields.remove(KEPT_AT_FIELD);
             fields.insert(DEPENDENTS_FIELD.into(), &dependents);
-            serde_json::to_vec(&fields)
+            serde_json::to_string(&fields)
         };
         encode().map_err(|_| unreadable(format!("job {} is not a JSON object", self.name)))
     }
@@ -89,12 +90,13 @@ pub fn parse_in_restore_order(json: &[u8]) -> Result<Vec<Job<'_>>, BackupError> 
 /// Parses an array of jobs. Errors only give a position, because serde's messages quote values, which may be passwords.
 fn parse(json: &[u8]) -> Result<Vec<Job<'_>>, BackupError> {
     let items: Vec<&RawValue> = serde_json::from_slice(json).map_err(|error| {
-        unreadable(format!("the job list is not a JSON array (line {}, column {})", error.line(), error.column()))
+        let problem = if error.is_eof() { "is empty or truncated" } else { "is not a JSON array" };
+        unreadable(format!("the job list {problem} (line {}, column {})", error.line(), error.column()))
     })?;
     let mut jobs = Vec::with_capacity(items.len());
     for (index, item) in items.into_iter().map(RawValue::get).enumerate() {
-        let job = serde_json::from_str(item)
-            .map_err(|_| unreadable(format!("item {} of the job list is not a valid job", index + 1)))?;
+        let job = serde_json::from_str::<Job<'_>>(item).ok().filter(|job| !job.name.is_empty());
+        let job = job.ok_or_else(|| unreadable(format!("item {} of the job list is not a valid job", index + 1)))?;
         jobs.push(Job { json: item, ..job });
     }
     Ok(jobs)
@@ -123,7 +125,7 @@ mod tests {
             let jobs = parse_in_restore_order(list.as_bytes()).unwrap();
             let batches: Vec<_> = jobs.iter().map(|job| (&*job.name, job.batch)).collect();
             assert_eq!(batches, [("z", 0), ("c", 1), ("b", 2), ("a", 3)]);
-            let body: Value = serde_json::from_slice(&jobs[0].request_body().unwrap()).unwrap();
+            let body: Value = serde_json::from_str(&jobs[0].request_body().unwrap()).unwrap();
             assert_eq!(body, json!({"name": "z", "parent_job": "", "dependent_jobs": ["a"]}));
         }
     }

@@ -10,28 +10,22 @@
 //! | `<cluster>_record.json` | the record: a cluster ID, whether a restore is in progress, and a summary of each list |
 //! | `<cluster>_latest.json.gz` | the jobs at the last backup; the only list that is restored automatically |
 //! | `<cluster>_previous.json.gz` | the list before `latest` |
-//! | `<cluster>_kept.json.gz` | jobs that would otherwise be lost, retained for 7 days for a manual restore |
+//! | `<cluster>_kept.json.gz` | jobs that would otherwise be lost, [retained](super::kept) for a manual restore |
 //!
 //! # Rules
 //!
-//! A cluster without jobs has either lost its disks, or a user has deleted the jobs. The cluster ID tells the two
-//! apart. The record names the ID of the cluster that the jobs were backed up from or restored to. If that cluster has
-//! no jobs now, they were deleted on purpose. A cluster with another ID is a new one.
+//! A job that is in `latest` but not in the cluster was either deleted or lost.
 //!
-//! | the record names | the cluster has jobs | the cluster has no jobs |
-//! | --- | --- | --- |
-//! | this ID | back up changes; old `latest` to `previous` | back up the empty list; old `latest` to `kept` |
-//! | another ID | back up; old `latest` to `kept`, if it differs | restore `latest` |
-//! | this ID, `restoring` | resume if any job is in `latest`; else as for another ID | restore `latest` |
+//! 1. **A new cluster has lost it.** The record names the ID of the cluster that `latest` belongs to. A newly
+//!    bootstrapped cluster has another ID, and gets the jobs of `latest` that it lacks. No backup is written until they
+//!    all exist, which the record's `restoring` flag tracks.
+//! 2. **It was deleted if the same leader has seen it.** The next backup no longer has it.
+//! 3. **In every other case the cause is unknown,** so the job moves to `kept` and is not restored. That covers a
+//!    change of leader, a job that dkron rejects, and a cluster that has another ID but is not new. The jobs also move
+//!    to `kept` when all of them are deleted.
 //!
-//! - A cluster that ran without dkron-ha before it was injected has not lost its disks, so no restore is started for
-//!   it. If it has no jobs, the empty list is backed up, and the old `latest` moves to `kept`.
-//! - The record's `restoring` flag is written before a restore creates its first job. A new leader can then resume the
-//!   restore, and does not back up a half-restored cluster.
-//! - A list never replaces a `kept` list that has more jobs. It goes to `previous` instead.
-//! - If the Secret would exceed its size limit, lists are dropped: first `kept`, provided that the cluster has all of
-//!   that list's jobs again, and then `previous`. If that is not enough, nothing is written, and the last complete
-//!   backup stays.
+//! If the Secret would exceed its size limit, lists are dropped: first `kept`, provided that the cluster has all of that
+//! list's jobs again, and then `previous`. If that is not enough, nothing is written, and the last complete backup stays.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -42,9 +36,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::BackupError;
+use super::kept;
 use super::list::{self, JobList};
 use super::order::parse_in_restore_order;
 use crate::common::diagnostics;
+use crate::common::protocol::cluster_id;
 
 /// The format version of `<cluster>_record.json` and of the job lists in the Secret. Adding a field does not change the
 /// version.
@@ -53,8 +49,9 @@ const FORMAT: u32 = 1;
 /// The size limit of a Secret in Kubernetes.
 const MAX_SECRET_BYTES: usize = 1 << 20;
 
-/// How long the Secret retains the `kept` list, which holds deleted or unrestored jobs for a manual restore.
-const KEPT_RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
+/// How long after its bootstrap a cluster that already has jobs still counts as new. An older one has been running while
+/// the backup was off, and its users may have deleted the backup's jobs on purpose since then.
+const NEW_CLUSTER_AGE: Duration = Duration::from_secs(24 * 3600);
 
 /// The Secret's `data`, with the backups of all clusters in the namespace.
 pub type SecretData = BTreeMap<String, ByteString>;
@@ -67,7 +64,7 @@ pub enum Version {
     Latest,
     /// The backup before the most recent one
     Previous,
-    /// The last jobs before all were deleted, or jobs that were not restored to a new cluster; kept for 7 days
+    /// Jobs that vanished, were not restored, or were the last to be deleted; kept for 7 days
     Kept,
 }
 
@@ -91,10 +88,10 @@ struct Record {
     cluster: String,
     /// The ID of the cluster that the `latest` job list was backed up from or restored to.
     cluster_id: String,
-    /// Whether a restore to the cluster `cluster_id` has started but not finished.
+    /// Whether a restore to the cluster `cluster_id` has started, but has not created all jobs yet.
     restoring: bool,
     versions: BTreeMap<Version, ListSummary>,
-    /// When the retention period of the `kept` job list (`KEPT_RETENTION`) last started.
+    /// When a job was last added to the `kept` list.
     kept_since: Option<Timestamp>,
 }
 
@@ -112,7 +109,27 @@ pub struct LiveCluster {
     /// Whether the cluster started on empty disks, rather than with the data of a dkron cluster that ran without
     /// dkron-ha.
     pub bootstrapped: bool,
+    /// Whether the current leader has not seen the backup match its jobs yet.
+    pub has_new_leader: bool,
     pub jobs: JobList,
+}
+
+impl LiveCluster {
+    /// Whether the cluster lacks the backup's jobs only because it has just started on empty disks.
+    fn is_new(&self, now: Timestamp) -> bool {
+        let created_at = cluster_id::created_at(&self.id).and_then(|time| Timestamp::UNIX_EPOCH.checked_add(time).ok());
+        let is_young = created_at.is_some_and(|created_at| !has_elapsed(created_at, now, NEW_CLUSTER_AGE));
+        self.bootstrapped && (is_young || self.jobs.names.is_empty())
+    }
+}
+
+/// The names of the jobs that have moved to `kept`, and that the user must be told about.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Retained {
+    /// The cluster had them under an earlier leader.
+    Vanished(Vec<String>),
+    /// They belong to an earlier cluster, and the current one is not new.
+    NotRestored(Vec<String>),
 }
 
 /// What the caller must do after `ClusterBackup::reconcile`.
@@ -122,9 +139,9 @@ pub enum BackupAction {
     UpToDate,
     /// The jobs have changed, but the last backup is too recent to write another one. Reconcile again later.
     Wait,
-    /// Write the Secret. The summary, if present, describes backed-up jobs that were not restored to this cluster.
-    Write(Option<ListSummary>),
-    /// Write the Secret, create the jobs in this JSON list, and then call `ClusterBackup::finish_restore`.
+    /// Write the Secret.
+    Write(Option<Retained>),
+    /// Write the Secret, create the missing jobs of this JSON list, and then call `ClusterBackup::finish_restore`.
     Restore(Vec<u8>, ListSummary),
 }
 
@@ -180,6 +197,11 @@ impl<'a> ClusterBackup<'a> {
         self.record.versions.get(&Version::Latest).copied()
     }
 
+    /// Whether no job remains to be created in the cluster with this ID, so that paused jobs may be enabled.
+    pub fn has_created_all_jobs(&self, cluster_id: &str) -> bool {
+        self.record.cluster_id == cluster_id && !self.record.restoring
+    }
+
     /// Decides whether to back up the cluster's jobs, restore them or do nothing, and updates the in-memory Secret data
     /// to what the caller must write. Changed jobs are backed up no sooner than `min_interval` after the last backup.
     ///
@@ -194,90 +216,102 @@ impl<'a> ClusterBackup<'a> {
     ) -> Result<BackupAction, BackupError> {
         let kept_expired = self.expire_kept(now);
         let latest = self.latest();
-        // Whether the most recent backup (`latest`) was taken from this cluster, or has been fully restored to it.
-        let is_own_backup = self.record.cluster_id == live.id && !self.record.restoring;
-        let unrestored = latest.filter(|latest| !is_own_backup && latest.job_count > 0);
-        if let Some(summary) = unrestored
-            && let Some(json) = self.jobs_to_restore(live)?
-        {
+        let is_same_cluster = self.record.cluster_id == live.id;
+        let needs_restore = if is_same_cluster { self.record.restoring } else { live.is_new(now) };
+        if let Some(summary) = latest.filter(|latest| needs_restore && latest.job_count > 0) {
+            let json = list::decompress(self.compressed_list(Version::Latest), list::MAX_JSON_BYTES)?;
+            parse_in_restore_order(&json)?;
             self.record.cluster_id.clone_from(&live.id);
             self.record.restoring = true;
             self.save_record()?;
             return Ok(BackupAction::Restore(json, summary));
         }
 
-        let has_no_jobs = live.jobs.names.is_empty();
         let is_unchanged = latest.is_some() && self.compressed_list(Version::Latest) == live.jobs.compressed;
-        // Do not back up an empty job list if the Secret shows no sign that the cluster ever had jobs. The signs are a
-        // backup from this cluster, or a backup with jobs that is not restored to it, for example because the cluster
-        // ran without dkron-ha before it was injected.
-        let never_had_jobs = !is_own_backup && has_no_jobs && unrestored.is_none();
-        if (is_own_backup && is_unchanged) || never_had_jobs {
+        let has_nothing_to_save = live.jobs.names.is_empty() && latest.is_none_or(|latest| latest.job_count == 0);
+        if (is_same_cluster && is_unchanged) || has_nothing_to_save {
             if !kept_expired {
                 return Ok(BackupAction::UpToDate);
             }
             self.save_record()?;
             return Ok(BackupAction::Write(None));
         }
-        if is_own_backup && latest.is_some_and(|latest| !has_elapsed(latest.created_at, now, min_interval)) {
+        // A new leader does not wait. Otherwise the jobs that a client deletes in the meantime would count as vanished.
+        let is_too_soon = latest.is_some_and(|latest| !has_elapsed(latest.created_at, now, min_interval));
+        if is_same_cluster && !live.has_new_leader && is_too_soon {
             return Ok(BackupAction::Wait);
         }
 
-        if !is_unchanged {
-            match self.remove_list(Version::Latest).filter(|old| old.summary.job_count > 0) {
-                Some(old) if has_no_jobs || !is_own_backup => self.keep_list(old, now),
-                Some(old) => self.insert_list(Version::Previous, old),
-                None => {}
-            }
-            let summary = ListSummary { created_at: now, job_count: live.jobs.names.len() };
-            self.insert_list(Version::Latest, StoredList { summary, compressed: live.jobs.compressed.clone() });
-        }
+        let retained = if is_unchanged { None } else { self.replace_latest(live, now)? };
         if self.exceeds_size_limit() && self.has_all_kept_jobs(live) {
             self.remove_list(Version::Kept);
         }
         self.record.cluster_id.clone_from(&live.id);
         self.record.restoring = false;
         self.save_record()?;
-        Ok(BackupAction::Write(unrestored.filter(|_| !is_unchanged)))
+        Ok(BackupAction::Write(retained))
     }
 
-    /// Records that the restore has finished, so that it is never repeated for this cluster. If dkron rejected some
-    /// jobs, the restored list moves from `latest` to `kept`, where it is retained for a manual restore, because the
-    /// next backup will not contain the rejected jobs.
+    /// Records that the restore to the cluster with this ID has created all jobs, so that none is created again.
     ///
     /// # Errors
-    /// Fails if the data does not fit into the Secret.
-    pub fn finish_restore(mut self, all_created: bool, now: Timestamp) -> Result<(), BackupError> {
-        self.record.restoring = false;
-        if !all_created && let Some(latest) = self.remove_list(Version::Latest) {
-            self.keep_list(latest, now);
+    /// Fails if the backup now belongs to another cluster.
+    pub fn finish_restore(mut self, cluster_id: &str) -> Result<(), BackupError> {
+        if self.record.cluster_id != cluster_id {
+            return Err(BackupError::transient("the backup changed during the restore"));
         }
+        self.record.restoring = false;
         self.save_record()
     }
 
-    /// Removes the `kept` job list if its retention period is over, and returns whether the period was over. Also
-    /// removes the `previous` list then, because [`Self::keep_list`] may have stored a list there instead of in `kept`.
-    fn expire_kept(&mut self, now: Timestamp) -> bool {
-        let is_expired = self.record.kept_since.take_if(|since| has_elapsed(*since, now, KEPT_RETENTION)).is_some();
-        if is_expired {
-            self.remove_list(Version::Kept);
-            self.remove_list(Version::Previous);
+    /// Saves the cluster's jobs as `latest`, and retains the jobs of the old `latest` that may have been lost.
+    fn replace_latest(&mut self, live: &LiveCluster, now: Timestamp) -> Result<Option<Retained>, BackupError> {
+        let is_same_cluster = self.record.cluster_id == live.id;
+        let has_no_jobs = live.jobs.names.is_empty();
+        let mut missing = Vec::new();
+        if !is_same_cluster || live.has_new_leader || has_no_jobs {
+            missing = self.keep_missing(|name| !live.jobs.names.contains(name), now)?;
         }
-        is_expired
+        match self.remove_list(Version::Latest).filter(|old| old.summary.job_count > 0) {
+            // Without jobs there are no further backups, so `previous` would hold the deleted jobs forever.
+            Some(_) if has_no_jobs => drop(self.remove_list(Version::Previous)),
+            Some(old) => self.insert_list(Version::Previous, old),
+            None => {}
+        }
+        let summary = ListSummary { created_at: now, job_count: live.jobs.names.len() };
+        self.insert_list(Version::Latest, StoredList { summary, compressed: live.jobs.compressed.clone() });
+        Ok(if missing.is_empty() {
+            None
+        } else if is_same_cluster {
+            live.has_new_leader.then_some(Retained::Vanished(missing))
+        } else {
+            Some(Retained::NotRestored(missing))
+        })
     }
 
-    /// Returns the JSON of the most recent backup (`latest`) if a restore should start or resume. The caller has
-    /// already checked that `latest` has not been fully restored to this cluster.
-    fn jobs_to_restore(&self, live: &LiveCluster) -> Result<Option<Vec<u8>>, BackupError> {
-        let existing = &live.jobs.names;
-        let is_new_and_empty = live.bootstrapped && existing.is_empty();
-        let is_restoring = self.record.cluster_id == live.id;
-        if !is_new_and_empty && !is_restoring {
-            return Ok(None);
+    /// Adds the jobs of `latest` for which `is_missing` is true to `kept`, and returns their names.
+    fn keep_missing(&mut self, is_missing: impl Fn(&str) -> bool, now: Timestamp) -> Result<Vec<String>, BackupError> {
+        let sources = kept::Sources {
+            latest: self.compressed_list(Version::Latest),
+            kept: self.compressed_list(Version::Kept),
+            kept_since: self.record.kept_since,
+        };
+        let Some(kept::Extended { list, added }) = kept::extend(&sources, is_missing, now)? else {
+            return Ok(Vec::new());
+        };
+        let summary = ListSummary { created_at: now, job_count: list.names.len() };
+        self.insert_list(Version::Kept, StoredList { summary, compressed: list.compressed });
+        self.record.kept_since = Some(now);
+        Ok(added)
+    }
+
+    /// Removes the `kept` list if the retention of all its jobs has ended, and returns whether it has.
+    fn expire_kept(&mut self, now: Timestamp) -> bool {
+        let is_expired = self.record.kept_since.take_if(|since| has_elapsed(*since, now, kept::RETENTION)).is_some();
+        if is_expired {
+            self.remove_list(Version::Kept);
         }
-        let json = list::decompress(self.compressed_list(Version::Latest), list::MAX_JSON_BYTES)?;
-        let is_partly_restored = parse_in_restore_order(&json)?.iter().any(|job| existing.contains(&*job.name));
-        Ok((existing.is_empty() || is_partly_restored).then_some(json))
+        is_expired
     }
 
     /// Returns the stored bytes of a list, which are empty if the list does not exist.
@@ -296,20 +330,6 @@ impl<'a> ClusterBackup<'a> {
     fn insert_list(&mut self, version: Version, list: StoredList) {
         self.record.versions.insert(version, list.summary);
         self.data.insert(list_key(self.cluster, version), ByteString(list.compressed));
-    }
-
-    /// Retains `list` for a manual restore: stores it as the `kept` list, drops the old `previous` list, and restarts
-    /// the retention period (`KEPT_RETENTION`).
-    ///
-    /// If the existing `kept` list has more jobs than `list`, it stays, and `list` is stored as `previous` instead.
-    /// Without this rule, creating and deleting a single job would overwrite the list of all the jobs that were not
-    /// restored to a new cluster.
-    fn keep_list(&mut self, list: StoredList, now: Timestamp) {
-        let kept_is_larger =
-            self.record.versions.get(&Version::Kept).is_some_and(|kept| kept.job_count > list.summary.job_count);
-        self.remove_list(Version::Previous);
-        self.insert_list(if kept_is_larger { Version::Previous } else { Version::Kept }, list);
-        self.record.kept_since = Some(now);
     }
 
     fn exceeds_size_limit(&self) -> bool {

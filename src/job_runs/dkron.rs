@@ -11,14 +11,13 @@ use axum::body::{Body, Bytes};
 use futures_util::StreamExt as _;
 use hyper::{Method, StatusCode};
 use k8s_openapi::jiff::Timestamp;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use crate::job_backup::dkron::DkronTransport;
+use crate::job_backup::dkron::{DkronTransport, escape_name};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -33,8 +32,6 @@ pub const SERF_STATUS_ALIVE: u8 = 1;
 
 /// The `Status` values of a Serf member that is leaving, and of one that has left.
 const SERF_STATUSES_LEFT: [u8; 2] = [2, 3];
-
-const ESCAPED_IN_PATHS: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_');
 
 /// A request to dkron failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -176,11 +173,6 @@ impl Tags {
 fn optional_time<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Timestamp>, D::Error> {
     let time = Option::<String>::deserialize(deserializer)?.and_then(|text| text.parse::<Timestamp>().ok());
     Ok(time.filter(|time| *time > Timestamp::UNIX_EPOCH))
-}
-
-/// Escapes a job name for use as one segment of a URL path.
-pub fn escape_name(job: &str) -> String {
-    utf8_percent_encode(job, ESCAPED_IN_PATHS).to_string()
 }
 
 /// Read-only calls to dkron's HTTP API. Each fails if dkron cannot be reached or returns an error.

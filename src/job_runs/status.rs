@@ -90,6 +90,9 @@ pub enum BackupStatus {
     Disabled,
     Failed {
         error: String,
+        /// Whether a restore has begun and is still unfinished.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        restoring: bool,
     },
     /// The leader has not compared the jobs with the backup yet, or is restoring them.
     #[default]

@@ -55,10 +55,10 @@ pub struct Timing {
     pub stale_label_delay: Duration,
     /// How often the wrapper is polled for notices, the messages that the sidecar publishes as Kubernetes Events.
     pub notice_poll_interval: Duration,
-    /// How long this pod's dkron must have been the leader before the sidecar reads its jobs for a backup. The wait is
-    /// needed because a server that has just started does not have all jobs until it has applied its Raft log. This is
-    /// also the retry delay after a transient backup failure.
-    pub backup_start_delay: Duration,
+    /// How long a new leader is given to replay its Raft log, if its dkron does not say when the scheduler has started.
+    pub log_replay_delay: Duration,
+    /// The delay before a retry, after a transient failure of a backup or restore.
+    pub backup_retry_delay: Duration,
     /// The base interval at which the job list is read from dkron. See [`Self::job_list_interval`].
     pub job_poll_interval: Duration,
     /// The minimum time between two job backups. It is also how long a transient backup failure may last before it is
@@ -97,7 +97,8 @@ impl Default for Timing {
             resync_interval: Duration::from_secs(13),
             stale_label_delay: Duration::from_secs(1),
             notice_poll_interval: Duration::from_secs(2),
-            backup_start_delay: Duration::from_secs(5),
+            log_replay_delay: Duration::from_secs(5),
+            backup_retry_delay: Duration::from_secs(5),
             job_poll_interval: Duration::from_secs(15),
             backup_interval: Duration::from_secs(60),
             scheduler_poll_interval: Duration::from_millis(4500),

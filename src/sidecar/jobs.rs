@@ -1,217 +1,194 @@
-//! Backs up the jobs to a Secret, and restores them, while this server is the leader.
+//! Backs up the jobs to a Secret, and restores them, while this server is the leader and its scheduler is running.
 //!
-//! This module does the I/O. [`crate::job_backup`] decides when to write or restore a backup.
+//! This module schedules the rounds of [`crate::job_backup::sync`], and reports their results.
 
-use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use axum::body::Body;
+use hyper::{Method, Response};
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::jiff::Timestamp;
+use kube::Api;
 use kube::api::PostParams;
-use kube::runtime::events::{Event, EventType};
-use kube::{Api, Client};
+use kube::runtime::events::EventType;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use super::metrics::Metrics;
+use super::context::Context;
 use super::stateful_set::Snapshot;
-use super::{SidecarConfig, events};
+use super::{events, local_client};
 use crate::common::diagnostics::{self, Code};
 use crate::common::k8s::event_limiter::EventLimiter;
 use crate::common::names::{injected, object};
-use crate::job_backup::store::{BackupAction, ClusterBackup, ListSummary, LiveCluster};
-use crate::job_backup::{BackupError, dkron, list, order};
-use crate::job_runs::status::{BackupStatus, JobsStatus};
-
-/// How often the backup Secret is read even though no job has changed. This is needed because the Secret may have been
-/// deleted, and because old backups in it expire.
-const SECRET_RESYNC_INTERVAL: Duration = Duration::from_secs(600);
+use crate::common::text::{count_of, list_names};
+use crate::job_backup::BackupError;
+use crate::job_backup::dkron::DkronTransport;
+use crate::job_backup::store::{ListSummary, Retained};
+use crate::job_backup::sync::{ClusterIdentity, Environment, Outcome, Synchronizer};
+use crate::job_runs::status::BackupStatus;
 
 /// The timeout for reading or writing the backup Secret. It is long enough to transfer a 1 MiB Secret with a tenth of a
 /// CPU.
 const SECRET_REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The state of the backup loop. It is discarded when this server loses leadership.
+const EVENT_ACTION: &str = "CopyingJobs";
+
+/// The state of the backup loop. It is discarded when the scheduler stops.
 struct BackupLoop<'a> {
-    client: &'a Client,
-    config: &'a SidecarConfig,
-    metrics: &'a Metrics,
-    status: &'a watch::Sender<JobsStatus>,
-    /// The number of jobs that were last read from dkron.
-    job_count: usize,
-    last_sync: Option<LastSync>,
+    context: &'a Context,
+    synchronizer: Synchronizer,
+    /// Since when every round has failed in a way that a retry may fix.
+    failing_since: Option<Instant>,
+    /// Problems that are detected only once, and whose Event has not been published yet.
+    unreported: Vec<BackupError>,
     /// Limits the warning Events, by diagnostic code.
     limiter: EventLimiter,
 }
 
-/// The last time that the backup Secret was known to match dkron's jobs.
-#[derive(Clone, Copy)]
-struct LastSync {
-    /// A hash of the dkron cluster's ID and its job list, taken when the backup was last known to be up to date.
-    hash: u64,
-    at: Instant,
-}
-
-/// Runs the backup loop whenever this server is the leader.
-pub(super) async fn run(
-    client: Client,
-    config: SidecarConfig,
-    metrics: Arc<Metrics>,
-    snapshots: watch::Receiver<Option<Snapshot>>,
-    mut is_leader: watch::Receiver<bool>,
-    status: watch::Sender<JobsStatus>,
-) {
+/// Runs the backup loop until it is cancelled. dkron's scheduler must be running, or the job list may be incomplete.
+pub(super) async fn run(context: &Context, mut is_leader: watch::Receiver<bool>) {
+    let mut backup = BackupLoop {
+        context,
+        synchronizer: Synchronizer::default(),
+        failing_since: None,
+        unreported: Vec::new(),
+        limiter: EventLimiter::default(),
+    };
     while is_leader.wait_for(|is_leader| *is_leader).await.is_ok() {
-        // Cancel the backup loop as soon as this server loses leadership. That is safe at any point, because the backup
-        // Secret holds everything that the next leader needs to continue.
-        tokio::select! {
-            () = BackupLoop::new(&client, &config, &metrics, &status).run(&snapshots) => {}
-            _ = is_leader.wait_for(|is_leader| !*is_leader) => {}
-        }
-        metrics.set_backup_problem(None);
-        status.send_modify(|status| status.backup = BackupStatus::Pending);
+        // Stop at the first sign of lost leadership. dkron would forward the rest of a restore to the next leader,
+        // whose own sidecar continues it too.
+        let delay = tokio::select! {
+            delay = backup.run_round() => delay,
+            _ = is_leader.wait_for(|is_leader| !*is_leader) => continue,
+        };
+        sleep(delay).await;
     }
 }
 
-impl<'a> BackupLoop<'a> {
-    fn new(
-        client: &'a Client,
-        config: &'a SidecarConfig,
-        metrics: &'a Metrics,
-        status: &'a watch::Sender<JobsStatus>,
-    ) -> Self {
-        Self { client, config, metrics, status, job_count: 0, last_sync: None, limiter: EventLimiter::default() }
+/// Reports in the status and the metric that the backup cannot start, because the scheduler's state cannot be read.
+pub(super) fn report_blocked(context: &Context) {
+    if context.snapshots.borrow().as_ref().is_some_and(|snapshot| snapshot.backup_enabled) {
+        let problem = BackupError::transient("dkron does not answer GET /debug/vars");
+        context.metrics.set_backup_problem(Some(problem.code));
+        let backup = BackupStatus::Failed { error: problem.to_string(), restoring: false };
+        context.status.send_modify(|status| status.backup = backup);
+    }
+}
+
+impl BackupLoop<'_> {
+    /// Runs and reports one round, and returns the delay before the next.
+    async fn run_round(&mut self) -> Duration {
+        let Context { config, metrics, snapshots, .. } = self.context;
+        let timing = config.timing;
+        let Some(snapshot) = snapshots.borrow().clone() else { return timing.retry_delay };
+        if !snapshot.backup_enabled {
+            metrics.set_backup_problem(None);
+            self.set_status(BackupStatus::Disabled);
+            self.synchronizer = Synchronizer::default();
+            return timing.backup_retry_delay;
+        }
+        let problem = match self.sync(&snapshot).await {
+            Ok(Some(outcome)) => {
+                self.report(outcome).await;
+                None
+            }
+            Ok(None) => return timing.retry_delay,
+            Err(problem) => Some(problem),
+        };
+        while let Some(unreported) = self.unreported.last().cloned()
+            && self.warn(&unreported).await
+        {
+            self.unreported.pop();
+        }
+        // These two problems are detected only once. Keep showing them in the metric while their warning Event is
+        // recent, so that an alert has time to fire.
+        let recent_restore_problem = [diagnostics::CLUSTER_HAS_JOBS, diagnostics::JOBS_REJECTED]
+            .into_iter()
+            .find(|code| self.has_warned_recently(*code));
+        metrics.set_backup_problem(problem.as_ref().map(|problem| problem.code).or(recent_restore_problem));
+
+        // A refusal may be transient too, because the controller grants access only once the first pod exists.
+        let is_transient = problem.as_ref().is_some_and(|problem| {
+            [diagnostics::JOBS_INACCESSIBLE, diagnostics::BACKUP_EXPOSED_TO_JOBS].contains(&problem.code)
+        });
+        self.failing_since = is_transient.then(|| self.failing_since.unwrap_or_else(Instant::now));
+        match problem {
+            Some(problem) if self.failing_since.is_some_and(|since| since.elapsed() < timing.backup_interval) => {
+                tracing::info!("{problem}");
+                return timing.backup_retry_delay;
+            }
+            Some(problem) => {
+                self.synchronizer.resync();
+                let restoring = self.synchronizer.is_restoring;
+                self.set_status(BackupStatus::Failed { error: problem.to_string(), restoring });
+                self.warn(&problem).await;
+            }
+            None => {}
+        }
+        timing.job_list_interval(self.synchronizer.job_count)
     }
 
-    async fn run(mut self, snapshots: &watch::Receiver<Option<Snapshot>>) {
-        let timing = self.config.timing;
-        let mut delay = timing.backup_start_delay;
-        let mut failing_since = None;
-        loop {
-            sleep(delay).await;
-            let Some(snapshot) = snapshots.borrow().clone() else { continue };
-            if !snapshot.backup_enabled {
-                self.metrics.set_backup_problem(None);
-                self.set_status(BackupStatus::Disabled);
-                self.last_sync = None;
-                continue;
-            }
-            let problem = self.reconcile(&snapshot).await.err();
-            // Two restore problems are detected only once: the restore was skipped because the cluster already has
-            // jobs, or dkron rejected some of the restored jobs. Keep showing such a problem in the metric while
-            // its warning Event is recent, so that an alert has time to fire.
-            let recent_restore_problem = [diagnostics::CLUSTER_HAS_JOBS, diagnostics::JOBS_REJECTED]
-                .into_iter()
-                .find(|code| self.has_warned_recently(*code));
-            self.metrics.set_backup_problem(problem.as_ref().map(|problem| problem.code).or(recent_restore_problem));
-            delay = timing.job_list_interval(self.job_count);
-            let is_transient = problem.as_ref().is_some_and(|problem| problem.code == diagnostics::JOBS_INACCESSIBLE);
-            failing_since = is_transient.then(|| failing_since.unwrap_or_else(Instant::now));
-            match problem {
-                // After a transient backup failure, retry sooner than the usual poll interval. Publish a warning Event
-                // only once the failure has lasted for `backup_interval`.
-                Some(problem) if failing_since.is_some_and(|since| since.elapsed() < timing.backup_interval) => {
-                    tracing::info!("{problem}");
-                    delay = timing.backup_start_delay;
-                }
-                Some(problem) => {
-                    self.set_status(BackupStatus::Failed { error: problem.to_string() });
-                    self.last_sync = None;
-                    self.warn(&snapshot, &problem).await;
-                }
-                None => {}
-            }
+    /// Compares dkron's jobs with the backup Secret. Returns `None` while the cluster has no ID.
+    async fn sync(&mut self, snapshot: &Snapshot) -> Result<Option<Outcome>, BackupError> {
+        let Context { config, metrics, .. } = self.context;
+        let environment = PodEnvironment { context: self.context, token_shared_with: &snapshot.token_shared_with };
+        // Without the controller, dkron-ha's own ServiceAccount always has access, so RBAC cannot be relied on here.
+        if let Some(problem) = environment.exposure().filter(|_| snapshot.uses_managed_account) {
+            return Err(problem);
         }
-    }
-
-    /// Compares dkron's jobs with the backup Secret, and writes or restores a backup if necessary.
-    async fn reconcile(&mut self, snapshot: &Snapshot) -> Result<(), BackupError> {
-        if let Some(container) = &snapshot.token_shared_with {
-            let detail = format!("container {container} mounts the ServiceAccount token");
-            return Err(BackupError::new(diagnostics::BACKUP_EXPOSED_TO_JOBS, detail));
-        }
-        let state = events::fetch_wrapper_state(self.config).await;
+        let state = events::fetch_wrapper_state(config).await;
         let state = state.ok_or_else(|| BackupError::transient("failed to read the wrapper's state"))?;
-        // Do not back up or restore jobs until the wrapper reports an ID for the dkron cluster. The ID also shows how
-        // the cluster began. A cluster that was bootstrapped on empty disks has a random ID. A cluster that already ran
-        // before dkron-ha was installed (an adopted cluster) has no ID at first, and later takes its StatefulSet's UID
-        // as its ID.
-        let Some(owner) = state.owner else { return Ok(()) };
-        let Some(cluster_id) = &owner.cluster_id else { return Ok(()) };
-        let was_adopted = owner.set_uid.iter().chain(&owner.former).any(|uid| uid == cluster_id);
-        let jobs = dkron::read_jobs(&self.config.dkron, list::MAX_JSON_BYTES).await?;
-        let live = LiveCluster { id: cluster_id.to_string(), bootstrapped: !was_adopted, jobs };
-        self.job_count = live.jobs.names.len();
-        self.metrics.set_backup_size(live.jobs.compressed.len());
-
-        let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one((&live.id, &live.jobs.compressed));
-        if self.last_sync.is_some_and(|sync| sync.hash == hash && sync.at.elapsed() < SECRET_RESYNC_INTERVAL) {
-            return Ok(());
-        }
-        self.last_sync = None;
-        let mut secret = self.read_secret().await?;
-        let backups = self.open_backups(&mut secret, &owner.cluster)?;
-        let latest = backups.latest();
-        match backups.reconcile(&live, Timestamp::now(), self.config.timing.backup_interval)? {
-            BackupAction::Wait => {
-                self.set_saved(latest, false);
-                return Ok(());
-            }
-            BackupAction::UpToDate => self.set_saved(latest, true),
-            BackupAction::Write(not_restored) => {
-                let written = self.open_backups(&mut secret, &owner.cluster)?.latest();
-                self.write_secret(secret).await?;
-                self.set_saved(written, true);
-                self.metrics.record_backup();
-                tracing::info!(jobs = self.job_count, "backed up the jobs to Secret {}", object::JOB_BACKUP_SECRET);
-                if let Some(ListSummary { created_at: at, job_count: jobs }) = not_restored {
-                    let detail = format!("the backup of {jobs} jobs from {at:.0} is kept for 7 days");
-                    self.warn(snapshot, &BackupError::new(diagnostics::CLUSTER_HAS_JOBS, detail)).await;
-                }
-            }
-            BackupAction::Restore(json, summary) => {
-                // Record in the Secret that a restore has started before restoring any job, so that the next leader can
-                // finish an interrupted restore.
-                self.write_secret(secret).await?;
-                let rejected =
-                    dkron::restore_jobs(&self.config.dkron, &order::parse_in_restore_order(&json)?, &live.jobs.names)
-                        .await?;
-                drop(json);
-                return self.finish_restore(snapshot, &owner.cluster, summary, &rejected).await;
-            }
-        }
-        self.last_sync = Some(LastSync { hash, at: Instant::now() });
-        Ok(())
+        let Some(owner) = state.owner else { return Ok(None) };
+        let Some(id) = &owner.cluster_id else { return Ok(None) };
+        // A cluster that already ran before it was injected has no ID at first, and later takes its StatefulSet's UID.
+        let was_adopted = owner.set_uid.iter().chain(&owner.former).any(|uid| uid == id);
+        let cluster = ClusterIdentity {
+            namespace: config.namespace.clone(),
+            name: owner.cluster.to_string(),
+            id: id.to_string(),
+            bootstrapped: !was_adopted,
+        };
+        let outcome = self.synchronizer.sync(&environment, &cluster, config.timing.backup_interval).await;
+        metrics.set_backup_size(self.synchronizer.compressed_bytes);
+        outcome.map(Some)
     }
 
-    /// Records in the backup Secret that the restore has finished, and reports the result in the log and in Events.
-    /// `rejected` lists the jobs that dkron did not accept.
-    async fn finish_restore(
-        &mut self,
-        snapshot: &Snapshot,
-        cluster: &str,
-        backup: ListSummary,
-        rejected: &[String],
-    ) -> Result<(), BackupError> {
-        // Read the backup Secret again. All dkron clusters in the namespace share it, so another one may have written
-        // to it during the restore.
-        let mut secret = self.read_secret().await?;
-        self.open_backups(&mut secret, cluster)?.finish_restore(rejected.is_empty(), Timestamp::now())?;
-        self.write_secret(secret).await?;
-        self.set_saved(Some(backup), rejected.is_empty());
-        let restored = backup.job_count.saturating_sub(rejected.len());
-        let note = format!("restored {restored} jobs from the backup taken at {:.0}", backup.created_at);
-        tracing::info!("{note}");
-        self.publish_event(snapshot, EventType::Normal, "JobsRestored", &note).await;
-        if let Some(problem) = dkron::rejected_jobs_error(rejected) {
-            self.warn(snapshot, &problem).await;
+    async fn report(&mut self, outcome: Outcome) {
+        match outcome {
+            Outcome::Unchanged => {}
+            Outcome::UpToDate(latest) => self.set_saved(latest, true),
+            Outcome::Postponed(latest) => self.set_saved(latest, false),
+            Outcome::Saved { latest, retained } => {
+                self.set_saved(latest, true);
+                self.context.metrics.record_backup();
+                let jobs = self.synchronizer.job_count;
+                tracing::info!(jobs, "backed up the jobs to Secret {}", object::JOB_BACKUP_SECRET);
+                self.unreported.extend(retained.as_ref().map(describe_retained));
+            }
+            Outcome::Restored { backup, created } => {
+                self.set_saved(Some(backup), created.count == backup.job_count);
+                self.unreported.extend(created.rejection());
+                let restored = count_of(backup.job_count.saturating_sub(created.rejected.len()), "job");
+                self.announce_restore(&format!(
+                    "restored {restored} from the backup taken at {:.0}",
+                    backup.created_at
+                ))
+                .await;
+            }
+            Outcome::Resumed { backup, enabled } => {
+                self.set_saved(backup, false);
+                self.announce_restore(&format!("enabled {} of an interrupted restore", count_of(enabled, "job"))).await;
+            }
         }
-        Ok(())
+    }
+
+    async fn announce_restore(&self, note: &str) {
+        tracing::info!("{note}");
+        self.context.publish_event(EventType::Normal, EVENT_ACTION, "JobsRestored", note).await;
     }
 
     fn set_status(&self, backup: BackupStatus) {
-        self.status.send_modify(|status| status.backup = backup);
+        self.context.status.send_modify(|status| status.backup = backup);
     }
 
     fn set_saved(&self, latest: Option<ListSummary>, current: bool) {
@@ -219,60 +196,97 @@ impl<'a> BackupLoop<'a> {
         self.set_status(latest.map_or(BackupStatus::Empty, saved));
     }
 
-    fn secrets(&self) -> Api<Secret> {
-        Api::namespaced(self.client.clone(), &self.config.namespace)
-    }
-
-    fn open_backups<'s>(&self, secret: &'s mut Secret, cluster: &'s str) -> Result<ClusterBackup<'s>, BackupError> {
-        ClusterBackup::open(secret.data.get_or_insert_default(), &self.config.namespace, cluster)
-    }
-
-    async fn read_secret(&self) -> Result<Secret, BackupError> {
-        with_timeout(self.secrets().get(object::JOB_BACKUP_SECRET)).await
-    }
-
-    /// Replaces the backup Secret. This fails if its `resourceVersion` has changed since it was read.
-    async fn write_secret(&self, secret: Secret) -> Result<(), BackupError> {
-        let params = PostParams { field_manager: Some(injected::SIDECAR_CONTAINER.into()), ..PostParams::default() };
-        with_timeout(self.secrets().replace(object::JOB_BACKUP_SECRET, &params, &secret)).await.map(drop)
-    }
-
     fn has_warned_recently(&self, code: Code) -> bool {
         !self.limiter.is_due(&code.to_string(), Instant::now())
     }
 
     /// Logs the problem and publishes a warning Event, unless a problem with the same code was reported recently.
-    async fn warn(&mut self, snapshot: &Snapshot, problem: &BackupError) {
+    /// Returns `false` if the attempt should be retried.
+    async fn warn(&mut self, problem: &BackupError) -> bool {
         if self.has_warned_recently(problem.code) {
-            return;
+            return true;
         }
         let reason = match problem.code {
             diagnostics::BACKUP_EXPOSED_TO_JOBS | diagnostics::BACKUP_TOO_LARGE => "JobsNotCopied",
             diagnostics::CLUSTER_HAS_JOBS | diagnostics::JOBS_REJECTED => "JobsNotRestored",
             diagnostics::BACKUP_FROM_OTHER_CLUSTER | diagnostics::BACKUP_UNREADABLE => "JobsCopyRefused",
+            diagnostics::JOBS_VANISHED => "JobsVanished",
             _ => "JobsCopyFailed",
         };
         tracing::warn!("{problem}");
-        if self.publish_event(snapshot, EventType::Warning, reason, &problem.to_string()).await {
+        let is_published =
+            self.context.publish_event(EventType::Warning, EVENT_ACTION, reason, &problem.to_string()).await;
+        if is_published {
             self.limiter.record_published(problem.code.to_string(), Instant::now());
         }
-    }
-
-    /// Publishes an Event on the StatefulSet, which outlives its pods, or on this pod if it has no StatefulSet. Returns
-    /// `false` if the attempt should be retried.
-    async fn publish_event(&self, snapshot: &Snapshot, type_: EventType, reason: &str, note: &str) -> bool {
-        let note = Some(events::truncate_note(note));
-        let event = Event { type_, reason: reason.into(), note, action: "CopyingJobs".into(), secondary: None };
-        let recorder = events::new_recorder(self.client, self.config);
-        let regarding = snapshot.set.as_ref().unwrap_or(&snapshot.pod);
-        events::publish(&recorder, &event, regarding, self.metrics, self.config.timing.api_timeout).await
+        is_published
     }
 }
 
-async fn with_timeout(request: impl Future<Output = kube::Result<Secret>>) -> Result<Secret, BackupError> {
-    match timeout(SECRET_REQUEST_TIMEOUT, request).await {
-        Ok(Ok(secret)) => Ok(secret),
-        Ok(Err(kube::Error::Api(status))) => Err(BackupError::transient(status.message)),
-        Ok(Err(_)) | Err(_) => Err(BackupError::transient("the API server is not responding")),
+fn describe_retained(retained: &Retained) -> BackupError {
+    let (code, names) = match retained {
+        Retained::Vanished(names) => (diagnostics::JOBS_VANISHED, names),
+        Retained::NotRestored(names) => (diagnostics::CLUSTER_HAS_JOBS, names),
+    };
+    let names = list_names(names.iter().map(String::as_str));
+    BackupError::new(code, format!("{names}; `dkron-ha jobs export --copy=kept` has them for 7 days"))
+}
+
+/// This pod's dkron and API server.
+struct PodEnvironment<'a> {
+    context: &'a Context,
+    token_shared_with: &'a Option<String>,
+}
+
+impl PodEnvironment<'_> {
+    /// Returns the problem to report if jobs can read the ServiceAccount's token.
+    fn exposure(&self) -> Option<BackupError> {
+        let detail = format!("container {} mounts the ServiceAccount token", self.token_shared_with.as_ref()?);
+        Some(BackupError::new(diagnostics::BACKUP_EXPOSED_TO_JOBS, detail))
+    }
+
+    fn secrets(&self) -> Api<Secret> {
+        Api::namespaced(self.context.client.clone(), &self.context.config.namespace)
+    }
+
+    async fn send(&self, request: impl Future<Output = kube::Result<Secret>>) -> Result<Secret, BackupError> {
+        match timeout(SECRET_REQUEST_TIMEOUT, request).await {
+            Ok(Ok(secret)) => Ok(secret),
+            Ok(Err(kube::Error::Api(status))) => {
+                let lacks_role = status.code == 403 && status.message.contains("cannot ");
+                Err(self.exposure().filter(|_| lacks_role).unwrap_or_else(|| BackupError::transient(status.message)))
+            }
+            Ok(Err(_)) | Err(_) => Err(BackupError::transient("the API server is not responding")),
+        }
+    }
+}
+
+impl DkronTransport for PodEnvironment<'_> {
+    async fn request(&self, method: Method, path: &str, json: Vec<u8>) -> Result<Response<Body>, String> {
+        self.context.config.dkron.request(method, path, json).await
+    }
+}
+
+impl Environment for PodEnvironment<'_> {
+    async fn read_secret(&self) -> Result<Secret, BackupError> {
+        self.send(self.secrets().get(object::JOB_BACKUP_SECRET)).await
+    }
+
+    async fn write_secret(&self, secret: Secret) -> Result<(), BackupError> {
+        let params = PostParams { field_manager: Some(injected::SIDECAR_CONTAINER.into()), ..PostParams::default() };
+        self.send(self.secrets().replace(object::JOB_BACKUP_SECRET, &params, &secret)).await.map(drop)
+    }
+
+    async fn confirm_leadership(&self) -> Result<(), BackupError> {
+        let scheduler = self.context.dkron().is_scheduler_running().await;
+        let is_stopped = scheduler.map_err(|error| BackupError::transient(error.to_string()))? == Some(false);
+        if is_stopped || !local_client::is_leader(&self.context.config).await {
+            return Err(BackupError::transient("this server is no longer running the scheduler"));
+        }
+        Ok(())
+    }
+
+    fn now(&self) -> Timestamp {
+        Timestamp::now()
     }
 }

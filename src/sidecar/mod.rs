@@ -9,8 +9,9 @@
 //! | `stateful_set` | reads the StatefulSet and its pods, and writes `desired.json` |
 //! | `desired` | derives the desired state from those objects, without I/O |
 //! | `events` | publishes the wrapper's notices as Events |
-//! | `jobs` | backs up and restores the jobs while this server is the leader |
-//! | `job_monitor` | unblocks jobs and reports missed runs while this server is the leader |
+//! | `job_monitor` | follows the leader's scheduler, unblocks jobs and reports missed runs |
+//! | `jobs` | backs up and restores the jobs while that scheduler is running |
+//! | `context` | the clients and shared state of those two |
 //! | `local_client` | HTTP client for this pod's dkron and for the wrappers |
 //! | `self_signed` | TLS configuration for the self-signed certificate of Dkron Pro |
 //! | `api_proxy` | Unix socket through which the wrapper calls a dkron that needs TLS or credentials |
@@ -24,6 +25,7 @@
 mod api_proxy;
 mod api_server;
 mod config;
+mod context;
 mod desired;
 mod events;
 mod http_server;
@@ -74,16 +76,14 @@ pub async fn run(config: SidecarConfig, shutdown: impl Future<Output = ()>) -> R
     tasks.spawn(http_server::serve(config.clone(), Arc::clone(&metrics), status.subscribe(), is_leader_tx.subscribe()));
     tasks.spawn(stateful_set::run(client.clone(), config.clone(), Arc::clone(&metrics), snapshot_tx));
     tasks.spawn(events::run(client.clone(), config.clone(), Arc::clone(&metrics), snapshots.clone()));
-    let context = job_monitor::Context {
+    let context = context::Context {
         client: client.clone(),
         config: config.clone(),
         metrics: Arc::clone(&metrics),
         snapshots: snapshots.clone(),
-        status: status.clone(),
+        status,
     };
     tasks.spawn(job_monitor::run(context, is_leader_tx.subscribe()));
-    let is_leader = is_leader_tx.subscribe();
-    tasks.spawn(jobs::run(client.clone(), config.clone(), Arc::clone(&metrics), snapshots.clone(), is_leader, status));
     if config.dkron.needs_proxy() {
         tasks.spawn(api_proxy::serve(config.clone()));
     }

@@ -30,7 +30,7 @@ use crate::common::clock;
 use crate::common::config::options::UnblockMode;
 use crate::common::k8s::watch::reconnect_backoff;
 use crate::common::moment::Moment;
-use crate::common::names::{annotation, label};
+use crate::common::names::{annotation, label, object};
 use crate::common::protocol::desired_file;
 use crate::job_backup::eligibility;
 use crate::job_runs::status::UnblockRequest;
@@ -54,9 +54,11 @@ pub(super) struct Snapshot {
     pub has_formed_annotation: bool,
     /// Whether the job backup is enabled for this pod.
     pub backup_enabled: bool,
-    /// The name of a container in this pod, other than the sidecar, that mounts the ServiceAccount token. If there is
-    /// one, the job backup is refused, because that container could read the backup Secret.
+    /// The name of a container in this pod, other than the sidecar, that mounts the ServiceAccount token. That
+    /// container could read the backup Secret.
     pub token_shared_with: Option<String>,
+    /// Whether the pod runs as the ServiceAccount `dkron-ha-server`.
+    pub uses_managed_account: bool,
     pub is_terminating: bool,
     /// Whether the sidecar may close lost executions by itself.
     pub unblocks_jobs: bool,
@@ -218,6 +220,7 @@ fn to_snapshot(objects: &Objects) -> Snapshot {
         has_formed_annotation: desired::has_formed_annotation(own_pod),
         backup_enabled: eligibility::is_backup_enabled(own_pod),
         token_shared_with: eligibility::find_container_with_token(own_pod).map(str::to_owned),
+        uses_managed_account: eligibility::account_name(own_pod) == Some(object::SERVER_ACCOUNT),
         is_terminating: own_pod.metadata.deletion_timestamp.is_some(),
         unblocks_jobs: annotation(annotation::UNBLOCK_JOBS).is_none_or(|mode| mode == UnblockMode::Auto.text()),
         unblock_request: annotation(annotation::UNBLOCK_REQUEST).and_then(|json| serde_json::from_str(json).ok()),

@@ -2,7 +2,7 @@
 
 use super::{ApiError, CheckResult, Fault};
 use crate::common::diagnostics::{JOB_BLOCKED, LONG_EVERY_PERIOD, RUNS_NOT_CHECKED};
-use crate::job_runs::list_names;
+use crate::common::text::list_names;
 use crate::job_runs::status::{BlockCause, BlockedJob, JobsStatus};
 
 pub fn check_jobs(namespace: &str, cluster: &str, status: Result<JobsStatus, ApiError>) -> CheckResult {

@@ -17,10 +17,11 @@ use crate::cli::status::fetch::fetch_jobs_status;
 use crate::cli::text_wrap::printable;
 use crate::common::diagnostics::{JOB_BLOCKED, JOB_NOT_AVAILABLE, RUN_IN_PROGRESS, RUNS_NOT_CHECKED};
 use crate::common::names::{annotation, injected};
-use crate::job_backup::dkron::DkronTransport as _;
-use crate::job_runs::dkron::{self, Execution, Job, Reader};
+use crate::common::text::count_of;
+use crate::job_backup::dkron::{DkronTransport as _, escape_name};
+use crate::job_runs::RunError;
+use crate::job_runs::dkron::{Execution, Job, Reader};
 use crate::job_runs::status::{SchedulerState, UnblockRequest};
-use crate::job_runs::{RunError, count_of};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -54,7 +55,7 @@ pub async fn run(client: &Client, set: Option<&str>, name: &str) -> anyhow::Resu
     }
 
     // dkron answers only when the run and its child jobs have ended. Closing the connection cancels nothing.
-    let path = format!("/v1/jobs/{}/run", dkron::escape_name(name));
+    let path = format!("/v1/jobs/{}/run", escape_name(name));
     let mut request = pin!(leader.request(Method::POST, &path, Vec::new()));
     let deadline = Instant::now() + START_TIMEOUT;
     loop {

@@ -10,7 +10,7 @@ use crate::cli::api_client;
 use crate::cli::check::{array_items, str_or_empty};
 use crate::cli::text_wrap::{printable, wrap};
 use crate::common::names::{label, object};
-use crate::job_runs::count_of;
+use crate::common::text::count_of;
 use crate::job_runs::gap_log::{Gap, GapLog, KEY_SUFFIX};
 
 /// Reads the stored gaps of `set`, or of the only cluster in the namespace. This works while no server is running.

@@ -4,9 +4,9 @@ use k8s_openapi::jiff::Timestamp;
 
 use crate::cli::text_wrap::wrap;
 use crate::common::diagnostics::{JOB_BLOCKED, RUNS_NOT_CHECKED};
+use crate::common::text::{count_of, list_names};
 use crate::job_runs::gap_log::GapSummary;
 use crate::job_runs::status::{BackupStatus, JobsStatus, SchedulerState};
-use crate::job_runs::{count_of, list_names};
 
 /// The number of blocked jobs whose cause the text output explains. The JSON output has all of them.
 const MAX_EXPLAINED_JOBS: usize = 5;
@@ -82,7 +82,7 @@ fn describe_backup(backup: &BackupStatus, now: Timestamp) -> String {
         }
         BackupStatus::Empty => "none, because the cluster has no jobs".into(),
         BackupStatus::Disabled => "none, because it is off; set the annotation dkron-ha.io/jobs-copy: secret".into(),
-        BackupStatus::Failed { error } => format!("FAILING: {error}"),
+        BackupStatus::Failed { error, .. } => format!("FAILING: {error}"),
         BackupStatus::Pending => "not checked yet, or being restored".into(),
     }
 }

@@ -15,7 +15,16 @@ struct FakeSecret {
 
 fn cluster(id: &str, names: &str) -> LiveCluster {
     let jobs: Vec<_> = names.chars().map(|name| json!({"name": name})).collect();
-    LiveCluster { id: id.into(), bootstrapped: true, jobs: job_list(&jobs) }
+    LiveCluster { id: id.into(), bootstrapped: true, has_new_leader: false, jobs: job_list(&jobs) }
+}
+
+fn names(letters: &str) -> Vec<String> {
+    letters.chars().map(String::from).collect()
+}
+
+/// The ID of a cluster that was bootstrapped when the tests' clock started.
+fn id_with_time() -> String {
+    cluster_id::new("3f2a9c1e-5b7d-4e8f-9a0b-1c2d3e4f5a6b", Duration::ZERO).unwrap()
 }
 
 impl FakeSecret {
@@ -47,8 +56,14 @@ impl FakeSecret {
         matches!(self.observe(id, names), BackupAction::Restore(_, ListSummary { job_count: 2, .. }))
     }
 
-    fn finish_restore(&mut self, all_created: bool) {
-        ClusterBackup::open(&mut self.data, "billing", "dkron").unwrap().finish_restore(all_created, self.now).unwrap();
+    fn finish_restore(&mut self, id: &str) -> Result<(), BackupError> {
+        ClusterBackup::open(&mut self.data, "billing", "dkron")?.finish_restore(id)
+    }
+
+    /// Reconciles a second later, as a new leader of the cluster `first` that has these jobs.
+    fn change_leader(&mut self, names: &str) -> BackupAction {
+        let live = LiveCluster { has_new_leader: true, ..cluster("first", names) };
+        self.reconcile_after(Duration::from_secs(1), &live).unwrap()
     }
 
     /// Returns the job names in the backup's three lists `latest`, `previous` and `kept`, with `-` for a list that does
@@ -79,7 +94,8 @@ fn backs_up_changes_once_a_minute_and_keeps_the_previous_list() {
 fn restores_to_a_new_cluster_only_once() {
     let mut secret = FakeSecret::with_backup();
     assert!(secret.restores("second", ""));
-    secret.finish_restore(true);
+    assert!(secret.finish_restore("first").is_err(), "the former cluster must not end this restore");
+    secret.finish_restore("second").unwrap();
     assert_eq!(secret.observe("second", "ab"), BackupAction::UpToDate);
     assert_eq!(secret.observe("second", ""), BackupAction::Write(None));
 }
@@ -87,7 +103,7 @@ fn restores_to_a_new_cluster_only_once() {
 #[test]
 fn resumes_an_interrupted_restore_without_backing_up_the_partial_state() {
     let mut secret = FakeSecret::with_backup();
-    for (id, names) in [("second", ""), ("second", ""), ("second", "a"), ("second", "ax"), ("third", "")] {
+    for (id, names) in [("second", ""), ("second", ""), ("second", "a"), ("second", "x"), ("third", "")] {
         assert!(secret.restores(id, names), "{id} with {names}");
         assert_eq!(secret.lists(), ["ab", "-", "-"]);
     }
@@ -100,7 +116,7 @@ fn deleted_jobs_are_not_restored_but_kept_for_seven_days() {
     secret.observe("first", "");
     assert_eq!(secret.observe("second", ""), BackupAction::UpToDate);
     assert_eq!(
-        secret.reconcile_after(KEPT_RETENTION.saturating_sub(2 * MINUTE), &cluster("second", "")),
+        secret.reconcile_after(kept::RETENTION.saturating_sub(2 * MINUTE), &cluster("second", "")),
         Ok(BackupAction::UpToDate)
     );
     assert_eq!(secret.lists(), ["", "-", "a"]);
@@ -109,17 +125,46 @@ fn deleted_jobs_are_not_restored_but_kept_for_seven_days() {
 }
 
 #[test]
-fn does_not_restore_to_a_cluster_with_other_jobs_and_keeps_the_old_list() {
-    for restore_was_started in [false, true] {
+fn restores_to_a_new_cluster_in_which_a_client_has_created_jobs() {
+    assert!(FakeSecret::with_backup().restores(&id_with_time(), "ax"));
+}
+
+#[test]
+fn does_not_restore_to_a_cluster_that_has_long_had_other_jobs() {
+    for id in [id_with_time(), "without a time".into()] {
         let mut secret = FakeSecret::with_backup();
-        assert!(!restore_was_started || secret.restores("second", ""));
-        assert!(matches!(secret.observe("second", "x"), BackupAction::Write(Some(ListSummary { job_count: 2, .. }))));
-        secret.observe("second", "y");
-        secret.observe("second", "z");
-        assert_eq!(secret.lists(), ["z", "y", "ab"]);
-        secret.observe("second", "");
-        assert_eq!(secret.lists(), ["", "z", "ab"]);
+        let action = secret.reconcile_after(NEW_CLUSTER_AGE, &cluster(&id, "ax"));
+        assert_eq!(action, Ok(BackupAction::Write(Some(Retained::NotRestored(names("b"))))));
+        secret.observe(&id, "y");
+        secret.observe(&id, "z");
+        assert_eq!(secret.lists(), ["z", "y", "b"]);
+        secret.observe(&id, "");
+        assert_eq!(secret.lists(), ["", "-", "zb"]);
     }
+}
+
+#[test]
+fn retains_jobs_that_vanish_across_a_change_of_leader() {
+    let mut secret = FakeSecret::with_backup();
+    assert_eq!(secret.change_leader("abc"), BackupAction::Write(None));
+    assert_eq!(secret.change_leader("a"), BackupAction::Write(Some(Retained::Vanished(names("bc")))));
+    secret.observe("first", "ax");
+    secret.observe("first", "ay");
+    assert_eq!(secret.lists(), ["ay", "ax", "bc"]);
+}
+
+#[test]
+fn each_retained_job_stays_for_seven_days() {
+    let four_days = Duration::from_secs(4 * 24 * 3600);
+    let mut secret = FakeSecret::default();
+    secret.observe("first", "abcd");
+    for (remaining, kept) in [("bcd", "a"), ("cd", "ba"), ("d", "cb")] {
+        secret.now += four_days;
+        secret.change_leader(remaining);
+        assert_eq!(secret.lists()[2], kept);
+    }
+    secret.reconcile_after(kept::RETENTION, &cluster("first", "d")).unwrap();
+    assert_eq!(secret.lists(), ["d", "cd", "-"]);
 }
 
 #[test]
@@ -153,18 +198,9 @@ fn drops_the_kept_list_for_space_only_if_its_jobs_exist_again() {
 }
 
 #[test]
-fn keeps_the_list_if_dkron_rejected_some_jobs() {
-    let mut secret = FakeSecret::with_backup();
-    assert!(secret.restores("second", ""));
-    secret.finish_restore(false);
-    secret.observe("second", "a");
-    assert_eq!(secret.lists(), ["a", "-", "ab"]);
-}
-
-#[test]
 fn drops_the_previous_list_for_space_but_never_the_latest() {
     let cluster_of_size = |bytes| LiveCluster {
-        jobs: JobList { compressed: vec![0; bytes], names: ["a".into()].into() },
+        jobs: JobList { compressed: vec![0; bytes], names: ["a".into()].into(), paused: BTreeMap::new() },
         ..cluster("first", "")
     };
     let mut secret = FakeSecret::default();

@@ -22,15 +22,16 @@ use tokio::sync::watch;
 use tokio::task::coop::consume_budget;
 use tokio::time::{sleep, timeout};
 
-use super::context::Context;
 use super::missed::{Audit, History, HistoryNeed, Interval};
 use crate::common::diagnostics;
 use crate::common::names::{annotation, injected, object};
+use crate::common::text::{count_of, list_names};
+use crate::job_runs::RunError;
 use crate::job_runs::dkron::Job;
 use crate::job_runs::gap_log::{self, Gap, GapLog, MissedRuns, UnknownRuns};
 use crate::job_runs::schedule::Schedule;
 use crate::job_runs::status::{BackupStatus, JobsStatus};
-use crate::job_runs::{RunError, count_of, list_names};
+use crate::sidecar::context::Context;
 use crate::sidecar::events;
 
 /// A run that was due this shortly before the scheduler was last seen may not have been dispatched.
@@ -217,7 +218,7 @@ impl<'a> GapReporter<'a> {
     async fn examine_after_restore(&self, interval: Interval, zone: Option<&TimeZone>) -> Result<Gap, Failure> {
         let is_restore_over = |status: &JobsStatus| match status.backup {
             BackupStatus::Pending => false,
-            BackupStatus::Failed { .. } => status.count > Some(0),
+            BackupStatus::Failed { restoring, .. } => !restoring && status.count > Some(0),
             _ => true,
         };
         self.context.status.subscribe().wait_for(is_restore_over).await?;

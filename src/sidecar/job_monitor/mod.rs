@@ -1,16 +1,15 @@
 //! Watches whether jobs are running while this server is the leader. It unblocks jobs whose result was lost, and
-//! reports the runs that were missed while no scheduler was running. It never starts a job.
+//! reports the runs that were missed while no scheduler was running. It never starts a job. It also runs the
+//! [job backup](super::jobs), which needs a running scheduler too.
 //!
 //! | module | purpose | I/O |
 //! | --- | --- | --- |
 //! | `proof` | whether the run behind an unfinished execution has ended | no |
 //! | `scan` | whose executions to read next | no |
 //! | `missed` | which runs were missed in a gap | no |
-//! | `context` | the clients and shared state of the loops below | yes |
 //! | `unblock` | finds and closes lost executions | yes |
 //! | `gaps` | writes the scheduler's heartbeat, and reports the gap before it | yes |
 
-mod context;
 mod gaps;
 mod missed;
 mod proof;
@@ -28,11 +27,11 @@ use kube::runtime::{WatchStreamExt as _, watcher};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-pub(super) use context::Context;
-
+use super::context::Context;
+use super::jobs;
 use crate::common::k8s::watch::reconnect_backoff;
 use crate::common::names::label;
-use crate::job_runs::status::{JobsStatus, SchedulerState};
+use crate::job_runs::status::{BackupStatus, JobsStatus, SchedulerState};
 use gaps::{GapReporter, SchedulerStart, Sighting};
 use proof::Terminations;
 use unblock::Unblocker;
@@ -58,12 +57,11 @@ pub(super) async fn run(context: Context, mut is_leader: watch::Receiver<bool>) 
             let mut gaps = GapReporter::new(&context);
             // Stopping at any point is safe. The heartbeat only moves on once the gap before it has been reported.
             tokio::select! {
-                () = monitor_scheduler(&context, &mut gaps, &terminations) => {}
+                () = monitor_scheduler(&context, &mut gaps, &terminations, is_leader.clone()) => {}
                 () = wait_for_lost_leadership(&context, &mut is_leader) => {}
             }
-            context
-                .status
-                .send_modify(|status| *status = JobsStatus { backup: status.backup.clone(), ..JobsStatus::default() });
+            context.status.send_replace(JobsStatus::default());
+            context.metrics.set_backup_problem(None);
             gaps.record_stop().await;
         }
     };
@@ -78,22 +76,32 @@ async fn wait_for_lost_leadership(context: &Context, is_leader: &mut watch::Rece
     {}
 }
 
-/// Waits for dkron's scheduler to start, and monitors the jobs until it stops.
-async fn monitor_scheduler(context: &Context, gaps: &mut GapReporter<'_>, terminations: &watch::Sender<Terminations>) {
+/// Waits for dkron's scheduler to start, and backs up and monitors the jobs until it stops.
+async fn monitor_scheduler(
+    context: &Context,
+    gaps: &mut GapReporter<'_>,
+    terminations: &watch::Sender<Terminations>,
+    is_leader: watch::Receiver<bool>,
+) {
     // A new leader's job list is incomplete until its scheduler has started.
     let mut idle_at = None;
+    let began_at = Timestamp::now();
     loop {
         let asked_at = Timestamp::now();
         match check_scheduler(context).await {
             Some(SchedulerState::Running | SchedulerState::Unknown) => break,
             Some(SchedulerState::Stopped) => idle_at = Some(asked_at),
+            None if asked_at > idle_at.unwrap_or(began_at) + context.config.timing.backup_interval => {
+                jobs::report_blocked(context)
+            }
             None => {}
         }
         sleep(context.config.timing.leader_poll_interval).await;
     }
+    context.status.send_modify(|status| status.backup = BackupStatus::Pending);
     let started_by = Timestamp::now();
     if context.status.borrow().scheduler == SchedulerState::Unknown {
-        sleep(context.config.timing.backup_start_delay).await;
+        sleep(context.config.timing.log_replay_delay).await;
     }
     let sighting = watch::Sender::new(Sighting { at: started_by, next_within: Duration::ZERO });
     let work = async {
@@ -107,6 +115,7 @@ async fn monitor_scheduler(context: &Context, gaps: &mut GapReporter<'_>, termin
     };
     tokio::select! {
         () = work => {}
+        () = jobs::run(context, is_leader) => {}
         () = follow_scheduler(context, &sighting) => {}
     }
 }

@@ -11,14 +11,15 @@ use tokio::sync::watch;
 use tokio::task::coop::consume_budget;
 use tokio::time::timeout;
 
-use super::context::Context;
 use super::proof::{self, Evidence, Proof, Terminations, Verdict};
 use super::scan::{self, Budget, Priority};
 use crate::common::k8s::event_limiter::EventLimiter;
+use crate::common::text::list_names;
 use crate::common::{clock, diagnostics};
 use crate::job_runs::dkron::{DkronError, Execution, Job, Member};
 use crate::job_runs::status::{BlockCause, BlockedJob, UnblockRequest};
-use crate::job_runs::{RunError, grpc, list_names};
+use crate::job_runs::{RunError, grpc};
+use crate::sidecar::context::Context;
 use crate::sidecar::local_client;
 use crate::sidecar::stateful_set::Snapshot;
 

@@ -1,4 +1,4 @@
-//! The clients and shared state of the job monitor's loops.
+//! The clients and shared state of the loops that run on the leader: the job backup and the job monitor.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
@@ -12,7 +12,8 @@ use tokio::time::sleep;
 
 use crate::common::names::path;
 use crate::common::protocol::runs::RunActivity;
-use crate::job_runs::dkron::{self, DkronError, Job, Reader};
+use crate::job_backup::dkron::escape_name;
+use crate::job_runs::dkron::{DkronError, Job, Reader};
 use crate::job_runs::schedule;
 use crate::job_runs::status::JobsStatus;
 use crate::sidecar::config::SidecarConfig;
@@ -62,7 +63,7 @@ impl Context {
 
     /// Asks the wrapper at `ip` what could be a run of `job`. Returns `None` if it does not say.
     pub(super) async fn run_activity(&self, ip: IpAddr, job: &str) -> Option<RunActivity> {
-        let path = format!("{}{}", path::RUNS, dkron::escape_name(job));
+        let path = format!("{}{}", path::RUNS, escape_name(job));
         let (status, body) = local_client::get_from_wrapper_at(&self.config, ip, &path).await.ok()?;
         serde_json::from_str(&body).ok().filter(|_| status == 200)
     }
@@ -78,14 +79,19 @@ impl Context {
         None
     }
 
-    /// Logs `note`, and publishes it as a warning Event on the StatefulSet, or on this pod if it has none. Returns
-    /// `false` if the attempt should be retried.
+    /// Logs a finding of the job monitor, and publishes it as a warning Event. Returns `false` if the attempt should be
+    /// retried.
     pub(super) async fn warn(&self, reason: &str, note: &str) -> bool {
         tracing::warn!("{note}");
+        self.publish_event(EventType::Warning, "MonitoringJobs", reason, note).await
+    }
+
+    /// Publishes an Event on the StatefulSet, which outlives its pods, or on this pod if it has none. Returns `false` if
+    /// the attempt should be retried.
+    pub(super) async fn publish_event(&self, type_: EventType, action: &str, reason: &str, note: &str) -> bool {
         let Some(snapshot) = self.snapshots.borrow().clone() else { return false };
         let note = Some(events::truncate_note(note));
-        let action = "MonitoringJobs".into();
-        let event = Event { type_: EventType::Warning, reason: reason.into(), note, action, secondary: None };
+        let event = Event { type_, reason: reason.into(), note, action: action.into(), secondary: None };
         let recorder = events::new_recorder(&self.client, &self.config);
         let regarding = snapshot.set.as_ref().unwrap_or(&snapshot.pod);
         events::publish(&recorder, &event, regarding, &self.metrics, self.config.timing.api_timeout).await

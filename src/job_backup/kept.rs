@@ -1,0 +1,81 @@
+//! Maintains the `kept` list, which retains jobs that the cluster no longer has for a manual restore. Does no I/O.
+
+use std::time::Duration;
+
+use k8s_openapi::jiff::Timestamp;
+use serde::Deserialize;
+use serde_json::value::RawValue;
+
+use super::BackupError;
+use super::list::{self, JobList, JobListBuilder};
+
+/// The minimum time for which a job stays in the `kept` list.
+pub const RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
+
+/// The `kept` list after jobs were added to it.
+pub struct Extended {
+    pub list: JobList,
+    /// The names of the added jobs.
+    pub added: Vec<String>,
+}
+
+#[derive(Deserialize)]
+struct JobHeader {
+    name: String,
+    /// Missing in lists that an earlier release wrote.
+    #[serde(rename = "dkron_ha_kept_at")]
+    kept_at: Option<Timestamp>,
+}
+
+/// The compressed lists that [`extend`] combines.
+pub struct Sources<'a> {
+    pub latest: &'a [u8],
+    pub kept: &'a [u8],
+    /// When a job was last added to `kept`.
+    pub kept_since: Option<Timestamp>,
+}
+
+/// Adds the jobs of `latest` for which `is_missing` is true to `kept`, and drops the jobs whose retention has ended.
+/// Returns `None` if no job is missing.
+///
+/// # Errors
+/// Fails if the result exceeds the size limit of a list.
+pub fn extend(
+    sources: &Sources<'_>,
+    is_missing: impl Fn(&str) -> bool,
+    now: Timestamp,
+) -> Result<Option<Extended>, BackupError> {
+    let mut builder = JobListBuilder::new(list::MAX_JSON_BYTES);
+    let mut added = Vec::new();
+    for_each_job(sources.latest, |header, job| {
+        if is_missing(&header.name) && builder.add_kept(job, now)? {
+            added.push(header.name);
+        }
+        Ok(())
+    })?;
+    if added.is_empty() {
+        return Ok(None);
+    }
+    for_each_job(sources.kept, |header, job| {
+        let kept_at = header.kept_at.or(sources.kept_since).unwrap_or(now);
+        if now.duration_since(kept_at).unsigned_abs() < RETENTION {
+            builder.add_kept(job, kept_at)?;
+        }
+        Ok(())
+    })?;
+    Ok(Some(Extended { list: builder.finish()?, added }))
+}
+
+/// Visits the jobs of a compressed list. A missing or damaged list counts as empty, so that it cannot block new backups.
+fn for_each_job(
+    compressed: &[u8],
+    mut visit: impl FnMut(JobHeader, &RawValue) -> Result<(), BackupError>,
+) -> Result<(), BackupError> {
+    let json = list::decompress(compressed, list::MAX_JSON_BYTES).unwrap_or_default();
+    for job in serde_json::from_slice::<Vec<&RawValue>>(&json).unwrap_or_default() {
+        if let Ok(header) = serde_json::from_str(job.get()) {
+            visit(header, job)?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,216 @@
+//! Restores jobs through dkron's HTTP API, in two passes that are both safe to interrupt and repeat.
+//!
+//! 1. [`create_paused`] creates the missing jobs, [paused](super::pause). No restored job runs during this pass.
+//! 2. [`enable_paused`] enables the paused jobs, children first. It never creates a job, so a job that has already run
+//!    and deleted itself does not come back.
+//!
+//! The end of the first pass must be recorded before the second begins. The sidecar records it in the backup Secret, and
+//! [`restore_manually`] on one of the jobs.
+//!
+//! Each job gets its own request, because dkron's `/v1/restore` overwrites existing jobs, only accepts a child together
+//! with its parent, and fails if a single job is invalid.
+
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+
+use super::BackupError;
+use super::dkron::{self, DkronTransport};
+use super::list::{self, JobList};
+use super::order::{Job, parse_in_restore_order};
+use super::pause::{self, Mark};
+use crate::common::diagnostics;
+use crate::common::text::list_names;
+
+/// The maximum number of jobs that are written at once. Writing them concurrently lets Raft commit several together.
+const MAX_CONCURRENT_WRITES: usize = 8;
+
+/// The result of the first pass.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Created {
+    /// The number of jobs that were created. The others were rejected or already existed.
+    pub count: usize,
+    /// The sorted names of the jobs that dkron rejected permanently.
+    pub rejected: Vec<String>,
+}
+
+impl Created {
+    /// Returns the error that reports the rejected jobs, if there are any.
+    pub fn rejection(&self) -> Option<BackupError> {
+        let names = list_names(self.rejected.iter().map(String::as_str));
+        (!self.rejected.is_empty()).then(|| BackupError::new(diagnostics::JOBS_REJECTED, names))
+    }
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub enum ManualRestore {
+    Completed(Created),
+    /// An earlier restore had already created its jobs, so this one only enabled those that were still paused.
+    Resumed {
+        enabled: usize,
+    },
+}
+
+/// Restores `jobs` for `dkron-ha jobs restore`. `existing` are the cluster's jobs.
+///
+/// # Errors
+/// Fails if a request fails. The error says how to continue.
+pub async fn restore_manually(
+    dkron: &impl DkronTransport,
+    jobs: &[Job<'_>],
+    existing: &JobList,
+) -> Result<ManualRestore, BackupError> {
+    let advise = |error: BackupError, advice: &str| BackupError::new(error.code, format!("{}; {advice}", error.detail));
+    let all_but_last = async {
+        let result = if existing.has_mark(Mark::ManualComplete) {
+            ManualRestore::Resumed { enabled: enable_listed(dkron, existing, Mark::Manual).await? + 1 }
+        } else {
+            let created = create_paused(dkron, jobs, existing, Mark::Manual).await?;
+            // The first paused job in the restore order has no paused parent, so it can be enabled last.
+            for first in jobs {
+                if replace_mark(dkron, &first.name, Mark::Manual, Some(Mark::ManualComplete)).await? {
+                    enable_paused(dkron, jobs, Mark::Manual).await?;
+                    break;
+                }
+            }
+            ManualRestore::Completed(created)
+        };
+        // The API server's pod proxy answers 404 once the leader's pod is gone, which looks like a missing job above.
+        let paused = dkron::read_jobs(dkron, usize::MAX).await?.paused;
+        if jobs.iter().any(|job| paused.get(&*job.name) == Some(&Mark::Manual)) {
+            return Err(BackupError::transient("some restored jobs are still disabled"));
+        }
+        Ok((result, paused))
+    };
+    let (result, paused) = all_but_last.await.map_err(|error| advise(error, "run the command again with --missing"))?;
+    for name in paused.iter().filter(|(_, mark)| **mark == Mark::ManualComplete).map(|(name, _)| name) {
+        // Once this mark is gone, a repeated restore would create one-off jobs again that have already run.
+        let advice =
+            format!("only if job {} is still disabled, run the command again with --missing", list_names([&**name]));
+        let enabled = replace_mark(dkron, name, Mark::ManualComplete, None).await;
+        if !enabled.map_err(|error| advise(error, &advice))? {
+            return Err(advise(BackupError::transient("the last job was not found"), &advice));
+        }
+    }
+    Ok(result)
+}
+
+/// Creates those of `jobs` that the cluster lacks, paused with `mark`. `jobs` must be in restore order.
+///
+/// # Errors
+/// Fails if a job could not be created but a retry may succeed.
+pub async fn create_paused(
+    dkron: &impl DkronTransport,
+    jobs: &[Job<'_>],
+    existing: &JobList,
+    mark: Mark,
+) -> Result<Created, BackupError> {
+    let mut created = Created::default();
+    let mut writes = Writes::new(|result| match result {
+        Creation::Created => created.count += 1,
+        Creation::Rejected(name) => created.rejected.push(name),
+        Creation::Exists => {}
+    });
+    for job in jobs {
+        if !existing.names.contains(&*job.name) {
+            writes.start(job.batch, create_if_missing(dkron, job, mark)).await?;
+        }
+    }
+    writes.finish().await?;
+    created.rejected.sort();
+    Ok(created)
+}
+
+/// Enables those of `jobs` that are paused with `mark`, and returns their number. `jobs` must be in restore order.
+///
+/// # Errors
+/// Fails if a request fails.
+pub async fn enable_paused(dkron: &impl DkronTransport, jobs: &[Job<'_>], mark: Mark) -> Result<usize, BackupError> {
+    let mut count = 0;
+    let mut writes = Writes::new(|was_paused| count += usize::from(was_paused));
+    for job in jobs.iter().rev() {
+        writes.start(job.batch, replace_mark(dkron, &job.name, mark, None)).await?;
+    }
+    writes.finish().await?;
+    Ok(count)
+}
+
+/// Enables the jobs that were paused with `mark` when the cluster's jobs were listed, and returns their number.
+///
+/// # Errors
+/// Fails if a request fails.
+pub async fn enable_listed(dkron: &impl DkronTransport, listed: &JobList, mark: Mark) -> Result<usize, BackupError> {
+    let json = list::decompress(&listed.compressed, usize::MAX)?;
+    let mut jobs = parse_in_restore_order(&json)?;
+    jobs.retain(|job| listed.paused.get(&*job.name) == Some(&mark));
+    enable_paused(dkron, &jobs, mark).await
+}
+
+enum Creation {
+    Created,
+    Exists,
+    Rejected(String),
+}
+
+async fn create_if_missing(dkron: &impl DkronTransport, job: &Job<'_>, mark: Mark) -> Result<Creation, BackupError> {
+    // dkron cannot create a job conditionally. Look again right before writing, because a client may have created the
+    // job since the list was read.
+    if dkron::read_job(dkron, &job.name).await?.is_some() {
+        return Ok(Creation::Exists);
+    }
+    let mut body = job.request_body()?;
+    if !pause::is_disabled_by_user(&body) {
+        let Ok(paused) = pause::set_mark(&body, Some(mark)) else {
+            return Ok(Creation::Rejected(job.name.to_string()));
+        };
+        body = paused;
+    }
+    let is_accepted = dkron::write_job(dkron, body).await?;
+    Ok(if is_accepted { Creation::Created } else { Creation::Rejected(job.name.to_string()) })
+}
+
+/// Replaces a job's mark if that is `old`, and returns whether it was. Without a `new` mark, the job is enabled.
+///
+/// This edits the job as dkron has it now, so a client's changes to a paused job are preserved.
+async fn replace_mark(
+    dkron: &impl DkronTransport,
+    name: &str,
+    old: Mark,
+    new: Option<Mark>,
+) -> Result<bool, BackupError> {
+    let job = dkron::read_job(dkron, name).await?;
+    let Some(job) = job.filter(|job| pause::find_mark(job) == Some(old)) else { return Ok(false) };
+    let failed = || BackupError::transient(format!("failed to enable the restored job {}", list_names([name])));
+    let body = pause::set_mark(&job, new).map_err(|_| failed())?;
+    if dkron::write_job(dkron, body).await? { Ok(true) } else { Err(failed()) }
+}
+
+/// Runs writes concurrently, but never those of different batches, and passes each result to `record`.
+struct Writes<F, R> {
+    in_flight: FuturesUnordered<F>,
+    batch: usize,
+    record: R,
+}
+
+impl<T, F: Future<Output = Result<T, BackupError>>, R: FnMut(T)> Writes<F, R> {
+    fn new(record: R) -> Self {
+        Self { in_flight: FuturesUnordered::new(), batch: 0, record }
+    }
+
+    async fn start(&mut self, batch: usize, write: F) -> Result<(), BackupError> {
+        while (self.in_flight.len() >= MAX_CONCURRENT_WRITES || batch != self.batch)
+            && let Some(result) = self.in_flight.next().await
+        {
+            (self.record)(result?);
+        }
+        self.batch = batch;
+        self.in_flight.push(write);
+        Ok(())
+    }
+
+    async fn finish(mut self) -> Result<(), BackupError> {
+        while let Some(result) = self.in_flight.next().await {
+            (self.record)(result?);
+        }
+        Ok(())
+    }
+}

@@ -7,7 +7,7 @@ use k8s_openapi::api::rbac::v1::Subject;
 use kube::ResourceExt as _;
 use serde_json::Value;
 
-use super::observed::ObservedState;
+use super::observed::{ObservedState, template_account};
 use crate::common::names::{label, object};
 use crate::install;
 
@@ -30,7 +30,7 @@ pub fn lost_permission_warnings(observed: &ObservedState) -> impl Iterator<Item 
     let binding_name = binding.and_then(|binding| binding.metadata.name.as_deref());
     observed.sets.iter().filter_map(move |set| {
         let binding_name = binding_name?;
-        let account = set.spec.as_ref()?.template.spec.as_ref()?.service_account_name.as_deref()?;
+        let account = template_account(set)?;
         if ![object::SERVER_ACCOUNT, object::AGENT_ACCOUNT].contains(&account) {
             return None;
         }
@@ -56,7 +56,7 @@ impl<'a> CustomAccounts<'a> {
             let Some(template) = set.spec.as_ref().map(|spec| &spec.template) else { continue };
             let labels = template.metadata.as_ref().and_then(|meta| meta.labels.as_ref());
             let is_server = labels.is_some_and(|labels| labels.contains_key(label::SERVER_OF));
-            accounts.add(template.spec.as_ref().and_then(|spec| spec.service_account_name.as_deref()), is_server);
+            accounts.add(template_account(set), is_server);
         }
         for pod in &observed.pods {
             let is_server = pod.labels().contains_key(label::SERVER_OF);

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
+use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{ObjectReference, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::{Resource as _, ResourceExt as _};
@@ -59,7 +60,7 @@ pub fn find_clusters(observed: &ObservedState) -> Vec<Cluster> {
         }
         let cluster = Cluster {
             name: name.to_owned(),
-            service_name: spec.service_name.clone().filter(|name| !name.is_empty()).unwrap_or_else(|| name.to_owned()),
+            service_name: headless_service_name(set).to_owned(),
             pod_labels,
             http_port: http_port(observed, name),
             owner: set.owner_ref(&()),
@@ -83,6 +84,12 @@ pub fn find_clusters(observed: &ObservedState) -> Vec<Cluster> {
         cluster.bare_pod_count = cluster.bare_pod_count.map(|count| count.max(min_cluster_size(pod)));
     }
     by_name.into_values().collect()
+}
+
+/// The name of the headless Service of a StatefulSet's pods. Without `serviceName`, it is the StatefulSet's own name.
+pub fn headless_service_name(set: &StatefulSet) -> &str {
+    let service_name = set.spec.as_ref().and_then(|spec| spec.service_name.as_deref());
+    service_name.filter(|name| !name.is_empty()).unwrap_or(name_of(&set.metadata))
 }
 
 /// The minimum cluster size that a bare pod implies: its `INITIAL_CLUSTER_SIZE`, or the ordinal in its name plus one,

@@ -46,4 +46,5 @@ mod read;
 mod run;
 
 pub use act::api_resource;
+pub use read::other_pods_of;
 pub use run::{ControllerConfig, run};

@@ -20,6 +20,8 @@ pub struct ObservedState {
     pub opted_in: bool,
     /// The StatefulSets that the webhook has injected.
     pub sets: Vec<StatefulSet>,
+    /// All other StatefulSets, whether they run dkron or not.
+    pub other_sets: Vec<StatefulSet>,
     /// The dkron StatefulSets that are not injected. Empty unless the namespace has the label
     /// `dkron-ha.io/injection=enabled`.
     pub uninjected_sets: Vec<UninjectedSet>,
@@ -28,6 +30,9 @@ pub struct ObservedState {
     pub leader_last_pods: BTreeMap<String, Vec<Pod>>,
     /// The injected pods, except those in a terminal phase.
     pub pods: Vec<Pod>,
+    /// The pods that are not injected, except those in a terminal phase. Only those are read that share a ServiceAccount
+    /// with servers whose jobs can read its token.
+    pub other_pods: Vec<Pod>,
     /// All Services, including those of users.
     pub services: Vec<Service>,
     /// All `PodDisruptionBudget`s, including those of users.
@@ -62,6 +67,11 @@ pub fn find_by_name<'a, K: Resource>(objects: &'a [K], name: &str) -> Option<&'a
 /// Whether an object has the controller's `app.kubernetes.io/managed-by` label.
 pub fn is_managed(resource: &impl Resource) -> bool {
     resource.labels().get(label::MANAGED_BY).is_some_and(|manager| manager == object::CONTROLLER)
+}
+
+/// The ServiceAccount that a StatefulSet's pod template names.
+pub fn template_account(set: &StatefulSet) -> Option<&str> {
+    set.spec.as_ref()?.template.spec.as_ref()?.service_account_name.as_deref()
 }
 
 /// The name of an object. An object that was read from the API server always has one.

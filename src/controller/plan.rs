@@ -2,18 +2,21 @@
 
 mod rollouts;
 
+use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::ObjectReference;
 use kube::Resource;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::cluster::{Cluster, find_clusters};
+use super::cluster::{Cluster, find_clusters, headless_service_name};
 use super::diff::is_up_to_date;
-use super::observed::{ObservedState, UninjectedSet, find_by_name, is_managed};
+use super::observed::{ObservedState, UninjectedSet, find_by_name, is_managed, name_of, template_account};
 use super::rollout::Replacement;
 use super::{accounts, backup_access, budget, services};
+use crate::common::diagnostics;
 use crate::common::names::{label, object};
 use crate::install;
+use crate::job_backup::BackupError;
 
 /// The changes that one reconcile makes. They are executed in the order of the fields.
 #[derive(Debug, Default, PartialEq)]
@@ -69,15 +72,11 @@ impl PlannedEvent {
 /// Plans the changes for a namespace.
 ///
 /// The objects that the controller manages are deleted once the namespace has neither the label
-/// `dkron-ha.io/injection=enabled` nor any injected workloads.
+/// `dkron-ha.io/injection=enabled` nor any injected workloads, unless a remaining StatefulSet still uses them.
 pub fn plan(observed: &ObservedState) -> Plan {
     let mut plan = Plan::default();
     if !observed.opted_in && !observed.has_injected_workloads() {
-        // Delete the `RoleBinding`s and `ServiceAccount`s last, in case something still needs their permissions.
-        plan.delete_managed(&observed.services);
-        plan.delete_managed(&observed.budgets);
-        plan.delete_managed(&observed.role_bindings);
-        plan.delete_managed(&observed.service_accounts);
+        plan.clean_up(observed);
         return plan;
     }
     plan.ensure_accounts(observed);
@@ -120,6 +119,24 @@ impl Plan {
     /// Plans to delete those of `objects` that the controller manages.
     fn delete_managed<'a, K: Resource + Serialize + 'a>(&mut self, objects: impl IntoIterator<Item = &'a K>) {
         self.delete.extend(objects.into_iter().filter(|object| is_managed(*object)).map(to_json));
+    }
+
+    /// Plans to delete the managed objects of a namespace that no longer uses dkron-ha. After `dkron-ha uninject`, the
+    /// servers still join each other through the headless Service, and may still run as a managed ServiceAccount.
+    fn clean_up(&mut self, observed: &ObservedState) {
+        let sets = || observed.other_sets.iter();
+        let is_service_used = |name: &str| sets().any(|set| headless_service_name(set) == name);
+        // Each managed `RoleBinding` for a ServiceAccount has the name of that account.
+        let is_account_used = |name: &str| sets().any(|set| template_account(set) == Some(name));
+        self.delete_managed(observed.services.iter().filter(|service| !is_service_used(name_of(&service.metadata))));
+        self.delete_managed(&observed.budgets);
+        // Delete the `RoleBinding`s and `ServiceAccount`s last, in case something still needs their permissions.
+        self.delete_managed(
+            observed.role_bindings.iter().filter(|binding| !is_account_used(name_of(&binding.metadata))),
+        );
+        self.delete_managed(
+            observed.service_accounts.iter().filter(|account| !is_account_used(name_of(&account.metadata))),
+        );
     }
 
     fn ensure_accounts(&mut self, observed: &ObservedState) {
@@ -178,7 +195,13 @@ impl Plan {
     ///
     /// The Secret has no owner and is never deleted, because the backup must survive the loss of everything else.
     fn ensure_backup_access(&mut self, observed: &ObservedState) {
-        let subjects = backup_access::allowed_accounts(observed);
+        let backup_access::BackupAccess { allowed: subjects, denied } = backup_access::decide(observed);
+        for denial in &denied {
+            let detail = format!("{denial}; {}", denial.fix(&observed.namespace));
+            let note = BackupError::new(diagnostics::BACKUP_EXPOSED_TO_JOBS, detail).to_string();
+            let warn = |set: &&StatefulSet| PlannedEvent::warning(set.object_ref(&()), "JobsNotCopied", note.clone());
+            self.events.extend(denial.sets.iter().map(warn));
+        }
         if subjects.is_empty() {
             self.delete_managed(find_by_name(&observed.role_bindings, object::JOB_BACKUP_SECRET));
         } else {

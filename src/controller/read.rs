@@ -12,6 +12,7 @@ use kube::core::Selector;
 use kube::{Api, Client, Resource, ResourceExt as _};
 use serde::de::DeserializeOwned;
 
+use super::backup_access;
 use super::observed::{ObservedState, UninjectedSet};
 use super::rollout::is_leader_last;
 use crate::common::config::options::RolloutMode;
@@ -30,13 +31,17 @@ pub async fn observe(
 ) -> Result<ObservedState, kube::Error> {
     let injected = ListParams::default().labels(&format!("{}=true", label::INJECTED));
     let pods = list_active_pods(client, namespace, &injected).await?;
+    let mut other_pods = Vec::new();
+    for account in backup_access::exposed_accounts(&pods) {
+        other_pods.extend(list::<Pod>(client, namespace, &other_pods_of(account)).await?);
+    }
 
     let all_sets: Vec<StatefulSet> = list_all(client, namespace).await?;
     let (mut sets, other_sets): (Vec<_>, Vec<_>) = all_sets.into_iter().partition(is_injected);
     let uninjected_sets = other_sets
-        .into_iter()
+        .iter()
         .filter(|_| opted_in)
-        .filter_map(|set| explain(&set).map(|reason| UninjectedSet { set, reason }))
+        .filter_map(|set| explain(set).map(|reason| UninjectedSet { set: set.clone(), reason }))
         .collect();
 
     let mut leader_last_pods = list_leader_last_pods(client, namespace, default_rollout, &sets).await?;
@@ -54,15 +59,24 @@ pub async fn observe(
         namespace: namespace.to_owned(),
         opted_in,
         sets,
+        other_sets,
         uninjected_sets,
         leader_last_pods,
         pods,
+        other_pods,
         services: list_all(client, namespace).await?,
         budgets: list_all(client, namespace).await?,
         role_bindings: list_all(client, namespace).await?,
         service_accounts: list_all(client, namespace).await?,
         now: Timestamp::now(),
     })
+}
+
+/// Selects the unfinished pods that use `account` and are not injected.
+pub fn other_pods_of(account: &str) -> ListParams {
+    ListParams::default()
+        .labels(&format!("{}!=true", label::INJECTED))
+        .fields(&format!("spec.serviceAccountName={account},status.phase!=Succeeded,status.phase!=Failed"))
 }
 
 fn is_injected(set: &StatefulSet) -> bool {

@@ -3,6 +3,7 @@
 
 use std::fmt::Write as _;
 
+use super::backup::SharedToken;
 use super::find_dkron::Hints;
 use super::identity::Owner;
 use super::labels::inject_label;
@@ -12,7 +13,7 @@ use super::sourced::{Source, Sourced};
 use super::workload::Workload;
 use super::{Engine, Kind, Request, entry_point, service_account};
 use crate::common::config::options::Role;
-use crate::common::diagnostics::INFORMATIONAL;
+use crate::common::diagnostics::{BACKUP_NEEDS_OPT_IN, INFORMATIONAL};
 use crate::common::names::label;
 use crate::injection::json::Pointer;
 
@@ -45,11 +46,12 @@ impl Engine {
         }
         // Writing to a `String` cannot fail.
         let mut output = format!("dkron runs in container {:?}\n", &*workload.container.spec.name);
-        for Row { name, setting } in table_rows(&workload, self, object.spec.replicas.parse_or_default()) {
+        let request = Request { kind, namespace, object: &object, old_object: None, templates: None };
+        for Row { name, setting } in table_rows(&workload, self, &request) {
             let value = setting.value.as_deref().unwrap_or("determined at run time");
             _ = writeln!(output, "  {name:<16} {value:<24} {}", setting.source);
         }
-        let verdict = self.decide(&Request { kind, namespace, object: &object, old_object: None, templates: None });
+        let verdict = self.decide(&request);
         for warning in verdict.warnings.iter().filter(|warning| INFORMATIONAL.contains(&warning.code)) {
             _ = writeln!(output, "  {warning}");
         }
@@ -57,7 +59,8 @@ impl Engine {
     }
 }
 
-fn table_rows(workload: &Workload<'_>, engine: &Engine, replicas: Option<u32>) -> Vec<Row> {
+fn table_rows(workload: &Workload<'_>, engine: &Engine, request: &Request<'_>) -> Vec<Row> {
+    let replicas = request.object.spec.replicas.parse_or_default();
     let mut rows = Vec::new();
     let mut add_row = |name, setting| rows.push(Row { name, setting });
     add_row("role", workload.role.clone().map(|role| role.text().to_owned()));
@@ -68,7 +71,13 @@ fn table_rows(workload: &Workload<'_>, engine: &Engine, replicas: Option<u32>) -
     if may_be_server && let Ok(sizes) = workload.size_sources(engine, replicas) {
         add_row("cluster size", sizes.effective().map(|size| size.to_string()));
         add_row("storage", workload.storage.clone().map(|storage| storage.text().to_owned()));
-        add_row("job backup", workload.job_backup().map(|backup| backup.text().to_owned()));
+        let backup = match SharedToken::find(workload, request, engine) {
+            Some(SharedToken::NeedsOptIn | SharedToken::BarePod) => {
+                Sourced::known(format!("none ({BACKUP_NEEDS_OPT_IN})"), Source::Manifest)
+            }
+            Some(SharedToken::Allowed) | None => workload.job_backup().map(|backup| backup.text().to_owned()),
+        };
+        add_row("job backup", backup);
     }
     add_row("HTTP port", workload.http_port.clone().map(|port| port.to_string()));
 

@@ -15,7 +15,7 @@ pub fn inject_label(labels: &StringMap<'_>) -> Option<bool> {
     }
 }
 
-/// Checks for labels that would have no effect: an invalid `dkron-ha.io/inject`, or an option that was set as a label
+/// Checks for labels that would have no effect: one that must be `"true"` or `"false"` and is not, or an option that was set as a label
 /// instead of an annotation.
 ///
 /// Only call this for new objects that a user submits. A running workload must never be rejected because of a label.
@@ -26,7 +26,9 @@ pub fn validate(labels: &StringMap<'_>, labels_path: &Pointer) -> Result<(), Rej
     for (key, value) in labels.iter() {
         let Some(name) = key.strip_prefix(DOMAIN).and_then(|rest| rest.strip_prefix('/')) else { continue };
         let fix = match key {
-            label::INJECT if !["true", "false"].contains(&value) => r#"use "true" or "false""#,
+            label::INJECT | label::ALLOW_BACKUP_ACCESS if !["true", "false"].contains(&value) => {
+                r#"use "true" or "false""#
+            }
             // Allow `dkron-ha.io/cluster` as a label. Other options are only valid as annotations, but injection itself
             // adds a label with this name.
             label::CLUSTER => continue,

@@ -10,6 +10,7 @@
 
 mod annotations;
 mod argument_mistakes;
+mod backup;
 mod cluster_size;
 mod clusters;
 mod command;

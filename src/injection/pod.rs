@@ -2,6 +2,7 @@
 
 use std::ops::ControlFlow::{Break, Continue};
 
+use super::backup::SharedToken;
 use super::discovery::{self, JoinPlan};
 use super::edit::Edit;
 use super::entry_point::{self, EntryPoint};
@@ -197,6 +198,10 @@ impl PodInjection<'_, '_> {
             edit.set(spec.subdomain, &spec_path, "subdomain", &quoted(&identity.service));
         }
         self.warnings.extend(self.workload.warnings(RoleDetails::Server(&sizes), self.engine.settings.ports));
+        if is_bare_pod {
+            self.warnings
+                .extend(SharedToken::find(&self.workload, self.request, self.engine).map(SharedToken::warning));
+        }
         let labels =
             [(label::INJECTED, "true"), (label::CLUSTER, &identity.cluster), (label::SERVER_OF, &identity.cluster)];
         Ok(self.finish(edit, &labels, Role::Server))

@@ -7,6 +7,7 @@
 use std::ops::ControlFlow::{Break, Continue};
 
 use super::annotations::Annotations;
+use super::backup::SharedToken;
 use super::discovery;
 use super::edit::{Edit, is_same_json};
 use super::find_dkron::Hints;
@@ -18,6 +19,7 @@ use super::verdict::{Decision, Flow, OrReject, Rejection, Verdict, Warning};
 use super::warnings::RoleDetails;
 use super::workload::Workload;
 use super::{Engine, KnownClusters, Request, entry_point, identity, service_account, volumes};
+use crate::common::config::defaults_version;
 use crate::common::config::options::{Options, Role, RolloutMode};
 use crate::common::diagnostics;
 use crate::common::names::{annotation, label};
@@ -145,7 +147,7 @@ impl SetInjection<'_, '_> {
             // Set `stamp.dkron-ha.io/defaults`, the version of the default options, only on an uninjected template. An
             // injected StatefulSet that is restored from a backup thus keeps the defaults of its first injection.
             if !template_metadata.is_injected() {
-                pinned.push((annotation::DEFAULTS_VERSION, "2".into()));
+                pinned.push((annotation::DEFAULTS_VERSION, defaults_version::CURRENT.into()));
             }
         }
         self.set_metadata(&[(label::INJECTED, "true"), (label::CLUSTER, name), (label::SERVER_OF, name)], &pinned);
@@ -294,7 +296,7 @@ impl SetInjection<'_, '_> {
     }
 
     /// Assigns the ServiceAccount, writes or preserves the annotation `dkron-ha.io/status`, and returns the verdict.
-    /// Only the first injection produces warnings.
+    /// Only the first injection produces warnings, except that every update warns about a missing job backup.
     fn finish(mut self, details: RoleDetails<'_>, mut warnings: Vec<Warning>) -> Verdict {
         service_account::assign(&mut self.edit, &self.workload, &template_path().key("spec"), details.role());
         let metadata = &self.request.object.metadata;
@@ -312,6 +314,12 @@ impl SetInjection<'_, '_> {
             self.edit.ensure_object(!metadata.annotations.is_empty(), &path.key("annotations"));
             self.edit.write_status(metadata, &path, &self.workload.container.spec.name);
             warnings.extend(self.workload.warnings(details, self.engine.settings.ports));
+        }
+        if details.role() == Role::Server {
+            let shared_token = SharedToken::find(&self.workload, self.request, self.engine);
+            let is_update = self.injected_template.is_some();
+            let is_reported = |token: &SharedToken| !was_injected || (is_update && *token != SharedToken::Allowed);
+            warnings.extend(shared_token.filter(is_reported).map(SharedToken::warning));
         }
         Verdict::new(Decision::Patch(self.edit.into_patch()), warnings)
     }

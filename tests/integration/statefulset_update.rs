@@ -5,7 +5,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use dkron_ha::common::config::options::{Options, RolloutMode};
 use dkron_ha::common::config::settings::Settings;
-use dkron_ha::injection::{Engine, NoClusters};
+use dkron_ha::injection::{ClusterLookup, Engine, KnownCluster, KnownClusters, NoClusters};
 use dkron_ha::webhook::admission::{Outcome, Reviewer};
 use serde_json::{Value, json};
 
@@ -84,7 +84,7 @@ fn creation_injects_only_what_cannot_be_added_to_pods_later() {
     assert_eq!(
         template["metadata"]["annotations"],
         json!({"dkron-ha.io/grace": "300", "dkron-ha.io/initial-cluster-size": "3", "dkron-ha.io/ordinals-start": "0",
-            "stamp.dkron-ha.io/defaults": "2"})
+            "stamp.dkron-ha.io/defaults": "3"})
     );
     assert_eq!(template["spec"]["serviceAccountName"], "dkron-ha-server");
     assert_eq!(template["spec"]["automountServiceAccountToken"], false);
@@ -123,6 +123,57 @@ fn changed_webhook_defaults_never_change_the_template() {
     let upgraded_engine = Engine::new(settings, Box::new(NoClusters));
     for new in [uninjected_set(), stored.clone()] {
         assert_eq!(admit(&upgraded_engine, &new, Some(&stored)).object["spec"]["template"], stored["spec"]["template"]);
+    }
+}
+
+fn set_with_own_account() -> Value {
+    let mut set = uninjected_set();
+    set["spec"]["template"]["spec"]["serviceAccountName"] = json!("mine");
+    set
+}
+
+fn warns_about_missing_backup(admission: &Admission) -> bool {
+    admission.warnings.iter().any(|warning| warning.starts_with("DKHA-124") && warning.ends_with("access=true"))
+}
+
+#[test]
+fn an_earlier_set_with_its_own_account_keeps_its_defaults_and_is_warned_until_it_opts_in() {
+    let mut stored = create(&set_with_own_account());
+    assert!(!warns_about_missing_backup(&admit(&engine(), &set_with_own_account(), Some(&stored))));
+
+    stored["spec"]["template"]["metadata"]["annotations"]["stamp.dkron-ha.io/defaults"] = json!("2");
+    for mut new in [set_with_own_account(), stored.clone()] {
+        assert!(warns_about_missing_backup(&admit(&engine(), &new, Some(&stored))));
+        new["metadata"]["labels"]["dkron-ha.io/allow-backup-access"] = json!("true");
+        let opted_in = admit(&engine(), &new, Some(&stored));
+        assert!(opted_in.warnings.is_empty(), "{:?}", opted_in.warnings);
+        assert_eq!(opted_in.object["spec"]["template"], stored["spec"]["template"]);
+    }
+}
+
+#[test]
+fn a_new_set_with_its_own_account_is_warned_if_it_will_have_no_backup() {
+    struct OneCluster(&'static str);
+    impl ClusterLookup for OneCluster {
+        fn lookup(&self, _: &str, _: Option<&str>) -> KnownClusters {
+            KnownClusters::Found(vec![KnownCluster { name: self.0.into(), service: self.0.into() }])
+        }
+    }
+
+    let mut pro = set_with_own_account();
+    pro["spec"]["template"]["spec"]["containers"][0]["args"] = json!(["agent", "--server", "--username=admin"]);
+    let mut without_token = pro.clone();
+    without_token["spec"]["template"]["spec"]["automountServiceAccountToken"] = json!(false);
+    for (set, existing_cluster, lacks_backup) in [
+        (set_with_own_account(), "dkron", false),
+        (set_with_own_account(), "other", true),
+        (pro, "dkron", true),
+        (without_token, "other", false),
+    ] {
+        let engine = Engine::new(Settings::default(), Box::new(OneCluster(existing_cluster)));
+        assert_eq!(warns_about_missing_backup(&admit(&engine, &set, None)), lacks_backup, "{set}");
+        let explanation = engine.explain("billing", &set.to_string()).unwrap();
+        assert_eq!(explanation.contains("none (DKHA-124)"), lacks_backup, "{explanation}");
     }
 }
 

@@ -19,7 +19,7 @@ use crate::cli::offline::pods_for_workload;
 use crate::cli::status::fetch::{fetch_jobs_status, with_stateful_set_kind};
 use crate::common::names::object::INSTALLATION;
 use crate::common::names::{label, path};
-use crate::controller::api_resource;
+use crate::controller::{api_resource, other_pods_of};
 use crate::injection::uninject::is_injected;
 use crate::install;
 
@@ -170,16 +170,22 @@ async fn check_opted_in_namespaces(client: &Client, install_namespace: &str) -> 
 
 async fn check_namespace(client: &Client, name: &str, install_namespace: &str) -> Vec<CheckResult> {
     let read = async |api: &str, suffix: &str| get(client, &format!("{api}/namespaces/{name}{suffix}")).await;
-    let snapshot = NamespaceSnapshot {
+    let mut snapshot = NamespaceSnapshot {
         name,
         install_namespace,
         stateful_sets: read("/apis/apps/v1", "/statefulsets").await,
         injected_pods: read("/api/v1", &format!("/pods?labelSelector={}", label::INJECTED)).await,
+        other_pods: Vec::new(),
         service_accounts: read("/api/v1", "/serviceaccounts").await,
         role_bindings: read("/apis/rbac.authorization.k8s.io/v1", "/rolebindings").await,
         services: read("/api/v1", "/services").await,
         namespace_object: read("/api/v1", "").await,
     };
+    for account in snapshot.exposed_accounts() {
+        let request = kube::core::Request::new("/pods").list(&other_pods_of(&account));
+        let path = request.map(|request| request.uri().to_string()).unwrap_or_default();
+        snapshot.other_pods.push(read("/api/v1", &path).await);
+    }
     let mut results = snapshot.run_checks();
     for pod in list_items(&snapshot.injected_pods).into_iter().flatten().filter(|pod| !is_terminating(pod)) {
         let labels = &pod["metadata"]["labels"];

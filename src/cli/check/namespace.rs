@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 
+use k8s_openapi::api::core::v1::Pod;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
@@ -30,6 +31,8 @@ pub struct NamespaceSnapshot<'a> {
     pub install_namespace: &'a str,
     pub stateful_sets: ApiResult,
     pub injected_pods: ApiResult,
+    /// The pods that are not injected, for each of [`Self::exposed_accounts`].
+    pub other_pods: Vec<ApiResult>,
     pub service_accounts: ApiResult,
     pub role_bindings: ApiResult,
     pub services: ApiResult,
@@ -108,7 +111,17 @@ impl NamespaceSnapshot<'_> {
     fn observed_state(&self) -> Result<ObservedState, ApiError> {
         let sets = deserialize_all(list_items(&self.stateful_sets)?.filter(|set| is_injected(set)));
         let pods = deserialize_all(list_items(&self.injected_pods)?);
-        Ok(ObservedState { sets, pods, ..ObservedState::default() })
+        let mut other_pods = Vec::new();
+        for response in &self.other_pods {
+            other_pods.extend(deserialize_all::<Pod>(list_items(response)?));
+        }
+        Ok(ObservedState { sets, pods, other_pods, ..ObservedState::default() })
+    }
+
+    /// The `ServiceAccount`s that need access to the job backup, and whose token jobs can read.
+    pub fn exposed_accounts(&self) -> Vec<String> {
+        let pods = deserialize_all(list_items(&self.injected_pods).into_iter().flatten());
+        backup_access::exposed_accounts(&pods).into_iter().map(str::to_owned).collect()
     }
 
     fn check_service_accounts(&self) -> Findings {
@@ -127,7 +140,8 @@ impl NamespaceSnapshot<'_> {
             }
         }
         required.extend(
-            backup_access::allowed_accounts(&observed)
+            backup_access::decide(&observed)
+                .allowed
                 .into_iter()
                 .map(|account| Grant { account, role: object::JOB_BACKUP_SECRET }),
         );
@@ -160,20 +174,11 @@ impl NamespaceSnapshot<'_> {
     /// Returns a fault for each ServiceAccount that needs the job backup Secret but is denied access to it, because
     /// dkron jobs can read that ServiceAccount's token.
     fn check_job_backup(&self) -> Findings {
-        let fix = "set automountServiceAccountToken: false on those pods, or annotate the servers with \
-                   dkron-ha.io/jobs-copy: none";
-        let fault = |account| {
-            Fault::new(
-                diagnostics::BACKUP_EXPOSED_TO_JOBS,
-                format!("dkron pods mount the token of ServiceAccount {account}"),
-                fix,
-            )
-        };
         let observed = self.observed_state()?;
-        Ok(backup_access::requesting_accounts(&observed)
-            .difference(&backup_access::allowed_accounts(&observed))
-            .map(fault)
-            .collect())
+        let fault = |denial: &backup_access::Denial<'_>| {
+            Fault::new(diagnostics::BACKUP_EXPOSED_TO_JOBS, denial.to_string(), denial.fix(self.name))
+        };
+        Ok(backup_access::decide(&observed).denied.iter().map(fault).collect())
     }
 
     /// Checks that each dkron cluster has its two Services: the headless one that gives the servers their DNS names,

@@ -304,6 +304,26 @@ fn cleans_up_an_opted_out_namespace_only_after_its_servers_are_gone() {
 }
 
 #[test]
+fn keeps_what_an_uninjected_stateful_set_still_uses() {
+    fn managed<K: DeserializeOwned>(names: [&str; 2]) -> Vec<K> {
+        names.map(|name| managed_object(name, &Value::Null)).into()
+    }
+
+    let template = json!({ "spec": { "containers": [], "serviceAccountName": object::AGENT_ACCOUNT } });
+    let spec = json!({ "serviceName": "peers", "selector": {}, "template": template });
+    let accounts = [object::AGENT_ACCOUNT, object::SERVER_ACCOUNT];
+    let observed = ObservedState {
+        other_sets: vec![user_object("dkron", &spec)],
+        services: managed(["peers", "dkron-leader"]),
+        role_bindings: managed(accounts),
+        service_accounts: managed(accounts),
+        ..empty_namespace(false)
+    };
+    let expected = ["Service/dkron-leader", "RoleBinding/dkron-ha-server", "ServiceAccount/dkron-ha-server"];
+    assert_eq!(deleted(&plan(&observed)), expected);
+}
+
+#[test]
 fn the_leader_service_targets_a_custom_http_port() {
     let mut pod = bare_server(object::SERVER_ACCOUNT);
     pod["spec"]["containers"] = json!([{"name": "dkron", "env": [{"name": "DKRON_HA_DKRON_PORT", "value": "9080"}]}]);

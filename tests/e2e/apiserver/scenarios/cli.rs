@@ -3,13 +3,15 @@
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
+use super::controller::new_controller_managed_namespace;
 use super::samples::SERVERS;
-use crate::cluster::Cluster;
+use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
 use crate::command::Output;
 use crate::inspect::is_injected_pod;
 use crate::kubectl::Kubectl;
 use crate::namespace::Namespace;
 use crate::program::dkron_ha;
+use crate::wait::wait_until;
 
 /// Runs `dkron-ha` with the credentials and the default namespace of `kubectl`.
 fn run_cli(kubectl: &Kubectl, arguments: &[&str]) -> Result<Output> {
@@ -74,6 +76,28 @@ fn uninject_and_verify(namespace: &Namespace, has_status_annotation: bool, expec
     );
     let error = run_cli(&namespace.kubectl, &["uninject", "dkron"])?.expect_failure()?;
     ensure!(error.contains("is not injected"), "a second uninject failed for an unexpected reason: {error}");
+    Ok(())
+}
+
+/// After `uninject` and the removal of the namespace's label, the controller deletes its objects, except for the headless
+/// Service through which the servers still join each other.
+pub fn uninjected_servers_keep_their_headless_service(cluster: &Cluster) -> Result<()> {
+    let namespace = new_controller_managed_namespace(cluster, "uninject")?;
+    let wait_for = |what: &str, is_reached: &dyn Fn(&str) -> bool| {
+        wait_until(what, CONTROLLER_TIMEOUT, || {
+            Ok(Some(namespace.run(&["get", "services,serviceaccounts", "-oname"])?.stdout)
+                .filter(|names| is_reached(names)))
+        })
+    };
+    namespace.apply(SERVERS)?;
+    wait_for("the headless Service", &|names| names.contains("service/dkron-peers"))?;
+    run_cli(&namespace.kubectl, &["uninject", "dkron", "--force"])?.ok()?;
+    namespace.wait_for_observed_set("dkron")?;
+    namespace.run(&["delete", "pods", "--selector=app=dkron"])?;
+    namespace.opt_out()?;
+    // The controller deletes its ServiceAccounts last.
+    let names = wait_for("the controller to clean up", &|names| !names.contains("serviceaccount/dkron-ha"))?;
+    ensure!(names.contains("service/dkron-peers") && !names.contains("dkron-leader"), "what remains: {names}");
     Ok(())
 }
 

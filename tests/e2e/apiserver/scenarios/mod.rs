@@ -101,6 +101,7 @@ scenarios! {
     reapply::conflicting_manifest_needs_force_to_switch_to_server_side_apply,
     reapply::gitops_tools_see_only_the_documented_drift,
     cli::uninject_restores_the_original_set,
+    cli::uninjected_servers_keep_their_headless_service,
     cli::check_distinguishes_failed_from_unknown,
     scale::kubectl_scale_sends_only_new_pods_to_the_webhook,
     scale::changing_replicas_keeps_the_template,

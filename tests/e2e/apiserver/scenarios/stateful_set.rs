@@ -46,7 +46,7 @@ fn ensure_set_is_injected(set: &Value) -> Result<()> {
     ensure_json_eq("template.metadata.labels", &template["metadata"]["labels"], labels)?;
     let annotations = json!({
         annotation::GRACE: "300", annotation::INITIAL_CLUSTER_SIZE: "3", annotation::ORDINALS_START: "0",
-        annotation::DEFAULTS_VERSION: "2",
+        annotation::DEFAULTS_VERSION: "3",
     });
     ensure_json_eq("template.metadata.annotations", &template["metadata"]["annotations"], annotations)?;
     ensure_json_eq("the grace period", &template["spec"]["terminationGracePeriodSeconds"], 300)?;

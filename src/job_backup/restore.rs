@@ -1,11 +1,12 @@
 //! Restores jobs through dkron's HTTP API, in two passes that are both safe to interrupt and repeat.
 //!
-//! 1. [`create_paused`] creates the missing jobs, [paused](super::pause). No restored job runs during this pass.
+//! 1. [`create_paused`] creates the missing jobs, [paused](super::pause): disabled, and marked in their metadata. No
+//!    restored job runs during this pass.
 //! 2. [`enable_paused`] enables the paused jobs, children first. It never creates a job, so a job that has already run
 //!    and deleted itself does not come back.
 //!
 //! The end of the first pass must be recorded before the second begins. The sidecar records it in the backup Secret, and
-//! [`restore_manually`] on one of the jobs.
+//! [`restore_manually`] records it in one job's metadata.
 //!
 //! Each job gets its own request, because dkron's `/v1/restore` overwrites existing jobs, only accepts a child together
 //! with its parent, and fails if a single job is invalid.
@@ -65,7 +66,7 @@ pub async fn restore_manually(
             ManualRestore::Resumed { enabled: enable_listed(dkron, existing, Mark::Manual).await? + 1 }
         } else {
             let created = create_paused(dkron, jobs, existing, Mark::Manual).await?;
-            // The first paused job in the restore order has no paused parent, so it can be enabled last.
+            // Children are enabled first, so pick a job without a paused parent to mark and to enable last.
             for first in jobs {
                 if replace_mark(dkron, &first.name, Mark::Manual, Some(Mark::ManualComplete)).await? {
                     enable_paused(dkron, jobs, Mark::Manual).await?;
@@ -184,7 +185,7 @@ async fn replace_mark(
     if dkron::write_job(dkron, body).await? { Ok(true) } else { Err(failed()) }
 }
 
-/// Runs writes concurrently, but never those of different batches, and passes each result to `record`.
+/// Runs one batch at a time, with its writes in parallel, and passes each result to `record`.
 struct Writes<F, R> {
     in_flight: FuturesUnordered<F>,
     batch: usize,

@@ -24,7 +24,7 @@ use crate::common::protocol::state::{Name, contains_server};
 pub struct CatchUp {
     /// Until when a snapshot may arrive. `None` until dkron has responded.
     until: Option<Moment>,
-    /// The first snapshot after this start merges nothing, because dkron starts empty or writes that snapshot itself.
+    /// Whether the first snapshot is harmless: dkron has no old jobs, or takes it itself to apply `peers.json`.
     pub is_first_snapshot_harmless: bool,
 }
 
@@ -49,7 +49,7 @@ impl StateMachine {
         let catch_up = &mut self.dkron.catch_up;
         let is_harmless = std::mem::take(&mut catch_up.is_first_snapshot_harmless);
         if !is_harmless && catch_up.is_in_progress(self.view.now.at) && !self.view.is_leader() {
-            // Store the finding, because dkron's own next snapshot would carry the deleted jobs over a pod restart.
+            // Record this on disk. dkron's next snapshot would include the deleted jobs, so they would survive a restart.
             self.view.marker.has_merged_snapshot = true;
             self.write_marker();
             self.log(Reason::SnapshotMerged);

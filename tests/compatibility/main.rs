@@ -10,6 +10,9 @@
 #[path = "../support/expositions.rs"]
 mod expositions;
 mod first_release;
+#[path = "../integration/sidecar/job_api.rs"]
+mod job_api;
+mod job_restore;
 mod observe;
 mod record;
 #[path = "../support/source.rs"]

@@ -16,11 +16,17 @@ use tokio::task::JoinHandle;
 
 use crate::net::listen_on_loopback;
 
+const SECRET_PATH: &str = "/secrets/dkron-ha-jobs";
+
 pub struct ClusterState {
     pub stateful_set: Value,
     pub pods: Vec<Value>,
     pub events: Vec<Value>,
     pub backup_secret: Option<Value>,
+    /// While this is set, RBAC refuses every request for the backup Secret.
+    pub is_secret_forbidden: bool,
+    /// If this is set, only that many more writes to the backup Secret succeed. Later ones fail with a conflict.
+    pub secret_writes_left: Option<usize>,
     /// The Leases and ConfigMaps, by their path.
     pub applied: BTreeMap<String, Value>,
     /// A write to this path fails with HTTP 403.
@@ -85,6 +91,8 @@ impl FakeKubernetes {
             pods,
             events: Vec::new(),
             backup_secret: None,
+            is_secret_forbidden: false,
+            secret_writes_left: None,
             applied: BTreeMap::new(),
             forbidden_write: None,
             is_unresponsive: false,
@@ -136,6 +144,11 @@ async fn handle_request(State(shared): State<Shared>, request: Request) -> Respo
         if head.method != Method::GET && state.forbidden_write == Some(head.uri.path()) {
             return failure(StatusCode::FORBIDDEN);
         }
+        if head.uri.path().ends_with(SECRET_PATH)
+            && let Some(refusal) = refuse_secret_request(&mut state, &head.method)
+        {
+            return refusal;
+        }
         if !state.is_unresponsive {
             let object = route(&mut state, &head.method, head.uri.path(), query, &body);
             return object.map_or_else(not_found, |object| object.to_string().into_response());
@@ -144,8 +157,27 @@ async fn handle_request(State(shared): State<Shared>, request: Request) -> Respo
     std::future::pending().await
 }
 
+fn refuse_secret_request(state: &mut ClusterState, method: &Method) -> Option<Response> {
+    if state.is_secret_forbidden {
+        let message = "secrets \"dkron-ha-jobs\" is forbidden: User \"system:serviceaccount:jobs:dkron\" cannot get \
+                       resource \"secrets\" in API group \"\" in the namespace \"jobs\"";
+        return Some(failure_with_message(StatusCode::FORBIDDEN, message));
+    }
+    let writes_left = state.secret_writes_left.as_mut().filter(|_| method == Method::PUT)?;
+    if *writes_left == 0 {
+        return Some(failure_with_message(StatusCode::CONFLICT, "the object has been modified"));
+    }
+    *writes_left -= 1;
+    None
+}
+
 fn failure(status: StatusCode) -> Response {
-    let body = json!({"kind": "Status", "apiVersion": "v1", "status": "Failure", "code": status.as_u16()});
+    failure_with_message(status, "")
+}
+
+fn failure_with_message(status: StatusCode, message: &str) -> Response {
+    let body =
+        json!({"kind": "Status", "apiVersion": "v1", "status": "Failure", "code": status.as_u16(), "message": message});
     (status, body.to_string()).into_response()
 }
 
@@ -172,7 +204,7 @@ fn route(state: &mut ClusterState, method: &Method, path: &str, query: &str, bod
     if path.starts_with("/apis/events.k8s.io/v1/namespaces/jobs/events") {
         return create_or_patch_event(state, method, path, parse_body());
     }
-    if path.ends_with("/secrets/dkron-ha-jobs") {
+    if path.ends_with(SECRET_PATH) {
         let secret = state.backup_secret.as_mut()?;
         if method == Method::PUT {
             *secret = parse_body();

@@ -5,6 +5,7 @@
 #[path = "../../support/fake_dkron_pro/mod.rs"]
 mod fake_dkron_pro;
 mod fake_kubernetes;
+mod job_api;
 mod mock_server;
 mod net;
 mod sidecar;
@@ -13,6 +14,7 @@ mod wrapper;
 
 // Tests.
 mod api_proxy;
+mod backup_properties;
 mod dkron_pro;
 mod events;
 mod http_server;

@@ -1,0 +1,142 @@
+//! Restores the job backup that an earlier release wrote, with the current restore code and a model of dkron.
+
+use std::sync::Mutex;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::{Method, Response};
+use dkron_ha::job_backup::dkron::{self, DkronTransport};
+use dkron_ha::job_backup::restore::{self, Created, ManualRestore};
+use dkron_ha::job_backup::store::{self, SecretData, Version};
+use dkron_ha::job_backup::sync::{ClusterIdentity, Environment, Outcome, Synchronizer};
+use dkron_ha::job_backup::{BackupError, list, order};
+use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::jiff::Timestamp;
+use serde_json::{Value, json};
+
+use crate::job_api::{Job, JobApi};
+use crate::{read, recorded};
+
+const RECORD_KEY: &str = "dkron_record.json";
+
+/// The ID that the release gave to a cluster does not tell its age.
+const NEW_CLUSTER_ID: &str = "3f2a9c1e-5b7d-4e8f-9a0b-1c2d3e4f5a6b";
+
+/// A cluster without jobs, in a namespace that has the recorded Secret.
+struct Cluster {
+    dkron: Mutex<JobApi>,
+    secret: Mutex<SecretData>,
+}
+
+impl Cluster {
+    fn new() -> Self {
+        let secret = serde_json::from_str(&read(recorded("jobs-secret.json"))).expect("the data of a Secret");
+        Self { dkron: Mutex::default(), secret: Mutex::new(secret) }
+    }
+
+    fn jobs(&self) -> Vec<Job> {
+        self.dkron.lock().expect("an unpoisoned lock").jobs.values().cloned().collect()
+    }
+
+    fn secret(&self) -> SecretData {
+        self.secret.lock().expect("an unpoisoned lock").clone()
+    }
+
+    fn record(&self) -> Value {
+        serde_json::from_slice(&self.secret()[RECORD_KEY].0).expect("JSON")
+    }
+
+    /// Runs one round of the sidecar's backup, which must be a restore.
+    async fn restore(&self) -> Created {
+        let identity = ClusterIdentity {
+            namespace: "billing".into(),
+            name: "dkron".into(),
+            id: NEW_CLUSTER_ID.into(),
+            bootstrapped: true,
+        };
+        match Synchronizer::default().sync(self, &identity, Duration::ZERO).await {
+            Ok(Outcome::Restored { created, .. }) => created,
+            other => panic!("expected a restore: {other:?}"),
+        }
+    }
+}
+
+impl DkronTransport for Cluster {
+    async fn request(&self, method: Method, path: &str, json: Vec<u8>) -> Result<Response<Body>, String> {
+        Ok(self.dkron.lock().expect("an unpoisoned lock").handle(&method, path, &json))
+    }
+}
+
+impl Environment for Cluster {
+    async fn read_secret(&self) -> Result<Secret, BackupError> {
+        Ok(Secret { data: Some(self.secret()), ..Secret::default() })
+    }
+
+    async fn write_secret(&self, secret: Secret) -> Result<(), BackupError> {
+        *self.secret.lock().expect("an unpoisoned lock") = secret.data.expect("data in the Secret");
+        Ok(())
+    }
+
+    async fn confirm_leadership(&self) -> Result<(), BackupError> {
+        Ok(())
+    }
+
+    fn now(&self) -> Timestamp {
+        "2026-12-25T12:00:00Z".parse().expect("a time")
+    }
+}
+
+/// Returns a job with the fields that all recorded jobs have.
+fn job(name: &str) -> Job {
+    let job = json!({"name": name, "schedule": "@daily", "executor": "shell", "executor_config": {"command": "true"}});
+    serde_json::from_value(job).expect("a job")
+}
+
+fn latest_jobs() -> [Job; 2] {
+    [
+        Job { dependent_jobs: Some(vec!["reminders".into()]), ..job("invoices") },
+        Job { parent_job: "invoices".into(), ..job("reminders") },
+    ]
+}
+
+#[tokio::test]
+async fn the_latest_jobs_are_restored_with_all_fields() {
+    let cluster = Cluster::new();
+    let mut expected_record = cluster.record();
+    expected_record["clusterId"] = NEW_CLUSTER_ID.into();
+    assert_eq!(cluster.restore().await, Created { count: 2, rejected: Vec::new() });
+    assert_eq!(cluster.jobs(), latest_jobs());
+    assert_eq!(cluster.record(), expected_record);
+}
+
+#[tokio::test]
+async fn a_restore_that_the_release_began_is_finished() {
+    // The release created each job enabled, and was interrupted between the parent and its child.
+    let cluster = Cluster::new();
+    assert!(cluster.dkron.lock().expect("an unpoisoned lock").save(job("invoices")));
+    let mut record = cluster.record();
+    json_patch::merge(&mut record, &json!({"clusterId": NEW_CLUSTER_ID, "restoring": true}));
+    let bytes = k8s_openapi::ByteString(record.to_string().into_bytes());
+    cluster.secret.lock().expect("an unpoisoned lock").insert(RECORD_KEY.into(), bytes);
+
+    assert_eq!(cluster.restore().await, Created { count: 1, rejected: Vec::new() });
+    assert_eq!(cluster.jobs(), latest_jobs());
+    assert_eq!(cluster.record()["restoring"], false);
+}
+
+#[tokio::test]
+async fn the_older_lists_can_be_restored_manually_after_an_automatic_restore() {
+    let restored = Cluster::new();
+    restored.restore().await;
+    for (version, name) in [(Version::Previous, "invoices"), (Version::Kept, "deleted")] {
+        let compressed = &restored.secret()[&store::list_key("dkron", version)];
+        let file = list::decompress(&compressed.0, list::MAX_JSON_BYTES).expect("gzip");
+        let jobs = order::parse_in_restore_order(&file).expect("a job list");
+
+        let cluster = Cluster::new();
+        let existing = dkron::read_jobs(&cluster, list::MAX_JSON_BYTES).await.expect("the cluster's jobs");
+        let result = restore::restore_manually(&cluster, &jobs, &existing).await;
+        assert_eq!(result, Ok(ManualRestore::Completed(Created { count: 1, rejected: Vec::new() })));
+        assert_eq!(cluster.jobs(), [job(name)]);
+    }
+}

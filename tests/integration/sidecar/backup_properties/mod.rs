@@ -1,0 +1,84 @@
+//! Runs the real backup and restore code on models of dkron and the Secret, with random events between any two of its
+//! requests. [`oracle`] lists the properties that must hold, and their exceptions.
+//!
+//! | variable | effect |
+//! | --- | --- |
+//! | `DKRON_HA_BACKUPS=100000` | runs this many cases |
+//! | `DKRON_HA_FIRST=17` | starts with this seed |
+//!
+//! | module | contents |
+//! | --- | --- |
+//! | [`case`] | decides what happens next in one case, and lets the cluster settle at its end |
+//! | [`world`] | the cluster, its clients and its failures |
+//! | [`server`] | runs the code under test, and answers its requests |
+//! | [`secret`] | the backup Secret |
+//! | [`jobs`] | the jobs that clients write |
+//! | [`oracle`] | checks the properties |
+//! | [`coverage`] | counts the situations that the cases reach |
+
+mod case;
+mod coverage;
+mod jobs;
+mod oracle;
+mod secret;
+mod server;
+mod world;
+
+use coverage::Coverage;
+use oracle::Property;
+use world::Defect;
+
+const DEFAULT_CASES: u64 = 60;
+
+/// The number of cases within which a deliberate defect must be detected.
+const MAX_CASES_PER_DEFECT: u64 = 3000;
+
+fn number_from_env(variable: &str, default: u64) -> u64 {
+    std::env::var(variable).map_or(default, |text| text.parse().expect("the variable must be a number"))
+}
+
+#[test]
+fn random_failures_lose_no_job_and_undo_no_deletion() {
+    let first = number_from_env("DKRON_HA_FIRST", 0);
+    let cases = number_from_env("DKRON_HA_BACKUPS", DEFAULT_CASES);
+    let mut coverage = Coverage::default();
+    for seed in first..first + cases {
+        let world = case::run(seed, None);
+        if let Some(violation) = world.oracle.violation {
+            panic!(
+                "{}\n\nseed {seed} violates {:?}: {}\nreplay it with DKRON_HA_FIRST={seed} DKRON_HA_BACKUPS=1",
+                world.history.join("\n"),
+                violation.property,
+                violation.detail
+            );
+        }
+        coverage.merge(&world.coverage);
+    }
+    println!("{cases} cases reached {coverage:#?}");
+    if cases >= DEFAULT_CASES {
+        assert_eq!(coverage.missing(), [], "no case reached these situations");
+    }
+}
+
+/// Shows that the test above can fail. Each defect defeats one safeguard of the code under test.
+#[test]
+fn every_property_detects_a_deliberate_defect() {
+    let expectations = [
+        (Defect::LeaderSurvivesRollback, Property::NoJobIsLost),
+        (Defect::FormerLeaderIsConfirmed, Property::NoJobIsLost),
+        (Defect::SecretReadsAreOutdated, Property::NoDeletionIsUndone),
+        (Defect::ClientJobsAreHidden, Property::NoWriteIsOverwritten),
+        (Defect::PausedJobsRun, Property::OneOffJobsRunOnce),
+        (Defect::PausedJobsRun, Property::ParentsRunWithChildren),
+        (Defect::MarksAreDropped, Property::JobsEndAsWritten),
+        (Defect::SecretWritesAreDropped, Property::BackupCatchesUp),
+    ];
+    for (defect, property) in expectations {
+        let violates = |seed: &u64| {
+            case::run(*seed, Some(defect)).oracle.violation.is_some_and(|violation| violation.property == property)
+        };
+        let seed = (0..MAX_CASES_PER_DEFECT).find(violates);
+        let seed = seed.unwrap_or_else(|| panic!("{property:?} does not detect {defect:?}"));
+        println!("{property:?} detects {defect:?} with seed {seed}");
+    }
+}

@@ -1,0 +1,251 @@
+//! Runs the code under test, and answers its requests from the [`World`].
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::future::poll_fn;
+use std::sync::{Mutex, MutexGuard};
+use std::task::Poll;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::{Method, Response};
+use dkron_ha::job_backup::dkron::{self, DkronTransport};
+use dkron_ha::job_backup::restore::{self, ManualRestore};
+use dkron_ha::job_backup::store::Retained;
+use dkron_ha::job_backup::sync::{ClusterIdentity, Environment, Outcome, Synchronizer};
+use dkron_ha::job_backup::{BackupError, order};
+use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::jiff::Timestamp;
+
+use super::coverage::Situation;
+use super::jobs::{self, Jobs};
+use super::oracle::RestoreWrite;
+use super::world::{Defect, World};
+use crate::job_api::{Job, JobApi};
+
+const BACKUP_INTERVAL: Duration = Duration::from_secs(60);
+
+pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().expect("an unpoisoned lock")
+}
+
+/// One connection to the server that leads in `term`. After that term the server is cut off from the others: it still
+/// lists the jobs that it had and reaches the API server, but cannot write jobs.
+pub struct Server<'a> {
+    world: &'a Mutex<World>,
+    term: usize,
+    /// The jobs to restore, if this is the connection of `dkron-ha jobs restore` and not of the sidecar.
+    manual_source: Option<Jobs>,
+    reads: Mutex<Reads>,
+}
+
+/// What the code under test has read since it last listed the jobs.
+#[derive(Default)]
+struct Reads {
+    listed_at: usize,
+    listed: BTreeSet<String>,
+    job_read_at: BTreeMap<String, usize>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Delivery {
+    Succeeds,
+    Fails,
+    /// The request takes effect, but its response is lost.
+    FailsAfterEffect,
+}
+
+impl<'a> Server<'a> {
+    pub fn connect_to_leader(world: &'a Mutex<World>) -> Self {
+        Self { world, term: lock(world).past_terms.len(), manual_source: None, reads: Mutex::default() }
+    }
+
+    /// Runs rounds of the automatic backup until it is cancelled.
+    pub async fn run_sidecar(self) {
+        let id = lock(self.world).disks.cluster_id.clone();
+        let cluster = ClusterIdentity { namespace: "jobs".into(), name: "dkron".into(), id, bootstrapped: true };
+        let mut synchronizer = Synchronizer::default();
+        loop {
+            let result = synchronizer.sync(&self, &cluster, BACKUP_INTERVAL).await;
+            let mut world = lock(self.world);
+            self.log(&mut world, &format!("ends a round: {:?}", result.as_ref().map_err(|error| &error.detail)));
+            let is_idle = matches!(result, Ok(Outcome::Unchanged | Outcome::UpToDate(_) | Outcome::Postponed(_)));
+            world.idle_rounds += usize::from(is_idle);
+            let situation = match result {
+                Ok(Outcome::Resumed { .. }) => Situation::SecondPassResumed,
+                Ok(Outcome::Saved { retained: Some(Retained::Vanished(_)), .. }) => Situation::JobsVanished,
+                Ok(Outcome::Saved { retained: Some(Retained::NotRestored(_)), .. }) => Situation::OldClusterNotRestored,
+                Err(_) if world.secret.record.restoring => Situation::FirstPassInterrupted,
+                _ => continue,
+            };
+            world.coverage.count_if(true, situation);
+        }
+    }
+
+    /// Does what `dkron-ha jobs restore --missing` does.
+    pub async fn restore_manually(mut self, file: Vec<u8>) {
+        self.manual_source = Some(jobs::parse(&file));
+        let jobs = order::parse_in_restore_order(&file).expect("a valid job list");
+        let Ok(existing) = dkron::read_jobs(&self, usize::MAX).await else { return };
+        let result = restore::restore_manually(&self, &jobs, &existing).await;
+        let mut world = lock(self.world);
+        self.log(&mut world, &format!("ends: {:?}", result.as_ref().map_err(|error| &error.detail)));
+        world.coverage.count_if(matches!(result, Ok(ManualRestore::Resumed { .. })), Situation::ManualRestoreResumed);
+        // The user follows the advice in the error, which may be to repeat the command only if a job is still disabled.
+        let is_any_paused = world.disks.api.jobs.values().any(|job| jobs::mark(job).is_some());
+        let is_repeated = result.is_err_and(|error| is_any_paused || !error.detail.contains("only if job"));
+        if !is_repeated {
+            world.manual_restore = None;
+        }
+    }
+
+    fn log(&self, world: &mut World, event: &str) {
+        let program = if self.manual_source.is_some() { "the CLI at server" } else { "sidecar" };
+        world.log(format!("    {program} {} {event}", self.term));
+    }
+
+    /// Waits until the request may be answered, and decides whether it fails. Concurrent requests get their turns in
+    /// random order.
+    async fn wait_for_turn(&self) -> Delivery {
+        poll_fn(|context| {
+            let mut world = lock(self.world);
+            if !world.has_free_turn || world.random.bool() {
+                context.waker().wake_by_ref();
+                return Poll::Pending;
+            }
+            world.has_free_turn = false;
+            Poll::Ready(if world.random.u8(..100) >= world.failure_percent {
+                Delivery::Succeeds
+            } else if world.random.bool() {
+                Delivery::Fails
+            } else {
+                Delivery::FailsAfterEffect
+            })
+        })
+        .await
+    }
+
+    fn is_leader(&self, world: &World) -> bool {
+        self.term == world.past_terms.len()
+    }
+
+    fn get(&self, world: &mut World, path: &str) -> Response<Body> {
+        let step = world.step();
+        let hides_jobs = world.has(Defect::ClientJobsAreHidden);
+        let api = world.past_terms.get_mut(self.term).unwrap_or(&mut world.disks.api);
+        let mut reads = lock(&self.reads);
+        let Some(name) = path.strip_prefix("/v1/jobs/") else {
+            *reads = Reads { listed_at: step, listed: api.jobs.keys().cloned().collect(), ..Reads::default() };
+            return api.handle(&Method::GET, path, &[]);
+        };
+        reads.job_read_at.insert(name.into(), step);
+        let is_client_job = api.jobs.get(name).is_some_and(|job| jobs::mark(job).is_none());
+        let is_new = is_client_job && !reads.listed.contains(name) && world.secret.record.restoring;
+        world.coverage.count_if(is_new && !world.oracle.was_restored(name), Situation::ClientWriteDuringRestore);
+        if hides_jobs && is_client_job {
+            return JobApi::default().handle(&Method::GET, path, &[]);
+        }
+        api.handle(&Method::GET, path, &[])
+    }
+
+    fn post(&self, world: &mut World, path: &str, body: &[u8]) -> Response<Body> {
+        let job: Job = serde_json::from_slice(body).expect("a JSON job");
+        let old = world.disks.api.jobs.get(&job.name).cloned();
+        let response = world.disks.api.handle(&Method::POST, path, body);
+        let Some(saved) = world.disks.api.jobs.get_mut(&job.name) else {
+            world.oracle.restore_rejected(&job, world.now);
+            return response;
+        };
+        if world.defect == Some(Defect::MarksAreDropped) {
+            jobs::remove_mark(saved);
+        }
+        let has_client_jobs =
+            world.disks.api.jobs.keys().any(|name| !world.oracle.was_restored(name) && *name != job.name);
+        world.coverage.count_if(world.secret.record.restoring && has_client_jobs, Situation::RestoreBesideClientJobs);
+        world.coverage.count_if(job.disabled && jobs::mark(&job).is_none(), Situation::DisabledJobRestored);
+        world.oracle.restore_writes(&RestoreWrite {
+            job: &job,
+            replaces: old.as_ref(),
+            read_at: lock(&self.reads).job_read_at.get(&job.name).copied(),
+            source: self.manual_source.as_ref().unwrap_or(&world.secret.latest),
+            is_manual: self.manual_source.is_some(),
+        });
+        // The worst time for a job to fall due is right after the restore has written it.
+        if world.failure_percent > 0 && world.random.bool() {
+            world.run_scheduled_job(|due| due.name == job.name);
+        }
+        response
+    }
+}
+
+impl DkronTransport for Server<'_> {
+    async fn request(&self, method: Method, path: &str, json: Vec<u8>) -> Result<Response<Body>, String> {
+        let mut delivery = self.wait_for_turn().await;
+        let world = &mut *lock(self.world);
+        let job = serde_json::from_slice(&json).ok().as_ref().map(jobs::describe);
+        if job.is_some() && !self.is_leader(world) {
+            delivery = Delivery::Fails;
+        }
+        self.log(world, &format!("sends {method} {}: {delivery:?}", job.as_deref().unwrap_or(path)));
+        if delivery == Delivery::Fails {
+            return Err("the request was lost".into());
+        }
+        let response = if method == Method::POST { self.post(world, path, &json) } else { self.get(world, path) };
+        let is_lost = delivery == Delivery::FailsAfterEffect;
+        world.coverage.count_if(is_lost && method == Method::POST, Situation::WriteAppliedButFailed);
+        if is_lost { Err("the response was lost".into()) } else { Ok(response) }
+    }
+}
+
+fn result_of(delivery: Delivery) -> Result<(), BackupError> {
+    if delivery == Delivery::Succeeds { Ok(()) } else { Err(BackupError::transient("the request failed")) }
+}
+
+impl Environment for Server<'_> {
+    async fn read_secret(&self) -> Result<Secret, BackupError> {
+        let delivery = self.wait_for_turn().await;
+        let mut world = lock(self.world);
+        self.log(&mut world, &format!("reads the Secret: {delivery:?}"));
+        let is_outdated =
+            world.has(Defect::SecretReadsAreOutdated) && world.secret.record.cluster_id != world.disks.cluster_id;
+        result_of(delivery).map(|()| world.secret.read(is_outdated))
+    }
+
+    async fn write_secret(&self, secret: Secret) -> Result<(), BackupError> {
+        let delivery = self.wait_for_turn().await;
+        let world = &mut *lock(self.world);
+        // A conflict does the most harm during a restore, so it is more frequent then.
+        if world.secret.record.restoring && world.failure_percent > 0 && world.random.u8(..5) == 0 {
+            world.touch_secret();
+        }
+        let is_conflict = world.secret.conflicts_with(&secret);
+        world.coverage.count_if(is_conflict, Situation::SecretConflict);
+        if is_conflict || delivery == Delivery::Fails {
+            let is_last_write = world.secret.record.restoring && !lock(&self.reads).job_read_at.is_empty();
+            world.coverage.count_if(is_last_write, Situation::LastSecretWriteFailed);
+            self.log(world, "fails to write the Secret");
+            return Err(BackupError::transient("the Secret was not written"));
+        }
+        if !world.has(Defect::SecretWritesAreDropped) {
+            world.secret.write(secret);
+        }
+        let stored = &world.secret;
+        let contents = format!("{:?}, latest {:?}, kept {:?}", stored.record, stored.latest.keys(), stored.kept.keys());
+        self.log(world, &format!("writes the Secret with {contents}: {delivery:?}"));
+        world.oracle.secret_written(&world.secret, &world.disks.api.jobs, lock(&self.reads).listed_at);
+        result_of(delivery)
+    }
+
+    async fn confirm_leadership(&self) -> Result<(), BackupError> {
+        let delivery = self.wait_for_turn().await;
+        let mut world = lock(self.world);
+        let is_confirmed = self.is_leader(&world) || world.has(Defect::FormerLeaderIsConfirmed);
+        world.coverage.count_if(!is_confirmed, Situation::FormerLeaderRefused);
+        let delivery = if is_confirmed { delivery } else { Delivery::Fails };
+        self.log(&mut world, &format!("confirms its leadership: {delivery:?}"));
+        result_of(delivery)
+    }
+
+    fn now(&self) -> Timestamp {
+        Timestamp::UNIX_EPOCH + lock(self.world).now
+    }
+}

@@ -1,0 +1,99 @@
+//! When the sidecar writes a backup, and what that backup contains.
+
+use std::collections::BTreeMap;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use dkron_ha::job_backup::{dkron, list};
+use dkron_ha::sidecar::DkronApi;
+use serde_json::{Value, json};
+use tokio::time::sleep;
+
+use super::fake_dkron::{FakeDkron, Scheduler, make_jobs, serve};
+use super::fixture::{Fixture, SEVERAL_POLLS};
+use crate::net::get;
+
+/// Returns a new leader of the fixture's first cluster.
+fn new_leader(job_count: usize, scheduler: Scheduler) -> FakeDkron {
+    FakeDkron { jobs: make_jobs(job_count, "billing"), scheduler, ..FakeDkron::empty("first") }
+}
+
+#[tokio::test]
+async fn job_runs_do_not_trigger_a_backup() {
+    let fixture = Fixture::with_backup().await;
+    let data_before = fixture.secret_data();
+    fixture.dkron().jobs.values_mut().for_each(|job| job["success_count"] = json!(1));
+    sleep(SEVERAL_POLLS).await;
+    assert_eq!(fixture.secret_data(), data_before);
+}
+
+#[tokio::test]
+async fn writes_nothing_while_a_new_leader_replays_its_log() {
+    let fixture = Fixture::with_backup().await;
+    let data_before = fixture.secret_data();
+    fixture.replace_dkron(new_leader(5, Scheduler::Stopped)).await;
+    sleep(SEVERAL_POLLS).await;
+    assert_eq!(fixture.secret_data(), data_before);
+
+    *fixture.dkron() = new_leader(21, Scheduler::Started);
+    fixture.wait_for_backup(21).await;
+    assert_eq!(fixture.backup_job_count("previous"), Some(20));
+    assert_eq!(fixture.backup_job_count("kept"), None);
+}
+
+#[tokio::test]
+async fn backs_up_a_dkron_that_does_not_report_its_scheduler() {
+    let fixture = Fixture::with_backup().await;
+    fixture.replace_dkron(new_leader(21, Scheduler::Unknown)).await;
+    fixture.wait_for_backup(21).await;
+}
+
+#[tokio::test]
+async fn jobs_that_vanish_across_a_leader_change_are_kept_through_later_edits() {
+    let fixture = Fixture::with_backup().await;
+    fixture.replace_dkron(new_leader(18, Scheduler::Started)).await;
+    fixture.wait_for_event("JobsVanished", "DKHA-408").await;
+    fixture.wait_for_event("JobsVanished", "job-0018, job-0019").await;
+
+    // These deletions push the vanished jobs out of `previous`. One leader sees them, so they add nothing to `kept`.
+    for remaining in [17, 16] {
+        fixture.dkron().jobs.pop_first();
+        fixture.wait_for_backup(remaining).await;
+    }
+    assert_eq!(fixture.backup_job_names("kept").expect("the kept jobs"), ["job-0018", "job-0019"]);
+    assert_eq!(fixture.dkron().created_count, 0);
+}
+
+#[tokio::test]
+async fn keeps_the_last_complete_backup_when_the_secret_is_full() {
+    let fixture = Fixture::with_backup().await;
+    // Fill nearly all of the backup Secret's 1 MiB with the backup of another dkron cluster, so that a larger job list
+    // no longer fits.
+    let other_backup = STANDARD.encode(vec![0; (1 << 20) - 1000]);
+    fixture.kubernetes.state().backup_secret.as_mut().expect("the backup Secret")["data"]["other_latest.json.gz"] =
+        other_backup.into();
+    // Grow the jobs rather than their number, because the sidecar polls a long list less often.
+    let incompressible: String = std::iter::repeat_with(fastrand::alphanumeric).take(4000).collect();
+    fixture.dkron().jobs = make_jobs(21, &incompressible);
+    fixture.wait_for_event("JobsNotCopied", "DKHA-403").await;
+    assert_eq!(fixture.backup_job_count("latest"), Some(20));
+    let metrics = get(fixture.sidecar.port, "/metrics").await.body;
+    assert!(metrics.contains("dkron_ha_label_jobs_copy_problem{code=\"DKHA-403\"} 1"), "{metrics}");
+}
+
+/// Returns how many jobs are read from a dkron that deletes jobs after each page, or `None` if the read fails.
+async fn count_read_jobs(jobs: BTreeMap<String, Value>, deletions_per_page: usize) -> Option<usize> {
+    let (_, port) = serve(FakeDkron { jobs, deletions_per_page, ..FakeDkron::default() }).await;
+    let job_list = dkron::read_jobs(&DkronApi::plain_http(port), list::MAX_JSON_BYTES).await.ok()?;
+    Some(job_list.names.len())
+}
+
+#[tokio::test]
+async fn paging_skips_no_job_despite_large_jobs_or_concurrent_deletions() {
+    assert_eq!(count_read_jobs(make_jobs(1000, ""), 0).await, Some(1000));
+    assert_eq!(count_read_jobs(make_jobs(2500, ""), 3).await, Some(2500));
+    // If too many jobs are deleted between two pages of the job list, reading the list must fail instead of returning
+    // an incomplete result.
+    assert_eq!(count_read_jobs(make_jobs(2500, ""), 200).await, None);
+    assert_eq!(count_read_jobs(make_jobs(25, &"x".repeat(100_000)), 0).await, Some(25));
+}

@@ -116,8 +116,12 @@ pub struct LiveCluster {
 
 impl LiveCluster {
     /// Whether the cluster lacks the backup's jobs only because it has just started on empty disks.
-    fn is_new(&self, now: Timestamp) -> bool {
-        let created_at = cluster_id::created_at(&self.id).and_then(|time| Timestamp::UNIX_EPOCH.checked_add(time).ok());
+    /// `backup_id` is the ID of the cluster that the backup belongs to.
+    fn is_new(&self, backup_id: &str, now: Timestamp) -> bool {
+        // A cluster that is older than the backup's has come back from a snapshot of its volumes.
+        let created_at =
+            cluster_id::created_at(&self.id).filter(|time| Some(*time) >= cluster_id::created_at(backup_id));
+        let created_at = created_at.and_then(|time| Timestamp::UNIX_EPOCH.checked_add(time).ok());
         let is_young = created_at.is_some_and(|created_at| !has_elapsed(created_at, now, NEW_CLUSTER_AGE));
         self.bootstrapped && (is_young || self.jobs.names.is_empty())
     }
@@ -217,7 +221,8 @@ impl<'a> ClusterBackup<'a> {
         let kept_expired = self.expire_kept(now);
         let latest = self.latest();
         let is_same_cluster = self.record.cluster_id == live.id;
-        let needs_restore = if is_same_cluster { self.record.restoring } else { live.is_new(now) };
+        let needs_restore =
+            if is_same_cluster { self.record.restoring } else { live.is_new(&self.record.cluster_id, now) };
         if let Some(summary) = latest.filter(|latest| needs_restore && latest.job_count > 0) {
             let json = list::decompress(self.compressed_list(Version::Latest), list::MAX_JSON_BYTES)?;
             parse_in_restore_order(&json)?;

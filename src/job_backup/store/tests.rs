@@ -130,6 +130,13 @@ fn restores_to_a_new_cluster_in_which_a_client_has_created_jobs() {
 }
 
 #[test]
+fn does_not_restore_to_an_earlier_cluster_whose_volumes_were_put_back() {
+    let mut secret = FakeSecret::default();
+    secret.observe(&cluster_id::postpone(&id_with_time(), MINUTE), "ab");
+    assert_eq!(secret.observe(&id_with_time(), "a"), BackupAction::Write(Some(Retained::NotRestored(names("b")))));
+}
+
+#[test]
 fn does_not_restore_to_a_cluster_that_has_long_had_other_jobs() {
     for id in [id_with_time(), "without a time".into()] {
         let mut secret = FakeSecret::with_backup();

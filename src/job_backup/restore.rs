@@ -172,7 +172,7 @@ async fn create_if_missing(dkron: &impl DkronTransport, job: &Job<'_>, mark: Mar
 /// Replaces a job's mark if that is `old`, and returns whether it was. Without a `new` mark, the job is enabled.
 ///
 /// This edits the job as dkron has it now, so a client's changes to a paused job are preserved. The request
-/// must repeat the job's `dependent_jobs`, or dkron 3 would drop its children.
+/// must repeat the job's `dependent_jobs`, or every server up to dkron 4.0.8 would drop its children.
 async fn replace_mark(
     dkron: &impl DkronTransport,
     name: &str,

@@ -26,6 +26,8 @@ pub enum Property {
     /// When a restored parent runs, each enabled child from its backup runs once, unless a client has changed it.
     ParentsRunWithChildren,
     /// In the end every job is as a client wrote it. None is still paused, and those that a user disabled are disabled.
+    /// Each parent lists exactly its children, unless a client deleted one between the restore's GET and POST of that
+    /// parent. The POST cannot leave the list out, because dkron up to 4.0.8 would then drop all children.
     JobsEndAsWritten,
     /// Once the failures stop, the backup becomes equal to the cluster's jobs.
     BackupCatchesUp,
@@ -69,6 +71,8 @@ pub struct Oracle {
     requested: BTreeSet<u64>,
     /// The jobs that a restore has created in this cluster, each with the children that must run after it.
     restored: BTreeMap<String, BTreeSet<String>>,
+    /// The children whose deletion raced with the restore's POST of their parent.
+    raced_children: BTreeSet<String>,
 }
 
 impl Oracle {
@@ -124,6 +128,11 @@ impl Oracle {
     pub fn restore_writes(&mut self, write: &RestoreWrite<'_>) {
         let name = &write.job.name;
         let is_race = write.read_at.is_some_and(|read_at| self.changed_at.get(name).is_some_and(|at| *at > read_at));
+        for child in write.job.dependent_jobs.iter().flatten().filter(|child| self.deleted.contains(*child)) {
+            if write.read_at.is_some_and(|read_at| self.changed_at[child] > read_at) {
+                self.raced_children.insert(child.clone());
+            }
+        }
         let revision = jobs::revision(write.job);
         let is_same_revision = write.replaces.is_some_and(|old| jobs::revision(old) == revision);
         if write.is_manual && !is_same_revision && self.requested.remove(&revision) {
@@ -164,9 +173,11 @@ impl Oracle {
         self.require(!is_repeated, Property::OneOffJobsRunOnce, || format!("{} ran again", jobs::describe(job)));
         for child in self.restored.get(&job.name).cloned().unwrap_or_default() {
             let runs = children.iter().filter(|name| **name == child).count();
-            self.require(runs == 1, Property::ParentsRunWithChildren, || {
-                format!("{child} ran {runs} times after {}", job.name)
-            });
+            self.require(
+                runs == 1 || (runs > 1 && self.raced_children.contains(&child)),
+                Property::ParentsRunWithChildren,
+                || format!("{child} ran {runs} times after {}", job.name),
+            );
         }
     }
 
@@ -221,8 +232,10 @@ impl Oracle {
             let definition = Job { dependent_jobs: None, ..job.clone() };
             let is_as_written = definition == self.definitions[&jobs::revision(job)];
             let mut listed = job.dependent_jobs.clone().unwrap_or_default();
+            listed.retain(|child| !self.raced_children.contains(child));
             listed.sort();
             let children = cluster.values().filter(|child| child.parent_job == job.name).map(|child| &child.name);
+            let children = children.filter(|child| !self.raced_children.contains(*child));
             self.require(is_as_written && children.eq(&listed), Property::JobsEndAsWritten, || format!("{job:?}"));
         }
         let is_equal = secret.latest.values().map(jobs::describe).eq(cluster.values().map(jobs::describe));

@@ -86,7 +86,7 @@ impl Jobs {
         match &self.command {
             Command::Export { set, copy } => backup::export(&self.cluster, set.as_deref(), *copy)?,
             Command::Restore { set, filename, missing } => {
-                backup::restore(&self.cluster, set.as_deref(), filename, *missing)?
+                backup::restore(&self.cluster, set.as_deref(), filename, *missing)?;
             }
             Command::Missed { set, output } => {
                 let log = self.cluster.with_client(async |client| missed::read_log(&client, set.as_deref()).await)?;

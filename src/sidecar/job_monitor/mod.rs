@@ -92,7 +92,7 @@ async fn monitor_scheduler(
             Some(SchedulerState::Running | SchedulerState::Unknown) => break,
             Some(SchedulerState::Stopped) => idle_at = Some(asked_at),
             None if asked_at > idle_at.unwrap_or(began_at) + context.config.timing.backup_interval => {
-                jobs::report_blocked(context)
+                jobs::report_blocked(context);
             }
             None => {}
         }

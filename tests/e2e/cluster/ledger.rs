@@ -48,6 +48,11 @@ impl Ledger {
         Self { file: Path::new("/run/tier/ledgers").join(namespace).join("runs") }
     }
 
+    /// Creates an empty file that jobs see as `/ledger/NAME`.
+    pub fn create_file_beside(&self, name: &str) -> Result<()> {
+        fs::write(self.file.with_file_name(name), "").context("creating a file beside the ledger")
+    }
+
     /// Returns all runs so far, in the order in which they were written.
     pub fn runs(&self) -> Result<Vec<Run>> {
         let contents = fs::read_to_string(&self.file).context("reading the ledger")?;

@@ -168,7 +168,9 @@ fn unavailable_scenarios(assets: &Assets) -> Vec<Skip> {
     let alerts = prometheus::program()
         .is_none()
         .then_some(Skip { name_prefix: "on_call::alerts", reason: "DKRON_HA_PROMETHEUS does not name a program" });
-    let benchmark = (!assets.is_real_dkron)
-        .then_some(Skip { name_prefix: "job_recovery::benchmark", reason: "DKRON_BIN does not name real dkron" });
-    policies.into_iter().chain(certificates).chain(alerts).chain(benchmark).collect()
+    let real_dkron_only = ["job_recovery::benchmark", "jobs::survives_a_slow_log_replay"]
+        .into_iter()
+        .filter(|_| !assets.is_real_dkron)
+        .map(|name_prefix| Skip { name_prefix, reason: "DKRON_BIN does not name real dkron" });
+    policies.into_iter().chain(certificates).chain(alerts).chain(real_dkron_only).collect()
 }

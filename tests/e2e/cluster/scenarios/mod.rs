@@ -33,7 +33,7 @@ pub type Scenario = fn(&Cluster) -> Result<()>;
 
 /// Scenarios that spend minutes waiting for dkron's own timers. Load hardly affects them, so several run at a time even
 /// with real dkron.
-pub const SLOW: [(&str, Scenario); 18] = [
+pub const SLOW: [(&str, Scenario); 19] = [
     ("job_recovery::crashes::leader", job_recovery::crashes::leader),
     ("job_recovery::crashes::follower", job_recovery::crashes::follower),
     ("job_recovery::crashes::agent", job_recovery::crashes::agent),
@@ -51,15 +51,18 @@ pub const SLOW: [(&str, Scenario); 18] = [
     ("adoption::opts_out_with_kubernetes_discovery", adoption::opts_out_with_kubernetes_discovery),
     ("jobs::retries_a_failing_restore", jobs::retries_a_failing_restore),
     ("jobs::survives_losing_two_volumes", jobs::survives_losing_two_volumes),
+    ("jobs::survives_older_volumes", jobs::survives_older_volumes),
     ("jobs::exports_and_restores_manually", jobs::exports_and_restores_manually),
 ];
 
 /// Scenarios that only use their own namespaces, and so can run at the same time.
-pub const CONCURRENT: [(&str, Scenario); 21] = [
+pub const CONCURRENT: [(&str, Scenario); 23] = [
     ("job_recovery::unblocks::automatically", job_recovery::unblocks::automatically),
     ("job_recovery::unblocks::manually", job_recovery::unblocks::manually),
     ("restart::recovers_from_forced_deletion", restart::recovers_from_forced_deletion),
     ("jobs::restores_after_losing_all_pods", jobs::restores_after_losing_all_pods),
+    ("jobs::restores_while_a_client_writes", jobs::restores_while_a_client_writes),
+    ("jobs::restores_with_own_service_account", jobs::restores_with_own_service_account),
     ("on_call::status_shows_each_state", on_call::status_shows_each_state),
     ("plain::forms_a_cluster", plain::forms_a_cluster),
     ("plain::limits_service_account_tokens", plain::limits_service_account_tokens),
@@ -94,7 +97,7 @@ pub const MULTI_NODE: [(&str, Scenario); 9] = [
 
 /// Scenarios that run one at a time, because they have tight time limits or disrupt what other scenarios need. The
 /// order matters: the last one uninstalls dkron-ha.
-pub const EXCLUSIVE: [(&str, Scenario); 20] = [
+pub const EXCLUSIVE: [(&str, Scenario); 22] = [
     ("quick_start::works_as_written", quick_start::works_as_written),
     ("restart::recovers_from_pod_deletion", restart::recovers_from_pod_deletion),
     ("rollout::rolling_restart", rollout::rolling_restart),
@@ -105,6 +108,8 @@ pub const EXCLUSIVE: [(&str, Scenario); 20] = [
     ("comparison::plain_and_injected", comparison::plain_and_injected),
     ("job_runs::routine_operations", job_runs::routine_operations),
     ("jobs::resumes_a_large_restore", jobs::resumes_a_large_restore),
+    ("jobs::resumes_without_repeating_runs", jobs::resumes_without_repeating_runs),
+    ("jobs::survives_a_slow_log_replay", jobs::survives_a_slow_log_replay),
     ("job_recovery::benchmark::many_jobs", job_recovery::benchmark::many_jobs),
     ("policies::default_deny", policies::default_deny),
     ("outage::webhook_down", outage::webhook_down),

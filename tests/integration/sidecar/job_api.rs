@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
+#[allow(clippy::struct_field_names, reason = "the fields are named as in dkron")]
 pub struct Job {
     pub name: String,
     pub parent_job: String,

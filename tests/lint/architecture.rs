@@ -49,6 +49,7 @@ const PURE: &[&str] = &[
     "common::k8s::quantity",
     "common::moment",
     "common::names",
+    "common::protocol::cluster_id",
     "common::protocol::desired",
     "common::protocol::notices",
     "common::protocol::state",
@@ -61,6 +62,9 @@ const PURE: &[&str] = &[
 
 /// Modules that must do no I/O themselves. Unlike those in `PURE`, they may share types with modules that do I/O.
 const WITHOUT_IO: &[&str] = &[
+    "job_backup::kept",
+    "job_backup::pause",
+    "job_backup::store",
     "job_runs::schedule",
     "sidecar::job_monitor::missed",
     "sidecar::job_monitor::proof",
@@ -70,6 +74,7 @@ const WITHOUT_IO: &[&str] = &[
     "wrapper::config::merge",
     "wrapper::config::search",
     "wrapper::config::values",
+    "wrapper::dkron::storage_error",
     "wrapper::invocation",
 ];
 

@@ -7,9 +7,10 @@ use k8s_openapi::api::rbac::v1::Subject;
 use kube::ResourceExt as _;
 use serde_json::Value;
 
-use super::observed::{ObservedState, template_account};
+use super::observed::{ObservedState, runs_servers, template_account};
 use crate::common::names::{label, object};
 use crate::install;
+use crate::job_backup::eligibility::account_name;
 
 /// The `ServiceAccount`s and `RoleBinding`s for servers and agents, as `dkron-ha manifests --for-namespace` prints
 /// them.
@@ -53,14 +54,11 @@ impl<'a> CustomAccounts<'a> {
     fn find(observed: &'a ObservedState) -> Self {
         let mut accounts = Self::default();
         for set in &observed.sets {
-            let Some(template) = set.spec.as_ref().map(|spec| &spec.template) else { continue };
-            let labels = template.metadata.as_ref().and_then(|meta| meta.labels.as_ref());
-            let is_server = labels.is_some_and(|labels| labels.contains_key(label::SERVER_OF));
-            accounts.add(template_account(set), is_server);
+            accounts.add(template_account(set), runs_servers(set));
         }
         for pod in &observed.pods {
             let is_server = pod.labels().contains_key(label::SERVER_OF);
-            accounts.add(pod.spec.as_ref().and_then(|spec| spec.service_account_name.as_deref()), is_server);
+            accounts.add(account_name(pod), is_server);
         }
         accounts
     }

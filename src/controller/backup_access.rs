@@ -15,7 +15,7 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
 
 use super::cluster::find_clusters;
-use super::observed::{ObservedState, name_of, template_account};
+use super::observed::{ObservedState, name_of, runs_servers, template_account};
 use crate::common::config::defaults_version;
 use crate::common::names::{annotation, env, label, object};
 use crate::job_backup::eligibility::{account_name, find_container_with_token, is_backup_enabled};
@@ -96,11 +96,6 @@ fn find_cause<'a>(observed: &'a ObservedState, account: &str, sets: &[&StatefulS
         |pod: &Pod| pod.owner_references().iter().any(|owner| Some(&owner.uid) == set.metadata.uid.as_ref());
     let other = observed.other_pods.iter().find(|pod| account_name(pod) == Some(account) && !belongs_to_set(pod));
     other.map(|pod| Cause::OtherPod(name_of(&pod.metadata)))
-}
-
-fn runs_servers(set: &StatefulSet) -> bool {
-    let labels = set.spec.as_ref().and_then(|spec| spec.template.metadata.as_ref()?.labels.as_ref());
-    labels.is_some_and(|labels| labels.contains_key(label::SERVER_OF))
 }
 
 /// Whether the pod runs Dkron Pro, for which the webhook sets up the sidecar's API proxy.

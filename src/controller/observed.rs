@@ -74,6 +74,12 @@ pub fn template_account(set: &StatefulSet) -> Option<&str> {
     set.spec.as_ref()?.template.spec.as_ref()?.service_account_name.as_deref()
 }
 
+/// Whether a StatefulSet's pod template has the label of dkron servers.
+pub fn runs_servers(set: &StatefulSet) -> bool {
+    let labels = set.spec.as_ref().and_then(|spec| spec.template.metadata.as_ref()?.labels.as_ref());
+    labels.is_some_and(|labels| labels.contains_key(label::SERVER_OF))
+}
+
 /// The name of an object. An object that was read from the API server always has one.
 pub fn name_of(meta: &ObjectMeta) -> &str {
     meta.name.as_deref().unwrap_or_default()

@@ -15,8 +15,8 @@ pub fn inject_label(labels: &StringMap<'_>) -> Option<bool> {
     }
 }
 
-/// Checks for labels that would have no effect: one that must be `"true"` or `"false"` and is not, or an option that was set as a label
-/// instead of an annotation.
+/// Checks for labels that would have no effect: a boolean label with another value than `"true"` or `"false"`, or an
+/// option that was set as a label instead of an annotation.
 ///
 /// Only call this for new objects that a user submits. A running workload must never be rejected because of a label.
 ///

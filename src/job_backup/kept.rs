@@ -1,5 +1,6 @@
 //! Maintains the `kept` list, which retains jobs that the cluster no longer has for a manual restore. Does no I/O.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use k8s_openapi::jiff::Timestamp;
@@ -35,20 +36,20 @@ pub struct Sources<'a> {
     pub kept_since: Option<Timestamp>,
 }
 
-/// Adds the jobs of `latest` for which `is_missing` is true to `kept`, and drops the jobs whose retention has ended.
+/// Adds the jobs of `latest` that are not in `existing` to `kept`, and drops the jobs whose retention has ended.
 /// Returns `None` if no job is missing.
 ///
 /// # Errors
 /// Fails if the result exceeds the size limit of a list.
 pub fn extend(
     sources: &Sources<'_>,
-    is_missing: impl Fn(&str) -> bool,
+    existing: &BTreeSet<String>,
     now: Timestamp,
 ) -> Result<Option<Extended>, BackupError> {
     let mut builder = JobListBuilder::new(list::MAX_JSON_BYTES);
     let mut added = Vec::new();
     for_each_job(sources.latest, |header, job| {
-        if is_missing(&header.name) && builder.add_kept(job, now)? {
+        if !existing.contains(&header.name) && builder.add_kept(job, now)? {
             added.push(header.name);
         }
         Ok(())

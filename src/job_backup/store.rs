@@ -275,7 +275,7 @@ impl<'a> ClusterBackup<'a> {
         let has_no_jobs = live.jobs.names.is_empty();
         let mut missing = Vec::new();
         if !is_same_cluster || live.has_new_leader || has_no_jobs {
-            missing = self.keep_missing(|name| !live.jobs.names.contains(name), now)?;
+            missing = self.keep_missing(live, now)?;
         }
         match self.remove_list(Version::Latest).filter(|old| old.summary.job_count > 0) {
             // Without jobs there are no further backups, so `previous` would hold the deleted jobs forever.
@@ -294,14 +294,14 @@ impl<'a> ClusterBackup<'a> {
         })
     }
 
-    /// Adds the jobs of `latest` for which `is_missing` is true to `kept`, and returns their names.
-    fn keep_missing(&mut self, is_missing: impl Fn(&str) -> bool, now: Timestamp) -> Result<Vec<String>, BackupError> {
+    /// Adds the jobs of `latest` that the cluster lacks to `kept`, and returns their names.
+    fn keep_missing(&mut self, live: &LiveCluster, now: Timestamp) -> Result<Vec<String>, BackupError> {
         let sources = kept::Sources {
             latest: self.compressed_list(Version::Latest),
             kept: self.compressed_list(Version::Kept),
             kept_since: self.record.kept_since,
         };
-        let Some(kept::Extended { list, added }) = kept::extend(&sources, is_missing, now)? else {
+        let Some(kept::Extended { list, added }) = kept::extend(&sources, &live.jobs.names, now)? else {
             return Ok(Vec::new());
         };
         let summary = ListSummary { created_at: now, job_count: list.names.len() };

@@ -91,24 +91,24 @@ pub fn without_a_quorum() -> Result<()> {
         let servers = form_ready_cluster(cluster, 3)?;
         let jobs = create_idle_jobs(cluster, JOB_COUNT)?;
         let order = leader_last(cluster, &servers);
-        let (mended, other) = (order[0], order[1]);
-        [mended, other].into_iter().try_for_each(|server| freeze(cluster, server))?;
-        let intact_copy = cluster.data_path(mended, "intact.db")?;
-        fs::copy(cluster.data_path(mended, DATABASE)?, &intact_copy)?;
-        let mended_files = overwrite_header_and_kill(cluster, mended)?;
+        let (repaired, other) = (order[0], order[1]);
+        [repaired, other].into_iter().try_for_each(|server| freeze(cluster, server))?;
+        let intact_copy = cluster.data_path(repaired, "intact.db")?;
+        fs::copy(cluster.data_path(repaired, DATABASE)?, &intact_copy)?;
+        let repaired_files = overwrite_header_and_kill(cluster, repaired)?;
         let other_files = overwrite_header_and_kill(cluster, other)?;
-        for server in [mended, other] {
+        for server in [repaired, other] {
             wait_for_warning(cluster, server, "RaftStateCorrupt", "DKHA-305")?;
         }
-        for (server, files) in [(mended, &mended_files), (other, &other_files)] {
+        for (server, files) in [(repaired, &repaired_files), (other, &other_files)] {
             wait_for_crash_loop(cluster, server, INVALID_DATABASE)?;
             ensure_unchanged(cluster, server, files)?;
         }
         if repeats_fully() {
-            fs::rename(intact_copy, cluster.data_path(mended, DATABASE)?)?;
+            fs::rename(intact_copy, cluster.data_path(repaired, DATABASE)?)?;
             cluster.wait_until_settled(&servers, cluster.now(), TIMEOUT * 2)?;
             servers.iter().try_for_each(|server| cluster.wait_for_jobs(*server, &jobs, TIMEOUT))?;
-            ensure_not_moved(cluster, mended)?;
+            ensure_not_moved(cluster, repaired)?;
             ensure_kept_as_corrupt(cluster, other, &other_files)?;
         }
         Ok(())

@@ -8,6 +8,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::BackupError;
+use super::items::Items;
 use super::list::{self, JobList, JobListBuilder};
 
 /// The minimum time for which a job stays in the `kept` list.
@@ -67,15 +68,14 @@ pub fn extend(
     Ok(Some(Extended { list: builder.finish()?, added }))
 }
 
-/// Visits the jobs of a compressed list. A missing or damaged list counts as empty, so that it cannot block new backups.
+/// Visits the jobs of a compressed list. A damaged list ends at the damage, so that it cannot block new backups.
 fn for_each_job(
     compressed: &[u8],
     mut visit: impl FnMut(JobHeader, &RawValue) -> Result<(), BackupError>,
 ) -> Result<(), BackupError> {
-    let json = list::decompress(compressed, list::MAX_JSON_BYTES).unwrap_or_default();
-    for job in serde_json::from_slice::<Vec<&RawValue>>(&json).unwrap_or_default() {
+    for job in Items::from_gzip(compressed, list::MAX_JSON_BYTES).flatten() {
         if let Ok(header) = serde_json::from_str(job.get()) {
-            visit(header, job)?;
+            visit(header, &job)?;
         }
     }
     Ok(())

@@ -10,11 +10,11 @@ use flate2::write::GzEncoder;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::value::{RawValue, to_raw_value};
 
-use super::BackupError;
 use super::pause::{self, Mark};
+use super::{BackupError, JobFields};
 use crate::common::diagnostics;
 
-/// The size limit of a list that the sidecar backs up, before compression. A restore keeps the whole list in memory.
+/// The size limit of a list that the sidecar backs up, before compression. It bounds the memory of a restore.
 pub const MAX_JSON_BYTES: usize = 16 << 20;
 
 /// The job fields that dkron maintains itself. All other fields are backed up, including any that a later dkron adds.
@@ -31,9 +31,6 @@ pub const BACKUP_DEPENDENTS_FIELD: &str = "dkron_ha_dependent_jobs";
 
 /// The field of a job in the `kept` list that says when it was added to that list. dkron ignores it.
 pub const KEPT_AT_FIELD: &str = "dkron_ha_kept_at";
-
-/// The fields of a job, with each value exactly as dkron encoded it.
-pub type JobFields<'a> = BTreeMap<String, &'a RawValue>;
 
 /// All jobs of a cluster.
 #[derive(Debug)]

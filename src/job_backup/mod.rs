@@ -5,6 +5,7 @@
 //! | --- | --- | --- |
 //! | [`store`] | the Secret's format, and the rules for when to back up and when to restore | no |
 //! | [`list`] | the format of one compressed job list | no |
+//! | [`items`] | reads a job list one job at a time | no |
 //! | [`kept`] | the list that retains jobs for a manual restore | no |
 //! | [`order`] | the order in which jobs are restored | no |
 //! | [`pause`] | how a job is kept from running during a restore | no |
@@ -15,6 +16,7 @@
 
 pub mod dkron;
 pub mod eligibility;
+pub mod items;
 pub mod kept;
 pub mod list;
 pub mod order;
@@ -23,7 +25,14 @@ pub mod restore;
 pub mod store;
 pub mod sync;
 
+use std::collections::BTreeMap;
+
+use serde_json::value::RawValue;
+
 use crate::common::diagnostics::{self, Code};
+
+/// The fields of a JSON object in a job, with each value exactly as dkron encoded it.
+type JobFields<'a> = BTreeMap<String, &'a RawValue>;
 
 /// Why jobs could not be backed up or restored.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -4,46 +4,68 @@
 //! were created. The jobs are therefore grouped into batches. Each child is in a later batch than its parent, and than
 //! the siblings that run before it.
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use serde_json::value::{RawValue, to_raw_value};
 
-use super::BackupError;
-use super::list::{BACKUP_DEPENDENTS_FIELD, DEPENDENTS_FIELD, JobFields, KEPT_AT_FIELD};
+use super::items::Items;
+use super::list::{BACKUP_DEPENDENTS_FIELD, DEPENDENTS_FIELD, KEPT_AT_FIELD};
+use super::{BackupError, JobFields};
 use crate::common::diagnostics;
 
-/// A job to restore.
-#[derive(Debug, Deserialize)]
-pub struct Job<'a> {
-    #[serde(borrow)]
-    pub name: Cow<'a, str>,
+/// A valid job list, and the order in which to restore it.
+#[derive(Debug, PartialEq, Eq)]
+pub struct RestorePlan {
+    /// The jobs, sorted by batch.
+    pub jobs: Vec<Job>,
+    list: EncodedList,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum EncodedList {
+    Json(Vec<u8>),
+    Gzip { compressed: Vec<u8>, max_json_bytes: usize },
+}
+
+impl EncodedList {
+    fn items(&self) -> Items<'_> {
+        match self {
+            Self::Json(json) => Items::from_json(json),
+            Self::Gzip { compressed, max_json_bytes } => Items::from_gzip(compressed, *max_json_bytes),
+        }
+    }
+}
+
+/// A job to restore. Its definition stays in the list until [`Definitions::take`] reads it.
+#[derive(Debug, Deserialize, PartialEq, Eq)]
+pub struct Job {
+    pub name: Box<str>,
     /// The job's position in the restore order. Jobs with the same batch number may be created concurrently, once all
     /// jobs with lower numbers have been created.
     #[serde(skip)]
     pub batch: usize,
     #[serde(rename = "parent_job")]
     parent: Option<Box<str>>,
-    /// The names of the jobs that run after this one. `parse_in_restore_order` removes this job's own children from the
-    /// list, because dkron adds each child when it is created. What remains are jobs that a user listed here although
-    /// they have a different parent.
+    /// The names of the jobs that run after this one. [`assign_batches`] removes this job's own children from the list,
+    /// because dkron adds each child when it is created. What remains are jobs that a user listed here although they
+    /// have a different parent.
     #[serde(rename = "dependent_jobs", alias = "dkron_ha_dependent_jobs")]
-    dependents: Option<Vec<String>>,
-    /// The job's complete JSON object in the list.
+    dependents: Option<Vec<Box<str>>>,
+    /// The job's index in the list.
     #[serde(skip)]
-    json: &'a str,
+    index: usize,
 }
 
-impl Job<'_> {
-    /// Returns the body of the request that creates the job in dkron.
+impl Job {
+    /// Turns the job's definition into the body of the request that creates the job in dkron.
     ///
     /// # Errors
-    /// Fails if the job is not a JSON object.
-    pub fn request_body(&self) -> Result<String, BackupError> {
+    /// Fails if the definition is not a JSON object.
+    pub fn request_body(&self, definition: &RawValue) -> Result<String, BackupError> {
         let encode = || {
             let dependents = to_raw_value(&self.dependents.as_ref().filter(|names| !names.is_empty()))?;
-            let mut fields: JobFields<'_> = serde_json::from_str(self.json)?;
+            let mut fields: JobFields<'_> = serde_json::from_str(definition.get())?;
             fields.remove(BACKUP_DEPENDENTS_FIELD);
             fields.remove(KEPT_AT_FIELD);
             fields.insert(DEPENDENTS_FIELD.into(), &dependents);
@@ -53,12 +75,66 @@ impl Job<'_> {
     }
 }
 
-/// Parses the JSON of a backup, or dkron's response to `GET /v1/jobs`, and returns the jobs sorted by batch.
-///
-/// # Errors
-/// Fails if `json` is not an array of jobs.
-pub fn parse_in_restore_order(json: &[u8]) -> Result<Vec<Job<'_>>, BackupError> {
-    let mut jobs = parse(json)?;
+impl RestorePlan {
+    /// Parses the JSON of a backup, or dkron's response to `GET /v1/jobs`.
+    ///
+    /// # Errors
+    /// Fails if `json` is not an array of jobs.
+    pub fn from_json(json: Vec<u8>) -> Result<Self, BackupError> {
+        Self::new(EncodedList::Json(json))
+    }
+
+    /// Parses a compressed job list.
+    ///
+    /// # Errors
+    /// Fails if the data is damaged, is not an array of jobs, or has more than `max_json_bytes` of JSON.
+    pub fn from_gzip(compressed: Vec<u8>, max_json_bytes: usize) -> Result<Self, BackupError> {
+        Self::new(EncodedList::Gzip { compressed, max_json_bytes })
+    }
+
+    fn new(list: EncodedList) -> Result<Self, BackupError> {
+        let mut jobs = Vec::new();
+        for (index, item) in list.items().enumerate() {
+            let job = serde_json::from_str::<Job>(item?.get()).ok().filter(|job| !job.name.is_empty());
+            let job =
+                job.ok_or_else(|| unreadable(format!("item {} of the job list is not a valid job", index + 1)))?;
+            jobs.push(Job { index, ..job });
+        }
+        assign_batches(&mut jobs);
+        jobs.sort_unstable_by_key(|job| (job.batch, job.index));
+        Ok(Self { jobs, list })
+    }
+
+    pub fn definitions(&self) -> Definitions<'_> {
+        Definitions { items: self.list.items().enumerate(), skipped: BTreeMap::new() }
+    }
+}
+
+/// Reads the jobs' definitions in a single pass over the list. If they are taken in restore order, only those of child
+/// jobs have to be kept in memory.
+pub struct Definitions<'a> {
+    items: std::iter::Enumerate<Items<'a>>,
+    /// The definitions that have been read but not taken, by index.
+    skipped: BTreeMap<usize, Box<RawValue>>,
+}
+
+impl Definitions<'_> {
+    /// Returns the job's complete JSON object.
+    ///
+    /// # Errors
+    /// Fails if the job belongs to another plan, or if its definition has already been taken.
+    pub fn take(&mut self, job: &Job) -> Result<Box<RawValue>, BackupError> {
+        loop {
+            if let Some(definition) = self.skipped.remove(&job.index) {
+                return Ok(definition);
+            }
+            let (index, item) = self.items.next().ok_or_else(|| unreadable(format!("job {} is missing", job.name)))?;
+            self.skipped.insert(index, item?);
+        }
+    }
+}
+
+fn assign_batches(jobs: &mut [Job]) {
     let index_by_name: BTreeMap<&str, usize> =
         jobs.iter().enumerate().map(|(index, job)| (&*job.name, index)).collect();
     let mut children_by_parent = BTreeMap::<usize, Vec<usize>>::new();
@@ -83,23 +159,6 @@ pub fn parse_in_restore_order(json: &[u8]) -> Result<Vec<Job<'_>>, BackupError> 
         }
         jobs[parent].dependents = Some(dependents);
     }
-    jobs.sort_unstable_by_key(|job| job.batch);
-    Ok(jobs)
-}
-
-/// Parses an array of jobs. Errors only give a position, because serde's messages quote values, which may be passwords.
-fn parse(json: &[u8]) -> Result<Vec<Job<'_>>, BackupError> {
-    let items: Vec<&RawValue> = serde_json::from_slice(json).map_err(|error| {
-        let problem = if error.is_eof() { "is empty or truncated" } else { "is not a JSON array" };
-        unreadable(format!("the job list {problem} (line {}, column {})", error.line(), error.column()))
-    })?;
-    let mut jobs = Vec::with_capacity(items.len());
-    for (index, item) in items.into_iter().map(RawValue::get).enumerate() {
-        let job = serde_json::from_str::<Job<'_>>(item).ok().filter(|job| !job.name.is_empty());
-        let job = job.ok_or_else(|| unreadable(format!("item {} of the job list is not a valid job", index + 1)))?;
-        jobs.push(Job { json: item, ..job });
-    }
-    Ok(jobs)
 }
 
 fn unreadable(detail: String) -> BackupError {
@@ -122,25 +181,28 @@ mod tests {
                 {"name": "z", "parent_job": "", field: ["c", "a", "b"]},
             ])
             .to_string();
-            let jobs = parse_in_restore_order(list.as_bytes()).unwrap();
-            let batches: Vec<_> = jobs.iter().map(|job| (&*job.name, job.batch)).collect();
+            let plan = RestorePlan::from_json(list.into()).unwrap();
+            let batches: Vec<_> = plan.jobs.iter().map(|job| (&*job.name, job.batch)).collect();
             assert_eq!(batches, [("z", 0), ("c", 1), ("b", 2), ("a", 3)]);
-            let body: Value = serde_json::from_str(&jobs[0].request_body().unwrap()).unwrap();
-            assert_eq!(body, json!({"name": "z", "parent_job": "", "dependent_jobs": ["a"]}));
+            let mut definitions = plan.definitions();
+            let bodies = plan.jobs.iter().map(|job| job.request_body(&definitions.take(job).unwrap()).unwrap());
+            let bodies: Vec<Value> = bodies.map(|body| serde_json::from_str(&body).unwrap()).collect();
+            assert_eq!(bodies[0], json!({"name": "z", "parent_job": "", "dependent_jobs": ["a"]}));
+            assert_eq!(bodies.iter().map(|body| &body["name"]).collect::<Vec<_>>(), ["z", "c", "b", "a"]);
         }
     }
 
     #[test]
     fn keeps_cycles_and_orphans_for_dkron_to_reject() {
         let list = br#"[{"name":"a","parent_job":"b"},{"name":"b","parent_job":"a"},{"name":"c","parent_job":"x"}]"#;
-        assert_eq!(parse_in_restore_order(list).unwrap().len(), 3);
+        assert_eq!(RestorePlan::from_json(list.into()).unwrap().jobs.len(), 3);
     }
 
     #[test]
     fn rejects_an_invalid_list_without_quoting_it() {
         for list in ["", "{}", r#""hunter2""#, r#"["hunter2"]"#, "[{}]", r#"[{"name":"a","dependent_jobs":"hunter2"}]"#]
         {
-            let error = parse_in_restore_order(list.as_bytes()).unwrap_err();
+            let error = RestorePlan::from_json(list.into()).unwrap_err();
             assert!(
                 error.code == diagnostics::BACKUP_UNREADABLE && !error.detail.contains("hunter2"),
                 "{list}: {error}"

@@ -3,17 +3,14 @@
 //! A paused job is disabled, and has a mark in its `metadata`. The mark tells it from a job that a user has disabled.
 //! Because the mark is stored in dkron, any leader can see which jobs still have to be enabled.
 
-use std::collections::BTreeMap;
-
 use serde::{Deserialize, Serialize};
-use serde_json::value::{RawValue, to_raw_value};
+use serde_json::value::to_raw_value;
 
+use super::JobFields;
 use crate::common::names::RESTORE_MARK_KEY;
 
 const DISABLED_FIELD: &str = "disabled";
 const METADATA_FIELD: &str = "metadata";
-
-type Fields<'a> = BTreeMap<String, &'a RawValue>;
 
 /// Says which restore has paused a job. Only that kind of restore enables it again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,7 +28,7 @@ pub enum Mark {
 struct PauseState<'a> {
     disabled: Option<bool>,
     #[serde(borrow)]
-    metadata: Option<Fields<'a>>,
+    metadata: Option<JobFields<'a>>,
 }
 
 /// Returns the mark of the job with this JSON, if it is paused.
@@ -60,7 +57,7 @@ pub fn set_mark(job: &str, mark: Option<Mark>) -> serde_json::Result<String> {
     metadata.remove(RESTORE_MARK_KEY);
     metadata.extend(mark.as_deref().map(|mark| (RESTORE_MARK_KEY.to_owned(), mark)));
     let metadata = to_raw_value(&Some(metadata).filter(|metadata| !metadata.is_empty()))?;
-    let mut fields: Fields<'_> = serde_json::from_str(job)?;
+    let mut fields: JobFields<'_> = serde_json::from_str(job)?;
     fields.insert(DISABLED_FIELD.into(), &disabled);
     fields.insert(METADATA_FIELD.into(), &metadata);
     serde_json::to_string(&fields)

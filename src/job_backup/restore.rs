@@ -13,11 +13,12 @@
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use serde_json::value::RawValue;
 
 use super::BackupError;
 use super::dkron::{self, DkronTransport};
-use super::list::{self, JobList};
-use super::order::{Job, parse_in_restore_order};
+use super::list::JobList;
+use super::order::{Job, RestorePlan};
 use super::pause::{self, Mark};
 use crate::common::diagnostics;
 use crate::common::text::list_names;
@@ -51,21 +52,22 @@ pub enum ManualRestore {
     },
 }
 
-/// Restores `jobs` for `dkron-ha jobs restore`. `existing` are the cluster's jobs.
+/// Restores the jobs of `plan` for `dkron-ha jobs restore`. `existing` are the cluster's jobs.
 ///
 /// # Errors
 /// Fails if a request fails. The error says how to continue.
 pub async fn restore_manually(
     dkron: &impl DkronTransport,
-    jobs: &[Job<'_>],
+    plan: &RestorePlan,
     existing: &JobList,
 ) -> Result<ManualRestore, BackupError> {
+    let jobs = &plan.jobs;
     let advise = |error: BackupError, advice: &str| BackupError::new(error.code, format!("{}; {advice}", error.detail));
     let all_but_last = async {
         let result = if existing.has_mark(Mark::ManualComplete) {
             ManualRestore::Resumed { enabled: enable_listed(dkron, existing, Mark::Manual).await? + 1 }
         } else {
-            let created = create_paused(dkron, jobs, existing, Mark::Manual).await?;
+            let created = create_paused(dkron, plan, existing, Mark::Manual).await?;
             // Children are enabled first, so pick a job without a paused parent to mark and to enable last.
             for first in jobs {
                 if replace_mark(dkron, &first.name, Mark::Manual, Some(Mark::ManualComplete)).await? {
@@ -95,13 +97,13 @@ pub async fn restore_manually(
     Ok(result)
 }
 
-/// Creates those of `jobs` that the cluster lacks, paused with `mark`. `jobs` must be in restore order.
+/// Creates the jobs of `plan` that the cluster lacks, paused with `mark`.
 ///
 /// # Errors
 /// Fails if a job could not be created but a retry may succeed.
 pub async fn create_paused(
     dkron: &impl DkronTransport,
-    jobs: &[Job<'_>],
+    plan: &RestorePlan,
     existing: &JobList,
     mark: Mark,
 ) -> Result<Created, BackupError> {
@@ -111,9 +113,11 @@ pub async fn create_paused(
         Creation::Rejected(name) => created.rejected.push(name),
         Creation::Exists => {}
     });
-    for job in jobs {
+    let mut definitions = plan.definitions();
+    for job in &plan.jobs {
+        let definition = definitions.take(job)?;
         if !existing.names.contains(&*job.name) {
-            writes.start(job.batch, create_if_missing(dkron, job, mark)).await?;
+            writes.start(job.batch, create_if_missing(dkron, job, definition, mark)).await?;
         }
     }
     writes.finish().await?;
@@ -125,7 +129,7 @@ pub async fn create_paused(
 ///
 /// # Errors
 /// Fails if a request fails.
-pub async fn enable_paused(dkron: &impl DkronTransport, jobs: &[Job<'_>], mark: Mark) -> Result<usize, BackupError> {
+pub async fn enable_paused(dkron: &impl DkronTransport, jobs: &[Job], mark: Mark) -> Result<usize, BackupError> {
     let mut count = 0;
     let mut writes = Writes::new(|was_paused| count += usize::from(was_paused));
     for job in jobs.iter().rev() {
@@ -140,8 +144,7 @@ pub async fn enable_paused(dkron: &impl DkronTransport, jobs: &[Job<'_>], mark: 
 /// # Errors
 /// Fails if a request fails.
 pub async fn enable_listed(dkron: &impl DkronTransport, listed: &JobList, mark: Mark) -> Result<usize, BackupError> {
-    let json = list::decompress(&listed.compressed, usize::MAX)?;
-    let mut jobs = parse_in_restore_order(&json)?;
+    let mut jobs = RestorePlan::from_gzip(listed.compressed.clone(), usize::MAX)?.jobs;
     jobs.retain(|job| listed.paused.get(&*job.name) == Some(&mark));
     enable_paused(dkron, &jobs, mark).await
 }
@@ -152,13 +155,18 @@ enum Creation {
     Rejected(String),
 }
 
-async fn create_if_missing(dkron: &impl DkronTransport, job: &Job<'_>, mark: Mark) -> Result<Creation, BackupError> {
+async fn create_if_missing(
+    dkron: &impl DkronTransport,
+    job: &Job,
+    definition: Box<RawValue>,
+    mark: Mark,
+) -> Result<Creation, BackupError> {
     // dkron cannot create a job conditionally. Look again right before writing, because a client may have created the
     // job since the list was read.
     if dkron::read_job(dkron, &job.name).await?.is_some() {
         return Ok(Creation::Exists);
     }
-    let mut body = job.request_body()?;
+    let mut body = job.request_body(&definition)?;
     if !pause::is_disabled_by_user(&body) {
         let Ok(paused) = pause::set_mark(&body, Some(mark)) else {
             return Ok(Creation::Rejected(job.name.to_string()));

@@ -38,7 +38,7 @@ use serde_json::Value;
 use super::BackupError;
 use super::kept;
 use super::list::{self, JobList};
-use super::order::parse_in_restore_order;
+use super::order::RestorePlan;
 use crate::common::diagnostics;
 use crate::common::protocol::cluster_id;
 
@@ -145,8 +145,8 @@ pub enum BackupAction {
     Wait,
     /// Write the Secret.
     Write(Option<Retained>),
-    /// Write the Secret, create the missing jobs of this JSON list, and then call `ClusterBackup::finish_restore`.
-    Restore(Vec<u8>, ListSummary),
+    /// Write the Secret, create the missing jobs of this plan, and then call `ClusterBackup::finish_restore`.
+    Restore(RestorePlan, ListSummary),
 }
 
 /// One cluster's backup within the Secret's data. Its methods only change the data in memory.
@@ -224,12 +224,11 @@ impl<'a> ClusterBackup<'a> {
         let needs_restore =
             if is_same_cluster { self.record.restoring } else { live.is_new(&self.record.cluster_id, now) };
         if let Some(summary) = latest.filter(|latest| needs_restore && latest.job_count > 0) {
-            let json = list::decompress(self.compressed_list(Version::Latest), list::MAX_JSON_BYTES)?;
-            parse_in_restore_order(&json)?;
+            let plan = self.plan_restore(Version::Latest)?;
             self.record.cluster_id.clone_from(&live.id);
             self.record.restoring = true;
             self.save_record()?;
-            return Ok(BackupAction::Restore(json, summary));
+            return Ok(BackupAction::Restore(plan, summary));
         }
 
         let is_unchanged = latest.is_some() && self.compressed_list(Version::Latest) == live.jobs.compressed;
@@ -343,8 +342,12 @@ impl<'a> ClusterBackup<'a> {
 
     /// Whether the cluster has a job for every name in the `kept` list.
     fn has_all_kept_jobs(&self, live: &LiveCluster) -> bool {
-        let json = list::decompress(self.compressed_list(Version::Kept), list::MAX_JSON_BYTES).unwrap_or_default();
-        parse_in_restore_order(&json).is_ok_and(|kept| kept.iter().all(|job| live.jobs.names.contains(&*job.name)))
+        let kept = self.plan_restore(Version::Kept);
+        kept.is_ok_and(|kept| kept.jobs.iter().all(|job| live.jobs.names.contains(&*job.name)))
+    }
+
+    fn plan_restore(&self, version: Version) -> Result<RestorePlan, BackupError> {
+        RestorePlan::from_gzip(self.compressed_list(version).to_vec(), list::MAX_JSON_BYTES)
     }
 
     /// Writes `<cluster>_record.json` into the Secret's data. If the data then exceeds the size limit of a Secret,

@@ -11,7 +11,7 @@ use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::jiff::Timestamp;
 
 use super::dkron::{self, DkronTransport};
-use super::order::parse_in_restore_order;
+use super::order::RestorePlan;
 use super::pause::Mark;
 use super::restore::{self, Created};
 use super::store::{BackupAction, ClusterBackup, ListSummary, LiveCluster, Retained};
@@ -139,10 +139,10 @@ impl Synchronizer {
                 env.write_secret(secret).await?;
                 Outcome::Saved { latest, retained: retained.and_then(|retained| self.without_rejected(retained)) }
             }
-            BackupAction::Restore(json, backup) => {
+            BackupAction::Restore(plan, backup) => {
                 self.is_restoring = true;
                 env.write_secret(secret).await?;
-                let created = restore_all(env, cluster, &live, &json).await?;
+                let created = restore_all(env, cluster, &live, &plan).await?;
                 self.is_restoring = false;
                 // Rejected jobs are missing without having been deleted, so the next round must retain them.
                 self.has_synced = created.rejected.is_empty();
@@ -168,20 +168,19 @@ impl Synchronizer {
     }
 }
 
-/// Creates the missing jobs of the list `json`, records in the Secret that they all exist, and only then enables them.
+/// Creates the missing jobs of `plan`, records in the Secret that they all exist, and only then enables them.
 async fn restore_all(
     env: &impl Environment,
     cluster: &ClusterIdentity,
     live: &LiveCluster,
-    json: &[u8],
+    plan: &RestorePlan,
 ) -> Result<Created, BackupError> {
-    let jobs = parse_in_restore_order(json)?;
-    let created = restore::create_paused(env, &jobs, &live.jobs, Mark::Automatic).await?;
+    let created = restore::create_paused(env, plan, &live.jobs, Mark::Automatic).await?;
     // Read the Secret again. All clusters in the namespace share it, so another one may have written to it by now.
     let mut secret = env.read_secret().await?;
     open(&mut secret, cluster)?.finish_restore(&cluster.id)?;
     env.write_secret(secret).await?;
-    restore::enable_paused(env, &jobs, Mark::Automatic).await?;
+    restore::enable_paused(env, &plan.jobs, Mark::Automatic).await?;
     Ok(created)
 }
 

@@ -131,11 +131,11 @@ async fn the_older_lists_can_be_restored_manually_after_an_automatic_restore() {
     for (version, name) in [(Version::Previous, "invoices"), (Version::Kept, "deleted")] {
         let compressed = &restored.secret()[&store::list_key("dkron", version)];
         let file = list::decompress(&compressed.0, list::MAX_JSON_BYTES).expect("gzip");
-        let jobs = order::parse_in_restore_order(&file).expect("a job list");
+        let plan = order::RestorePlan::from_json(file).expect("a job list");
 
         let cluster = Cluster::new();
         let existing = dkron::read_jobs(&cluster, list::MAX_JSON_BYTES).await.expect("the cluster's jobs");
-        let result = restore::restore_manually(&cluster, &jobs, &existing).await;
+        let result = restore::restore_manually(&cluster, &plan, &existing).await;
         assert_eq!(result, Ok(ManualRestore::Completed(Created { count: 1, rejected: Vec::new() })));
         assert_eq!(cluster.jobs(), [job(name)]);
     }

@@ -117,10 +117,10 @@ fn the_secret_with_the_job_backup() {
     let new_cluster = LiveCluster { id: "new".into(), bootstrapped: true, has_new_leader: true, jobs: no_jobs };
     let now = "2026-12-25T12:00:00Z".parse().expect("a time");
     let backup = ClusterBackup::open(&mut data, "billing", "dkron").expect("readable");
-    let Ok(BackupAction::Restore(jobs, _)) = backup.reconcile(&new_cluster, now, Duration::ZERO) else {
+    let Ok(BackupAction::Restore(plan, _)) = backup.reconcile(&new_cluster, now, Duration::ZERO) else {
         panic!("no restore")
     };
-    assert_eq!(names(&jobs), json!(["invoices", "reminders"]));
+    assert_eq!(plan.jobs.iter().map(|job| &*job.name).collect::<Vec<_>>(), ["invoices", "reminders"]);
     json_patch::merge(&mut expected, &json!({"clusterId": "new", "restoring": true}));
     assert_keeps(&expected, &record(&data));
 }

@@ -63,6 +63,7 @@ const PURE: &[&str] = &[
 /// Modules that must do no I/O themselves. Unlike those in `PURE`, they may share types with modules that do I/O.
 const WITHOUT_IO: &[&str] = &[
     "job_backup::kept",
+    "job_backup::order",
     "job_backup::pause",
     "job_backup::store",
     "job_runs::schedule",

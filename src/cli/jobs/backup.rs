@@ -40,15 +40,15 @@ pub fn restore(cluster: &ClusterFlags, set: Option<&str>, file: &Path, allow_exi
     let input = read_input(file)?;
     let context = || format!("{} was not restored", input.name);
     let json = manifest::decode_text(&input.bytes).with_context(context)?;
-    let jobs = order::parse_in_restore_order(json.trim_start_matches('\u{feff}').as_bytes()).with_context(context)?;
+    let plan = order::RestorePlan::from_json(json.trim_start_matches('\u{feff}').into()).with_context(context)?;
     cluster.with_client(async |client| {
         let LeaderJobs { leader, jobs: existing } = read_from_leader(&client, set).await?;
         let detail = format!("found {} jobs; use --missing to create only the missing ones", existing.names.len());
         ensure!(allow_existing || existing.names.is_empty(), BackupError::new(diagnostics::CLUSTER_HAS_JOBS, detail));
-        let result = with_progress("Creating jobs", restore::restore_manually(&leader, &jobs, &existing)).await;
+        let result = with_progress("Creating jobs", restore::restore_manually(&leader, &plan, &existing)).await;
         match result.context("the restore was interrupted")? {
             ManualRestore::Completed(created) => {
-                let skipped = jobs.len() - created.count - created.rejected.len();
+                let skipped = plan.jobs.len() - created.count - created.rejected.len();
                 writeln!(io::stdout(), "{} jobs created, {skipped} already existed", created.count)?;
                 created.rejection().map_or(Ok(()), |problem| Err(problem.into()))
             }

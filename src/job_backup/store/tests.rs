@@ -71,8 +71,9 @@ impl FakeSecret {
     fn lists(&self) -> [String; 3] {
         [Version::Latest, Version::Previous, Version::Kept].map(|version| {
             let Some(compressed) = self.data.get(&list_key("dkron", version)) else { return "-".into() };
-            parse_in_restore_order(&list::decompress(&compressed.0, list::MAX_JSON_BYTES).unwrap())
+            RestorePlan::from_gzip(compressed.0.clone(), list::MAX_JSON_BYTES)
                 .unwrap()
+                .jobs
                 .iter()
                 .map(|job| &*job.name)
                 .collect()

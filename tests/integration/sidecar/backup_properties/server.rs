@@ -84,9 +84,9 @@ impl<'a> Server<'a> {
     /// Does what `dkron-ha jobs restore --missing` does.
     pub async fn restore_manually(mut self, file: Vec<u8>) {
         self.manual_source = Some(jobs::parse(&file));
-        let jobs = order::parse_in_restore_order(&file).expect("a valid job list");
+        let plan = order::RestorePlan::from_json(file).expect("a valid job list");
         let Ok(existing) = dkron::read_jobs(&self, usize::MAX).await else { return };
-        let result = restore::restore_manually(&self, &jobs, &existing).await;
+        let result = restore::restore_manually(&self, &plan, &existing).await;
         let mut world = lock(self.world);
         self.log(&mut world, &format!("ends: {:?}", result.as_ref().map_err(|error| &error.detail)));
         world.coverage.count_if(matches!(result, Ok(ManualRestore::Resumed { .. })), Situation::ManualRestoreResumed);

@@ -3,6 +3,7 @@
 //! The types have only the fields that are needed, and responses are parsed as they arrive. A list of 10,000 jobs
 //! therefore takes one request and little memory.
 
+use std::fmt;
 use std::io::{self, BufReader, Read};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -11,7 +12,7 @@ use axum::body::{Body, Bytes};
 use futures_util::StreamExt as _;
 use hyper::{Method, StatusCode};
 use k8s_openapi::jiff::Timestamp;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
@@ -72,6 +73,11 @@ impl Job {
     /// Whether dkron skips a run while another one is unfinished.
     pub fn forbids_overlap(&self) -> bool {
         &*self.concurrency == "forbid"
+    }
+
+    /// Whether a lost result can keep the job from running.
+    pub fn can_be_blocked(&self) -> bool {
+        self.forbids_overlap() && !self.disabled
     }
 
     /// Whether dkron's scheduler starts the job. It does not start a child job, which runs after its parent.
@@ -180,8 +186,18 @@ pub struct Reader<'a, T>(pub &'a T);
 
 #[allow(clippy::missing_errors_doc, reason = "documented on the type")]
 impl<T: DkronTransport> Reader<'_, T> {
-    pub async fn jobs(&self) -> Result<Vec<Job>, DkronError> {
-        self.get_json("/v1/jobs").await
+    /// Passes each job to `add` as it arrives, so that the caller can keep only what it needs in a `V`.
+    pub async fn fold_jobs<V: Default + Send + 'static>(
+        &self,
+        add: impl FnMut(&mut V, Job) + Send + 'static,
+    ) -> Result<V, DkronError> {
+        self.get("/v1/jobs", |body| {
+            let mut json = serde_json::Deserializer::from_reader(body);
+            let value = json.deserialize_seq(JobFolder { value: V::default(), add })?;
+            json.end()?;
+            Ok(value)
+        })
+        .await
     }
 
     pub async fn job(&self, name: &str) -> Result<Job, DkronError> {
@@ -225,7 +241,7 @@ impl<T: DkronTransport> Reader<'_, T> {
     }
 
     /// Sends a GET request, and runs `parse` on another thread while the body arrives.
-    async fn get<V: Send + 'static>(&self, path: &str, parse: Parser<V>) -> Result<V, DkronError> {
+    async fn get<V: Send + 'static>(&self, path: &str, parse: impl Parser<V>) -> Result<V, DkronError> {
         let failed = |cause: String| DkronError::Failed { path: path.to_owned(), cause };
         let exchange = async {
             let response = self.0.request(Method::GET, path, Vec::new()).await.map_err(failed)?;
@@ -239,9 +255,32 @@ impl<T: DkronTransport> Reader<'_, T> {
     }
 }
 
-type Parser<V> = fn(BufReader<BodyReader>) -> io::Result<V>;
+/// Adds each job of a JSON array to `value`.
+struct JobFolder<V, F> {
+    value: V,
+    add: F,
+}
 
-async fn parse_body<V: Send + 'static>(body: Body, parse: Parser<V>) -> io::Result<V> {
+impl<'de, V, F: FnMut(&mut V, Job)> Visitor<'de> for JobFolder<V, F> {
+    type Value = V;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("an array of jobs")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(mut self, mut jobs: A) -> Result<V, A::Error> {
+        while let Some(job) = jobs.next_element()? {
+            (self.add)(&mut self.value, job);
+        }
+        Ok(self.value)
+    }
+}
+
+trait Parser<V>: FnOnce(BufReader<BodyReader>) -> io::Result<V> + Send + 'static {}
+
+impl<V, F: FnOnce(BufReader<BodyReader>) -> io::Result<V> + Send + 'static> Parser<V> for F {}
+
+async fn parse_body<V: Send + 'static>(body: Body, parse: impl Parser<V>) -> io::Result<V> {
     let (sender, chunks) = mpsc::channel(2);
     let reader = BodyReader { chunks, current: Bytes::new(), remaining: MAX_RESPONSE_BYTES };
     let parsed = spawn_blocking(move || parse(BufReader::new(reader)));

@@ -33,27 +33,42 @@ pub struct Context {
     pub status: watch::Sender<JobsStatus>,
 }
 
+#[derive(Default)]
+struct JobSelection {
+    total: usize,
+    /// The names of the jobs with an `@every` period of at least [`LONG_PERIOD`].
+    long_periods: Vec<String>,
+    needed: Vec<Job>,
+}
+
 impl Context {
     pub(super) fn dkron(&self) -> Reader<'_, DkronApi> {
         Reader(&self.config.dkron)
     }
 
-    /// Reads all jobs, and publishes what the status says about them.
-    pub(super) async fn read_jobs(&self) -> Result<Vec<Job>, DkronError> {
-        let jobs = self.dkron().jobs().await?;
-        let has_long_period = |job: &&Job| schedule::every_period(&job.schedule) >= Some(LONG_PERIOD);
-        let long_periods = jobs.iter().filter(|job| job.is_scheduled()).filter(has_long_period);
+    /// Returns the jobs for which `is_needed` is true, and publishes what the status says about all jobs.
+    pub(super) async fn read_jobs(&self, is_needed: fn(&Job) -> bool) -> Result<Vec<Job>, DkronError> {
+        let add = move |list: &mut JobSelection, job: Job| {
+            list.total += 1;
+            if job.is_scheduled() && schedule::every_period(&job.schedule) >= Some(LONG_PERIOD) {
+                list.long_periods.push(job.name.to_string());
+            }
+            if is_needed(&job) {
+                list.needed.push(job);
+            }
+        };
+        let JobSelection { total, long_periods, needed } = self.dkron().fold_jobs(add).await?;
         self.status.send_modify(|status| {
-            status.count = Some(jobs.len());
-            status.long_periods = long_periods.map(|job| job.name.to_string()).collect();
+            status.count = Some(total);
+            status.long_periods = long_periods;
         });
-        Ok(jobs)
+        Ok(needed)
     }
 
-    /// Reads all jobs, and retries until that succeeds.
-    pub(super) async fn wait_for_jobs(&self) -> Vec<Job> {
+    /// Like [`Self::read_jobs`], but retries until it succeeds.
+    pub(super) async fn wait_for_jobs(&self, is_needed: fn(&Job) -> bool) -> Vec<Job> {
         loop {
-            match self.read_jobs().await {
+            match self.read_jobs(is_needed).await {
                 Ok(jobs) => return jobs,
                 Err(error) => self.status.send_modify(|status| status.blocked_error = Some(error.to_string())),
             }

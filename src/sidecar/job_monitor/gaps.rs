@@ -223,7 +223,7 @@ impl<'a> GapReporter<'a> {
         };
         self.context.status.subscribe().wait_for(is_restore_over).await?;
         let interval = Interval { end: Timestamp::now(), ..interval };
-        let jobs = self.context.read_jobs().await?;
+        let jobs = self.context.read_jobs(Job::is_scheduled).await?;
         sleep(self.context.config.timing.gap_report_delay).await;
         self.examine(&jobs, interval, zone).await
     }

@@ -105,7 +105,7 @@ async fn monitor_scheduler(
     }
     let sighting = watch::Sender::new(Sighting { at: started_by, next_within: Duration::ZERO });
     let work = async {
-        let jobs = Arc::new(context.wait_for_jobs().await);
+        let jobs = Arc::new(context.wait_for_jobs(|job| job.is_scheduled() || job.can_be_blocked()).await);
         let zone = context.local_zone().await;
         let unblocker = Unblocker::new(context, terminations, zone.clone());
         tokio::join!(

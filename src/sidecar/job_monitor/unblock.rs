@@ -112,10 +112,10 @@ impl<'a> Unblocker<'a> {
         let now = Timestamp::now();
         let jobs = match jobs {
             Some(jobs) => jobs,
-            None => Arc::new(self.context.read_jobs().await?),
+            None => Arc::new(self.context.read_jobs(Job::can_be_blocked).await?),
         };
-        let can_block = |job: &&Job| job.forbids_overlap() && !job.disabled;
-        let jobs: BTreeMap<&str, &Job> = jobs.iter().filter(can_block).map(|job| (&*job.name, job)).collect();
+        let jobs: BTreeMap<&str, &Job> =
+            jobs.iter().filter(|job| job.can_be_blocked()).map(|job| (&*job.name, job)).collect();
         self.last_read.retain(|name, _| jobs.contains_key(&**name));
         self.unfinished.retain(|name, _| jobs.contains_key(&**name));
         if jobs.is_empty() || !self.context.dkron().own_tags().await?.blocks_on_lost_results() {

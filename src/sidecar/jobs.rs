@@ -15,6 +15,7 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::context::Context;
+use super::local_client::DkronSession;
 use super::stateful_set::Snapshot;
 use super::{events, local_client};
 use crate::common::diagnostics::{self, Code};
@@ -131,7 +132,11 @@ impl BackupLoop<'_> {
     /// Compares dkron's jobs with the backup Secret. Returns `None` while the cluster has no ID.
     async fn sync(&mut self, snapshot: &Snapshot) -> Result<Option<Outcome>, BackupError> {
         let Context { config, metrics, .. } = self.context;
-        let environment = PodEnvironment { context: self.context, token_shared_with: &snapshot.token_shared_with };
+        let environment = PodEnvironment {
+            context: self.context,
+            dkron: config.dkron.session(),
+            token_shared_with: &snapshot.token_shared_with,
+        };
         // Without the controller, dkron-ha's own ServiceAccount always has access, so RBAC cannot be relied on here.
         if let Some(problem) = environment.exposure().filter(|_| snapshot.uses_managed_account) {
             return Err(problem);
@@ -235,6 +240,8 @@ fn describe_retained(retained: &Retained) -> BackupError {
 /// This pod's dkron and API server.
 struct PodEnvironment<'a> {
     context: &'a Context,
+    /// A restore sends up to four requests per job, so they share their connections.
+    dkron: DkronSession<'a>,
     token_shared_with: &'a Option<String>,
 }
 
@@ -263,7 +270,7 @@ impl PodEnvironment<'_> {
 
 impl DkronTransport for PodEnvironment<'_> {
     async fn request(&self, method: Method, path: &str, json: Vec<u8>) -> Result<Response<Body>, String> {
-        self.context.config.dkron.request(method, path, json).await
+        self.dkron.request(method, path, json).await
     }
 }
 

@@ -1,15 +1,15 @@
 //! The HTTP client for the other two processes in the pod: dkron and the wrapper. It also reaches the wrappers of
 //! other pods.
 //!
-//! Requests to dkron use TLS and credentials if those are configured. The CA and credentials files are read for every
-//! request, because Secrets can be updated while the pod runs.
+//! Requests to dkron use TLS and credentials if those are configured. The CA and credentials files are read again
+//! each time they are needed, because Secrets can be updated while the pod runs.
 
 use std::error::Error;
 use std::fs;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use axum::body::Body;
@@ -19,7 +19,7 @@ use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode};
-use hyper_rustls::{FixedServerNameResolver, HttpsConnectorBuilder};
+use hyper_rustls::{FixedServerNameResolver, HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::{Connect, HttpConnector};
 use hyper_util::rt::TokioExecutor;
@@ -97,63 +97,11 @@ impl DkronApi {
 
     /// Sends a request without a body, and waits for the response headers. The caller must apply a timeout.
     pub(super) async fn send(&self, method: Method, path: &str) -> Result<Response<Incoming>, RequestError> {
-        self.send_with_fallback(&RequestSpec { method, path, json: Bytes::new() }).await
+        self.session().send(&RequestSpec { method, path, json: Bytes::new() }).await
     }
 
-    /// Sends a request to dkron on the loopback interface, or on the pod's IP address if that connection fails.
-    async fn send_with_fallback(&self, spec: &RequestSpec<'_>) -> Result<Response<Incoming>, RequestError> {
-        match (self.send_to(loopback(self.port), spec).await, self.pod_ip) {
-            (Err(RequestError::Connect { .. }), Some(ip)) => self.send_to(SocketAddr::new(ip, self.port), spec).await,
-            (response, _) => response,
-        }
-    }
-
-    async fn send_to(&self, address: SocketAddr, spec: &RequestSpec<'_>) -> Result<Response<Incoming>, RequestError> {
-        match (&self.ca_file, &self.pro_uses_tls) {
-            (Some(ca_file), _) => self.send_https(tls_config_for_ca(ca_file)?, address, spec).await,
-            (None, Some(tls_cache)) => {
-                let cached = *tls_cache.lock().unwrap_or_else(PoisonError::into_inner);
-                let uses_tls = if let Some(cached) = cached { cached } else { detect_tls(address).await? };
-                let response = if uses_tls {
-                    self.send_https(unverified_tls_config(), address, spec).await
-                } else {
-                    self.send_http(address, spec).await
-                };
-                *tls_cache.lock().unwrap_or_else(PoisonError::into_inner) = response.is_ok().then_some(uses_tls);
-                response
-            }
-            // Refuse to send the credentials without TLS, because any process that listens on dkron's port would
-            // receive them, including a dkron job.
-            (None, None) if self.credentials_file.is_some() => {
-                Err(io::Error::other("credentials are only sent over TLS, but no CA file is configured").into())
-            }
-            (None, None) => self.send_http(address, spec).await,
-        }
-    }
-
-    async fn send_http(&self, address: SocketAddr, spec: &RequestSpec<'_>) -> Result<Response<Incoming>, RequestError> {
-        let mut request = spec.build("http", address)?;
-        self.add_authorization(&mut request)?;
-        send_on_new_connection(HttpConnector::new(), address, request).await
-    }
-
-    async fn send_https(
-        &self,
-        tls_config: ClientConfig,
-        address: SocketAddr,
-        spec: &RequestSpec<'_>,
-    ) -> Result<Response<Incoming>, RequestError> {
-        let mut request = spec.build("https", address)?;
-        self.add_authorization(&mut request)?;
-        let server_name = ServerName::try_from(self.server_name.clone()).map_err(io::Error::other)?;
-        let connector = HttpsConnectorBuilder::new()
-            .with_tls_config(tls_config)
-            .https_only()
-            .with_server_name_resolver(FixedServerNameResolver::new(server_name))
-            .enable_http1()
-            .build();
-        // The future of a TLS connection is large and rarely needed. Boxing it keeps the callers' futures small.
-        Box::pin(send_on_new_connection(connector, address, request)).await
+    pub(super) fn session(&self) -> DkronSession<'_> {
+        DkronSession { api: self, http: OnceLock::new(), https: OnceLock::new() }
     }
 
     fn add_authorization(&self, request: &mut Request<Full<Bytes>>) -> io::Result<()> {
@@ -171,9 +119,90 @@ impl DkronApi {
     }
 }
 
+/// A series of requests to dkron that reuse their connections. Dropping the session closes them.
+pub(super) struct DkronSession<'a> {
+    api: &'a DkronApi,
+    http: OnceLock<HttpClient<HttpConnector>>,
+    https: OnceLock<HttpClient<HttpsConnector<HttpConnector>>>,
+}
+
+type HttpClient<C> = Client<C, Full<Bytes>>;
+
+impl DkronSession<'_> {
+    /// Sends a request to dkron on the loopback interface, or on the pod's IP address if that connection fails.
+    async fn send(&self, spec: &RequestSpec<'_>) -> Result<Response<Incoming>, RequestError> {
+        let DkronApi { port, pod_ip, .. } = *self.api;
+        match (self.send_to(loopback(port), spec).await, pod_ip) {
+            (Err(RequestError::Connect { .. }), Some(ip)) => self.send_to(SocketAddr::new(ip, port), spec).await,
+            (response, _) => response,
+        }
+    }
+
+    async fn send_to(&self, address: SocketAddr, spec: &RequestSpec<'_>) -> Result<Response<Incoming>, RequestError> {
+        match (&self.api.ca_file, &self.api.pro_uses_tls) {
+            (Some(_), _) => self.send_https(address, spec).await,
+            (None, Some(tls_cache)) => {
+                let cached = *tls_cache.lock().unwrap_or_else(PoisonError::into_inner);
+                let uses_tls = if let Some(cached) = cached { cached } else { detect_tls(address).await? };
+                let response =
+                    if uses_tls { self.send_https(address, spec).await } else { self.send_http(address, spec).await };
+                *tls_cache.lock().unwrap_or_else(PoisonError::into_inner) = response.is_ok().then_some(uses_tls);
+                response
+            }
+            // Refuse to send the credentials without TLS, because any process that listens on dkron's port would
+            // receive them, including a dkron job.
+            (None, None) if self.api.credentials_file.is_some() => {
+                Err(io::Error::other("credentials are only sent over TLS, but no CA file is configured").into())
+            }
+            (None, None) => self.send_http(address, spec).await,
+        }
+    }
+
+    async fn send_http(&self, address: SocketAddr, spec: &RequestSpec<'_>) -> Result<Response<Incoming>, RequestError> {
+        let mut request = spec.build("http", address)?;
+        self.api.add_authorization(&mut request)?;
+        send(self.http.get_or_init(|| new_client(HttpConnector::new())), address, request).await
+    }
+
+    async fn send_https(
+        &self,
+        address: SocketAddr,
+        spec: &RequestSpec<'_>,
+    ) -> Result<Response<Incoming>, RequestError> {
+        let mut request = spec.build("https", address)?;
+        self.api.add_authorization(&mut request)?;
+        // The future of a TLS connection is large and rarely needed. Boxing it keeps the callers' futures small.
+        Box::pin(send(self.https_client()?, address, request)).await
+    }
+
+    fn https_client(&self) -> io::Result<&HttpClient<HttpsConnector<HttpConnector>>> {
+        if let Some(client) = self.https.get() {
+            return Ok(client);
+        }
+        let tls_config = match &self.api.ca_file {
+            Some(ca_file) => tls_config_for_ca(ca_file)?,
+            None => unverified_tls_config(),
+        };
+        let server_name = ServerName::try_from(self.api.server_name.clone()).map_err(io::Error::other)?;
+        let connector = HttpsConnectorBuilder::new()
+            .with_tls_config(tls_config)
+            .https_only()
+            .with_server_name_resolver(FixedServerNameResolver::new(server_name))
+            .enable_http1()
+            .build();
+        Ok(self.https.get_or_init(|| new_client(connector)))
+    }
+}
+
 impl DkronTransport for DkronApi {
     async fn request(&self, method: Method, path: &str, json: Vec<u8>) -> Result<Response<Body>, String> {
-        let response = self.send_with_fallback(&RequestSpec { method, path, json: json.into() }).await;
+        self.session().request(method, path, json).await
+    }
+}
+
+impl DkronTransport for DkronSession<'_> {
+    async fn request(&self, method: Method, path: &str, json: Vec<u8>) -> Result<Response<Body>, String> {
+        let response = self.send(&RequestSpec { method, path, json: json.into() }).await;
         response.map(|response| response.map(Body::new)).map_err(|error| error.to_string())
     }
 }
@@ -203,7 +232,7 @@ impl<'a> RequestSpec<'a> {
 /// Trying TLS first could hang, because a plain HTTP server would keep waiting for the end of the request line.
 async fn detect_tls(address: SocketAddr) -> Result<bool, RequestError> {
     let request = RequestSpec::get("/health").build("http", address)?;
-    let response = send_on_new_connection(HttpConnector::new(), address, request).await?;
+    let response = send(&new_client(HttpConnector::new()), address, request).await?;
     Ok(response.status() == StatusCode::BAD_REQUEST)
 }
 
@@ -242,7 +271,7 @@ pub(super) async fn get_from_wrapper_at(
     let address = SocketAddr::new(ip, config.wrapper_port);
     let get = async {
         let request = RequestSpec::get(path).build("http", address)?;
-        let response = send_on_new_connection(HttpConnector::new(), address, request).await?;
+        let response = send(&new_client(HttpConnector::new()), address, request).await?;
         let status = response.status().as_u16();
         let body = Limited::new(response.into_body(), MAX_WRAPPER_RESPONSE_BYTES).collect().await;
         let text = body.map(|body| String::from_utf8_lossy(&body.to_bytes()).trim().to_owned());
@@ -263,15 +292,15 @@ async fn with_timeout<T>(
     timeout(limit, request).await.unwrap_or(Err(RequestError::TimedOut { address, limit }))
 }
 
-async fn send_on_new_connection<C>(
-    connector: C,
+fn new_client<C: Connect + Clone>(connector: C) -> HttpClient<C> {
+    Client::builder(TokioExecutor::new()).pool_idle_timeout(None).build(connector)
+}
+
+async fn send<C: Connect + Clone + Send + Sync + 'static>(
+    client: &HttpClient<C>,
     address: SocketAddr,
     request: Request<Full<Bytes>>,
-) -> Result<Response<Incoming>, RequestError>
-where
-    C: Connect + Clone + Send + Sync + 'static,
-{
-    let client = Client::builder(TokioExecutor::new()).pool_max_idle_per_host(0).build(connector);
+) -> Result<Response<Incoming>, RequestError> {
     client.request(request).await.map_err(|error| {
         let cause = root_cause(&error);
         if error.is_connect() {

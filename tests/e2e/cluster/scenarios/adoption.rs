@@ -271,7 +271,8 @@ fn simultaneous_start_manifest() -> Result<String> {
 /// Restarts all servers until they stall, which means that they run but elect no leader. Returns the number of starts,
 /// or `None` if none stalled.
 ///
-/// Busy threads simulate the load of other pods, because on an idle machine dkron starts too quickly to stall.
+/// Busy threads simulate the load of other pods, because on an idle machine dkron starts too quickly to stall. They
+/// would starve the pods of other scenarios, so this one must run alone.
 fn restart_until_stalled(servers: &Servers<'_>) -> Result<Option<usize>> {
     let is_done = AtomicBool::new(false);
     thread::scope(|scope| {

@@ -33,7 +33,7 @@ pub type Scenario = fn(&Cluster) -> Result<()>;
 
 /// Scenarios that spend minutes waiting for dkron's own timers. Load hardly affects them, so several run at a time even
 /// with real dkron.
-pub const SLOW: [(&str, Scenario); 19] = [
+pub const SLOW: [(&str, Scenario); 18] = [
     ("job_recovery::crashes::leader", job_recovery::crashes::leader),
     ("job_recovery::crashes::follower", job_recovery::crashes::follower),
     ("job_recovery::crashes::agent", job_recovery::crashes::agent),
@@ -46,7 +46,6 @@ pub const SLOW: [(&str, Scenario); 19] = [
     ("adoption::opts_in_parallel_without_volumes", adoption::opts_in_parallel_without_volumes),
     ("adoption::opts_in_parallel_with_volumes", adoption::opts_in_parallel_with_volumes),
     ("adoption::opts_in_a_custom_chart", adoption::opts_in_a_custom_chart),
-    ("adoption::opts_in_a_stalled_cluster", adoption::opts_in_a_stalled_cluster),
     ("adoption::opts_out", adoption::opts_out),
     ("adoption::opts_out_with_kubernetes_discovery", adoption::opts_out_with_kubernetes_discovery),
     ("jobs::retries_a_failing_restore", jobs::retries_a_failing_restore),
@@ -97,8 +96,9 @@ pub const MULTI_NODE: [(&str, Scenario); 9] = [
 
 /// Scenarios that run one at a time, because they have tight time limits or disrupt what other scenarios need. The
 /// order matters: the last one uninstalls dkron-ha.
-pub const EXCLUSIVE: [(&str, Scenario); 22] = [
+pub const EXCLUSIVE: [(&str, Scenario); 23] = [
     ("quick_start::works_as_written", quick_start::works_as_written),
+    ("adoption::opts_in_a_stalled_cluster", adoption::opts_in_a_stalled_cluster),
     ("restart::recovers_from_pod_deletion", restart::recovers_from_pod_deletion),
     ("rollout::rolling_restart", rollout::rolling_restart),
     ("rollout::leader_last", rollout::leader_last),

@@ -33,7 +33,7 @@ pub enum InjectorMode {
 
 /// Returns why cert-manager cannot run on this machine, or `None` if it can.
 pub fn skip_reason(assets: &Assets) -> Option<&'static str> {
-    (!assets.tool(PROGRAM).is_file()).then_some("cert-manager could not be built")
+    (!assets.tool(PROGRAM).is_file()).then_some("cert-manager has not been built")
 }
 
 /// A running cert-manager. Dropping it kills the process, but leaves the custom resource definitions installed.

@@ -22,7 +22,7 @@ const CHAINS: [&str; 3] = ["KUBE-ROUTER-INPUT", FORWARD_CHAIN, "KUBE-ROUTER-OUTP
 /// Returns why policies cannot be enforced on this machine, or `None` if they can.
 pub fn skip_reason(assets: &Assets) -> Option<&'static str> {
     if !assets.tool(PROGRAM).is_file() {
-        return Some("kube-router could not be built");
+        return Some("kube-router has not been built");
     }
     let output = Command::new("ipset").args(["list", "-name"]).output();
     let has_ipset = output.is_ok_and(|output| output.status.success());

@@ -135,6 +135,7 @@ impl Synchronizer {
             BackupAction::Wait => return Ok(Outcome::Postponed(latest)),
             BackupAction::UpToDate => Outcome::UpToDate(latest),
             BackupAction::Write(retained) => {
+                drop(live);
                 let latest = open(&mut secret, cluster)?.latest();
                 env.write_secret(secret).await?;
                 Outcome::Saved { latest, retained: retained.and_then(|retained| self.without_rejected(retained)) }

@@ -5,12 +5,14 @@
 use std::time::{Duration, Instant};
 
 use axum::body::Body;
+use hyper::header::{ACCEPT, HeaderValue};
 use hyper::{Method, Response};
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::jiff::Timestamp;
 use kube::Api;
 use kube::api::PostParams;
 use kube::runtime::events::EventType;
+use serde::de::IgnoredAny;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
@@ -31,6 +33,9 @@ use crate::job_runs::status::BackupStatus;
 /// The timeout for reading or writing the backup Secret. It is long enough to transfer a 1 MiB Secret with a tenth of a
 /// CPU.
 const SECRET_REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// The media type that makes the API server respond with only an object's metadata.
+const ONLY_METADATA: &str = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1";
 
 const EVENT_ACTION: &str = "CopyingJobs";
 
@@ -256,9 +261,9 @@ impl PodEnvironment<'_> {
         Api::namespaced(self.context.client.clone(), &self.context.config.namespace)
     }
 
-    async fn send(&self, request: impl Future<Output = kube::Result<Secret>>) -> Result<Secret, BackupError> {
+    async fn send<T>(&self, request: impl Future<Output = kube::Result<T>>) -> Result<T, BackupError> {
         match timeout(SECRET_REQUEST_TIMEOUT, request).await {
-            Ok(Ok(secret)) => Ok(secret),
+            Ok(Ok(response)) => Ok(response),
             Ok(Err(kube::Error::Api(status))) => {
                 let lacks_role = status.code == 403 && status.message.contains("cannot ");
                 Err(self.exposure().filter(|_| lacks_role).unwrap_or_else(|| BackupError::transient(status.message)))
@@ -281,7 +286,17 @@ impl Environment for PodEnvironment<'_> {
 
     async fn write_secret(&self, secret: Secret) -> Result<(), BackupError> {
         let params = PostParams { field_manager: Some(injected::SIDECAR_CONTAINER.into()), ..PostParams::default() };
-        self.send(self.secrets().replace(object::JOB_BACKUP_SECRET, &params, &secret)).await.map(drop)
+        let replace = async {
+            // `Api::replace` would keep several copies of the Secret in memory, most of them for the response.
+            let body = serde_json::to_vec(&secret).map_err(kube::Error::SerdeError)?;
+            drop(secret);
+            let mut request = kube::core::Request::new(self.secrets().resource_url())
+                .replace(object::JOB_BACKUP_SECRET, &params, body)
+                .map_err(kube::Error::BuildRequest)?;
+            request.headers_mut().insert(ACCEPT, HeaderValue::from_static(ONLY_METADATA));
+            self.context.client.request::<IgnoredAny>(request).await
+        };
+        self.send(replace).await.map(drop)
     }
 
     async fn confirm_leadership(&self) -> Result<(), BackupError> {

@@ -42,6 +42,9 @@ pub(super) const IS_LEADER_PATH: &str = "/v1/isleader";
 /// document has one entry per server.
 const MAX_WRAPPER_RESPONSE_BYTES: usize = 256 * 1024;
 
+/// The size of a connection's read buffer. By default, each large response would grow it to 400 KiB.
+const READ_BUFFER_BYTES: usize = 32 * 1024;
+
 #[derive(Debug, thiserror::Error)]
 pub(super) enum RequestError {
     #[error("request to {address} timed out after {limit:?}")]
@@ -293,7 +296,7 @@ async fn with_timeout<T>(
 }
 
 fn new_client<C: Connect + Clone>(connector: C) -> HttpClient<C> {
-    Client::builder(TokioExecutor::new()).pool_idle_timeout(None).build(connector)
+    Client::builder(TokioExecutor::new()).pool_idle_timeout(None).http1_max_buf_size(READ_BUFFER_BYTES).build(connector)
 }
 
 async fn send<C: Connect + Clone + Send + Sync + 'static>(

@@ -72,9 +72,15 @@ fn to_old_version(version: DkronVersion) -> old::Generation {
 
 fn to_old_input(input: Input) -> old::Input {
     match input {
-        // dkron-ha's first release has no equivalent of `PolledBy`, `Probed` and `LogPositions`, so it gets a tick
-        // instead.
-        Input::Tick | Input::PolledBy(_) | Input::Probed { .. } | Input::LogPositions(_) => old::Input::Tick,
+        // dkron-ha's first release gets a tick in place of the inputs that it does not have.
+        Input::Tick
+        | Input::PolledBy(_)
+        | Input::Probed { .. }
+        | Input::LogPositions(_)
+        | Input::StateCorrupt(_)
+        | Input::SnapshotSaved
+        | Input::VolumeUnusable(_)
+        | Input::VolumeRecovered => old::Input::Tick,
         Input::Stop => old::Input::Stop,
         Input::PeerPolled { pod, started_at, results } => {
             let results = results.map(|results| results.into_iter().map(to_old_poll_result).collect());

@@ -28,7 +28,7 @@ pub(super) async fn in_cluster_config(get_env: impl Fn(&str) -> Option<String>) 
         PathBuf::from(get_env(env::SERVICE_ACCOUNT_DIR).unwrap_or_else(|| path::SERVICE_ACCOUNT_DIR.into()));
     let ca_file = account_dir.join("ca.crt");
     let kubeconfig: Kubeconfig = serde_json::from_value(json!({
-        "clusters": [{"name": "", "cluster": {"server": server, "certificate-authority": ca_file}}],
+        "clusters": [{"name": "", "cluster": {"server": server, "certificate-authority": ca_file, "proxy-url": server}}],
         "users": [{"name": "", "user": {"tokenFile": account_dir.join("token")}}],
         "contexts": [{"name": "", "context": {"cluster": "", "user": ""}}],
         "current-context": "",
@@ -36,6 +36,9 @@ pub(super) async fn in_cluster_config(get_env: impl Fn(&str) -> Option<String>) 
     .map_err(kube::Error::SerdeError)
     .map_err(SidecarError::Client)?;
     let mut config = Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await?;
+    // Never use a proxy, although some platforms set `HTTPS_PROXY` in every container. The placeholder `proxy-url` above
+    // keeps kube from even parsing that variable.
+    config.proxy_url = None;
     // Setting `root_cert_file` makes kube reload the API server's CA certificate periodically.
     config.root_cert_file = Some(ca_file);
     Ok(config)

@@ -26,6 +26,9 @@ const MAX_OUTPUT_SIZE: u64 = 64 * 1024;
 /// other subcommands fail.
 const AGENT_ENV_PREFIX: &str = "DKRON_";
 
+/// These variables are not passed to subcommands either, because requests to other servers must not go through a proxy.
+const PROXY_ENV_VARS: [&str; 2] = ["HTTPS_PROXY", "https_proxy"];
+
 /// The PIDs of the dkron subcommands that [`run`] is waiting for. The wrapper's main loop must not reap these
 /// processes, or their exit status would be lost.
 pub static RUNNING_PIDS: Mutex<Vec<Pid>> = Mutex::new(Vec::new());
@@ -45,6 +48,10 @@ pub fn run(program: &Path, args: &[&str]) -> io::Result<Output> {
         if name.as_encoded_bytes().starts_with(AGENT_ENV_PREFIX.as_bytes()) {
             command.env_remove(name);
         }
+    }
+
+    for name in PROXY_ENV_VARS {
+        command.env_remove(name);
     }
 
     // Hold the lock on `RUNNING_PIDS` while spawning the subcommand, so that the main loop cannot reap the process

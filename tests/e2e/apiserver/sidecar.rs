@@ -52,7 +52,7 @@ impl Sidecar {
     pub fn start(context: &PodContext<'_>) -> Result<Self> {
         let port = TcpListener::bind((Ipv4Addr::UNSPECIFIED, 0))?.local_addr()?.port();
         let desired = desired_file(context.directory);
-        let environment: [(&str, OsString); 10] = [
+        let environment: [(&str, OsString); 11] = [
             (env::POD_NAME, context.pod.into()),
             (env::STATEFULSET_NAMESPACE, context.namespace.into()),
             (env::KUBERNETES_HOST, Ipv4Addr::LOCALHOST.to_string().into()),
@@ -63,6 +63,8 @@ impl Sidecar {
             (env::SIDECAR_PORT, port.to_string().into()),
             (env::DESIRED_FILE, desired.into()),
             ("DKRON_HA_LOG", "info".into()),
+            // Some platforms set this in every container. The sidecar must ignore it.
+            ("HTTPS_PROXY", "http://127.0.0.1:9".into()),
         ];
         let environment: Vec<(&str, &OsStr)> =
             environment.iter().map(|(name, value)| (*name, value.as_os_str())).collect();

@@ -188,13 +188,14 @@ fn respond(mut stream: TcpStream, routes: &Routes) {
 ///
 /// - `dkron agent` writes its arguments and its `DKRON_` variables to `launch`, one per line, and runs until SIGTERM.
 /// - `dkron raft list-peers` prints the file `raft`, and `dkron raft remove-peer` deletes a server from that file. Both
-///   append their arguments to `raft-calls`.
+///   append their arguments to `raft-calls`. Like real dkron, they fail if `HTTPS_PROXY` names an unreachable proxy.
 pub fn write_recording_dkron(directory: &Path) -> PathBuf {
     let script = format!(
         "cd '{}' || exit 1
 case $1 in
 agent) ;;
 raft)
+  [ -z \"$HTTPS_PROXY\" ] || exit 1
   echo \"$*\" >> raft-calls
   if [ \"$2\" = remove-peer ]; then
     grep -v \"^$6 \" raft > raft.new

@@ -196,6 +196,7 @@ impl TestPod {
         WrapperCommand::run(&dkron_command)
             .env("DKRON_HA_ROLE", "server")
             .env("DKRON_HA_CLUSTER", "a")
+            .env("HTTPS_PROXY", "http://127.0.0.1:9")
             .env("STATEFULSET_NAMESPACE", "n")
             .env("DKRON_HA_PEERS", peers.join(","))
             .env("INITIAL_CLUSTER_SIZE", peers.len().to_string())

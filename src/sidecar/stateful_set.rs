@@ -82,6 +82,12 @@ struct PeerSelector {
     selector: Selector,
 }
 
+impl PeerSelector {
+    fn is_for_bare_pods(&self) -> bool {
+        self.set_name.is_none()
+    }
+}
+
 /// The Kubernetes objects from one read of this pod, its StatefulSet and its peers.
 struct Objects {
     /// When the read of these objects started, on the monotonic system clock, which the wrapper reads too.
@@ -108,7 +114,11 @@ pub(super) async fn run(
     let mut last_set = None;
     let mut is_failing = false;
     loop {
+        let was_bare = peers.as_ref().is_some_and(PeerSelector::is_for_bare_pods);
         let result = timeout(config.timing.api_timeout, read_objects(&sets, &pods, &mut peers, &config.pod)).await;
+        if was_bare && !peers.as_ref().is_some_and(PeerSelector::is_for_bare_pods) {
+            changes = None;
+        }
         let result = result.map_err(Into::into).and_then(|read| read.map_err(Box::<dyn Error + Send + Sync>::from));
         metrics.record_read(result.is_ok());
         let delay = match result {
@@ -169,14 +179,16 @@ async fn read_objects(
     if peers.is_none() {
         *peers = find_peer_selector(sets, &pods.get(own_name).await?).await?;
     }
-    let listed = match &peers {
-        Some(peers) => list_peers(pods, peers).await?,
-        None => Vec::new(),
-    };
+    let mut listed = list_peers(pods, peers.as_ref()).await?;
     let own_pod = match listed.iter().find(|pod| pod.metadata.name.as_deref() == Some(own_name)) {
         Some(pod) => pod.clone(),
         None => pods.get(own_name).await?,
     };
+    // A pod that was restored from a backup has no owner until its StatefulSet adopts it.
+    if peers.as_ref().is_some_and(PeerSelector::is_for_bare_pods) && desired::owning_set(&own_pod).is_some() {
+        *peers = find_peer_selector(sets, &own_pod).await?;
+        listed = list_peers(pods, peers.as_ref()).await?;
+    }
     let set = match desired::owning_set(&own_pod) {
         Some(owner) => sets.get_opt(&owner.name).await?,
         None => None,
@@ -198,8 +210,9 @@ async fn find_peer_selector(sets: &Api<StatefulSet>, own_pod: &Pod) -> kube::Res
     Ok(selector.map(|selector| PeerSelector { set_name: Some(owner.name.clone()), selector }))
 }
 
-async fn list_peers(pods: &Api<Pod>, peers: &PeerSelector) -> kube::Result<Vec<Pod>> {
+async fn list_peers(pods: &Api<Pod>, peers: Option<&PeerSelector>) -> kube::Result<Vec<Pod>> {
     let mut found = Vec::new();
+    let Some(peers) = peers else { return Ok(found) };
     let mut params = ListParams::default().labels_from(&peers.selector).limit(PAGE_SIZE);
     loop {
         let page = pods.list(&params).await?;

@@ -91,6 +91,25 @@ fn timing_without_resync() -> Timing {
     Timing { resync_interval: Duration::from_secs(3600), ..fast_timing() }
 }
 
+/// Backup tools restore pods without their owner references.
+#[tokio::test]
+async fn follows_the_stateful_set_that_adopts_its_pod() {
+    let mut bare_pods = three_servers();
+    for pod in &mut bare_pods {
+        pod["metadata"]["ownerReferences"] = json!([]);
+    }
+    let fixture = Fixture::start(LEADER, bare_pods, timing_without_resync()).await;
+    fixture.wait_for_own_leader_label().await;
+    sleep(Duration::from_millis(300)).await;
+    assert!(fixture.read_desired_file().is_none());
+    fixture.kubernetes.update(|state| state.pods = three_servers());
+    fixture.wait_for_desired_state("all pods", |desired| desired.replicas == 3 && desired.pods.len() == 3).await;
+    sleep(Duration::from_millis(300)).await;
+    fixture.kubernetes.update(|state| state.stateful_set["spec"]["replicas"] = json!(2));
+    fixture.wait_for_desired_state("two replicas", |desired| desired.replicas == 2).await;
+    fixture.sidecar.stop().await;
+}
+
 #[tokio::test]
 async fn writes_every_change_to_the_desired_file_promptly() {
     let fixture = Fixture::start(FOLLOWER, three_servers(), timing_without_resync()).await;

@@ -11,7 +11,7 @@ use super::object::Object;
 use super::probes::ProbeTarget;
 use super::sourced::{Source, Sourced};
 use super::workload::Workload;
-use super::{Engine, Kind, Request, entry_point, service_account};
+use super::{Decision, Engine, Kind, Request, entry_point, pod, service_account};
 use crate::common::config::options::Role;
 use crate::common::diagnostics::{BACKUP_NEEDS_OPT_IN, INFORMATIONAL};
 use crate::common::names::label;
@@ -38,24 +38,41 @@ impl Engine {
         let inject_labels = [inject_label(&object.metadata.labels), inject_label(&pod.metadata.labels)];
         let hints = Hints {
             is_opted_in: inject_labels.contains(&Some(true)),
-            is_long_running: kind == Kind::StatefulSet || Owner::from_metadata(&object.metadata).keeps_pods_running(),
+            is_long_running: kind == Kind::StatefulSet || pod::is_long_running(&object.metadata),
         };
         let workload = Workload::analyze(pod, pod_path, namespace, &self.settings.options, hints).continue_value()?;
         if inject_labels.contains(&Some(false)) {
             return Some(format!("not injected: the label {} is \"false\"\n", label::INJECT));
         }
+        let request = Request { kind, namespace, object: &object, old_object: None, templates: None };
+        let verdict = self.decide(&request);
+        match verdict.decision {
+            Decision::Patch(_) | Decision::Retry => {}
+            Decision::Skip(None) => return Some("not injected\n".into()),
+            Decision::Skip(Some(code)) => return Some(format!("not injected ({code}): {}\n", code.title())),
+            Decision::Reject(_) => return None,
+        }
         // Writing to a `String` cannot fail.
         let mut output = format!("dkron runs in container {:?}\n", &*workload.container.spec.name);
-        let request = Request { kind, namespace, object: &object, old_object: None, templates: None };
         for Row { name, setting } in table_rows(&workload, self, &request) {
             let value = setting.value.as_deref().unwrap_or("determined at run time");
             _ = writeln!(output, "  {name:<16} {value:<24} {}", setting.source);
         }
-        let verdict = self.decide(&request);
         for warning in verdict.warnings.iter().filter(|warning| INFORMATIONAL.contains(&warning.code)) {
             _ = writeln!(output, "  {warning}");
         }
         Some(output)
+    }
+}
+
+fn is_injected_as_server(workload: &Workload<'_>, request: &Request<'_>) -> bool {
+    let metadata = &request.object.metadata;
+    let role = workload.role.value;
+    match request.kind {
+        Kind::StatefulSet => role != Some(Role::Agent),
+        Kind::Pod => {
+            pod::is_injected_as_server(metadata, &Owner::from_metadata(metadata), role, workload.container.is_wrapped)
+        }
     }
 }
 
@@ -67,8 +84,8 @@ fn table_rows(workload: &Workload<'_>, engine: &Engine, request: &Request<'_>) -
     if let Ok(entry_point) = entry_point::resolve(&workload.container, &workload.options) {
         add_row("entry point", entry_point.map(|args| args.join(" ")));
     }
-    let may_be_server = workload.role.value != Some(Role::Agent);
-    if may_be_server && let Ok(sizes) = workload.size_sources(engine, replicas) {
+    let is_server = is_injected_as_server(workload, request);
+    if is_server && let Ok(sizes) = workload.size_sources(engine, replicas) {
         add_row("cluster size", sizes.effective().map(|size| size.to_string()));
         add_row("storage", workload.storage.clone().map(|storage| storage.text().to_owned()));
         let backup = match SharedToken::find(workload, request, engine) {
@@ -83,16 +100,16 @@ fn table_rows(workload: &Workload<'_>, engine: &Engine, request: &Request<'_>) -
 
     let join_settings = ["retry-join", "join"].map(|name| workload.container.setting(name));
     let configured_join = join_settings.into_iter().find(Sourced::is_configured);
-    let default_join = if may_be_server { "the other servers" } else { "servers in its namespace" };
+    let default_join = if is_server { "the other servers" } else { "servers in its namespace" };
     add_row("joins", configured_join.unwrap_or(Sourced::known(default_join.into(), Source::Default)));
 
-    let account = match service_account::required(workload, workload.role.value.unwrap_or(Role::Server)) {
+    let account = match service_account::required(workload, if is_server { Role::Server } else { Role::Agent }) {
         Some(managed) => Sourced::known(managed.into(), Source::Default),
         None => Sourced::known(workload.service_account.as_deref().unwrap_or("default").into(), Source::Manifest),
     };
     add_row("ServiceAccount", account);
 
-    for probe in &workload.probes {
+    for probe in workload.probes.iter().filter(|_| is_server) {
         let treatment = match probe.target {
             ProbeTarget::DkronHttp(_) | ProbeTarget::DkronTcp(_) => "answered by the wrapper".into(),
             ProbeTarget::MayFailBeforeJoin(kind) => format!("unchanged ({kind})"),

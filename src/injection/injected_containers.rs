@@ -5,6 +5,7 @@ use serde::ser::{Error as _, Serialize, Serializer};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
+use super::resources::ResourcePolicy;
 use crate::common::config::options::{Options, SidecarMode};
 use crate::common::config::settings::Settings;
 use crate::common::names::{env, injected, path, port};
@@ -38,6 +39,7 @@ pub struct InjectedContainers {
 pub struct ContainerInputs<'a> {
     /// The pod's effective options.
     pub options: &'a Options,
+    pub resources: ResourcePolicy,
     /// Whether the pod's security context has `runAsUser: 0`, which the injected containers must override.
     pub pod_runs_as_root: bool,
     /// dkron's HTTP port, if it is known and differs from the default.
@@ -52,6 +54,7 @@ impl ContainerInputs<'_> {
     pub fn uses_defaults(&self, defaults: &Options) -> bool {
         let options = self.options;
         self.dkron_port.is_none()
+            && self.resources == ResourcePolicy::default()
             && self.dkron_pro_env.is_empty()
             && options.image == defaults.image
             && options.image_pull_policy == defaults.image_pull_policy
@@ -108,8 +111,8 @@ impl ContainerInputs<'_> {
 
     /// Returns a container with the fields that the installer and the sidecar share.
     ///
-    /// It has both requests and limits, since a ResourceQuota or LimitRange may require them, and it meets the Pod
-    /// Security Standard `restricted`.
+    /// It meets the Pod Security Standard `restricted`. It normally has both requests and limits, since a ResourceQuota
+    /// or LimitRange may require them.
     fn base_container<'c>(&'c self, name: &'c str, command: &'c [&'c str], volume_mounts: Value) -> ContainerJson<'c> {
         let options = self.options;
         let mut security_context = json!({
@@ -122,14 +125,18 @@ impl ContainerInputs<'_> {
         if self.pod_runs_as_root {
             security_context["runAsUser"] = json!(NON_ROOT_UID);
         }
+        let requests = json!({"cpu": options.cpu_request, "memory": options.memory_request});
+        let limits = json!({"cpu": options.cpu_limit, "memory": options.memory_limit});
+        let resources = match self.resources {
+            ResourcePolicy::AsConfigured => json!({"requests": requests, "limits": limits}),
+            ResourcePolicy::RequestLimits => json!({"requests": limits, "limits": limits}),
+            ResourcePolicy::SharePodResources => json!({}),
+        };
         ContainerJson {
             name,
             image: options.image.as_deref(),
             image_pull_policy: options.image_pull_policy.as_deref(),
-            resources: json!({
-                "requests": {"cpu": options.cpu_request, "memory": options.memory_request},
-                "limits": {"cpu": options.cpu_limit, "memory": options.memory_limit}
-            }),
+            resources,
             security_context,
             command,
             env: Vec::new(),

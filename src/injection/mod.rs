@@ -28,8 +28,11 @@ mod join_targets;
 pub mod json;
 mod labels;
 mod object;
+mod platform;
 mod pod;
 mod probes;
+mod repair;
+mod resources;
 mod role;
 mod service_account;
 mod sourced;
@@ -53,6 +56,7 @@ use crate::common::config::settings::Settings;
 use crate::common::names::EXCLUDED_NAMESPACES;
 use injected_containers::{ContainerInputs, InjectedContainers};
 use json::Pointer;
+use resources::ResourcePolicy;
 
 /// The kinds of object that can be injected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -96,7 +100,9 @@ impl Engine {
     pub fn new(settings: Settings, clusters: Box<dyn ClusterLookup>) -> Self {
         let render_defaults = |pod_runs_as_root| {
             let options = &settings.options;
-            ContainerInputs { options, pod_runs_as_root, dkron_port: None, dkron_pro_env: &[] }.render(&settings)
+            let resources = ResourcePolicy::default();
+            ContainerInputs { options, resources, pod_runs_as_root, dkron_port: None, dkron_pro_env: &[] }
+                .render(&settings)
         };
         let default_containers = render_defaults(false);
         let default_containers_for_root = render_defaults(true);

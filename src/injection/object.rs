@@ -37,6 +37,7 @@ objects! {
         init_containers: List<ContainerSpec<'a>, MAX_CONTAINERS> = "initContainers",
         volumes: List<WithRaw<'a, Volume<'a>>> = "volumes",
         node_selector: StringMap<'a> = "nodeSelector",
+        resources: Raw<'a> = "resources",
         os: PodOs<'a> = "os",
         security_context: SecurityContext<'a> = "securityContext",
         affinity: Affinity<'a> = "affinity",
@@ -64,6 +65,7 @@ objects! {
 
     #[allow(clippy::struct_field_names, reason = "the fields are named as in Kubernetes")]
     Affinity {
+        node_affinity: Raw<'a> = "nodeAffinity",
         pod_affinity: Raw<'a> = "podAffinity",
         pod_anti_affinity: Raw<'a> = "podAntiAffinity",
     }
@@ -96,6 +98,8 @@ objects! {
         readiness_probe: Handler<'a> = "readinessProbe",
         startup_probe: Handler<'a> = "startupProbe",
         lifecycle: Raw<'a> = "lifecycle",
+        resources: Raw<'a> = "resources",
+        restart_policy: Raw<'a> = "restartPolicy",
     }
 
     EnvVar {

@@ -11,12 +11,15 @@ use super::identity::{self, Owner, ServerIdentity, split_ordinal};
 use super::injected_containers::{ContainerInputs, DOWNWARD_API_ENV, non_default_port};
 use super::join_targets::{self, OwnNames};
 use super::labels::{self, inject_label};
+use super::object::Metadata;
 use super::probes::ProbeTarget;
+use super::resources::ResourcePolicy;
 use super::stateful_set::{grace_period_seconds, raise_grace_period, validate_service_annotation};
 use super::verdict::{Decision, Flow, OrReject, Rejection, Verdict, Warning};
 use super::warnings::RoleDetails;
 use super::workload::{LeaveHook, Workload};
-use super::{Engine, Request, role, service_account, volumes};
+use super::{Engine, Request, repair, role, service_account, volumes};
+use crate::common::config::defaults_version;
 use crate::common::config::options::{JobBackupMode, Role, SidecarMode, Storage, UnblockMode, is_dns_name};
 use crate::common::diagnostics;
 use crate::common::names::{annotation, env, injected, label, path, port};
@@ -43,10 +46,7 @@ pub fn decide(engine: &Engine, request: &Request<'_>) -> Flow<Verdict> {
         return Break(Verdict::skip());
     }
     let owner = Owner::from_metadata(metadata);
-    let hints = Hints {
-        is_opted_in: opt_in == Some(true),
-        is_long_running: owner.keeps_pods_running() || (owner == Owner::None && has_ordinal(&metadata.name)),
-    };
+    let hints = Hints { is_opted_in: opt_in == Some(true), is_long_running: is_long_running(metadata) };
     let namespace = request.namespace;
     let analysis = Workload::analyze(request.object, Pointer::root(), namespace, &engine.settings.options, hints);
     if let Owner::StatefulSet(set) = &owner
@@ -100,6 +100,25 @@ fn skip_pod_of_uninjected_set(analysis: Flow<Workload<'_>>, set: &str, namespace
     Break(Verdict::skip_with_warning(diagnostics::STATEFUL_SET_NOT_INJECTED, text))
 }
 
+/// Whether a pod has a controller that keeps it running, or is a bare pod that is named like a server.
+pub fn is_long_running(metadata: &Metadata<'_>) -> bool {
+    let owner = Owner::from_metadata(metadata);
+    owner.keeps_pods_running() || (owner == Owner::None && has_ordinal(&metadata.name))
+}
+
+/// Whether a pod is injected as a server, given the role that its manifest shows.
+pub fn is_injected_as_server(metadata: &Metadata<'_>, owner: &Owner, role: Option<Role>, is_reinjection: bool) -> bool {
+    // If the pod or its template was injected earlier, the label `dkron-ha.io/server-of` decides whether the pod is a
+    // server, even if other webhooks have changed the pod since.
+    let has_server_label = metadata.labels.get(label::SERVER_OF).is_some();
+    match owner {
+        Owner::StatefulSet(_) => has_server_label,
+        Owner::None if is_reinjection && !has_server_label => false,
+        Owner::None => role == Some(Role::Server) || (role.is_none() && has_ordinal(&metadata.name)),
+        Owner::Other(_) => false,
+    }
+}
+
 /// Whether a pod name has the form `<cluster>-<ordinal>`, like the name of a server.
 fn has_ordinal(name: &str) -> bool {
     let (_, ordinal) = split_ordinal(name);
@@ -110,21 +129,18 @@ impl PodInjection<'_, '_> {
     /// Returns the pod's identity if it is injected as a server, and `None` if it is injected as an agent.
     fn server_identity(&self) -> Flow<Option<ServerIdentity>> {
         let role = self.workload.role.value;
-        let is_server = role == Some(Role::Server);
-        let name = &*self.request.object.metadata.name;
-        // If the pod or its template was injected earlier, the label `dkron-ha.io/server-of` decides whether the pod is
-        // a server, even if other webhooks have changed the pod since.
-        let has_server_label = self.request.object.metadata.labels.get(label::SERVER_OF).is_some();
+        let metadata = &self.request.object.metadata;
+        let name = &*metadata.name;
         let (name_prefix, ordinal) = split_ordinal(name);
+        let is_server = is_injected_as_server(metadata, &self.owner, role, self.is_reinjection);
         let cluster = match &self.owner {
-            Owner::StatefulSet(set) if has_server_label => set,
-            Owner::None if self.is_reinjection && !has_server_label => return Continue(None),
-            Owner::None if is_server || (role.is_none() && ordinal.is_some()) => {
+            Owner::StatefulSet(set) if is_server => set,
+            Owner::None if is_server => {
                 identity::validate_server_name(name).or_reject()?;
                 identity::validate_server_name(name_prefix).or_reject()?;
                 name_prefix
             }
-            Owner::Other(owner) if is_server => {
+            Owner::Other(owner) if role == Some(Role::Server) => {
                 let text = format!("not injected: dkron servers need an apps/v1 StatefulSet, but the owner is {owner}");
                 return Break(Verdict::skip_with_warning(diagnostics::UNSUPPORTED_SERVER_OWNER, text));
             }
@@ -252,6 +268,10 @@ impl PodInjection<'_, '_> {
         // Assigning the ServiceAccount must be the first edit. It removes volumes and mounts by index, and any earlier
         // insertion would shift the indexes.
         service_account::assign(&mut edit, &self.workload, &spec_path, role);
+        if self.is_reinjection {
+            repair::restore_restart_policy(&mut edit, &self.workload);
+            repair::update_namespace(&mut edit, &self.workload, self.request.namespace);
+        }
         volumes::add_volumes(&mut edit, spec, &spec_path, role);
         volumes::add_mounts(&mut edit, container);
         if let Some(entry_point) = entry_point {
@@ -305,6 +325,7 @@ impl PodInjection<'_, '_> {
         let run_as_user: Option<i64> = spec.security_context.run_as_user.parse_or_default();
         let containers = self.engine.injected_containers(&ContainerInputs {
             options: &self.workload.options,
+            resources: self.resource_policy(role),
             pod_runs_as_root: run_as_user == Some(0),
             dkron_port: self.non_default_dkron_port(),
             dkron_pro_env: if role == Role::Server { &self.workload.dkron_pro_env } else { &[] },
@@ -326,6 +347,16 @@ impl PodInjection<'_, '_> {
         let init_containers = installer.into_iter().chain(sidecar.take_if(|_| is_native_sidecar));
         edit.append(&spec_path, "initContainers", !has_init_containers, "initContainers", init_containers);
         edit.append(&spec_path, "containers", false, "containers", sidecar);
+    }
+
+    fn resource_policy(&self, role: Role) -> ResourcePolicy {
+        let version = self.request.object.metadata.annotations.get(annotation::DEFAULTS_VERSION);
+        let is_server_of_older_set =
+            role == Role::Server && self.owner != Owner::None && !defaults_version::allows_higher_requests(version);
+        match ResourcePolicy::for_pod(self.workload.spec()) {
+            ResourcePolicy::RequestLimits if is_server_of_older_set => ResourcePolicy::AsConfigured,
+            policy => policy,
+        }
     }
 
     /// Returns dkron's HTTP port if it is known and differs from the default.

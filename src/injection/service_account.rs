@@ -4,14 +4,37 @@
 use std::collections::BTreeSet;
 
 use super::edit::Edit;
-use super::object::{ContainerEntry, Spec, Volume, VolumeMount};
+use super::object::{ContainerEntry, Metadata, Spec, Volume, VolumeMount};
 use super::workload::Workload;
 use crate::common::config::options::Role;
+use crate::common::dkron_args::parse_go_bool;
 use crate::common::names::{object, path};
 use crate::injection::json::{Pointer, quoted};
 
 /// The name prefix of the token volume that the API server adds to a pod before it calls webhooks.
 const AUTOMOUNTED_VOLUME_PREFIX: &str = "kube-api-access-";
+
+/// The labels and annotations that make another injector log in somewhere as the pod's ServiceAccount.
+const LOGIN_MARKERS: [LoginMarker; 4] = [
+    LoginMarker { key: "vault.hashicorp.com/agent-inject", product: "Vault" },
+    LoginMarker { key: "vault.security.banzaicloud.io/vault-role", product: "Vault" },
+    LoginMarker { key: "consul.hashicorp.com/connect-inject", product: "Consul" },
+    LoginMarker { key: "azure.workload.identity/use", product: "Azure" },
+];
+
+struct LoginMarker {
+    key: &'static str,
+    product: &'static str,
+}
+
+/// Returns the product that the pod asks to be logged in to as its ServiceAccount, if it is a known one.
+pub fn login_product(metadata: &Metadata<'_>) -> Option<&'static str> {
+    let is_enabled = |marker: &&LoginMarker| {
+        let value = metadata.annotations.get(marker.key).or_else(|| metadata.labels.get(marker.key));
+        value.is_some_and(|value| !value.is_empty() && parse_go_bool(value) != Some(false))
+    };
+    LOGIN_MARKERS.iter().find(is_enabled).map(|marker| marker.product)
+}
 
 /// Returns the name of the ServiceAccount that dkron-ha manages for a role.
 pub fn managed_name(role: Role) -> &'static str {

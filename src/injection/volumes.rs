@@ -70,7 +70,12 @@ pub fn add_mounts(edit: &mut Edit, container: &Container<'_>) {
 pub fn check_conflicts(spec: &Spec<'_>, spec_path: &Pointer, container: &Container<'_>) -> Result<(), Rejection> {
     for (index, volume) in spec.volumes.iter().enumerate() {
         if RESERVED_VOLUME_NAMES.contains(&&*volume.name) {
-            return Err(reserved_name(spec_path.key("volumes").index(index), &volume.name));
+            let path = spec_path.key("volumes").index(index);
+            return Err(if container.is_wrapped {
+                copy_of_injected_pod(path)
+            } else {
+                reserved_name(path, &volume.name)
+            });
         }
     }
     for entry in spec.all_containers() {
@@ -90,6 +95,19 @@ pub fn check_conflicts(spec: &Spec<'_>, spec_path: &Pointer, container: &Contain
         }
     }
     Ok(())
+}
+
+/// Rejects a pod that runs the wrapper but lacks the annotation `dkron-ha.io/status`. `kubectl debug --copy-to` creates
+/// such pods. The copy of a server would start a second dkron on the original's data volume.
+fn copy_of_injected_pod(path: Pointer) -> Rejection {
+    Rejection {
+        code: diagnostics::NAME_CONFLICT,
+        path,
+        problem: "this pod is a copy of an injected pod, without its annotations".into(),
+        fix: "to debug the original, use `kubectl debug` with --target instead of --copy-to; to run a copy, \
+              create it from the output of `kubectl get pod NAME -o yaml | dkron-ha uninject -f -`"
+            .into(),
+    }
 }
 
 fn reserved_name(path: Pointer, name: &str) -> Rejection {

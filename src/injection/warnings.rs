@@ -84,13 +84,20 @@ impl Workload<'_> {
     }
 
     fn warn_about_service_account(&self, role: Role, warnings: &mut Vec<Warning>) {
-        match (service_account::required(self, role), &self.service_account) {
-            (Some(_), None) if role == Role::Agent && self.spec().containers.len() > 1 => {
+        let login_product = service_account::login_product(&self.object.metadata);
+        match (service_account::required(self, role), &self.service_account, login_product) {
+            (Some(managed), None, Some(product)) => {
+                let text = format!(
+                    "the pod now runs as {managed}, so its {product} login may fail; set serviceAccountName to your own"
+                );
+                warnings.push(Warning::new(diagnostics::SERVICE_ACCOUNT_REPLACED, text));
+            }
+            (Some(_), None, None) if role == Role::Agent && self.spec().containers.len() > 1 => {
                 let text = "all containers now use ServiceAccount dkron-ha-agent; \
                             set serviceAccountName if one needs other permissions";
                 warnings.push(Warning::new(diagnostics::SERVICE_ACCOUNT_REPLACED, text));
             }
-            (None, Some(name)) => {
+            (None, Some(name), _) => {
                 // The RBAC role that the user must bind has the same name as the ServiceAccount that dkron-ha manages.
                 let rbac_role = service_account::managed_name(role);
                 let text = format!("kept ServiceAccount {name:?}; it must be bound to the role {rbac_role}");

@@ -12,7 +12,7 @@ use super::object::{Object, Spec};
 use super::probes::{self, Probe};
 use super::sourced::{Source, Sourced};
 use super::verdict::{Decision, Flow, Rejection, Verdict};
-use super::{Engine, dkron_pro, role, storage};
+use super::{Engine, dkron_pro, platform, role, storage};
 use crate::common::config::options::{JobBackupMode, Options, Role, Storage, is_dns_name};
 use crate::common::diagnostics;
 use crate::common::names::annotation;
@@ -80,7 +80,7 @@ impl<'a> Workload<'a> {
         // have nothing to do with dkron are not checked.
         let is_unrelated = matches!(search, Break(Verdict { decision: Decision::Skip(None), .. }));
         if !is_unrelated {
-            check_platform(spec)?;
+            platform::check(object)?;
         }
         let container = search?;
         // Validate the container names, because they are written into the annotation `dkron-ha.io/status` without JSON
@@ -152,21 +152,5 @@ impl<'a> Workload<'a> {
             problem,
             fix: "lower the resource request annotation, or raise the resource limit annotation".into(),
         })
-    }
-}
-
-/// Skips a pod that selects nodes on which the wrapper cannot run.
-fn check_platform(spec: &Spec<'_>) -> Flow<()> {
-    if *spec.os.name == *"windows" || spec.node_selector.get("kubernetes.io/os") == Some("windows") {
-        let text = "not injected: the pod is for Windows nodes, and the wrapper only runs on Linux";
-        return Break(Verdict::skip_with_warning(diagnostics::WINDOWS_POD, text));
-    }
-    match spec.node_selector.get("kubernetes.io/arch") {
-        None | Some("amd64" | "arm64") => Continue(()),
-        Some(architecture) => {
-            let text =
-                format!("not injected: the pod is for {architecture} nodes, and the wrapper needs amd64 or arm64");
-            Break(Verdict::skip_with_warning(diagnostics::UNSUPPORTED_ARCHITECTURE, text))
-        }
     }
 }

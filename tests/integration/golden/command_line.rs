@@ -1,11 +1,12 @@
 //! Runs the `inject`, `demo` and `completion` commands as a user would from a shell.
 
 use crate::{expects_rejection, manifest_files};
+use serde_json::{Value, json};
 use std::io::Write as _;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
-fn run_inject(arguments: &[&str], stdin: &[u8]) -> Output {
+pub fn run_inject(arguments: &[&str], stdin: &[u8]) -> Output {
     let mut child = Command::new(env!("CARGO_BIN_EXE_dkron-ha"))
         .arg("inject")
         .args(arguments)
@@ -18,8 +19,44 @@ fn run_inject(arguments: &[&str], stdin: &[u8]) -> Output {
     child.wait_with_output().expect("dkron-ha exits")
 }
 
-fn utf8(bytes: &[u8]) -> String {
+pub fn utf8(bytes: &[u8]) -> String {
     String::from_utf8(bytes.to_vec()).expect("valid UTF-8")
+}
+
+/// What `inject --explain` made of one object.
+pub struct Injected {
+    /// Null if the object was rejected.
+    pub object: Value,
+    pub stderr: String,
+}
+
+pub fn inject_object(object: &Value) -> Injected {
+    let output = run_inject(&["--explain", "-f", "-"], object.to_string().as_bytes());
+    Injected { object: serde_json::from_slice(&output.stdout).unwrap_or_default(), stderr: utf8(&output.stderr) }
+}
+
+/// Returns a bare pod in the namespace `billing` that runs dkron with these arguments.
+pub fn dkron_pod(name: &str, arguments: &[&str]) -> Value {
+    json!({
+        "apiVersion": "v1", "kind": "Pod",
+        "metadata": {"name": name, "namespace": "billing"},
+        "spec": {"containers": [{"name": "dkron", "image": "dkron/dkron:4.1.2", "args": arguments}]}
+    })
+}
+
+#[test]
+fn explain_lists_no_server_settings_for_a_pod_that_does_not_get_them() {
+    let owner = json!([{"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "dkron", "controller": true}]);
+    let explain = |arguments: &[&str]| {
+        let mut pod = dkron_pod("dkron-x7k2p", arguments);
+        pod["metadata"]["ownerReferences"] = owner.clone();
+        inject_object(&pod).stderr
+    };
+    let skipped = explain(&["agent", "--server"]);
+    assert!(skipped.contains("not injected (DKHA-110)") && !skipped.contains("ServiceAccount"), "{skipped}");
+    let unknown_role = explain(&["agent", "--config=/etc/dkron.yml"]);
+    assert!(unknown_role.contains("ServiceAccount"), "{unknown_role}");
+    assert!(!unknown_role.contains("dkron-ha-server") && !unknown_role.contains("job backup"), "{unknown_role}");
 }
 
 #[test]

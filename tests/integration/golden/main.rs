@@ -7,7 +7,9 @@ mod command_line;
 mod expected_output;
 mod https;
 mod malformed_requests;
+mod other_tools;
 mod readme;
+mod scheduling;
 mod server;
 mod uninject;
 

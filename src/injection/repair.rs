@@ -1,0 +1,65 @@
+//! Corrects a pod that was injected before, and has since passed through another webhook or a backup tool.
+
+use serde::Deserialize;
+
+use super::edit::Edit;
+use super::workload::Workload;
+use crate::common::names::{annotation, env, injected};
+use crate::injection::json::{List, Pointer, Text, quoted};
+
+#[derive(Deserialize)]
+struct Status<'a> {
+    #[serde(borrow)]
+    added: List<Text<'a>>,
+}
+
+/// Makes the sidecar a native sidecar again. A webhook that was built for Kubernetes 1.27 or older drops the
+/// `restartPolicy` of init containers, and the API server then rejects the pod because of the sidecar's probe.
+///
+/// Call this before anything is inserted into the list of init containers.
+pub fn restore_restart_policy(edit: &mut Edit, workload: &Workload<'_>) {
+    let mut containers = workload.spec().init_containers.iter().enumerate();
+    if let Some((index, sidecar)) = containers.find(|(_, container)| *container.name == *injected::SIDECAR_CONTAINER) {
+        edit.set(
+            sidecar.restart_policy,
+            &Pointer::new("/spec/initContainers").index(index),
+            "restartPolicy",
+            "\"Always\"",
+        );
+    }
+}
+
+/// Points the injected variables at `namespace`. Otherwise a pod that is restored into another namespace would join the
+/// original cluster, and run its jobs. Variables that the user has set are not changed.
+pub fn update_namespace(edit: &mut Edit, workload: &Workload<'_>, namespace: &str) {
+    let container = &workload.container;
+    let status =
+        || serde_json::from_str::<Status<'_>>(workload.object.metadata.annotations.get(annotation::STATUS)?).ok();
+    for name in [env::PEERS, env::SERVERS_HOST, env::DKRON_RETRY_JOIN, env::DEFAULT_JOIN] {
+        let Some(index) = container.spec.env.iter().rposition(|variable| *variable.name == *name) else { continue };
+        let old = &*container.spec.env[index].value;
+        let Some(new) = with_namespace(old, namespace).filter(|new| !namespace.is_empty() && new != old) else {
+            continue;
+        };
+        let is_this_variable = |key: &Text<'_>| key.strip_prefix("container/env/") == Some(name);
+        if status().is_some_and(|status| status.added.iter().any(is_this_variable)) {
+            edit.add(&container.path.key("env").index(index), "value", &[name], &quoted(&new));
+        }
+    }
+}
+
+/// Replaces the namespace in a discovery query, or in a list of names that end in `.NAMESPACE.svc`. Returns `None` for
+/// any other value.
+fn with_namespace(value: &str, namespace: &str) -> Option<String> {
+    const QUERY_START: &str = "provider=k8s namespace=";
+    if let Some(rest) = value.strip_prefix(QUERY_START) {
+        let (_, selector) = rest.split_once(' ')?;
+        return Some(format!("{QUERY_START}{namespace} {selector}"));
+    }
+    let mut hosts = String::new();
+    for host in value.split(',') {
+        let (name, _) = host.strip_suffix(".svc")?.rsplit_once('.').filter(|(name, _)| !name.is_empty())?;
+        hosts.extend([if hosts.is_empty() { "" } else { "," }, name, ".", namespace, ".svc"]);
+    }
+    Some(hosts)
+}

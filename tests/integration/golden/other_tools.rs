@@ -1,0 +1,73 @@
+//! Pods that other injectors, backup tools and `kubectl debug` have handled.
+
+use serde_json::{Value, json};
+
+use crate::command_line::{dkron_pod, inject_object};
+
+fn server() -> Value {
+    dkron_pod("dkron-0", &["agent", "--server"])
+}
+
+/// Returns agents that dkron-ha configures through `DKRON_RETRY_JOIN` and through `DKRON_HA_JOIN`.
+fn agents() -> [Value; 2] {
+    [dkron_pod("worker", &["agent"]), dkron_pod("worker", &["agent", "--config=/etc/dkron.yml"])].map(|mut pod| {
+        pod["metadata"]["annotations"] = json!({"dkron-ha.io/cluster": "dkron"});
+        pod
+    })
+}
+
+fn in_namespace(mut pod: Value, namespace: &str) -> Value {
+    pod["metadata"]["namespace"] = namespace.into();
+    pod
+}
+
+#[test]
+fn a_pod_that_is_restored_into_another_namespace_joins_the_cluster_there() {
+    for pod in agents().into_iter().chain([server()]) {
+        let original = inject_object(&pod).object;
+        assert!(original["spec"].to_string().contains("billing"));
+        let restored = inject_object(&in_namespace(original, "drill")).object;
+        assert_eq!(restored, inject_object(&in_namespace(pod, "drill")).object);
+    }
+}
+
+#[test]
+fn a_join_variable_that_the_user_set_keeps_its_namespace() {
+    let [mut pod, _] = agents();
+    let variable = json!({"name": "DKRON_RETRY_JOIN", "value": "provider=k8s namespace=billing label_selector=a=b"});
+    pod["spec"]["containers"][0]["env"] = json!([variable]);
+    let restored = inject_object(&in_namespace(inject_object(&pod).object, "drill")).object;
+    assert_eq!(restored["spec"]["containers"][0]["env"][0], variable);
+}
+
+#[test]
+fn puts_back_the_restart_policy_that_an_older_webhook_dropped() {
+    let injected = inject_object(&server()).object;
+    let mut stripped = injected.clone();
+    let sidecar = stripped["spec"]["initContainers"][1].as_object_mut().expect("the sidecar");
+    assert_eq!(sidecar.remove("restartPolicy"), Some("Always".into()));
+    assert_eq!(inject_object(&stripped).object, injected);
+}
+
+#[test]
+fn tells_how_to_debug_without_copying_the_pod() {
+    let mut copy = inject_object(&server()).object;
+    copy["metadata"] = json!({"name": "dkron-debug", "namespace": "billing"});
+    let result = inject_object(&copy);
+    assert!(result.object.is_null());
+    assert!(result.stderr.contains("DKHA-007") && result.stderr.contains("--target"), "{}", result.stderr);
+}
+
+#[test]
+fn warns_if_another_injector_logs_in_as_the_replaced_service_account() {
+    let warns = |metadata: Value, account: Option<&str>| {
+        let mut pod = server();
+        json_patch::merge(&mut pod, &json!({"metadata": metadata, "spec": {"serviceAccountName": account}}));
+        inject_object(&pod).stderr.lines().any(|line| line.contains("DKHA-104") && line.contains("serviceAccountName"))
+    };
+    let vault = |value: &str| json!({"annotations": {"vault.hashicorp.com/agent-inject": value}});
+    assert!(warns(vault("true"), None));
+    assert!(warns(json!({"labels": {"azure.workload.identity/use": "true"}}), Some("default")));
+    assert!(!warns(vault("false"), None));
+    assert!(!warns(vault("true"), Some("billing")));
+}

@@ -1,22 +1,10 @@
-//! A container can start dkron directly, from an inline shell script, or from a script file. In each case the wrapper
-//! must work out dkron's role and pass its own settings on to dkron.
+//! A container can start dkron directly or from an inline shell script. In each case the wrapper must work out dkron's
+//! role and pass its own settings on to dkron. The module `shim` tests script files.
 
-use std::fs;
-
-use crate::test_pod::{TestPod, leader_state};
-
-const BIND_FLAG: &str = "--bind-addr=127.0.0.10:8946";
-
-const RPC_TAG_FLAG: &str = "--tag=rpc_addr=127.0.0.10:6868";
+use crate::test_pod::{BIND_FLAG, RPC_TAG_FLAG, TestPod, leader_state};
 
 /// Sets how often an agent retries joining the cluster.
 const AGENT_RETRY_INTERVAL: &str = "DKRON_RETRY_INTERVAL=5s";
-
-/// Returns a `PATH` that contains the fake dkron. The wrapper searches `PATH` for dkron in order to run subcommands
-/// such as `dkron raft`.
-fn search_path(pod: &TestPod) -> String {
-    format!("{}:/usr/bin:/bin", pod.path("").display())
-}
 
 #[test]
 fn replaces_flags_in_an_inline_script() {
@@ -32,7 +20,7 @@ fn replaces_flags_in_an_inline_script() {
     pod.dkron_command = vec!["/bin/sh".into(), "-c".into(), script];
     let _leader = pod.start_peer(1, &leader_state(1));
     pod.set_desired_state(3, &[0, 1]);
-    let command = pod.wrapper_command(&[0, 1]).env("PATH", search_path(&pod)).env("DKRON_BOOTSTRAP_EXPECT", "2");
+    let command = pod.wrapper_command(&[0, 1]).env("DKRON_BOOTSTRAP_EXPECT", "2");
     let launch = pod.capture_launch(command.spawn());
     assert_eq!(
         launch.args_and_env,
@@ -51,36 +39,6 @@ fn adds_only_missing_settings_to_an_agent_in_an_inline_script() {
         .env("FLAGS", "--node-name=x --retry-join=own");
     let launch = pod.capture_launch(command.spawn());
     assert_eq!(launch.args_and_env, ["agent", "--node-name=x", "--retry-join=own", RPC_TAG_FLAG, AGENT_RETRY_INTERVAL]);
-}
-
-#[test]
-fn passes_settings_to_a_script_file_as_variables() {
-    let mut pod = TestPod::with_peers(0, &[]);
-    let script_path = pod.path("start.sh");
-    let script = format!("exec {} agent --server --bootstrap-expect=2", pod.dkron_command[0]);
-    fs::write(&script_path, script).expect("write the script");
-    pod.dkron_command = vec!["/bin/sh".into(), script_path.to_str().expect("a UTF-8 path").into()];
-    let _leader = pod.start_peer(1, &leader_state(1));
-    pod.set_desired_state(3, &[0, 1]);
-    let data_dir = pod.path("data").display().to_string();
-    let command = pod
-        .wrapper_command(&[0, 1])
-        .env("PATH", search_path(&pod))
-        .env("DKRON_DATA_DIR", &data_dir)
-        .env("DKRON_BOOTSTRAP_EXPECT", "2");
-    let mut args_and_env = pod.capture_launch(command.spawn()).args_and_env;
-    args_and_env.sort();
-    let expected = [
-        "--bootstrap-expect=2",
-        "--server",
-        "DKRON_BIND_ADDR=127.0.0.10:8946",
-        &format!("DKRON_DATA_DIR={data_dir}"),
-        "DKRON_RETRY_INTERVAL=1s",
-        "DKRON_RETRY_JOIN=127.0.0.11",
-        "DKRON_TAG=rpc_addr=127.0.0.10:6868",
-        "agent",
-    ];
-    assert_eq!(args_and_env, expected);
 }
 
 #[test]

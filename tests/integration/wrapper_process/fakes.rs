@@ -1,10 +1,11 @@
-//! Fakes for what the wrapper talks to: a shell script in place of the dkron executable, and HTTP servers on the
-//! loopback interface in place of dkron's API and of other wrappers.
+//! Fakes for what the wrapper talks to: a shell script in place of the dkron executable, and local HTTP servers in
+//! place of dkron's API, other wrappers and the sidecar's API proxy.
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddrV4, TcpListener, TcpStream};
 use std::ops::Range;
+use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU16, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -66,6 +67,14 @@ impl Response {
 /// The response that a fake server gives for each URL path.
 type Routes = BTreeMap<&'static str, Response>;
 
+fn follower_routes(leader: LeaderResponse) -> Routes {
+    Routes::from([
+        ("/v1/leader", Response::new(leader.status, leader.body)),
+        ("/v1/isleader", Response::new(404, r#""I am a follower""#)),
+        ("/v1/members", Response::new(200, "[]")),
+    ])
+}
+
 #[derive(Default)]
 struct ServerState {
     /// While this is `None`, the server accepts connections but never responds.
@@ -110,11 +119,7 @@ impl FakeServer {
     /// Makes this server respond like the API of a dkron follower, with `leader` as its response to `/v1/leader`. All
     /// earlier routes are removed.
     pub fn set_leader(&self, leader: LeaderResponse) {
-        self.set_routes(Some(Routes::from([
-            ("/v1/leader", Response::new(leader.status, leader.body)),
-            ("/v1/isleader", Response::new(404, r#""I am a follower""#)),
-            ("/v1/members", Response::new(200, "[]")),
-        ])));
+        self.set_routes(Some(follower_routes(leader)));
     }
 
     /// Replaces all routes with a single one that serves `state` at `/v1/state`.
@@ -162,22 +167,54 @@ fn serve(listener: &TcpListener, state: &ServerState) {
         }
         state.request_count.fetch_add(1, Ordering::Relaxed);
         match &*state.routes.lock().expect("an unpoisoned lock") {
-            Some(routes) => respond(stream, routes),
+            Some(routes) => {
+                if let Some(request) = read_request(&stream) {
+                    respond(&stream, &request, routes);
+                }
+            }
             None => hanging_streams.push(stream),
         }
     }
 }
 
-fn respond(mut stream: TcpStream, routes: &Routes) {
+/// The sidecar's API proxy. It responds like a dkron follower, and records the requests.
+pub struct FakeApiProxy {
+    requests: Arc<Mutex<Vec<String>>>,
+}
+
+impl FakeApiProxy {
+    pub fn start(socket: &Path, leader: LeaderResponse) -> Self {
+        let listener = UnixListener::bind(socket).expect("bind the API proxy's socket");
+        let requests = Arc::new(Mutex::new(Vec::new()));
+        let recorder = Arc::clone(&requests);
+        thread::spawn(move || {
+            for stream in listener.incoming().flatten() {
+                let Some(request) = read_request(&stream) else { continue };
+                recorder.lock().expect("an unpoisoned lock").push(request.clone());
+                respond(&stream, &request, &follower_routes(leader));
+            }
+        });
+        Self { requests }
+    }
+
+    /// Returns the request line and the headers of each request so far.
+    pub fn requests(&self) -> Vec<String> {
+        self.requests.lock().expect("an unpoisoned lock").clone()
+    }
+}
+
+/// Reads a request that has no body. Returns `None` if the connection ends first.
+fn read_request(mut stream: impl Read) -> Option<String> {
     let mut request = Vec::new();
     let mut buffer = [0; 1024];
     while !request.ends_with(b"\r\n\r\n") {
-        match stream.read(&mut buffer) {
-            Ok(length @ 1..) => request.extend_from_slice(&buffer[..length]),
-            _ => return,
-        }
+        let length = stream.read(&mut buffer).ok().filter(|length| *length > 0)?;
+        request.extend_from_slice(&buffer[..length]);
     }
-    let request = String::from_utf8_lossy(&request);
+    Some(String::from_utf8_lossy(&request).into_owned())
+}
+
+fn respond(mut stream: impl Write, request: &str, routes: &Routes) {
     let path = request.strip_prefix("GET ").and_then(|rest| rest.split([' ', '?']).next());
     let not_found = Response::new(404, "");
     let Response { status, body } = path.and_then(|path| routes.get(path)).unwrap_or(&not_found);

@@ -1,16 +1,11 @@
-//! The wrapper rewrites an inline shell script so that the script starts dkron through the wrapper. These tests run the
+//! The wrapper rewrites an inline shell script so that the script starts dkron through the shim. These tests run the
 //! result in a real shell: dkron must get the wrapper's flags, and the rest of the script must behave as before.
 
-use std::ffi::OsString;
 use std::fs;
-use std::path::Path;
 use std::process::Command;
 
-use dkron_ha::common::dkron_args::Environment;
-use dkron_ha::wrapper::command::{DkronCommand, LAUNCH_ENV_VAR};
-
 use crate::fakes::write_fake_dkron;
-use crate::wrapper::CARGO_BUILT_WRAPPER;
+use crate::test_pod::{BIND_FLAG, TestPod};
 
 /// A typical start script from a Helm chart. It builds the join flags, and leaves the cluster on SIGTERM.
 const CHART_STYLE_SCRIPT: &str = r#"
@@ -35,40 +30,50 @@ child=$!
 wait "$child"
 "#;
 
-/// A fake dkron that appends one line per call to the file `$CALLS`: each argument in angle brackets, followed by
-/// `DKRON_HA_LAUNCH` if dkron can see that variable.
-const DKRON_SCRIPT: &str = r#"for arg; do printf '<%s>' "$arg"; done >>"$CALLS"; echo "$DKRON_HA_LAUNCH" >>"$CALLS"
+/// A fake dkron that appends one line per start to the file `calls` next to itself: each argument in angle brackets,
+/// followed by `DKRON_HA_LAUNCH` if dkron can see that variable.
+const DKRON_SCRIPT: &str = r#"[ "$1" = agent ] || exit 0
+{ printf '<%s>' "$@"; echo "$DKRON_HA_LAUNCH"; } >>"${0%/*}/calls"
 "#;
 
-struct ScriptResult {
-    dkron_calls: String,
-    stdout: String,
+/// The variables that the scripts use.
+const VARIABLES: [(&str, &str); 2] = [("SET", "a"), ("SIZE", "2")];
+
+/// The most times that the wrapper runs a script whose dkron exits at once.
+const MAX_RUNS: usize = 5;
+
+/// Runs `sh -c SCRIPT` without the wrapper, and returns its output.
+fn run_plain(pod: &TestPod, script: &str) -> String {
+    let mut command = Command::new("/bin/sh");
+    command.args(["-c", script]).env_clear().env("PATH", pod.search_path()).envs(VARIABLES);
+    let output = command.output().expect("run sh");
+    fs::remove_file(pod.path("calls")).unwrap_or_else(|_| panic!("dkron was not run: {output:?}"));
+    String::from_utf8(output.stdout).expect("UTF-8 output")
 }
 
-/// Runs `sh -c SCRIPT` with the fake dkron from `directory`, in the environment that the wrapper would set for a server
-/// that joins 10.0.0.7.
-fn run_script(directory: &Path, script: &str) -> ScriptResult {
-    let calls_path = directory.join("calls");
-    let _ = fs::remove_file(&calls_path);
-    let output = Command::new("/bin/sh")
-        .args(["-c", script])
-        .env_clear()
-        .env("PATH", format!("{}:/usr/bin:/bin", directory.display()))
-        .env("SET", "a")
-        .env("SIZE", "2")
-        .env("CALLS", &calls_path)
-        .env("DKRON_HA_ROLE", "server")
-        .env(LAUNCH_ENV_VAR, r#"[["10.0.0.7"],null]"#)
-        .output()
-        .expect("run sh");
-    let dkron_calls = fs::read_to_string(calls_path).unwrap_or_else(|_| panic!("dkron was not run: {output:?}"));
-    ScriptResult { dkron_calls, stdout: String::from_utf8(output.stdout).expect("UTF-8 output") }
+/// Runs `sh -c SCRIPT` as a single server. Asserts that dkron gets `kept_args` followed by the wrapper's flags, and
+/// that the script prints the same as without the wrapper.
+fn check_script(mut pod: TestPod, script: &str, kept_args: &str) {
+    write_fake_dkron(&pod.path(""), DKRON_SCRIPT);
+    let plain_stdout = run_plain(&pod, script);
+
+    pod.dkron_command = vec!["/bin/sh".into(), "-c".into(), script.into()];
+    pod.set_desired_state(1, &[0]);
+    let command = VARIABLES.iter().fold(pod.wrapper_command(&[0]), |command, (name, value)| command.env(name, value));
+    let wrapper = command.spawn();
+    wrapper.wait_for_text("stderr", "dkron exited");
+
+    let calls = fs::read_to_string(pod.path("calls")).expect("read dkron's calls");
+    let expected = format!("{kept_args}<--bootstrap-expect=1><{BIND_FLAG}><{}>", pod.config_flag());
+    assert_eq!(calls.lines().next(), Some(expected.as_str()), "{script}");
+    // The wrapper may already be running the script again.
+    let stdout = wrapper.read("stdout");
+    let is_same = stdout.starts_with(&plain_stdout) && plain_stdout.repeat(MAX_RUNS).starts_with(&stdout);
+    assert!(is_same, "{script}\nprinted {stdout:?} instead of {plain_stdout:?}");
 }
 
 #[test]
 fn rewritten_script_passes_the_replaced_flags_to_dkron() {
-    let directory = tempfile::tempdir().expect("a temporary directory");
-    write_fake_dkron(directory.path(), DKRON_SCRIPT);
     // Each test case is a pair: a shell script, and the arguments from that script that dkron must still receive after
     // the wrapper has rewritten the script.
     let cases = [
@@ -82,13 +87,11 @@ fn rewritten_script_passes_the_replaced_flags_to_dkron() {
         (CHART_STYLE_SCRIPT, "<agent><--server><--log-level=a>"),
     ];
     for (script, kept_args) in cases {
-        let argv = ["/bin/sh", "-c", script].map(OsString::from);
-        let rewritten_argv =
-            DkronCommand::parse(&argv, &Environment::default()).insert_wrapper(CARGO_BUILT_WRAPPER).expect(script);
-        let rewritten_script = rewritten_argv[2].to_str().expect("a UTF-8 script");
-        let original = run_script(directory.path(), script);
-        let rewritten = run_script(directory.path(), rewritten_script);
-        assert_eq!(rewritten.dkron_calls, format!("{kept_args}<--join=10.0.0.7>\n"), "{rewritten_script}");
-        assert_eq!(rewritten.stdout, original.stdout, "{rewritten_script}");
+        check_script(TestPod::standalone(&[]), script, kept_args);
+
+        // With a path in front of dkron, only the rewriting can lead the script to the shim.
+        let pod = TestPod::standalone(&[]);
+        let script = script.replace("dkron agent", &format!("{} agent", pod.path("dkron").display()));
+        check_script(pod, &script, kept_args);
     }
 }

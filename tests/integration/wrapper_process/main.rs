@@ -4,6 +4,7 @@
 
 // Helpers.
 mod fakes;
+mod http;
 mod namespaces;
 mod process_tree;
 mod test_pod;
@@ -12,6 +13,7 @@ mod wrapper;
 
 // Tests.
 mod agents;
+mod api_proxy;
 mod child_environment;
 mod command_forms;
 mod crashes;
@@ -26,6 +28,8 @@ mod merged_config;
 mod orphans;
 mod pid_one;
 mod probes;
+mod shim;
 mod signals;
 mod startup;
 mod terminal;
+mod unmanaged_servers;

@@ -4,9 +4,8 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 
-use crate::fakes::free_port;
 use crate::process_tree::children;
-use crate::test_pod::unresolvable_name;
+use crate::test_pod::TestPod;
 use crate::wait::{wait_until, wait_until_with};
 use crate::wrapper::{RunningWrapper, WrapperCommand};
 
@@ -55,11 +54,8 @@ fn reaps_every_orphan_while_the_child_runs() {
 #[test]
 fn reaps_orphans_while_waiting_for_peers() {
     // Imitate an orphan left by `kubectl exec`. The shell starts `sleep`, which the wrapper inherits through `exec`.
-    let wrapper = WrapperCommand::via_script("sleep 0.5 & exec \"$0\" run -- sleep 600")
-        .env("DKRON_HA_ROLE", "server")
-        .env("DKRON_HA_PEERS", unresolvable_name("a-9"))
-        .env("DKRON_HA_WRAPPER_PORT", free_port().to_string())
-        .spawn();
+    let pod = TestPod::standalone(&["--server"]).with_data_dir();
+    let wrapper = pod.wrapper_command(&[0, 1]).prefix(&["sh", "-c", "sleep 0.5 & exec \"$0\" \"$@\""]).spawn();
     wrapper.wait_for_text("stderr", "waiting for a leader");
     wait_until("the orphan to be reaped", || children(wrapper.pid()).is_empty());
     wrapper.signal(Signal::TERM);

@@ -2,16 +2,17 @@
 //! Events).
 
 use std::fs;
-use std::io::{Read, Write};
-use std::net::{Ipv4Addr, TcpStream};
+use std::io::Read;
+use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::fakes::{FALSE_LEADER, FakeServer, LeaderResponse, NO_LEADER, free_port};
+use crate::fakes::{FALSE_LEADER, FakeServer, LeaderResponse, NO_LEADER};
+use crate::http::{connect, get, get_body, get_json, get_status, send, wait_for_readiness};
 use crate::test_pod::{TestPod, pod_ip};
 use crate::wait::wait_until;
-use crate::wrapper::{RunningWrapper, WrapperCommand};
+use crate::wrapper::RunningWrapper;
 
 /// dkron's response to `/v1/leader` when the server under test is the leader.
 const LOCAL_LEADER: LeaderResponse = LeaderResponse {
@@ -29,57 +30,11 @@ fn start_single_server() -> (TestPod, RunningWrapper) {
     (pod, wrapper)
 }
 
-/// Starts a wrapper with this role around a command that is not dkron. Also returns the wrapper's port.
-fn start_with_role(role: &str) -> (RunningWrapper, u16) {
-    let port = free_port();
-    let wrapper = WrapperCommand::run_shell("echo up; exec sleep 600")
-        .env("DKRON_HA_ROLE", role)
-        .env("DKRON_HA_WRAPPER_PORT", port.to_string())
-        .spawn();
-    wrapper.wait_for_text("stdout", "up");
-    (wrapper, port)
-}
-
-fn connect(port: u16) -> TcpStream {
-    let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).expect("connect to the wrapper");
-    stream.set_read_timeout(Some(Duration::from_secs(20))).expect("set the read timeout");
-    stream
-}
-
-/// Sends raw bytes, and returns whatever the wrapper sends back before it closes the connection.
-fn send(port: u16, request: &[u8]) -> String {
-    let mut stream = connect(port);
-    let _ = stream.write_all(request);
-    let mut response = Vec::new();
-    let _ = stream.read_to_end(&mut response);
-    String::from_utf8_lossy(&response).into_owned()
-}
-
-/// Sends a request as the kubelet would, and returns the whole response.
-fn get(port: u16, path: &str) -> String {
-    let request = format!("GET {path} HTTP/1.1\r\nHost: x\r\nUser-Agent: kube-probe/1.34\r\nConnection: close\r\n\r\n");
-    send(port, request.as_bytes())
-}
-
-/// Returns the status code, or 0 if there is no response.
-fn get_status(port: u16, path: &str) -> u16 {
-    get(port, path).split(' ').nth(1).and_then(|code| code.parse().ok()).unwrap_or(0)
-}
-
-fn get_body(port: u16, path: &str) -> String {
-    get(port, path).split_once("\r\n\r\n").expect("a complete HTTP response").1.to_owned()
-}
-
-fn get_json(port: u16, path: &str) -> Value {
-    serde_json::from_str(&get_body(port, path)).expect("a JSON body")
-}
-
-/// Waits until the readiness probe returns this status, with a body that contains `message`.
-fn wait_for_readiness(port: u16, status: u16, message: &str) {
-    wait_until(&format!("the readiness probe to return {status} with {message:?}"), || {
-        let response = get(port, "/probe/ready");
-        response.starts_with(&format!("HTTP/1.1 {status} ")) && response.contains(message)
-    });
+/// Starts a wrapper that has this role and knows no peers, and waits for its dkron to start.
+fn start_with_role(pod: &TestPod, role: &str) -> RunningWrapper {
+    let wrapper = pod.wrapper_command_without_peers(role).spawn();
+    pod.wait_for_dkron_start();
+    wrapper
 }
 
 #[test]
@@ -236,7 +191,10 @@ fn starts_dkron_even_if_the_wrappers_port_is_in_use() {
 
 #[test]
 fn serves_run_reports_but_no_state_for_an_agent() {
-    let (_wrapper, port) = start_with_role("agent");
+    let pod = TestPod::standalone(&[]);
+    let wrapper = start_with_role(&pod, "agent");
+    wrapper.wait_for_text("stderr", "starting dkron as an agent");
+    let port = pod.wrapper_port;
     assert_eq!(get_status(port, "/v1/runs/job"), 200);
     assert_eq!(get_status(port, "/v1/state"), 404);
 }
@@ -245,7 +203,14 @@ fn serves_run_reports_but_no_state_for_an_agent() {
 /// make dkron a server, so the pod can have probes, and the wrapper must answer them even without knowing the role.
 #[test]
 fn serves_probes_but_no_state_if_the_role_is_unknown() {
-    let (_wrapper, port) = start_with_role("auto");
+    let mut pod = TestPod::standalone(&[]);
+    // dkron reads HCL, but the wrapper does not.
+    let config_path = pod.path("dkron.hcl");
+    fs::write(&config_path, "server = true\n").expect("write the configuration file");
+    pod.dkron_command.push(format!("--config={}", config_path.display()));
+    let wrapper = start_with_role(&pod, "auto");
+    wrapper.wait_for_text("stderr", "starting the command unchanged");
+    let port = pod.wrapper_port;
     assert_eq!(get_status(port, "/probe/live"), 200);
     assert_eq!(get_status(port, "/v1/state"), 404);
 }

@@ -29,6 +29,12 @@ pub fn descendants(parent: Pid) -> Vec<Pid> {
     children(parent).into_iter().flat_map(|child| [vec![child.pid], descendants(child.pid)].concat()).collect()
 }
 
+/// Whether the process exists and is not a zombie.
+pub fn is_running(pid: Pid) -> bool {
+    let status = fs::read_to_string(format!("/proc/{}/status", pid.as_raw_pid()));
+    status.is_ok_and(|status| !status_field(&status, "State").starts_with('Z'))
+}
+
 /// Returns the value of one field from the contents of a `/proc/PID/status` file.
 pub fn status_field<'a>(status: &'a str, name: &str) -> &'a str {
     let value = status.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));

@@ -15,7 +15,13 @@ use tempfile::TempDir;
 
 use crate::fakes::{FakeServer, free_port, write_recording_dkron};
 use crate::wait::wait_until;
-use crate::wrapper::{RunningWrapper, WrapperCommand};
+use crate::wrapper::{RunningWrapper, WrapperCommand, write_executable};
+
+/// The `--bind-addr` flag that the wrapper gives the server `a-0`.
+pub const BIND_FLAG: &str = "--bind-addr=127.0.0.10:8946";
+
+/// The `--tag` flag that the wrapper gives dkron in the pod `a-0`.
+pub const RPC_TAG_FLAG: &str = "--tag=rpc_addr=127.0.0.10:6868";
 
 pub fn pod_ip(ordinal: u8) -> Ipv4Addr {
     Ipv4Addr::new(127, 0, 0, 10 + ordinal)
@@ -23,7 +29,7 @@ pub fn pod_ip(ordinal: u8) -> Ipv4Addr {
 
 /// Returns a host name for `pod` that fails to resolve without any DNS query being sent, because one of its labels is
 /// longer than DNS allows.
-pub fn unresolvable_name(pod: &str) -> String {
+fn unresolvable_name(pod: &str) -> String {
     format!("{pod}.{}.n.svc.cluster.local.", "a".repeat(64))
 }
 
@@ -56,7 +62,8 @@ pub fn leader_state(ordinal: u8) -> Value {
 
 /// How the wrapper started dkron.
 pub struct RecordedLaunch {
-    /// dkron's arguments, followed by its `DKRON_` variables as `NAME=VALUE`. `DKRON_HA_` variables are left out.
+    /// dkron's arguments, followed by its `DKRON_` variables as `NAME=VALUE`. The variables that every test pod
+    /// has, `DKRON_NODE_NAME` and `DKRON_HA_*`, are left out.
     pub args_and_env: Vec<String>,
     pub wrapper_log: String,
 }
@@ -120,6 +127,20 @@ impl TestPod {
         self
     }
 
+    /// Replaces the pod's command with a script file that runs `script` in the pod's directory. The script finds the
+    /// fake dkron on its `PATH`.
+    pub fn with_script(mut self, script: &str) -> Self {
+        let path = self.path("start.sh");
+        write_executable(&path, &format!("#!/bin/sh\ncd \"${{0%/*}}\" || exit 1\n{script}\n"), 0o755);
+        self.dkron_command = vec![path.display().to_string()];
+        self
+    }
+
+    /// Returns the wrapper's `PATH`, which has the fake dkron.
+    pub fn search_path(&self) -> String {
+        format!("{}:{}", self.directory.path().display(), std::env::var("PATH").unwrap_or_default())
+    }
+
     pub fn data_dir_flag(&self) -> String {
         format!("--data-dir={}", self.path("data").display())
     }
@@ -138,6 +159,15 @@ impl TestPod {
     pub fn create_raft_state(&self) {
         fs::create_dir_all(self.path("data/raft")).expect("create the Raft directory");
         fs::write(self.path("data/raft/raft.db"), "").expect("write raft.db");
+    }
+
+    /// Writes the marker file that the wrapper of `a-0` leaves next to the Raft state of a single server.
+    pub fn create_marker_file(&self) {
+        let marker = json!({
+            "namespace": "n", "cluster": "a", "setUid": "s", "former": [],
+            "members": [{"id": "a-0", "address": "127.0.0.10:6868", "voter": true}],
+        });
+        fs::write(self.path("data/dkron-ha.json"), marker.to_string()).expect("write the marker file");
     }
 
     /// Sets the ordinals of the servers that `dkron raft list-peers` prints.
@@ -192,15 +222,24 @@ impl TestPod {
     /// The peers' names do not resolve, so the wrapper only learns their IPs from [`Self::set_desired_state`].
     pub fn wrapper_command(&self, ordinals: &[u8]) -> WrapperCommand {
         let peers: Vec<_> = ordinals.iter().map(|ordinal| unresolvable_name(&format!("a-{ordinal}"))).collect();
+        self.wrapper_command_without_peers("server")
+            .env("DKRON_HA_PEERS", peers.join(","))
+            .env("INITIAL_CLUSTER_SIZE", peers.len().to_string())
+    }
+
+    /// Returns the wrapper's command for a pod that the webhook has given this role, and no list of servers.
+    pub fn wrapper_command_without_peers(&self, role: &str) -> WrapperCommand {
         let dkron_command: Vec<&str> = self.dkron_command.iter().map(String::as_str).collect();
+        let pod_name = format!("a-{}", self.ordinal);
         WrapperCommand::run(&dkron_command)
-            .env("DKRON_HA_ROLE", "server")
+            .env("PATH", self.search_path())
+            .env("DKRON_HA_ROLE", role)
             .env("DKRON_HA_CLUSTER", "a")
             .env("HTTPS_PROXY", "http://127.0.0.1:9")
             .env("STATEFULSET_NAMESPACE", "n")
-            .env("DKRON_HA_PEERS", peers.join(","))
-            .env("INITIAL_CLUSTER_SIZE", peers.len().to_string())
-            .env("POD_NAME", format!("a-{}", self.ordinal))
+            .env("POD_NAME", &pod_name)
+            // dkron's default node name is the hostname, which only in a real pod is the pod's name.
+            .env("DKRON_NODE_NAME", &pod_name)
             .env("POD_IP", pod_ip(self.ordinal).to_string())
             .env("DKRON_HA_RUN", self.path("run"))
             .env("DKRON_HA_DESIRED", self.path("desired.json"))
@@ -227,10 +266,23 @@ impl TestPod {
         wrapper.signal(Signal::TERM);
         let output = wrapper.wait();
         assert_eq!(output.code, Some(0), "{}", output.stderr);
+        self.take_launch_record(output.stderr)
+    }
+
+    /// Like [`Self::capture_launch`], but kills the wrapper. A server would delay a graceful shutdown for its peers.
+    pub fn capture_launch_and_kill(&self, wrapper: RunningWrapper) -> RecordedLaunch {
+        self.wait_for_dkron_start();
+        let wrapper_log = wrapper.read("stderr");
+        drop(wrapper);
+        self.take_launch_record(wrapper_log)
+    }
+
+    fn take_launch_record(&self, wrapper_log: String) -> RecordedLaunch {
         let record = fs::read_to_string(self.path("launch")).expect("read the launch record");
-        let args_and_env = record.lines().filter(|line| !line.starts_with("DKRON_HA_")).map(str::to_owned).collect();
+        let is_common = |line: &str| line.starts_with("DKRON_HA_") || line.starts_with("DKRON_NODE_NAME=");
+        let args_and_env = record.lines().filter(|line| !is_common(line)).map(str::to_owned).collect();
         self.clear_launch_record();
-        RecordedLaunch { args_and_env, wrapper_log: output.stderr }
+        RecordedLaunch { args_and_env, wrapper_log }
     }
 
     /// Returns the arguments of every `dkron raft` call so far, one call per line.

@@ -3,5 +3,5 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    dkron_ha::wrapper::main(std::env::args_os().skip(1))
+    dkron_ha::wrapper::main(std::env::args_os())
 }

@@ -109,6 +109,9 @@ codes! {
     RAFT_STATE_CORRUPT = 305, "dkron cannot read its Raft state";
     SNAPSHOT_MERGED = 306, "this server may still have jobs that were deleted while it was away";
     VOLUME_UNUSABLE = 307, "the data volume is full or read-only";
+    START_NOT_CONTROLLED = 308, "the start script passes dkron settings that the wrapper cannot change";
+    SERVER_ADMITTED_AS_AGENT = 309, "dkron runs as a server, but its pod was injected as an agent";
+    CREDENTIALS_REJECTED = 310, "dkron's API rejects the sidecar's credentials";
 
     BACKUP_FROM_OTHER_CLUSTER = 401, "the job backup belongs to another cluster";
     BACKUP_UNREADABLE = 402, "the job backup cannot be read";
@@ -130,6 +133,7 @@ codes! {
     REJECTED_BY_QUOTA = 509, "a ResourceQuota or LimitRange rejects the pod";
     IMAGE_PULL_FAILED = 510, "an image cannot be pulled";
     REJECTED_BY_POLICY = 511, "an admission policy rejects the pod";
+    WRAPPER_PORT_BLOCKED = 512, "the servers cannot reach each other on the wrapper's port";
 
     JOB_BLOCKED = 601, "a job is blocked by an execution whose result was lost";
     RUNS_MISSED = 602, "runs were missed while no scheduler was running";

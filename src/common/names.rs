@@ -144,6 +144,8 @@ pub mod env {
     pub const DKRON_USERNAME: &str = "DKRON_HA_DKRON_USERNAME";
     /// The password for a dkron HTTP API that requires authentication.
     pub const DKRON_PASSWORD: &str = "DKRON_HA_DKRON_PASSWORD";
+    /// An ACL token for the HTTP API of Dkron Pro. It takes precedence over the username and password.
+    pub const DKRON_TOKEN: &str = "DKRON_HA_DKRON_TOKEN";
     /// The path of the Unix socket on which the sidecar proxies dkron's HTTP API. If this variable is set, the sidecar
     /// listens on the socket, and the wrapper sends its dkron API requests there. The proxy is needed when dkron's API
     /// requires TLS or authentication.
@@ -166,6 +168,14 @@ pub mod env {
     pub const DKRON_HTTP_PORT: &str = "DKRON_HA_DKRON_PORT";
     /// dkron's own variable for `--retry-join`.
     pub const DKRON_RETRY_JOIN: &str = "DKRON_RETRY_JOIN";
+}
+
+/// The headers that the wrapper may send to the sidecar's API proxy.
+pub mod header {
+    /// The `username:password` that dkron was started with, percent-encoded.
+    pub const LOGIN: &str = "dkron-ha-login";
+    /// The IP address of another server of the cluster. The request is then for the dkron of that server.
+    pub const PEER: &str = "dkron-ha-peer";
 }
 
 /// Default ports. All of them can be configured.

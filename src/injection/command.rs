@@ -13,6 +13,9 @@ const NON_EXECUTING_COMMANDS: [&str; 16] = [
     "cd",
 ];
 
+/// A path that contains one of these is dkron's configuration file, or its directory.
+const CONFIG_NAMES: [&str; 5] = ["dkron.yml", "dkron.yaml", "dkron.json", "dkron.toml", "/etc/dkron"];
+
 /// What a command line runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Invocation {
@@ -69,8 +72,8 @@ impl Flags {
     }
 
     /// Whether dkron may get settings at run time beyond the flags that were parsed from the manifest. That is the case
-    /// if a variable appears where a flag could be, or if a script has several `dkron agent` commands or sets dkron's
-    /// variables.
+    /// if a variable appears where a flag could be, or if a script has several `dkron agent` commands or may change dkron's
+    /// variables or configuration file.
     pub fn is_incomplete(&self) -> bool {
         self.is_incomplete
     }
@@ -165,22 +168,30 @@ fn is_dkron_path(arg: &str) -> bool {
 
 /// Classifies a shell script by its first `dkron agent` command.
 ///
-/// The flags are marked as incomplete if the script has several such commands or sets dkron's variables.
+/// The flags are marked as incomplete if the script has several such commands, or may change dkron's settings.
 fn classify_script(script: &str) -> Invocation {
     let mut result = Invocation::Unknown;
     let mut agent_count = 0_u32;
-    let mut sets_dkron_variables = false;
+    let mut may_change_settings = false;
     for args in script_commands(script) {
-        sets_dkron_variables |= args.iter().any(|arg| arg.starts_with("DKRON_"));
+        may_change_settings |= may_change_dkron_settings(&args);
         if let Some(invocation) = classify_simple_command(&args) {
             agent_count += u32::from(matches!(invocation, Invocation::Agent(_)));
             result = prefer_agent([result, invocation].into_iter());
         }
     }
     if let Invocation::Agent(flags) = &mut result {
-        flags.is_incomplete |= agent_count > 1 || sets_dkron_variables;
+        flags.is_incomplete |= agent_count > 1 || may_change_settings;
     }
     result
+}
+
+/// Whether one command of a script sets a variable of dkron, mentions its configuration file, or runs code that the
+/// manifest does not show.
+fn may_change_dkron_settings(args: &[Cow<'_, str>]) -> bool {
+    let mentions_setting = |arg: &str| arg.starts_with("DKRON_") || CONFIG_NAMES.iter().any(|name| arg.contains(name));
+    args.first().is_some_and(|program| matches!(program.as_ref(), "." | "source" | "eval"))
+        || args.iter().any(|arg| mentions_setting(arg))
 }
 
 /// Classifies one command of a script. Returns `None` unless it runs dkron, directly or through another program.
@@ -317,8 +328,10 @@ mod tests {
 
     #[test]
     fn marks_flags_as_incomplete_if_some_may_be_hidden() {
-        let incomplete: [(Option<&[&str]>, &[&str]); 4] = [
+        let incomplete: [(Option<&[&str]>, &[&str]); 6] = [
             (None, &["agent", "$(ROLE_FLAG)"]),
+            (Some(&["sh", "-c"]), &[". /vault/env && exec dkron agent"]),
+            (Some(&["sh", "-c"]), &["cat >config/dkron.yml <<END\nserver: true\nEND\nexec dkron agent"]),
             (Some(&["sh", "-c"]), &["exec dkron agent $DKRON_OPTS"]),
             (Some(&["sh", "-c"]), &["export DKRON_SERVER=true; exec dkron agent"]),
             (Some(&["sh", "-c"]), &["if x; then dkron agent --server; else dkron agent; fi"]),

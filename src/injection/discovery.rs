@@ -45,7 +45,7 @@ pub fn plan(
     if ["retry-join", "join"].iter().any(|name| container.setting(name).is_configured()) {
         return Continue(JoinPlan { join_variable: None, cluster });
     }
-    let may_have_hidden_join = container.invocation.flags().is_none() || container.may_have_external_config();
+    let may_have_hidden_join = container.may_have_hidden_settings();
     let cluster = match (cluster, known) {
         (Some(cluster), _) => cluster,
         (None, _) if may_have_hidden_join => return Continue(JoinPlan::default()),

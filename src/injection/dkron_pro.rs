@@ -1,7 +1,8 @@
 //! Passes the credentials of dkron Pro to the sidecar.
 //!
 //! The HTTP API of dkron Pro uses TLS and can require a username and password. The wrapper has no TLS library, so it
-//! calls dkron through the sidecar's API proxy. The sidecar gets the credentials from the same sources as dkron.
+//! calls dkron through the sidecar's API proxy. The sidecar gets the credentials from the same `env` entries as dkron.
+//! If the manifest does not show them, the wrapper passes them on at run time.
 
 use std::collections::BTreeSet;
 
@@ -15,15 +16,21 @@ use crate::injection::json::{Raw, quoted};
 const PRO_SETTINGS: [&str; 4] = ["username", "cert-file", "auto-tls", "disable-http-tls"];
 
 /// Returns the `env` entries for the sidecar, as JSON. Returns none if dkron serves plain HTTP without authentication.
-pub fn sidecar_env(container: &Container<'_>) -> Vec<String> {
+/// `token_secret` names the Secret with an ACL token.
+pub fn sidecar_env(container: &Container<'_>, token_secret: Option<&str>) -> Vec<String> {
     let is_configured = |name: &str| container.setting(name).is_configured();
     let is_pro = container.spec.image.contains("/dkron-pro") || PRO_SETTINGS.iter().any(|name| is_configured(name));
     let is_tls_disabled =
         container.setting("disable-http-tls").value.is_some_and(|value| parse_go_bool(&value) != Some(false));
-    if !is_pro || (is_tls_disabled && !is_configured("username")) {
+    let may_need_login = is_configured("username") || container.may_have_hidden_settings();
+    if token_secret.is_none() && (!is_pro || (is_tls_disabled && !may_need_login)) {
         return Vec::new();
     }
     let mut entries = vec![env_entry(env::API_PROXY_SOCKET, path::API_PROXY_SOCKET, Raw::ABSENT)];
+    if let Some(secret) = token_secret {
+        let reference = [r#"{"secretKeyRef":{"name":"#, &quoted(secret), r#","key":"token"}}"#].concat();
+        entries.push(env_entry(env::DKRON_TOKEN, "", Raw(&reference)));
+    }
     let dkron_env = &*container.spec.env;
     let mut copied = BTreeSet::new();
     for (flag, sidecar_variable) in [("username", env::DKRON_USERNAME), ("password", env::DKRON_PASSWORD)] {

@@ -34,6 +34,14 @@ pub struct InjectedContainers {
     pub sidecar: String,
 }
 
+/// The injected containers of the pods that use the default options, for one combination of the remaining inputs.
+#[derive(Debug)]
+pub struct CachedContainers {
+    pub pod_runs_as_root: bool,
+    pub resources: ResourcePolicy,
+    pub containers: InjectedContainers,
+}
+
 /// The properties of a pod that the injected containers depend on.
 #[derive(Clone, Debug)]
 pub struct ContainerInputs<'a> {
@@ -50,11 +58,10 @@ pub struct ContainerInputs<'a> {
 
 impl ContainerInputs<'_> {
     /// Whether these inputs give the same injected containers as those of a pod that uses the options `defaults` and
-    /// overrides nothing. Does not consider `pod_runs_as_root`.
+    /// overrides nothing. Does not consider `pod_runs_as_root` or `resources`.
     pub fn uses_defaults(&self, defaults: &Options) -> bool {
         let options = self.options;
         self.dkron_port.is_none()
-            && self.resources == ResourcePolicy::default()
             && self.dkron_pro_env.is_empty()
             && options.image == defaults.image
             && options.image_pull_policy == defaults.image_pull_policy
@@ -130,7 +137,7 @@ impl ContainerInputs<'_> {
         let resources = match self.resources {
             ResourcePolicy::AsConfigured => json!({"requests": requests, "limits": limits}),
             ResourcePolicy::RequestLimits => json!({"requests": limits, "limits": limits}),
-            ResourcePolicy::SharePodResources => json!({}),
+            ResourcePolicy::SharePodResources | ResourcePolicy::BestEffort => json!({}),
         };
         ContainerJson {
             name,

@@ -2,71 +2,13 @@
 //!
 //! Such a StatefulSet must not be injected, because dkron-ha would bootstrap a second cluster next to the existing one.
 
-use core::net::IpAddr;
 use std::ops::ControlFlow::{Break, Continue};
 
 use super::verdict::{Flow, Verdict, Warning};
 use super::workload::Workload;
 use crate::common::config::options::Role;
 use crate::common::diagnostics;
-
-/// The names under which the servers of a StatefulSet can reach each other.
-pub struct OwnNames<'a> {
-    /// The name of the StatefulSet, which is also the prefix of its pods' names.
-    pub set: &'a str,
-    /// The StatefulSet's headless Service.
-    pub service: &'a str,
-    pub namespace: &'a str,
-}
-
-/// What an address in dkron's setting `join` or `retry-join` refers to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Target {
-    /// The StatefulSet's own pods.
-    Own,
-    /// Something outside the StatefulSet.
-    Foreign,
-    /// Another Service in the same namespace, which may or may not select the StatefulSet's pods.
-    Ambiguous,
-}
-
-impl OwnNames<'_> {
-    /// Classifies a hostname or IP address, which may have a port.
-    fn classify(&self, address: &str) -> Target {
-        let is_port = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
-        let parse_ip = |text: &str| text.trim_matches(['[', ']']).parse::<IpAddr>().ok();
-        let host = match address.rsplit_once(':') {
-            // Strip the port, unless the whole address is an IP address: the last group of an IPv6 address can look
-            // like a port.
-            Some((host, port)) if is_port(port) && parse_ip(address).is_none() => host,
-            _ => address,
-        };
-        if let Some(ip) = parse_ip(host) {
-            return if ip.is_loopback() || ip.is_unspecified() { Target::Own } else { Target::Foreign };
-        }
-        let labels: Vec<&str> = host.trim_end_matches('.').split('.').collect();
-        // Find the namespace in the hostname. In `[<pod>.]<service>.<namespace>.svc[.<domain>]`, it is the DNS label
-        // before `svc`.
-        let namespace_index = labels.iter().position(|label| *label == "svc").map(|index| index.saturating_sub(1));
-        if namespace_index.is_some_and(|index| labels[index] != self.namespace) {
-            return Target::Foreign;
-        }
-        let ordinal = labels[0].strip_prefix(self.set).and_then(|rest| rest.strip_prefix('-'));
-        let is_own_pod = ordinal.is_some_and(|ordinal| ordinal.parse::<u32>().is_ok());
-        let is_own_name = is_own_pod || [self.set, self.service, "localhost"].contains(&labels[0]);
-        match labels[..namespace_index.unwrap_or(labels.len())] {
-            // A hostname `<pod>.<service>` refers to this StatefulSet if the pod or the Service belongs to it.
-            [_, second] if is_own_pod || second == self.service => Target::Own,
-            // Any other name with two DNS labels is outside the StatefulSet, unless it is `<name>.<namespace>`.
-            [_, second] if second != self.namespace || namespace_index.is_some() => Target::Foreign,
-            // A hostname `<name>` or `<name>.<namespace>` refers to this StatefulSet if `<name>` is the StatefulSet,
-            // its Service, one of its pods or `localhost`.
-            [_] | [_, _] if is_own_name => Target::Own,
-            [_] | [_, _] => Target::Ambiguous,
-            _ => Target::Foreign,
-        }
-    }
-}
+use crate::common::dkron_args::{Joins, OwnNames};
 
 /// Returns `Break` with a verdict that skips injection if the servers are configured to join servers outside their
 /// StatefulSet.
@@ -77,56 +19,16 @@ pub fn check(workload: &Workload<'_>, own_names: &OwnNames<'_>) -> Flow<Option<W
     if workload.role.value == Some(Role::Agent) {
         return Continue(None);
     }
-    let addresses = workload.container.join_targets();
-    // A join address that the manifest does not show is assumed to point at the StatefulSet's own pods.
-    let classify = |address: &Option<String>| address.as_deref().map_or(Target::Own, |known| own_names.classify(known));
-    let addresses_of = |target| -> Vec<&str> {
-        addresses.iter().filter(|address| classify(address) == target).flatten().map(String::as_str).collect()
-    };
-    let mut foreign = addresses_of(Target::Foreign);
-    if addresses.iter().all(|address| classify(address) == Target::Ambiguous) {
-        let mut ambiguous = addresses_of(Target::Ambiguous);
-        ambiguous.dedup();
-        if let [address] = ambiguous[..] {
+    match own_names.judge(&workload.container.join_targets()) {
+        Joins::OwnServers => Continue(None),
+        Joins::UnknownService(address) => {
             let text =
                 format!("assuming join target {address} selects these pods; all servers must be in one StatefulSet");
-            return Continue(Some(Warning::new(diagnostics::JOINS_OTHER_SERVERS, text)));
+            Continue(Some(Warning::new(diagnostics::JOINS_OTHER_SERVERS, text)))
         }
-        foreign = ambiguous;
-    }
-    match foreign.first() {
-        None => Continue(None),
-        Some(address) => {
+        Joins::OtherServers(address) => {
             let text = format!("not injected: all servers must be in one StatefulSet, but this one joins {address}");
             Break(Verdict::skip_with_warning(diagnostics::JOINS_OTHER_SERVERS, text))
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn classifies_hostnames_and_ip_addresses() {
-        let own_names = OwnNames { set: "dkron", service: "peers", namespace: "jobs" };
-        for (address, expected) in [
-            ("dkron-0", Target::Own),
-            ("dkron-2.peers:8946", Target::Own),
-            ("dkron-0.peers.jobs.svc.cluster.local.", Target::Own),
-            ("peers", Target::Own),
-            ("127.0.0.1:8946", Target::Own),
-            ("[::1]:8946", Target::Own),
-            ("server", Target::Ambiguous),
-            ("server.jobs", Target::Ambiguous),
-            ("server.jobs.svc:8946", Target::Ambiguous),
-            ("dkron-0.peers.other.svc", Target::Foreign),
-            ("south-0.south", Target::Foreign),
-            ("dkron.example.com", Target::Foreign),
-            ("192.0.2.9:8946", Target::Foreign),
-            ("2001:db8::1", Target::Foreign),
-        ] {
-            assert_eq!(own_names.classify(address), expected, "{address}");
         }
     }
 }

@@ -54,7 +54,7 @@ pub use verdict::{Decision, MAX_WARNING_LENGTH, Rejection, Verdict, Warning};
 use crate::common::config::options::is_dns_name;
 use crate::common::config::settings::Settings;
 use crate::common::names::EXCLUDED_NAMESPACES;
-use injected_containers::{ContainerInputs, InjectedContainers};
+use injected_containers::{CachedContainers, ContainerInputs, InjectedContainers};
 use json::Pointer;
 use resources::ResourcePolicy;
 
@@ -84,10 +84,9 @@ pub struct Request<'a> {
 pub struct Engine {
     settings: Settings,
     clusters: Box<dyn ClusterLookup>,
-    /// Cached JSON of the injected containers, for pods that use the default options and do not run as root.
-    default_containers: InjectedContainers,
-    /// Cached JSON of the injected containers, for pods that use the default options and run as root.
-    default_containers_for_root: InjectedContainers,
+    default_containers: Vec<CachedContainers>,
+    /// Whether the installation's requests and limits differ from the built-in ones.
+    has_custom_resources: bool,
 }
 
 impl std::fmt::Debug for Engine {
@@ -98,15 +97,16 @@ impl std::fmt::Debug for Engine {
 
 impl Engine {
     pub fn new(settings: Settings, clusters: Box<dyn ClusterLookup>) -> Self {
-        let render_defaults = |pod_runs_as_root| {
-            let options = &settings.options;
-            let resources = ResourcePolicy::default();
-            ContainerInputs { options, resources, pod_runs_as_root, dkron_port: None, dkron_pro_env: &[] }
-                .render(&settings)
+        let options = &settings.options;
+        let render = |pod_runs_as_root, resources| {
+            let inputs = ContainerInputs { options, resources, pod_runs_as_root, dkron_port: None, dkron_pro_env: &[] };
+            CachedContainers { pod_runs_as_root, resources, containers: inputs.render(&settings) }
         };
-        let default_containers = render_defaults(false);
-        let default_containers_for_root = render_defaults(true);
-        Self { settings, clusters, default_containers, default_containers_for_root }
+        let policies = [ResourcePolicy::AsConfigured, ResourcePolicy::BestEffort, ResourcePolicy::RequestLimits];
+        let default_containers =
+            policies.into_iter().flat_map(|policy| [render(false, policy), render(true, policy)]).collect();
+        let has_custom_resources = options.resources() != Settings::default().options.resources();
+        Self { settings, clusters, default_containers, has_custom_resources }
     }
 
     /// Decides whether to patch, skip or reject the object of `request`.
@@ -134,12 +134,12 @@ impl Engine {
     /// Returns the JSON of the injected containers. Returns a cached copy unless the pod has settings that change those
     /// containers.
     fn injected_containers<'a>(&'a self, inputs: &ContainerInputs<'_>) -> Cow<'a, InjectedContainers> {
-        if !inputs.uses_defaults(&self.settings.options) {
-            Cow::Owned(inputs.render(&self.settings))
-        } else if inputs.pod_runs_as_root {
-            Cow::Borrowed(&self.default_containers_for_root)
-        } else {
-            Cow::Borrowed(&self.default_containers)
+        let matches = |cached: &&CachedContainers| {
+            cached.pod_runs_as_root == inputs.pod_runs_as_root && cached.resources == inputs.resources
+        };
+        match self.default_containers.iter().find(matches).filter(|_| inputs.uses_defaults(&self.settings.options)) {
+            Some(cached) => Cow::Borrowed(&cached.containers),
+            None => Cow::Owned(inputs.render(&self.settings)),
         }
     }
 }

@@ -9,7 +9,7 @@ use super::entry_point::{self, EntryPoint};
 use super::find_dkron::Hints;
 use super::identity::{self, Owner, ServerIdentity, split_ordinal};
 use super::injected_containers::{ContainerInputs, DOWNWARD_API_ENV, non_default_port};
-use super::join_targets::{self, OwnNames};
+use super::join_targets;
 use super::labels::{self, inject_label};
 use super::object::Metadata;
 use super::probes::ProbeTarget;
@@ -22,6 +22,7 @@ use super::{Engine, Request, repair, role, service_account, volumes};
 use crate::common::config::defaults_version;
 use crate::common::config::options::{JobBackupMode, Role, SidecarMode, Storage, UnblockMode, is_dns_name};
 use crate::common::diagnostics;
+use crate::common::dkron_args::OwnNames;
 use crate::common::names::{annotation, env, injected, label, path, port};
 use crate::injection::json::{Pointer, escaped, quoted};
 
@@ -352,9 +353,17 @@ impl PodInjection<'_, '_> {
     fn resource_policy(&self, role: Role) -> ResourcePolicy {
         let version = self.request.object.metadata.annotations.get(annotation::DEFAULTS_VERSION);
         let is_server_of_older_set =
-            role == Role::Server && self.owner != Owner::None && !defaults_version::allows_higher_requests(version);
+            role == Role::Server && self.owner != Owner::None && !defaults_version::keeps_quality_of_service(version);
         match ResourcePolicy::for_pod(self.workload.spec()) {
-            ResourcePolicy::RequestLimits if is_server_of_older_set => ResourcePolicy::AsConfigured,
+            ResourcePolicy::RequestLimits | ResourcePolicy::BestEffort if is_server_of_older_set => {
+                ResourcePolicy::AsConfigured
+            }
+            // Requests or limits that the user has chosen apply even if they change the pod's class.
+            ResourcePolicy::BestEffort
+                if self.engine.has_custom_resources || self.workload.annotations.options.has_resources() =>
+            {
+                ResourcePolicy::AsConfigured
+            }
             policy => policy,
         }
     }

@@ -1,5 +1,5 @@
-//! Chooses the resource requests and limits of the injected containers, so that the pod stays valid and does not lose
-//! the quality of service class Guaranteed.
+//! Chooses the resource requests and limits of the injected containers, so that the pod stays valid and keeps its
+//! quality of service class.
 
 use super::object::Spec;
 use crate::common::k8s::quantity;
@@ -15,6 +15,8 @@ pub enum ResourcePolicy {
     /// The containers have no requests or limits, and share those of the pod. The API server rejects a pod whose
     /// containers together request more than the pod does.
     SharePodResources,
+    /// The containers have no requests or limits, because no container of a `BestEffort` pod may.
+    BestEffort,
 }
 
 objects! {
@@ -31,15 +33,28 @@ objects! {
 
 impl ResourcePolicy {
     pub fn for_pod(spec: &Spec<'_>) -> Self {
-        let Resources { requests, limits, .. } = spec.resources.parse_or_default();
-        if [requests.cpu, requests.memory, limits.cpu, limits.memory].iter().any(|quantity| !quantity.is_null()) {
+        let pod_resources: Resources<'_> = spec.resources.parse_or_default();
+        if pod_resources.quantities().iter().any(|quantity| !quantity.is_null()) {
             Self::SharePodResources
+        } else if spec.all_containers().all(|entry| is_best_effort(&entry.container.resources.parse_or_default())) {
+            Self::BestEffort
         } else if spec.all_containers().all(|entry| is_guaranteed(&entry.container.resources.parse_or_default())) {
             Self::RequestLimits
         } else {
             Self::AsConfigured
         }
     }
+}
+
+impl<'a> Resources<'a> {
+    fn quantities(&self) -> [Raw<'a>; 4] {
+        [self.requests.cpu, self.requests.memory, self.limits.cpu, self.limits.memory]
+    }
+}
+
+/// Whether a container has no request or limit for CPU or memory. Kubernetes ignores a quantity of zero.
+fn is_best_effort(resources: &Resources<'_>) -> bool {
+    resources.quantities().into_iter().all(|quantity| quantity.is_null() || parse(quantity) == Some(0.0))
 }
 
 /// Whether a container has limits for CPU and memory, and equal requests. A missing request defaults to the limit.

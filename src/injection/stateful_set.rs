@@ -11,7 +11,7 @@ use super::backup::SharedToken;
 use super::discovery;
 use super::edit::{Edit, is_same_json};
 use super::find_dkron::Hints;
-use super::join_targets::{self, OwnNames};
+use super::join_targets;
 use super::labels::{self, inject_label};
 use super::object::{Metadata, Object, Spec, UpdateStrategy};
 use super::sourced::Source;
@@ -22,6 +22,7 @@ use super::{Engine, KnownClusters, Request, entry_point, identity, service_accou
 use crate::common::config::defaults_version;
 use crate::common::config::options::{Options, Role, RolloutMode};
 use crate::common::diagnostics;
+use crate::common::dkron_args::OwnNames;
 use crate::common::names::{annotation, label};
 use crate::injection::json::{Pointer, quoted};
 

@@ -100,7 +100,7 @@ impl<'a> Workload<'a> {
             leave_hook: leave_hook.map(|raw| LeaveHook { raw, has_siblings: hooks.len() > 1 }),
             may_discover_in_namespace: container.may_discover_in(namespace),
             service_account: spec.explicit_service_account(),
-            dkron_pro_env: dkron_pro::sidecar_env(&container),
+            dkron_pro_env: dkron_pro::sidecar_env(&container, options.acl_token_secret.as_deref()),
             object,
             path,
             annotations,

@@ -54,6 +54,7 @@ mod tests {
 
     fn all_options_set() -> Options {
         Options {
+            acl_token_secret: Some("acl".into()),
             container: Some("scheduler".into()),
             role: Some(Role::Agent),
             initial_cluster_size: Some(5),

@@ -1,9 +1,9 @@
 //! The API proxy: a Unix socket in the shared volume, through which the wrapper calls a dkron that needs TLS or
 //! credentials.
 //!
-//! The wrapper has no TLS library. It has no credentials either, because dkron's jobs run in the same container and
-//! could read them. Jobs can also connect to this socket, so the proxy only accepts [`ALLOWED_REQUESTS`], and it sends
-//! dkron a new request without the caller's headers or body.
+//! The wrapper has no TLS library. It is not given the sidecar's credentials either, because dkron's jobs run in the same
+//! container and could read them. Jobs can also connect to this socket, so the proxy only accepts [`ALLOWED_REQUESTS`],
+//! only for the servers of this cluster, and it sends dkron a new request without the caller's headers or body.
 
 use std::fs::{self, Permissions};
 use std::io::{self, ErrorKind};
@@ -16,12 +16,19 @@ use axum::Router;
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::header::CONTENT_TYPE;
-use axum::http::{Method, StatusCode};
+use axum::http::{HeaderValue, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
+use hyper::body::Incoming;
+use percent_encoding::percent_decode;
 use tokio::net::UnixListener;
+use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::SidecarConfig;
+use super::local_client::{DkronApi, RequestError};
+use super::observed_api::{basic_authorization, is_rejection};
+use super::stateful_set::Snapshot;
+use crate::common::names::header;
 
 /// The only requests that the proxy forwards to dkron. They are the ones that the wrapper needs to send.
 const ALLOWED_REQUESTS: [(Method, &str); 6] = [
@@ -41,10 +48,15 @@ const SOCKET_MODE: u32 = 0o666;
 /// `/v1/leave`.
 const UPSTREAM_TIMEOUT: Duration = Duration::from_secs(20);
 
+struct Proxy {
+    dkron: DkronApi,
+    snapshots: watch::Receiver<Option<Snapshot>>,
+}
+
 /// Serves the API proxy on its Unix socket forever, and retries if the socket cannot be bound.
-pub(super) async fn serve(config: SidecarConfig) {
-    let config = Arc::new(config);
-    let router = Router::new().fallback(forward).with_state(Arc::clone(&config));
+pub(super) async fn serve(config: SidecarConfig, snapshots: watch::Receiver<Option<Snapshot>>) {
+    let proxy = Arc::new(Proxy { dkron: config.dkron.clone(), snapshots });
+    let router = Router::new().fallback(forward).with_state(proxy);
     loop {
         match bind(&config.proxy_socket) {
             Ok(listener) => drop(axum::serve(listener, router.clone()).await),
@@ -72,15 +84,16 @@ fn bind(path: &Path) -> io::Result<UnixListener> {
     Ok(listener)
 }
 
-async fn forward(State(config): State<Arc<SidecarConfig>>, request: Request) -> Response {
+async fn forward(State(proxy): State<Arc<Proxy>>, request: Request) -> Response {
     let uri = request.uri();
     let allowed = ALLOWED_REQUESTS.iter().find(|(method, path)| method == request.method() && *path == uri.path());
     // Reject any request with a query string, even for an allowed path, because the wrapper never sends one.
-    let Some((method, path)) = allowed.filter(|_| uri.query().is_none()) else {
+    let Some(((method, path), dkron)) = allowed.filter(|_| uri.query().is_none()).zip(proxy.target(&request)) else {
         return (StatusCode::FORBIDDEN, "the API proxy only forwards the requests that the wrapper needs\n")
             .into_response();
     };
-    match timeout(UPSTREAM_TIMEOUT, config.dkron.send(method.clone(), path)).await {
+    let login = request.headers().get(header::LOGIN).and_then(login_to_authorization);
+    match timeout(UPSTREAM_TIMEOUT, send(&dkron, method, path, login)).await {
         Ok(Ok(upstream)) => {
             let (parts, body) = upstream.into_parts();
             let mut response = (parts.status, Body::new(body)).into_response();
@@ -90,4 +103,37 @@ async fn forward(State(config): State<Arc<SidecarConfig>>, request: Request) -> 
         Ok(Err(error)) => (StatusCode::BAD_GATEWAY, format!("{error}\n")).into_response(),
         Err(_) => (StatusCode::BAD_GATEWAY, "the request to dkron timed out\n").into_response(),
     }
+}
+
+impl Proxy {
+    /// Returns the dkron that a request is for. Another server can only be read, and only if it belongs to this cluster.
+    fn target(&self, request: &Request) -> Option<DkronApi> {
+        let Some(peer) = request.headers().get(header::PEER) else { return Some(self.dkron.clone()) };
+        let ip = peer.to_str().ok()?.parse().ok()?;
+        let is_server = self.snapshots.borrow().as_ref()?.server_ips.contains(&ip);
+        (is_server && request.method() == Method::GET).then(|| self.dkron.for_peer(ip))
+    }
+}
+
+/// Sends the request. If dkron rejects the sidecar's credentials but accepts `login`, the sidecar uses that from then on.
+async fn send(
+    dkron: &DkronApi,
+    method: &Method,
+    path: &str,
+    login: Option<HeaderValue>,
+) -> Result<hyper::Response<Incoming>, RequestError> {
+    let response = dkron.send(method.clone(), path).await?;
+    let Some(login) = login.filter(|_| is_rejection(response.status().as_u16())) else { return Ok(response) };
+    let response = dkron.with_authorization(login.clone()).send(method.clone(), path).await?;
+    if dkron.peer.is_none() && !is_rejection(response.status().as_u16()) {
+        dkron.observed.set_authorization(login);
+    }
+    Ok(response)
+}
+
+fn login_to_authorization(encoded: &HeaderValue) -> Option<HeaderValue> {
+    let login: Vec<u8> = percent_decode(encoded.as_bytes()).collect();
+    let mut header = HeaderValue::from_str(&basic_authorization(login)).ok()?;
+    header.set_sensitive(true);
+    Some(header)
 }

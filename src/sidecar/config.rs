@@ -167,6 +167,7 @@ impl SidecarConfig {
                 pro_uses_tls: optional(env::API_PROXY_SOCKET).map(|_| Arc::default()),
                 basic_auth: optional(env::DKRON_USERNAME)
                     .map(|username| (username, optional(env::DKRON_PASSWORD).unwrap_or_default())),
+                token: optional(env::DKRON_TOKEN),
                 ..DkronApi::plain_http(port_or(env::DKRON_HTTP_PORT, port::DKRON_HTTP)?)
             },
             wrapper_port: port_or(env::WRAPPER_PORT, port::WRAPPER)?,

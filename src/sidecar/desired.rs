@@ -74,6 +74,12 @@ pub(super) fn as_deleting(mut set: StatefulSet, own_pod: &Pod) -> Option<Statefu
     Some(set)
 }
 
+/// Returns the addresses of the running pods of `set`. Another pod that merely has their labels is left out.
+pub(super) fn server_ips(set: Option<&StatefulSet>, pods: &[Pod], own_pod: &Pod) -> Vec<std::net::IpAddr> {
+    let desired = set.and_then(|set| desired_state(set, pods, own_pod.metadata.name.as_deref()?));
+    desired.iter().flat_map(|desired| &desired.pods).filter_map(|pod| pod.ip).collect()
+}
+
 fn non_negative(number: i32) -> u32 {
     u32::try_from(number).unwrap_or(0)
 }

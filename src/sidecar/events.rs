@@ -22,6 +22,7 @@ use super::metrics::Metrics;
 use super::stateful_set::Snapshot;
 use super::{SidecarConfig, labels, local_client};
 use crate::common::clock;
+use crate::common::diagnostics;
 use crate::common::moment::Moment;
 use crate::common::names::{DOMAIN, annotation, injected, path};
 use crate::common::protocol::notices::{Notice, Notices};
@@ -42,6 +43,10 @@ const MAX_BACKLOG: u32 = 5;
 /// The length at which an Event's `note` (its message) is truncated. Kubernetes rejects an Event whose note exceeds
 /// 1024 bytes.
 const MAX_NOTE_BYTES: usize = 1000;
+
+/// dkron must have rejected the sidecar for this many polls before that is reported. The first rejections are normal if
+/// only the wrapper knows the login.
+const REJECTIONS_BEFORE_REPORT: u32 = 5;
 
 /// Tracks which of the wrapper's messages with one Event `reason` have already been published as Events.
 struct EventSeries {
@@ -78,9 +83,19 @@ pub(super) async fn run(
     let mut series_by_reason = BTreeMap::<String, EventSeries>::new();
     let mut wrapper_started = None;
     let mut has_annotated = false;
+    let mut rejections = 0_u32;
     loop {
         sleep(config.timing.notice_poll_interval).await;
+        let notices = fetch_json::<Notices>(&config, path::NOTICES).await;
+        let notices = notices.filter(|notices| notices.is_from(&config.namespace, &config.pod));
+        if let Some(notices) = &notices {
+            config.dkron.observed.set_port(notices.dkron_port);
+        }
         let Some(snapshot) = snapshots.borrow().clone() else { continue };
+        rejections = if config.dkron.observed.is_rejected() { rejections.saturating_add(1) } else { 0 };
+        if rejections == REJECTIONS_BEFORE_REPORT && !report_rejection(&client, &config, &snapshot, &metrics).await {
+            rejections -= 1;
+        }
         let lacks_annotation = !has_annotated && !snapshot.has_formed_annotation;
         if lacks_annotation && fetch_wrapper_state(&config).await.is_some_and(|state| state.formed) {
             let metadata = json!({ "annotations": { annotation::FORMED: "true" } });
@@ -88,10 +103,7 @@ pub(super) async fn run(
                 labels::patch_metadata(&pods, &config.pod, metadata, config.timing.api_timeout).await.is_ok();
         }
 
-        let Some(notices) = fetch_json::<Notices>(&config, path::NOTICES).await else { continue };
-        if !notices.is_from(&config.namespace, &config.pod) {
-            continue;
-        }
+        let Some(notices) = notices else { continue };
         // If the wrapper has restarted, it counts the occurrences of each message from zero again, so reset the counts
         // of published occurrences too.
         if wrapper_started.replace(notices.began()) != Some(notices.began()) {
@@ -117,6 +129,26 @@ pub(super) async fn run(
             }
         }
     }
+}
+
+/// Returns `false` if the attempt should be retried.
+async fn report_rejection(client: &Client, config: &SidecarConfig, snapshot: &Snapshot, metrics: &Metrics) -> bool {
+    let code = diagnostics::CREDENTIALS_REJECTED;
+    let note = format!(
+        "{code}: {} with HTTP 401 or 403; if dkron uses ACLs, name a Secret with a token in the annotation \
+         {DOMAIN}/acl-token-secret; see {}",
+        code.title(),
+        code.docs_link()
+    );
+    tracing::warn!("{note}");
+    let event = Event {
+        type_: EventType::Warning,
+        reason: "CredentialsRejected".into(),
+        note: Some(note),
+        action: EVENT_ACTION.into(),
+        secondary: snapshot.set.clone(),
+    };
+    publish(&new_recorder(client, config), &event, &snapshot.pod, metrics, config.timing.api_timeout).await
 }
 
 impl EventSeries {

@@ -13,8 +13,6 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use axum::body::Body;
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
@@ -29,6 +27,7 @@ use rustls::{ClientConfig, RootCertStore};
 use tokio::time::timeout;
 
 use super::SidecarConfig;
+use super::observed_api::{ObservedApi, basic_authorization};
 use super::self_signed::unverified_tls_config;
 use crate::job_backup::dkron::DkronTransport;
 
@@ -76,6 +75,12 @@ pub struct DkronApi {
     pub pro_uses_tls: Option<Arc<Mutex<Option<bool>>>>,
     /// The username and password that dkron was started with.
     pub basic_auth: Option<(String, String)>,
+    /// An ACL token of Dkron Pro, which is sent instead of the username and password.
+    pub token: Option<String>,
+    /// What the wrapper has reported. It takes precedence over the fields above.
+    pub observed: Arc<ObservedApi>,
+    /// The address of another server, to which requests go instead.
+    pub peer: Option<IpAddr>,
 }
 
 impl DkronApi {
@@ -89,7 +94,28 @@ impl DkronApi {
             credentials_file: None,
             pro_uses_tls: None,
             basic_auth: None,
+            token: None,
+            observed: Arc::default(),
+            peer: None,
         }
+    }
+
+    /// Returns the settings for the dkron of another server of the same cluster.
+    pub(super) fn for_peer(&self, ip: IpAddr) -> Self {
+        // Whether it uses TLS is detected separately, because its pod may have an older template.
+        Self { peer: Some(ip), pro_uses_tls: self.pro_uses_tls.as_ref().map(|_| Arc::default()), ..self.clone() }
+    }
+
+    /// Returns these settings with other credentials.
+    pub(super) fn with_authorization(&self, header: HeaderValue) -> Self {
+        let observed = ObservedApi::default();
+        observed.set_port(self.observed.port());
+        observed.set_authorization(header);
+        Self { observed: Arc::new(observed), ..self.clone() }
+    }
+
+    fn current_port(&self) -> u16 {
+        self.observed.port().unwrap_or(self.port)
     }
 
     /// Whether dkron may require TLS or credentials. The wrapper supports neither, so it then has to call dkron through
@@ -108,12 +134,15 @@ impl DkronApi {
     }
 
     fn add_authorization(&self, request: &mut Request<Full<Bytes>>) -> io::Result<()> {
-        let value = match (&self.credentials_file, &self.basic_auth) {
-            (Some(file), _) => fs::read_to_string(file)?.trim().to_owned(),
-            (None, Some((username, password))) => {
-                format!("Basic {}", STANDARD.encode(format!("{username}:{password}")))
-            }
-            (None, None) => return Ok(()),
+        if let Some(header) = self.observed.authorization() {
+            request.headers_mut().insert(AUTHORIZATION, header);
+            return Ok(());
+        }
+        let value = match (&self.credentials_file, &self.token, &self.basic_auth) {
+            (Some(file), ..) => fs::read_to_string(file)?.trim().to_owned(),
+            (None, Some(token), _) => format!("Bearer {}", token.trim()),
+            (None, None, Some((username, password))) => basic_authorization(format!("{username}:{password}")),
+            (None, None, None) => return Ok(()),
         };
         let mut header = HeaderValue::from_str(&value).map_err(io::Error::other)?;
         header.set_sensitive(true);
@@ -134,8 +163,9 @@ type HttpClient<C> = Client<C, Full<Bytes>>;
 impl DkronSession<'_> {
     /// Sends a request to dkron on the loopback interface, or on the pod's IP address if that connection fails.
     async fn send(&self, spec: &RequestSpec<'_>) -> Result<Response<Incoming>, RequestError> {
-        let DkronApi { port, pod_ip, .. } = *self.api;
-        match (self.send_to(loopback(port), spec).await, pod_ip) {
+        let port = self.api.current_port();
+        let first_address = self.api.peer.map_or(loopback(port), |ip| SocketAddr::new(ip, port));
+        match (self.send_to(first_address, spec).await, self.api.pod_ip.filter(|_| self.api.peer.is_none())) {
             (Err(RequestError::Connect { .. }), Some(ip)) => self.send_to(SocketAddr::new(ip, port), spec).await,
             (response, _) => response,
         }
@@ -149,7 +179,10 @@ impl DkronSession<'_> {
                 let uses_tls = if let Some(cached) = cached { cached } else { detect_tls(address).await? };
                 let response =
                     if uses_tls { self.send_https(address, spec).await } else { self.send_http(address, spec).await };
-                *tls_cache.lock().unwrap_or_else(PoisonError::into_inner) = response.is_ok().then_some(uses_tls);
+                // A TLS server answers plain HTTP with 400, so that status casts doubt on the cached result.
+                let is_confirmed =
+                    response.as_ref().is_ok_and(|response| uses_tls || response.status() != StatusCode::BAD_REQUEST);
+                *tls_cache.lock().unwrap_or_else(PoisonError::into_inner) = is_confirmed.then_some(uses_tls);
                 response
             }
             // Refuse to send the credentials without TLS, because any process that listens on dkron's port would
@@ -251,7 +284,7 @@ fn tls_config_for_ca(ca_file: &Path) -> io::Result<ClientConfig> {
 /// Sends a GET request to dkron and returns the HTTP status, without reading the body.
 pub(super) async fn get_dkron_status(config: &SidecarConfig, path: &str) -> Result<u16, RequestError> {
     let get_status = async { Ok(config.dkron.send(Method::GET, path).await?.status().as_u16()) };
-    with_timeout(config.timing.local_request_timeout, loopback(config.dkron.port), get_status).await
+    with_timeout(config.timing.local_request_timeout, loopback(config.dkron.current_port()), get_status).await
 }
 
 /// Asks dkron whether it is the leader. A failed request counts as "no".

@@ -13,6 +13,7 @@
 //! | `jobs` | backs up and restores the jobs while that scheduler is running |
 //! | `context` | the clients and shared state of those two |
 //! | `local_client` | HTTP client for this pod's dkron and for the wrappers |
+//! | `observed_api` | dkron's port and login, as the wrapper has seen them |
 //! | `self_signed` | TLS configuration for the self-signed certificate of Dkron Pro |
 //! | `api_proxy` | Unix socket through which the wrapper calls a dkron that needs TLS or credentials |
 //! | `http_server`, `metrics` | the sidecar's readiness, status and metrics endpoints |
@@ -34,6 +35,7 @@ mod jobs;
 mod labels;
 mod local_client;
 mod metrics;
+mod observed_api;
 mod self_signed;
 mod stateful_set;
 
@@ -85,7 +87,7 @@ pub async fn run(config: SidecarConfig, shutdown: impl Future<Output = ()>) -> R
     };
     tasks.spawn(job_monitor::run(context, is_leader_tx.subscribe()));
     if config.dkron.needs_proxy() {
-        tasks.spawn(api_proxy::serve(config.clone()));
+        tasks.spawn(api_proxy::serve(config.clone(), snapshots.clone()));
     }
 
     let mut stop = pin!(async {
@@ -122,6 +124,7 @@ async fn poll_is_leader(config: &SidecarConfig, metrics: &Metrics) -> bool {
         tracing::debug!(%error, "failed to ask dkron whether it is the leader");
     }
     metrics.record_poll(status.as_ref().ok().copied());
+    config.dkron.observed.record_poll(status.as_ref().ok().copied());
     status.is_ok_and(|status| status == 200)
 }
 

@@ -1,8 +1,8 @@
 //! TLS configuration for Dkron Pro, which generates a self-signed certificate at startup. No CA can verify it.
 //!
-//! Skipping verification is acceptable because the connection stays inside the pod. The only process that could
-//! impersonate dkron on its port is a dkron job. Such a job would gain nothing, because it can already read the API
-//! password from dkron's command line.
+//! The connection normally stays inside the pod, where only a dkron job could impersonate dkron on its port. A job can
+//! already read the password from dkron's command line, but it could obtain an ACL token in this way. Requests to a peer
+//! without a wrapper cross the pod network. `docs/install.md` states both limits.
 
 use std::sync::Arc;
 

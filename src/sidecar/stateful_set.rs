@@ -8,6 +8,7 @@
 
 use std::error::Error;
 use std::fmt::Display;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -66,6 +67,8 @@ pub(super) struct Snapshot {
     pub unblock_request: Option<UnblockRequest>,
     /// The names of the cluster's other pods whose leader label is `"true"`.
     pub other_labeled_leaders: Vec<String>,
+    /// The addresses of the cluster's server pods.
+    pub server_ips: Vec<IpAddr>,
     /// A reference to this pod, for Events.
     pub pod: ObjectReference,
     /// A reference to this pod's StatefulSet, for Events. `None` if the pod has no StatefulSet.
@@ -238,6 +241,7 @@ fn to_snapshot(objects: &Objects) -> Snapshot {
         unblocks_jobs: annotation(annotation::UNBLOCK_JOBS).is_none_or(|mode| mode == UnblockMode::Auto.text()),
         unblock_request: annotation(annotation::UNBLOCK_REQUEST).and_then(|json| serde_json::from_str(json).ok()),
         other_labeled_leaders: desired::other_labeled_leaders(objects.set.as_ref(), &objects.pods, own_pod),
+        server_ips: desired::server_ips(objects.set.as_ref(), &objects.pods, own_pod),
         pod: own_pod.object_ref(&()),
         set: objects.set.as_ref().map(|set| set.object_ref(&())),
     }

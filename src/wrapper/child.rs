@@ -10,7 +10,9 @@ use std::sync::PoisonError;
 
 use nix::errno::Errno;
 use nix::sys::wait::{Id, WaitPidFlag, waitid};
-use rustix::process::{Pid, Signal, WaitOptions, getpid, kill_process, set_child_subreaper, waitpid};
+use rustix::process::{
+    Pid, Signal, WaitOptions, getpid, kill_process, set_child_subreaper, test_kill_process, waitpid,
+};
 
 use super::command::ChildCommand;
 use super::dkron_cli::RUNNING_PIDS;
@@ -81,6 +83,11 @@ fn build_command(program: &Path, prepared: &ChildCommand) -> Command {
 pub fn send_signal(pid: Pid, signal: Signal) {
     // Ignore a failure to send the signal, because the process may have just exited.
     let _ = kill_process(pid, signal);
+}
+
+/// Whether the wrapper is allowed to signal `pid`. It needs the capability `KILL` for a process of another user.
+pub fn may_signal(pid: Pid) -> bool {
+    test_kill_process(pid) != Err(rustix::io::Errno::PERM)
 }
 
 /// Reaps exited processes. If `child` is among them, clears it and returns its exit status. Every other process is

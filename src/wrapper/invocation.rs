@@ -1,7 +1,10 @@
 //! Parses the wrapper's command line. With three subcommands and one flag, it needs no argument parsing library.
 
 use std::ffi::OsString;
-use std::path::PathBuf;
+use std::iter::once;
+use std::path::{Path, PathBuf};
+
+use crate::common::dkron_args::DKRON_BINARY;
 
 pub const HELP: &str = "\
 PID 1 of the dkron container: starts, watches and stops dkron.
@@ -10,7 +13,7 @@ Usage:
   dkron-ha-init install DEST                  copy this program to the file DEST
   dkron-ha-init run -- COMMAND [ARGS...]      run and supervise COMMAND
   dkron-ha-init run --find-dkron -- ARGS...   find dkron in the image and run it with ARGS
-  dkron-ha-init dkron PATH ARGS...            internal: exec dkron from a shell command that `run` rewrote
+  dkron-ha-init dkron PATH ARGS...            internal: exec dkron from a command that `run` rewrote
   dkron-ha-init --help | --version
 
 See docs/wrapper.md for environment variables, exit codes and probes.
@@ -38,8 +41,18 @@ pub enum Invocation {
 pub struct UsageError(&'static str);
 
 impl Invocation {
+    /// Parses a whole command line. Under the name `dkron`, this program is the shim, and all arguments are dkron's.
+    pub fn parse_with_program(argv: impl IntoIterator<Item = OsString>) -> Result<Self, UsageError> {
+        let mut argv = argv.into_iter();
+        let program = argv.next().unwrap_or_default();
+        if Path::new(&program).file_name().is_some_and(|name| name == DKRON_BINARY) {
+            return Ok(Self::ExecDkron(once(DKRON_BINARY.into()).chain(argv).collect()));
+        }
+        Self::parse(argv)
+    }
+
     /// Parses the arguments that follow the program name.
-    pub fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Self, UsageError> {
+    fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Self, UsageError> {
         let mut arguments = arguments.into_iter();
         let subcommand = arguments.next();
         match subcommand.as_ref().and_then(|arg| arg.to_str()) {

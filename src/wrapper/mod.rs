@@ -11,6 +11,9 @@
 //! | [`state_machine`] | decides how a dkron server is started, watched and stopped | none |
 //! | [`agent`] | decides how a dkron agent is started, watched and stopped | none |
 //! | [`command`] | reads the user's dkron command, and rewrites its arguments and environment | none |
+//! | `shim` | runs in place of dkron when a script starts it | processes, sockets |
+//! | `dkron_start` | reads the settings of one execution of dkron, and applies the wrapper's changes | files |
+//! | [`unmanaged`] | the reasons for which a server runs without high availability | none |
 //! | [`config`] | reads dkron's configuration file, and writes a copy with one added setting | files |
 //! | [`disk`] | dkron's data directory and the marker file | files |
 //! | [`dkron`] | clients for dkron's HTTP API and Raft port | sockets |
@@ -23,8 +26,8 @@
 //! | `output_relay` | reads dkron's output after a crash | pipes |
 //! | `jobs` | counts the jobs that run on an agent | files |
 //! | `run_activity` | lists the processes and sockets that could be a run of a job | files |
-//! | `threads`, `deadline` | helpers for spawning threads and for socket deadlines | threads, sockets |
-//! | `exit` | exit codes | none |
+//! | `threads`, `deadline`, `random` | helpers for threads, socket deadlines and random values | threads, sockets, files |
+//! | `exit`, `fatal_error` | exit codes, and the errors that cause them | stderr |
 //! | `log`, `report` | log output | clock, stderr |
 
 pub mod agent;
@@ -35,7 +38,9 @@ mod deadline;
 pub mod disk;
 pub mod dkron;
 mod dkron_cli;
+mod dkron_start;
 mod exit;
+mod fatal_error;
 mod find;
 pub mod http_server;
 mod install;
@@ -46,12 +51,15 @@ pub mod notices;
 mod output_relay;
 pub mod polling;
 mod process_tree;
+mod random;
 mod report;
 mod run;
 mod run_activity;
+mod shim;
 mod signals;
 pub mod state_machine;
 mod threads;
+pub mod unmanaged;
 
 use std::ffi::OsString;
 use std::io::Write;
@@ -60,9 +68,9 @@ use std::process::ExitCode;
 use exit::Exit;
 use invocation::{HELP, Invocation};
 
-/// Runs the wrapper. `arguments` excludes the program name. `docs/wrapper.md` lists the exit codes.
+/// Runs the wrapper. `arguments` starts with the program name. `docs/wrapper.md` lists the exit codes.
 pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
-    let exit = match Invocation::parse(arguments) {
+    let exit = match Invocation::parse_with_program(arguments) {
         Ok(Invocation::Install(destination)) => match install::install(&destination) {
             Ok(()) => Exit::Code(0),
             Err(error) => {
@@ -71,7 +79,7 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
             }
         },
         Ok(Invocation::Run { find_dkron, args }) => run::run(find_dkron, args),
-        Ok(Invocation::ExecDkron(args)) => run::exec_dkron(args),
+        Ok(Invocation::ExecDkron(args)) => shim::exec_dkron(args),
         Ok(Invocation::Help) => print(HELP),
         Ok(Invocation::Version) => print(concat!("dkron-ha-init ", env!("CARGO_PKG_VERSION"), "\n")),
         Err(error) => {

@@ -1,14 +1,17 @@
 //! Inspects the wrapper's descendants through `/proc`, to find dkron behind a shell, its jobs, and orphaned plugins.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStringExt as _;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, io};
 
-use rustix::process::{Pid, Signal, getpid};
+use rustix::process::{Pid, Signal, geteuid, getpid};
 
 use super::child;
-use crate::common::dkron_args::AGENT_SUBCOMMAND;
+use crate::common::dkron_args::{AGENT_SUBCOMMAND, Environment};
 
 /// The file names of dkron and of its plugins (`dkron-executor-…`, `dkron-processor-…`) all start with this.
 const DKRON_PREFIX: &[u8] = b"dkron";
@@ -29,6 +32,7 @@ struct Process {
     argv: Vec<Vec<u8>>,
     /// The process has exited, but has not been reaped yet.
     is_zombie: bool,
+    threads: u32,
     started_after_boot: Duration,
 }
 
@@ -40,11 +44,12 @@ impl Process {
         let mut fields = stat.rsplit_once(") ")?.1.split(' ');
         let is_zombie = fields.next()? == "Z";
         let parent_pid = fields.next()?.parse().ok()?;
-        let start_ticks: u64 = fields.nth(17)?.parse().ok()?;
+        let threads = fields.nth(15)?.parse().ok()?;
+        let start_ticks: u64 = fields.nth(1)?.parse().ok()?;
         let started_after_boot = Duration::from_millis(start_ticks.saturating_mul(MILLIS_PER_TICK));
         let cmdline = fs::read(format!("/proc/{pid}/cmdline")).ok()?;
         let argv = cmdline.split(|byte| *byte == 0).map(<[u8]>::to_vec).collect();
-        Some(Self { pid, parent_pid, argv, is_zombie, started_after_boot })
+        Some(Self { pid, parent_pid, argv, is_zombie, threads, started_after_boot })
     }
 
     /// Reads a variable from the environment that the process was started with. That of another user is unreadable.
@@ -65,14 +70,21 @@ impl Process {
 
     /// Whether this is `dkron agent`, the subcommand that runs both servers and agents.
     fn is_dkron_agent(&self) -> bool {
-        self.is_dkron() && self.argv[1..].iter().any(|arg| arg == AGENT_SUBCOMMAND.as_bytes())
+        self.is_dkron() && self.has_agent_argument()
+    }
+
+    fn has_agent_argument(&self) -> bool {
+        self.argv[1..].iter().any(|arg| arg == AGENT_SUBCOMMAND.as_bytes())
+    }
+
+    fn has_plugin_subcommand(&self) -> bool {
+        self.argv.get(1).is_some_and(|arg| BUILT_IN_PLUGINS.contains(&arg.as_slice()))
     }
 
     /// Whether this is a dkron plugin. Jobs do not match, since they are shells and the processes that those start.
     fn is_plugin(&self) -> bool {
         let is_external = self.file_name().get(DKRON_PREFIX.len()) == Some(&b'-');
-        let is_built_in = self.argv.get(1).is_some_and(|arg| BUILT_IN_PLUGINS.contains(&arg.as_slice()));
-        self.is_dkron() && (is_external || is_built_in)
+        self.is_dkron() && (is_external || self.has_plugin_subcommand())
     }
 }
 
@@ -100,6 +112,48 @@ pub fn find_dkron(child: Pid) -> Pid {
             .collect();
     }
     child
+}
+
+/// A `dkron agent` process, as `/proc` shows it.
+pub struct RunningDkron {
+    pub pid: Pid,
+    pub argv: Vec<OsString>,
+    /// `None` if it is unreadable, as it is for a process of another user.
+    pub environment: Option<Environment>,
+    pub working_dir: Option<PathBuf>,
+    pub runs_as_wrapper_user: bool,
+}
+
+/// Finds a descendant of the wrapper that is certain to be `dkron agent`, and not the shim or a script.
+pub fn find_running_dkron() -> Option<RunningDkron> {
+    let processes = list_processes();
+    // A renamed dkron is recognised by the plugins that it starts.
+    let has_plugin = |parent: &Process| {
+        let is_own_copy = |child: &Process| child.file_name() == parent.file_name() && child.has_plugin_subcommand();
+        let is_plugin = |child: &Process| is_own_copy(child) || (child.is_plugin() && !child.has_agent_argument());
+        processes.iter().any(|child| child.parent_pid == parent.pid && is_plugin(child))
+    };
+    // The shim has dkron's command line, but only one thread. A Go program has several from its first milliseconds.
+    let mut candidates = processes.iter().filter(|process| process.threads > 1 && process.has_agent_argument());
+    let dkron =
+        candidates.find(|process| is_descendant(process, &processes) && (process.is_dkron() || has_plugin(process)))?;
+
+    let directory = PathBuf::from(format!("/proc/{}", dkron.pid));
+    let mut argv: Vec<_> = dkron.argv.iter().cloned().map(OsString::from_vec).collect();
+    // Every argument ends in a NUL byte, so splitting has left an empty element at the end.
+    argv.pop();
+    Some(RunningDkron {
+        pid: Pid::from_raw(dkron.pid)?,
+        argv,
+        environment: fs::read(directory.join("environ")).ok().map(|entries| parse_environment(&entries)),
+        working_dir: fs::read_link(directory.join("cwd")).ok(),
+        runs_as_wrapper_user: fs::metadata(directory).is_ok_and(|metadata| metadata.uid() == geteuid().as_raw()),
+    })
+}
+
+fn parse_environment(entries: &[u8]) -> Environment {
+    let entries = entries.split(|byte| *byte == 0).filter_map(|entry| str::from_utf8(entry).ok()?.split_once('='));
+    Environment::from_vars(entries.map(|(name, value)| (name.into(), value.into())))
 }
 
 /// Counts the live grandchildren of `dkron`. These are its jobs, because dkron starts only plugins, and plugins start
@@ -174,6 +228,25 @@ pub fn sockets_of_plugins() -> BTreeSet<u64> {
     let descriptors = plugins.filter_map(|plugin| fs::read_dir(format!("/proc/{}/fd", plugin.pid)).ok()).flatten();
     let inode = |target: PathBuf| target.to_str()?.strip_prefix("socket:[")?.strip_suffix(']')?.parse().ok();
     descriptors.flatten().filter_map(|descriptor| inode(fs::read_link(descriptor.path()).ok()?)).collect()
+}
+
+/// Sends SIGKILL to every descendant of the wrapper that it may signal, and returns how many were still running.
+pub fn kill_descendants() -> usize {
+    let processes = list_processes();
+    let running = processes.iter().filter(|process| !process.is_zombie && is_descendant(process, &processes));
+    let pids: Vec<_> =
+        running.filter_map(|process| Pid::from_raw(process.pid)).filter(|pid| child::may_signal(*pid)).collect();
+    for pid in &pids {
+        child::send_signal(*pid, Signal::KILL);
+    }
+    pids.len()
+}
+
+/// Whether `process` is a descendant of the wrapper.
+fn is_descendant(process: &Process, processes: &[Process]) -> bool {
+    let parent_of = |pid: &i32| processes.iter().find(|process| process.pid == *pid).map(|found| found.parent_pid);
+    let own_pid = getpid().as_raw_pid();
+    std::iter::successors(Some(process.parent_pid), parent_of).take(processes.len()).any(|pid| pid == own_pid)
 }
 
 pub fn executable_path(pid: Pid) -> Option<PathBuf> {

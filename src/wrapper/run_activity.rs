@@ -25,13 +25,18 @@ const LOCAL_TIME_FILE: &str = "/etc/localtime";
 pub struct RunObserver {
     namespace: Name,
     pod: Name,
-    node: Option<Name>,
+    node: OnceLock<Name>,
     first_start: OnceLock<i64>,
 }
 
 impl RunObserver {
-    pub fn new(namespace: Name, pod: Name, node: Option<Name>) -> Self {
-        Self { namespace, pod, node, first_start: OnceLock::new() }
+    pub fn new(namespace: Name, pod: Name) -> Self {
+        Self { namespace, pod, ..Self::default() }
+    }
+
+    /// Records dkron's node name, which is unknown until dkron is executed. Only the first call has an effect.
+    pub fn record_node(&self, node: Name) {
+        self.node.get_or_init(|| node);
     }
 
     /// Records that dkron is about to be started. Only the first call has an effect.
@@ -59,7 +64,7 @@ impl RunObserver {
         Ok(RunActivity {
             namespace: self.namespace.clone(),
             pod: self.pod.clone(),
-            node: self.node.clone(),
+            node: self.node.get().cloned(),
             since: self.first_start.get().copied(),
             now: unix_millis(now),
             processes: processes.collect(),

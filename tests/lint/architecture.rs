@@ -58,6 +58,7 @@ const PURE: &[&str] = &[
     "webhook::admission",
     "wrapper::agent",
     "wrapper::state_machine",
+    "wrapper::unmanaged",
 ];
 
 /// Modules that must do no I/O themselves. Unlike those in `PURE`, they may share types with modules that do I/O.

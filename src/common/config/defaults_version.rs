@@ -1,6 +1,6 @@
 //! The annotation `stamp.dkron-ha.io/defaults`, which says with which defaults a pod template was first injected.
 //!
-//! | value | job backup by default | a Guaranteed pod stays Guaranteed |
+//! | value | job backup by default | pods keep their quality of service class |
 //! | --- | --- | --- |
 //! | missing | none | no |
 //! | 2 | unless jobs can read the ServiceAccount's token | no |
@@ -15,9 +15,9 @@ pub fn allows_shared_token(version: Option<&str>) -> bool {
     parse(version) >= Some(3)
 }
 
-/// Whether the sidecar of a pod with this value may request as much as its limits. In older StatefulSets it may not,
+/// Whether the sidecar's requests and limits follow the class of a pod with this value. In older StatefulSets they do not,
 /// because a ResourceQuota could then reject a pod that it admitted before the upgrade.
-pub fn allows_higher_requests(version: Option<&str>) -> bool {
+pub fn keeps_quality_of_service(version: Option<&str>) -> bool {
     parse(version) >= Some(3)
 }
 

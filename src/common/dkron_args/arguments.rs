@@ -37,13 +37,17 @@ pub mod flag {
     pub const RPC_PORT: &str = "rpc-port";
     /// A `key=value` tag by which jobs select members. The configuration file has a map named `tags` instead.
     pub const TAG: &str = "tag";
+    /// The username that the HTTP API of Dkron Pro requires.
+    pub const USERNAME: &str = "username";
+    /// The password that the HTTP API of Dkron Pro requires.
+    pub const PASSWORD: &str = "password";
 }
 
 /// The dkron subcommand that runs both servers and agents.
 pub const AGENT_SUBCOMMAND: &str = "agent";
 
 /// The file name of the dkron binary in the official images.
-const DKRON_BINARY: &str = "dkron";
+pub const DKRON_BINARY: &str = "dkron";
 
 /// Programs whose arguments are a script and its parameters, rather than dkron's flags.
 const SHELLS: [&str; 8] = ["sh", "bash", "ash", "dash", "ksh", "zsh", "fish", "busybox"];

@@ -46,6 +46,11 @@ impl Environment {
         Some(value.as_str()).filter(|value| !value.is_empty())
     }
 
+    /// Whether `address` is the cluster IP of a Service in the pod's namespace, according to Kubernetes' variables.
+    pub fn has_service_at(&self, address: &str) -> bool {
+        self.variables.iter().any(|(name, value)| name.ends_with("_SERVICE_HOST") && value == address)
+    }
+
     /// The names of the service links that must be removed from dkron's environment.
     pub fn service_links(&self) -> &[String] {
         &self.service_links

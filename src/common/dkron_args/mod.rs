@@ -3,16 +3,19 @@
 //! | module | purpose |
 //! | --- | --- |
 //! | `arguments` | finds dkron's flags in an argument list |
+//! | `join_targets` | decides whether a server joins its own StatefulSet |
 //! | `shell` | splits a shell script into commands and arguments |
 //! | `environment` | separates real environment variables from the service links that Kubernetes adds |
 
 mod arguments;
 mod environment;
+mod join_targets;
 mod shell;
 
 pub use arguments::{
-    AGENT_SUBCOMMAND, Arguments, FlagValue, UNRESOLVED, env_var_name, flag, is_dkron, is_env_var_for, is_shell,
-    parse_go_bool, split_flag,
+    AGENT_SUBCOMMAND, Arguments, DKRON_BINARY, FlagValue, UNRESOLVED, env_var_name, flag, is_dkron, is_env_var_for,
+    is_shell, parse_go_bool, split_flag,
 };
 pub use environment::Environment;
+pub use join_targets::{Joins, OwnNames};
 pub use shell::{Token, tokenize_script};

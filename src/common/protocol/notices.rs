@@ -60,6 +60,10 @@ pub struct Notices {
     pod: Name,
     /// When the wrapper started, in milliseconds of `CLOCK_MONOTONIC`.
     began: u64,
+    /// The port of dkron's HTTP API, once the wrapper has seen dkron start. The webhook cannot pass it to the sidecar if a
+    /// script or a configuration file sets it.
+    #[serde(rename = "httpPort", default, skip_serializing_if = "Option::is_none")]
+    pub dkron_port: Option<u16>,
     /// The latest queued log message for each Event reason.
     #[serde(rename = "notices")]
     latest: Vec<Notice>,
@@ -79,7 +83,7 @@ struct Wait {
 impl Notices {
     /// An empty list for a wrapper that starts at `now`.
     pub fn new(namespace: Name, pod: Name, now: Moment) -> Self {
-        Self { namespace, pod, began: now.0, latest: Vec::new(), wait: None }
+        Self { namespace, pod, began: now.0, dkron_port: None, latest: Vec::new(), wait: None }
     }
 
     /// Whether this list comes from the wrapper of the given pod. With `hostNetwork`, another pod may be serving the

@@ -10,7 +10,6 @@
 use std::net::{IpAddr, SocketAddr};
 
 use super::bind_address::bind_addr;
-use super::dkron_command::OverrideMethod;
 use super::sources::SettingSources;
 use crate::common::dkron_args::{FlagValue, env_var_name, flag};
 use crate::common::names::port;
@@ -32,27 +31,23 @@ pub enum TagSetting {
 
 /// Decides how to add the `rpc_addr` tag without overriding the user's tags.
 ///
-/// Returns `None` if the address cannot be determined, if the user's tags are in flags that the wrapper cannot change,
-/// or if they are in the configuration file, where a flag would replace all of them.
+/// Returns `None` if the address cannot be determined, or if the user's tags are in the configuration file, where a flag
+/// would replace all of them.
 pub fn rpc_addr_tag(sources: &SettingSources<'_>, pod_ip: Option<IpAddr>) -> Option<TagSetting> {
     let tag = format!("{TAG_NAME}={}", advertised_rpc_address(sources, pod_ip)?);
     let as_flag = || TagSetting::Flag(format!("--{}={tag}", flag::TAG));
-    let can_add_flag = sources.command.override_method() != OverrideMethod::EnvironmentOnly;
 
     if sources.command.value(flag::TAG) != FlagValue::Absent {
         // The user passes tags with `--tag`, so `rpc_addr` must be a flag too: dkron ignores `DKRON_TAG` if there is a
         // `--tag` flag.
-        return can_add_flag.then(as_flag);
+        return Some(as_flag());
     }
     let name = env_var_name(flag::TAG);
     if let Some(user_tags) = sources.environment.get(&name) {
         // Append the tag after a space, because dkron splits `DKRON_TAG` at spaces.
         return Some(TagSetting::EnvVar { name, value: format!("{user_tags} {tag}") });
     }
-    if may_have_other_tags(sources) {
-        return None;
-    }
-    Some(if can_add_flag { as_flag() } else { TagSetting::EnvVar { name, value: tag } })
+    (!may_have_other_tags(sources)).then(as_flag)
 }
 
 /// Whether the user may have set Serf tags in the configuration file or in `DKRON_TAGS`. The wrapper cannot add its
@@ -138,10 +133,6 @@ mod tests {
             ("dkron agent --tag a=b", Some(("DKRON_TAG", "c=d")), &no_file, flag),
             ("dkron agent --tag a=b", None, &file_with_tags, flag),
             ("dkron agent", Some(("DKRON_TAG", "a=b c=d")), &no_file, "DKRON_TAG=a=b c=d rpc_addr=10.0.0.2:6868"),
-            ("/start.sh", None, &no_file, "DKRON_TAG=rpc_addr=10.0.0.2:6868"),
-            // No tag is added: the user's `--tag` flag would override `DKRON_TAG`, and the wrapper cannot add a flag to
-            // a script file.
-            ("/start.sh --tag=a=b", None, &no_file, ""),
             ("dkron agent", None, &file_with_tags, ""),
             ("dkron agent", None, &unparsed_file, ""),
             ("dkron agent", Some(("DKRON_TAGS", "{}")), &no_file, ""),

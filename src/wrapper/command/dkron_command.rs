@@ -3,11 +3,16 @@
 //! The command may run dkron directly, from an inline shell script, or in a way that the wrapper cannot inspect.
 
 use std::ffi::{OsStr, OsString};
+use std::path::Path;
 
 use crate::common::dkron_args::{
-    AGENT_SUBCOMMAND, Arguments, Environment, FlagValue, Token, flag, is_dkron, is_shell, tokenize_script,
+    AGENT_SUBCOMMAND, Arguments, Environment, FlagValue, flag, is_dkron, is_shell, tokenize_script,
 };
 use crate::common::names::MAX_ARG_BYTES;
+
+/// Programs that execute the command in their arguments, whatever it is.
+const LAUNCHERS: [&str; 10] =
+    ["tini", "tini-static", "dumb-init", "catatonit", "gosu", "su-exec", "setpriv", "env", "nice", "vault-env"];
 
 /// The container's command, with the dkron flags that were found in it.
 #[derive(Debug)]
@@ -15,7 +20,8 @@ pub struct DkronCommand<'a> {
     argv: &'a [OsString],
     method: OverrideMethod,
     flags: Arguments,
-    dkron_arg: Option<OsString>,
+    /// The index of the `agent` subcommand, if it is an argument of the command itself.
+    agent_index: Option<usize>,
 }
 
 /// How the wrapper can override dkron's flags.
@@ -24,16 +30,15 @@ pub enum OverrideMethod {
     /// The wrapper edits the command's arguments. This works if they are passed to dkron directly, or through a program
     /// such as `tini`.
     Arguments,
-    /// The wrapper rewrites the command's `sh -c` script so that it starts a second wrapper process in place of dkron.
-    /// That process receives dkron's arguments after the shell has expanded them, and edits them.
+    /// The wrapper rewrites the command's `sh -c` script so that it starts the shim in place of dkron.
     InlineScript {
         /// The index of the argument that contains the script.
         script_index: usize,
         /// The byte offset in the script at which the name of the dkron binary starts.
         dkron_offset: usize,
     },
-    /// The wrapper cannot change dkron's flags and can only set environment variables, because the command is a script
-    /// file or cannot be understood.
+    /// The command does not show dkron's flags, as with a script file. Unless it reaches the shim through `PATH`, the
+    /// wrapper can only set environment variables.
     EnvironmentOnly,
 }
 
@@ -48,11 +53,15 @@ impl<'a> DkronCommand<'a> {
             && shell_index.is_none_or(|shell_index| agent_index < shell_index)
         {
             let flags = Arguments::parse(argv, agent_index);
-            return Self { argv, method: OverrideMethod::Arguments, flags, dkron_arg: find_dkron(argv) };
+            return Self { argv, method: OverrideMethod::Arguments, flags, agent_index: Some(agent_index) };
         }
-        shell_index
-            .and_then(|shell_index| Self::parse_inline_script(argv, shell_index, environment))
-            .unwrap_or_else(|| Self::parse_opaque(argv, environment))
+        let inline_script = shell_index.and_then(|index| Self::parse_inline_script(argv, index, environment));
+        inline_script.unwrap_or_else(|| Self {
+            argv,
+            method: OverrideMethod::EnvironmentOnly,
+            flags: Arguments::parse(&[], 0),
+            agent_index: None,
+        })
     }
 
     /// Parses `sh -c SCRIPT`. Returns `None` unless the script has exactly one `dkron … agent` command.
@@ -72,33 +81,11 @@ impl<'a> DkronCommand<'a> {
                 argv,
                 method: OverrideMethod::InlineScript { script_index, dkron_offset: tokens[dkron_index].offset },
                 flags: Arguments::parse(&args, agent_index),
-                dkron_arg: args.get(dkron_index).cloned(),
+                agent_index: None,
             })
         });
         let first = candidates.next()?;
         candidates.next().is_none().then_some(first)
-    }
-
-    /// Handles a command in which dkron cannot be located. Anything that looks like a flag, in an argument or inside an
-    /// inline script, is assumed to be passed to dkron.
-    fn parse_opaque(argv: &'a [OsString], environment: &Environment) -> Self {
-        let split_at_whitespace = |token: Token| token.value.split_whitespace().map(OsString::from).collect::<Vec<_>>();
-        let args: Vec<OsString> = argv
-            .iter()
-            .filter_map(|arg| arg.to_str())
-            .filter(|arg| arg.len() <= MAX_ARG_BYTES)
-            .flat_map(|arg| tokenize_script(arg, environment))
-            .flatten()
-            .flat_map(split_at_whitespace)
-            .filter(|arg| arg != "--")
-            .collect();
-        // The position of the `agent` subcommand is unknown, so parse every flag that follows the program name.
-        Self {
-            argv,
-            method: OverrideMethod::EnvironmentOnly,
-            flags: Arguments::parse(&args, 0),
-            dkron_arg: find_dkron(argv),
-        }
     }
 
     /// The unmodified command.
@@ -110,9 +97,10 @@ impl<'a> DkronCommand<'a> {
         self.method
     }
 
-    /// The name or path of the dkron binary, if the command mentions it.
-    pub fn dkron_binary(&self) -> Option<&OsStr> {
-        self.dkron_arg.as_deref()
+    /// Whether the program is dkron itself, and starts a server or an agent.
+    pub fn is_dkron_agent(&self) -> bool {
+        let asks_for_help = self.argv.iter().any(|arg| arg == "--help" || arg == "-h");
+        self.agent_index.is_some() && is_dkron(&self.argv[0]) && !asks_for_help
     }
 
     /// The value of a flag on the command line.
@@ -153,21 +141,27 @@ impl<'a> DkronCommand<'a> {
         Some(argv)
     }
 
-    /// Returns the command with `'<wrapper_path>' dkron` inserted in front of the dkron command of its inline script.
-    /// The shell then runs the wrapper's `dkron` subcommand, with the original dkron command as its arguments.
+    /// Returns the command with `<wrapper_path> dkron`, which runs the shim, inserted in front of dkron. This reaches a
+    /// dkron that is started by its path, which the shim on `PATH` cannot.
     ///
-    /// Returns `None` if dkron is not started by an inline script.
-    pub fn insert_wrapper(&self, wrapper_path: &str) -> Option<Vec<OsString>> {
-        let OverrideMethod::InlineScript { script_index, dkron_offset } = self.method else { return None };
+    /// Returns `None` if the command does not show where to insert it, or if `PATH` is enough.
+    pub fn insert_shim(&self, wrapper_path: &str) -> Option<Vec<OsString>> {
         let mut argv = self.argv.to_vec();
-        let (before, after) = argv[script_index].to_str()?.split_at(dkron_offset);
-        argv[script_index] = format!("{before}'{wrapper_path}' dkron {after}").into();
+        if let OverrideMethod::InlineScript { script_index, dkron_offset } = self.method {
+            let (before, after) = argv[script_index].to_str()?.split_at(dkron_offset);
+            argv[script_index] = format!("{before}'{wrapper_path}' dkron {after}").into();
+            return Some(argv);
+        }
+        // Only a known launcher may come before dkron. A script could depend on the position of its arguments.
+        let is_launcher =
+            Path::new(&argv[0]).file_name().is_some_and(|name| LAUNCHERS.iter().any(|known| name == *known));
+        let is_path = |arg: &OsStr| arg.as_encoded_bytes().contains(&b'/') && !arg.as_encoded_bytes().contains(&b'=');
+        let first_path = (1..self.agent_index?).find(|index| is_path(&argv[*index]));
+        let index =
+            first_path.filter(|index| is_launcher && is_dkron(&argv[*index]) && argv[index - 1] != "--config")?;
+        argv.splice(index..index, [wrapper_path.into(), "dkron".into()]);
         Some(argv)
     }
-}
-
-fn find_dkron(argv: &[OsString]) -> Option<OsString> {
-    argv.iter().find(|arg| is_dkron(arg)).cloned()
 }
 
 /// Whether a shell argument is `-c`, or a group of short options that ends in it, such as `-ec`.
@@ -226,21 +220,23 @@ mod tests {
     }
 
     #[test]
-    fn finds_the_dkron_binary_in_every_kind_of_command() {
-        let cases: [(&[&str], Option<&str>); 5] = [
-            (&["tini", "--", "/opt/dkron-pro", "agent"], Some("/opt/dkron-pro")),
-            (&["sh", "-c", "cd /x; exec /odd/place/dkron agent --server"], Some("/odd/place/dkron")),
-            (&["sh", "-c", "exec gosu dkron './dkron' agent"], Some("./dkron")),
-            (&["sh", "/start.sh", "/opt/dkron"], Some("/opt/dkron")),
-            (&["/start.sh", "agent"], None),
+    fn inserts_the_shim_where_another_program_starts_dkron_by_its_path() {
+        let cases: [(&[&str], Option<&str>); 6] = [
+            (&["/entrypoint.sh", "/opt/dkron", "agent"], None),
+            (&["tini", "--", "/entrypoint.sh", "/opt/dkron", "agent"], None),
+            (&["tini", "--", "/opt/dkron-pro", "agent"], Some("tini -- /p dkron /opt/dkron-pro agent")),
+            (&["gosu", "dkron", "./dkron", "agent"], Some("gosu dkron /p dkron ./dkron agent")),
+            (&["gosu", "dkron", "dkron", "agent"], None),
+            (&["env", "dkron", "--config", "/etc/dkron", "agent"], None),
         ];
         for (args, expected) in cases {
-            assert_eq!(parse(&to_argv(args)).dkron_binary(), expected.map(OsStr::new), "{args:?}");
+            let expected = expected.map(|line| line.split(' ').map(OsString::from).collect());
+            assert_eq!(parse(&to_argv(args)).insert_shim("/p"), expected, "{args:?}");
         }
     }
 
     #[test]
-    fn reads_the_flags_in_every_kind_of_command() {
+    fn reads_only_the_flags_that_are_certain_to_be_dkrons() {
         // Each case is (the command, the expected value of `--server`, whether `--join` or `--retry-join` is found).
         let cases: [(&[&str], FlagValue<'_>, bool); 10] = [
             (&["dkron", "agent"], FlagValue::Absent, false),
@@ -252,7 +248,7 @@ mod tests {
             (&["sh", "-c", "exec dkron agent --server=$SERVES"], FlagValue::Unknown, false),
             (&["sh", "-c", "(dkron agent --servers)"], FlagValue::Absent, false),
             (&["sh", "-c", "dkron agent --server=true|tee log"], FlagValue::Known("true"), false),
-            (&["sh", "-c", "su -c 'dkron agent --server --join=a' dkron"], FlagValue::Known("true"), true),
+            (&["sh", "-c", "su -c 'dkron agent --server --join=a' dkron"], FlagValue::Absent, false),
         ];
         for (args, server, has_join_flag) in cases {
             let argv = to_argv(args);
@@ -263,22 +259,22 @@ mod tests {
     }
 
     #[test]
-    fn replaces_direct_flags_and_inserts_the_wrapper_into_an_inline_script() {
+    fn replaces_direct_flags_and_inserts_the_shim_into_an_inline_script() {
         let remove = [flag::JOIN];
         let append = ["--join=b".to_owned()];
 
         let direct = to_argv(&["dkron", "agent", "--join", "a", "--ui"]);
         let expected = to_argv(&["dkron", "agent", "--ui", "--join=b"]);
         assert_eq!(parse(&direct).replace_flags(&remove, &append), Some(expected));
-        assert_eq!(parse(&direct).insert_wrapper("/p"), None);
+        assert_eq!(parse(&direct).insert_shim("/p"), None);
 
         let script = to_argv(&["sh", "-c", "cd /x; exec gosu a \"./dkron\" agent $JOIN", "x"]);
         let expected = to_argv(&["sh", "-c", "cd /x; exec gosu a '/p' dkron \"./dkron\" agent $JOIN", "x"]);
-        assert_eq!(parse(&script).insert_wrapper("/p"), Some(expected));
+        assert_eq!(parse(&script).insert_shim("/p"), Some(expected));
         assert_eq!(parse(&script).replace_flags(&remove, &append), None);
 
         let opaque = to_argv(&["/start.sh", "--join", "a"]);
         assert_eq!(parse(&opaque).replace_flags(&remove, &append), None);
-        assert_eq!(parse(&opaque).insert_wrapper("/p"), None);
+        assert_eq!(parse(&opaque).insert_shim("/p"), None);
     }
 }

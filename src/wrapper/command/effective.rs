@@ -1,17 +1,19 @@
-//! Predicts the values that dkron will use for the settings that the wrapper depends on.
+//! Works out the values that dkron uses for the settings that the wrapper depends on.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
+
+use serde::{Deserialize, Serialize};
 
 use super::sources::SettingSources;
 use crate::common::dkron_args::{FlagValue, flag, parse_go_bool};
 use crate::common::names::port;
 
-/// dkron's default data directory. It is relative to the working directory, which the wrapper and dkron share.
+/// dkron's default data directory. It is relative to the working directory.
 const DEFAULT_DATA_DIR: &str = "dkron.data";
 
 /// dkron's settings after combining its flags, environment, configuration file and defaults.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EffectiveConfig {
     /// Whether dkron runs as a server, or `None` if that cannot be determined.
     pub is_server: Option<bool>,
@@ -23,6 +25,10 @@ pub struct EffectiveConfig {
     pub rpc_port: u16,
     /// The port of the HTTP API, or `None` if it is not configured or cannot be determined.
     pub http_port: Option<u16>,
+    /// The values of `retry-join` and `join`.
+    pub joins: Vec<String>,
+    /// The `username:password` of Dkron Pro's HTTP API.
+    pub login: Option<String>,
 }
 
 impl EffectiveConfig {
@@ -43,6 +49,9 @@ impl EffectiveConfig {
             data_dir: value_or(flag::DATA_DIR, Some(DEFAULT_DATA_DIR)).map(PathBuf::from),
             rpc_port: value_or(flag::RPC_PORT, None).and_then(|port| port.parse().ok()).unwrap_or(port::DKRON_RPC),
             http_port: value_or(flag::HTTP_ADDR, None).and_then(parse_port),
+            joins: [sources.values(flag::RETRY_JOIN), sources.values(flag::JOIN)].concat(),
+            login: value_or(flag::USERNAME, None)
+                .map(|username| format!("{username}:{}", value_or(flag::PASSWORD, None).unwrap_or_default())),
         }
     }
 }
@@ -86,6 +95,8 @@ mod tests {
             data_dir: Some("dkron.data".into()),
             rpc_port: 6868,
             http_port: None,
+            joins: Vec::new(),
+            login: None,
         };
         assert_eq!(resolve(&["dkron", "agent"], &[], &Values::default()), expected);
     }
@@ -98,6 +109,8 @@ mod tests {
             data_dir: Some(data_dir.into()),
             rpc_port,
             http_port: Some(http_port),
+            joins: Vec::new(),
+            login: None,
         };
         let file = config_file(&[
             ("server", "true"),

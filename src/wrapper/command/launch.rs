@@ -4,13 +4,15 @@ use std::ffi::OsString;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
+use serde::{Deserialize, Serialize};
+
 use super::address_tag::{TagSetting, rpc_addr_tag};
 use super::bind_address::bind_addr;
-use super::dkron_command::OverrideMethod;
+use super::dkron_command::{DkronCommand, OverrideMethod};
 use super::sources::SettingSources;
-use crate::common::dkron_args::{FlagValue, env_var_name, flag};
+use crate::common::dkron_args::{Environment, FlagValue, env_var_name, flag};
 use crate::common::names::{env, port};
-use crate::wrapper::state_machine::Launch;
+use crate::common::protocol::state::Name;
 
 /// The default time between an agent's join attempts. With dkron's own default, an agent that starts before its servers
 /// would wait 30 s.
@@ -19,9 +21,15 @@ const AGENT_RETRY_INTERVAL: &str = "5s";
 /// The time between a server's join attempts, if the wrapper has to use `retry-join` instead of `join`.
 const SERVER_RETRY_INTERVAL: &str = "1s";
 
-/// Passes a server's start parameters through an inline shell script, to the wrapper process that the script starts in
-/// place of dkron. The value is a JSON array of the peers to join and the `--bootstrap-expect` value.
-pub const LAUNCH_ENV_VAR: &str = "DKRON_HA_LAUNCH";
+/// How one start of a server finds its cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServerStart {
+    /// The addresses of the running servers.
+    pub join: Vec<Name>,
+    pub bootstrap_expect: Option<u32>,
+    /// The pod's address, on which dkron listens.
+    pub pod_ip: Option<IpAddr>,
+}
 
 /// The command for the wrapper's child process, and the changes to the environment that it inherits.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -34,47 +42,27 @@ pub struct ChildCommand {
     pub unset_env: Vec<String>,
 }
 
+/// In these functions, `command` is what the wrapper executes, and `sources` are the settings that reach dkron. The two
+/// have the same command line, unless a script starts dkron without the shim.
 impl ChildCommand {
     /// The user's command, unchanged. The only change to the environment is the removal of the `DKRON_*` variables that
     /// Kubernetes generates for Services (service links), which dkron would mistake for settings.
-    pub fn unmodified(sources: &SettingSources<'_>) -> Self {
-        Self {
-            argv: sources.command.argv().to_vec(),
-            set_env: Vec::new(),
-            unset_env: sources.environment.service_links().to_vec(),
-        }
-    }
-
-    /// Returns the user's `sh -c` command, with its script changed to start the wrapper at `wrapper_path` in place of
-    /// dkron. That second wrapper process receives dkron's arguments after the shell has expanded them, overrides the
-    /// flags that the wrapper controls, and then executes dkron.
-    ///
-    /// `launch` is `None` for an agent. Returns `None` if dkron is not started by an inline script.
-    pub fn for_inline_script(
-        sources: &SettingSources<'_>,
-        wrapper_path: &str,
-        launch: Option<&Launch>,
-    ) -> Option<Self> {
-        let launch_json =
-            launch.and_then(|launch| serde_json::to_string(&(&launch.join, launch.bootstrap_expect)).ok());
-        let variables = launch_json.map(|json| (LAUNCH_ENV_VAR.to_owned(), json)).into_iter().collect();
-        Some(Self {
-            argv: sources.command.insert_wrapper(wrapper_path)?,
-            set_env: variables,
-            ..Self::unmodified(sources)
-        })
+    pub fn unmodified(command: &DkronCommand<'_>, environment: &Environment) -> Self {
+        Self { argv: command.argv().to_vec(), set_env: Vec::new(), unset_env: environment.service_links().to_vec() }
     }
 
     /// The command for an agent. `default_join` is only used if the user has not configured `join` or `retry-join`.
-    pub fn for_agent(sources: &SettingSources<'_>, default_join: Option<&str>, pod_ip: Option<IpAddr>) -> Self {
-        let mut child = Self::unmodified(sources);
-        match rpc_addr_tag(sources, pod_ip) {
-            Some(TagSetting::Flag(arg)) => {
-                child.argv = sources.command.replace_flags(&[], &[arg]).unwrap_or(child.argv);
-            }
-            Some(TagSetting::EnvVar { name, value }) => child.set_env.push((name, value)),
-            None => {}
-        }
+    ///
+    /// dkron chooses an IPv4 address by itself, but fails on an IPv6 address. So it is only bound to `pod_ip` if that is
+    /// an IPv6 address.
+    pub fn for_agent(
+        command: &DkronCommand<'_>,
+        sources: &SettingSources<'_>,
+        default_join: Option<&str>,
+        pod_ip: Option<IpAddr>,
+    ) -> Self {
+        let overrides = bind_overrides(sources, pod_ip.filter(IpAddr::is_ipv6));
+        let mut child = Self::with_overrides(command, sources, overrides, rpc_addr_tag(sources, pod_ip));
         if let Some(join) = default_join
             && !sources.has_join_setting()
         {
@@ -88,36 +76,49 @@ impl ChildCommand {
         child
     }
 
-    /// Returns the command for a server that joins or bootstraps as `launch` specifies. `merged_config` is the path of
-    /// the wrapper's copy of dkron's configuration file, with `reconcileinterval` added, if the wrapper could write
-    /// one.
-    ///
-    /// The user's settings are overridden with flags, or with environment variables if the wrapper cannot change the
-    /// flags. With environment variables, `merged_config` is not used and dkron reads the user's own configuration
-    /// file, because no variable corresponds to `--config`.
+    /// The command for a server. `merged_config` is the path of the wrapper's copy of dkron's configuration file, with
+    /// `reconcileinterval` added, if the wrapper could write one.
     pub fn for_server(
+        command: &DkronCommand<'_>,
         sources: &SettingSources<'_>,
-        launch: &Launch,
+        start: &ServerStart,
         merged_config: Option<&Path>,
-        pod_ip: Option<IpAddr>,
     ) -> Self {
-        let overrides = server_overrides(sources, launch, merged_config, pod_ip);
-        let mut child = Self::unmodified(sources);
+        let mut overrides = join_overrides(command, start);
+        overrides.push(FlagOverride { name: flag::RETRY_MAX, values: Vec::new() });
+        let bootstrap_expect = start.bootstrap_expect.iter().map(ToString::to_string).collect();
+        overrides.push(FlagOverride { name: flag::BOOTSTRAP_EXPECT, values: bootstrap_expect });
+        overrides.extend(bind_overrides(sources, start.pod_ip));
+        if let Some(path) = merged_config.and_then(Path::to_str) {
+            overrides.push(FlagOverride { name: flag::CONFIG, values: vec![path.to_owned()] });
+        }
+        // A bootstrapping server does not need the `rpc_addr` tag, because no jobs run before the cluster exists.
+        let tag = rpc_addr_tag(sources, start.pod_ip).filter(|_| start.bootstrap_expect.is_none());
+        Self::with_overrides(command, sources, overrides, tag)
+    }
+
+    /// Applies the overrides with flags, or with environment variables if the wrapper cannot change the flags.
+    ///
+    /// No variable corresponds to `--config`, so dkron then reads the user's own configuration file. The tag is left out
+    /// too, because `DKRON_TAG` would replace any tags that a script writes to that file.
+    fn with_overrides(
+        command: &DkronCommand<'_>,
+        sources: &SettingSources<'_>,
+        overrides: Vec<FlagOverride>,
+        tag: Option<TagSetting>,
+    ) -> Self {
+        let mut child = Self::unmodified(command, sources.environment);
         let overridden_names: Vec<&str> = overrides.iter().map(|flag| flag.name).collect();
         let mut new_args: Vec<String> = overrides.iter().flat_map(|flag| flag.to_args(sources)).collect();
-
-        // Only add the `rpc_addr` Serf tag to a server that is not bootstrapping. A bootstrapping server does not need
-        // it, because no jobs run before the cluster exists.
-        if launch.bootstrap_expect.is_none() {
-            match rpc_addr_tag(sources, pod_ip) {
-                Some(TagSetting::Flag(arg)) => new_args.push(arg),
-                Some(TagSetting::EnvVar { name, value }) => child.set_env.push((name, value)),
-                None => {}
-            }
+        let mut tag_variable = None;
+        match tag {
+            Some(TagSetting::Flag(arg)) => new_args.push(arg),
+            Some(TagSetting::EnvVar { name, value }) => tag_variable = Some((name, value)),
+            None => {}
         }
-
-        if let Some(argv) = sources.command.replace_flags(&overridden_names, &new_args) {
+        if let Some(argv) = command.replace_flags(&overridden_names, &new_args) {
             child.argv = argv;
+            child.set_env.extend(tag_variable);
             // Also unset the environment variable of each overridden flag, because dkron would fall back to the
             // variable if the flag was removed.
             child.unset_env.extend(overridden_names.iter().map(|name| env_var_name(name)));
@@ -173,36 +174,23 @@ impl FlagOverride {
     }
 }
 
-/// All flags that the wrapper controls for a server.
-fn server_overrides(
-    sources: &SettingSources<'_>,
-    launch: &Launch,
-    merged_config: Option<&Path>,
-    pod_ip: Option<IpAddr>,
-) -> Vec<FlagOverride> {
-    let mut overrides = join_overrides(sources, launch, pod_ip);
-    overrides.push(FlagOverride { name: flag::RETRY_MAX, values: Vec::new() });
-    let bootstrap_expect = launch.bootstrap_expect.iter().map(ToString::to_string).collect();
-    overrides.push(FlagOverride { name: flag::BOOTSTRAP_EXPECT, values: bootstrap_expect });
-
-    if let Some(address) = bind_addr(sources, pod_ip) {
-        let values = vec![address.to_string()];
-        // Without `--advertise-addr`, dkron advertises the default Serf port even if it listens on another one.
-        if address.port() != port::DKRON_SERF && sources.value(flag::ADVERTISE_ADDR) == FlagValue::Absent {
-            overrides.push(FlagOverride { name: flag::ADVERTISE_ADDR, values: values.clone() });
-        }
-        overrides.push(FlagOverride { name: flag::BIND_ADDR, values });
+/// The overrides that make dkron listen on `pod_ip`, unless the user has chosen an address.
+fn bind_overrides(sources: &SettingSources<'_>, pod_ip: Option<IpAddr>) -> Vec<FlagOverride> {
+    let Some(address) = bind_addr(sources, pod_ip) else { return Vec::new() };
+    let values = vec![address.to_string()];
+    let mut overrides = Vec::new();
+    // Without `--advertise-addr`, dkron advertises the default Serf port even if it listens on another one.
+    if address.port() != port::DKRON_SERF && sources.value(flag::ADVERTISE_ADDR) == FlagValue::Absent {
+        overrides.push(FlagOverride { name: flag::ADVERTISE_ADDR, values: values.clone() });
     }
-    if let Some(path) = merged_config.and_then(Path::to_str) {
-        overrides.push(FlagOverride { name: flag::CONFIG, values: vec![path.to_owned()] });
-    }
+    overrides.push(FlagOverride { name: flag::BIND_ADDR, values });
     overrides
 }
 
-/// The overrides that make a server join the peers in `launch`, and no others.
-fn join_overrides(sources: &SettingSources<'_>, launch: &Launch, pod_ip: Option<IpAddr>) -> Vec<FlagOverride> {
-    let mut peers: Vec<String> = launch.join.iter().map(ToString::to_string).collect();
-    if sources.command.override_method() != OverrideMethod::EnvironmentOnly {
+/// The overrides that make a server join the peers in `start`, and no others.
+fn join_overrides(command: &DkronCommand<'_>, start: &ServerStart) -> Vec<FlagOverride> {
+    let mut peers: Vec<String> = start.join.iter().map(ToString::to_string).collect();
+    if command.override_method() == OverrideMethod::Arguments {
         return vec![
             FlagOverride { name: flag::JOIN, values: peers },
             FlagOverride { name: flag::RETRY_JOIN, values: Vec::new() },
@@ -214,7 +202,7 @@ fn join_overrides(sources: &SettingSources<'_>, launch: &Launch, pod_ip: Option<
     if peers.is_empty() {
         // With no peers to join, use the server's own address, because `retry-join` only overrides `join` if it has a
         // value. Joining its own address succeeds at once and adds no peer.
-        peers.extend(pod_ip.map(|ip| SocketAddr::new(ip, port::DKRON_SERF).to_string()));
+        peers.extend(start.pod_ip.map(|ip| SocketAddr::new(ip, port::DKRON_SERF).to_string()));
     }
     vec![
         FlagOverride { name: flag::RETRY_JOIN, values: peers },

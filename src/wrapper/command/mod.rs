@@ -7,8 +7,9 @@
 //! | `settings` | the wrapper's own settings, which the webhook passes in environment variables |
 //! | `dkron_command` | finds dkron in the container's command, and determines how its flags can be changed |
 //! | `sources` | looks up a dkron setting in the flags, the environment and the configuration file |
-//! | `effective` | the values that dkron will use for the settings that the wrapper depends on |
+//! | `effective` | the values that dkron uses for the settings that the wrapper depends on |
 //! | `launch` | builds the command for a server or an agent |
+//! | `bypass` | decides whether a dkron that did not start through the shim can be controlled |
 //! | `bind_address` | chooses `--bind-addr` |
 //! | `address_tag` | sets the `rpc_addr` tag early |
 //! | `peers` | the DNS names of the servers |
@@ -16,6 +17,7 @@
 
 mod address_tag;
 mod bind_address;
+mod bypass;
 mod dkron_command;
 mod effective;
 mod launch;
@@ -24,9 +26,10 @@ mod settings;
 mod sources;
 mod version;
 
+pub use bypass::find_uncontrolled_setting;
 pub use dkron_command::{DkronCommand, OverrideMethod};
 pub use effective::EffectiveConfig;
-pub use launch::{ChildCommand, LAUNCH_ENV_VAR};
+pub use launch::{ChildCommand, ServerStart};
 pub use peers::{fully_qualify, parse_cluster_domain, parse_join_hosts, peer_names};
 pub use settings::{ConfiguredRole, WrapperSettings};
 pub use sources::SettingSources;

@@ -31,14 +31,17 @@ pub enum Content {
 }
 
 impl UserFile {
-    /// Finds and reads the file. `config_flag` is the value of `--config`, and `home` is the value of `$HOME`.
-    pub fn load(config_flag: FlagValue<'_>, home: Option<&str>) -> Self {
+    /// Finds and reads the file. `config_flag` is the value of `--config`, and `home` is the value of `$HOME`. Relative
+    /// paths start at `working_dir`.
+    pub fn load(config_flag: FlagValue<'_>, home: Option<&str>, working_dir: &Path) -> Self {
         let path = match config_flag {
             FlagValue::Unknown => return Self::unknown(None, "the wrapper cannot determine the value of --config"),
             FlagValue::Known(path) if !path.is_empty() => Some(PathBuf::from(path)),
-            FlagValue::Known(_) | FlagValue::Absent => find_config_file(home, Self::is_file),
+            FlagValue::Known(_) | FlagValue::Absent => {
+                find_config_file(home, |path| Self::is_file(&working_dir.join(path)))
+            }
         };
-        let Some(path) = path else { return Self::absent(None) };
+        let Some(path) = path.map(|path| working_dir.join(path)) else { return Self::absent(None) };
         match fs::metadata(&path) {
             Ok(metadata) if metadata.len() > MAX_FILE_BYTES => {
                 return Self::unknown(Some(path), "the file is larger than 1 MiB");

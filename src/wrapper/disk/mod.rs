@@ -8,6 +8,7 @@
 
 mod data_dir;
 pub mod marker;
+pub mod search;
 pub mod watch;
 
 pub use data_dir::DataDir;

@@ -4,11 +4,12 @@
 use std::fmt;
 use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write as _};
 use std::marker::PhantomData;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::os::unix::net::UnixStream;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::{Deserialize, DeserializeOwned, Deserializer, Error as _, SeqAccess, Visitor};
 use ureq::config::Config;
 use ureq::http::Uri;
@@ -16,6 +17,7 @@ use ureq::unversioned::resolver::{ResolvedSocketAddrs, Resolver};
 use ureq::unversioned::transport::{NextTimeout, TcpConnector};
 use ureq::{Agent, Error};
 
+use crate::common::names::header;
 use crate::wrapper::deadline::time_left;
 use crate::wrapper::state_machine::Reply;
 
@@ -46,7 +48,17 @@ pub enum Method {
 pub enum Endpoint {
     Tcp(SocketAddr),
     /// The sidecar's Unix socket, which forwards requests to a dkron that requires TLS or credentials.
-    ApiProxy(PathBuf),
+    ApiProxy(ApiProxy),
+}
+
+/// How to send a request through the sidecar.
+#[derive(Clone, Debug)]
+pub struct ApiProxy {
+    pub socket: PathBuf,
+    /// The `username:password` that dkron was started with. The sidecar tries it if dkron rejects its own credentials.
+    pub login: Option<String>,
+    /// The server to forward the request to. With `None`, that is the dkron in this pod.
+    pub peer: Option<IpAddr>,
 }
 
 impl From<SocketAddr> for Endpoint {
@@ -121,17 +133,20 @@ pub fn classify<T>(result: io::Result<T>) -> Reply<T> {
 fn send(endpoint: &Endpoint, method: Method, path: &str, deadline: Instant) -> io::Result<StreamingResponse> {
     match endpoint {
         Endpoint::Tcp(address) => send_over_tcp(*address, method, path, deadline),
-        Endpoint::ApiProxy(socket) => send_to_proxy(socket, method, path, deadline),
+        Endpoint::ApiProxy(proxy) => send_to_proxy(proxy, method, path, deadline),
     }
 }
 
 /// Sends a request to the sidecar's API proxy. Uses HTTP/1.0, so that the response body is not chunked and ends when
 /// the connection closes.
-fn send_to_proxy(socket: &Path, method: Method, path: &str, deadline: Instant) -> io::Result<StreamingResponse> {
-    let mut stream = UnixStream::connect(socket)?;
+fn send_to_proxy(proxy: &ApiProxy, method: Method, path: &str, deadline: Instant) -> io::Result<StreamingResponse> {
+    let mut stream = UnixStream::connect(&proxy.socket)?;
     stream.set_write_timeout(Some(time_left(deadline)?))?;
     let method = if method == Method::Get { "GET" } else { "POST" };
-    stream.write_all(format!("{method} {path} HTTP/1.0\r\n\r\n").as_bytes())?;
+    let login = proxy.login.as_ref().map(|login| utf8_percent_encode(login, NON_ALPHANUMERIC));
+    let login = login.map(|login| format!("{}: {login}\r\n", header::LOGIN)).unwrap_or_default();
+    let peer = proxy.peer.map(|ip| format!("{}: {ip}\r\n", header::PEER)).unwrap_or_default();
+    stream.write_all(format!("{method} {path} HTTP/1.0\r\n{login}{peer}\r\n").as_bytes())?;
     let mut reader = BufReader::new(DeadlineReader { stream, deadline });
     let status = read_head(&mut reader)?;
     Ok(Response { status, body: Box::new(reader) })

@@ -2,15 +2,17 @@
 //! to the pod IP.
 
 use std::io::{self, ErrorKind};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::path::Path;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
 use super::api;
-use super::http::{self, Endpoint, Method};
+use super::http::{self, ApiProxy, Endpoint, Method};
 use crate::common::protocol::state::{Name, SerfMember};
 use crate::wrapper::state_machine::{DkronView, Outcome, Reply, RunCounts};
+
+/// The timeout for opening a connection within the pod.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(200);
 
 #[derive(Debug)]
 pub struct LocalDkron {
@@ -24,13 +26,13 @@ pub struct LocalDkron {
 }
 
 impl LocalDkron {
-    /// Creates a client for the API at `port`, on loopback or on `pod_ip`. If the sidecar's `api_proxy` socket is
+    /// Creates a client for the API at `port`, on loopback or on `pod_ip`. If the sidecar's `api_proxy` is
     /// given, all requests except liveness probes go through it instead.
-    pub fn new(port: u16, pod_ip: Option<IpAddr>, api_proxy: Option<&Path>) -> Self {
+    pub fn new(port: u16, pod_ip: Option<IpAddr>, api_proxy: Option<ApiProxy>) -> Self {
         let ips = [Some(IpAddr::from(Ipv4Addr::LOCALHOST)), pod_ip];
         let direct_addresses: Vec<_> = ips.into_iter().flatten().map(|ip| SocketAddr::new(ip, port)).collect();
         let endpoints = match api_proxy {
-            Some(socket) => vec![Endpoint::ApiProxy(socket.to_owned())],
+            Some(proxy) => vec![Endpoint::ApiProxy(proxy)],
             None => direct_addresses.iter().copied().map(Endpoint::from).collect(),
         };
         Self { endpoints, preferred: AtomicUsize::new(0), direct_addresses }
@@ -60,6 +62,15 @@ impl LocalDkron {
     /// `/v1/busy` could not be read.
     pub fn count_runs(&self, node: &str, led_until: SystemTime, timeout: Duration) -> Outcome<RunCounts> {
         stringify_error(api::count_runs(self.preferred_endpoint(), node, led_until, Instant::now() + timeout))
+    }
+
+    pub fn api_proxy(&self) -> Option<&ApiProxy> {
+        if let Endpoint::ApiProxy(proxy) = self.preferred_endpoint() { Some(proxy) } else { None }
+    }
+
+    /// Whether dkron's HTTP port accepts connections.
+    pub fn is_listening(&self) -> bool {
+        self.direct_addresses.iter().any(|address| TcpStream::connect_timeout(address, CONNECT_TIMEOUT).is_ok())
     }
 
     /// Whether dkron's port is open but does not respond to a request.

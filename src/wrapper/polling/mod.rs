@@ -5,11 +5,13 @@
 //! | --- | --- |
 //! | `peer` | polls one other server |
 //! | `membership` | on an agent, checks whether the servers see it |
+//! | `survey` | asks the servers once, before dkron starts |
 //! | `dns` | resolves names with a timeout |
 
 mod dns;
 pub mod membership;
 mod peer;
+pub mod survey;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -143,7 +145,8 @@ impl Poller {
             None => path::STATE.to_owned(),
         };
         let ports = self.ports;
-        move || peer::poll(&peer, pod_ip, ports, &state_path)
+        let dkron = Arc::clone(&self.dkron);
+        move || peer::poll(&peer, pod_ip, ports, &state_path, dkron.api_proxy())
     }
 
     /// Returns a closure that polls the local dkron and caches its Serf members.

@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 use super::{Ports, dns};
 use crate::common::clock;
 use crate::common::protocol::state::{Name, PROTOCOL_VERSION, WrapperState};
-use crate::wrapper::dkron::{api, http};
+use crate::wrapper::dkron::api;
+use crate::wrapper::dkron::http::{self, ApiProxy, Endpoint};
 use crate::wrapper::state_machine::{AddressPoll, Input, PeerName, Reply};
 
 /// The timeout for all requests to one address. An unreachable address fails sooner: its two connection attempts take
@@ -20,19 +21,26 @@ const ADDRESS_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_ADDRESSES: usize = 4;
 
 /// Polls `peer` at the `pod_ip` that Kubernetes reported. If the peer is not found there, also polls the addresses of
-/// its DNS name. `state_path` is the path and query to request from its wrapper.
-pub fn poll(peer: &PeerName, pod_ip: Option<IpAddr>, ports: Ports, state_path: &str) -> Input {
+/// its DNS name. `state_path` is the path and query to request from its wrapper. `proxy` is set if dkron's API needs
+/// TLS or credentials.
+pub fn poll(
+    peer: &PeerName,
+    pod_ip: Option<IpAddr>,
+    ports: Ports,
+    state_path: &str,
+    proxy: Option<&ApiProxy>,
+) -> Input {
     let pod = Name::clone(&peer.pod);
     let started = clock::now().at;
     let mut observations = Vec::new();
     if let Some(ip) = pod_ip {
-        observations.push(poll_address(ip, false, ports, state_path));
+        observations.push(poll_address(ip, false, ports, state_path, proxy));
     }
     if !observations.iter().any(|observation| is_expected_peer(observation, &pod)) {
         match dns::resolve(&peer.host) {
             Ok(addresses) => {
                 for ip in addresses.into_iter().filter(|ip| Some(*ip) != pod_ip).take(MAX_ADDRESSES) {
-                    observations.push(poll_address(ip, true, ports, state_path));
+                    observations.push(poll_address(ip, true, ports, state_path, proxy));
                 }
             }
             Err(error) if observations.is_empty() => {
@@ -52,12 +60,15 @@ fn is_expected_peer(observation: &AddressPoll, pod: &Name) -> bool {
     }
 }
 
-fn poll_address(ip: IpAddr, from_dns: bool, ports: Ports, state_path: &str) -> AddressPoll {
+fn poll_address(ip: IpAddr, from_dns: bool, ports: Ports, state_path: &str, proxy: Option<&ApiProxy>) -> AddressPoll {
     let deadline = Instant::now() + ADDRESS_TIMEOUT;
     let wrapper = http::classify(fetch_state(SocketAddr::new(ip, ports.wrapper), state_path, deadline));
     let dkron = match wrapper {
         Reply::Answer(ref state) if state.protocol == PROTOCOL_VERSION => Reply::NoResponse,
-        _ => api::fetch_view(SocketAddr::new(ip, ports.dkron), deadline, &mut drop),
+        _ => {
+            let proxied = proxy.map(|proxy| Endpoint::ApiProxy(ApiProxy { peer: Some(ip), ..proxy.clone() }));
+            api::fetch_view(proxied.unwrap_or(SocketAddr::new(ip, ports.dkron).into()), deadline, &mut drop)
+        }
     };
     AddressPoll { ip, from_dns, wrapper, dkron }
 }

@@ -28,7 +28,7 @@ fn wrapper(line: &str) -> Option<(u16, String)> {
 
 /// Polls `a-0`, whose name resolves to 127.0.0.`dns_host`, and whose pod IP is 127.0.0.`pod_host`.
 fn poll_peer(dns_host: u8, pod_host: Option<u8>, ports: Ports) -> Outcome<Vec<AddressPoll>> {
-    match peer::poll(&peer("a-0", &ip(dns_host).to_string()), pod_host.map(ip), ports, "/v1/state?by=n/a-0") {
+    match peer::poll(&peer("a-0", &ip(dns_host).to_string()), pod_host.map(ip), ports, "/v1/state?by=n/a-0", None) {
         Input::PeerPolled { results: observations, .. } => observations,
         other => panic!("{other:?}"),
     }
@@ -98,9 +98,9 @@ fn falls_back_to_dns_if_the_peer_is_not_at_its_pod_ip() {
         "another pod has the pod IP"
     );
     let unresolvable = peer("a-0", &format!("{}.", "a".repeat(70)));
-    let without_pod_ip = peer::poll(&unresolvable, None, ports, "/v1/state?by=n/a-0");
+    let without_pod_ip = peer::poll(&unresolvable, None, ports, "/v1/state?by=n/a-0", None);
     assert!(matches!(without_pod_ip, Input::PeerPolled { results: Err(_), .. }), "{without_pod_ip:?}");
-    let with_pod_ip = peer::poll(&unresolvable, Some(ip(9)), ports, "/v1/state?by=n/a-0");
+    let with_pod_ip = peer::poll(&unresolvable, Some(ip(9)), ports, "/v1/state?by=n/a-0", None);
     assert!(matches!(with_pod_ip, Input::PeerPolled { results: Ok(_), .. }), "{with_pod_ip:?}");
 }
 

@@ -1,4 +1,4 @@
-//! The main loop for a dkron agent, or for a command that the wrapper cannot manage as a server or an agent.
+//! The main loop for a dkron agent, or for a command that the wrapper does not manage.
 //!
 //! Both use the agent's state machine. An unmanaged command has no servers to check, so the wrapper only forwards
 //! signals to it, and exits when it does.
@@ -11,14 +11,19 @@ use rustix::process::{Pid, Signal};
 
 use super::context::RunContext;
 use super::events::{Event, EventQueue};
-use super::{FatalError, server};
+use super::launcher::Launcher;
+use super::mode::Mode;
 use crate::common::clock;
+use crate::common::protocol::state::Name;
 use crate::wrapper::agent::{Action, Agent, Input, LocalAgent};
 use crate::wrapper::child;
+use crate::wrapper::dkron::local::LocalDkron;
+use crate::wrapper::dkron_start::Changes;
 use crate::wrapper::exit::Exit;
-use crate::wrapper::http_server::shared_status::{Counters, SharedStatus, Snapshot};
+use crate::wrapper::fatal_error::FatalError;
+use crate::wrapper::http_server::shared_status::{Counters, Snapshot};
 use crate::wrapper::jobs;
-use crate::wrapper::log::info;
+use crate::wrapper::log::{info, warn};
 use crate::wrapper::polling::PollSchedule;
 use crate::wrapper::polling::membership::MembershipChecker;
 use crate::wrapper::process_tree;
@@ -26,11 +31,16 @@ use crate::wrapper::report;
 use crate::wrapper::signals::{self, CaughtSignal};
 use crate::wrapper::state_machine::Health;
 
+/// How often the wrapper checks whether an unmanaged server listens on its HTTP port.
+const PORT_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
 struct Supervisor<'a> {
-    context: &'a RunContext,
+    context: &'a RunContext<'a>,
+    launcher: Launcher<'a>,
     state_machine: Agent,
-    is_agent: bool,
-    status: Arc<SharedStatus>,
+    mode: Mode,
+    /// The servers that an agent joins.
+    server_hosts: Vec<Name>,
     counters: Counters,
     child: Option<Pid>,
     /// How the most recent child exited.
@@ -40,8 +50,13 @@ struct Supervisor<'a> {
 }
 
 /// Supervises the child until it has exited and will not be restarted.
-pub fn run(context: &RunContext, events: &EventQueue) -> Result<Exit, FatalError> {
-    let is_agent = context.is_agent();
+pub fn run<'a>(
+    context: &'a RunContext<'a>,
+    mode: Mode,
+    launcher: Launcher<'a>,
+    events: &EventQueue,
+) -> Result<Exit, FatalError> {
+    let is_agent = mode == Mode::Agent;
     let (config, server_hosts) = if is_agent { context.agent_config() } else { (LocalAgent::default(), Vec::new()) };
     if is_agent && !config.has_servers {
         info(
@@ -49,27 +64,22 @@ pub fn run(context: &RunContext, events: &EventQueue) -> Result<Exit, FatalError
              dkron will not be restarted if it loses contact with them",
         );
     }
-    let checker =
-        config.has_servers.then(|| Arc::new(MembershipChecker::new(server_hosts, context.ports(), &config.node)));
+    let checker = config
+        .has_servers
+        .then(|| Arc::new(MembershipChecker::new(server_hosts.clone(), context.ports(), &config.node)));
     let mut check_schedule = PollSchedule::default();
-    let state_machine = Agent::new(config);
-    let counters = Counters::default();
-    let snapshot = Snapshot { health: health(is_agent, &state_machine), state: None, counters };
-    let status = Arc::new(SharedStatus::new(snapshot).with_run_observer(context.run_observer()));
-    if context.needs_probe_server() || (is_agent && context.settings.reports_runs) {
-        server::start_http_server(context, Arc::clone(&status));
-    }
-    info(if is_agent { "starting dkron as an agent" } else { "starting the command unchanged" });
     let mut supervisor = Supervisor {
         context,
-        state_machine,
-        is_agent,
-        status,
-        counters,
+        launcher,
+        state_machine: Agent::new(config),
+        mode,
+        server_hosts,
+        counters: Counters::default(),
         child: None,
         last_child_exit: None,
         final_exit: None,
     };
+    supervisor.announce();
     supervisor.step(Input::Tick)?;
     while supervisor.final_exit.is_none() {
         let now = clock::now().at;
@@ -81,27 +91,62 @@ pub fn run(context: &RunContext, events: &EventQueue) -> Result<Exit, FatalError
             let interval = supervisor.state_machine.poll_interval(now);
             timeout = timeout.min(check_schedule.start_if_due(interval, move || checker.check(), on_result));
         }
+        if matches!(supervisor.mode, Mode::Unmanaged(_)) {
+            timeout = timeout.min(PORT_CHECK_INTERVAL);
+        }
         supervisor.handle_next_event(events, timeout)?;
     }
     Ok(supervisor.final_exit.unwrap_or(Exit::SystemError))
 }
 
-fn health(is_agent: bool, state_machine: &Agent) -> Health {
-    if is_agent {
-        return state_machine.health();
-    }
-    let reason = "the wrapper does not manage this command: its dkron role or its peers are unknown";
-    Health { live: Ok("alive".into()), ready: Err(reason.into()) }
-}
-
 impl Supervisor<'_> {
+    /// Starts the HTTP server, and reports the mode.
+    fn announce(&self) {
+        let container = self.context.container;
+        self.publish_snapshot();
+        container.start_http_server_if_configured();
+        if self.context.dkron.is_server == Some(true) && self.mode == Mode::PassThrough {
+            container.start_http_server();
+        }
+        match &self.mode {
+            Mode::Agent => info("starting dkron as an agent"),
+            Mode::Unmanaged(reason) => {
+                warn(reason);
+                let mut notices = self.context.new_notices();
+                notices.record(reason, clock::now().at);
+                container.status.set_notices(&notices);
+            }
+            Mode::Server | Mode::PassThrough => info("starting the command unchanged"),
+        }
+    }
+
+    fn publish_snapshot(&self) {
+        let ready = match &self.mode {
+            Mode::Agent => self.state_machine.health().ready,
+            // The user's probe of dkron's HTTP port may have been redirected to the wrapper, which now stands in for it.
+            Mode::Unmanaged(reason) => {
+                let dkron = LocalDkron::new(self.context.http_port(), self.context.settings.pod_ip, None);
+                if dkron.is_listening() {
+                    Ok(reason.to_string())
+                } else {
+                    Err(format!("dkron's API is not up; {reason}"))
+                }
+            }
+            Mode::Server | Mode::PassThrough => {
+                Err("the wrapper does not manage this command: its dkron role or its peers are unknown".into())
+            }
+        };
+        let health = Health { live: Ok("alive".into()), ready };
+        self.context.container.status.set_snapshot(Snapshot { health, state: None, counters: self.counters });
+    }
+
     /// Handles the next event, or a tick if none arrives within `timeout`.
     fn handle_next_event(&mut self, events: &EventQueue, timeout: Duration) -> Result<(), FatalError> {
         match events.next(timeout) {
             None => self.step(Input::Tick),
             Some(Event::AgentInput(input)) => self.step(input),
             Some(Event::Signal(CaughtSignal::Child)) => self.reap(),
-            Some(Event::Signal(CaughtSignal::ForDkron(Signal::TERM | Signal::INT))) if self.is_agent => {
+            Some(Event::Signal(CaughtSignal::ForDkron(Signal::TERM | Signal::INT))) if self.mode == Mode::Agent => {
                 self.step(Input::Stop)
             }
             Some(Event::Signal(CaughtSignal::ForDkron(signal))) => {
@@ -137,14 +182,13 @@ impl Supervisor<'_> {
                 }
             }
         }
-        let health = health(self.is_agent, &self.state_machine);
-        self.status.set_snapshot(Snapshot { health, state: None, counters: self.counters });
+        self.publish_snapshot();
         Ok(())
     }
 
     fn count_jobs(&self) -> usize {
         let Some(child) = self.child else { return 0 };
-        jobs::count_running(process_tree::find_dkron(child), self.context.rpc_port())
+        jobs::count_running(process_tree::find_dkron(child), self.context.dkron.rpc_port)
     }
 
     fn start_child(&mut self) -> Result<(), FatalError> {
@@ -152,8 +196,13 @@ impl Supervisor<'_> {
         if is_restart {
             process_tree::kill_orphaned_plugins();
         }
-        self.status.runs.record_dkron_start();
-        self.child = Some(child::start(&self.context.program, &self.context.non_server_command(), None)?);
+        let changes = if self.mode == Mode::Agent {
+            let default_join = self.context.settings.default_join.clone();
+            Changes::Agent { default_join, pod_ip: self.context.agent_ip(&self.server_hosts) }
+        } else {
+            Changes::None
+        };
+        self.child = Some(self.launcher.start(changes, None)?);
         self.counters.dkron_starts += 1;
         Ok(())
     }

@@ -1,25 +1,27 @@
 //! The main loop for a dkron server. It feeds events to the state machine, and carries out the resulting actions.
 
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal};
 
-use super::FatalError;
 use super::context::RunContext;
 use super::events::{Event, EventQueue};
+use super::launcher::Launcher;
 use super::requests::Requests;
 use crate::common::clock;
-use crate::common::dkron_args::is_dkron;
 use crate::common::protocol::desired_file::DesiredFile;
 use crate::common::protocol::notices::Notices;
 use crate::common::protocol::state::{DiskState, Name};
 use crate::wrapper::child;
+use crate::wrapper::command::ServerStart;
 use crate::wrapper::disk::{self, DataDir};
 use crate::wrapper::dkron::local::LocalDkron;
+use crate::wrapper::dkron_start::Changes;
 use crate::wrapper::exit::Exit;
-use crate::wrapper::http_server::listener::Listener;
+use crate::wrapper::fatal_error::FatalError;
 use crate::wrapper::http_server::shared_status::{Counters, SharedStatus, Snapshot};
 use crate::wrapper::log::{info, warn};
 use crate::wrapper::notices;
@@ -33,10 +35,10 @@ use crate::wrapper::state_machine::{
 };
 
 /// Supervises a dkron server until it has exited and will not be restarted.
-pub fn run(context: &RunContext, events: EventQueue) -> Result<Exit, FatalError> {
+pub fn run<'a>(context: &'a RunContext<'a>, launcher: Launcher<'a>, events: EventQueue) -> Result<Exit, FatalError> {
     let data_dir = context.data_dir();
     let state_machine = StateMachine::new(context.server_config(data_dir.as_ref()));
-    let mut supervisor = Supervisor::new(context, data_dir, state_machine, events)?;
+    let mut supervisor = Supervisor::new(context, launcher, data_dir, state_machine, events)?;
     supervisor.step(Input::Tick)?;
     while supervisor.final_exit.is_none() {
         supervisor.run_iteration()?;
@@ -45,24 +47,16 @@ pub fn run(context: &RunContext, events: EventQueue) -> Result<Exit, FatalError>
     Ok(supervisor.final_exit.unwrap_or(Exit::SystemError))
 }
 
-/// Starts the wrapper's HTTP server. A failure is only logged, because it must not keep dkron from running.
-pub fn start_http_server(context: &RunContext, status: Arc<SharedStatus>) {
-    let port = context.settings.wrapper_port;
-    match Listener::bind(port).and_then(|listener| listener.serve(status)) {
-        Ok(()) => info(format_args!("serving state and probes on port {port}")),
-        Err(error) => warn(format_args!(
-            "cannot serve state and probes on port {port}: {error}; check whether another process uses the port"
-        )),
-    }
-}
-
 /// Whether dkron exited after logging a fatal error (code 1), or after a panic (code 2).
 fn is_fatal_error(exit: Exit) -> bool {
     matches!(exit, Exit::Code(1 | 2))
 }
 
 struct Supervisor<'a> {
-    context: &'a RunContext,
+    context: &'a RunContext<'a>,
+    launcher: Launcher<'a>,
+    /// The address on which dkron gossips.
+    pod_ip: Option<IpAddr>,
     events: EventQueue,
     state_machine: StateMachine,
     data_dir: Option<DataDir>,
@@ -89,7 +83,8 @@ struct Supervisor<'a> {
 impl<'a> Supervisor<'a> {
     /// Creates the supervisor, starts the HTTP server and reads `desired.json`.
     fn new(
-        context: &'a RunContext,
+        context: &'a RunContext<'a>,
+        launcher: Launcher<'a>,
         data_dir: Option<DataDir>,
         state_machine: StateMachine,
         events: EventQueue,
@@ -99,17 +94,17 @@ impl<'a> Supervisor<'a> {
         let needs_version_check = state.disk == DiskState::Empty;
         let node = Name::clone(&state.node);
         let counters = Counters::default();
-        let notices = Notices::new(Name::clone(&state.namespace), Name::clone(&state.pod), now.at);
+        let pod_ip = state.ip;
+        let notices = context.new_notices();
         let snapshot = Snapshot { health: state_machine.health(), state: Some(state), counters };
-        let status = Arc::new(SharedStatus::new(snapshot).with_run_observer(context.run_observer()));
+        let status = Arc::clone(&context.container.status);
+        status.set_snapshot(snapshot);
         status.set_notices(&notices);
         // Start the HTTP server before polling any peer, because all servers may start and poll each other at the same
         // moment.
-        start_http_server(context, Arc::clone(&status));
+        context.container.start_http_server();
 
-        let settings = &context.settings;
-        let dkron =
-            Arc::new(LocalDkron::new(context.http_port(), settings.pod_ip, settings.api_proxy_socket.as_deref()));
+        let dkron = Arc::new(LocalDkron::new(context.http_port(), context.settings.pod_ip, context.api_proxy()));
         let send_input = events.input_sender();
         let poller = Poller::new(context.ports(), Arc::clone(&dkron), Arc::clone(&status), Arc::clone(&send_input));
         if let Some(data_dir) = &data_dir
@@ -119,9 +114,11 @@ impl<'a> Supervisor<'a> {
         }
         let mut supervisor = Self {
             context,
+            launcher,
+            pod_ip,
             state_machine,
             data_dir,
-            desired_file: context.desired_file(),
+            desired_file: context.container.desired_file(),
             status,
             counters,
             notices,
@@ -262,11 +259,13 @@ impl<'a> Supervisor<'a> {
                 "cannot prepare the Raft directory: {error}; check whether the data volume is full or read-only"
             ));
         }
-        self.status.runs.record_dkron_start();
         let relay = self.last_child_exit.filter(|exit| is_fatal_error(*exit)).and_then(|_| OutputRelay::start().ok());
         let (relay, output) = relay.unzip();
         self.output_relay = relay;
-        self.child = Some(child::start(&self.context.program, &self.context.server_command(launch), output)?);
+        let start =
+            ServerStart { join: launch.join.clone(), bootstrap_expect: launch.bootstrap_expect, pod_ip: self.pod_ip };
+        let changes = Changes::Server { start, config_dir: Some(self.context.settings.run_dir.clone()) };
+        self.child = Some(self.launcher.start(changes, output)?);
         self.counters.dkron_starts += 1;
         self.poller.poll_local_now();
         if std::mem::take(&mut self.needs_version_check) {
@@ -275,14 +274,8 @@ impl<'a> Supervisor<'a> {
         Ok(())
     }
 
-    /// Returns the path of the dkron executable. If that is unknown because a script starts dkron, the path is taken
-    /// from the running dkron process.
     fn dkron_executable(&self) -> Option<PathBuf> {
-        if let Some(path) = self.context.dkron_executable() {
-            return Some(path.to_owned());
-        }
-        let running = process_tree::executable_path(process_tree::find_dkron(self.child?));
-        running.filter(|path| is_dkron(path.as_os_str()))
+        self.context.dkron_executable.clone()
     }
 
     fn handle_signal(&mut self, caught: CaughtSignal) -> Result<(), FatalError> {
@@ -308,6 +301,12 @@ impl<'a> Supervisor<'a> {
     }
 
     fn reap(&mut self) -> Result<(), FatalError> {
+        if self.child.is_none() {
+            // Without the wrapper, the container would also have ended with its script.
+            let script_exit = self.launcher.reap_waiting_script(&mut self.counters.orphans_reaped);
+            self.final_exit = self.final_exit.or(script_exit);
+            return Ok(());
+        }
         let Some(exit) = child::reap(&mut self.child, &mut self.counters.orphans_reaped) else { return Ok(()) };
         self.last_child_exit = Some(exit);
         let storage_error = self.output_relay.take().and_then(OutputRelay::finish);

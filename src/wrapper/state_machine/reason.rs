@@ -9,7 +9,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use super::cluster_view::Peer;
-use super::input::VolumeFault;
+use super::input::{LocalServer, VolumeFault};
 use super::times;
 use crate::common::diagnostics::{self, Code};
 use crate::common::protocol::state::{DiskState, Name, RaftServer};
@@ -312,15 +312,15 @@ fn write_with_code(f: &mut fmt::Formatter<'_>, code: Code, details: &str) -> fmt
 }
 
 /// Describes a peer that this server is waiting for. `http_port` is the port at which its dkron was polled.
-pub fn describe_peer(peer: &Peer, http_port: u16) -> Name {
+pub fn describe_peer(peer: &Peer, local: &LocalServer) -> Name {
     let pod = &peer.name.pod;
     let description = match peer.state() {
         Some(state) if state.disk == DiskState::Empty => format!("{pod} (empty disk)"),
         Some(_) => format!("{pod} (has Raft state)"),
         None if peer.is_reachable() => format!("{pod} (not injected, or its wrapper is incompatible)"),
         None => format!(
-            "{pod} (unreachable on the wrapper's port and dkron's port {http_port}; \
-             check the pod and any NetworkPolicy)"
+            "{pod} (unreachable on the wrapper's port {} and dkron's port {}; check the pod and any NetworkPolicy)",
+            local.wrapper_port, local.http_port
         ),
     };
     description.into()

@@ -266,7 +266,7 @@ impl ClusterView {
         }
         let blocking_peers = self.peers().filter(|peer| !peer.is_waiting_with_empty_disk());
         let descriptions = blocking_peers
-            .map(|peer| reason::describe_peer(peer, self.local.http_port))
+            .map(|peer| reason::describe_peer(peer, &self.local))
             .chain(self.scaled_away_pods_with_state().map(reason::describe_scaled_away));
         StartupDecision::Wait(Reason::WaitingForServers(descriptions.collect()))
     }
@@ -281,7 +281,7 @@ impl ClusterView {
     pub fn describe_missing_members(&self) -> Vec<Name> {
         let describe = |id: &Name| match self.peer(id) {
             Some(peer) if peer.is_serving() => None,
-            Some(peer) => Some(reason::describe_peer(peer, self.local.http_port)),
+            Some(peer) => Some(reason::describe_peer(peer, &self.local)),
             None => Some(reason::describe_scaled_away(id)),
         };
         let ids = self.marker.members.iter().map(|server| &server.id);

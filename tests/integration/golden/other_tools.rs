@@ -71,3 +71,17 @@ fn warns_if_another_injector_logs_in_as_the_replaced_service_account() {
     assert!(!warns(vault("false"), None));
     assert!(!warns(vault("true"), Some("billing")));
 }
+
+#[test]
+fn only_the_sidecar_gets_the_acl_token_of_dkron_pro() {
+    let mut pod = dkron_pod("dkron-0", &["agent", "--server"]);
+    pod["metadata"]["annotations"] = json!({"dkron-ha.io/acl-token-secret": "acl"});
+    let spec = inject_object(&pod).object["spec"].clone();
+    let variable = |container: &Value, name: &str| {
+        container["env"].as_array().expect("variables").iter().find(|variable| variable["name"] == name).cloned()
+    };
+    let token = variable(&spec["initContainers"][1], "DKRON_HA_DKRON_TOKEN").expect("the token");
+    assert_eq!(token["valueFrom"], json!({"secretKeyRef": {"name": "acl", "key": "token"}}));
+    assert_eq!(variable(&spec["containers"][0], "DKRON_HA_DKRON_TOKEN"), None);
+    assert!(variable(&spec["containers"][0], "DKRON_HA_DOOR").is_some());
+}

@@ -1,4 +1,4 @@
-//! Injection must keep a pod valid, schedulable and in the quality of service class Guaranteed.
+//! Injection must keep a pod valid, schedulable and in its quality of service class.
 
 use serde_json::{Value, json};
 
@@ -33,7 +33,7 @@ fn only_a_guaranteed_pod_gets_containers_that_request_their_limits() {
         (json!({"limits": limits, "requests": {"cpu": 0.7, "memory": "1024Mi"}}), true),
         (json!({"limits": limits, "requests": {"cpu": "699m"}}), false),
         (json!({"limits": {"memory": "1Gi"}}), false),
-        (json!({"limits": {"cpu": "0", "memory": "0"}}), false),
+        (json!({"limits": {"cpu": "0", "memory": "1Gi"}}), false),
     ] {
         let mut pod = server();
         pod["spec"]["containers"][0]["resources"] = resources.clone();
@@ -41,6 +41,16 @@ fn only_a_guaranteed_pod_gets_containers_that_request_their_limits() {
         pod["spec"]["initContainers"] = json!([{"name": "setup", "image": "busybox"}]);
         assert!(!requests_its_limits(&pod), "an init container without limits makes the pod Burstable");
     }
+}
+
+#[test]
+fn a_best_effort_pod_stays_best_effort_unless_resources_are_configured() {
+    let mut pod = server();
+    assert_eq!(injected_resources(&pod), json!({}));
+    pod["spec"]["containers"][0]["resources"] = json!({"limits": {"cpu": "0", "ephemeral-storage": "1Gi"}});
+    assert_eq!(injected_resources(&pod), json!({}));
+    pod["metadata"]["annotations"] = json!({"dkron-ha.io/memory-limit": "64Mi"});
+    assert_eq!(injected_resources(&pod)["limits"]["memory"], "64Mi");
 }
 
 /// Higher requests could make a ResourceQuota reject the pod.

@@ -214,3 +214,27 @@ fn tells_the_sidecar_the_http_port_that_the_script_chooses() {
     let _wrapper = start_single_server(&pod);
     assert_eq!(get_json(pod.wrapper_port, "/v1/notices")["httpPort"], Value::Null);
 }
+
+#[test]
+fn a_second_start_by_the_script_gets_the_same_changes() {
+    let script =
+        format!("dkron agent --server --retry-join=a-1 & {PAUSE}; exec dkron agent --server --retry-join=a-1 --ui");
+    let pod = TestPod::standalone(&[]).with_script(&script);
+    let wrapper = start_single_server(&pod);
+    pod.clear_launch_record();
+    end_pause(&pod);
+    let launch = pod.capture_launch_and_kill(wrapper);
+    assert!(launch.has_arg("--ui") && launch.has_arg(BIND_FLAG), "{:?}", launch.args_and_env);
+    assert!(!launch.has_arg("--retry-join=a-1"), "{:?}", launch.args_and_env);
+}
+
+#[test]
+fn a_script_that_survives_sigterm_does_not_start_dkron() {
+    let script = format!("trap 'touch continue' TERM; touch trapped; {PAUSE}; exec dkron agent --server");
+    let pod = TestPod::standalone(&[]).with_script(&script);
+    let wrapper = pod.wrapper_command(&[0, 1]).spawn();
+    wait_until("the script to set its trap", || pod.path("trapped").exists());
+    wrapper.signal(Signal::TERM);
+    assert_eq!(wrapper.wait().code, Some(143));
+    assert!(!pod.has_dkron_started());
+}

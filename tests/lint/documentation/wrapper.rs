@@ -8,11 +8,12 @@ use dkron_ha::common::moment::Moment;
 use dkron_ha::common::names::{env, path};
 use dkron_ha::common::protocol::desired::DesiredState;
 use dkron_ha::common::protocol::desired_file;
-use dkron_ha::common::protocol::notices::Notices;
+use dkron_ha::common::protocol::notices::{AsEvent as _, Notices};
 use dkron_ha::common::protocol::state::{RaftServer, WrapperState};
 use dkron_ha::wrapper::agent::{AgentMessage, MemberReport};
 use dkron_ha::wrapper::notices;
 use dkron_ha::wrapper::state_machine::{Marker, Reason, RestartCause, StartMode, StateFault, VolumeFault};
+use dkron_ha::wrapper::unmanaged::UnmanagedServer;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -113,6 +114,7 @@ fn the_message_tables_are_up_to_date() {
 fn every_event_has_its_row_and_every_row_its_event() {
     let events = server_reasons().filter_map(|reason| notices::event_kind(&reason));
     let events: BTreeSet<_> = events
+        .chain(UnmanagedServer::AdmittedAsAgent.as_event())
         .map(|event| format!("`{}` {}", event.reason, if event.is_warning { "Warning" } else { "Normal" }))
         .collect();
     let rows = markdown::table(&page(), "events").expect("the table");

@@ -99,6 +99,9 @@ options! {
     unblock_jobs: UnblockMode = UnblockMode::parse, "unblock-jobs",
         "auto | manual",
         "whether a job that is blocked by a lost result is unblocked automatically";
+    acl_token_secret: String = parse_name, "acl-token-secret",
+        "a Secret name",
+        "the Secret whose key token holds an ACL token for Dkron Pro";
     sidecar_mode: SidecarMode = SidecarMode::parse, "sidecar-mode",
         "native | container",
         "whether the sidecar is added as a native sidecar or as a regular container";
@@ -165,6 +168,16 @@ impl Options {
             memory_limit: Some("64Mi".into()),
             ..Self::default()
         }
+    }
+
+    /// Whether any request or limit of the injected containers is set.
+    pub fn has_resources(&self) -> bool {
+        self.resources().iter().any(Option::is_some)
+    }
+
+    /// The requests and limits of the injected containers.
+    pub fn resources(&self) -> [Option<&str>; 4] {
+        [&self.cpu_request, &self.cpu_limit, &self.memory_request, &self.memory_limit].map(Option::as_deref)
     }
 
     /// Returns an error message if a resource request exceeds its limit. The API server would reject such a pod.

@@ -1,10 +1,7 @@
 //! Tests for the arguments and environment that dkron is started with, for every kind of command.
 
 use super::*;
-use crate::common::dkron_args::Environment;
-use crate::wrapper::command::dkron_command::DkronCommand;
 use crate::wrapper::config::{Value, Values};
-use crate::wrapper::state_machine::DiskPreparation;
 
 fn split(line: &str) -> Vec<OsString> {
     line.split_whitespace().map(OsString::from).collect()
@@ -30,25 +27,22 @@ fn with_sources<T>(argv: &[OsString], setup: &Setup<'_>, run: impl FnOnce(&Setti
     run(&SettingSources { command: &command, environment: &environment, config: &setup.config })
 }
 
-fn server(argv: &[OsString], launch: &Launch, setup: &Setup<'_>) -> ChildCommand {
+fn server(argv: &[OsString], start: &ServerStart, setup: &Setup<'_>) -> ChildCommand {
+    let start = ServerStart { pod_ip: setup.pod_ip.parse().ok(), ..start.clone() };
     with_sources(argv, setup, |sources| {
-        ChildCommand::for_server(sources, launch, setup.merged_config.map(Path::new), setup.pod_ip.parse().ok())
+        ChildCommand::for_server(sources.command, sources, &start, setup.merged_config.map(Path::new))
     })
 }
 
-fn launch(join: &[&str], expect: Option<u32>) -> Launch {
-    Launch {
-        join: join.iter().map(|peer| (*peer).into()).collect(),
-        bootstrap_expect: expect,
-        disk: DiskPreparation::Keep,
-    }
+fn launch(join: &[&str], expect: Option<u32>) -> ServerStart {
+    ServerStart { join: join.iter().map(|peer| (*peer).into()).collect(), bootstrap_expect: expect, pod_ip: None }
 }
 
-fn bootstrapping() -> Launch {
+fn bootstrapping() -> ServerStart {
     launch(&["a-0.", "a-2."], Some(3))
 }
 
-fn joining() -> Launch {
+fn joining() -> ServerStart {
     launch(&["a-0.", "a-2."], None)
 }
 
@@ -78,23 +72,6 @@ fn replaces_the_flags_of_a_direct_command() {
     let expected = "dkron agent --server --log-level=info --join=a-0. --join=a-2. --bind-addr=10.0.0.2:8946 \
                     --tag=rpc_addr=10.0.0.2:6868";
     assert_eq!(joined.argv, split(expected));
-}
-
-#[test]
-fn makes_an_inline_script_start_the_wrapper_in_place_of_dkron() {
-    let argv = ["sh", "-c", "exec dkron agent --server $JOINS; exit 1", "x"].map(OsString::from);
-    let setup = Setup { variables: &[("DKRON_RPC_PORT", "tcp://10.0.0.9:80")], ..Setup::default() };
-    let for_script = |argv: &[OsString], launch| {
-        with_sources(argv, &setup, |sources| ChildCommand::for_inline_script(sources, "/init", launch))
-    };
-    let launch = joining();
-    let server = for_script(&argv, Some(&launch)).expect("an inline script");
-    let script = "exec '/init' dkron dkron agent --server $JOINS; exit 1";
-    assert_eq!(server.argv, ["sh", "-c", script, "x"].map(OsString::from));
-    assert_eq!(server.set_env, env_vars(&[(LAUNCH_ENV_VAR, r#"[["a-0.","a-2."],null]"#)]));
-    assert_eq!(server.unset_env, ["DKRON_RPC_PORT"]);
-    assert_eq!(for_script(&argv, None).expect("an inline script").set_env, []);
-    assert_eq!(for_script(&split("dkron agent"), None), None);
 }
 
 #[test]
@@ -165,7 +142,6 @@ fn overrides_settings_in_the_config_file() {
 
     let opaque_child = server(&opaque(), &launch(&[], None), &setup);
     let expected_env = [
-        ("DKRON_TAG", "rpc_addr=10.0.0.2:6868"),
         ("DKRON_RETRY_JOIN", "10.0.0.2:8946"),
         ("DKRON_RETRY_INTERVAL", "1s"),
         ("DKRON_RETRY_MAX", "0"),
@@ -249,7 +225,8 @@ fn uses_the_default_join_only_if_the_agent_has_none() {
     let join = "provider=k8s label_selector=\"a=b\"";
     let agent_env = |argv: &[OsString], variables: &[(&str, &str)], config: Values| {
         let setup = Setup { variables, config, ..Setup::default() };
-        with_sources(argv, &setup, |sources| ChildCommand::for_agent(sources, Some(join), None)).set_env
+        with_sources(argv, &setup, |sources| ChildCommand::for_agent(sources.command, sources, Some(join), None))
+            .set_env
     };
     let interval_only = env_vars(&[("DKRON_RETRY_INTERVAL", "5s")]);
     let join_and_interval = env_vars(&[("DKRON_RETRY_JOIN", join), ("DKRON_RETRY_INTERVAL", "5s")]);
@@ -257,12 +234,17 @@ fn uses_the_default_join_only_if_the_agent_has_none() {
     assert_eq!(agent_env(&agent, &[], Values::default()), join_and_interval);
     assert_eq!(agent_env(&opaque(), &[("DKRON_RETRY_JOIN", "")], Values::default()), join_and_interval);
     assert_eq!(agent_env(&split("dkron agent --join=a"), &[], Values::default()), interval_only);
-    assert_eq!(agent_env(&split("/start.sh --retry-join a"), &[], Values::default()), interval_only);
     assert_eq!(agent_env(&agent, &[("DKRON_RETRY_JOIN", "a")], Values::default()), interval_only);
     assert_eq!(agent_env(&agent, &[("DKRON_JOIN", "a")], Values::default()), interval_only);
     assert_eq!(agent_env(&agent, &[], config_file(&[("retry-join", scalar("a"))])), interval_only);
     assert_eq!(
-        with_sources(&agent, &Setup::default(), |sources| ChildCommand::for_agent(sources, None, None)).set_env,
+        with_sources(&agent, &Setup::default(), |sources| ChildCommand::for_agent(
+            sources.command,
+            sources,
+            None,
+            None
+        ))
+        .set_env,
         interval_only
     );
     assert_eq!(agent_env(&split("dkron agent --join=a --retry-interval 9s"), &[], Values::default()), []);
@@ -271,16 +253,23 @@ fn uses_the_default_join_only_if_the_agent_has_none() {
 #[test]
 fn sets_the_rpc_addr_tag_of_an_agent() {
     let agent = |argv: &[OsString]| {
-        with_sources(argv, &Setup::default(), |sources| ChildCommand::for_agent(sources, None, "10.0.0.2".parse().ok()))
+        with_sources(argv, &Setup::default(), |sources| {
+            ChildCommand::for_agent(sources.command, sources, None, "10.0.0.2".parse().ok())
+        })
     };
     let flags = split("dkron agent --tag=a=b -- x");
     assert_eq!(agent(&flags).argv, split("dkron agent --tag=a=b --tag=rpc_addr=10.0.0.2:6868 -- x"));
     let opaque_child = agent(&opaque());
     assert_eq!(opaque_child.argv, opaque());
-    assert_eq!(
-        opaque_child.set_env,
-        env_vars(&[("DKRON_TAG", "rpc_addr=10.0.0.2:6868"), ("DKRON_RETRY_INTERVAL", "5s")])
-    );
+    assert_eq!(opaque_child.set_env, env_vars(&[("DKRON_RETRY_INTERVAL", "5s")]));
+}
+
+#[test]
+fn binds_an_agent_to_an_ipv6_address() {
+    let argv = with_sources(&split("dkron agent"), &Setup::default(), |sources| {
+        ChildCommand::for_agent(sources.command, sources, None, "fd00::2".parse().ok()).argv
+    });
+    assert_eq!(argv, split("dkron agent --bind-addr=[fd00::2]:8946 --tag=rpc_addr=[fd00::2]:6868"));
 }
 
 #[test]
@@ -288,8 +277,8 @@ fn always_removes_service_links() {
     let setup = Setup { variables: &[("DKRON_RPC_PORT", "tcp://10.0.0.9:80")], ..Setup::default() };
     let argv = split("dkron agent");
     let children = [
-        with_sources(&argv, &setup, ChildCommand::unmodified),
-        with_sources(&argv, &setup, |sources| ChildCommand::for_agent(sources, None, None)),
+        with_sources(&argv, &setup, |sources| ChildCommand::unmodified(sources.command, sources.environment)),
+        with_sources(&argv, &setup, |sources| ChildCommand::for_agent(sources.command, sources, None, None)),
         server(&argv, &bootstrapping(), &setup),
         server(&opaque(), &bootstrapping(), &setup),
     ];

@@ -35,7 +35,7 @@ impl Fixture {
 }
 
 fn load(path: &Path) -> UserFile {
-    UserFile::load(FlagValue::Known(path.to_str().expect("the path is UTF-8")), None)
+    UserFile::load(FlagValue::Known(path.to_str().expect("the path is UTF-8")), None, Path::new(""))
 }
 
 fn read(path: &Path) -> String {
@@ -100,7 +100,7 @@ fn reports_why_a_file_is_not_copied() {
     let error = write_merged_file(&fixture.run_dir, &load(&latin1_path)).expect_err("the file is not UTF-8");
     assert!(error.to_string().contains("UTF-8"), "{error}");
 
-    let unknown_path = UserFile::load(FlagValue::Unknown, None);
+    let unknown_path = UserFile::load(FlagValue::Unknown, None, Path::new(""));
     assert!(matches!(write_merged_file(&fixture.run_dir, &unknown_path), Err(MergedFileError::Unsupported(_))));
 
     let missing_dir = fixture.directory.path().join("missing");

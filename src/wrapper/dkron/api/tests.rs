@@ -109,7 +109,11 @@ fn finds_the_local_dkron_on_loopback_or_the_pod_ip() {
 #[test]
 fn a_probe_times_out_only_at_an_open_port_that_stays_silent() {
     let port = free_port();
-    let dkron = LocalDkron::new(port, Some(ip(19)), Some("/no/sidecar".as_ref()));
+    let dkron = LocalDkron::new(
+        port,
+        Some(ip(19)),
+        Some(http::ApiProxy { socket: "/no/sidecar".into(), login: None, peer: None }),
+    );
     assert!(!dkron.probe_times_out(TIMEOUT), "the port is closed");
     let wants_credentials = MockServer::start(19, port, |_| Some((401, String::new())));
     assert_eq!(dkron.fetch_view(TIMEOUT, &mut drop), None);

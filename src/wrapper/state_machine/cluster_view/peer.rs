@@ -52,7 +52,7 @@ impl Peer {
         self.response.is_some()
     }
 
-    /// The IP at which the peer answered the latest poll.
+    /// The IP of the peer's dkron, if the peer answered the latest poll.
     pub fn ip(&self) -> Option<IpAddr> {
         Some(self.response.as_ref()?.ip)
     }
@@ -194,6 +194,8 @@ impl ClusterView {
         let direct_dkron = if let Reply::Answer(dkron) = poll.dkron { Some(dkron) } else { None };
         let Reply::Answer(mut state) = poll.wrapper else {
             let is_verified = direct_dkron.is_some() && self.pod_ip(pod) == Some(ip);
+            let own_entry = direct_dkron.iter().flat_map(|dkron| &dkron.members).find(|member| member.name == *pod);
+            let ip = gossip_ip(ip, own_entry.map(|member| member.ip));
             return is_verified.then_some(PeerResponse { ip, state: None, dkron: direct_dkron });
         };
         if state.pod != *pod || state.namespace != self.local.namespace || state.cluster != self.local.cluster {
@@ -209,7 +211,7 @@ impl ClusterView {
             members,
             unhealthy: false,
         });
-        Some(PeerResponse { ip, state: Some(state), dkron })
+        Some(PeerResponse { ip: gossip_ip(ip, state.ip), state: Some(state), dkron })
     }
 
     /// The values for dkron's `--join`: the IPs of the peers whose dkron API currently answers.
@@ -233,6 +235,11 @@ impl ClusterView {
     pub fn has_lower_ordinal(&self, peer: &Peer) -> bool {
         ordinal(&peer.name.pod) < ordinal(&self.local.pod)
     }
+}
+
+/// A dual-stack pod answers HTTP requests on both of its addresses, but its dkron gossips and runs Raft on only one.
+fn gossip_ip(polled: IpAddr, reported: Option<IpAddr>) -> IpAddr {
+    reported.filter(|reported| reported.is_ipv4() != polled.is_ipv4()).unwrap_or(polled)
 }
 
 /// The ordinal in the name of a StatefulSet's pod: 2 for `dkron-2`.

@@ -143,6 +143,7 @@ impl Harness {
             grace_period: Duration::from_secs(300),
             rpc_port: 6868,
             http_port: 8080,
+            wrapper_port: 8947,
             disk: if marker.is_some() { DiskState::HasRaftState } else { DiskState::Empty },
             marker,
             new_cluster_id: Some("new".into()),

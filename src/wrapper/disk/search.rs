@@ -1,0 +1,33 @@
+//! Searches the container's volumes for Raft state, while the start script has not yet revealed dkron's data directory.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+const MOUNT_TABLE: &str = "/proc/self/mounts";
+
+/// The kernel's own file systems are mounted below these directories.
+const SYSTEM_DIRECTORIES: [&str; 3] = ["/proc", "/sys", "/dev"];
+
+/// dkron's Raft log, relative to its data directory.
+const RAFT_LOG: &str = "raft/raft.db";
+
+/// How far below a mount point a data directory is looked for.
+const MAX_DEPTH: u32 = 2;
+
+/// How many entries of each directory are examined.
+const MAX_ENTRIES: usize = 50;
+
+/// Whether any volume contains a data directory of dkron that has been used.
+pub fn any_volume_has_raft_state() -> bool {
+    let table = fs::read_to_string(MOUNT_TABLE).unwrap_or_default();
+    let mount_points = table.lines().filter_map(|line| line.split(' ').nth(1)).map(Path::new);
+    let is_volume = |path: &&Path| *path != "/" && !SYSTEM_DIRECTORIES.iter().any(|system| path.starts_with(system));
+    mount_points.filter(is_volume).any(|path| has_raft_state(path, MAX_DEPTH))
+}
+
+fn has_raft_state(directory: &Path, depth: u32) -> bool {
+    let entries = || -> Vec<PathBuf> {
+        fs::read_dir(directory).into_iter().flatten().flatten().take(MAX_ENTRIES).map(|entry| entry.path()).collect()
+    };
+    directory.join(RAFT_LOG).exists() || (depth > 0 && entries().iter().any(|entry| has_raft_state(entry, depth - 1)))
+}

@@ -1,0 +1,93 @@
+//! One execution of dkron: its arguments, environment and configuration file, and the changes that the wrapper makes.
+//!
+//! The process that is about to execute dkron reads these, so that it sees the same files as dkron will.
+
+use std::ffi::OsString;
+use std::fs;
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+
+use super::command::{ChildCommand, DkronCommand, EffectiveConfig, ServerStart, SettingSources};
+use super::config::{self, UserFile};
+use super::log::info;
+use crate::common::dkron_args::{Environment, flag};
+
+const HOSTNAME_FILE: &str = "/proc/sys/kernel/hostname";
+
+/// How the wrapper changes dkron's command.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Changes {
+    None,
+    Agent {
+        /// The `retry-join` setting for an agent that has none of its own.
+        default_join: Option<String>,
+        pod_ip: Option<IpAddr>,
+    },
+    Server {
+        start: ServerStart,
+        /// Where to write the copy of the configuration file. With `None`, dkron reads the original.
+        config_dir: Option<PathBuf>,
+    },
+}
+
+#[derive(Debug)]
+pub struct DkronStart {
+    argv: Vec<OsString>,
+    pub environment: Environment,
+    working_dir: PathBuf,
+    config_file: UserFile,
+}
+
+impl DkronStart {
+    /// Reads the configuration file that dkron would use with this command, environment and working directory.
+    pub fn read(argv: Vec<OsString>, environment: Environment, working_dir: PathBuf) -> Self {
+        let command = DkronCommand::parse(&argv, &environment);
+        let config_file = UserFile::load(command.value(flag::CONFIG), environment.get("HOME"), &working_dir);
+        Self { argv, environment, working_dir, config_file }
+    }
+
+    /// Like [`Self::read`], with the environment and working directory of this process.
+    pub fn read_here(argv: Vec<OsString>) -> Self {
+        Self::read(argv, Environment::from_vars(std::env::vars_os()), std::env::current_dir().unwrap_or_default())
+    }
+
+    pub fn command(&self) -> DkronCommand<'_> {
+        DkronCommand::parse(&self.argv, &self.environment)
+    }
+
+    pub fn effective_config(&self) -> EffectiveConfig {
+        let hostname = fs::read_to_string(HOSTNAME_FILE).ok();
+        let hostname = hostname.as_deref().map(str::trim).or(self.environment.get("HOSTNAME"));
+        let config = self.with_sources(|sources| EffectiveConfig::resolve(sources, hostname));
+        EffectiveConfig { data_dir: config.data_dir.as_ref().map(|path| self.working_dir.join(path)), ..config }
+    }
+
+    /// Returns `command` with the changes applied. That is this command itself, or the script that has started it. A
+    /// server's copy of the configuration file is written again for every call.
+    pub fn apply(&self, changes: &Changes, command: &DkronCommand<'_>) -> ChildCommand {
+        self.with_sources(|sources| match changes {
+            Changes::None => ChildCommand::unmodified(command, &self.environment),
+            Changes::Agent { default_join, pod_ip } => {
+                ChildCommand::for_agent(command, sources, default_join.as_deref(), *pod_ip)
+            }
+            Changes::Server { start, config_dir } => {
+                let copy = config_dir.as_deref().and_then(|directory| self.write_config_copy(directory));
+                ChildCommand::for_server(command, sources, start, copy.as_deref())
+            }
+        })
+    }
+
+    fn write_config_copy(&self, directory: &Path) -> Option<PathBuf> {
+        config::write_merged_file(directory, &self.config_file)
+            .map_err(|reason| info(format_args!("leaving dkron's configuration unchanged: {reason}")))
+            .ok()
+    }
+
+    /// Calls `read` with the three sources of dkron's settings: command line, environment and configuration file.
+    pub fn with_sources<T>(&self, read: impl FnOnce(&SettingSources<'_>) -> T) -> T {
+        let command = self.command();
+        read(&SettingSources { command: &command, environment: &self.environment, config: &self.config_file.values })
+    }
+}

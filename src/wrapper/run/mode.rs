@@ -1,0 +1,74 @@
+//! Decides, from the settings that dkron really has, how much of it the wrapper manages.
+
+use std::net::IpAddr;
+
+use super::context::RunContext;
+use super::launcher::Launcher;
+use crate::common::dkron_args::{Joins, OwnNames};
+use crate::wrapper::command::{ConfiguredRole, parse_join_hosts};
+use crate::wrapper::polling::survey;
+use crate::wrapper::unmanaged::UnmanagedServer;
+
+#[derive(Debug, PartialEq, Eq)]
+pub enum Mode {
+    Server,
+    Agent,
+    /// dkron is a server, and runs as it would without the wrapper.
+    Unmanaged(UnmanagedServer),
+    /// The webhook has not configured this container, or dkron's role is unknown.
+    PassThrough,
+}
+
+impl Mode {
+    /// Whether dkron cannot work in this mode with the user's settings alone.
+    pub fn needs_changes(&self, context: &RunContext<'_>) -> bool {
+        match self {
+            Self::Server => true,
+            Self::Agent => context.settings.default_join.is_some() && context.dkron.joins.is_empty(),
+            Self::Unmanaged(_) | Self::PassThrough => false,
+        }
+    }
+}
+
+pub fn select(context: &RunContext<'_>, launcher: &Launcher<'_>) -> Mode {
+    let role = context.settings.role;
+    // The role `server` is trusted, because the image's `dkron` may be a script that adds `--server`.
+    let is_server = role == ConfiguredRole::Server || context.dkron.is_server == Some(true);
+    if is_server && role != ConfiguredRole::Agent && context.container.knows_peers() {
+        let obstacle = find_other_servers(context).or_else(|| launcher.find_obstacle());
+        return obstacle.map_or(Mode::Server, Mode::Unmanaged);
+    }
+    match role {
+        ConfiguredRole::Agent | ConfiguredRole::Auto if is_server => Mode::Unmanaged(UnmanagedServer::AdmittedAsAgent),
+        ConfiguredRole::Agent => Mode::Agent,
+        ConfiguredRole::Auto if context.dkron.is_server == Some(false) => Mode::Agent,
+        _ => Mode::PassThrough,
+    }
+}
+
+/// Applies the webhook's rule for join addresses to those that the webhook could not see. Managing a server that joins
+/// other servers would bootstrap a second cluster next to theirs.
+fn find_other_servers(context: &RunContext<'_>) -> Option<UnmanagedServer> {
+    let settings = context.settings;
+    let set = settings.cluster.as_deref()?;
+    let service = settings.peers.first().and_then(|host| host.split('.').nth(1)).unwrap_or(set);
+    let own_names = OwnNames { set, service, namespace: settings.namespace.as_deref()? };
+    let hosts = parse_join_hosts(&context.dkron.joins);
+    let addresses: Vec<_> =
+        hosts.into_iter().map(|host| (!is_own_address(context, host)).then(|| host.to_owned())).collect();
+    let Joins::OtherServers(address) = own_names.judge(&addresses) else { return None };
+    // A cluster that dkron-ha has already formed stays managed. The address is then a leftover.
+    let has_marker = context.data_dir().is_some_and(|directory| directory.inspect().marker.is_some());
+    let is_formed = has_marker || context.survey_peers().iter().any(|peer| peer.is_formed);
+    (!is_formed).then(|| UnmanagedServer::JoinsOtherServers(address.to_owned()))
+}
+
+/// Whether `host` is an IP address that a script may have looked up for a server of this StatefulSet, or for a Service.
+fn is_own_address(context: &RunContext<'_>, host: &str) -> bool {
+    let Ok(ip) = host.parse::<IpAddr>() else { return false };
+    let container = context.container;
+    context.settings.pod_ip == Some(ip)
+        || container.start.environment.has_service_at(host)
+        || container.desired_state().is_some_and(|desired| desired.pods.iter().any(|pod| pod.ip == Some(ip)))
+        || container.peers().iter().any(|peer| survey::resolves_to(&peer.host, ip))
+}

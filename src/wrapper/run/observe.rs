@@ -1,0 +1,142 @@
+//! Runs the user's command until it executes dkron, to learn dkron's real settings.
+
+use std::ffi::{OsStr, OsString};
+use std::ops::ControlFlow::{self, Break, Continue};
+use std::time::{Duration, Instant};
+
+use rustix::process::{Pid, Signal};
+
+use super::container::{Container, WAITING_FOR_DKRON};
+use super::context::RunContext;
+use super::events::{Event, EventQueue};
+use super::launcher::{Launcher, spawn_with_shim};
+use crate::common::clock;
+use crate::common::dkron_args::DKRON_BINARY;
+use crate::common::protocol::state::{DiskState, WrapperState};
+use crate::wrapper::command::ConfiguredRole;
+use crate::wrapper::exit::Exit;
+use crate::wrapper::fatal_error::FatalError;
+use crate::wrapper::http_server::shared_status::{Counters, Snapshot};
+use crate::wrapper::log::{info, warn};
+use crate::wrapper::signals::{self, CaughtSignal};
+use crate::wrapper::state_machine::{Health, StateMachine};
+use crate::wrapper::{child, disk, find, process_tree, report, shim};
+
+/// How often the wrapper looks for dkron. A dkron that bypasses the shim needs much longer than this to join a cluster.
+const POLL_INTERVAL: Duration = Duration::from_millis(25);
+
+/// After this time the command may not be a start script at all, and the wrapper looks less often.
+const FAST_POLL_DURATION: Duration = Duration::from_secs(60);
+const SLOW_POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// A script that runs for this long may be waiting for another server, which in turn waits for this server's state.
+const SLOW_SCRIPT_DELAY: Duration = Duration::from_secs(2);
+
+/// Returns as soon as dkron's settings are known, or with the command's exit status if it never executes dkron.
+pub fn wait_for_dkron<'a>(
+    container: &'a Container,
+    events: &EventQueue,
+) -> Result<ControlFlow<Exit, Launcher<'a>>, FatalError> {
+    let is_injected = container.settings.role != ConfiguredRole::Unset || container.knows_peers();
+    if !is_injected || container.start.command().is_dkron_agent() {
+        return Ok(Continue(Launcher::direct(container)));
+    }
+    container.start_http_server_if_configured();
+    let listener = shim::Listener::bind(&container.settings.run_dir).map_err(|error| warn_no_shim(&error)).ok();
+    let search_path = link_shim(container);
+    info("starting the command, and waiting for it to execute dkron");
+    container.status.runs.record_dkron_start();
+    let task = listener.as_ref().map(shim::Listener::task);
+    let script = spawn_with_shim(container, search_path.as_deref(), task.as_ref(), None)?;
+    let mut waiting = Waiting { container, script, counters: Counters::default(), state: None, stop_signal: None };
+
+    let started = Instant::now();
+    let mut next_poll = started;
+    loop {
+        if let Some(exit) = waiting.handle_event(events, next_poll) {
+            return Ok(Break(exit));
+        }
+        if Instant::now() < next_poll {
+            continue;
+        }
+        let launcher = match listener.as_ref().and_then(shim::Listener::accept) {
+            Some((dkron, shim)) => Some(Launcher::through_shim(container, script, search_path.clone(), dkron, shim)),
+            None => process_tree::find_running_dkron().map(|dkron| Launcher::without_shim(container, script, dkron)),
+        };
+        if let Some(launcher) = launcher {
+            if let Some(signal) = waiting.stop_signal {
+                // The main loop has to stop dkron, or keep it from starting.
+                _ = events.sender().send(Event::Signal(CaughtSignal::ForDkron(signal)));
+            }
+            return Ok(Continue(launcher));
+        }
+        waiting.publish(started.elapsed() >= SLOW_SCRIPT_DELAY);
+        let interval = if started.elapsed() < FAST_POLL_DURATION { POLL_INTERVAL } else { SLOW_POLL_INTERVAL };
+        next_poll = Instant::now() + interval;
+    }
+}
+
+/// Returns the script's `PATH`, which starts with the shim. Returns `None` if dkron is not on `PATH`, because the shim
+/// would then mislead a script that tests for it.
+fn link_shim(container: &Container) -> Option<OsString> {
+    let search_path = std::env::var_os("PATH")?;
+    find::program(OsStr::new(DKRON_BINARY), Some(&search_path)).ok()?;
+    shim::search_path_with_shim(&container.settings.run_dir, &search_path).map_err(|error| warn_no_shim(&error)).ok()
+}
+
+fn warn_no_shim(error: &std::io::Error) {
+    warn(format_args!("cannot set up the dkron shim: {error}; the script will start dkron by itself"));
+}
+
+struct Waiting<'a> {
+    container: &'a Container,
+    script: Pid,
+    counters: Counters,
+    /// What this server tells its peers while the script is slow.
+    state: Option<WrapperState>,
+    /// A request to stop, which the script may have survived.
+    stop_signal: Option<Signal>,
+}
+
+impl Waiting<'_> {
+    /// Handles at most one signal, and returns the script's exit status if it has exited.
+    fn handle_event(&mut self, events: &EventQueue, deadline: Instant) -> Option<Exit> {
+        match events.next(deadline.saturating_duration_since(Instant::now())) {
+            Some(Event::Signal(CaughtSignal::Child)) => {
+                let exit = child::reap(&mut Some(self.script), &mut self.counters.orphans_reaped)?;
+                report::log_dkron_exit(exit, self.counters.orphans_reaped);
+                return Some(exit);
+            }
+            Some(Event::Signal(CaughtSignal::ForDkron(signal))) => {
+                self.stop_signal = self.stop_signal.or(matches!(signal, Signal::TERM | Signal::INT).then_some(signal));
+                process_tree::signal_dkron(Some(self.script), signal);
+            }
+            Some(Event::Signal(CaughtSignal::FromTerminal(signal))) => signals::suspend_with_group(signal),
+            _ => {}
+        }
+        None
+    }
+
+    fn publish(&mut self, is_slow: bool) {
+        if is_slow && self.state.is_none() && self.container.knows_peers() {
+            self.state = Some(self.assumed_state());
+        }
+        // As in the state machine, the servers of a new cluster are ready. The script may be waiting for their DNS names.
+        let is_new = self.state.as_ref().is_some_and(|state| state.disk == DiskState::Empty)
+            && self.container.desired_state().is_none_or(|desired| desired.pods.iter().all(|pod| !pod.formed));
+        let ready = if is_new { Ok(WAITING_FOR_DKRON.into()) } else { Err(WAITING_FOR_DKRON.into()) };
+        let health = Health { live: Ok("alive".into()), ready };
+        self.container.status.set_snapshot(Snapshot { health, state: self.state.clone(), counters: self.counters });
+    }
+
+    /// The state of a server that waits to start. The script may choose any data directory, so the disk only counts as
+    /// empty if no volume has Raft state.
+    fn assumed_state(&self) -> WrapperState {
+        let context = RunContext::new(self.container, self.container.start.effective_config(), None);
+        let mut local = context.server_config(context.data_dir().as_ref());
+        if local.disk == DiskState::Empty && disk::search::any_volume_has_raft_state() {
+            local.disk = DiskState::Unknown;
+        }
+        WrapperState { reason: Some(WAITING_FOR_DKRON.into()), ..StateMachine::new(local).state(clock::now()) }
+    }
+}

@@ -5,7 +5,8 @@ use std::str::FromStr;
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{ObjectReference, Pod};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, OwnerReference};
+use kube::core::{Selector, SelectorExt as _};
 use kube::{Resource as _, ResourceExt as _};
 use serde_json::{Value, json};
 
@@ -23,6 +24,8 @@ pub struct Cluster {
     pub service_name: String,
     /// The port of dkron's HTTP API.
     pub http_port: u16,
+    /// The port of the wrappers' HTTP servers.
+    pub wrapper_port: u16,
     /// The labels of the server pods.
     pub pod_labels: Labels,
     /// The owner of the objects that the controller creates for the cluster, so that they are garbage collected with
@@ -62,7 +65,8 @@ pub fn find_clusters(observed: &ObservedState) -> Vec<Cluster> {
             name: name.to_owned(),
             service_name: headless_service_name(set).to_owned(),
             pod_labels,
-            http_port: http_port(observed, name),
+            http_port: find_port(observed, name, env::DKRON_HTTP_PORT).unwrap_or(port::DKRON_HTTP),
+            wrapper_port: find_port(observed, name, env::WRAPPER_PORT).unwrap_or(port::WRAPPER),
             owner: set.owner_ref(&()),
             event_target: set.object_ref(&()),
             bare_pod_count: None,
@@ -73,7 +77,8 @@ pub fn find_clusters(observed: &ObservedState) -> Vec<Cluster> {
         let Some(name) = pod.labels().get(label::SERVER_OF).cloned() else { continue };
         let subdomain = pod.spec.as_ref().and_then(|spec| spec.subdomain.clone()).filter(|name| !name.is_empty());
         let cluster = by_name.entry(name.clone()).or_insert_with(|| Cluster {
-            http_port: http_port(observed, &name),
+            http_port: find_port(observed, &name, env::DKRON_HTTP_PORT).unwrap_or(port::DKRON_HTTP),
+            wrapper_port: find_port(observed, &name, env::WRAPPER_PORT).unwrap_or(port::WRAPPER),
             service_name: subdomain.unwrap_or_else(|| name.clone()),
             name,
             pod_labels: pod.labels().clone(),
@@ -92,6 +97,11 @@ pub fn headless_service_name(set: &StatefulSet) -> &str {
     service_name.filter(|name| !name.is_empty()).unwrap_or(name_of(&set.metadata))
 }
 
+/// Whether `selector` matches these labels. A missing selector matches everything.
+pub fn selects(selector: Option<&LabelSelector>, labels: &Labels) -> bool {
+    selector.is_none_or(|selector| Selector::try_from(selector.clone()).is_ok_and(|selector| selector.matches(labels)))
+}
+
 /// The minimum cluster size that a bare pod implies: its `INITIAL_CLUSTER_SIZE`, or the ordinal in its name plus one,
 /// whichever is larger.
 fn min_cluster_size(pod: &Pod) -> u32 {
@@ -100,11 +110,10 @@ fn min_cluster_size(pod: &Pod) -> u32 {
     initial_sizes.chain(ordinal.map(|ordinal| ordinal.saturating_add(1))).max().unwrap_or(1)
 }
 
-/// dkron's HTTP port, from the environment variable that the webhook sets on the server pods, or else the default.
-fn http_port(observed: &ObservedState, cluster: &str) -> u16 {
+/// Reads a port from a variable of the server pods. The webhook only sets it if the port is not the default.
+fn find_port(observed: &ObservedState, cluster: &str, variable: &str) -> Option<u16> {
     let is_server = |pod: &&Pod| pod.labels().get(label::SERVER_OF).is_some_and(|name| name == cluster);
-    let mut ports = observed.pods.iter().filter(is_server).flat_map(|pod| parse_env(pod, env::DKRON_HTTP_PORT));
-    ports.next().unwrap_or(port::DKRON_HTTP)
+    observed.pods.iter().filter(is_server).find_map(|pod| parse_env(pod, variable).next())
 }
 
 /// Parses an environment variable in each of a pod's containers, and skips invalid values.

@@ -19,7 +19,7 @@ pub fn headless_service(namespace: &str, cluster: &Cluster) -> Value {
         "clusterIP": "None",
         "publishNotReadyAddresses": true,
         "selector": { (label::SERVER_OF): cluster.name },
-        "ports": ports(cluster),
+        "ports": headless_ports(cluster),
     });
     service
 }
@@ -40,11 +40,24 @@ pub fn leader_service(namespace: &str, cluster: &Cluster) -> Value {
     service
 }
 
-fn ports(cluster: &Cluster) -> Value {
-    json!([
-        { "name": "http", "port": port::DKRON_HTTP, "targetPort": cluster.http_port, "protocol": "TCP" },
-        { "name": "rpc", "port": port::DKRON_RPC, "targetPort": port::DKRON_RPC, "protocol": "TCP" },
-    ])
+/// A service mesh only routes traffic between the pods on the ports that their Service lists.
+fn headless_ports(cluster: &Cluster) -> Vec<Value> {
+    let mut all = ports(cluster);
+    let same_port =
+        |name, port: u16, protocol| json!({ "name": name, "port": port, "targetPort": port, "protocol": protocol });
+    all.extend([
+        same_port("tcp-serf", port::DKRON_SERF, "TCP"),
+        same_port("udp-serf", port::DKRON_SERF, "UDP"),
+        same_port("tcp-wrapper", cluster.wrapper_port, "TCP"),
+    ]);
+    all
+}
+
+fn ports(cluster: &Cluster) -> Vec<Value> {
+    vec![
+        json!({ "name": "http", "port": port::DKRON_HTTP, "targetPort": cluster.http_port, "protocol": "TCP" }),
+        json!({ "name": "rpc", "port": port::DKRON_RPC, "targetPort": port::DKRON_RPC, "protocol": "TCP" }),
+    ]
 }
 
 /// Lists the reasons why a user's Service cannot give the servers their DNS names, with advice on how to fix them.

@@ -179,6 +179,7 @@ async fn check_namespace(client: &Client, name: &str, install_namespace: &str) -
         service_accounts: read("/api/v1", "/serviceaccounts").await,
         role_bindings: read("/apis/rbac.authorization.k8s.io/v1", "/rolebindings").await,
         services: read("/api/v1", "/services").await,
+        network_policies: read("/apis/networking.k8s.io/v1", "/networkpolicies").await,
         namespace_object: read("/api/v1", "").await,
     };
     for account in snapshot.exposed_accounts() {

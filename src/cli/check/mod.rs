@@ -1,6 +1,6 @@
 //! `dkron-ha check`: finds problems in an installation and in the namespaces that run dkron.
 //!
-//! `fetch` sends the API requests. [`installation`], [`namespace`] and `jobs` evaluate the responses, and do no I/O. This file
+//! `fetch` sends the API requests. [`installation`], [`namespace`], `wrapper_port` and `jobs` evaluate the responses, and do no I/O. This file
 //! has the result types, whose serialized form is the stable output of `check -o json`, and helpers for untyped JSON.
 
 pub(super) mod command;
@@ -8,6 +8,7 @@ mod fetch;
 pub mod installation;
 mod jobs;
 pub mod namespace;
+mod wrapper_port;
 
 use std::fmt;
 

@@ -8,6 +8,7 @@ use k8s_openapi::api::core::v1::Pod;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
+use super::wrapper_port::Network;
 use super::{
     ApiError, ApiResult, CheckResult, Fault, Findings, array_items, list_items, object_name, optional_object,
     str_or_empty,
@@ -36,6 +37,7 @@ pub struct NamespaceSnapshot<'a> {
     pub service_accounts: ApiResult,
     pub role_bindings: ApiResult,
     pub services: ApiResult,
+    pub network_policies: ApiResult,
     pub namespace_object: ApiResult,
 }
 
@@ -60,6 +62,11 @@ impl NamespaceSnapshot<'_> {
                     "Services exist and give the servers DNS names",
                     "a Service is missing or misconfigured",
                     self.check_services(),
+                ),
+                result(
+                    "NetworkPolicies and meshes allow the wrapper's port",
+                    "the wrapper's port is blocked between the servers",
+                    self.check_wrapper_port(),
                 ),
                 result(
                     "all dkron StatefulSets are injected",
@@ -211,6 +218,19 @@ impl NamespaceSnapshot<'_> {
             }
         }
         Ok(faults)
+    }
+
+    fn check_wrapper_port(&self) -> Findings {
+        let observed = self.observed_state()?;
+        let labels = optional_object(&self.namespace_object)?.map(|namespace| &namespace["metadata"]["labels"]);
+        let network = Network {
+            namespace: self.name,
+            namespace_labels: &deserialize_all(labels.into_iter()).pop().unwrap_or_default(),
+            policies: &deserialize_all(list_items(&self.network_policies)?),
+            services: &deserialize_all(list_items(&self.services)?),
+            pods: &observed.pods,
+        };
+        Ok(find_clusters(&observed).iter().flat_map(|cluster| network.faults(cluster)).collect())
     }
 
     fn check_sets_are_injected(&self) -> Findings {

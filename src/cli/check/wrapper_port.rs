@@ -1,0 +1,194 @@
+//! Finds the objects that keep a cluster's servers from reaching each other's wrappers. Plain dkron does not use that
+//! port, so a `NetworkPolicy` or Service that was written for dkron lacks it. Does no I/O.
+
+use k8s_openapi::api::core::v1::{Pod, Service};
+use k8s_openapi::api::networking::v1::{NetworkPolicy, NetworkPolicyPeer, NetworkPolicyPort, NetworkPolicySpec};
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+
+use super::Fault;
+use crate::common::diagnostics::WRAPPER_PORT_BLOCKED;
+use crate::common::names::label;
+use crate::controller::cluster::{Cluster, Labels, selects};
+use crate::controller::observed::name_of;
+
+/// The container that Istio adds to a pod.
+const ISTIO_PROXY: &str = "istio-proxy";
+
+/// The objects of the cluster's namespace.
+pub struct Network<'a> {
+    pub namespace: &'a str,
+    pub namespace_labels: &'a Labels,
+    pub policies: &'a [NetworkPolicy],
+    pub services: &'a [Service],
+    pub pods: &'a [Pod],
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Direction {
+    Ingress,
+    Egress,
+}
+
+/// An ingress or egress rule. An empty list allows everything.
+struct Rule<'a> {
+    peers: &'a [NetworkPolicyPeer],
+    ports: &'a [NetworkPolicyPort],
+}
+
+impl Network<'_> {
+    pub fn faults(&self, cluster: &Cluster) -> Vec<Fault> {
+        let policies = [Direction::Ingress, Direction::Egress].map(|direction| self.policy_fault(cluster, direction));
+        policies.into_iter().chain([self.mesh_fault(cluster)]).flatten().collect()
+    }
+
+    /// Policies add up: once any selects the servers, one of them must allow the port.
+    fn policy_fault(&self, cluster: &Cluster, direction: Direction) -> Option<Fault> {
+        let mut first_policy = None;
+        for policy in self.policies {
+            let spec = policy.spec.as_ref().filter(|spec| selects(spec.pod_selector.as_ref(), &cluster.pod_labels));
+            let Some(rules) = spec.and_then(|spec| rules(spec, direction)) else { continue };
+            if rules.iter().any(|rule| self.allows(rule, cluster)) {
+                return None;
+            }
+            first_policy.get_or_insert(name_of(&policy.metadata));
+        }
+        let name = first_policy?;
+        let port = cluster.wrapper_port;
+        let problem = format!(
+            "NetworkPolicy {name} has no {direction:?} rule for TCP port {port} between the servers of {}",
+            cluster.name
+        );
+        let fix = format!("kubectl -n {} edit networkpolicy {name}  # allow TCP port {port}", self.namespace);
+        Some(Fault::new(WRAPPER_PORT_BLOCKED, problem, fix))
+    }
+
+    fn allows(&self, rule: &Rule<'_>, cluster: &Cluster) -> bool {
+        // An `ipBlock` has neither selector, and is assumed to cover the pods.
+        let is_server = |peer: &NetworkPolicyPeer| {
+            selects(peer.pod_selector.as_ref(), &cluster.pod_labels)
+                && selects(peer.namespace_selector.as_ref(), self.namespace_labels)
+        };
+        let is_wrapper_port = |port: &NetworkPolicyPort| {
+            let has_number = match port.port {
+                None => true,
+                Some(IntOrString::Int(first)) => {
+                    (first..=port.end_port.unwrap_or(first)).contains(&cluster.wrapper_port.into())
+                }
+                Some(IntOrString::String(ref name)) => self.is_name_of_wrapper_port(name, cluster),
+            };
+            has_number && port.protocol.as_deref().is_none_or(|protocol| protocol == "TCP")
+        };
+        (rule.peers.is_empty() || rule.peers.iter().any(is_server))
+            && (rule.ports.is_empty() || rule.ports.iter().any(is_wrapper_port))
+    }
+
+    fn is_name_of_wrapper_port(&self, name: &str, cluster: &Cluster) -> bool {
+        let containers = self.servers(cluster).flat_map(|pod| &pod.spec).flat_map(|spec| &spec.containers);
+        let mut ports = containers.flat_map(|container| container.ports.iter().flatten());
+        ports.any(|port| port.name.as_deref() == Some(name) && port.container_port == i32::from(cluster.wrapper_port))
+    }
+
+    /// Istio only uses mutual TLS between pods on the ports that their headless Service lists.
+    fn mesh_fault(&self, cluster: &Cluster) -> Option<Fault> {
+        let specs = self.servers(cluster).flat_map(|pod| &pod.spec);
+        let mut containers = specs.flat_map(|spec| spec.containers.iter().chain(spec.init_containers.iter().flatten()));
+        containers.find(|container| container.name == ISTIO_PROXY)?;
+        let name = &cluster.service_name;
+        let service = self.services.iter().find(|service| name_of(&service.metadata) == name)?;
+        let port = cluster.wrapper_port;
+        let mut listed = service.spec.iter().flat_map(|spec| spec.ports.iter().flatten());
+        listed.all(|listed| listed.port != i32::from(port)).then(|| {
+            let problem = format!("the servers run in an Istio mesh, but Service {name} does not list port {port}");
+            let fix = format!("kubectl -n {} edit service {name}  # add port {port} as tcp-wrapper", self.namespace);
+            Fault::new(WRAPPER_PORT_BLOCKED, problem, fix)
+        })
+    }
+
+    fn servers(&self, cluster: &Cluster) -> impl Iterator<Item = &Pod> {
+        self.pods.iter().filter(|pod| {
+            pod.metadata.labels.as_ref().and_then(|labels| labels.get(label::SERVER_OF)) == Some(&cluster.name)
+        })
+    }
+}
+
+/// Returns the rules for one direction, or `None` if the policy does not restrict that direction.
+fn rules(spec: &NetworkPolicySpec, direction: Direction) -> Option<Vec<Rule<'_>>> {
+    // The API server fills in `policyTypes` if the manifest has none.
+    spec.policy_types.iter().flatten().find(|name| **name == format!("{direction:?}"))?;
+    Some(match direction {
+        Direction::Ingress => {
+            spec.ingress.iter().flatten().map(|rule| Rule::new(rule.from.as_deref(), rule.ports.as_deref())).collect()
+        }
+        Direction::Egress => {
+            spec.egress.iter().flatten().map(|rule| Rule::new(rule.to.as_deref(), rule.ports.as_deref())).collect()
+        }
+    })
+}
+
+impl<'a> Rule<'a> {
+    fn new(peers: Option<&'a [NetworkPolicyPeer]>, ports: Option<&'a [NetworkPolicyPort]>) -> Self {
+        Self { peers: peers.unwrap_or_default(), ports: ports.unwrap_or_default() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, from_value, json};
+
+    use super::*;
+    use crate::controller::cluster::find_clusters;
+    use crate::controller::observed::ObservedState;
+
+    fn problems(policy_specs: &[Value], containers: &Value, service_port: u16) -> Vec<String> {
+        let metadata = json!({"name": "cron-0", "labels": {"app": "cron", label::SERVER_OF: "cron"}});
+        let pods = vec![from_value(json!({"metadata": metadata, "spec": {"containers": containers}})).unwrap()];
+        let policy = |spec| from_value(json!({"metadata": {"name": "p"}, "spec": spec})).unwrap();
+        let policies: Vec<_> = policy_specs.iter().map(policy).collect();
+        let service = json!({"metadata": {"name": "cron"}, "spec": {"ports": [{"port": service_port}]}});
+        let services = [from_value(service).unwrap()];
+        let observed = ObservedState { pods, ..ObservedState::default() };
+        let namespace_labels = &Labels::new();
+        let network = Network {
+            namespace: "n",
+            namespace_labels,
+            policies: &policies,
+            services: &services,
+            pods: &observed.pods,
+        };
+        network.faults(&find_clusters(&observed)[0]).into_iter().map(|fault| fault.problem).collect()
+    }
+
+    fn ingress(app: &str, rule: &Value) -> Value {
+        json!({"podSelector": {"matchLabels": {"app": app}}, "policyTypes": ["Ingress"], "ingress": [rule]})
+    }
+
+    #[test]
+    fn some_policy_must_allow_the_port_between_the_servers() {
+        let dkron_only = ingress("cron", &json!({"ports": [{"port": 8080}, {"port": 8946}]}));
+        let from = |app| json!({"from": [{"podSelector": {"matchLabels": {"app": app}}}]});
+        let cases = [
+            (vec![], false),
+            (vec![dkron_only.clone()], true),
+            (vec![ingress("other", &json!({"ports": [{"port": 80}]}))], false),
+            (vec![dkron_only.clone(), ingress("cron", &json!({"ports": [{"port": 8946, "endPort": 8948}]}))], false),
+            (vec![ingress("cron", &json!({"ports": [{"port": 8947, "protocol": "UDP"}]}))], true),
+            (vec![dkron_only.clone(), ingress("cron", &from("gateway"))], true),
+            (vec![dkron_only, ingress("cron", &from("cron"))], false),
+            (vec![json!({"podSelector": {}, "policyTypes": ["Egress"]})], true),
+        ];
+        for (policies, is_blocked) in cases {
+            let problems = problems(&policies, &json!([]), 8080);
+            assert_eq!(problems.iter().any(|problem| problem.contains("TCP port 8947")), is_blocked, "{policies:?}");
+        }
+    }
+
+    #[test]
+    fn the_service_of_meshed_servers_must_list_the_port() {
+        let meshed = json!([{"name": "istio-proxy"}]);
+        assert_eq!(
+            problems(&[], &meshed, 8080),
+            ["the servers run in an Istio mesh, but Service cron does not list port 8947"]
+        );
+        assert!(problems(&[], &meshed, 8947).is_empty());
+    }
+}

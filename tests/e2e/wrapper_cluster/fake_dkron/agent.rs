@@ -1,7 +1,7 @@
 //! `dkron agent`: starts a node's components in the same order as real dkron, and handles signals.
 
 use std::collections::BTreeMap;
-use std::net::TcpListener;
+use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::mpsc::channel;
@@ -85,7 +85,7 @@ fn start_node(mut settings: Settings) -> Result<Arc<Node>, String> {
         .map_err(|error| format!("agent: Can not setup serf, Failed to create memberlist: {error}"))?;
     join_cluster(&settings, &serf, &log);
 
-    let rpc_address = format!("{}:{}", bind.ip(), settings.rpc_port);
+    let rpc_address = SocketAddr::new(bind.ip(), settings.rpc_port).to_string();
     let rpc_listener = match TcpListener::bind(&rpc_address) {
         Ok(listener) => listener,
         Err(error) => log.fatal(&format!("listen tcp {rpc_address}: bind: {error}"), &[]),
@@ -115,7 +115,7 @@ fn start_node(mut settings: Settings) -> Result<Arc<Node>, String> {
     // Other members recognise a server only once it has the `port` tag. Like real dkron, set that tag only now, after
     // the RPC server has started.
     let mut tags = node.serf.local_member().tags;
-    tags.insert("rpc_addr".to_owned(), format!("{}:{}", advertise.ip(), node.settings.advertise_rpc_port));
+    tags.insert("rpc_addr".to_owned(), SocketAddr::new(advertise.ip(), node.settings.advertise_rpc_port).to_string());
     tags.insert("port".to_owned(), node.settings.advertise_rpc_port.to_string());
     node.serf.set_tags(tags);
     let event_node = Arc::clone(&node);

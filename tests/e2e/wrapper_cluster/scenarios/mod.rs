@@ -4,6 +4,7 @@ mod agents;
 mod all_at_once;
 mod damaged_storage;
 mod first_start;
+mod ipv6;
 mod job_runs;
 mod kill;
 mod long_job;
@@ -93,6 +94,12 @@ const REAL_DKRON_SCENARIOS: [(&str, Scenario); 3] = [
     ("snapshot_missed_deletion", merged_snapshot::deleted_job_stays_deleted),
 ];
 
+/// Scenarios that need a kernel with IPv6.
+const IPV6_SCENARIOS: [(&str, Scenario); 1] = [("ipv6_only", ipv6::only)];
+
+/// Scenarios that need a kernel with IPv6, and only run with `--full` because they take about three minutes.
+const SLOW_IPV6_SCENARIOS: [(&str, Scenario); 1] = [("dual_stack_opt_in", ipv6::dual_stack_opt_in)];
+
 /// Scenarios that count lost and duplicated job runs. `.ci/run` selects them by the prefix `job_runs_`.
 const JOB_RUN_SCENARIOS: [(&str, Scenario); 6] = [
     ("job_runs_leader_with_remote_runs", job_runs::leader_with_remote_runs),
@@ -122,12 +129,22 @@ fn repeats_fully() -> bool {
 
 pub fn trials() -> Vec<Trial> {
     let mut trials = runnable(&SCENARIOS);
+    trials.extend(ipv6_trials());
     trials.extend(if repeats_fully() && std::env::var_os("DKRON_BIN").is_some() {
         runnable(&REAL_DKRON_SCENARIOS)
     } else {
         skipped(&REAL_DKRON_SCENARIOS, "needs --full and DKRON_BIN")
     });
     trials
+}
+
+fn ipv6_trials() -> Vec<Trial> {
+    if !ipv6::is_available() {
+        return skipped(&[IPV6_SCENARIOS, SLOW_IPV6_SCENARIOS].concat(), "the kernel has no IPv6");
+    }
+    let slow =
+        if repeats_fully() { runnable(&SLOW_IPV6_SCENARIOS) } else { skipped(&SLOW_IPV6_SCENARIOS, "needs --full") };
+    runnable(&IPV6_SCENARIOS).into_iter().chain(slow).collect()
 }
 
 /// The scenarios that count lost and duplicated job runs. They are skipped if `wget` is not installed, because their
@@ -156,7 +173,8 @@ fn runnable(scenarios: &[(&'static str, Scenario)]) -> Vec<Trial> {
 
 /// Lists every scenario as skipped, for a machine that cannot run them.
 pub fn all_skipped(reason: &str) -> Vec<Trial> {
-    skipped(&[&SCENARIOS[..], &REAL_DKRON_SCENARIOS, &JOB_RUN_SCENARIOS].concat(), reason)
+    let lists = [&SCENARIOS[..], &IPV6_SCENARIOS, &SLOW_IPV6_SCENARIOS, &REAL_DKRON_SCENARIOS, &JOB_RUN_SCENARIOS];
+    skipped(&lists.concat(), reason)
 }
 
 fn skipped(scenarios: &[(&str, Scenario)], reason: &str) -> Vec<Trial> {

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use dkron_ha::pki::{development, install_provider};
+use dkron_ha::sidecar::SidecarConfig;
 use rustls::ServerConfig;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -20,8 +21,8 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::fake_kubernetes::{FakeKubernetes, server_pod};
 use crate::mock_server::{ACCEPT_PATCH, LEADER, MockServer};
-use crate::net::{RawResponse, free_port, listen_on_loopback, send_request};
-use crate::sidecar::{TestSidecar, test_config};
+use crate::net::{RawResponse, ask_proxy, free_port, listen_on_loopback, send_request};
+use crate::sidecar::{TestSidecar, patient_timing, test_config};
 use crate::wait::wait_until;
 
 /// The fake dkron's response as the leader. It includes a cookie, which the API proxy must not pass on.
@@ -124,6 +125,35 @@ async fn polls_dkron_over_tls_and_picks_up_new_credentials() {
     fs::write(fixture.directory.path().join("credentials"), "Bearer secret\n").expect("replace the credentials");
     wait_until("the leader label", || fixture.kubernetes.is_labelled_leader("dkron-0")).await;
     fixture.sidecar.stop().await;
+}
+
+#[tokio::test]
+async fn sends_an_acl_token_instead_of_the_password() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let kubernetes = FakeKubernetes::start(vec![server_pod("dkron-0", "127.0.0.1", false)]).await;
+    let dkron = TlsDkron::start(directory.path()).await;
+    let mut config = test_config(dkron.address.port(), free_port().await, kubernetes.address, directory.path()).await;
+    let socket = config.proxy_socket.clone();
+    let get_env = |name: &str| match name {
+        "POD_NAME" => Some("dkron-0".into()),
+        "STATEFULSET_NAMESPACE" => Some("jobs".into()),
+        "DKRON_HA_DOOR" => Some(socket.display().to_string()),
+        "DKRON_HA_DKRON_PORT" => Some(dkron.address.port().to_string()),
+        "DKRON_HA_DKRON_USERNAME" => Some("ops".into()),
+        // A Secret that was created from a file usually ends with a line break.
+        "DKRON_HA_DKRON_TOKEN" => Some("secret\n".into()),
+        _ => None,
+    };
+    config.dkron = SidecarConfig::from_env(get_env, config.kube_config.clone()).expect("a valid configuration").dkron;
+    config.dkron.ca_file = Some(directory.path().join("ca.crt"));
+    config.timing = patient_timing();
+    let sidecar = TestSidecar::with_config(config);
+
+    assert_eq!(ask_proxy(&socket, "GET /v1/busy", &[]).await.status(), 200);
+    let forwarded = dkron.requests_starting_with("GET /v1/busy");
+    assert!(matches!(&*forwarded, [head] if head.contains("authorization: Bearer secret\r\n")), "{forwarded:?}");
+    wait_until("the leader label", || kubernetes.is_labelled_leader("dkron-0")).await;
+    sidecar.stop().await;
 }
 
 #[tokio::test]

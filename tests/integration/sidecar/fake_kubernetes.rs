@@ -119,6 +119,10 @@ impl FakeKubernetes {
         let _ = self.shared.watch_events.send(format!("{}\n", json!({"type": "MODIFIED", "object": object})));
     }
 
+    pub fn events_with_reason(&self, reason: &str) -> Vec<Value> {
+        self.state().events.iter().filter(|event| event["reason"] == reason).cloned().collect()
+    }
+
     pub fn is_labelled_leader(&self, pod_name: &str) -> bool {
         let state = self.state();
         let pod = state.pods.iter().find(|pod| pod["metadata"]["name"] == pod_name).expect("a pod with that name");

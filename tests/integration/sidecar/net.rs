@@ -2,11 +2,12 @@
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::path::Path;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpStream, UnixStream};
 use tokio::time::{sleep, timeout};
 
 use crate::wait::DEFAULT_TIMEOUT;
@@ -37,10 +38,23 @@ pub struct RawResponse {
     pub body: String,
 }
 
+impl RawResponse {
+    pub fn status(&self) -> u16 {
+        self.head.split(' ').nth(1).and_then(|status| status.parse().ok()).expect("a status code")
+    }
+}
+
 /// Sends a GET request to a port of 127.0.0.1, as soon as that port accepts connections.
 pub async fn get(port: u16, path: &str) -> RawResponse {
     let request = format!("GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
     send_request(async || TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await, &request).await
+}
+
+/// Sends a request without a body to the sidecar's API proxy. `request_line` is the method and the path.
+pub async fn ask_proxy(socket: &Path, request_line: &str, headers: &[(&str, &str)]) -> RawResponse {
+    let headers: Vec<String> = headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")).collect();
+    let request = format!("{request_line} HTTP/1.0\r\n{}\r\n", headers.concat());
+    send_request(async || UnixStream::connect(socket).await, &request).await
 }
 
 /// Retries `connect` until it succeeds, sends `request`, and reads until the server closes the connection.

@@ -38,6 +38,11 @@ pub fn fast_timing() -> Timing {
     }
 }
 
+/// Like [`fast_timing`], for tests in which no request may time out, even on a busy machine.
+pub fn patient_timing() -> Timing {
+    Timing { local_request_timeout: DEFAULT_TIMEOUT, api_timeout: DEFAULT_TIMEOUT, ..fast_timing() }
+}
+
 /// Returns a configuration with [`fast_timing`] and a free port, for a dkron that needs neither TLS nor credentials.
 /// The sidecar creates `desired.json` and its socket in `directory`.
 pub async fn test_config(

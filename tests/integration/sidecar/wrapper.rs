@@ -15,6 +15,31 @@ use tokio::net::TcpStream;
 ///
 /// The wrapper reads `desired.json` from `directory`, and the data directory is `data` below it.
 pub fn wrapper_command(directory: &Path, dkron_script: &str, wrapper_port: u16, dkron_port: u16) -> Command {
+    let mut command = wrapper_without_program(directory, dkron_script, wrapper_port, dkron_port);
+    command.arg(directory.join("dkron")).args(["agent", "--server"]);
+    command.arg(format!("--data-dir={}", directory.join("data").display()));
+    command
+}
+
+/// Like [`wrapper_command`], but the container's command is a script file, which finds dkron on `PATH`. The script
+/// appends `dkron_flags`, which the shell expands, to dkron's arguments.
+pub fn wrapper_command_with_start_script(
+    directory: &Path,
+    dkron_script: &str,
+    dkron_flags: &str,
+    wrapper_port: u16,
+    dkron_port: u16,
+) -> Command {
+    let start_script = directory.join("start.sh");
+    let text = format!("exec dkron agent --server --data-dir='{}' {dkron_flags}\n", directory.join("data").display());
+    fs::write(&start_script, text).expect("write the start script");
+    let mut command = wrapper_without_program(directory, dkron_script, wrapper_port, dkron_port);
+    command.arg("sh").arg(start_script);
+    command
+}
+
+fn wrapper_without_program(directory: &Path, dkron_script: &str, wrapper_port: u16, dkron_port: u16) -> Command {
+    let search_path = format!("{}:{}", directory.display(), std::env::var("PATH").unwrap_or_default());
     let run_dir = directory.join("run");
     fs::create_dir(&run_dir).expect("create the run directory");
     let dkron = directory.join("dkron");
@@ -24,16 +49,15 @@ pub fn wrapper_command(directory: &Path, dkron_script: &str, wrapper_port: u16, 
     let mut command = Command::new(env!("CARGO_BIN_EXE_dkron-ha-init"));
     command
         .args(["run", "--"])
-        .arg(dkron)
-        .args(["agent", "--server"])
-        .arg(format!("--data-dir={}", directory.join("data").display()))
         .env_clear()
-        .env("PATH", std::env::var_os("PATH").unwrap_or_default())
+        .env("PATH", search_path)
         .env("DKRON_HA_ROLE", "server")
         .env("DKRON_HA_CLUSTER", "dkron")
         .env("STATEFULSET_NAMESPACE", "jobs")
         .env("INITIAL_CLUSTER_SIZE", "1")
         .env("POD_NAME", "dkron-0")
+        // In a pod, the default node name is the hostname, which is the name of the pod.
+        .env("DKRON_NODE_NAME", "dkron-0")
         .env("POD_IP", "127.0.0.1")
         .env("DKRON_HA_RUN", run_dir)
         .env("DKRON_HA_DESIRED", directory.join("desired.json"))

@@ -1,0 +1,60 @@
+//! Fake Dkron Pro servers with TLS and a password, and a sidecar without a wrapper next to them.
+
+use std::net::Ipv4Addr;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use serde_json::Value;
+use tempfile::TempDir;
+use tokio::net::TcpListener;
+
+use crate::fake_dkron_pro::ProProxy;
+use crate::fake_kubernetes::FakeKubernetes;
+use crate::mock_server::{Behaviour, MockServer};
+use crate::net::{RawResponse, ask_proxy, free_port};
+use crate::sidecar::{TestSidecar, patient_timing, test_config};
+
+pub const USERNAME: &str = "ops";
+/// Has characters that must be encoded in the login header.
+pub const PASSWORD: &str = "a secret: 100%41 é";
+
+pub const LOGIN_HEADER: &str = "dkron-ha-login";
+/// [`USERNAME`] and [`PASSWORD`], as the wrapper sends them.
+pub const LOGIN: &str = "ops%3Aa%20secret%3A%20100%2541%20%C3%A9";
+
+/// Starts a Dkron Pro, and returns the server behind it, which only receives the authorized requests.
+pub async fn start_pro(ip: Ipv4Addr, port: u16, password: &str, behaviour: Behaviour) -> MockServer {
+    let dkron = MockServer::start(behaviour).await;
+    let listener = TcpListener::bind((ip, port)).await.expect("bind dkron's port");
+    tokio::spawn(ProProxy::new(true, USERNAME, password, dkron.address).serve(listener));
+    dkron
+}
+
+/// The sidecar of a Dkron Pro pod. The test sends the wrapper's requests.
+pub struct ProSidecar {
+    pub kubernetes: FakeKubernetes,
+    sidecar: TestSidecar,
+    proxy_socket: PathBuf,
+    _directory: TempDir,
+}
+
+impl ProSidecar {
+    pub async fn start(dkron_port: u16, password: Option<&str>, pods: Vec<Value>) -> Self {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let kubernetes = FakeKubernetes::start(pods).await;
+        let mut config = test_config(dkron_port, free_port().await, kubernetes.address, directory.path()).await;
+        config.dkron.pro_uses_tls = Some(Arc::default());
+        config.dkron.basic_auth = password.map(|password| (USERNAME.into(), password.into()));
+        config.timing = patient_timing();
+        let proxy_socket = config.proxy_socket.clone();
+        Self { kubernetes, sidecar: TestSidecar::with_config(config), proxy_socket, _directory: directory }
+    }
+
+    pub async fn ask(&self, request_line: &str, headers: &[(&str, &str)]) -> RawResponse {
+        ask_proxy(&self.proxy_socket, request_line, headers).await
+    }
+
+    pub async fn stop(self) {
+        self.sidecar.stop().await;
+    }
+}

@@ -1,13 +1,15 @@
 //! The pod network. The test process's network namespace is the router, and each pod is connected to it by a veth pair.
 //!
-//! Each cluster gets its own /24, and no address is used twice. Depending on the network plugin, Kubernetes either
+//! Each cluster gets its own /24, in which no address is used twice. Depending on the network plugin, Kubernetes either
 //! drops packets to a deleted pod or refuses the connection. [`DeadAddress`] selects between the two.
 
+use std::collections::VecDeque;
 use std::fs;
 use std::io::Write;
 use std::net::Ipv4Addr;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use anyhow::{Context, Result, ensure};
 
@@ -29,8 +31,11 @@ pub enum DeadAddress {
     Refused,
 }
 
+/// The third bytes of the address ranges that no cluster has, starting with the one that has been free for longest.
+type FreeRanges = Arc<Mutex<VecDeque<u8>>>;
+
 pub struct Router {
-    cluster_count: AtomicU8,
+    free_ranges: FreeRanges,
 }
 
 impl Router {
@@ -39,19 +44,19 @@ impl Router {
         fs::write("/proc/sys/net/ipv4/ip_forward", "1").context("enabling IP forwarding")?;
         ip(&[], &format!("link set lo up\naddr add {HOST_ADDRESS}/32 dev lo\n"))?;
         name_server::serve(HOST_ADDRESS)?;
-        Ok(Self { cluster_count: AtomicU8::new(0) })
+        Ok(Self { free_ranges: Arc::new(Mutex::new((0..255).collect())) })
     }
 
     /// Allocates the address range for a new cluster.
     pub fn network(&self, dead_address: DeadAddress) -> Result<Network> {
-        let cluster = self.cluster_count.fetch_add(1, Ordering::Relaxed);
-        ensure!(cluster < 255, "no address range is left for another cluster");
+        let cluster = self.free_ranges.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
+        let cluster = cluster.context("no address range is left for another cluster")?;
         let route = match dead_address {
             DeadAddress::Blackhole => format!("blackhole 10.77.{cluster}.0/24"),
             DeadAddress::Refused => format!("local 10.77.{cluster}.0/24 dev lo table main"),
         };
         ip(&[], &format!("route add {route}\n"))?;
-        Ok(Network { cluster, route, pod_count: AtomicU8::new(0) })
+        Ok(Network { cluster, route, pod_count: AtomicU8::new(0), free_ranges: Arc::clone(&self.free_ranges) })
     }
 }
 
@@ -60,12 +65,15 @@ pub struct Network {
     cluster: u8,
     route: String,
     pod_count: AtomicU8,
+    free_ranges: FreeRanges,
 }
 
 impl Drop for Network {
     fn drop(&mut self) {
-        // Failing to delete the route is harmless, because it disappears with the suite's network namespace.
-        let _ = ip(&[], &format!("route del {}\n", self.route));
+        // If the route cannot be deleted, the range is not used again.
+        if ip(&[], &format!("route del {}\n", self.route)).is_ok() {
+            self.free_ranges.lock().unwrap_or_else(PoisonError::into_inner).push_back(self.cluster);
+        }
     }
 }
 

@@ -10,6 +10,7 @@ use rustix::process::Signal;
 
 use super::Cluster;
 use super::lifecycle::StopResult;
+use super::manifest::PodInstance;
 use super::pod::Pod;
 use super::spec::{self, ContainerPaths, agent_name};
 use super::wait::wait_until;
@@ -29,13 +30,17 @@ impl Cluster {
         log.line(format_args!("--- {} at {address}", pod.name()));
         let bin_dir = self.dir.join("bin");
         let (instance, _) = pod.start_instance(sandbox, &log, |dirs| {
+            if let Some(manifest) = &self.spec.agent_manifest {
+                let dkron = self.spec.dkron.program();
+                return manifest.prepare(&PodInstance { name: pod.name(), address, dirs, dkron });
+            }
             let paths = ContainerPaths {
                 bin_dir: &bin_dir,
                 data: dirs.data.clone(),
                 shared: dirs.shared.clone(),
                 run: dirs.run.clone(),
             };
-            spec::agent_container(&self.spec, pod.name(), address, &paths)
+            Ok(spec::agent_container(&self.spec, pod.name(), address, &paths))
         })?;
         self.note(&format!("{instance} starts at {address}"));
         Ok(())

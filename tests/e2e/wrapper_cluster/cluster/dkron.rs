@@ -64,6 +64,11 @@ impl Dkron {
         Ok(Self { kind: DkronKind::Fake, program, version: major_version.to_owned(), raft_tls: false })
     }
 
+    /// The executable. The fake acts as dkron 4 if it is given the name `dkron`.
+    pub fn program(&self) -> &Path {
+        &self.program
+    }
+
     pub fn kind(&self) -> DkronKind {
         self.kind
     }

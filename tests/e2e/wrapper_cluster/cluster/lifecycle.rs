@@ -10,6 +10,7 @@ use dkron_ha::wrapper::dkron::leadership_transfer::transfer_leadership;
 use rustix::process::Signal;
 
 use super::log::Log;
+use super::manifest::PodInstance;
 use super::pod::Pod;
 use super::sandbox::Sandbox;
 use super::spec::{self, ContainerPaths, LaunchMode, host_name};
@@ -48,13 +49,17 @@ impl Cluster {
         self.hosts.add(&host, address)?;
         let bin_dir = self.server_bin_dir.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let (instance, dirs) = pod.start_instance(sandbox, &log, |dirs| {
+            if let Some(manifest) = &self.spec.server_manifest {
+                let dkron = self.spec.dkron.program();
+                return manifest.prepare(&PodInstance { name: pod.name(), address, dirs, dkron });
+            }
             let paths = ContainerPaths {
                 bin_dir: &bin_dir,
                 data: dirs.data.clone(),
                 shared: dirs.shared.clone(),
                 run: dirs.run.clone(),
             };
-            spec::server_container(&self.spec, launch_mode, pod.name(), address, &paths)
+            Ok(spec::server_container(&self.spec, launch_mode, pod.name(), address, &paths))
         })?;
         let desired = DesiredPod {
             name: pod.name().into(),
@@ -65,7 +70,9 @@ impl Cluster {
         };
         self.sidecar.add_pod(desired, &dirs.shared);
         self.log.line(format_args!("{instance} starts at {address}"));
-        self.observer.start_polling(&instance, address);
+        if self.spec.records_leadership {
+            self.observer.start_polling(&instance, address);
+        }
         Ok(())
     }
 

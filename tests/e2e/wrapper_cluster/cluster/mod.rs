@@ -2,7 +2,7 @@
 //!
 //! | module | purpose |
 //! | --- | --- |
-//! | `spec`, `dkron` | what the pods run |
+//! | `spec`, `manifest`, `dkron` | what the pods run |
 //! | `network`, `hosts`, `name_server`, `sandbox` | addresses, DNS names and namespaces |
 //! | `container`, `pod` | processes, and the pods that they belong to |
 //! | `sidecar` | writes `desired.json` in place of the real sidecar |
@@ -13,16 +13,19 @@
 //! | `volume` | reads and damages a server's data volume |
 //! | `notices` | what a wrapper reports |
 //! | `watch`, `wait` | query the cluster, and wait for it to reach a state |
+//! | `inspect` | queries for pods with other than the default settings |
 //! | `log`, `state_dump`, `log_dirs` | logs for debugging a failure |
 
 mod agents;
 mod container;
 mod dkron;
 mod hosts;
+mod inspect;
 mod jobs;
 mod lifecycle;
 mod log;
 pub mod log_dirs;
+mod manifest;
 mod name_server;
 mod network;
 mod notices;
@@ -50,8 +53,9 @@ use dkron_ha::common::names::port;
 
 pub use dkron::{Dkron, DkronKind};
 pub use lifecycle::{Rng, in_parallel};
+pub use manifest::{DATA_VOLUME, DKRON_PATH, FILES_VOLUME, ManifestContainer};
 pub use network::DeadAddress;
-pub use spec::{ClusterSpec, LaunchMode, agent_name, pod_name};
+pub use spec::{ClusterSpec, GOSSIP_KEY, LaunchMode, NAME, NAMESPACE, agent_name, host_name, pod_name};
 pub use timeline::Timeline;
 pub use volume::{Files, VolumeFault};
 pub use wait::{pause, wait_until};
@@ -184,13 +188,19 @@ impl Cluster {
     /// time that its dkron reports one. A recreated pod is marked again, once its new dkron reports a leader.
     fn mark_formed_pods(&self, formed_instances: &mut Vec<String>) {
         for (pod, (instance, address)) in self.pods.iter().filter_map(|pod| Some((pod, pod.instance()?))) {
-            if !formed_instances.contains(&instance)
-                && pod_client::leader(address, Duration::from_millis(300)).is_some()
-            {
+            if !formed_instances.contains(&instance) && self.reports_leader(address) {
                 self.sidecar.mark_formed(pod.name());
                 formed_instances.push(instance);
             }
         }
+    }
+
+    /// Whether the dkron at this address reports a leader that is alive and has an RPC address.
+    fn reports_leader(&self, address: Ipv4Addr) -> bool {
+        let response = pod_client::get((address, self.spec.http_port), "/v1/leader", Duration::from_millis(300));
+        response.and_then(|response| response.json()).is_ok_and(|leader| {
+            leader["Status"] == 1 && leader["Tags"]["rpc_addr"].as_str().is_some_and(|address| !address.is_empty())
+        })
     }
 }
 

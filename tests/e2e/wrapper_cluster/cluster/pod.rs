@@ -79,7 +79,7 @@ impl Pod {
         &self,
         sandbox: Sandbox,
         log: &Log,
-        build_spec: impl FnOnce(&PodDirs) -> ContainerSpec,
+        build_spec: impl FnOnce(&PodDirs) -> Result<ContainerSpec>,
     ) -> Result<(String, PodDirs)> {
         let mut state = self.lock();
         state.instance_count += 1;
@@ -90,7 +90,7 @@ impl Pod {
         for dir in [&dirs.data, &dirs.shared, &dirs.run] {
             fs::create_dir_all(dir).with_context(|| format!("creating {}", dir.display()))?;
         }
-        let spec = build_spec(&dirs);
+        let spec = build_spec(&dirs)?;
         let container = Arc::new(Container::start(&sandbox, &spec, log)?);
         state.instance = Some(Instance {
             name: name.clone(),

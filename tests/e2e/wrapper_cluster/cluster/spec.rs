@@ -5,10 +5,11 @@ use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use dkron_ha::common::names::env;
+use dkron_ha::common::names::{env, port};
 
 use super::container::ContainerSpec;
 use super::dkron::Dkron;
+use super::manifest::ManifestContainer;
 use super::network::DeadAddress;
 
 /// The name of the StatefulSet, its Service and its dkron cluster.
@@ -16,13 +17,13 @@ pub const NAME: &str = "dkron";
 
 pub const NAMESPACE: &str = "test";
 
-const DOMAIN: &str = "cluster.local";
+pub const DOMAIN: &str = "cluster.local";
 
 /// The environment variable that tells the wrapper where to find `desired.json`.
-const DESIRED_FILE_VARIABLE: &str = "DKRON_HA_DESIRED";
+pub const DESIRED_FILE_VARIABLE: &str = "DKRON_HA_DESIRED";
 
 /// The environment variable that overrides the wrapper's run directory, which only the dkron container writes to.
-const RUN_DIR_VARIABLE: &str = "DKRON_HA_RUN";
+pub const RUN_DIR_VARIABLE: &str = "DKRON_HA_RUN";
 
 /// How dkron is started in a pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,10 +53,18 @@ pub struct ClusterSpec {
     pub launch_mode: LaunchMode,
     /// Whether gossip is encrypted.
     pub encrypted: bool,
+    /// Replaces the servers' standard container.
+    pub server_manifest: Option<ManifestContainer>,
+    /// Replaces the agents' standard container.
+    pub agent_manifest: Option<ManifestContainer>,
+    /// The port of the servers' API. Only `server_manifest` can move the API to another port than the default.
+    pub http_port: u16,
+    /// Whether the servers are polled continuously, which every query that involves the leader depends on.
+    pub records_leadership: bool,
 }
 
 /// A test-only key in the format of `dkron keygen`.
-const GOSSIP_KEY: &str = "MDEyMzQ1Njc4OWFiY2RlZg==";
+pub const GOSSIP_KEY: &str = "MDEyMzQ1Njc4OWFiY2RlZg==";
 
 impl ClusterSpec {
     /// A cluster of injected servers with default settings.
@@ -69,6 +78,10 @@ impl ClusterSpec {
             dead_address: DeadAddress::Blackhole,
             launch_mode: LaunchMode::Wrapped,
             encrypted: false,
+            server_manifest: None,
+            agent_manifest: None,
+            http_port: port::DKRON_HTTP,
+            records_leadership: true,
         }
     }
 

@@ -16,6 +16,7 @@ mod quorum;
 mod restart;
 mod roll;
 mod scale;
+mod start_styles;
 mod two_servers;
 mod versions;
 
@@ -32,7 +33,7 @@ use crate::cluster::{Cluster, Ordinal, Rng, log_dirs};
 type Scenario = fn() -> Result<()>;
 
 /// All scenarios except those in the lists below.
-const SCENARIOS: [(&str, Scenario); 51] = [
+const SCENARIOS: [(&str, Scenario); 52] = [
     ("first_start_of_3", first_start::three_servers),
     ("first_start_of_5", first_start::five_servers),
     ("first_start_of_2", first_start::two_servers),
@@ -74,6 +75,7 @@ const SCENARIOS: [(&str, Scenario); 51] = [
     ("dkron_upgrade", versions::rolling_upgrade),
     ("plain_stalled_set", plain::stalled_set_gets_the_wrapper),
     ("mixed_start", plain::mixed_start),
+    ("start_styles", start_styles::plain_and_injected),
     ("peer_never_starts", missing_peer::never_starts),
     ("storage_corrupt_header", damaged_storage::overwritten_header),
     ("storage_corrupt_in_new_pod", damaged_storage::overwritten_header_in_a_new_pod),
@@ -135,6 +137,9 @@ pub fn trials() -> Vec<Trial> {
     } else {
         skipped(&REAL_DKRON_SCENARIOS, "needs --full and DKRON_BIN")
     });
+    for style in start_styles::unavailable_styles() {
+        trials.extend(skipped(&[(style.name, start_styles::plain_and_injected)], style.reason));
+    }
     trials
 }
 

@@ -1,0 +1,122 @@
+//! A differential test: however a manifest starts dkron, injection must not change how dkron runs.
+//!
+//! Each combination of a start style and settings runs plain and injected. The node names, tags, ports and data
+//! directories must be the same, and a tagged job must run in both. The injected cluster must then survive a restart of
+//! its first server, or have reported with a code why it cannot.
+//!
+//! `DKRON_HA_SEED` selects other combinations. `DKRON_HA_STYLE` runs all those whose name contains its value, such as
+//! `ScriptFile/Agent`.
+//!
+//! | module | purpose |
+//! | --- | --- |
+//! | `combination` | the styles and settings |
+//! | `options`, `containers` | the container that a user would write |
+//! | `inject` | the same container after injection |
+//! | `observe` | how its pods really run |
+//! | `compare` | the checks |
+
+mod combination;
+mod compare;
+mod containers;
+mod inject;
+mod observe;
+mod options;
+
+use std::process::Command;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread;
+use std::time::Instant;
+
+use anyhow::{Context, Result, ensure};
+
+use crate::cluster::{Dkron, log_dirs};
+use crate::interrupt;
+use crate::report::Row;
+
+use super::repetitions;
+use combination::{Combination, Style};
+use compare::Outcome;
+
+const DEFAULT_SEED: u64 = 1;
+
+/// How many combinations run without `--full`.
+const FEW: usize = 6;
+
+/// How many combinations run at a time. They spend most of their time waiting for dkron's timers.
+const WORKERS: usize = 6;
+
+/// A start style that this machine cannot run.
+pub struct UnavailableStyle {
+    style: Style,
+    pub name: &'static str,
+    pub reason: &'static str,
+}
+
+pub fn unavailable_styles() -> Vec<UnavailableStyle> {
+    let fails =
+        |line: &str| !Command::new("sh").args(["-c", line]).output().is_ok_and(|output| output.status.success());
+    let changed_user = fails(&format!("{} true", containers::CHANGE_USER)).then_some(UnavailableStyle {
+        style: Style::ChangedUser,
+        name: "start_styles_changed_user",
+        reason: "needs root and setpriv",
+    });
+    let waiting = fails("command -v wget").then_some(UnavailableStyle {
+        style: Style::WaitsForFirstServer,
+        name: "start_styles_waits_for_first_server",
+        reason: "wget is not installed",
+    });
+    changed_user.into_iter().chain(waiting).collect()
+}
+
+pub fn plain_and_injected() -> Result<()> {
+    let dkron = Dkron::primary()?;
+    let seed = std::env::var("DKRON_HA_SEED").map_or(Ok(DEFAULT_SEED), |seed| seed.parse()).context("DKRON_HA_SEED")?;
+    let combinations = select(seed);
+    ensure!(!combinations.is_empty(), "no combination matches DKRON_HA_STYLE");
+    let next = AtomicUsize::new(0);
+    let work = || {
+        let take = || combinations.get(next.fetch_add(1, Ordering::Relaxed)).filter(|_| interrupt::check().is_ok());
+        std::iter::from_fn(take).map(|combination| run(&dkron, combination)).collect::<Vec<_>>()
+    };
+    let results: Vec<Result<Outcome>> = thread::scope(|scope| {
+        let workers: Vec<_> = (0..WORKERS).map(|_| scope.spawn(work)).collect();
+        workers.into_iter().flat_map(|worker| worker.join().expect("a worker does not panic")).collect()
+    });
+    interrupt::check()?;
+    let count = |outcome| results.iter().flatten().filter(|result| **result == outcome).count();
+    let failures: Vec<_> = results.iter().filter_map(|result| result.as_ref().err()).map(ToString::to_string).collect();
+    Row::new("start styles, plain and injected", &dkron, results.len(), "same settings; survives a restart or says why")
+        .measure("seed", seed)
+        .measure("survived a restart", count(Outcome::SurvivedRestart))
+        .measure("reported as unmanaged", count(Outcome::ReportedUnmanaged))
+        .check(failures.is_empty(), &failures.join("\n"))
+        .finish()
+}
+
+fn select(seed: u64) -> Vec<Combination> {
+    let unavailable = unavailable_styles();
+    let mut combinations = combination::generate(seed);
+    combinations.retain(|combination| unavailable.iter().all(|skipped| skipped.style != combination.style));
+    match std::env::var("DKRON_HA_STYLE") {
+        Ok(filter) => combinations.retain(|combination| combination.to_string().contains(&filter)),
+        Err(_) => combinations.truncate(repetitions(FEW, combinations.len())),
+    }
+    combinations
+}
+
+/// Runs one combination and prints its result. Keeps its logs only if it fails.
+fn run(dkron: &Dkron, combination: &Combination) -> Result<Outcome> {
+    let started = Instant::now();
+    let result = compare::compare(dkron, combination);
+    let seconds = started.elapsed().as_secs();
+    match result {
+        Ok(outcome) => {
+            println!("    {combination}: {outcome:?}, {seconds} s");
+            log_dirs::remove().map(|()| outcome)
+        }
+        Err(error) => {
+            println!("    {combination}: FAILED, {seconds} s: {error:#}");
+            Err(anyhow::anyhow!("{combination}: {error:#} (logs: {})", log_dirs::keep()))
+        }
+    }
+}

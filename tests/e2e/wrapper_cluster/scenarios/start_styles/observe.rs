@@ -15,8 +15,9 @@ use crate::pod_client::raft::Server;
 
 pub const SERVERS: [Ordinal; 3] = [0, 1, 2];
 
-/// How long any one step may take. It only detects a cluster that is stuck.
-pub const STEP_TIMEOUT: Duration = Duration::from_secs(120);
+/// How long any one step may take. It only detects a cluster that is stuck. If the wrapper cannot pass its
+/// configuration file to dkron, the leader updates its voters only once a minute.
+pub const STEP_TIMEOUT: Duration = Duration::from_secs(180);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(400);
 

@@ -1,7 +1,7 @@
 //! Builds the arguments and environment variables with which the wrapper starts dkron.
 
 use std::ffi::OsString;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
@@ -201,8 +201,8 @@ fn join_overrides(command: &DkronCommand<'_>, start: &ServerStart) -> Vec<FlagOv
     // dkron. It passes the peers in `retry-join` instead, because dkron ignores `join` whenever `retry-join` is set.
     if peers.is_empty() {
         // With no peers to join, use the server's own address, because `retry-join` only overrides `join` if it has a
-        // value. Joining its own address succeeds at once and adds no peer.
-        peers.extend(start.pod_ip.map(|ip| SocketAddr::new(ip, port::DKRON_SERF).to_string()));
+        // value. Joining its own address succeeds at once and adds no peer. Without a port, dkron uses its own.
+        peers.extend(start.pod_ip.map(|ip| ip.to_string()));
     }
     vec![
         FlagOverride { name: flag::RETRY_JOIN, values: peers },

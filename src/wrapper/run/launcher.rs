@@ -144,9 +144,16 @@ impl<'a> Launcher<'a> {
                 if let Some(script) = first_script {
                     return Ok(script);
                 }
-                // Another user could not read the copy of the configuration file.
-                if let Changes::Server { config_dir, .. } = &mut changes {
-                    config_dir.take_if(|_| !*runs_as_wrapper_user);
+                // The copy of the configuration file needs the flag `--config`, and another user could not read it.
+                let can_use_copy =
+                    *runs_as_wrapper_user && given.command().override_method() == OverrideMethod::Arguments;
+                if let Changes::Server { config_dir, .. } = &mut changes
+                    && config_dir.take_if(|_| !can_use_copy).is_some()
+                {
+                    info(
+                        "leaving dkron's configuration unchanged: the script bypasses the shim; \
+                         unless it sets reconcileinterval to 1s, a server takes up to a minute to become a voter",
+                    );
                 }
                 start
             }

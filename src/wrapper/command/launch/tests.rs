@@ -142,7 +142,7 @@ fn overrides_settings_in_the_config_file() {
 
     let opaque_child = server(&opaque(), &launch(&[], None), &setup);
     let expected_env = [
-        ("DKRON_RETRY_JOIN", "10.0.0.2:8946"),
+        ("DKRON_RETRY_JOIN", "10.0.0.2"),
         ("DKRON_RETRY_INTERVAL", "1s"),
         ("DKRON_RETRY_MAX", "0"),
         ("DKRON_BOOTSTRAP_EXPECT", "0"),

@@ -34,12 +34,12 @@ use crate::interrupt;
 use crate::report::Row;
 
 use super::repetitions;
-use combination::{Combination, Style};
+use combination::{Combination, Role, Style};
 use compare::Outcome;
 
 const DEFAULT_SEED: u64 = 1;
 
-/// How many combinations run without `--full`.
+/// How many randomly chosen combinations run without `--full`.
 const FEW: usize = 6;
 
 /// How many combinations run at a time. They spend most of their time waiting for dkron's timers.
@@ -99,7 +99,12 @@ fn select(seed: u64) -> Vec<Combination> {
     combinations.retain(|combination| unavailable.iter().all(|skipped| skipped.style != combination.style));
     match std::env::var("DKRON_HA_STYLE") {
         Ok(filter) => combinations.retain(|combination| combination.to_string().contains(&filter)),
-        Err(_) => combinations.truncate(repetitions(FEW, combinations.len())),
+        Err(_) => {
+            // Always include a server that bypasses the shim, because no other suite covers that.
+            let rest = combinations.split_off(repetitions(FEW, combinations.len()).min(combinations.len()));
+            let bypasses = |other: &Combination| other.style == Style::AbsolutePath && other.role == Role::Server;
+            combinations.extend(rest.into_iter().find(bypasses));
+        }
     }
     combinations
 }

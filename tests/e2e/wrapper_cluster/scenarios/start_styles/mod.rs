@@ -97,15 +97,14 @@ fn select(seed: u64) -> Vec<Combination> {
     let unavailable = unavailable_styles();
     let mut combinations = combination::generate(seed);
     combinations.retain(|combination| unavailable.iter().all(|skipped| skipped.style != combination.style));
-    match std::env::var("DKRON_HA_STYLE") {
-        Ok(filter) => combinations.retain(|combination| combination.to_string().contains(&filter)),
-        Err(_) => {
-            // Always include a server that bypasses the shim, because no other suite covers that.
-            let rest = combinations.split_off(repetitions(FEW, combinations.len()).min(combinations.len()));
-            let bypasses = |other: &Combination| other.style == Style::AbsolutePath && other.role == Role::Server;
-            combinations.extend(rest.into_iter().find(bypasses));
-        }
+    if let Ok(filter) = std::env::var("DKRON_HA_STYLE") {
+        combinations.retain(|combination| combination.to_string().contains(&filter));
+        return combinations;
     }
+    let rest = combinations.split_off(repetitions(FEW, combinations.len()).min(combinations.len()));
+    // Always include a server that bypasses the shim, because no other suite covers that.
+    let bypasses = |other: &Combination| other.style == Style::AbsolutePath && other.role == Role::Server;
+    combinations.extend(rest.into_iter().find(bypasses));
     combinations
 }
 

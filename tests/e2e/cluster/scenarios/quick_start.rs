@@ -13,7 +13,7 @@ use super::seconds;
 const README: &str = include_str!("../../../../README.md");
 
 /// The image name in the README's commands.
-const DOCUMENTED_IMAGE: &str = "registry.example/dkron-ha:0.1.0";
+const DOCUMENTED_IMAGE: &str = "registry.example/dkron-ha:0.2.0";
 
 /// Runs the README's quick start, and calls `body` with the dkron servers that it created and the output of its last
 /// command, `dkron-ha status`.

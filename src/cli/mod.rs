@@ -11,6 +11,7 @@ mod diff;
 mod exit;
 mod explain;
 mod flags;
+mod http_proxy;
 mod inject;
 mod jobs;
 mod kubernetes;

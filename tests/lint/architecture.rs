@@ -39,6 +39,7 @@ const PARTS: [Part; 11] = [
 /// Modules that only make decisions. They and their submodules must do no I/O, and may use no module of this crate that
 /// is outside this list.
 const PURE: &[&str] = &[
+    "cli::http_proxy::no_proxy",
     "cli::offline",
     "cli::text_wrap",
     "common::config",
@@ -63,6 +64,7 @@ const PURE: &[&str] = &[
 
 /// Modules that must do no I/O themselves. Unlike those in `PURE`, they may share types with modules that do I/O.
 const WITHOUT_IO: &[&str] = &[
+    "controller::queue",
     "job_backup::kept",
     "job_backup::order",
     "job_backup::pause",
@@ -105,11 +107,13 @@ const NOT_IN_PID_1: &[&str] =
 const KUBERNETES_CLIENTS: &[&str] = &[
     "cli::api_client",
     "cli::check::fetch",
+    "cli::http_proxy::client",
     "cli::jobs",
     "cli::kubernetes",
     "cli::serve",
     "cli::status::fetch",
     "cli::uninject",
+    "common::k8s::cache",
     "common::k8s::watch",
     "controller",
     "pki::ca",

@@ -33,6 +33,8 @@
 // The wrapper binary `dkron-ha-init` needs only `common` and `wrapper`, so it can be built without the `webhook`
 // feature.
 pub mod common;
+// The wrapper only runs in pods, and needs system calls that only Linux has.
+#[cfg(target_os = "linux")]
 pub mod wrapper;
 
 #[cfg(feature = "webhook")]

@@ -1,7 +1,6 @@
 //! `dkron-ha label`: runs the sidecar.
 
 use clap::Args;
-use rustix::thread::disable_transparent_huge_pages;
 use tokio::runtime::Builder;
 
 use super::exit::Exit;
@@ -28,7 +27,8 @@ impl Label {
         // Disable transparent huge pages to save memory. Three 2 MiB huge pages, each holding only a few KiB of data,
         // would make up a third of the sidecar's memory. The call has no effect on a kernel without transparent huge
         // pages.
-        let _ = disable_transparent_huge_pages(true);
+        #[cfg(target_os = "linux")]
+        let _ = rustix::thread::disable_transparent_huge_pages(true);
         // Install the process-wide rustls crypto provider, because kube's client uses it.
         install_provider();
         Builder::new_current_thread().enable_all().build()?.block_on(async {

@@ -1,8 +1,6 @@
 //! Reads the system clocks. The state machines never read a clock themselves: their callers read the time here, and
 //! pass it in as an input.
 
-use std::time::Duration;
-
 use nix::sys::time::TimeSpec;
 use nix::time::{ClockId, clock_gettime};
 
@@ -23,7 +21,8 @@ pub fn now() -> Now {
 }
 
 /// The time since the machine booted, which is the clock of the process start times in `/proc`.
-pub fn since_boot() -> Duration {
+#[cfg(target_os = "linux")]
+pub fn since_boot() -> std::time::Duration {
     read_clock(ClockId::CLOCK_BOOTTIME).into()
 }
 
@@ -34,7 +33,7 @@ fn read_clock(clock: ClockId) -> TimeSpec {
 
 #[cfg(test)]
 mod tests {
-    use std::time::SystemTime;
+    use std::time::{Duration, SystemTime};
 
     use super::*;
 

@@ -17,8 +17,9 @@ const CLEAR_SCREEN: &str = "\u{1b}[H\u{1b}[J";
 
 /// Show whether a dkron cluster's jobs are running, and its leader, quorum and servers
 ///
-/// Queries each server through the Kubernetes API server's pod proxy, and shows what any of them is waiting for. The
-/// exit code is 1 unless every cluster shown has exactly one leader.
+/// Queries each server through the Kubernetes API server's pod proxy, and shows what any of them is waiting for. Also
+/// lists the pods that must be restarted to get the wrapper that the webhook injects now. The exit code is 1 unless
+/// every cluster shown has exactly one leader.
 #[derive(Debug, Args)]
 pub struct Status {
     /// Name of the StatefulSet, or the cluster name of bare pods [default: all clusters in the namespace]
@@ -47,12 +48,12 @@ impl Status {
                 }
             };
             let poll = async || {
-                let clusters = with_progress("Querying servers", fetch()).await?;
-                let all_have_leader = clusters.iter().all(|cluster| cluster.leader().is_some());
+                let report = with_progress("Querying servers", fetch()).await?;
+                let all_have_leader = report.clusters.iter().all(|cluster| cluster.leader().is_some());
                 let exit = if all_have_leader { Exit::Success } else { Exit::Failure };
                 let output = match self.output {
-                    OutputFormat::Text => clusters.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"),
-                    OutputFormat::Json => serde_json::to_string_pretty(&json::Output::new(&clusters))? + "\n",
+                    OutputFormat::Text => report.to_string(),
+                    OutputFormat::Json => serde_json::to_string_pretty(&json::Output::new(&report))? + "\n",
                 };
                 anyhow::Ok((output, exit))
             };

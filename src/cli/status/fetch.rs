@@ -1,86 +1,103 @@
 //! Collects the data for `dkron-ha status` from the Kubernetes API server, from every dkron server's wrapper, from the
 //! leader's sidecar, and from dkron's HTTP API on one server per cluster.
 
+pub mod list;
+mod webhook;
+
 use std::collections::BTreeSet;
 
 use anyhow::ensure;
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all, try_join3};
 use futures_util::{StreamExt as _, stream};
 use k8s_openapi::jiff::Timestamp;
 use kube::Client;
 use serde_json::{Value, json};
 
 use crate::cli::api_client::{PodProxy, get, select_cluster, strip_kind_prefix};
-use crate::cli::check::{ApiError, array_items, object_name, str_or_empty};
+use crate::cli::check::{ApiError, object_name};
 use crate::cli::offline::pods_for_workload;
-use crate::cli::status::{ClusterStatus, ServerStatus};
+use crate::cli::status::restarts::Workloads;
+use crate::cli::status::{ClusterStatus, Report, ServerStatus};
 use crate::common::names::{label, path};
 use crate::job_runs::status::JobsStatus;
+use list::list_by_namespace;
+use webhook::{fetch_restarts, fetch_webhook};
 
-/// The number of clusters that are queried at once across namespaces.
-const MAX_CONCURRENT_CLUSTERS: usize = 8;
+/// The number of clusters, and of namespaces, that are queried at once.
+const MAX_CONCURRENT_QUERIES: usize = 8;
 
 /// Fetches the status of the dkron clusters in all namespaces.
 ///
 /// # Errors
 /// Fails if there is no cluster, or if the StatefulSets or pods cannot be listed.
-pub async fn fetch_all_clusters(client: &Client) -> anyhow::Result<Vec<ClusterStatus>> {
-    let set_list = get(client, &format!("/apis/apps/v1/statefulsets?labelSelector={}", label::INJECTED)).await?;
-    let pod_list = get(client, &format!("/api/v1/pods?labelSelector={}", label::SERVER_OF)).await?;
-    let sets = array_items(&set_list["items"]);
-    let pods = array_items(&pod_list["items"]);
-    let of_sets =
-        sets.clone().filter_map(|set| Some(ClusterName::new(set, cluster_of_server(&set["spec"]["template"])?)));
-    let of_pods = pods.clone().filter_map(|pod| Some(ClusterName::new(pod, cluster_of_server(pod)?)));
-    let clusters: BTreeSet<_> = of_sets.chain(of_pods).collect();
-    ensure!(!clusters.is_empty(), "found no injected dkron cluster in any namespace");
-    let fetch = async |cluster: ClusterName<'_>| {
-        let is_in_namespace = |object: &&Value| object["metadata"]["namespace"] == cluster.namespace;
-        let set = sets.clone().filter(is_in_namespace).find(|set| object_name(set) == cluster.name);
-        let pods = pods.clone().filter(is_in_namespace).cloned().collect();
-        fetch_cluster(client, cluster, set.map(with_stateful_set_kind).unwrap_or_default(), &pods).await
-    };
-    Ok(stream::iter(clusters).map(fetch).buffered(MAX_CONCURRENT_CLUSTERS).collect().await)
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct ClusterName<'a> {
-    namespace: &'a str,
-    name: &'a str,
-}
-
-impl<'a> ClusterName<'a> {
-    /// The cluster `name` in the namespace of `object`.
-    fn new(object: &'a Value, name: &'a str) -> Self {
-        Self { namespace: str_or_empty(&object["metadata"]["namespace"]), name }
+pub async fn fetch_all_clusters(client: &Client) -> anyhow::Result<Report> {
+    let list = |path, selector| list_by_namespace(client, path, selector, |_| true);
+    let agent_selector = format!("{},!{}", label::INJECTED, label::SERVER_OF);
+    let (sets, mut pods, agents) = try_join3(
+        list("/apis/apps/v1/statefulsets", label::INJECTED),
+        list("/api/v1/pods", label::SERVER_OF),
+        list("/api/v1/pods", &agent_selector),
+    )
+    .await?;
+    for (namespace, agents) in agents {
+        pods.entry(namespace).or_default().extend(agents);
     }
+    let names: BTreeSet<_> = sets.keys().chain(pods.keys()).collect();
+    let namespaces = names.into_iter().map(|namespace| Workloads {
+        namespace,
+        only_cluster: None,
+        sets: sets.get(namespace).map_or(&[], Vec::as_slice),
+        pods: pods.get(namespace).map_or(&[], Vec::as_slice),
+    });
+    let namespaces: Vec<_> = namespaces.collect();
+    let has_cluster = namespaces.iter().any(|workloads| !cluster_names(*workloads).is_empty());
+    ensure!(has_cluster, "found no injected dkron cluster in any namespace");
+    Ok(fetch_report(client, &namespaces).await)
 }
 
 /// Fetches the status of the `requested` dkron cluster, or of all clusters in the namespace.
 ///
 /// # Errors
 /// Fails if there is no such cluster, or if the StatefulSets or pods cannot be listed.
-pub async fn fetch_clusters(client: &Client, requested: Option<&str>) -> anyhow::Result<Vec<ClusterStatus>> {
+pub async fn fetch_clusters(client: &Client, requested: Option<&str>) -> anyhow::Result<Report> {
     let namespace = client.default_namespace();
     let set_list = get(client, &format!("/apis/apps/v1/namespaces/{namespace}/statefulsets")).await?;
     let pod_list = get(client, &format!("/api/v1/namespaces/{namespace}/pods")).await?;
-    let sets = &set_list["items"];
-    let pods = &pod_list["items"];
-    let templates = array_items(sets).map(|set| &set["spec"]["template"]);
-    let mut clusters: BTreeSet<_> = templates.chain(array_items(pods)).filter_map(cluster_of_server).collect();
+    let [sets, pods] = [&set_list, &pod_list].map(|list| list["items"].as_array().map_or(&[][..], Vec::as_slice));
+    let workloads = Workloads { namespace, only_cluster: None, sets, pods };
+    let mut clusters = cluster_names(workloads);
+    let mut selected = None;
     if requested.is_some() || clusters.is_empty() {
         // A StatefulSet that was created before its namespace opted in has no dkron-ha labels, so it is not detected as
         // a dkron cluster. The user can still request it by name.
-        clusters
-            .extend(array_items(sets).map(object_name).filter(|name| requested.map(strip_kind_prefix) == Some(name)));
+        clusters.extend(sets.iter().map(object_name).filter(|name| requested.map(strip_kind_prefix) == Some(name)));
         let description = format!("injected dkron cluster in namespace {namespace}");
-        let selected = select_cluster(requested, &clusters, &description)?;
-        clusters.retain(|cluster| *cluster == selected);
+        selected = Some(select_cluster(requested, &clusters, &description)?);
     }
-    let find_set =
-        |name| array_items(sets).find(|set| object_name(set) == name).map(with_stateful_set_kind).unwrap_or_default();
-    let fetch = |name| fetch_cluster(client, ClusterName { namespace, name }, find_set(name), pods);
-    Ok(join_all(clusters.into_iter().map(fetch)).await)
+    Ok(fetch_report(client, &[Workloads { only_cluster: selected.as_deref(), ..workloads }]).await)
+}
+
+/// Returns the names of the dkron clusters to show in one namespace.
+fn cluster_names(workloads: Workloads<'_>) -> BTreeSet<&str> {
+    if let Some(name) = workloads.only_cluster {
+        return BTreeSet::from([name]);
+    }
+    let templates = workloads.sets.iter().map(|set| &set["spec"]["template"]);
+    templates.chain(workloads.pods).filter_map(cluster_of_server).collect()
+}
+
+async fn fetch_report(client: &Client, namespaces: &[Workloads<'_>]) -> Report {
+    let clusters = namespaces.iter().flat_map(|&workloads| {
+        cluster_names(workloads).into_iter().map(move |name| fetch_cluster(client, workloads, name))
+    });
+    let clusters = stream::iter(clusters).buffered(MAX_CONCURRENT_QUERIES).collect();
+    let restarts = async {
+        let webhook = fetch_webhook(client).await;
+        let restarts = namespaces.iter().map(|&workloads| fetch_restarts(client, webhook.as_ref(), workloads));
+        stream::iter(restarts).buffered(MAX_CONCURRENT_QUERIES).collect().await
+    };
+    let (clusters, restarts) = join(clusters, restarts).await;
+    Report { clusters, restarts }
 }
 
 /// Adds `apiVersion` and `kind` to a StatefulSet. The API server omits them from the items of a list.
@@ -96,15 +113,17 @@ fn cluster_of_server(pod: &Value) -> Option<&str> {
     labels[label::SERVER_OF].as_str().filter(|_| labels[label::INJECT] != "false")
 }
 
-async fn fetch_cluster(client: &Client, cluster: ClusterName<'_>, set: Value, pods: &Value) -> ClusterStatus {
+async fn fetch_cluster(client: &Client, workloads: Workloads<'_>, cluster: &str) -> ClusterStatus {
+    let Workloads { namespace, sets, pods, .. } = workloads;
+    let set = sets.iter().find(|set| object_name(set) == cluster).map(with_stateful_set_kind).unwrap_or_default();
     let desired_pods = pods_for_workload(&set);
-    let existing_pods = array_items(pods).filter(|pod| cluster_of_server(pod) == Some(cluster.name));
+    let existing_pods = pods.iter().filter(|pod| cluster_of_server(pod) == Some(cluster));
     // Sort by length first, so that `dkron-10` comes after `dkron-9`.
     let names: BTreeSet<_> =
         existing_pods.chain(&desired_pods).map(object_name).map(|name| (name.len(), name)).collect();
     let servers = join_all(names.into_iter().map(|(_, name)| fetch_server(client, name, pods))).await;
     let members = fetch_members(client, &servers).await;
-    let (namespace, name) = (cluster.namespace.into(), cluster.name.into());
+    let (namespace, name) = (namespace.into(), cluster.into());
     let mut status =
         ClusterStatus { namespace, name, set, servers, members, jobs: None, observed_at: Timestamp::now() };
     if let Some(leader) = status.servers.iter().find(|server| status.leader() == Some(&server.name)) {
@@ -133,8 +152,8 @@ pub async fn fetch_jobs_status(client: &Client, leader: &Value) -> Result<JobsSt
     serde_json::from_value(body).map_err(|_| ApiError { status: 0, message: format!("invalid response from {pod}") })
 }
 
-async fn fetch_server(client: &Client, name: &str, pods: &Value) -> ServerStatus {
-    let pod = array_items(pods).find(|pod| object_name(pod) == name).cloned().unwrap_or_default();
+async fn fetch_server(client: &Client, name: &str, pods: &[Value]) -> ServerStatus {
+    let pod = pods.iter().find(|pod| object_name(pod) == name).cloned().unwrap_or_default();
     let response = match cluster_of_server(&pod) {
         Some(_) => PodProxy::to_wrapper(client, &pod).get(path::STATE).await.map_err(|error| error.message),
         None => Err("the pod is not labelled as an injected server".into()),

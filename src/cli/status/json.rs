@@ -2,12 +2,14 @@
 
 use serde::Serialize;
 
-use super::ClusterStatus;
+use super::restarts::NamespaceRestarts;
+use super::{ClusterStatus, Report};
 use crate::job_runs::status::JobsStatus;
 
 #[derive(Serialize)]
 pub struct Output<'a> {
     clusters: Vec<Cluster<'a>>,
+    wrappers: &'a [NamespaceRestarts],
 }
 
 #[derive(Serialize)]
@@ -36,8 +38,8 @@ struct Server<'a> {
 }
 
 impl<'a> Output<'a> {
-    pub fn new(clusters: &'a [ClusterStatus]) -> Self {
-        Self { clusters: clusters.iter().map(Cluster::new).collect() }
+    pub fn new(report: &'a Report) -> Self {
+        Self { clusters: report.clusters.iter().map(Cluster::new).collect(), wrappers: &report.restarts }
     }
 }
 

@@ -6,6 +6,8 @@ pub mod command;
 pub mod fetch;
 mod jobs;
 mod json;
+mod restarts;
+mod webhook;
 
 use std::fmt;
 
@@ -18,10 +20,26 @@ use crate::common::protocol::state::{Phase, WrapperState};
 use crate::job_runs::dkron::SERF_STATUS_ALIVE;
 use crate::job_runs::status::JobsStatus;
 use jobs::{format_age, format_jobs};
+use restarts::NamespaceRestarts;
 
 /// The maximum width of the server name in the status table. The other columns and their separators take up 56
 /// characters of the line.
 const MAX_NAME_WIDTH: usize = COLUMNS - 56;
+
+/// Everything that `dkron-ha status` shows.
+#[derive(Debug, Default)]
+pub struct Report {
+    clusters: Vec<ClusterStatus>,
+    /// One entry for each namespace. An agent does not always show which cluster it belongs to.
+    restarts: Vec<NamespaceRestarts>,
+}
+
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.clusters.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))?;
+        self.restarts.iter().try_for_each(|restarts| restarts.fmt(f))
+    }
+}
 
 /// Everything that was observed about one dkron cluster.
 #[derive(Debug, Default)]

@@ -1,10 +1,10 @@
-//! Checks the CLI commands that need an API server but no running pods: `uninject` and `check`.
+//! Checks the CLI commands that need an API server but no running pods: `uninject`, `check` and `status`.
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
 use super::controller::new_controller_managed_namespace;
-use super::samples::SERVERS;
+use super::samples::{SERVERS, agent_deployment};
 use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
 use crate::command::Output;
 use crate::inspect::is_injected_pod;
@@ -122,4 +122,48 @@ pub fn check_distinguishes_failed_from_unknown(cluster: &Cluster) -> Result<()> 
         );
     }
     Ok(())
+}
+
+/// `dkron-ha status` names the servers and agents whose wrapper is not from the image that the webhook injects. It
+/// learns that image from the webhook's Deployment or from a dry run, and claims nothing if it may use neither.
+pub fn status_names_the_pods_that_need_a_restart(cluster: &Cluster) -> Result<()> {
+    let namespace = cluster.new_opted_in_namespace("status")?;
+    namespace.apply(SERVERS)?;
+    namespace.apply(&agent_deployment("{dkron-ha.io/cluster: dkron}"))?;
+    namespace.wait_for_pods("dkron", 3)?;
+    let agents = namespace.wait_for_pods("agents", 2)?;
+    let agent = agents[0]["metadata"]["name"].as_str().context("the agent has no name")?;
+    let editor = new_user(&namespace, "editor", "get,list,create")?;
+
+    let current = run_cli(&namespace.kubectl, &["status"])?;
+    ensure!(current.stdout.contains("dkron-2") && !current.stdout.contains("a restart"), "{current}");
+
+    namespace.run(&["set", "image", "pod", "dkron-1", agent, "dkron-ha-install=dkron-ha:0.0.1"])?;
+    let expected = [
+        format!("{}: 2 pods need a restart: dkron-1, {agent}\n", namespace.name),
+        format!("kubectl -n {} rollout restart statefulset/dkron\n", namespace.name),
+        format!("kubectl -n {} rollout restart deployment/agents\n", namespace.name),
+    ];
+    for (kubectl, flag) in [(&namespace.kubectl, "-otext"), (&namespace.kubectl, "-A"), (&editor, "-otext")] {
+        let output = run_cli(kubectl, &["status", flag])?;
+        ensure!(expected.iter().all(|line| output.stdout.contains(line)), "expected {expected:?}: {output}");
+    }
+    let reader = new_user(&namespace, "reader", "get,list")?;
+    let output = run_cli(&reader, &["status"])?;
+    ensure!(output.stdout.contains("dkron-2") && !output.stdout.contains("a restart"), "{output}");
+    Ok(())
+}
+
+/// Returns a kubectl for a user who may only apply `verbs` to the pods and StatefulSets of `namespace`. It
+/// overwrites the kubeconfig of the namespace's previous user.
+fn new_user(namespace: &Namespace, name: &str, verbs: &str) -> Result<Kubectl> {
+    let account = format!("{}:{name}", namespace.name);
+    namespace.run(&["create", "serviceaccount", name])?;
+    namespace.run(&["create", "role", name, "--verb", verbs, "--resource=pods,statefulsets"])?;
+    namespace.run(&["create", "rolebinding", name, "--role", name, "--serviceaccount", &account])?;
+    let user = namespace.kubectl.with_token(namespace.run(&["create", "token", name])?.stdout.trim())?;
+    wait_until("the RoleBinding to apply", CONTROLLER_TIMEOUT, || {
+        Ok(user.run(&["get", "pods"], None)?.status.success().then_some(()))
+    })?;
+    Ok(user)
 }

@@ -1,0 +1,52 @@
+//! Finds out which wrapper the installed webhook injects. Every request here may be forbidden, which is not an error.
+
+use futures_util::future::join;
+use hyper::Method;
+use kube::Client;
+use serde_json::Value;
+
+use crate::cli::api_client::{get, send};
+use crate::cli::check::array_items;
+use crate::cli::check::namespace::sample_pod;
+use crate::cli::status::restarts::{CurrentImage, NamespaceRestarts, Workloads, wrapper_image};
+use crate::cli::status::webhook::{Webhook, WebhookState};
+use crate::common::names::object::INSTALLATION;
+
+/// Reads the webhook's Deployment and pods. Returns `None` if dkron-ha is not installed or the user may not read them.
+pub async fn fetch_webhook(client: &Client) -> Option<Webhook> {
+    let path = format!("/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations/{INSTALLATION}");
+    let configuration = match get(client, &path).await {
+        Err(error) if error.status != 403 => return None,
+        response => response.unwrap_or_default(),
+    };
+    let namespace = configuration["webhooks"][0]["clientConfig"]["service"]["namespace"].as_str();
+    let namespace = namespace.unwrap_or(INSTALLATION);
+    let deployment_path = format!("/apis/apps/v1/namespaces/{namespace}/deployments/{INSTALLATION}");
+    let pods_path =
+        format!("/api/v1/namespaces/{namespace}/pods?labelSelector=app.kubernetes.io/name%3D{INSTALLATION}");
+    let (deployment, pods) = join(get(client, &deployment_path), get(client, &pods_path)).await;
+    Some(Webhook::new(&deployment.ok()?, array_items(&pods.unwrap_or_default()["items"])))
+}
+
+/// Finds the pods of one namespace that need a restart.
+///
+/// The webhook's Deployment is enough to show that none does. In other cases a dry run is more reliable, because it
+/// includes the changes that other webhooks make to image names.
+pub async fn fetch_restarts(client: &Client, webhook: Option<&Webhook>, workloads: Workloads<'_>) -> NamespaceRestarts {
+    let configured = webhook.and_then(|webhook| webhook.image.as_deref());
+    // During a rollout, an old replica may answer the dry run.
+    let is_answer_reliable = webhook.is_none_or(|webhook| webhook.state == WebhookState::Ready);
+    let mut dry_run = None;
+    if is_answer_reliable && configured.is_none_or(|image| workloads.has_other_image_than(image)) {
+        dry_run = create_sample_pod(client, workloads.namespace).await;
+    }
+    let current = match &dry_run {
+        Some(pod) => wrapper_image(pod).map(CurrentImage::Injected),
+        None => configured.map(CurrentImage::Configured),
+    };
+    workloads.find_restarts(current, webhook)
+}
+
+async fn create_sample_pod(client: &Client, namespace: &str) -> Option<Value> {
+    send(client, Method::POST, &format!("/api/v1/namespaces/{namespace}/pods?dryRun=All"), &sample_pod()).await.ok()
+}

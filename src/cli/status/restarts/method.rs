@@ -1,0 +1,143 @@
+//! Decides how the pods of one workload are restarted. Does no I/O.
+
+use k8s_openapi::api::apps::v1::StatefulSet;
+use serde::{Deserialize as _, Serialize};
+use serde_json::Value;
+
+use crate::cli::check::{array_items, object_name, str_or_empty};
+use crate::cli::status::webhook::Webhook;
+use crate::common::names::label;
+use crate::controller::rollout::is_leader_last;
+
+/// What creates a pod again after it is deleted. The order is that of the output.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Owner<'a> {
+    StatefulSet(&'a str),
+    /// The pod is a bare pod.
+    None,
+    Deployment(&'a str),
+    DaemonSet(&'a str),
+    /// A controller that `kubectl rollout restart` does not support.
+    Other {
+        kind: &'a str,
+        name: &'a str,
+    },
+}
+
+impl<'a> Owner<'a> {
+    /// Returns `None` for the pod of a Job, which ends by itself.
+    pub fn of(pod: &'a Value) -> Option<Self> {
+        let metadata = &pod["metadata"];
+        let Some(owner) = array_items(&metadata["ownerReferences"]).find(|owner| owner["controller"] == true) else {
+            return Some(Self::None);
+        };
+        let (kind, name) = (str_or_empty(&owner["kind"]), str_or_empty(&owner["name"]));
+        // A Deployment names its ReplicaSets after itself and the hash of their template.
+        let hash = metadata["labels"]["pod-template-hash"].as_str();
+        let deployment = hash.and_then(|hash| name.strip_suffix(hash)?.strip_suffix('-'));
+        match (str_or_empty(&owner["apiVersion"]), kind, deployment) {
+            ("batch/v1", "Job", _) => None,
+            ("apps/v1", "StatefulSet", _) => Some(Self::StatefulSet(name)),
+            ("apps/v1", "DaemonSet", _) => Some(Self::DaemonSet(name)),
+            ("apps/v1", "ReplicaSet", Some(deployment)) => Some(Self::Deployment(deployment)),
+            _ => Some(Self::Other { kind, name }),
+        }
+    }
+
+    /// The owner as kubectl names it, such as `statefulset/dkron`.
+    fn reference(self) -> Option<String> {
+        match self {
+            Self::None => None,
+            Self::StatefulSet(name) => Some(format!("statefulset/{name}")),
+            Self::Deployment(name) => Some(format!("deployment/{name}")),
+            Self::DaemonSet(name) => Some(format!("daemonset/{name}")),
+            Self::Other { kind, name } => Some(format!("{}/{name}", kind.to_lowercase())),
+        }
+    }
+}
+
+enum Method {
+    RolloutRestart,
+    /// A rollout skips the pods below the StatefulSet's partition.
+    RolloutRestartWithPartition(u64),
+    /// A rollout that has already started will replace the pods.
+    AwaitRollout,
+    DeletePods,
+    RecreatePods,
+}
+
+impl Method {
+    fn choose(owner: Owner<'_>, set: Option<&Value>, pods: &[&Value], webhook: Option<&Webhook>) -> Self {
+        match (owner, set) {
+            (Owner::StatefulSet(_), Some(set)) => Self::for_stateful_set(set, pods, webhook),
+            (Owner::Deployment(_) | Owner::DaemonSet(_), _) => Self::RolloutRestart,
+            (Owner::StatefulSet(_) | Owner::Other { .. }, _) => Self::DeletePods,
+            (Owner::None, _) => Self::RecreatePods,
+        }
+    }
+
+    fn for_stateful_set(set: &Value, pods: &[&Value], webhook: Option<&Webhook>) -> Self {
+        let strategy = &set["spec"]["updateStrategy"];
+        if strategy["type"] == "OnDelete" && !is_replaced_by_controller(set, webhook) {
+            return Self::DeletePods;
+        }
+        if let Some(partition @ 1..) = strategy["rollingUpdate"]["partition"].as_u64() {
+            return Self::RolloutRestartWithPartition(partition);
+        }
+        let has_old_revision = |pod: &&Value| {
+            let revision = pod["metadata"]["labels"]["controller-revision-hash"].as_str();
+            revision.zip(set["status"]["updateRevision"].as_str()).is_some_and(|(own, newest)| own != newest)
+        };
+        if pods.iter().all(has_old_revision) { Self::AwaitRollout } else { Self::RolloutRestart }
+    }
+}
+
+fn is_replaced_by_controller(set: &Value, webhook: Option<&Webhook>) -> bool {
+    let default_rollout = webhook.and_then(|webhook| webhook.default_rollout);
+    webhook.is_none_or(|webhook| webhook.runs_controller)
+        && StatefulSet::deserialize(set).is_ok_and(|set| is_leader_last(&set, default_rollout))
+}
+
+/// The outdated pods of one workload, and how to restart them. Its keys are part of the output of `status -o json`.
+#[derive(Debug, Serialize)]
+pub struct Restart {
+    /// `None` for bare pods.
+    workload: Option<String>,
+    pub pods: Vec<String>,
+    /// The next command to run. `None` if a rollout is already replacing the pods.
+    pub command: Option<String>,
+    pub note: Option<String>,
+}
+
+impl Restart {
+    /// `set` is the owner's object if that is a StatefulSet.
+    pub fn new(
+        namespace: &str,
+        owner: Owner<'_>,
+        set: Option<&Value>,
+        mut pods: Vec<&Value>,
+        webhook: Option<&Webhook>,
+    ) -> Self {
+        // Sort by length first, so that `dkron-10` comes after `dkron-9`.
+        pods.sort_by_key(|pod| (object_name(pod).len(), object_name(pod)));
+        let workload = owner.reference();
+        let name = workload.as_deref().unwrap_or_default();
+        let next_pod = pods.iter().min_by_key(|pod| pod["metadata"]["labels"][label::LEADER] == "true");
+        let delete = next_pod.map(|pod| format!("kubectl -n {namespace} delete pod {}", object_name(pod)));
+        let restart = Some(format!("kubectl -n {namespace} rollout restart {name}"));
+        let one_at_a_time = "one at a time, any leader last, and wait until each is ready again. Start with:";
+        let (command, note) = match Method::choose(owner, set, &pods, webhook) {
+            Method::RolloutRestart => (restart, None),
+            Method::RolloutRestartWithPartition(partition) => {
+                (restart, Some(format!("A rollout of {name} skips the pods below its partition of {partition}.")))
+            }
+            Method::AwaitRollout => (None, Some(format!("The rollout of {name} that is in progress will do this."))),
+            Method::DeletePods => (delete, Some(format!("Delete the pods of {name} {one_at_a_time}"))),
+            Method::RecreatePods => {
+                let note = "Nothing recreates bare pods. Delete them and apply their manifests again";
+                (delete, Some(format!("{note}, {one_at_a_time}")))
+            }
+        };
+        Self { workload, pods: pods.iter().map(|pod| object_name(pod).to_owned()).collect(), command, note }
+    }
+}

@@ -5,7 +5,7 @@ use std::io::{self, Write as _};
 use clap::Args;
 use serde_json::json;
 
-use crate::cli::check::{Outcome, fetch};
+use crate::cli::check::{Outcome, fetch, summary};
 use crate::cli::exit::Exit;
 use crate::cli::kubernetes::ClusterFlags;
 use crate::cli::output::OutputFormat;
@@ -14,7 +14,8 @@ use crate::cli::progress::with_progress;
 /// Check the dkron-ha installation for problems, and suggest fixes
 ///
 /// Checks the installation and every opted-in namespace, or only the namespace given with --namespace. Nothing in the
-/// cluster is changed: objects are only created as dry runs.
+/// cluster is changed: objects are only created as dry runs. With more than ten namespaces, the text output
+/// summarises their results.
 ///
 /// The exit code is 0 if all checks pass, 1 if any fails, and 3 if none fails but some could not be run. Warnings
 /// do not affect it.
@@ -40,7 +41,7 @@ impl Check {
         let overall = results.iter().map(|result| result.outcome).max().unwrap_or(Outcome::Ok);
         match self.output {
             OutputFormat::Json => writeln!(io::stdout(), "{:#}", json!({"outcome": overall, "checks": results}))?,
-            OutputFormat::Text => results.iter().try_for_each(|result| write!(io::stdout(), "{result}"))?,
+            OutputFormat::Text => write!(io::stdout(), "{}", summary::format_results(&results))?,
         }
         Ok(match overall {
             Outcome::Ok => Exit::Success,

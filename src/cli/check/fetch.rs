@@ -2,7 +2,10 @@
 //!
 //! Nothing is changed in the cluster. Every POST is a dry run or an access review, and neither is stored.
 
+mod collections;
+
 use futures_util::future::join_all;
+use futures_util::{StreamExt as _, stream};
 use hyper::Method;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::DynamicObject;
@@ -13,7 +16,7 @@ use crate::cli::api_client::{PodProxy, get, send};
 use crate::cli::check::installation::{FIX_INSTALL_AS_ADMIN, FIX_REINSTALL};
 use crate::cli::check::namespace::{self, NamespaceSnapshot};
 use crate::cli::check::{
-    ApiError, ApiResult, CheckResult, Outcome, installation, jobs, list_items, object_name, str_or_empty,
+    ApiError, ApiResult, CheckResult, Outcome, Topic, installation, jobs, list_items, object_name, str_or_empty,
 };
 use crate::cli::offline::pods_for_workload;
 use crate::cli::status::fetch::{fetch_jobs_status, with_stateful_set_kind};
@@ -22,8 +25,15 @@ use crate::common::names::{label, path};
 use crate::controller::{api_resource, other_pods_of};
 use crate::injection::uninject::is_injected;
 use crate::install;
+use collections::{Collection, Collections};
 
 const WEBHOOK_CONFIGURATIONS: &str = "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations";
+
+/// The number of namespaces that are checked at once. Each has at most one request in flight.
+const MAX_CONCURRENT_NAMESPACES: usize = 8;
+
+const JOBS_TOPIC: Topic = Topic { unit: "cluster", statement: "no job is blocked" };
+const ADMISSION_TOPIC: Topic = Topic { unit: "test pod", statement: "admitted by the webhook, quotas and policies" };
 
 /// Runs all checks.
 ///
@@ -47,7 +57,11 @@ pub async fn run_checks(
     let install_namespace = service["namespace"].as_str().unwrap_or(INSTALLATION);
     results.extend(check_installation(client, install_namespace, &configuration).await);
     results.extend(match namespace {
-        Some(namespace) => check_namespace(client, namespace, install_namespace).await,
+        Some(name) => {
+            let object = get(client, &format!("/api/v1/namespaces/{name}")).await;
+            let snapshot = read_namespace(client, &Collections::default(), name, object, install_namespace).await;
+            check_namespace(client, &snapshot).await
+        }
         None => check_opted_in_namespaces(client, install_namespace).await,
     });
     Ok(results)
@@ -146,13 +160,13 @@ async fn check_opted_in_namespaces(client: &Client, install_namespace: &str) -> 
     let selector = format!("{}%3D{}", label::INJECTION, label::INJECTION_ENABLED);
     let response = get(client, &format!("/api/v1/namespaces?labelSelector={selector}")).await;
     let namespaces = list_items(&response).into_iter().flatten();
-    let names: Vec<_> = namespaces.filter(|namespace| !is_terminating(namespace)).map(object_name).collect();
-    let description = format!("opted-in namespaces: {}", names.len());
+    let namespaces: Vec<_> = namespaces.filter(|namespace| !is_terminating(namespace)).collect();
+    let description = format!("opted-in namespaces: {}", namespaces.len());
     let mut results = vec![match &response {
         Ok(_) => CheckResult::passed(description),
         Err(error) => CheckResult::unknown(description, error.clone()),
     }];
-    if names.is_empty() {
+    if namespaces.is_empty() {
         // No namespace is opted in, so no per-namespace check will exercise the webhook. Test it here instead, by
         // creating a sample pod in the namespace `default` as a dry run.
         let dry_run = dry_run_create(client, "default", &namespace::sample_pod()).await;
@@ -162,36 +176,52 @@ async fn check_opted_in_namespaces(client: &Client, install_namespace: &str) -> 
             namespace::check_webhook_responds(dry_run),
         ));
     }
-    for name in names {
-        results.extend(check_namespace(client, name, install_namespace).await);
-    }
+    let collections = Collections::prefetch(client, &namespaces.iter().copied().map(object_name).collect()).await;
+    let check = async |object: &Value| {
+        let name = object_name(object);
+        let snapshot = read_namespace(client, &collections, name, Ok(object.clone()), install_namespace).await;
+        check_namespace(client, &snapshot).await
+    };
+    results.extend(stream::iter(namespaces).map(check).buffered(MAX_CONCURRENT_NAMESPACES).concat().await);
     results
 }
 
-async fn check_namespace(client: &Client, name: &str, install_namespace: &str) -> Vec<CheckResult> {
-    let read = async |api: &str, suffix: &str| get(client, &format!("{api}/namespaces/{name}{suffix}")).await;
+async fn read_namespace<'a>(
+    client: &Client,
+    collections: &Collections,
+    name: &'a str,
+    namespace_object: ApiResult,
+    install_namespace: &'a str,
+) -> NamespaceSnapshot<'a> {
+    let read = |collection| collections.read(client, collection, name);
     let mut snapshot = NamespaceSnapshot {
         name,
         install_namespace,
-        stateful_sets: read("/apis/apps/v1", "/statefulsets").await,
-        injected_pods: read("/api/v1", &format!("/pods?labelSelector={}", label::INJECTED)).await,
+        stateful_sets: read(Collection::STATEFUL_SETS).await,
+        injected_pods: read(Collection::INJECTED_PODS).await,
         other_pods: Vec::new(),
-        service_accounts: read("/api/v1", "/serviceaccounts").await,
-        role_bindings: read("/apis/rbac.authorization.k8s.io/v1", "/rolebindings").await,
-        services: read("/api/v1", "/services").await,
-        network_policies: read("/apis/networking.k8s.io/v1", "/networkpolicies").await,
-        namespace_object: read("/api/v1", "").await,
+        service_accounts: read(Collection::SERVICE_ACCOUNTS).await,
+        role_bindings: read(Collection::ROLE_BINDINGS).await,
+        services: read(Collection::SERVICES).await,
+        network_policies: read(Collection::NETWORK_POLICIES).await,
+        namespace_object,
     };
     for account in snapshot.exposed_accounts() {
-        let request = kube::core::Request::new("/pods").list(&other_pods_of(&account));
-        let path = request.map(|request| request.uri().to_string()).unwrap_or_default();
-        snapshot.other_pods.push(read("/api/v1", &path).await);
+        let pods = kube::core::Request::new(format!("/api/v1/namespaces/{name}/pods"));
+        let path = pods.list(&other_pods_of(&account)).map(|request| request.uri().to_string()).unwrap_or_default();
+        snapshot.other_pods.push(get(client, &path).await);
     }
+    snapshot
+}
+
+async fn check_namespace(client: &Client, snapshot: &NamespaceSnapshot<'_>) -> Vec<CheckResult> {
+    let name = snapshot.name;
     let mut results = snapshot.run_checks();
     for pod in list_items(&snapshot.injected_pods).into_iter().flatten().filter(|pod| !is_terminating(pod)) {
         let labels = &pod["metadata"]["labels"];
         if let Some(cluster) = labels[label::SERVER_OF].as_str().filter(|_| labels[label::LEADER] == "true") {
-            results.push(jobs::check_jobs(name, cluster, fetch_jobs_status(client, pod).await));
+            let result = jobs::check_jobs(name, cluster, fetch_jobs_status(client, pod).await);
+            results.push(result.in_namespace(name, JOBS_TOPIC));
         }
     }
 
@@ -213,11 +243,12 @@ async fn check_namespace(client: &Client, name: &str, install_namespace: &str) -
     }
     for pod in test_pods {
         let pod_name = pod["metadata"]["name"].as_str().unwrap_or("a sample pod");
-        results.push(CheckResult::new(
+        let result = CheckResult::new(
             format!("{name}: {pod_name} passes the webhook, quotas and policies"),
             format!("{name}: {pod_name} would be rejected or left uninjected"),
             namespace::check_pod_dry_run(dry_run_create(client, name, &pod).await, pod_exists(&pod)),
-        ));
+        );
+        results.push(result.in_namespace(name, ADMISSION_TOPIC));
     }
     results
 }

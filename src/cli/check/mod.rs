@@ -1,13 +1,15 @@
 //! `dkron-ha check`: finds problems in an installation and in the namespaces that run dkron.
 //!
-//! `fetch` sends the API requests. [`installation`], [`namespace`], `wrapper_port` and `jobs` evaluate the responses, and do no I/O. This file
-//! has the result types, whose serialized form is the stable output of `check -o json`, and helpers for untyped JSON.
+//! `fetch` sends the API requests. [`installation`], [`namespace`], `wrapper_port` and `jobs` evaluate the responses,
+//! and `summary` formats the results; they do no I/O. This file has the result types, whose serialized form is the
+//! stable output of `check -o json`, and helpers for untyped JSON.
 
 pub(super) mod command;
 mod fetch;
 pub mod installation;
 mod jobs;
 pub mod namespace;
+mod summary;
 mod wrapper_port;
 
 use std::fmt;
@@ -17,6 +19,9 @@ use serde_json::Value;
 
 use crate::cli::text_wrap::wrap;
 use crate::common::diagnostics::Code;
+
+/// The indentation of a check's detail lines. It is as wide as the first column, which shows the outcome.
+const INDENT: &str = "         ";
 
 /// The response body of an API request, or the reason why it failed.
 pub type ApiResult = Result<Value, ApiError>;
@@ -62,6 +67,21 @@ pub enum Outcome {
     Failed,
 }
 
+/// A kind of check that is repeated in every namespace.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Topic {
+    /// What one result is about, such as `namespace` or `cluster`.
+    unit: &'static str,
+    /// The condition that is checked, without the name of any object.
+    statement: &'static str,
+}
+
+#[derive(Debug)]
+struct Scope {
+    namespace: String,
+    topic: Topic,
+}
+
 /// The result of one check.
 #[derive(Debug, Serialize)]
 pub struct CheckResult {
@@ -80,6 +100,9 @@ pub struct CheckResult {
     /// Why the outcome is unknown. Empty for other outcomes.
     #[serde(rename = "why", skip_serializing_if = "String::is_empty")]
     error: String,
+    /// `None` for a check of the installation.
+    #[serde(skip)]
+    scope: Option<Scope>,
 }
 
 impl CheckResult {
@@ -93,6 +116,7 @@ impl CheckResult {
             faults: Vec::new(),
             warnings: Vec::new(),
             error: String::new(),
+            scope: None,
         };
         match findings {
             Ok(faults) if faults.is_empty() => {}
@@ -113,6 +137,10 @@ impl CheckResult {
         Self { warnings, ..self }
     }
 
+    fn in_namespace(self, namespace: &str, topic: Topic) -> Self {
+        Self { scope: Some(Scope { namespace: namespace.into(), topic }), ..self }
+    }
+
     fn passed(description: String) -> Self {
         Self::new(description, "", Ok(Vec::new()))
     }
@@ -124,8 +152,6 @@ impl CheckResult {
 
 impl fmt::Display for CheckResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        /// The indentation of a check's detail lines. It is as wide as the first column, which shows the outcome.
-        const INDENT: &str = "         ";
         let (outcome, summary) = match self.outcome {
             Outcome::Ok if !self.warnings.is_empty() => ("warning", &self.description),
             Outcome::Ok => ("ok", &self.description),

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::wrapper_port::Network;
 use super::{
-    ApiError, ApiResult, CheckResult, Fault, Findings, array_items, list_items, object_name, optional_object,
+    ApiError, ApiResult, CheckResult, Fault, Findings, Topic, array_items, list_items, object_name, optional_object,
     str_or_empty,
 };
 use crate::common::config::options::Options;
@@ -45,9 +45,10 @@ impl NamespaceSnapshot<'_> {
     /// Runs the checks of this namespace that only evaluate the stored API responses. Checks that create a pod as a dry
     /// run are not included.
     pub fn run_checks(&self) -> Vec<CheckResult> {
-        let result = |description: &str, failure_summary: &str, findings| {
+        let result = |description: &'static str, failure_summary: &str, findings| {
             let namespace = self.name;
             CheckResult::new(format!("{namespace}: {description}"), format!("{namespace}: {failure_summary}"), findings)
+                .in_namespace(namespace, Topic { unit: "namespace", statement: description })
         };
         let mut results =
             vec![result("namespace is opted in to injection", "namespace is not opted in", self.check_opt_in())];

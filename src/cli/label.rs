@@ -21,9 +21,7 @@ pub struct Label {
 
 impl Label {
     pub fn run(self) -> anyhow::Result<Exit> {
-        // Silence the logs of kube's client, which would log an error for every failed request during an API server
-        // outage.
-        self.log.init_silencing("kube_client")?;
+        self.log.init()?;
         // Disable transparent huge pages to save memory. Three 2 MiB huge pages, each holding only a few KiB of data,
         // would make up a third of the sidecar's memory. The call has no effect on a kernel without transparent huge
         // pages.

@@ -46,29 +46,19 @@ fn parse_filter(filter: &str) -> Result<String, String> {
 impl LogFlags {
     /// Installs the global logger. Call at most once per process.
     ///
-    /// # Errors
-    /// Fails if the filter is invalid.
-    pub fn init(&self) -> anyhow::Result<()> {
-        self.init_with_filter(EnvFilter::builder().parse(&self.log)?);
-        Ok(())
-    }
-
-    /// Like [`Self::init`], but silences the crate `library` unless `--log` has a directive for it. Use this if the
-    /// program already reports that crate's errors.
+    /// kube's client is silenced unless `--log` has a directive for it. It would log every failed request and each of its
+    /// retries, while its callers report their errors once.
     ///
     /// # Errors
     /// Fails if the filter is invalid.
-    pub fn init_silencing(&self, library: &str) -> anyhow::Result<()> {
-        self.init_with_filter(EnvFilter::builder().parse(format!("{library}=off,{}", self.log))?);
-        Ok(())
-    }
-
-    fn init_with_filter(&self, filter: EnvFilter) {
+    pub fn init(&self) -> anyhow::Result<()> {
+        let filter = EnvFilter::builder().parse(format!("kube_client=off,{}", self.log))?;
         let use_color = io::stderr().is_terminal();
         let logger = tracing_subscriber::fmt().with_env_filter(filter).with_ansi(use_color).with_writer(io::stderr);
         match self.log_format {
             LogFormat::Text => logger.init(),
             LogFormat::Json => logger.json().init(),
         }
+        Ok(())
     }
 }

@@ -8,12 +8,14 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, bail};
 use clap::{Args, ValueEnum};
+use prometheus_client::registry::Registry;
 use tokio::runtime::Runtime;
 use tokio::task::{JoinHandle, JoinSet};
 
 use super::certificate_flags::{CertificateChoice, CertificateFlags};
 use super::exit::Exit;
 use super::flags::{ControllerMode, SERVER_HEADING, SettingsFlags};
+use super::kubernetes::ClusterFlags;
 use super::log::LogFlags;
 use crate::common::config::settings::Settings;
 use crate::common::names::object;
@@ -109,7 +111,7 @@ impl Serve {
         config.limits = Limits { max_connections: self.connections, ..Limits::default() };
         let shutdown = Shutdown::on_signals()?;
         config.accounts = self.watch_service_accounts(client.as_ref());
-        let controller_task = self.spawn_controller(&settings, client.clone(), shutdown.clone());
+        let controller_task = self.spawn_controller(&settings, client.clone(), &mut config.registry, shutdown.clone());
         let clusters = self.watch_clusters(client.clone()).await;
         let engine = Engine::new(settings, clusters);
 
@@ -172,7 +174,7 @@ impl Serve {
     /// only tried if a flag explicitly requires a cluster: `--watch=always` or `--certificates=self`.
     async fn kubernetes_client(&self) -> anyhow::Result<Option<kube::Client>> {
         if self.watch == WatchMode::Always || self.certificates.requires_cluster() {
-            return Ok(Some(kube::Client::try_default().await?));
+            return Ok(Some(ClusterFlags::default().load_route().await?.into_client()?));
         }
         Ok(kube::Config::incluster().ok().map(kube::Client::try_from).transpose()?)
     }
@@ -195,13 +197,19 @@ impl Serve {
         &self,
         settings: &Settings,
         client: Option<kube::Client>,
+        registry: &mut Registry,
         mut shutdown: Shutdown,
     ) -> Option<JoinHandle<()>> {
         let client = client.filter(|_| self.is_controller_enabled())?;
         let hostname = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
         // The PID distinguishes replicas that run on the same host, as they do in tests.
         let identity = format!("{}-{}", hostname.trim(), std::process::id());
-        let config = ControllerConfig { namespace: settings.namespace.clone(), identity, settings: settings.clone() };
+        let config = ControllerConfig {
+            namespace: settings.namespace.clone(),
+            identity,
+            settings: settings.clone(),
+            metrics: controller::Metrics::register(registry),
+        };
         Some(tokio::spawn(controller::run(client, config, async move { shutdown.drain_requested().await })))
     }
 

@@ -4,12 +4,11 @@
 
 use k8s_openapi::api::core::v1::ServiceAccount;
 use kube::core::PartialObjectMeta;
-use kube::runtime::reflector::ObjectRef;
 use kube::runtime::watcher::Config;
 use kube::{Api, Client};
 
 use crate::common::k8s::account::ServiceAccountRef;
-use crate::common::k8s::watch;
+use crate::common::k8s::cache::Cache;
 use crate::common::names::object;
 
 /// Starts the watches, and returns a function that checks whether a ServiceAccount exists. Needs a Tokio runtime.
@@ -18,12 +17,12 @@ use crate::common::names::object;
 pub fn start(client: &Client) -> impl Fn(&ServiceAccountRef) -> bool + Send + Sync + use<> {
     let watch_by_name = |name: &str| {
         let selector = Config::default().fields(&format!("metadata.name={name}"));
-        watch::spawn_reflector(Api::<PartialObjectMeta<ServiceAccount>>::all(client.clone()), selector)
+        Cache::spawn(Api::<PartialObjectMeta<ServiceAccount>>::all(client.clone()), selector, |_| Some(()))
     };
     let server_accounts = watch_by_name(object::SERVER_ACCOUNT);
     let agent_accounts = watch_by_name(object::AGENT_ACCOUNT);
     move |account| {
-        let store = if account.name == object::SERVER_ACCOUNT { &server_accounts } else { &agent_accounts };
-        !watch::has_synced(store) || store.get(&ObjectRef::new(account.name).within(&account.namespace)).is_some()
+        let cache = if account.name == object::SERVER_ACCOUNT { &server_accounts } else { &agent_accounts };
+        !cache.has_synced() || cache.get(&account.namespace, account.name).is_some()
     }
 }

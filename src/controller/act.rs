@@ -12,7 +12,9 @@ use kube::runtime::events::{Event, EventType, Recorder, Reporter};
 use kube::{Api, Client};
 use serde_json::{Value, json};
 
+use super::failure::Failure;
 use super::plan::{Plan, PlannedEvent, RolloutStatusUpdate};
+use super::queue::Outcome;
 use super::rollout::Replacement;
 use crate::common::k8s::event_limiter::EventLimiter;
 use crate::common::names::{annotation, object};
@@ -34,81 +36,71 @@ impl Executor {
         Self { recorder: Recorder::new(client.clone(), reporter), client, limiter: Mutex::default() }
     }
 
-    /// Attempts every write of the plan, even after one has failed, and returns the first error.
-    pub async fn execute(&self, namespace: &str, plan: &Plan) -> Result<(), kube::Error> {
+    /// Attempts every write of the plan, even after one has failed. The outcome names one failure.
+    pub async fn execute(&self, namespace: &str, plan: &Plan) -> Outcome {
         let mut result = Ok(());
         for desired in &plan.apply {
             result = result.and(self.apply(namespace, desired).await);
         }
-        // A failure to create the job backup Secret is only logged, and does not fail the reconcile. No other step
-        // needs the Secret, and the sidecars report if it is missing.
-        if let Some(secret) = &plan.backup_secret
-            && let Err(error) = self.create_if_missing(namespace, secret).await
-        {
-            tracing::warn!(
-                namespace, kind = "Secret", name = object::JOB_BACKUP_SECRET, %error,
-                "failed to create the Secret for the job backup; will retry; run dkron-ha check to see what is missing"
-            );
-        }
+        let secret_result = match &plan.backup_secret {
+            Some(secret) => self.create_if_missing(namespace, secret).await,
+            None => Ok(()),
+        };
         for object in &plan.delete {
             result = result.and(self.delete(namespace, object).await);
         }
         for update in &plan.status_updates {
             result = result.and(self.update_rollout_status(namespace, update).await);
         }
+        let mut is_plan_outdated = false;
         for replacement in &plan.replacements {
-            result = result.and(self.replace_pod(namespace, replacement).await);
+            let deleted = self.replace_pod(namespace, replacement).await;
+            is_plan_outdated |= deleted == Ok(false);
+            // This failure takes precedence, so that the backoff of an older one does not delay the rollout.
+            result = deleted.and(result);
         }
-        // Only publish Events if the writes succeeded. After a failure, an Event could report a change that did not
-        // happen.
-        if result.is_ok() {
+        // Only publish Events if the writes succeeded. Otherwise an Event could report a change that did not happen. No
+        // Event depends on the job backup Secret.
+        if result.is_ok() && !is_plan_outdated {
             for event in &plan.events {
-                self.publish(event).await;
+                result = result.and(self.publish(event).await);
             }
         }
-        result
+        Outcome { requeue_soon: plan.requeue_soon || is_plan_outdated, failure: result.and(secret_result).err() }
     }
 
-    async fn apply(&self, namespace: &str, desired: &Value) -> Result<(), kube::Error> {
-        let name = object_name(desired);
+    async fn apply(&self, namespace: &str, desired: &Value) -> Result<(), Failure> {
         let params = PatchParams::apply(object::CONTROLLER).force();
-        let result = self.api_for(namespace, desired).patch(name, &params, &Patch::Apply(desired)).await;
-        if let Err(error) = &result {
-            tracing::warn!(
-                namespace, kind = %desired["kind"], name, %error,
-                "failed to apply an object; will retry; run dkron-ha check to see what is missing"
-            );
-        }
-        result.map(drop)
+        let result =
+            self.api_for(namespace, desired).patch(object_name(desired), &params, &Patch::Apply(desired)).await;
+        result.map(drop).map_err(|error| failed_to("apply", desired, &error))
     }
 
     /// Creates an object unless it exists, without needing permission to read it.
     ///
     /// The create request is first sent as a dry run, and only sent for real if that shows that the object is missing.
     /// This avoids using up a ResourceQuota, which counts every real create request, even one that then fails.
-    async fn create_if_missing(&self, namespace: &str, desired: &Value) -> Result<(), kube::Error> {
-        let object = serde_json::from_value(desired.clone()).map_err(kube::Error::SerdeError)?;
+    async fn create_if_missing(&self, namespace: &str, desired: &Value) -> Result<(), Failure> {
+        let failure = |error| failed_to("create", desired, &error);
+        let object = serde_json::from_value(desired.clone()).map_err(kube::Error::SerdeError).map_err(failure)?;
         for dry_run in [true, false] {
             let params = PostParams { dry_run, field_manager: Some(object::CONTROLLER.into()) };
             match self.api_for(namespace, desired).create(&params, &object).await {
                 Ok(_) => {}
                 Err(kube::Error::Api(status)) if status.code == 409 => break,
-                Err(error) => return Err(error),
+                Err(error) => return Err(failure(error)),
             }
         }
         Ok(())
     }
 
-    async fn delete(&self, namespace: &str, object: &Value) -> Result<(), kube::Error> {
+    async fn delete(&self, namespace: &str, object: &Value) -> Result<(), Failure> {
         let name = object_name(object);
         let kind = &object["kind"];
         match self.api_for(namespace, object).delete(name, &DeleteParams::default()).await {
             Ok(_) => tracing::info!(namespace, %kind, name, "deleted an object that is no longer needed"),
             Err(kube::Error::Api(status)) if status.code == 404 => {}
-            Err(error) => {
-                tracing::warn!(namespace, %kind, name, %error, "failed to delete an unneeded object; will retry");
-                return Err(error);
-            }
+            Err(error) => return Err(failed_to("delete", object, &error)),
         }
         Ok(())
     }
@@ -116,53 +108,45 @@ impl Executor {
     /// Writes a StatefulSet's `dkron-ha.io/rollout-status` annotation through the status subresource, so that the
     /// controller needs no permission to change a StatefulSet's spec. The patch includes the StatefulSet's UID, so that
     /// it fails if the StatefulSet has been recreated.
-    async fn update_rollout_status(&self, namespace: &str, update: &RolloutStatusUpdate) -> Result<(), kube::Error> {
+    async fn update_rollout_status(&self, namespace: &str, update: &RolloutStatusUpdate) -> Result<(), Failure> {
         let RolloutStatusUpdate { set_name, set_uid, status } = update;
         let sets = Api::<StatefulSet>::namespaced(self.client.clone(), namespace);
         let annotations = json!({ (annotation::ROLLOUT_STATUS): status });
         let patch = Patch::Merge(json!({ "metadata": { "uid": set_uid, "annotations": annotations } }));
         let result = sets.patch_status(set_name, &PatchParams::default(), &patch).await;
-        if let Err(error) = &result {
-            tracing::warn!(
-                namespace, set = set_name, %error,
-                "failed to update the StatefulSet's rollout-status annotation; will retry"
-            );
-        }
-        result.map(drop)
+        let attempt = || format!("update the rollout status of StatefulSet {set_name}");
+        result.map(drop).map_err(|error| Failure::new(attempt(), &error))
     }
 
-    /// Deletes a pod, so that its StatefulSet recreates it. If the pod has changed in any way since it was read, the
-    /// deletion fails and the next reconcile decides again.
-    async fn replace_pod(&self, namespace: &str, replacement: &Replacement) -> Result<(), kube::Error> {
+    /// Deletes a pod, so that its StatefulSet recreates it. Returns false, and deletes nothing, if the pod has changed
+    /// in any way since it was read.
+    async fn replace_pod(&self, namespace: &str, replacement: &Replacement) -> Result<bool, Failure> {
         let Replacement { pod, uid, resource_version, is_leader } = replacement;
         let pods = Api::<Pod>::namespaced(self.client.clone(), namespace);
         let unchanged = Preconditions { uid: Some(uid.clone()), resource_version: Some(resource_version.clone()) };
         let params = DeleteParams { preconditions: Some(unchanged), ..DeleteParams::default() };
-        let result = pods.delete(pod, &params).await;
-        match &result {
+        match pods.delete(pod, &params).await {
             Ok(_) => {
                 tracing::info!(namespace, pod, leads = is_leader, "deleted an outdated pod for a leader-last rollout");
+                Ok(true)
             }
             Err(kube::Error::Api(status)) if [404, 409].contains(&status.code) => {
                 tracing::info!(namespace, pod, "did not delete an outdated pod, because it changed after it was read");
+                Ok(false)
             }
-            Err(error) => {
-                tracing::warn!(namespace, pod, %error, "failed to delete an outdated pod for a rollout; will retry");
-            }
+            Err(error) => Err(Failure::new(format!("delete the outdated Pod {pod}"), &error)),
         }
-        result.map(drop)
     }
 
     fn api_for(&self, namespace: &str, object: &Value) -> Api<DynamicObject> {
         Api::namespaced_with(self.client.clone(), namespace, &api_resource(object))
     }
 
-    /// Publishes an Event, unless an identical one was published recently. A failure does not fail the reconcile; the
-    /// next reconcile that plans the Event tries again.
-    async fn publish(&self, planned: &PlannedEvent) {
+    /// Publishes an Event, unless an identical one was published recently.
+    async fn publish(&self, planned: &PlannedEvent) -> Result<(), Failure> {
         let key = event_key(planned);
         if !self.limiter().is_due(&key, Instant::now()) {
-            return;
+            return Ok(());
         }
         let PlannedEvent { regarding, related, is_warning, reason, note } = planned;
         let event = Event {
@@ -172,19 +156,17 @@ impl Executor {
             action: EVENT_ACTION.into(),
             secondary: related.clone(),
         };
-        match self.recorder.publish(&event, regarding).await {
-            Ok(()) => {
-                self.limiter().record_published(key, Instant::now());
-                tracing::info!(
-                    namespace = regarding.namespace,
-                    name = regarding.name.as_deref(),
-                    remark.reason = reason,
-                    remark.note = note,
-                    "published an Event"
-                );
-            }
-            Err(error) => tracing::warn!(%error, remark.reason = reason, "failed to publish an Event"),
-        }
+        let result = self.recorder.publish(&event, regarding).await;
+        result.map_err(|error| Failure::new(format!("publish the Event {reason}"), &error))?;
+        self.limiter().record_published(key, Instant::now());
+        tracing::info!(
+            namespace = regarding.namespace,
+            name = regarding.name.as_deref(),
+            remark.reason = reason,
+            remark.note = note,
+            "published an Event"
+        );
+        Ok(())
     }
 
     fn limiter(&self) -> MutexGuard<'_, EventLimiter> {
@@ -197,6 +179,10 @@ fn event_key(event: &PlannedEvent) -> String {
     let PlannedEvent { regarding, related, reason, note, .. } = event;
     let related_uid = related.as_ref().map(|related| &related.uid);
     format!("{:?} {:?} {related_uid:?} {reason} {note}", regarding.namespace, regarding.uid)
+}
+
+fn failed_to(verb: &str, object: &Value, error: &kube::Error) -> Failure {
+    Failure::new(format!("{verb} {} {}", object["kind"].as_str().unwrap_or_default(), object_name(object)), error)
 }
 
 fn object_name(object: &Value) -> &str {

@@ -15,7 +15,10 @@
 //!
 //! | module | responsibility | I/O |
 //! | --- | --- | --- |
-//! | `run` | watches objects and schedules reconciles | yes |
+//! | `run` | runs the reconciles that are due | yes |
+//! | `watches` | queues a namespace when an object in it changes | yes |
+//! | `queue` | which namespace is next, and when to retry one | no |
+//! | `failure`, `metrics` | how reconciles are reported | no |
 //! | `lease` | elects the replica that runs the controller | yes |
 //! | `account_cache` | tells the webhook whether a ServiceAccount exists yet | yes |
 //! | `observed` | the observed state of a namespace | no |
@@ -41,10 +44,15 @@ pub mod uninjected;
 
 pub mod account_cache;
 mod act;
+mod failure;
 mod lease;
+mod metrics;
+mod queue;
 mod read;
 mod run;
+mod watches;
 
 pub use act::api_resource;
+pub use metrics::Metrics;
 pub use read::other_pods_of;
 pub use run::{ControllerConfig, run};

@@ -13,6 +13,7 @@ use kube::{Api, Client, Resource, ResourceExt as _};
 use serde::de::DeserializeOwned;
 
 use super::backup_access;
+use super::failure::Failure;
 use super::observed::{ObservedState, UninjectedSet};
 use super::rollout::is_leader_last;
 use crate::common::config::options::RolloutMode;
@@ -28,7 +29,7 @@ pub async fn observe(
     opted_in: bool,
     default_rollout: Option<RolloutMode>,
     explain: impl Fn(&StatefulSet) -> Option<String>,
-) -> Result<ObservedState, kube::Error> {
+) -> Result<ObservedState, Failure> {
     let injected = ListParams::default().labels(&format!("{}=true", label::INJECTED));
     let pods = list_active_pods(client, namespace, &injected).await?;
     let mut other_pods = Vec::new();
@@ -92,7 +93,7 @@ async fn list_leader_last_pods(
     namespace: &str,
     default_rollout: Option<RolloutMode>,
     sets: &[StatefulSet],
-) -> Result<BTreeMap<String, Vec<Pod>>, kube::Error> {
+) -> Result<BTreeMap<String, Vec<Pod>>, Failure> {
     let mut pods_by_set = BTreeMap::new();
     for set in sets.iter().filter(|set| is_leader_last(set, default_rollout)) {
         let selector = set.spec.as_ref().and_then(|spec| Selector::try_from(spec.selector.clone()).ok());
@@ -105,7 +106,7 @@ async fn list_leader_last_pods(
 }
 
 /// Lists the matching pods, except those in a terminal phase.
-async fn list_active_pods(client: &Client, namespace: &str, params: &ListParams) -> Result<Vec<Pod>, kube::Error> {
+async fn list_active_pods(client: &Client, namespace: &str, params: &ListParams) -> Result<Vec<Pod>, Failure> {
     let mut pods: Vec<Pod> = list(client, namespace, params).await?;
     pods.retain(|pod| !has_finished(pod));
     Ok(pods)
@@ -116,16 +117,17 @@ fn has_finished(pod: &Pod) -> bool {
     matches!(phase, Some("Succeeded" | "Failed"))
 }
 
-async fn list_all<K>(client: &Client, namespace: &str) -> Result<Vec<K>, kube::Error>
+async fn list_all<K>(client: &Client, namespace: &str) -> Result<Vec<K>, Failure>
 where
     K: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + Debug + DeserializeOwned,
 {
     list(client, namespace, &ListParams::default()).await
 }
 
-async fn list<K>(client: &Client, namespace: &str, params: &ListParams) -> Result<Vec<K>, kube::Error>
+async fn list<K>(client: &Client, namespace: &str, params: &ListParams) -> Result<Vec<K>, Failure>
 where
     K: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + Debug + DeserializeOwned,
 {
-    Ok(Api::<K>::namespaced(client.clone(), namespace).list(params).await?.items)
+    let list = Api::<K>::namespaced(client.clone(), namespace).list(params).await;
+    list.map(|list| list.items).map_err(|error| Failure::new(format!("list {}", K::plural(&())), &error))
 }

@@ -4,7 +4,6 @@
 //! Requests to dkron use TLS and credentials if those are configured. The CA and credentials files are read again
 //! each time they are needed, because Secrets can be updated while the pod runs.
 
-use std::error::Error;
 use std::fs;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -29,6 +28,7 @@ use tokio::time::timeout;
 use super::SidecarConfig;
 use super::observed_api::{ObservedApi, basic_authorization};
 use super::self_signed::unverified_tls_config;
+use crate::common::k8s::error::root_cause;
 use crate::job_backup::dkron::DkronTransport;
 
 /// The name that dkron's certificate must be valid for, unless another one is configured.
@@ -161,6 +161,17 @@ pub(super) struct DkronSession<'a> {
 type HttpClient<C> = Client<C, Full<Bytes>>;
 
 impl DkronSession<'_> {
+    /// Sends a GET request, and returns the HTTP status. The body is read only so that the connection can be reused.
+    pub async fn get_status(&self, path: &str, limit: Duration) -> Result<u16, RequestError> {
+        let get_status = async {
+            let response = self.send(&RequestSpec::get(path)).await?;
+            let status = response.status().as_u16();
+            let _ = Limited::new(response.into_body(), READ_BUFFER_BYTES).collect().await;
+            Ok(status)
+        };
+        with_timeout(limit, loopback(self.api.current_port()), get_status).await
+    }
+
     /// Sends a request to dkron on the loopback interface, or on the pod's IP address if that connection fails.
     async fn send(&self, spec: &RequestSpec<'_>) -> Result<Response<Incoming>, RequestError> {
         let port = self.api.current_port();
@@ -281,10 +292,9 @@ fn tls_config_for_ca(ca_file: &Path) -> io::Result<ClientConfig> {
     Ok(ClientConfig::builder().with_root_certificates(roots).with_no_client_auth())
 }
 
-/// Sends a GET request to dkron and returns the HTTP status, without reading the body.
+/// Sends a GET request to dkron on a new connection, and returns the HTTP status.
 pub(super) async fn get_dkron_status(config: &SidecarConfig, path: &str) -> Result<u16, RequestError> {
-    let get_status = async { Ok(config.dkron.send(Method::GET, path).await?.status().as_u16()) };
-    with_timeout(config.timing.local_request_timeout, loopback(config.dkron.current_port()), get_status).await
+    config.dkron.session().get_status(path, config.timing.local_request_timeout).await
 }
 
 /// Asks dkron whether it is the leader. A failed request counts as "no".
@@ -345,9 +355,4 @@ async fn send<C: Connect + Clone + Send + Sync + 'static>(
             RequestError::Http { address, cause }
         }
     })
-}
-
-/// Returns the message of the innermost error, because hyper's own message is only "client error (Connect)".
-fn root_cause(error: &dyn Error) -> String {
-    error.source().map_or_else(|| error.to_string(), root_cause)
 }

@@ -5,18 +5,18 @@
 
 use std::time::Duration;
 
-use k8s_openapi::api::apps::v1::StatefulSet;
-use kube::runtime::reflector::Store;
 use kube::runtime::watcher::Config;
 use kube::{Api, Client};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
-use crate::common::k8s::watch;
+use crate::common::k8s::cache::Cache;
 use crate::common::names::label;
 use crate::injection::{ClusterLookup, KnownCluster, KnownClusters};
 
+const SYNC_POLL_INTERVAL: Duration = Duration::from_millis(10);
+
 #[derive(Clone, Debug)]
-pub struct ClusterCache(Store<StatefulSet>);
+pub struct ClusterCache(Cache<KnownCluster>);
 
 impl ClusterCache {
     /// Starts watching the injected StatefulSets, and waits for the initial list, so that a new webhook replica gives
@@ -26,30 +26,34 @@ impl ClusterCache {
     /// Must be called inside a Tokio runtime.
     pub async fn start(client: Client, sync_timeout: Duration) -> Self {
         let injected_only = Config::default().labels(&format!("{}=true", label::INJECTED));
-        let sets = watch::spawn_reflector(Api::all(client), injected_only);
-        if timeout(sync_timeout, sets.wait_until_ready()).await.is_err() {
+        let clusters = Cache::spawn(Api::all(client), injected_only, KnownCluster::from_stateful_set);
+        let synced = async {
+            while !clusters.has_synced() {
+                sleep(SYNC_POLL_INTERVAL).await;
+            }
+        };
+        if timeout(sync_timeout, synced).await.is_err() {
             tracing::warn!(
                 "timed out waiting for the list of StatefulSets; until it arrives, admission requests for agents that \
                  do not name their cluster fail with HTTP 500"
             );
         }
-        Self(sets)
+        Self(clusters)
     }
 }
 
 impl ClusterLookup for ClusterCache {
     fn lookup(&self, namespace: &str, name: Option<&str>) -> KnownClusters {
-        if !watch::has_synced(&self.0) {
+        if !self.0.has_synced() {
             return KnownClusters::NotSynced;
         }
-        let in_namespace = self.0.state_filter(|set| set.metadata.namespace.as_deref() == Some(namespace));
-        KnownClusters::select(in_namespace.iter().filter_map(|set| KnownCluster::from_stateful_set(set)), name)
+        KnownClusters::select(self.0.list(namespace).into_iter(), name)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use kube::runtime::reflector;
+    use k8s_openapi::api::apps::v1::StatefulSet;
     use kube::runtime::watcher::Event;
     use serde_json::json;
 
@@ -67,10 +71,9 @@ mod tests {
 
     #[test]
     fn uses_a_list_only_once_it_is_complete() {
-        let (store, mut writer) = reflector::store();
-        let cache = ClusterCache(store);
-        let mut apply = |event| {
-            writer.apply_watcher_event(&event);
+        let cache = ClusterCache(Cache::default());
+        let apply = |event| {
+            cache.0.apply(&event, KnownCluster::from_stateful_set);
             cache.lookup("billing", None)
         };
         let service = |name: &str| if name == "a" { "s".to_owned() } else { name.to_owned() };
@@ -81,9 +84,9 @@ mod tests {
         assert_eq!(apply(Event::InitApply(set("workers", false))), KnownClusters::NotSynced);
         assert_eq!(apply(Event::InitDone), clusters(&["a"]));
         assert_eq!(apply(Event::Apply(set("b", true))), clusters(&["a", "b"]));
+        assert_eq!(cache.lookup("audit", None), clusters(&[]));
         assert_eq!(apply(Event::Delete(set("a", true))), clusters(&["b"]));
         assert_eq!(apply(Event::Init), clusters(&["b"]), "the old list is used until the new one is complete");
         assert_eq!(apply(Event::InitDone), clusters(&[]));
-        assert_eq!(cache.lookup("audit", None), clusters(&[]));
     }
 }

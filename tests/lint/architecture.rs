@@ -114,6 +114,7 @@ const KUBERNETES_CLIENTS: &[&str] = &[
     "cli::status::fetch",
     "cli::uninject",
     "common::k8s::cache",
+    "common::k8s::error",
     "common::k8s::watch",
     "controller",
     "pki::ca",

@@ -12,7 +12,9 @@ use dkron_ha::wrapper::state_machine::Health;
 use serde_json::json;
 
 pub fn webhook() -> String {
-    let metrics = server::Metrics::new();
+    let mut registry = server::new_registry();
+    dkron_ha::controller::Metrics::register(&mut registry);
+    let metrics = server::Metrics::new(registry);
     metrics.record_review(
         &ReviewLabels { kind: "Pod", operation: "CREATE", outcome: Outcome::Patched, code: None },
         Duration::ZERO,

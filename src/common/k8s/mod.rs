@@ -1,6 +1,9 @@
-//! Helpers for Kubernetes: ServiceAccount references, repeated Events, manifest files, resource quantities and watches.
+//! Helpers for Kubernetes: ServiceAccount references, caches, errors, repeated Events, manifest files, resource
+//! quantities and watches.
 
 pub mod account;
+pub mod cache;
+pub mod error;
 pub mod event_limiter;
 pub mod manifest;
 pub mod quantity;

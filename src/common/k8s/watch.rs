@@ -5,12 +5,16 @@ use std::pin::pin;
 use std::time::Duration;
 
 use backon::ExponentialBuilder;
-use futures_util::{FutureExt as _, StreamExt as _};
-use kube::runtime::reflector::{self, Store};
+use futures_util::StreamExt as _;
 use kube::runtime::watcher::{Config, Event, ExponentialBackoff};
 use kube::runtime::{WatchStreamExt as _, watcher};
 use kube::{Api, Resource};
 use serde::de::DeserializeOwned;
+
+use super::error::describe_watch;
+
+/// The number of objects per page of a watch's initial list. A page is held in memory both as text and parsed.
+const PAGE_SIZE: u32 = 200;
 
 const INTERRUPTED_MESSAGE: &str = "watch interrupted, reconnecting; if this keeps happening, run dkron-ha check";
 
@@ -38,38 +42,24 @@ pub async fn watch_forever<K>(api: Api<K>, config: Config, mut on_event: impl Fn
 where
     K: Resource<DynamicType = ()> + Clone + Debug + DeserializeOwned + Send + 'static,
 {
-    let mut events = pin!(watcher(api, config).backoff(reconnect_backoff()));
+    let mut events = pin!(watcher(api, config.page_size(PAGE_SIZE)).backoff(reconnect_backoff()));
     let mut is_interrupted = false;
     while let Some(event) = events.next().await {
         match event {
             Ok(event) => {
-                is_interrupted = false;
+                // `Init` only announces that a list is about to be requested.
+                is_interrupted &= matches!(event, Event::Init);
                 on_event(&event);
             }
-            Err(error) if is_interrupted => tracing::debug!(%error, kind = %K::kind(&()), "{INTERRUPTED_MESSAGE}"),
+            Err(error) if is_interrupted => {
+                tracing::debug!(error = %describe_watch(&error), kind = %K::kind(&()), "{INTERRUPTED_MESSAGE}");
+            }
             Err(error) => {
                 is_interrupted = true;
-                tracing::warn!(%error, kind = %K::kind(&()), "{INTERRUPTED_MESSAGE}");
+                tracing::warn!(error = %describe_watch(&error), kind = %K::kind(&()), "{INTERRUPTED_MESSAGE}");
             }
         }
     }
-}
-
-/// Spawns a task that caches the objects that `config` selects. The task runs until the Tokio runtime shuts down.
-///
-/// During a relist, the store keeps its previous contents until the new list is complete.
-pub fn spawn_reflector<K>(api: Api<K>, config: Config) -> Store<K>
-where
-    K: Resource<DynamicType = ()> + Clone + Debug + DeserializeOwned + Send + Sync + 'static,
-{
-    let (store, mut writer) = reflector::store();
-    tokio::spawn(watch_forever(api, config, move |event| writer.apply_watcher_event(event)));
-    store
-}
-
-/// Whether the store has received its first complete list.
-pub fn has_synced<K: Resource<DynamicType = ()> + Clone + 'static>(store: &Store<K>) -> bool {
-    store.wait_until_ready().now_or_never().is_some()
 }
 
 #[cfg(test)]

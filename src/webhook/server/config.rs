@@ -5,8 +5,11 @@ use std::net::{Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use prometheus_client::registry::Registry;
+
 use super::accounts::AccountWaiter;
 use super::limits::Limits;
+use super::metrics::new_registry;
 use crate::common::names::port;
 use crate::pki::CertSource;
 use crate::pki::ca::TrustStatus;
@@ -24,6 +27,8 @@ pub struct Config {
     pub ca_status: Option<Arc<TrustStatus>>,
     /// Delays a response until the pod's ServiceAccount exists. `None` if there is no controller to create it.
     pub accounts: Option<AccountWaiter>,
+    /// The metrics that `/metrics` exports beside the server's own.
+    pub registry: Registry,
     pub limits: Limits,
     pub drain: Drain,
 }
@@ -90,6 +95,7 @@ impl Config {
             certificate_poll_interval: Duration::from_secs(10),
             ca_status: None,
             accounts: None,
+            registry: new_registry(),
             limits: Limits::default(),
             drain: Drain::default(),
         }

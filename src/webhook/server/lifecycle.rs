@@ -56,10 +56,10 @@ impl Config {
     ///
     /// # Errors
     /// Fails if a port cannot be bound, or TLS cannot be set up.
-    pub async fn bind(self, reviewer: Arc<dyn Reviewer>) -> Result<Server, ServeError> {
+    pub async fn bind(mut self, reviewer: Arc<dyn Reviewer>) -> Result<Server, ServeError> {
         let pair = Arc::clone(&self.certificates.initial);
         renewal::log_certificate(&pair, self.certificates.files.as_ref(), "loaded the serving certificate");
-        let metrics = Arc::new(Metrics::new());
+        let metrics = Arc::new(Metrics::new(std::mem::take(&mut self.registry)));
         let served = Arc::new(CertResolver::new(pair));
         let acceptor = tls::acceptor(Arc::clone(&served))?;
         let webhook_listener = listen("webhook", self.webhook_addr).await?;

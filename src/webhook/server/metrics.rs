@@ -62,8 +62,14 @@ impl Drop for GaugeGuard {
     }
 }
 
+/// Returns an empty registry, which adds the common prefix to the name of each metric.
+pub fn new_registry() -> Registry {
+    Registry::with_prefix("dkron_ha")
+}
+
 impl Metrics {
-    pub fn new() -> Self {
+    /// Adds the webhook's metrics to those that `registry` already has.
+    pub fn new(mut registry: Registry) -> Self {
         fn register_with<M: Metric + Clone>(registry: &mut Registry, name: &str, help: &str, metric: M) -> M {
             registry.register(name, help, metric.clone());
             metric
@@ -71,7 +77,6 @@ impl Metrics {
         fn register<M: Metric + Clone + Default>(registry: &mut Registry, name: &str, help: &str) -> M {
             register_with(registry, name, help, M::default())
         }
-        let mut registry = Registry::with_prefix("dkron_ha");
         registry.register("build", "Version of dkron-ha", Info::new([("version", env!("CARGO_PKG_VERSION"))]));
         let metrics = Self {
             requests: register(
@@ -205,12 +210,6 @@ impl ReconcileMetrics for Metrics {
     }
 }
 
-impl Default for Metrics {
-    fn default() -> Self {
-        Self::new()
-    }
-}
-
 /// Returns the name of an outcome in metrics and logs.
 pub fn outcome_label(outcome: Outcome) -> &'static str {
     match outcome {
@@ -228,7 +227,7 @@ mod tests {
 
     #[test]
     fn renders_every_series_under_its_documented_name() {
-        let metrics = Metrics::new();
+        let metrics = Metrics::new(new_registry());
         let review = ReviewLabels {
             kind: "Pod",
             operation: "CREATE",
@@ -275,7 +274,7 @@ mod tests {
 
     #[test]
     fn a_review_without_a_code_has_an_empty_label() {
-        let metrics = Metrics::new();
+        let metrics = Metrics::new(new_registry());
         let review = ReviewLabels { kind: "other", operation: "other", outcome: Outcome::Skipped, code: None };
         metrics.record_review(&review, Duration::ZERO);
         assert!(metrics.render().unwrap().contains("outcome=\"skipped\",code=\"\"} 1"));

@@ -42,5 +42,5 @@ pub use accounts::AccountWaiter;
 pub use config::{Config, Drain, ServeError};
 pub use lifecycle::{Server, ShutdownOutcome};
 pub use limits::Limits;
-pub use metrics::Metrics;
+pub use metrics::{Metrics, new_registry};
 pub use shutdown::{Shutdown, ShutdownTrigger};

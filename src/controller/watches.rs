@@ -1,0 +1,134 @@
+//! Watches the namespaces, and the metadata of the objects in them that concern dkron-ha. A change to any of them
+//! queues its namespace.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::fmt::Debug;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::{Namespace, Pod, Service, ServiceAccount};
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use k8s_openapi::api::rbac::v1::RoleBinding;
+use kube::core::PartialObjectMeta;
+use kube::runtime::watcher::{Config, Event};
+use kube::{Api, Client, Resource, ResourceExt as _};
+use tokio::sync::Notify;
+
+use super::queue::{Priority, Queue};
+use crate::common::clock;
+use crate::common::k8s::cache::Cache;
+use crate::common::k8s::watch::watch_forever;
+use crate::common::names::{EXCLUDED_NAMESPACES, label, object};
+
+/// A namespace that may be reconciled.
+#[derive(Clone, Debug)]
+pub struct ActiveNamespace {
+    pub name: String,
+    pub opted_in: bool,
+    version: u64,
+}
+
+impl ActiveNamespace {
+    fn from_metadata(namespace: &PartialObjectMeta<Namespace>) -> Option<Self> {
+        let name = namespace.name_any();
+        let opted_in = namespace.labels().get(label::INJECTION).is_some_and(|value| value == label::INJECTION_ENABLED);
+        let is_active = namespace.metadata.deletion_timestamp.is_none() && !EXCLUDED_NAMESPACES.contains(&&*name);
+        is_active.then(|| Self { name, opted_in, version: resource_version(namespace) })
+    }
+}
+
+/// Only used to order the work, so it does no harm if an API server's versions are not numbers.
+fn resource_version(object: &impl Resource) -> u64 {
+    object.meta().resource_version.as_ref().and_then(|version| version.parse().ok()).unwrap_or(0)
+}
+
+#[derive(Default)]
+pub struct Watches {
+    /// Signalled when a namespace has been queued.
+    pub queued: Notify,
+    queue: Mutex<Queue>,
+    namespaces: Cache<ActiveNamespace>,
+    /// The namespaces in which a watch has seen an injected object, or one that the controller manages. They are
+    /// reconciled even without the label `dkron-ha.io/injection=enabled`.
+    tracked: Mutex<BTreeSet<String>>,
+}
+
+impl Watches {
+    /// Runs all watches. Never returns.
+    pub async fn run(&self, client: &Client) {
+        let injected = format!("{}=true", label::INJECTED);
+        let managed = format!("{}={}", label::MANAGED_BY, object::CONTROLLER);
+        tokio::join!(
+            watch_forever(Api::all(client.clone()), Config::default(), |event| self.on_namespace_event(event)),
+            self.watch_objects::<StatefulSet>(client, &injected),
+            self.watch_objects::<Pod>(client, &injected),
+            self.watch_objects::<ServiceAccount>(client, &managed),
+            self.watch_objects::<RoleBinding>(client, &managed),
+            self.watch_objects::<Service>(client, &managed),
+            self.watch_objects::<PodDisruptionBudget>(client, &managed),
+        );
+    }
+
+    pub fn queue(&self) -> MutexGuard<'_, Queue> {
+        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Whether the namespaces have been listed. Until then, [`Self::namespace_to_reconcile`] finds none.
+    pub fn has_synced(&self) -> bool {
+        self.namespaces.has_synced()
+    }
+
+    /// Returns the namespace, unless it is gone, excluded, or has nothing to do with dkron-ha.
+    pub fn namespace_to_reconcile(&self, name: &str) -> Option<ActiveNamespace> {
+        self.namespaces.get("", name).filter(|namespace| self.is_relevant(namespace))
+    }
+
+    fn is_relevant(&self, namespace: &ActiveNamespace) -> bool {
+        namespace.opted_in || self.tracked().contains(&namespace.name)
+    }
+
+    fn on_namespace_event(&self, event: &Event<PartialObjectMeta<Namespace>>) {
+        self.namespaces.apply(event, ActiveNamespace::from_metadata);
+        match event {
+            Event::Init | Event::InitApply(_) => {}
+            Event::InitDone => {
+                for namespace in self.namespaces.list("").iter().filter(|namespace| self.is_relevant(namespace)) {
+                    self.request(&namespace.name, Priority::Listed(Reverse(namespace.version)));
+                }
+            }
+            Event::Apply(namespace) => self.request(&namespace.name_any(), Priority::Urgent),
+            Event::Delete(namespace) => {
+                self.tracked().remove(&namespace.name_any());
+            }
+        }
+    }
+
+    async fn watch_objects<K>(&self, client: &Client, labels: &str)
+    where
+        K: Resource<DynamicType = ()> + Clone + Debug + Send + 'static,
+    {
+        let on_event = |event: &Event<PartialObjectMeta<K>>| match event {
+            Event::Init | Event::InitDone => {}
+            Event::InitApply(object) => self.track(object, Priority::Listed(Reverse(resource_version(object)))),
+            Event::Apply(object) | Event::Delete(object) => self.track(object, Priority::Urgent),
+        };
+        watch_forever(Api::all(client.clone()), Config::default().labels(labels), on_event).await;
+    }
+
+    fn track(&self, object: &impl Resource, priority: Priority) {
+        if let Some(namespace) = &object.meta().namespace {
+            self.tracked().insert(namespace.clone());
+            self.request(namespace, priority);
+        }
+    }
+
+    fn request(&self, namespace: &str, priority: Priority) {
+        self.queue().request(namespace, priority, clock::now().at);
+        self.queued.notify_one();
+    }
+
+    fn tracked(&self) -> MutexGuard<'_, BTreeSet<String>> {
+        self.tracked.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

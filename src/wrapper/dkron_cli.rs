@@ -68,7 +68,7 @@ pub fn run(program: &Path, args: &[&str]) -> io::Result<Output> {
     let status = loop {
         match child.try_wait() {
             Ok(None) if Instant::now() < deadline => thread::sleep(EXIT_POLL_INTERVAL),
-            Ok(None) => drop(child.kill()),
+            Ok(None) => break child.kill().and_then(|()| child.wait()).map(Some),
             result => break result,
         }
     };

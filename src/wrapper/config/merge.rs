@@ -10,7 +10,7 @@ pub const RECONCILE_INTERVAL_KEY: &str = "reconcileinterval";
 /// The value that the wrapper sets for `reconcileinterval`.
 ///
 /// With 2 s, a rejoining server waits up to 2 s to become a voter, and one restart in seven takes longer than 6 s. Each
-/// check costs the leader a few kilobytes of writes and negligible CPU time.
+/// check appends an entry to the Raft log, which costs every server a few kilobytes of writes and 2 ms of CPU time.
 pub const RECONCILE_INTERVAL: &str = "1s";
 
 /// How many non-blank, non-comment lines of a YAML file are tried as the position at which to insert

@@ -13,23 +13,41 @@ use crate::wrapper::state_machine::{DkronView, Reply, RunCounts};
 /// keeps in the list for a day.
 const MAX_SERVERS: usize = 1000;
 
+/// The leader that a server named at its last poll, and whether the server is that leader.
+#[derive(Debug)]
+pub struct Leadership {
+    pub leader: Leader,
+    pub is_leader: bool,
+}
+
 /// Fetches a server's view of the cluster. `on_member` is called for every Serf member, including agents.
 pub fn fetch_view(
     endpoint: impl Into<Endpoint>,
     deadline: Instant,
     on_member: &mut dyn FnMut(SerfMember),
 ) -> Reply<DkronView> {
-    http::classify(try_fetch_view(&endpoint.into(), deadline, on_member))
+    http::classify(fetch_next_view(&endpoint.into(), None, deadline, on_member))
 }
 
-fn try_fetch_view(
+/// Like [`fetch_view`], for a server that is polled repeatedly. While the server names the `known` leader, that needs no
+/// confirmation and the server's own role cannot have changed, which saves two requests.
+///
+/// # Errors
+/// A socket error, or `InvalidData` if a response is not valid.
+pub fn fetch_next_view(
     endpoint: &Endpoint,
+    known: Option<Leadership>,
     deadline: Instant,
     on_member: &mut dyn FnMut(SerfMember),
 ) -> io::Result<DkronView> {
-    let leader = fetch_leader(endpoint, deadline)?;
-    let response = http::request(endpoint, Method::Get, "/v1/isleader", deadline)?;
-    let is_leader = responses::parse_is_leader(response.status)?;
+    let named = fetch_unconfirmed_leader(endpoint, deadline)?;
+    let (leader, is_leader) = if let Some(known) = known.filter(|known| named.as_ref() == Some(&known.leader)) {
+        (Some(known.leader), known.is_leader)
+    } else {
+        let response = http::request(endpoint, Method::Get, "/v1/isleader", deadline)?;
+        let is_leader = responses::parse_is_leader(response.status)?;
+        (confirm_leader(endpoint, named.as_ref(), deadline)?, is_leader)
+    };
     let mut servers = Vec::new();
     for_each_member(endpoint, deadline, &mut |SerfNode { member, is_server }| {
         if is_server {
@@ -46,18 +64,19 @@ fn try_fetch_view(
     Ok(DkronView { leader, is_leader, members: servers, unhealthy: false })
 }
 
-/// Fetches the leader, and confirms it with a second request.
+fn fetch_unconfirmed_leader(endpoint: &Endpoint, deadline: Instant) -> io::Result<Option<Leader>> {
+    let response = http::request(endpoint, Method::Get, "/v1/leader", deadline)?;
+    responses::parse_leader(response.status, &response.body)
+}
+
+/// Fetches the leader again, if the first request has `named` one.
 ///
 /// The second request is needed because a starting dkron without a leader can wrongly name itself as the leader once.
 /// To answer `/v1/leader`, dkron looks for the Serf member whose Raft address equals the leader's, which is empty while
 /// there is no leader. During startup its own address is empty too, so it finds itself. Its address is then set before
 /// the response is written, so the response looks valid.
-fn fetch_leader(endpoint: &Endpoint, deadline: Instant) -> io::Result<Option<Leader>> {
-    let fetch = || {
-        let response = http::request(endpoint, Method::Get, "/v1/leader", deadline)?;
-        responses::parse_leader(response.status, &response.body)
-    };
-    if fetch()?.is_some() { fetch() } else { Ok(None) }
+fn confirm_leader(endpoint: &Endpoint, named: Option<&Leader>, deadline: Instant) -> io::Result<Option<Leader>> {
+    if named.is_some() { fetch_unconfirmed_leader(endpoint, deadline) } else { Ok(None) }
 }
 
 fn for_each_member(
@@ -77,7 +96,8 @@ fn for_each_member(
 /// A socket error, or `InvalidData` if a response is not valid.
 pub fn fetch_membership(endpoint: impl Into<Endpoint>, node: &str, deadline: Instant) -> io::Result<MemberReport> {
     let endpoint = &endpoint.into();
-    let has_leader = fetch_leader(endpoint, deadline)?.is_some();
+    let named = fetch_unconfirmed_leader(endpoint, deadline)?;
+    let has_leader = confirm_leader(endpoint, named.as_ref(), deadline)?.is_some();
     let mut found = None;
     for_each_member(endpoint, deadline, &mut |SerfNode { member, .. }| {
         if found.is_none() && *member.name == *node {

@@ -46,7 +46,8 @@ pub enum Method {
 /// The destination of a request.
 #[derive(Clone, Debug)]
 pub enum Endpoint {
-    Tcp(SocketAddr),
+    /// An address. Requests to one endpoint and its clones share a connection, which closes when they are dropped.
+    Tcp { address: SocketAddr, agent: Agent },
     /// The sidecar's Unix socket, which forwards requests to a dkron that requires TLS or credentials.
     ApiProxy(ApiProxy),
 }
@@ -63,7 +64,16 @@ pub struct ApiProxy {
 
 impl From<SocketAddr> for Endpoint {
     fn from(address: SocketAddr) -> Self {
-        Self::Tcp(address)
+        let config = Config::builder()
+            // Ignore `HTTP_PROXY` and similar variables, which the pod may set.
+            .proxy(None)
+            .http_status_as_error(false)
+            .max_redirects(0)
+            .input_buffer_size(BUFFER_SIZE)
+            .output_buffer_size(BUFFER_SIZE)
+            .timeout_connect(Some(CONNECT_TIMEOUT))
+            .build();
+        Self::Tcp { address, agent: Agent::with_parts(config, TcpConnector::default(), IpLiteralResolver) }
     }
 }
 
@@ -132,7 +142,7 @@ pub fn classify<T>(result: io::Result<T>) -> Reply<T> {
 
 fn send(endpoint: &Endpoint, method: Method, path: &str, deadline: Instant) -> io::Result<StreamingResponse> {
     match endpoint {
-        Endpoint::Tcp(address) => send_over_tcp(*address, method, path, deadline),
+        Endpoint::Tcp { address, agent } => send_over_tcp(agent, *address, method, path, deadline),
         Endpoint::ApiProxy(proxy) => send_to_proxy(proxy, method, path, deadline),
     }
 }
@@ -187,23 +197,18 @@ impl Read for DeadlineReader {
     }
 }
 
-fn send_over_tcp(address: SocketAddr, method: Method, path: &str, deadline: Instant) -> io::Result<StreamingResponse> {
-    let config = Config::builder()
-        // Ignore `HTTP_PROXY` and similar variables, which the pod may set.
-        .proxy(None)
-        .http_status_as_error(false)
-        .max_redirects(0)
-        .max_idle_connections(0)
-        .input_buffer_size(BUFFER_SIZE)
-        .output_buffer_size(BUFFER_SIZE)
-        .timeout_connect(Some(CONNECT_TIMEOUT))
-        .timeout_global(Some(time_left(deadline)?))
-        .build();
-    let agent = Agent::with_parts(config, TcpConnector::default(), IpLiteralResolver);
+fn send_over_tcp(
+    agent: &Agent,
+    address: SocketAddr,
+    method: Method,
+    path: &str,
+    deadline: Instant,
+) -> io::Result<StreamingResponse> {
     let uri = format!("http://{address}{path}");
+    let timeout = Some(time_left(deadline)?);
     let result = match method {
-        Method::Get => agent.get(uri).header("Connection", "close").call(),
-        Method::Post => agent.post(uri).header("Connection", "close").send_empty(),
+        Method::Get => agent.get(uri).config().timeout_global(timeout).build().call(),
+        Method::Post => agent.post(uri).config().timeout_global(timeout).build().send_empty(),
     };
     let response = result.map_err(to_io_error)?;
     Ok(Response { status: response.status().as_u16(), body: Box::new(response.into_body().into_reader()) })

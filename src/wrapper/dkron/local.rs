@@ -4,25 +4,30 @@
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
-use super::api;
+use super::api::{self, Leadership};
 use super::http::{self, ApiProxy, Endpoint, Method};
-use crate::common::protocol::state::{Name, SerfMember};
-use crate::wrapper::state_machine::{DkronView, Outcome, Reply, RunCounts};
+use crate::common::protocol::state::{Leader, Name, SerfMember};
+use crate::wrapper::state_machine::{DkronView, Outcome, RunCounts};
 
 /// The timeout for opening a connection within the pod.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(200);
 
 #[derive(Debug)]
 pub struct LocalDkron {
-    /// The endpoints at which dkron's API may be reachable. Never empty.
-    endpoints: Vec<Endpoint>,
-    /// The index in `endpoints` of the endpoint that last gave a valid response. It is tried first.
-    preferred: AtomicUsize,
-    /// The TCP addresses of dkron's API. Liveness probes always use them, even if other requests go through the
-    /// sidecar's API proxy.
+    /// The TCP addresses at which dkron's API may listen. Never empty.
     direct_addresses: Vec<SocketAddr>,
+    /// The index of the address that last gave a valid response. It is tried first.
+    preferred: AtomicUsize,
+    /// If this is set, all requests except liveness probes go through it.
+    api_proxy: Option<ApiProxy>,
+    /// dkron's node name, if it is known.
+    node: Option<Name>,
+    /// What the last poll found, if its two answers agree: the leader has this node's name if and only if dkron said
+    /// that it is the leader.
+    leadership: Mutex<Option<Leadership>>,
 }
 
 impl LocalDkron {
@@ -30,12 +35,14 @@ impl LocalDkron {
     /// given, all requests except liveness probes go through it instead.
     pub fn new(port: u16, pod_ip: Option<IpAddr>, api_proxy: Option<ApiProxy>) -> Self {
         let ips = [Some(IpAddr::from(Ipv4Addr::LOCALHOST)), pod_ip];
-        let direct_addresses: Vec<_> = ips.into_iter().flatten().map(|ip| SocketAddr::new(ip, port)).collect();
-        let endpoints = match api_proxy {
-            Some(proxy) => vec![Endpoint::ApiProxy(proxy)],
-            None => direct_addresses.iter().copied().map(Endpoint::from).collect(),
-        };
-        Self { endpoints, preferred: AtomicUsize::new(0), direct_addresses }
+        let direct_addresses = ips.into_iter().flatten().map(|ip| SocketAddr::new(ip, port)).collect();
+        Self { direct_addresses, preferred: AtomicUsize::new(0), api_proxy, node: None, leadership: Mutex::default() }
+    }
+
+    /// Sets dkron's node name, with which polls need fewer requests.
+    #[must_use]
+    pub fn with_node(self, node: Name) -> Self {
+        Self { node: Some(node), ..self }
     }
 
     /// Fetches dkron's view of the cluster. Returns `None` if no endpoint gives a valid response.
@@ -45,11 +52,19 @@ impl LocalDkron {
     pub fn fetch_view(&self, timeout: Duration, on_member: &mut dyn FnMut(SerfMember)) -> Option<DkronView> {
         let deadline = Instant::now() + timeout;
         let preferred = self.preferred.load(Ordering::Relaxed);
-        for index in (preferred..self.endpoints.len()).chain(0..preferred) {
-            let endpoint = &self.endpoints[index];
-            if let Reply::Answer(view) = api::fetch_view(endpoint, deadline, on_member) {
+        let endpoints = if self.api_proxy.is_some() { 1 } else { self.direct_addresses.len() };
+        let last_leadership = || self.leadership.lock().unwrap_or_else(PoisonError::into_inner);
+        for index in (preferred..endpoints).chain(0..preferred) {
+            // Each poll opens one connection. Keeping it for the next poll would hide a dkron that accepts no new ones.
+            let endpoint = self.endpoint(index);
+            let known = last_leadership().take();
+            if let Ok(view) = api::fetch_next_view(&endpoint, known, deadline, on_member) {
                 self.preferred.store(index, Ordering::Relaxed);
-                return Some(DkronView { unhealthy: api::is_unhealthy(endpoint, deadline), ..view });
+                let is_leader = view.is_leader;
+                let agrees =
+                    |leader: &Leader| self.node.as_ref().is_some_and(|node| (leader.name == *node) == is_leader);
+                *last_leadership() = view.leader.clone().filter(agrees).map(|leader| Leadership { leader, is_leader });
+                return Some(DkronView { unhealthy: api::is_unhealthy(&endpoint, deadline), ..view });
             }
         }
         None
@@ -61,11 +76,11 @@ impl LocalDkron {
     /// # Errors
     /// `/v1/busy` could not be read.
     pub fn count_runs(&self, node: &str, led_until: SystemTime, timeout: Duration) -> Outcome<RunCounts> {
-        stringify_error(api::count_runs(self.preferred_endpoint(), node, led_until, Instant::now() + timeout))
+        stringify_error(api::count_runs(&self.preferred_endpoint(), node, led_until, Instant::now() + timeout))
     }
 
     pub fn api_proxy(&self) -> Option<&ApiProxy> {
-        if let Endpoint::ApiProxy(proxy) = self.preferred_endpoint() { Some(proxy) } else { None }
+        self.api_proxy.as_ref()
     }
 
     /// Whether dkron's HTTP port accepts connections.
@@ -94,11 +109,15 @@ impl LocalDkron {
     /// # Errors
     /// The request failed. dkron may have left nevertheless.
     pub fn leave(&self, timeout: Duration) -> Outcome<()> {
-        stringify_error(api::leave(self.preferred_endpoint(), Instant::now() + timeout))
+        stringify_error(api::leave(&self.preferred_endpoint(), Instant::now() + timeout))
     }
 
-    fn preferred_endpoint(&self) -> &Endpoint {
-        &self.endpoints[self.preferred.load(Ordering::Relaxed)]
+    fn preferred_endpoint(&self) -> Endpoint {
+        self.endpoint(self.preferred.load(Ordering::Relaxed))
+    }
+
+    fn endpoint(&self, index: usize) -> Endpoint {
+        self.api_proxy.clone().map_or_else(|| self.direct_addresses[index].into(), Endpoint::ApiProxy)
     }
 }
 

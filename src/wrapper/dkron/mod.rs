@@ -9,10 +9,13 @@
 //! | `raft_rpc` | sends a request to a Raft port | sockets |
 //! | `leadership_transfer` | asks a follower to become the leader | sockets |
 //! | `log_position` | reads a server's Raft term and log length | sockets |
+//! | `grpc` | fetches a server's Raft configuration in encoded form | sockets |
+//! | `raft_reader` | decides whether `dkron raft list-peers` has to run again | none |
 //! | `raft_output` | parses the output of `dkron raft` | none |
 //! | `storage_error` | recognizes corrupt Raft state in dkron's log | none |
 
 pub mod api;
+pub mod grpc;
 pub mod http;
 pub mod leadership_transfer;
 pub mod local;
@@ -20,6 +23,7 @@ pub mod log_position;
 #[cfg(test)]
 pub(super) mod mock_server;
 pub mod raft_output;
+pub mod raft_reader;
 mod raft_rpc;
 mod responses;
 pub mod storage_error;

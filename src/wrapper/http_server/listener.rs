@@ -1,4 +1,4 @@
-//! Accepts HTTP connections and serves each on a short-lived thread, with limits on their number, size and duration.
+//! Accepts HTTP connections and serves each on a worker thread, with limits on their number, size and duration.
 
 use std::io::{self, Write};
 use std::net::{Ipv4Addr, Ipv6Addr, Shutdown, TcpListener, TcpStream};
@@ -65,7 +65,7 @@ impl Listener {
                 drop(permit);
             };
             // If the thread cannot be spawned, the connection is closed and the client retries.
-            let _ = threads::spawn_detached("connection", Box::new(serve));
+            let _ = threads::run_task(Box::new(serve));
         };
         threads::spawn_detached("listener", Box::new(accept_loop))
     }

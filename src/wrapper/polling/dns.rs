@@ -29,6 +29,6 @@ pub fn resolve(host: &Name) -> Outcome<Vec<IpAddr>> {
         // receiver.
         drop(sender.send(result));
     };
-    threads::spawn_detached("resolver", Box::new(lookup)).map_err(|error| Name::from(error.to_string()))?;
+    threads::run_task(Box::new(lookup)).map_err(|error| Name::from(error.to_string()))?;
     receiver.recv_timeout(LOOKUP_TIMEOUT).unwrap_or_else(|_| Err("the DNS lookup timed out".into()))
 }

@@ -1,4 +1,4 @@
-//! Polls the other servers and the local dkron. Each poll runs on a short-lived thread, which sends its result to the
+//! Polls the other servers and the local dkron. Each poll runs on a worker thread, which sends its result to the
 //! main loop.
 //!
 //! | module | purpose |
@@ -86,7 +86,7 @@ impl PollSchedule {
             on_result(result);
         };
         // If the thread cannot be spawned, this poll is skipped.
-        drop(threads::spawn_detached("poll", Box::new(work)));
+        drop(threads::run_task(Box::new(work)));
     }
 }
 

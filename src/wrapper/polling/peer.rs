@@ -67,7 +67,7 @@ fn poll_address(ip: IpAddr, from_dns: bool, ports: Ports, state_path: &str, prox
         Reply::Answer(ref state) if state.protocol == PROTOCOL_VERSION => Reply::NoResponse,
         _ => {
             let proxied = proxy.map(|proxy| Endpoint::ApiProxy(ApiProxy { peer: Some(ip), ..proxy.clone() }));
-            api::fetch_view(proxied.unwrap_or(SocketAddr::new(ip, ports.dkron).into()), deadline, &mut drop)
+            api::fetch_view(proxied.unwrap_or_else(|| SocketAddr::new(ip, ports.dkron).into()), deadline, &mut drop)
         }
     };
     AddressPoll { ip, from_dns, wrapper, dkron }

@@ -1,17 +1,19 @@
-//! Runs the slow actions of a server's state machine, each on its own thread, and delivers the results as inputs.
+//! Runs the slow actions of a server's state machine, each on a worker thread, and delivers the results as inputs.
 //!
 //! If a thread cannot be spawned, no result is delivered, and the state machine repeats the action later.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use crate::common::clock;
 use crate::common::moment::Moment;
 use crate::common::protocol::state::Name;
 use crate::wrapper::command::parse_generation;
+use crate::wrapper::dkron::grpc::{self, EncodedConfiguration};
 use crate::wrapper::dkron::local::LocalDkron;
+use crate::wrapper::dkron::raft_reader::RaftReader;
 use crate::wrapper::dkron::{leadership_transfer, log_position, raft_output};
 use crate::wrapper::dkron_cli::{self, Output};
 use crate::wrapper::polling::InputSender;
@@ -31,7 +33,12 @@ const TRANSFER_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// writing to a slow disk.
 const LOG_POSITION_TIMEOUT: Duration = Duration::from_millis(400);
 
+/// The timeout for the gRPC call that shows whether a Raft configuration has changed. It is short, because it delays the
+/// reading that follows a timeout.
+const RAFT_CHECK_TIMEOUT: Duration = Duration::from_millis(250);
+
 pub struct Requests {
+    raft_reader: Arc<RaftReader<EncodedConfiguration>>,
     dkron: Arc<LocalDkron>,
     /// The node name of the local dkron.
     node: Name,
@@ -40,7 +47,7 @@ pub struct Requests {
 
 impl Requests {
     pub fn new(dkron: Arc<LocalDkron>, node: Name, send_input: InputSender) -> Self {
-        Self { dkron, node, send_input }
+        Self { raft_reader: Arc::default(), dkron, node, send_input }
     }
 
     /// Reads the Raft term and last log index of each of these servers, one after another.
@@ -81,12 +88,17 @@ impl Requests {
 
     /// Reads the Raft configuration of the server at `server`.
     pub fn list_peers(&self, executable: Option<PathBuf>, server: SocketAddr) {
-        self.spawn(move || {
-            let args = ["raft", "list-peers", "--rpc-addr", &server.to_string()];
-            let result = run_dkron(executable.as_deref(), &args)
-                .and_then(|output| raft_output::parse_list_peers(output.exit.code(), &output.stdout, &output.stderr));
-            Input::RaftListed(server, result)
-        });
+        let reader = Arc::clone(&self.raft_reader);
+        // A dkron that needs the sidecar's proxy may use TLS for gRPC too, and would log each call as an error.
+        let is_plain = self.dkron.api_proxy().is_none();
+        let fetch_encoded = move || {
+            is_plain.then(|| grpc::fetch_raft_configuration(server, Instant::now() + RAFT_CHECK_TIMEOUT).ok()).flatten()
+        };
+        let run_command = move || {
+            let output = run_dkron(executable.as_deref(), &["raft", "list-peers", "--rpc-addr", &server.to_string()])?;
+            raft_output::parse_list_peers(output.exit.code(), &output.stdout, &output.stderr)
+        };
+        self.spawn(move || Input::RaftListed(server, reader.read(server, fetch_encoded, run_command)));
     }
 
     /// Asks the leader to remove the server `id` from the Raft configuration.
@@ -107,7 +119,7 @@ impl Requests {
 
     fn spawn(&self, request: impl FnOnce() -> Input + Send + 'static) {
         let send_input = Arc::clone(&self.send_input);
-        drop(threads::spawn_detached("request", Box::new(move || send_input(request()))));
+        drop(threads::run_task(Box::new(move || send_input(request()))));
     }
 }
 

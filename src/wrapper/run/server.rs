@@ -104,7 +104,8 @@ impl<'a> Supervisor<'a> {
         // moment.
         context.container.start_http_server();
 
-        let dkron = Arc::new(LocalDkron::new(context.http_port(), context.settings.pod_ip, context.api_proxy()));
+        let dkron = LocalDkron::new(context.http_port(), context.settings.pod_ip, context.api_proxy());
+        let dkron = Arc::new(dkron.with_node(Name::clone(&node)));
         let send_input = events.input_sender();
         let poller = Poller::new(context.ports(), Arc::clone(&dkron), Arc::clone(&status), Arc::clone(&send_input));
         if let Some(data_dir) = &data_dir

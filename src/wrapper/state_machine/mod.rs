@@ -253,6 +253,9 @@ impl StateMachine {
             Stage::Stopping(shutdown) if shutdown.full_stop.is_some() => {
                 PollIntervals { peers: times::LOCAL_POLL_INTERVAL, local: times::LOCAL_POLL_INTERVAL }
             }
+            Stage::Running if is_steady && self.phase() == Phase::Serving && self.view.is_settled() => {
+                PollIntervals { peers: times::SETTLED_POLL_INTERVAL, local: times::SLOW_POLL_INTERVAL }
+            }
             Stage::Running if is_steady => {
                 PollIntervals { peers: times::SLOW_POLL_INTERVAL, local: times::SLOW_POLL_INTERVAL }
             }

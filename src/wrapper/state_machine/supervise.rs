@@ -205,13 +205,13 @@ impl DkronProcess {
             return None;
         }
 
-        // A server that its peers do not see in Serf restarts dkron after `UNSEEN_TIMEOUT`. It waits twice as long in
+        // A server that its peers do not see in Serf restarts dkron after `UNSEEN_TIMEOUT`. It waits longer in
         // two cases: its Raft still follows a leader, or it is the server in whose Serf member list the peers look for
         // themselves (the leader, or else the serving server with the lowest ordinal). In both cases the fault may lie
         // with the peers, so they get time to fix it by restarting first.
         let has_raft_leader = view.raft.as_ref().is_some_and(|raft| raft.has_raft_leader);
         let restarts_last = has_raft_leader || view.is_reference_server();
-        let unseen_timeout = if restarts_last { times::UNSEEN_TIMEOUT * 2 } else { times::UNSEEN_TIMEOUT };
+        let unseen_timeout = if restarts_last { times::LONG_UNSEEN_TIMEOUT } else { times::UNSEEN_TIMEOUT };
         let cause = if unseen_for >= Some(unseen_timeout) {
             Some(RestartCause::UnseenByPeers)
         } else if unhealthy_for >= Some(times::UNHEALTHY_TIMEOUT) {

@@ -11,6 +11,10 @@ pub const FAST_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How often the wrapper polls its peers and the local dkron while nothing in the cluster is changing.
 pub const SLOW_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
+/// How often the wrapper polls its peers while all of them are healthy members of the cluster. It does not rely on these
+/// polls to notice a failed peer or leader: the local dkron reports those, and the polls then speed up at once.
+pub const SETTLED_POLL_INTERVAL: Duration = Duration::from_secs(3);
+
 /// How often the wrapper polls the local dkron while dkron starts or stops. The interval is short because local polls
 /// are cheap, and each can unblock the next step of the startup or shutdown. When all servers stop together, peers are
 /// polled at this interval too.
@@ -22,8 +26,8 @@ pub const LOCAL_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// most this old, because the leader can change the configuration at any moment.
 pub const SHUTDOWN_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// How long it takes until every peer has noticed a change of this server's `Phase`, such as the start of a shutdown.
-/// Peers poll this server every 0.25 s, and a poll that gets no response takes 0.8 s.
+/// How long it takes until a peer that is stopping or restarting too has noticed a change of this server's `Phase`.
+/// A stopping peer polls this server every 0.25 s, and a poll that gets no response takes 0.8 s.
 pub const PROPAGATION_DELAY: Duration = Duration::from_secs(1);
 
 /// The interval between two readings of the Raft configuration during a shutdown or a membership change, and the delay
@@ -93,6 +97,10 @@ pub const PROBLEM_LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// member within 1 to 2 s, so a dkron that is still missing has either lost a conflict over its node name or never
 /// joined.
 pub const UNSEEN_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Replaces [`UNSEEN_TIMEOUT`] if the fault may lie with the peers. The server may have learned of the fault up to
+/// [`SETTLED_POLL_INTERVAL`] late, so the restart still comes about 30 s after it.
+pub const LONG_UNSEEN_TIMEOUT: Duration = Duration::from_secs(28);
 
 /// The wrapper restarts dkron if dkron's `/health` fails for this long. The delay tolerates the brief failure while a
 /// dkron plugin restarts. A longer failure needs the restart, because a plugin that has exited permanently does not

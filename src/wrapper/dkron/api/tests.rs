@@ -107,6 +107,39 @@ fn finds_the_local_dkron_on_loopback_or_the_pod_ip() {
 }
 
 #[test]
+fn asks_for_the_role_again_only_after_the_leader_has_changed_or_a_poll_has_failed() {
+    static HAS_NEW_LEADER: AtomicBool = AtomicBool::new(false);
+    static IS_DOWN: AtomicBool = AtomicBool::new(false);
+    let server = MockServer::start(1, 0, |line| match line {
+        _ if IS_DOWN.load(Ordering::Relaxed) => None,
+        "GET /v1/leader" if HAS_NEW_LEADER.load(Ordering::Relaxed) => {
+            Some((200, member_json("a-0", "127.0.0.2", &server_tags("127.0.0.2"), 1)))
+        }
+        "GET /v1/isleader" if HAS_NEW_LEADER.load(Ordering::Relaxed) => Some((200, String::new())),
+        line => follower(line),
+    });
+    let dkron = LocalDkron::new(server.address.port(), None, None).with_node("a-0".into());
+    let poll = || dkron.fetch_view(TIMEOUT, &mut drop).map(|view| view.is_leader);
+    let role_requests = || server.requests().iter().filter(|line| line.ends_with("isleader")).count();
+    assert_eq!([poll(), poll()], [Some(false); 2]);
+    assert_eq!(role_requests(), 1);
+    HAS_NEW_LEADER.store(true, Ordering::Relaxed);
+    assert_eq!([poll(), poll()], [Some(true); 2]);
+    assert_eq!(role_requests(), 2);
+    IS_DOWN.store(true, Ordering::Relaxed);
+    assert_eq!(poll(), None);
+    IS_DOWN.store(false, Ordering::Relaxed);
+    assert_eq!(poll(), Some(true));
+    assert_eq!(role_requests(), 3);
+
+    let contradictory = LocalDkron::new(server.address.port(), None, None).with_node("a-1".into());
+    for _ in 0..2 {
+        assert!(contradictory.fetch_view(TIMEOUT, &mut drop).is_some());
+    }
+    assert_eq!(role_requests(), 5, "a role that contradicts the leader's name must be read again");
+}
+
+#[test]
 fn a_probe_times_out_only_at_an_open_port_that_stays_silent() {
     let port = free_port();
     let dkron = LocalDkron::new(

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use super::{ClusterView, Peer, TrackedMember, ordinal};
 use crate::common::moment::{Moment, millis};
-use crate::common::protocol::state::{MemberStatus, Name, SerfMember};
+use crate::common::protocol::state::{MemberStatus, Name, Phase, SerfMember};
 use crate::wrapper::state_machine::input::DkronView;
 use crate::wrapper::state_machine::times;
 
@@ -41,6 +41,13 @@ impl ClusterView {
         let Some(raft) = &self.raft else { return false };
         let alive = self.serf_members.values().filter(|tracked| tracked.member.status == MemberStatus::Alive).count();
         raft.servers.len() == alive && raft.servers.iter().all(|server| self.is_alive_in_local_serf(&server.id))
+    }
+
+    /// Whether Raft and Serf agree, and every peer was serving and knew the same leader when it last answered.
+    pub fn is_settled(&self) -> bool {
+        let follows_leader = |peer: &Peer| peer.dkron().is_some_and(|dkron| dkron.leader.as_ref() == self.leader());
+        self.is_raft_in_sync_with_serf()
+            && self.peers().all(|peer| peer.phase() == Some(Phase::Serving) && follows_leader(peer))
     }
 
     /// Returns the IP for which a peer's Serf still reserves this server's node name, if that is not this server's

@@ -68,6 +68,22 @@ fn announces_the_restart_of_an_unseen_server_and_then_restarts_it() {
 }
 
 #[test]
+fn polls_its_peers_less_often_only_while_all_are_healthy() {
+    let seconds_after = |change: fn(&mut Harness)| {
+        let mut harness = Harness::in_cluster(0, 1, &[0, 1, 2]);
+        change(&mut harness);
+        harness.advance(1_000);
+        harness.machine.poll_intervals().peers.as_secs_f32().to_string()
+    };
+    assert_eq!(seconds_after(|_| {}), "3");
+    assert_eq!(seconds_after(|harness| drop(harness.peers.remove(&2))), "1");
+    assert_eq!(seconds_after(|harness| harness.peers.get_mut(&2).expect("a peer").phase = Phase::Holding), "1");
+    assert_eq!(seconds_after(|harness| harness.peers.get_mut(&2).expect("a peer").leader = None), "1");
+    assert_eq!(seconds_after(|harness| drop(harness.local_dkron.as_mut().expect("dkron").members.pop())), "1");
+    assert_eq!(seconds_after(|harness| harness.local_dkron.as_mut().expect("dkron").leader = None), "0.25");
+}
+
+#[test]
 fn restarts_one_server_at_a_time() {
     let mut harness = unseen_follower(&[0, 1, 2]);
     harness.peers.insert(2, WrapperState { phase: Phase::AboutToRestart, ..healthy_peer(2, 1, &[1, 2]) });

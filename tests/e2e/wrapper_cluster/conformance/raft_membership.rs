@@ -1,7 +1,9 @@
 //! How dkron reconciles the Raft configuration with the Serf members, and which changes lose the quorum.
 
 use std::thread;
+use std::time::Instant;
 
+use dkron_ha::wrapper::dkron::grpc::fetch_raft_configuration;
 use libtest_mimic::Failed;
 use nix::sys::signal::Signal;
 
@@ -17,6 +19,7 @@ pub const CHECKS: &[Check] = &[
     Check::new("ignores DKRON_RECONCILEINTERVAL", 4..=4, ignores_the_reconcile_variable),
     Check::new("honors DKRON_RECONCILEINTERVAL", 3..=3, honors_the_reconcile_variable),
     Check::new("adds a removed server back while that server is alive", 3..=4, adds_a_live_server_back),
+    Check::new("changes its gRPC response only with the Raft configuration", 3..=4, encodes_its_configuration),
     Check::new("keeps a failed server as a voter", 3..=4, keeps_a_failed_voter),
     Check::new("with two voters, stays leaderless when one leaves", 3..=4, loses_quorum_when_one_of_two_leaves),
     Check::new(
@@ -90,6 +93,23 @@ fn adds_a_live_server_back(subject: &Subject) -> Result<(), Failed> {
         thread::sleep(seconds(1));
         assert!(leader.is_leader(), "the leader lost its quorum");
     }
+    Ok(())
+}
+
+/// The wrapper relies on this to avoid running `dkron raft list-peers`.
+fn encodes_its_configuration(subject: &Subject) -> Result<(), Failed> {
+    let env = TestEnv::new(subject);
+    let nodes = form_cluster(&env, 3, &[&fast_reconcile_flag(&env)])?;
+    let (leader, follower) = leader_and_follower(&nodes)?;
+    let address = leader.rpc_address().parse()?;
+    let fetch = || fetch_raft_configuration(address, Instant::now() + seconds(10));
+    let before = fetch()?;
+    for _ in 0..5 {
+        assert_eq!(fetch()?, before);
+    }
+    assert_eq!(follower.post("/v1/leave", "").map(|response| response.status), Some(200));
+    poll(seconds(10), || (voter_count(subject, leader) == 2).then_some(())).ok_or("the server is still a voter")?;
+    assert_ne!(fetch()?, before);
     Ok(())
 }
 

@@ -1,4 +1,5 @@
-//! The one call of dkron's real gRPC API that dkron-ha makes: `SetExecution`, over HTTP/2 without TLS.
+//! The calls of dkron's real gRPC API that dkron-ha makes: `SetExecution` and `RaftGetConfiguration`, over HTTP/2
+//! without TLS.
 
 use std::error::Error;
 use std::net::TcpStream;
@@ -13,15 +14,13 @@ use prost_types::Timestamp;
 
 use super::jobs::execution::Execution;
 use super::node::Node;
+use super::rpc::RaftPeer;
 use super::time::{NANOS_PER_SECOND, UnixNanos};
 use super::version::MajorVersion;
 use super::{rpc, rpc_server};
 
 /// The first byte of HTTP/2's connection preface, `PRI * HTTP/2.0`.
 pub const FIRST_BYTE: u8 = b'P';
-
-/// The frame of an empty message: no compression, and a length of 0.
-const EMPTY_MESSAGE: &[u8] = &[0; 5];
 
 const CODE_UNKNOWN: u8 = 2;
 const CODE_UNIMPLEMENTED: u8 = 12;
@@ -52,6 +51,33 @@ struct ExecutionMessage {
     started_at: Option<Timestamp>,
     #[prost(message, optional, tag = "8")]
     finished_at: Option<Timestamp>,
+}
+
+/// dkron's protobuf message `RaftGetConfigurationResponse`, without `index`, which Raft leaves at 0.
+#[derive(Message)]
+struct RaftConfigurationMessage {
+    #[prost(message, repeated, tag = "1")]
+    servers: Vec<RaftServerMessage>,
+}
+
+#[derive(Message)]
+struct RaftServerMessage {
+    #[prost(string, tag = "1")]
+    id: String,
+    #[prost(string, tag = "2")]
+    node: String,
+    #[prost(string, tag = "3")]
+    address: String,
+    #[prost(bool, tag = "4")]
+    leader: bool,
+    #[prost(bool, tag = "5")]
+    voter: bool,
+}
+
+impl From<RaftPeer> for RaftServerMessage {
+    fn from(peer: RaftPeer) -> Self {
+        Self { id: peer.id, node: peer.node, address: peer.address, leader: peer.is_leader, voter: true }
+    }
 }
 
 impl From<ExecutionMessage> for Execution {
@@ -108,24 +134,33 @@ async fn handle_call(
     }
     let result = tokio::task::spawn_blocking(move || call(&node, head.uri.path(), &frame)).await?;
     let response = Response::builder().header("content-type", "application/grpc");
-    if let Err(Status { code, message }) = result {
-        // A failed call has no body, and its status is in the headers.
-        let response = response.header("grpc-status", u16::from(code)).header("grpc-message", message);
-        responder.send_response(response.body(())?, true)?;
-        return Ok(());
-    }
+    let message = match result {
+        Ok(message) => message,
+        Err(Status { code, message }) => {
+            // A failed call has no body, and its status is in the headers.
+            let response = response.header("grpc-status", u16::from(code)).header("grpc-message", message);
+            responder.send_response(response.body(())?, true)?;
+            return Ok(());
+        }
+    };
+    let length = u32::try_from(message.len())?.to_be_bytes();
     let mut stream = responder.send_response(response.body(())?, false)?;
-    stream.send_data(Bytes::from_static(EMPTY_MESSAGE), false)?;
+    stream.send_data(Bytes::from([&[0], length.as_slice(), &message].concat()), false)?;
     let mut trailers = HeaderMap::new();
     trailers.insert("grpc-status", 0.into());
     Ok(stream.send_trailers(trailers)?)
 }
 
-fn call(node: &Arc<Node>, path: &str, frame: &[u8]) -> Result<(), Status> {
+/// Returns the encoded response.
+fn call(node: &Arc<Node>, path: &str, frame: &[u8]) -> Result<Vec<u8>, Status> {
     let (service, method) = path.trim_start_matches('/').split_once('/').unwrap_or((path, ""));
     let own_service = if node.version == MajorVersion::V3 { "types.Dkron" } else { "types.v1.Dkron" };
     if service != own_service || !node.settings.is_server {
         return Err(Status { code: CODE_UNIMPLEMENTED, message: format!("unknown service {service}") });
+    }
+    if method == "RaftGetConfiguration" {
+        let servers = node.raft_peers().into_iter().map(Into::into).collect();
+        return Ok(RaftConfigurationMessage { servers }.encode_to_vec());
     }
     if method != "SetExecution" {
         let message = format!("unknown method {method} for service {service}");
@@ -134,7 +169,7 @@ fn call(node: &Arc<Node>, path: &str, frame: &[u8]) -> Result<(), Status> {
     let message = decode(frame)
         .ok_or_else(|| Status { code: CODE_INTERNAL, message: "grpc: error unmarshalling request".to_owned() })?;
     let reply = rpc_server::handle_request(node, rpc::Request::SetExecution(message.into()));
-    reply.map(drop).map_err(|message| Status { code: CODE_UNKNOWN, message })
+    reply.map(|_| Vec::new()).map_err(|message| Status { code: CODE_UNKNOWN, message })
 }
 
 /// Decodes a frame: a compression flag of 0, a 4-byte big-endian length, and a message of that length.

@@ -26,6 +26,13 @@ pub struct ClusterFlags {
 }
 
 impl ClusterFlags {
+    /// The flags that make kubectl select the same cluster, each after a space and quoted for a shell.
+    pub fn for_kubectl(&self) -> String {
+        let flag = |name: &str, value: &str| format!(" --{name}='{}'", value.replace('\'', r"'\''"));
+        let kubeconfig = self.kubeconfig.iter().map(|path| flag("kubeconfig", &path.to_string_lossy()));
+        kubeconfig.chain(self.context.iter().map(|context| flag("context", context))).collect()
+    }
+
     /// Runs `work` on a new runtime, with a client whose default namespace is `--namespace` or that of the context.
     pub fn with_client<T>(&self, work: impl AsyncFnOnce(Client) -> anyhow::Result<T>) -> anyhow::Result<T> {
         install_provider();
@@ -110,4 +117,16 @@ fn find_cluster<'a>(kubeconfig: &'a mut Kubeconfig, context: Option<&str>) -> Op
     let name = context.or(kubeconfig.current_context.as_deref())?;
     let context = kubeconfig.contexts.iter().find(|context| context.name == name)?.context.as_ref()?;
     kubeconfig.clusters.iter_mut().find(|cluster| cluster.name == context.cluster)?.cluster.as_mut()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn kubectl_gets_the_same_kubeconfig_and_context() {
+        let flags = ClusterFlags { kubeconfig: Some("/a b".into()), context: Some("it's".into()), namespace: None };
+        assert_eq!(flags.for_kubectl(), r" --kubeconfig='/a b' --context='it'\''s'");
+        assert_eq!(ClusterFlags::default().for_kubectl(), "");
+    }
 }

@@ -48,7 +48,10 @@ impl Status {
                 }
             };
             let poll = async || {
-                let report = with_progress("Querying servers", fetch()).await?;
+                let mut report = with_progress("Querying servers", fetch()).await?;
+                for restarts in &mut report.restarts {
+                    restarts.add_kubectl_flags(&self.cluster.for_kubectl());
+                }
                 let all_have_leader = report.clusters.iter().all(|cluster| cluster.leader().is_some());
                 let exit = if all_have_leader { Exit::Success } else { Exit::Failure };
                 let output = match self.output {

@@ -72,6 +72,15 @@ pub struct NamespaceRestarts {
     pinned_pods: Vec<String>,
 }
 
+impl NamespaceRestarts {
+    /// Appends `flags` to each command. Without them, a pasted command could restart the pods of another cluster.
+    pub fn add_kubectl_flags(&mut self, flags: &str) {
+        for command in self.restarts.iter_mut().filter_map(|restart| restart.command.as_mut()) {
+            command.push_str(flags);
+        }
+    }
+}
+
 /// An injected pod that would be injected again after a restart.
 struct InjectedPod<'a> {
     pod: &'a Value,
@@ -165,7 +174,7 @@ impl fmt::Display for NamespaceRestarts {
             }
             None => "If dkron-ha is being upgraded, wait until that has finished.",
         };
-        f.write_str(&wrap(&format!("The current wrapper is that of the image {image}. {caution}"), INDENT))?;
+        f.write_str(&wrap(&format!("New pods get their wrapper from {image}. {caution}"), INDENT))?;
         for restart in &self.restarts {
             f.write_str(&wrap(restart.note.as_deref().unwrap_or_default(), INDENT))?;
             if let Some(command) = &restart.command {

@@ -66,7 +66,7 @@ fn names_outdated_servers_and_agents_in_one_line_with_a_command_for_each_workloa
     ];
     let expected = "
 n: 4 pods need a restart: d-9, d-10, agents-5f7-x, node-x
-  The current wrapper is that of the image registry.example/dkron-ha:0.2.0.
+  New pods get their wrapper from registry.example/dkron-ha:0.2.0.
   $ kubectl -n n rollout restart statefulset/d
   $ kubectl -n n rollout restart deployment/agents
   $ kubectl -n n rollout restart daemonset/node

@@ -141,8 +141,8 @@ pub fn status_names_the_pods_that_need_a_restart(cluster: &Cluster) -> Result<()
     namespace.run(&["set", "image", "pod", "dkron-1", agent, "dkron-ha-install=dkron-ha:0.0.1"])?;
     let expected = [
         format!("{}: 2 pods need a restart: dkron-1, {agent}\n", namespace.name),
-        format!("kubectl -n {} rollout restart statefulset/dkron\n", namespace.name),
-        format!("kubectl -n {} rollout restart deployment/agents\n", namespace.name),
+        format!("kubectl -n {} rollout restart statefulset/dkron --kubeconfig=", namespace.name),
+        format!("kubectl -n {} rollout restart deployment/agents --kubeconfig=", namespace.name),
     ];
     for (kubectl, flag) in [(&namespace.kubectl, "-otext"), (&namespace.kubectl, "-A"), (&editor, "-otext")] {
         let output = run_cli(kubectl, &["status", flag])?;

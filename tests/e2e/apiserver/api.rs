@@ -24,6 +24,16 @@ pub struct ApiRequest {
     pub body: Value,
 }
 
+impl ApiRequest {
+    pub fn get(path: String) -> Self {
+        Self { method: "GET", path, content_type: "application/json", body: Value::Null }
+    }
+
+    pub fn post(path: String, body: Value) -> Self {
+        Self { method: "POST", path, content_type: "application/json", body }
+    }
+}
+
 #[derive(Debug)]
 pub struct ApiResponse {
     pub status: u16,
@@ -32,6 +42,10 @@ pub struct ApiResponse {
 }
 
 impl ApiResponse {
+    pub fn is_success(&self) -> bool {
+        (200..300).contains(&self.status)
+    }
+
     /// The message of a `Status` response, or an empty string if there is none.
     pub fn message(&self) -> &str {
         self.body["message"].as_str().unwrap_or_default()
@@ -65,6 +79,11 @@ impl ApiClient {
             let responses: Vec<Result<ApiResponse>> = responses.collect().await;
             responses.into_iter().collect()
         })
+    }
+
+    /// Sends a single request. Several threads may do so at once.
+    pub fn call(&self, request: &ApiRequest) -> Result<ApiResponse> {
+        self.runtime.block_on(self.send_one(request))
     }
 
     async fn send_one(&self, request: &ApiRequest) -> Result<ApiResponse> {

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use dkron_ha::common::names::object::INSTALLATION;
 use serde_json::{Value, json};
 
 /// The number of requests that one ServiceAccount has sent.
@@ -16,6 +17,36 @@ pub struct RequestCounts {
     pub heartbeats: u32,
 }
 
+/// Which requests the API server logs.
+#[derive(Clone, Copy)]
+pub enum AuditPolicy {
+    /// The requests of service accounts, except for the accounts of Kubernetes' built-in controllers.
+    ServiceAccounts,
+    /// One request for each reconcile of the dkron-ha controller: its list of the namespace's disruption budgets.
+    Reconciles,
+}
+
+impl AuditPolicy {
+    fn rules(self) -> Value {
+        match self {
+            Self::ServiceAccounts => json!([
+                {"level": "None", "userGroups": ["system:serviceaccounts:kube-system"]},
+                {"level": "Metadata", "userGroups": ["system:serviceaccounts"]},
+                {"level": "None"},
+            ]),
+            Self::Reconciles => json!([
+                {
+                    "level": "Metadata",
+                    "users": [format!("system:serviceaccount:{INSTALLATION}:{INSTALLATION}")],
+                    "verbs": ["list"],
+                    "resources": [{"group": "policy", "resources": ["poddisruptionbudgets"]}],
+                },
+                {"level": "None"},
+            ]),
+        }
+    }
+}
+
 #[derive(Clone)]
 pub struct AuditLog {
     path: PathBuf,
@@ -24,18 +55,12 @@ pub struct AuditLog {
 impl AuditLog {
     /// Writes the audit policy into `directory`. Start kube-apiserver with [`Self::arguments`] to make it use the
     /// policy.
-    pub fn in_directory(directory: &Path) -> Result<Self> {
+    pub fn in_directory(directory: &Path, policy: AuditPolicy) -> Result<Self> {
         let policy = json!({
             "apiVersion": "audit.k8s.io/v1",
             "kind": "Policy",
             "omitStages": ["RequestReceived"],
-            "rules": [
-                // Log only the requests of ServiceAccounts, except for the accounts of Kubernetes' built-in
-                // controllers.
-                {"level": "None", "userGroups": ["system:serviceaccounts:kube-system"]},
-                {"level": "Metadata", "userGroups": ["system:serviceaccounts"]},
-                {"level": "None"},
-            ],
+            "rules": policy.rules(),
         });
         fs::write(policy_file(directory), policy.to_string()).context("writing the audit policy")?;
         Ok(Self { path: log_file(directory) })
@@ -47,6 +72,11 @@ impl AuditLog {
             format!("--audit-policy-file={}", policy_file(directory).display()),
             format!("--audit-log-path={}", log_file(directory).display()),
         ]
+    }
+
+    /// The log file, which has one JSON object on each line.
+    pub fn path(&self) -> &Path {
+        &self.path
     }
 
     /// Counts the requests that a ServiceAccount has sent so far.

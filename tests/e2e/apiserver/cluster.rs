@@ -88,6 +88,11 @@ impl Cluster {
         Ok(Helm::new(program, self.bare_control_plane()?.kubectl()))
     }
 
+    /// The directory with the Kubernetes programs.
+    pub fn assets_dir(&self) -> &Path {
+        &self.assets_dir
+    }
+
     pub fn installation(&self) -> &Installation {
         &self.installation
     }

@@ -8,14 +8,35 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use rcgen::KeyPair;
 
-use crate::audit::AuditLog;
+use crate::audit::{AuditLog, AuditPolicy};
 use crate::ca::{CertAndKey, CertFiles, TestCa};
 use crate::kubectl::kubeconfig;
 
 const LOOPBACK: Ipv4Addr = Ipv4Addr::LOCALHOST;
 
-/// The range of cluster IPs for Services. These addresses only appear in objects; nothing routes them.
-const SERVICE_CIDR: &str = "10.96.0.0/24";
+/// The start of the range of cluster IPs for Services. These addresses only appear in objects; nothing routes them.
+const SERVICE_NETWORK: &str = "10.96.0.0";
+
+/// The settings in which the suite's control planes differ.
+#[derive(Clone, Copy)]
+pub struct Profile {
+    /// Sets the size of the range of cluster IPs.
+    pub service_prefix_length: u32,
+    /// The value of kube-controller-manager's flag `--controllers`.
+    pub controllers: &'static str,
+    pub audit_policy: AuditPolicy,
+}
+
+impl Profile {
+    /// Runs all the default controllers, as a real cluster does.
+    pub const FULL: Self =
+        Self { service_prefix_length: 24, controllers: "*", audit_policy: AuditPolicy::ServiceAccounts };
+
+    /// Uses as little CPU time as possible. Its only controller creates the `default` ServiceAccount of a namespace.
+    pub fn minimal(service_prefix_length: u32) -> Self {
+        Self { service_prefix_length, controllers: "serviceaccount-controller", audit_policy: AuditPolicy::Reconciles }
+    }
+}
 
 /// Ports that were free when they were chosen. Another process may take one before it is used, so callers must retry.
 pub struct Ports {
@@ -94,7 +115,7 @@ pub fn etcd_arguments(ports: &Ports, files: &Files) -> Vec<String> {
     ]
 }
 
-pub fn api_server_arguments(ports: &Ports, files: &Files) -> Vec<String> {
+pub fn api_server_arguments(ports: &Ports, files: &Files, profile: Profile) -> Vec<String> {
     let mut arguments = vec![
         format!("--etcd-servers=http://{LOOPBACK}:{}", ports.etcd),
         format!("--bind-address={LOOPBACK}"),
@@ -102,7 +123,7 @@ pub fn api_server_arguments(ports: &Ports, files: &Files) -> Vec<String> {
         format!("--secure-port={}", ports.api_server),
         // Do not maintain Endpoints for the `kubernetes` Service, because Endpoints cannot contain a loopback address.
         "--endpoint-reconciler-type=none".to_owned(),
-        format!("--service-cluster-ip-range={SERVICE_CIDR}"),
+        format!("--service-cluster-ip-range={SERVICE_NETWORK}/{}", profile.service_prefix_length),
         // Make the API server call a webhook at the endpoints of its Service, because nothing routes cluster IPs in
         // this test cluster. If the Service has no endpoints, the call fails.
         "--enable-aggregator-routing=true".to_owned(),
@@ -121,11 +142,12 @@ pub fn api_server_arguments(ports: &Ports, files: &Files) -> Vec<String> {
     arguments
 }
 
-pub fn controller_manager_arguments(files: &Files) -> Vec<String> {
+pub fn controller_manager_arguments(files: &Files, profile: Profile) -> Vec<String> {
     vec![
         format!("--kubeconfig={}", files.controller_manager_kubeconfig.display()),
         "--secure-port=0".to_owned(), // disables the HTTPS server
         "--leader-elect=false".to_owned(),
+        format!("--controllers={}", profile.controllers),
         // Raise kube-controller-manager's limit on API requests. With the default of 20 requests per second, the
         // controllers take several seconds to start.
         "--kube-api-qps=1000".to_owned(),

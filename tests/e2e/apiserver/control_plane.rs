@@ -13,7 +13,7 @@ use tempfile::TempDir;
 
 use crate::assets::Assets;
 use crate::audit::AuditLog;
-use crate::components::{self, Files, Ports};
+use crate::components::{self, Files, Ports, Profile};
 use crate::kubectl::Kubectl;
 use crate::process::{Process, UnexpectedExit};
 use crate::stopwatch::Stopwatch;
@@ -42,33 +42,38 @@ impl ControlPlane {
     /// Deletes the logs of the previous run and starts the programs in `assets_dir`. Returns once pods can be created
     /// in the `default` namespace.
     pub fn start(assets_dir: &Path) -> Result<Self> {
-        clear_log_dir().with_context(|| format!("emptying {LOG_DIR}"))?;
-        Self::start_with_retries(&Assets::in_directory(assets_dir)?, Path::new(LOG_DIR))
+        Self::start_with_profile(assets_dir, Path::new(LOG_DIR), Profile::FULL)
+    }
+
+    /// Like [`Self::start`], but with other settings and another directory for the logs.
+    pub fn start_with_profile(assets_dir: &Path, logs: &Path, profile: Profile) -> Result<Self> {
+        clear_log_dir(logs).with_context(|| format!("emptying {}", logs.display()))?;
+        Self::start_with_retries(&Assets::in_directory(assets_dir)?, logs, profile)
     }
 
     /// Starts a control plane next to one that is already running. Its logs go to the subdirectory `name`.
     pub fn start_additional(assets_dir: &Path, name: &str) -> Result<Self> {
         let logs = Path::new(LOG_DIR).join(name);
         fs::create_dir_all(&logs).with_context(|| logs.display().to_string())?;
-        Self::start_with_retries(&Assets::in_directory(assets_dir)?, &logs)
+        Self::start_with_retries(&Assets::in_directory(assets_dir)?, &logs, Profile::FULL)
     }
 
-    fn start_with_retries(assets: &Assets, logs: &Path) -> Result<Self> {
+    fn start_with_retries(assets: &Assets, logs: &Path, profile: Profile) -> Result<Self> {
         for _ in 1..MAX_START_ATTEMPTS {
-            match Self::start_once(assets, logs) {
+            match Self::start_once(assets, logs, profile) {
                 Err(error) if error.downcast_ref().is_some_and(UnexpectedExit::is_port_conflict) => {}
                 result => return result,
             }
         }
-        Self::start_once(assets, logs)
+        Self::start_once(assets, logs, profile)
     }
 
-    fn start_once(assets: &Assets, logs: &Path) -> Result<Self> {
+    fn start_once(assets: &Assets, logs: &Path, profile: Profile) -> Result<Self> {
         let mut stopwatch = Stopwatch::start();
         let directory = tempfile::Builder::new().prefix("dkron-ha-apiserver-").tempdir()?;
         let ports = Ports::choose()?;
         let files = Files::write(directory.path(), &ports)?;
-        let audit = AuditLog::in_directory(directory.path())?;
+        let audit = AuditLog::in_directory(directory.path(), profile.audit_policy)?;
         let home = directory.path().join("home");
         fs::create_dir(&home).context("creating a home directory for kubectl")?;
         let kubectl = Kubectl::new(assets.kubectl.clone(), files.admin_kubeconfig.clone(), home);
@@ -79,7 +84,7 @@ impl ControlPlane {
         wait_for(&mut processes, "etcd to listen", || Ok(is_listening(ports.etcd)))?;
         stopwatch.lap("etcd");
 
-        let arguments = components::api_server_arguments(&ports, &files);
+        let arguments = components::api_server_arguments(&ports, &files, profile);
         processes.push(Process::start("kube-apiserver", &assets.api_server, &arguments, &[], logs)?);
         wait_for(&mut processes, "kube-apiserver to listen", || Ok(is_listening(ports.api_server)))?;
         wait_for(&mut processes, "kube-apiserver to be ready", || {
@@ -87,7 +92,7 @@ impl ControlPlane {
         })?;
         stopwatch.lap("kube-apiserver");
 
-        let arguments = components::controller_manager_arguments(&files);
+        let arguments = components::controller_manager_arguments(&files, profile);
         processes.push(Process::start("kube-controller-manager", &assets.controller_manager, &arguments, &[], logs)?);
         wait_for(&mut processes, "the default ServiceAccount", || {
             Ok(kubectl.find("serviceaccount", "default", "default")?.is_some())
@@ -127,10 +132,10 @@ impl ControlPlane {
     }
 }
 
-fn clear_log_dir() -> io::Result<()> {
-    match fs::remove_dir_all(LOG_DIR) {
+fn clear_log_dir(logs: &Path) -> io::Result<()> {
+    match fs::remove_dir_all(logs) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => fs::create_dir_all(LOG_DIR),
+        _ => fs::create_dir_all(logs),
     }
 }
 

@@ -1,24 +1,21 @@
 //! Temporarily replaces the shared webhook with a default installation of dkron-ha: two replicas behind a Service,
 //! which get their certificates from the built-in CA.
 
-use std::net::Ipv4Addr;
 use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 use dkron_ha::common::names::object::{CA_SECRET, INSTALLATION};
-use dkron_ha::common::names::path::{METRICS, MUTATE, READYZ};
+use dkron_ha::common::names::path::MUTATE;
 use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
 use crate::command::Output;
 use crate::control_plane::LOG_DIR;
-use crate::http;
-use crate::process::Process;
 use crate::program::{self, dkron_ha};
-use crate::service::{Endpoint, FakeService};
+use crate::replica::{Replica, ReplicaConfig};
+use crate::service::FakeService;
 use crate::wait::wait_until;
-use crate::webhook::Ports;
 
 /// How long the webhook may take on a busy machine to recover from a change to the CA Secret. Recovery has three steps:
 /// a webhook replica notices the change, the new CA stays in the `caBundle` for long enough to be put into use, and
@@ -38,12 +35,6 @@ pub struct DefaultInstall<'c> {
     pub webhook_config: String,
     /// The output of `dkron-ha manifests`, without the webhook configuration.
     pub rendered: String,
-}
-
-/// One `dkron-ha serve` process.
-pub struct Replica {
-    process: Process,
-    pub ports: Ports,
 }
 
 /// Replaces the webhook that all scenarios share with a default installation of dkron-ha, and runs `scenario`. Restores
@@ -98,10 +89,10 @@ impl<'c> DefaultInstall<'c> {
         kubectl.apply(&config, &[])?.ok()?;
         let mut install = Self { cluster, service, replicas: Vec::new(), webhook_config: config, rendered };
         for name in REPLICA_NAMES {
-            install.replicas.push(Replica::start(name, &cluster.installation().kubeconfig)?);
+            install.replicas.push(start_replica(name, &cluster.installation().kubeconfig)?);
         }
         for replica in &install.replicas {
-            install.service.add(Endpoint { webhook_port: replica.ports.webhook, admin_port: replica.ports.admin });
+            install.service.add(replica.endpoint());
         }
         Ok(install)
     }
@@ -156,35 +147,9 @@ impl<'c> DefaultInstall<'c> {
     }
 }
 
-impl Replica {
-    fn start(name: &'static str, kubeconfig: &Path) -> Result<Self> {
-        let ports = Ports::choose()?;
-        // Pass no certificate flags, so that `dkron-ha serve` uses its built-in CA, which is the default when it has
-        // access to a cluster.
-        let arguments = [
-            "serve".to_owned(),
-            format!("--listen={}", Ipv4Addr::LOCALHOST),
-            format!("--webhook-port={}", ports.webhook),
-            format!("--admin-port={}", ports.admin),
-            "--drain=0".to_owned(),
-            "--watch=always".to_owned(),
-            "--log=dkron_ha=debug".to_owned(),
-        ];
-        let environment = [("KUBECONFIG", kubeconfig.as_os_str())];
-        let process = Process::start(name, program::path(), &arguments, &environment, Path::new(LOG_DIR))?;
-        Ok(Self { process, ports })
-    }
-
-    /// The status code and the body of the readiness probe's response.
-    pub fn readiness(&self) -> Result<(u16, String)> {
-        let response = http::get(self.ports.admin, READYZ)?;
-        Ok((response.status, response.body))
-    }
-
-    /// The value of a metric series, given as its name and labels, or 0 if the series does not exist.
-    pub fn metric(&self, series: &str) -> Result<u64> {
-        let text = http::get(self.ports.admin, METRICS)?.body;
-        let value = text.lines().find_map(|line| line.strip_prefix(series)?.trim().parse().ok());
-        Ok(value.unwrap_or_default())
-    }
+fn start_replica(name: &'static str, kubeconfig: &Path) -> Result<Replica> {
+    // Pass no certificate flags, so that `dkron-ha serve` uses its built-in CA, which is the default when it has access
+    // to a cluster.
+    let flags = &["--drain=0", "--log=dkron_ha=debug"];
+    Replica::start(&ReplicaConfig { name, program: program::path(), kubeconfig, flags, logs: Path::new(LOG_DIR) })
 }

@@ -13,6 +13,7 @@ mod components;
 mod control_plane;
 mod corpus;
 mod counts;
+mod dedicated_cluster;
 mod default_install;
 mod fault_proxy;
 mod helm;
@@ -26,9 +27,11 @@ mod json_diff;
 mod kubernetes;
 mod leader_labels;
 mod lockout;
+mod many_namespaces;
 mod mock_server;
 mod namespace;
 mod program;
+mod replica;
 mod report;
 mod scenarios;
 mod server_set;
@@ -59,10 +62,10 @@ fn main() -> ExitCode {
         if !arguments.list {
             println!("SKIPPED: apiserver suite: set KUBE_ASSETS, or run tests/e2e/apiserver/run");
         }
-        let ignored_trial = |&(name, _): &(&str, Scenario)| {
-            Trial::test(name, || Err("KUBE_ASSETS is not set".into())).with_ignored_flag(true)
-        };
-        return libtest_mimic::run(&arguments, scenarios::ALL.iter().map(ignored_trial).collect()).exit_code();
+        let ignored_trial =
+            |name: &str| Trial::test(name, || Err("KUBE_ASSETS is not set".into())).with_ignored_flag(true);
+        let names = scenarios::ALL.iter().map(|&(name, _)| name).chain([many_namespaces::NAME]);
+        return libtest_mimic::run(&arguments, names.map(ignored_trial).collect()).exit_code();
     };
     if let Err(error) = interrupt::install() {
         eprintln!("{error:#}");
@@ -72,13 +75,14 @@ fn main() -> ExitCode {
     if !has_helm && !arguments.list {
         println!("SKIPPED: chart scenarios: helm is not in KUBE_ASSETS");
     }
+    let benchmark = many_namespaces::trial(assets_dir.clone());
     let suite = Arc::new(Suite::new(assets_dir));
     let trial = |&(name, scenario): &(&'static str, Scenario)| {
         let suite = Arc::clone(&suite);
         Trial::test(name, move || suite.run(name, scenario).map_err(|error| Failed::from(format!("{error:#}"))))
             .with_ignored_flag(name.starts_with("chart::") && !has_helm)
     };
-    let conclusion = libtest_mimic::run(&arguments, scenarios::ALL.iter().map(trial).collect());
+    let conclusion = libtest_mimic::run(&arguments, scenarios::ALL.iter().map(trial).chain([benchmark]).collect());
     match suite.finish() {
         Ok(()) => conclusion.exit_code(),
         Err(error) => {

@@ -21,20 +21,20 @@ const UNPACK_BLOCK_BYTES: usize = 32 * 1024;
 /// The binary to run as the sidecar. Set `DKRON_HA_PROGRAM` to test the static release binary instead of [`path`].
 pub fn sidecar_path() -> PathBuf {
     static PATH: LazyLock<PathBuf> = LazyLock::new(|| match std::env::var_os("DKRON_HA_PROGRAM") {
-        Some(release) => unpack(Path::new(&release)).expect("copy the binary that DKRON_HA_PROGRAM names"),
+        Some(release) => unpack(Path::new(&release), &Path::new(env!("CARGO_TARGET_TMPDIR")).join("unpacked"))
+            .expect("copy the binary that DKRON_HA_PROGRAM names"),
         None => path().to_owned(),
     });
     PATH.clone()
 }
 
-/// Copies a binary in the way that a container runtime writes it to a node.
+/// Copies a binary into `directory` in the way that a container runtime writes it to a node.
 ///
 /// Linux can cache a file in blocks as large as the writes that created it, and maps a whole block when a process
 /// touches one page of it. The same sidecar therefore has 9 MiB more resident memory if it runs from the linker's output.
-fn unpack(binary: &Path) -> std::io::Result<PathBuf> {
-    let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("unpacked");
-    fs::create_dir_all(&directory)?;
-    let mut copy = tempfile::NamedTempFile::new_in(&directory)?;
+pub fn unpack(binary: &Path, directory: &Path) -> std::io::Result<PathBuf> {
+    fs::create_dir_all(directory)?;
+    let mut copy = tempfile::NamedTempFile::new_in(directory)?;
     fs::read(binary)?.chunks(UNPACK_BLOCK_BYTES).try_for_each(|block| copy.write_all(block))?;
     copy.as_file().set_permissions(fs::metadata(binary)?.permissions())?;
     let destination = directory.join("dkron-ha");

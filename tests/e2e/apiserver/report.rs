@@ -1,4 +1,4 @@
-//! The table of measurements from the sidecar scenarios, which is printed at the end of a run.
+//! The table of measurements from the sidecar scenarios and the benchmark, which is printed at the end of a run.
 
 #[path = "../../support/report/mod.rs"]
 mod shared;

@@ -78,6 +78,9 @@ fn accept_loop(listener: &TcpListener, shared: &Arc<Shared>) {
 fn forward(client: TcpStream, shared: &Arc<Shared>) -> io::Result<()> {
     let Some(endpoint) = next_ready(shared) else { return client.shutdown(Shutdown::Both) };
     let upstream = TcpStream::connect((Ipv4Addr::LOCALHOST, endpoint.webhook_port))?;
+    // Forward each small write at once. Nagle's algorithm would add up to 40 ms to a request.
+    client.set_nodelay(true)?;
+    upstream.set_nodelay(true)?;
     lock(&shared.streams).extend([client.try_clone()?, upstream.try_clone()?]);
     for (mut from, mut to) in [(client.try_clone()?, upstream.try_clone()?), (upstream, client)] {
         thread::spawn(move || {

@@ -62,7 +62,7 @@ impl Suite {
     /// Stops the control plane and prints the summary: durations, measurements, notes and program versions.
     pub fn finish(&self) -> Result<()> {
         let State { cluster, durations } = std::mem::take(&mut *self.lock_state());
-        let ClusterState::Running(cluster) = cluster else { return Ok(()) };
+        let ClusterState::Running(cluster) = cluster else { return report::print_table() };
         for (name, duration) in &durations {
             println!("{:6.1}s {name}", duration.as_secs_f64());
         }

@@ -10,6 +10,7 @@ mod cli;
 mod controller;
 mod corpus;
 mod deployment;
+mod failing_namespace;
 mod filtering;
 mod guard;
 mod installation;
@@ -36,7 +37,7 @@ mod webhook_down;
 use anyhow::Result;
 
 use crate::cluster::Cluster;
-pub use samples::SERVERS;
+pub use samples::{SERVERS, server_pod};
 
 /// A test that runs on the shared cluster, normally in namespaces of its own. It fails by returning an error.
 pub type Scenario = fn(&Cluster) -> Result<()>;
@@ -83,6 +84,7 @@ scenarios! {
     controller::cleans_up_after_opt_out,
     controller::only_one_replica_holds_the_lease,
     controller::warns_once_about_a_set_created_before_opt_in,
+    failing_namespace::is_logged_once_counted_and_retried,
     leader_last::replaces_followers_one_at_a_time_and_the_leader_last,
     leader_last::recovers_from_a_broken_template,
     leader_last::removing_the_annotation_restores_rolling_updates,
@@ -103,6 +105,7 @@ scenarios! {
     cli::uninject_restores_the_original_set,
     cli::uninjected_servers_keep_their_headless_service,
     cli::check_distinguishes_failed_from_unknown,
+    cli::status_names_the_pods_that_need_a_restart,
     scale::kubectl_scale_sends_only_new_pods_to_the_webhook,
     scale::changing_replicas_keeps_the_template,
     metadata_updates::are_not_sent_to_the_webhook,

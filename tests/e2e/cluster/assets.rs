@@ -34,6 +34,8 @@ pub struct Assets {
     pub image: PathBuf,
     /// The image of dkron-ha's first release, if it has been built.
     pub first_release_image: Option<PathBuf>,
+    /// The image of the release before the current one, if it has been built.
+    pub previous_release_image: Option<PathBuf>,
     /// The dkron that pods run: the real one if `DKRON_BIN` is set, and otherwise the fake one.
     pub dkron: PathBuf,
     pub is_real_dkron: bool,
@@ -52,6 +54,7 @@ impl Assets {
             dkron_ha: required("DKRON_HA_PROGRAM")?,
             image: required("DKRON_HA_IMAGE_TAR")?,
             first_release_image: optional("DKRON_HA_FIRST_IMAGE_TAR"),
+            previous_release_image: optional("DKRON_HA_PREVIOUS_IMAGE_TAR"),
             is_real_dkron: real_dkron.is_some(),
             fake_dkron: required("DKRON_STANDIN")?,
             dkron: real_dkron.map_or_else(|| required("DKRON_STANDIN"), Ok)?,

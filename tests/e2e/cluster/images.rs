@@ -26,6 +26,9 @@ pub const DKRON_HA_NEXT: &str = "dkron-ha:next";
 /// The image of dkron-ha's first release.
 pub const DKRON_HA_FIRST: &str = "dkron-ha:first";
 
+/// The image of the release before the current one, under the name that its own manifests use.
+pub const DKRON_HA_PREVIOUS: &str = "dkron-ha:0.1.0";
+
 /// The sandbox image, whose container only sleeps to keep a pod's namespaces alive.
 pub const PAUSE: &str = "docker.io/tier/pause:1";
 
@@ -41,25 +44,48 @@ pub const TIME_ZONE_OFFSET: u64 = (5 * 60 + 45) * 60;
 /// The commands that jobs, hooks and scenarios run in containers.
 const BUSYBOX_APPLETS: [&str; 9] = ["sh", "true", "sleep", "cat", "date", "hostname", "nslookup", "wget", "kill"];
 
+/// An image archive for containerd to import.
+pub struct Archive {
+    pub path: PathBuf,
+    /// The name to give to the image, if the archive does not contain the right one.
+    pub import_as: Option<&'static str>,
+}
+
 pub struct Images {
-    archives: Vec<PathBuf>,
+    /// The archives, in the order in which they must be imported.
+    pub archives: Vec<Archive>,
 }
 
 impl Images {
-    /// Builds the pause, dkron and Dkron Pro images in `directory`. The dkron-ha image exists already.
+    /// Builds the pause, dkron and Dkron Pro images in `directory`. The dkron-ha images exist already.
     pub fn build(assets: &Assets, directory: &Path) -> Result<Self> {
-        let archives = vec![
-            build_pause(directory)?,
-            assets.image.clone(),
-            build_dkron(assets, directory)?,
-            build_dkron_pro(assets, directory)?,
+        let named = |path| Archive { path, import_as: None };
+        let current_name = (!has_containerd_name(&assets.image)?).then_some(DKRON_HA);
+        let archives = [
+            // The first and the previous release have the same name in their archives, and the later import keeps it.
+            assets.first_release_image.clone().map(|path| Archive { path, import_as: Some(DKRON_HA_FIRST) }),
+            assets.previous_release_image.clone().map(named),
+            Some(Archive { path: assets.image.clone(), import_as: current_name }),
+            Some(named(build_pause(directory)?)),
+            Some(named(build_dkron(assets, directory)?)),
+            Some(named(build_dkron_pro(assets, directory)?)),
         ];
-        Ok(Self { archives })
+        Ok(Self { archives: archives.into_iter().flatten().collect() })
     }
+}
 
-    pub fn archives(&self) -> impl Iterator<Item = String> {
-        self.archives.iter().map(|archive| archive.to_string_lossy().into_owned())
-    }
+/// Whether an OCI archive has the annotation from which containerd takes an image's full name. `image/pack` writes it,
+/// but buildah does not.
+fn has_containerd_name(archive: &Path) -> Result<bool> {
+    let output = Command::new("tar").arg("-xOf").arg(archive).arg("index.json").output().context("running tar")?;
+    ensure!(output.status.success(), "{} is not an OCI archive: it has no index.json", archive.display());
+    let index: Value = serde_json::from_slice(&output.stdout).context("parsing the image's index.json")?;
+    Ok(index["manifests"][0]["annotations"]["io.containerd.image.name"].is_string())
+}
+
+/// Expands a short Docker Hub name, which the kubelet does by itself but `ctr` does not.
+pub fn qualified_name(name: &str) -> String {
+    if name.contains('/') { name.to_owned() } else { format!("docker.io/library/{name}") }
 }
 
 /// Builds an image like the official one since dkron 3.2: the entry point is `/usr/local/bin/dkron`, and there is no

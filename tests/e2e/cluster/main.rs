@@ -156,7 +156,7 @@ fn run_inner(keep_running: bool, arguments: &Arguments) -> Result<ExitCode> {
     Ok(failed.map_or(ExitCode::SUCCESS, |conclusion| conclusion.exit_code()))
 }
 
-/// Scenarios that cannot run on this machine because an optional program is missing.
+/// Scenarios that cannot run on this machine because an optional program or image is missing.
 struct Skip {
     name_prefix: &'static str,
     reason: &'static str,
@@ -168,9 +168,18 @@ fn unavailable_scenarios(assets: &Assets) -> Vec<Skip> {
     let alerts = prometheus::program()
         .is_none()
         .then_some(Skip { name_prefix: "on_call::alerts", reason: "DKRON_HA_PROMETHEUS does not name a program" });
-    let real_dkron_only = ["job_recovery::benchmark", "jobs::survives_a_slow_log_replay"]
+    let real_dkron_only = ["idle::cpu", "job_recovery::benchmark", "jobs::survives_a_slow_log_replay"]
         .into_iter()
         .filter(|_| !assets.is_real_dkron)
         .map(|name_prefix| Skip { name_prefix, reason: "DKRON_BIN does not name real dkron" });
-    policies.into_iter().chain(certificates).chain(alerts).chain(real_dkron_only).collect()
+    let first_release = ["upgrade::from_the_first_release", "upgrade::mixed_wrappers_and_sidecars"]
+        .into_iter()
+        .filter(|_| assets.first_release_image.is_none())
+        .map(|name_prefix| Skip { name_prefix, reason: "DKRON_HA_FIRST_IMAGE_TAR is not set" });
+    let previous_release = assets.previous_release_image.is_none().then_some(Skip {
+        name_prefix: "upgrade::from_the_previous_release",
+        reason: "DKRON_HA_PREVIOUS_IMAGE_TAR is not set",
+    });
+    let single = [policies, certificates, alerts, previous_release].into_iter().flatten();
+    single.chain(real_dkron_only).chain(first_release).collect()
 }

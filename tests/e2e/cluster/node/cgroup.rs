@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
-const CGROUP_ROOT: &str = "/sys/fs/cgroup";
+pub const CGROUP_ROOT: &str = "/sys/fs/cgroup";
 
 /// The environment variable with the name of the cgroup for this run of the suite. The outer process, which creates the
 /// suite's Linux namespaces, sets it for the inner process, which runs in them.

@@ -13,7 +13,7 @@ use anyhow::{Context, Result};
 
 use crate::assets::{Assets, BUSYBOX};
 use crate::control_plane::{ControlPlane, LOG_DIR};
-use crate::images::{DKRON_HA, DKRON_HA_FIRST, DKRON_HA_NEXT, Images};
+use crate::images::{Archive, DKRON_HA, DKRON_HA_NEXT, Images, qualified_name};
 use crate::network;
 use crate::processes::Processes;
 
@@ -67,15 +67,7 @@ impl Node {
             disk,
         };
         node.power_on()?;
-        if let Some(archive) = &assets.first_release_image {
-            // The image of dkron-ha's first release has the same name as the current dkron-ha image. Give the old image
-            // a tag of its own before the import of the current image takes over that name.
-            node.ctr(&["images", "import", &archive.to_string_lossy()])?;
-            node.tag_image(DKRON_HA, DKRON_HA_FIRST)?;
-        }
-        for archive in images.archives() {
-            node.ctr(&["images", "import", &archive])?;
-        }
+        images.archives.iter().try_for_each(|archive| node.import_image(archive))?;
         node.tag_image(DKRON_HA, DKRON_HA_NEXT)?;
         Ok(node)
     }
@@ -168,10 +160,26 @@ impl Node {
 
     /// Gives an image an additional name.
     pub fn tag_image(&self, image: &str, alias: &str) -> Result<()> {
-        // Pass fully qualified image names, because `ctr`, unlike the kubelet, does not expand short Docker Hub names.
-        let qualify =
-            |name: &str| if name.contains('/') { name.to_owned() } else { format!("docker.io/library/{name}") };
-        self.ctr(&["images", "tag", "--force", &qualify(image), &qualify(alias)]).map(drop)
+        self.ctr(&["images", "tag", "--force", &qualified_name(image), &qualified_name(alias)]).map(drop)
+    }
+
+    /// Copies a file out of an image. `file` is relative to the image's root.
+    pub fn copy_from_image(&self, image: &str, file: &str, destination: &Path) -> Result<()> {
+        let root = self.disk.join("mounted-image");
+        fs::create_dir_all(&root).context("creating a mount point")?;
+        let root = root.to_string_lossy();
+        self.ctr(&["images", "mount", &qualified_name(image), &root])?;
+        let copied = self.run("cp", &[&format!("{root}/{file}"), &destination.to_string_lossy()]);
+        self.ctr(&["images", "unmount", "--rm", &root])?;
+        copied.map(drop)
+    }
+
+    fn import_image(&self, archive: &Archive) -> Result<()> {
+        let name_flag = archive.import_as.map(|name| format!("--index-name={}", qualified_name(name)));
+        let path = archive.path.to_string_lossy();
+        let arguments: Vec<&str> =
+            ["images", "import"].into_iter().chain(name_flag.as_deref()).chain([&*path]).collect();
+        self.ctr(&arguments).map(drop)
     }
 
     /// Runs containerd's CLI in the containerd namespace that the kubelet uses.

@@ -43,19 +43,33 @@ const DISRUPTIONS: [Disruption; 3] = [
     Disruption { name: "leader frozen", measure: leader_frozen },
 ];
 
+/// Two dkron clusters of three servers, from the same manifest.
+pub struct Pair<'c> {
+    pub plain: Servers<'c>,
+    pub injected: Servers<'c>,
+}
+
+impl<'c> Pair<'c> {
+    /// Starts both clusters, and waits until each has a leader.
+    pub fn start(cluster: &'c Cluster) -> Result<Self> {
+        let manifest = format!("{}{PROBES}{DATA_VOLUME}", adoption::with_parallel_policy(RUNNING_MANIFEST));
+        let plain = adoption::start_uninjected(cluster, &manifest)?;
+        let injected = Servers::apply(cluster, "injected", &manifest)?;
+        injected.wait_until_healthy(3, STARTUP_TIMEOUT)?;
+        adoption::wait_for_leader(&plain, STARTUP_TIMEOUT)?;
+        Ok(Self { plain, injected })
+    }
+}
+
 /// No measurement may be worse with dkron-ha than with plain dkron.
 pub fn plain_and_injected(cluster: &Cluster) -> Result<()> {
-    let manifest = format!("{}{PROBES}{DATA_VOLUME}", adoption::with_parallel_policy(RUNNING_MANIFEST));
     let mut table = vec!["| disruption | measurement | plain dkron | dkron-ha |\n| --- | --- | --- | --- |".to_owned()];
     let mut row = Row::new(cluster, "plain and injected dkron side by side", "no row is worse with dkron-ha");
     for Disruption { name, measure } in DISRUPTIONS {
         // Start new dkron clusters for each disruption. A disruption can leave a run recorded as still running, and
         // dkron then never starts that job again if it has `concurrency: forbid`.
         cluster.delete_scenario_namespaces();
-        let plain = adoption::start_uninjected(cluster, &manifest)?;
-        let injected = Servers::apply(cluster, "injected", &manifest)?;
-        injected.wait_until_healthy(3, STARTUP_TIMEOUT)?;
-        adoption::wait_for_leader(&plain, STARTUP_TIMEOUT)?;
+        let Pair { plain, injected } = Pair::start(cluster)?;
         let [plain, injected] = thread::scope(|scope| {
             let threads = [&plain, &injected].map(|servers| scope.spawn(move || measure(servers)));
             threads.map(|thread| thread.join().map_err(|_| anyhow!("a measurement panicked"))?)
@@ -117,7 +131,7 @@ fn leader_frozen(servers: &Servers<'_>) -> Result<Vec<Measurement>> {
 }
 
 /// Asks dkron for the leader, because uninjected pods have no leader label.
-fn find_leader(servers: &Servers<'_>) -> Result<Server> {
+pub fn find_leader(servers: &Servers<'_>) -> Result<Server> {
     let address = adoption::wait_for_leader(servers, STARTUP_TIMEOUT)?;
     servers.list()?.into_iter().find(|server| server.address == Some(address)).context("the leader has no pod")
 }

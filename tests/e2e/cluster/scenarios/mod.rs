@@ -7,6 +7,7 @@ mod adoption;
 mod certificates;
 mod check;
 mod comparison;
+mod idle;
 mod job_recovery;
 mod job_runs;
 mod jobs;
@@ -96,7 +97,7 @@ pub const MULTI_NODE: [(&str, Scenario); 9] = [
 
 /// Scenarios that run one at a time, because they have tight time limits or disrupt what other scenarios need. The
 /// order matters: the last one uninstalls dkron-ha.
-pub const EXCLUSIVE: [(&str, Scenario); 23] = [
+pub const EXCLUSIVE: [(&str, Scenario); 25] = [
     ("quick_start::works_as_written", quick_start::works_as_written),
     ("adoption::opts_in_a_stalled_cluster", adoption::opts_in_a_stalled_cluster),
     ("restart::recovers_from_pod_deletion", restart::recovers_from_pod_deletion),
@@ -106,6 +107,7 @@ pub const EXCLUSIVE: [(&str, Scenario); 23] = [
     ("job_runs::long_run_on_a_follower", job_runs::long_run_on_a_follower),
     ("job_runs::run_longer_than_the_grace_period", job_runs::run_longer_than_the_grace_period),
     ("comparison::plain_and_injected", comparison::plain_and_injected),
+    ("idle::cpu", idle::cpu),
     ("job_runs::routine_operations", job_runs::routine_operations),
     ("jobs::resumes_a_large_restore", jobs::resumes_a_large_restore),
     ("jobs::resumes_without_repeating_runs", jobs::resumes_without_repeating_runs),
@@ -119,6 +121,7 @@ pub const EXCLUSIVE: [(&str, Scenario); 23] = [
     ("upgrade::two_releases_in_one_set", upgrade::two_releases_in_one_set),
     ("upgrade::from_the_first_release", upgrade::from_the_first_release),
     ("upgrade::mixed_wrappers_and_sidecars", upgrade::mixed_wrappers_and_sidecars),
+    ("upgrade::from_the_previous_release", upgrade::from_the_previous_release),
     ("upgrade::uninstall_leaves_nothing", upgrade::uninstall_leaves_nothing),
 ];
 

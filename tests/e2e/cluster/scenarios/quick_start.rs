@@ -6,29 +6,20 @@ use crate::cluster::{Cluster, EXAMPLE_NAMESPACE};
 use crate::kubernetes::wait::wait_until;
 use crate::report::Row;
 use crate::servers::Servers;
-use crate::{images, markdown, shell};
+use crate::{markdown, shell};
 
 use super::seconds;
 
 const README: &str = include_str!("../../../../README.md");
 
-/// The image name in the README's commands.
-const DOCUMENTED_IMAGE: &str = "registry.example/dkron-ha:0.2.0";
-
 /// Runs the README's quick start, and calls `body` with the dkron servers that it created and the output of its last
 /// command, `dkron-ha status`.
 pub fn with_servers<T>(cluster: &Cluster, body: impl FnOnce(&Servers<'_>, String) -> Result<T>) -> Result<T> {
-    cluster.tag_image(images::DKRON_HA, DOCUMENTED_IMAGE)?;
     cluster.track_namespace(EXAMPLE_NAMESPACE);
     let servers = Servers::in_namespace(cluster, EXAMPLE_NAMESPACE)?;
-    let result = run_commands(cluster).and_then(|status| {
-        servers.wait_until_healthy(3, seconds(5))?;
-        body(&servers, status)
-    });
-    // The quick start installed dkron-ha under the README's image name. Switch back to the suite's image name, which
-    // later scenarios expect.
-    cluster.switch_image(images::DKRON_HA)?;
-    result
+    let status = run_commands(cluster)?;
+    servers.wait_until_healthy(3, seconds(5))?;
+    body(&servers, status)
 }
 
 /// The quick start must take at most 120 s, and its last command must show three servers with one leader.

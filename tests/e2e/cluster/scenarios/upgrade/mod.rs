@@ -1,7 +1,9 @@
 //! Upgrades, downgrades and uninstalls dkron-ha while a dkron cluster is running.
 
+mod previous_release;
+
 use std::collections::BTreeSet;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use dkron_ha::common::names::injected::SIDECAR_CONTAINER;
@@ -17,6 +19,8 @@ use crate::servers::{Server, Servers, job_names};
 
 use super::adoption::{IDLE_JOB_COUNT, create_idle_jobs};
 use super::{PLAIN_MANIFEST, STARTUP_TIMEOUT, seconds};
+
+pub use previous_release::from_the_previous_release;
 
 /// Upgrading dkron-ha must not replace any dkron pod. A pod that is created afterwards is injected with the new
 /// dkron-ha release, and must join the servers that still run the old release.
@@ -53,20 +57,14 @@ pub fn from_the_first_release(cluster: &Cluster) -> Result<()> {
         "servers are rolled from the first release to the current one, and back",
         "all jobs kept; <= 3 s without a leader; each rollout <= 120 s",
     );
-    if cluster.assets.first_release_image.is_none() {
-        return row.measure("skipped:", "DKRON_HA_FIRST_IMAGE_TAR is not set").finish();
-    }
     let servers = start_on_first_release(cluster)?;
     servers.create_tick_job("tick")?;
     let job_count = IDLE_JOB_COUNT + 1;
     let watcher = LeaderWatcher::via_service(&servers)?;
     let mut rollout_times = Times::default();
     for image in [images::DKRON_HA, images::DKRON_HA_FIRST] {
-        let started_at = Instant::now();
         set_injected_image(&servers, image)?;
-        servers.wait_for_rollout(seconds(240))?;
-        servers.wait_until_healthy(3, seconds(60))?;
-        rollout_times.push(started_at.elapsed());
+        rollout_times.push(wait_for_release(&servers, image)?);
     }
     let stats = watcher.finish()?;
     let jobs_kept = job_names(servers.leader_address()?)?.len();
@@ -87,9 +85,6 @@ pub fn mixed_wrappers_and_sidecars(cluster: &Cluster) -> Result<()> {
         "all four combinations of wrappers and sidecars from the first and the current release",
         "four ready voters and one leader label after each server restarts; all jobs kept",
     );
-    if cluster.assets.first_release_image.is_none() {
-        return row.measure("skipped:", "DKRON_HA_FIRST_IMAGE_TAR is not set").finish();
-    }
     let servers = start_on_first_release(cluster)?;
     // Set `rollingUpdate.partition` to 2, so that dkron-0 and dkron-1 stay on dkron-ha's first release, while dkron-2
     // and dkron-3 get the current release.
@@ -146,6 +141,19 @@ fn set_injected_image(servers: &Servers<'_>, image: &str) -> Result<()> {
     servers.run_kubectl(&["patch", "statefulset", "dkron", "-p", &patch.to_string()]).map(drop)
 }
 
+/// Waits until a rollout has ended and the three servers are healthy, and returns how long that took. Fails unless all
+/// of them then have the wrapper from `image`.
+fn wait_for_release(servers: &Servers<'_>, image: &str) -> Result<Duration> {
+    let started_at = Instant::now();
+    servers.wait_for_rollout(seconds(240))?;
+    servers.wait_until_healthy(3, seconds(60))?;
+    for server in servers.list()? {
+        let actual = wrapper_image(&server);
+        ensure!(actual == image, "{} has the wrapper from {actual} instead of {image}", server.name);
+    }
+    Ok(started_at.elapsed())
+}
+
 /// Returns the image of the init container that copies the wrapper into the pod.
 fn wrapper_image(server: &Server) -> &Value {
     &server.pod["spec"]["initContainers"][0]["image"]
@@ -167,14 +175,7 @@ pub fn uninstall_leaves_nothing(cluster: &Cluster) -> Result<()> {
     let original_uids = pod_uids(&servers)?;
     let watcher = LeaderWatcher::via_service(&servers)?;
     let started_at = Instant::now();
-    let kubectl = cluster.kubectl();
-    kubectl.run(&["delete", "mutatingwebhookconfiguration", INSTALLATION], None)?.ok()?;
-    let manifests = cluster.manifests(images::DKRON_HA)?;
-    kubectl.run(&["delete", "--ignore-not-found", "--wait=false", "-f", "-"], Some(&manifests))?.ok()?;
-    cluster.kill_webhook_pods()?;
-    wait_until("dkron-ha's namespace to be gone", seconds(180), || {
-        Ok(kubectl.find("namespace", "", INSTALLATION)?.is_none().then_some(()))
-    })?;
+    uninstall(cluster)?;
     let uninstall_time = started_at.elapsed();
     let leftovers: Vec<String> =
         cluster.list_objects()?.difference(cluster.objects_before_install()).cloned().collect();
@@ -188,6 +189,17 @@ pub fn uninstall_leaves_nothing(cluster: &Cluster) -> Result<()> {
         .check(leftovers.is_empty(), &format!("these objects were left behind: {leftovers:?}"))
         .check(pod_uids(&servers)? == original_uids, "pods were replaced")
         .finish()
+}
+
+fn uninstall(cluster: &Cluster) -> Result<()> {
+    let kubectl = cluster.kubectl();
+    kubectl.run(&["delete", "mutatingwebhookconfiguration", INSTALLATION], None)?.ok()?;
+    let manifests = cluster.manifests(images::DKRON_HA)?;
+    kubectl.run(&["delete", "--ignore-not-found", "--wait=false", "-f", "-"], Some(&manifests))?.ok()?;
+    cluster.kill_webhook_pods()?;
+    wait_until("dkron-ha's namespace to be gone", seconds(180), || {
+        Ok(kubectl.find("namespace", "", INSTALLATION)?.is_none().then_some(()))
+    })
 }
 
 fn pod_uids(servers: &Servers<'_>) -> Result<BTreeSet<String>> {

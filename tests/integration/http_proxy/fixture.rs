@@ -105,10 +105,11 @@ impl Fixture {
             }}),
         };
         let Context { server, proxy_url, .. } = context;
+        let ca = "ca.crt";
         let kubeconfig = json!({
             "clusters": [
-                {"name": "direct", "cluster": {"server": server, "certificate-authority": "ca.crt"}},
-                {"name": "main", "cluster": {"server": server, "certificate-authority": "ca.crt", "proxy-url": proxy_url}},
+                {"name": "direct", "cluster": {"server": server, "certificate-authority": ca}},
+                {"name": "main", "cluster": {"server": server, "certificate-authority": ca, "proxy-url": proxy_url}},
             ],
             "users": [{"name": "user", "user": user}],
             "contexts": [

@@ -1,4 +1,5 @@
-//! The programs in a pod, which must ignore the proxy variables that some platforms set in every container.
+//! The programs in a pod, which must ignore the proxy variables that some platforms set in every container, unless
+//! they have a kubeconfig.
 
 use std::net::{Ipv4Addr, TcpListener};
 use std::process::{Command, Stdio};
@@ -9,7 +10,7 @@ use anyhow::{Result, ensure};
 use dkron_ha::common::names::{env, path};
 use hyper::header::AUTHORIZATION;
 
-use crate::fixture::{Fixture, PROGRAM, SERVER_ADDRESS};
+use crate::fixture::{Fixture, PROGRAM, SERVER_ADDRESS, SERVER_NAME};
 
 const UNSHARE_FLAGS: [&str; 3] = ["--user", "--map-root-user", "--mount"];
 const START_TIMEOUT: Duration = Duration::from_secs(60);
@@ -22,22 +23,38 @@ pub fn is_supported() -> bool {
 pub fn components_ignore_the_proxy() -> Result<()> {
     for arguments in ["serve", "serve --certificates=self", "label", "check"] {
         let fixture = Fixture::start()?;
-        let mut child = command_in_pod(&fixture)?.args(arguments.split(' ')).spawn()?;
-        let deadline = Instant::now() + START_TIMEOUT;
-        let has_reached_the_server = loop {
-            let is_over = child.try_wait()?.is_some() || Instant::now() > deadline;
-            let has_requests =
-                fixture.api_server.take_requests().iter().any(|headers| headers.contains_key(AUTHORIZATION));
-            if has_requests || is_over {
-                break has_requests;
-            }
-            sleep(Duration::from_millis(20));
-        };
-        child.kill()?;
-        let output = child.wait_with_output()?;
-        ensure!(has_reached_the_server, "{arguments} sent no request to the API server: {output:?}");
+        run_until_first_request(&fixture, command_in_pod(&fixture)?.args(arguments.split(' ')))?;
         assert_eq!(fixture.proxy.take_requests(), [], "{arguments}");
     }
+    Ok(())
+}
+
+pub fn serve_with_a_kubeconfig_uses_the_proxy() -> Result<()> {
+    let fixture = Fixture::start()?;
+    let mut command = command_in_pod(&fixture)?;
+    command
+        .args(["serve", "--watch=always"])
+        .env("KUBECONFIG", fixture.write_kubeconfig(&fixture.context(SERVER_NAME))?);
+    run_until_first_request(&fixture, &mut command)?;
+    assert_ne!(fixture.proxy.take_requests(), []);
+    Ok(())
+}
+
+/// Runs `command` until the API server has received a request with a token, and fails if there is none.
+fn run_until_first_request(fixture: &Fixture, command: &mut Command) -> Result<()> {
+    let mut child = command.spawn()?;
+    let deadline = Instant::now() + START_TIMEOUT;
+    let has_reached_the_server = loop {
+        let is_over = child.try_wait()?.is_some() || Instant::now() > deadline;
+        let has_request = fixture.api_server.take_requests().iter().any(|headers| headers.contains_key(AUTHORIZATION));
+        if has_request || is_over {
+            break has_request;
+        }
+        sleep(Duration::from_millis(20));
+    };
+    child.kill()?;
+    let output = child.wait_with_output()?;
+    ensure!(has_reached_the_server, "{command:?} sent no request to the API server: {output:?}");
     Ok(())
 }
 

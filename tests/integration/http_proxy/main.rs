@@ -22,11 +22,13 @@ fn main() -> ExitCode {
     let trial = |name: &str, test: fn() -> Result<()>| {
         Trial::test(name, move || test().map_err(|error| Failed::from(format!("{error:#}"))))
     };
-    let in_cluster = trial("components in the cluster ignore the proxy", in_cluster::components_ignore_the_proxy);
-    let is_skipped = !in_cluster::is_supported();
-    if is_skipped && !arguments.list {
-        println!("SKIPPED: {}: `unshare` cannot create a mount namespace", in_cluster.name());
-    }
+    let can_imitate_pod = in_cluster::is_supported();
+    let trial_in_pod = |name: &str, test| {
+        if !can_imitate_pod && !arguments.list {
+            println!("SKIPPED: {name}: `unshare` cannot create a mount namespace");
+        }
+        trial(name, test).with_ignored_flag(!can_imitate_pod)
+    };
     let trials = vec![
         trial("every command uses HTTPS_PROXY", commands::all_use_https_proxy),
         trial("NO_PROXY is compared with the server", commands::no_proxy_is_compared_with_the_server),
@@ -37,7 +39,8 @@ fn main() -> ExitCode {
         trial("the server's certificate is verified", commands::server_certificate_is_verified),
         trial("a credential plugin gets the real proxy-url", commands::plugin_gets_the_real_proxy_url),
         trial("errors name the proxy but no password", commands::errors_name_the_proxy_but_no_password),
-        in_cluster.with_ignored_flag(is_skipped),
+        trial_in_pod("components in the cluster ignore the proxy", in_cluster::components_ignore_the_proxy),
+        trial_in_pod("serve with a kubeconfig uses the proxy", in_cluster::serve_with_a_kubeconfig_uses_the_proxy),
     ];
     libtest_mimic::run(&arguments, trials).exit_code()
 }

@@ -32,7 +32,11 @@ use crate::common::names::object;
 /// How long the Lease stays valid without a renewal.
 const LEASE_DURATION: Duration = Duration::from_secs(15);
 
-/// The delay between two attempts to acquire or renew the Lease. It is also the timeout of a renewal and of a release.
+/// How often a replica checks whether the Lease has been released. It is short, because the first pod of a new namespace
+/// is rejected while no controller runs.
+const STANDBY_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The delay between two attempts to renew the Lease. It is also the timeout of a renewal and of a release.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// How long the Lease holder keeps running the controller without a successful renewal. The last renewal attempt may
@@ -139,7 +143,7 @@ async fn acquire(leases: &Api<Lease>, candidate: &mut Candidate) {
                 tracing::warn!(%error, "{FAILURE}");
             }
         }
-        sleep(RETRY_INTERVAL).await;
+        sleep(if has_warned { RETRY_INTERVAL } else { STANDBY_INTERVAL }).await;
     }
 }
 

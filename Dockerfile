@@ -16,10 +16,12 @@ WORKDIR /src
 COPY rust-toolchain.toml .
 RUN rustup toolchain install --no-self-update && rustup target add "$(uname -m)-unknown-linux-musl"
 COPY . .
-# A cache mount is gone after this instruction, so the results are copied to /rootfs.
+# COPY keeps modification times, so without `touch` Cargo could reuse what it built from another checkout. A cache mount
+# is gone after this instruction, so the results are copied to /rootfs.
 RUN --mount=type=cache,id=dkron-ha-registry,target=/usr/local/cargo/registry,sharing=locked \
     --mount=type=cache,id=dkron-ha-target,target=/src/target,sharing=locked \
     architecture=$(dpkg --print-architecture) \
+    && touch src/lib.rs \
     && image/compile "$architecture" \
     && image/inventory "$architecture" --no-sbom \
     && out=target/image/$architecture \

@@ -11,8 +11,9 @@ use crate::runner::run;
 use crate::schedule::{Profile, Schedule};
 use crate::statistics::Statistics;
 
-/// The number of fault schedules if `DKRON_HA_SCHEDULES` is not set. They take about ten seconds without optimisation.
-const DEFAULT_SCHEDULE_COUNT: u64 = 300;
+/// The number of fault schedules if `DKRON_HA_SCHEDULES` is not set. `cargo test` runs fewer, because it builds without
+/// optimisation.
+const DEFAULT_SCHEDULE_COUNT: u64 = if cfg!(debug_assertions) { 40 } else { 300 };
 /// The violation limits in `Limits` are counts per this many fault schedules. It is also the smallest number of
 /// schedules for which the mean time without a leader is checked, because the means of smaller samples are too noisy.
 const SAMPLE_SIZE: u64 = 10_000;

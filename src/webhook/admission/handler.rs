@@ -8,7 +8,7 @@ use base64::engine::Simd;
 use base64::engine::general_purpose::PAD;
 use serde_json::json;
 
-use super::{Outcome, ReviewError, ReviewLabels, ReviewResponse, Reviewer};
+use super::{Outcome, ReviewError, ReviewLabels, ReviewResponse, Reviewer, managed_fields};
 use crate::common::diagnostics::{self, INFORMATIONAL};
 use crate::common::k8s::account::ServiceAccountRef;
 use crate::injection::json::{Patch, Pointer, Raw, Text, escaped, objects, type_mismatch};
@@ -64,7 +64,9 @@ impl Reviewer for Engine {
     fn review(&self, body: &[u8]) -> Result<ReviewResponse, ReviewError> {
         let malformed = |message: &str| ReviewError::Malformed(message.into());
         let text = std::str::from_utf8(body).map_err(|_| malformed("the body is not UTF-8"))?;
-        let review: AdmissionReview<'_> = match serde_json::from_str(text) {
+        let shortened = managed_fields::remove(text);
+        let review: AdmissionReview<'_> = match serde_json::from_str(&shortened).or_else(|_| serde_json::from_str(text))
+        {
             Ok(review) => review,
             Err(error) => return handle_parse_error(text, &error),
         };

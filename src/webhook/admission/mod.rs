@@ -3,6 +3,7 @@
 //! A "review" is the handling of one `AdmissionReview`: parsing it, deciding on the object, and encoding the response.
 
 mod handler;
+mod managed_fields;
 
 use crate::common::diagnostics::Code;
 use crate::common::k8s::account::ServiceAccountRef;

@@ -58,7 +58,6 @@ impl Server {
         let metadata = &pod["metadata"];
         let string = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let mut conditions = pod["status"]["conditions"].as_array().into_iter().flatten();
-        let containers = pod["status"]["containerStatuses"].as_array().into_iter().flatten();
         Self {
             name: string(&metadata["name"]),
             uid: string(&metadata["uid"]),
@@ -66,7 +65,7 @@ impl Server {
             is_ready: conditions.any(|condition| condition["type"] == "Ready" && condition["status"] == "True"),
             has_leader_label: metadata["labels"][LEADER] == "true",
             is_terminating: is_terminating(&pod),
-            restarts: containers.filter_map(|container| container["restartCount"].as_u64()).sum(),
+            restarts: count_restarts(&pod["status"]["containerStatuses"]),
             pod,
         }
     }
@@ -83,6 +82,16 @@ impl Server {
         let waiting = &self.pod["status"]["containerStatuses"][0]["state"]["waiting"];
         wrapper_state.as_ref().unwrap_or(waiting)["reason"].as_str().unwrap_or("no reason reported").to_owned()
     }
+}
+
+/// Identifies the processes in a server's pod. It changes if the pod is replaced, if any of its containers restarts, or
+/// if the wrapper restarts dkron.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Incarnation {
+    pod_uid: String,
+    container_restarts: u64,
+    sidecar_restarts: u64,
+    dkron_pid: String,
 }
 
 /// The servers of one dkron cluster, which are the pods of a StatefulSet or a group of bare pods.
@@ -314,6 +323,21 @@ impl<'c> Servers<'c> {
             .with_context(|| format!("no dkron process in {}/{}", self.namespace, server.name))
     }
 
+    /// Returns the incarnation of each server, by pod name. Compare two results to detect a restart. Readiness cannot
+    /// show one: on a busy machine, a pod is also unready after an election, or after probes that timed out.
+    pub fn incarnations(&self) -> Result<BTreeMap<String, Incarnation>> {
+        let incarnation = |server: Server| {
+            let incarnation = Incarnation {
+                dkron_pid: self.find_dkron_process(&server)?,
+                container_restarts: server.restarts,
+                sidecar_restarts: count_restarts(&server.pod["status"]["initContainerStatuses"]),
+                pod_uid: server.uid,
+            };
+            Ok((server.name, incarnation))
+        };
+        self.list()?.into_iter().map(incarnation).collect()
+    }
+
     /// Deletes pods without a graceful shutdown. Their wrappers are frozen first, so that the servers neither leave the
     /// cluster nor wait for each other.
     pub fn kill(&self, pods: &[&str]) -> Result<()> {
@@ -405,6 +429,10 @@ impl<'c> Servers<'c> {
         let agent = pods.iter().find(|pod| pod["metadata"]["labels"]["role"] == "agent").context("no agent pod")?;
         Ok(agent["metadata"]["name"].as_str().context("the agent pod has no name")?.to_owned())
     }
+}
+
+fn count_restarts(container_statuses: &Value) -> u64 {
+    container_statuses.as_array().into_iter().flatten().filter_map(|status| status["restartCount"].as_u64()).sum()
 }
 
 /// Whether the dkron at this address reports that it is the leader.

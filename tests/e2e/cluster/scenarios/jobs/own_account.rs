@@ -38,7 +38,7 @@ pub fn restores_with_own_service_account(cluster: &Cluster) -> Result<()> {
 fn revokes_access_until_opt_in(fixture: &mut BackedUpCluster<'_>) -> Result<()> {
     let servers = &fixture.servers;
     servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
-    let servers_before = servers.list()?;
+    let before = servers.incarnations()?;
     ensure!(can_read_backup(servers)? && !check_reports_no_backup(servers)?, "the account has no access to begin with");
 
     let overrides = json!({"spec": {"serviceAccountName": ACCOUNT}});
@@ -57,14 +57,12 @@ fn revokes_access_until_opt_in(fixture: &mut BackedUpCluster<'_>) -> Result<()> 
     ensure!(!check_reports_no_backup(servers)?, "`dkron-ha check` still reports DKHA-404");
     fixture.write_jobs([custom_job("after-opt-in", &json!({}))])?;
 
-    let servers_after = fixture.servers.list()?;
-    let is_undisturbed = servers_before.iter().all(|before| {
-        servers_after.iter().any(|after| after.uid == before.uid && after.restarts == before.restarts && after.is_ready)
-    });
+    fixture.servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
+    let after = fixture.servers.incarnations()?;
     let expected = "access revoked with DKHA-404; after the opt-in label, backups resume without a restart";
     Row::new(fixture.servers.cluster, "an unrelated pod uses the servers' ServiceAccount", expected)
         .measure_time("access back after", access_time)
-        .check(is_undisturbed, "a server was restarted")
+        .check(after == before, &format!("a server was restarted: before {before:?}, after {after:?}"))
         .finish()
 }
 

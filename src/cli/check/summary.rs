@@ -76,8 +76,15 @@ impl<'a> Entry<'a> {
 
     fn details_without_namespace(&self) -> Vec<String> {
         let problems = self.result.faults.iter().chain(&self.result.warnings).map(|fault| &fault.problem);
-        problems.chain([&self.result.error]).map(|text| text.replace(self.namespace, "")).collect()
+        problems.chain([&self.result.error]).map(|text| remove_name(text, self.namespace)).collect()
     }
+}
+
+/// Removes `name` from `text`, except where it is part of a longer word or name.
+fn remove_name(text: &str, name: &str) -> String {
+    let ends_name = |character: char| !character.is_ascii_alphanumeric() && character != '-';
+    let without_name = |word| str::strip_prefix(word, name).filter(|rest| rest.chars().all(ends_name)).unwrap_or(word);
+    text.split_inclusive(ends_name).map(without_name).collect()
 }
 
 /// Formats one line for the results of one topic, unless none of them passed.

@@ -71,6 +71,18 @@ fn a_frequent_failure_is_printed_once_with_all_its_namespaces_and_hides_no_other
 }
 
 #[test]
+fn a_namespace_whose_name_is_part_of_a_word_has_the_same_failure_as_the_others() {
+    let failed_in = |namespace: &str| {
+        let fault = Fault::new(SERVICE_MISCONFIGURED, format!("Service {namespace}/dkron-leader is missing"), "add it");
+        CheckResult::new(String::new(), format!("{namespace}: it is broken"), Ok(vec![fault]))
+            .in_namespace(namespace, Topic { unit: "namespace", statement: "Services exist" })
+    };
+    let results: Vec<_> = ["ice", "dkron", "e", "team"].map(failed_in).into_iter().chain((0..20).map(passed)).collect();
+    let text = format_results(&results);
+    assert!(text.contains("4 results are the same"), "{text}");
+}
+
+#[test]
 fn failures_that_name_different_objects_are_grouped_as_similar() {
     let results: Vec<_> = (0..300).map(|n| failed(n, &format!("Service s{n} does not exist"))).collect();
     let text = format_results(&results);

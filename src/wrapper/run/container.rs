@@ -78,7 +78,12 @@ impl Container {
         !self.settings.peers.is_empty() || self.settings.initial_cluster_size == Some(1)
     }
 
+    /// The servers that the cluster starts with, including this one. A cluster of one needs no list of them.
     pub fn peers(&self) -> Vec<PeerName> {
+        if self.settings.peers.is_empty() && self.knows_peers() {
+            let pod = name_or_empty(self.settings.pod_name.as_ref());
+            return vec![PeerName { host: pod.clone(), pod }];
+        }
         peer_names(&self.settings.peers, self.domain.as_deref())
     }
 

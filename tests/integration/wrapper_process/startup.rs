@@ -51,6 +51,13 @@ fn lowest_ordinal_bootstraps_alone_when_all_disks_are_empty() {
 }
 
 #[test]
+fn a_single_server_bootstraps_without_a_list_of_peers_or_a_sidecar() {
+    let pod = TestPod::with_peers(0, &USER_FLAGS).with_data_dir();
+    let wrapper = pod.wrapper_command_without_peers("server").env("INITIAL_CLUSTER_SIZE", "1").spawn();
+    assert_eq!(pod.capture_launch(wrapper).args_and_env, expected_args(&pod, 0, "--bootstrap-expect=1"));
+}
+
+#[test]
 fn other_servers_wait_for_the_lowest_ordinal_and_then_join_it() {
     let pod = TestPod::with_peers(1, &USER_FLAGS).with_data_dir();
     let first_peer = pod.start_peer(0, &peer_state(0, json!({})));

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use crate::cli::api_client::{PodProxy, get, select_cluster, strip_kind_prefix};
 use crate::cli::check::{ApiError, object_name};
 use crate::cli::offline::pods_for_workload;
-use crate::cli::status::restarts::Workloads;
+use crate::cli::status::restarts::{NamespaceDetails, Workloads};
 use crate::cli::status::{ClusterStatus, Report, ServerStatus};
 use crate::common::names::{label, path};
 use crate::job_runs::status::JobsStatus;
@@ -48,6 +48,7 @@ pub async fn fetch_all_clusters(client: &Client) -> anyhow::Result<Report> {
         only_cluster: None,
         sets: sets.get(namespace).map_or(&[], Vec::as_slice),
         pods: pods.get(namespace).map_or(&[], Vec::as_slice),
+        details: NamespaceDetails::default(),
     });
     let namespaces: Vec<_> = namespaces.collect();
     let has_cluster = namespaces.iter().any(|workloads| !cluster_names(*workloads).is_empty());
@@ -64,7 +65,7 @@ pub async fn fetch_clusters(client: &Client, requested: Option<&str>) -> anyhow:
     let set_list = get(client, &format!("/apis/apps/v1/namespaces/{namespace}/statefulsets")).await?;
     let pod_list = get(client, &format!("/api/v1/namespaces/{namespace}/pods")).await?;
     let [sets, pods] = [&set_list, &pod_list].map(|list| list["items"].as_array().map_or(&[][..], Vec::as_slice));
-    let workloads = Workloads { namespace, only_cluster: None, sets, pods };
+    let workloads = Workloads { namespace, only_cluster: None, sets, pods, details: NamespaceDetails::default() };
     let mut clusters = cluster_names(workloads);
     let mut selected = None;
     if requested.is_some() || clusters.is_empty() {

@@ -56,6 +56,15 @@ pub struct Workloads<'a> {
     pub only_cluster: Option<&'a str>,
     pub sets: &'a [Value],
     pub pods: &'a [Value],
+    pub details: NamespaceDetails<'a>,
+}
+
+/// What else decides whether a restart updates a pod, and how to restart it. The default stands for the usual case, and
+/// is used for whatever the user may not read.
+#[derive(Clone, Copy, Default)]
+pub struct NamespaceDetails<'a> {
+    pub is_opted_out: bool,
+    pub daemon_sets: &'a [Value],
 }
 
 /// The restarts that one namespace needs. Its keys are part of the output of `status -o json`.
@@ -73,6 +82,11 @@ pub struct NamespaceRestarts {
 }
 
 impl NamespaceRestarts {
+    /// Whether no pod is outdated or pinned.
+    pub fn is_empty(&self) -> bool {
+        self.restarts.is_empty() && self.pinned_pods.is_empty()
+    }
+
     /// Appends `flags` to each command. Without them, a pasted command could restart the pods of another cluster.
     pub fn add_kubectl_flags(&mut self, flags: &str) {
         for command in self.restarts.iter_mut().filter_map(|restart| restart.command.as_mut()) {
@@ -128,16 +142,26 @@ impl<'a> Workloads<'a> {
         };
         self.pods.iter().filter(is_shown).filter(|pod| is_active(pod)).filter_map(move |pod| {
             let owner = Owner::of(pod)?;
-            // A StatefulSet's template can differ from its pods for a long time, and decides what replaces them.
-            let next = &self.set_of(owner).map_or(pod, |set| &set["spec"]["template"])["metadata"];
+            // A template can differ from the existing pods for a long time, and decides what replaces them.
+            let template = self.set_of(owner).map(|set| &set["spec"]["template"]);
+            let next = &template.unwrap_or(pod)["metadata"];
+            // Outside opted-in namespaces, the webhook only sees pods whose template is labelled as injected.
+            let reaches_webhook = !self.details.is_opted_out
+                || template.is_some_and(|template| template["metadata"]["labels"][label::INJECTED] == "true");
             let pinned_image = next["annotations"][format!("{DOMAIN}/image")].as_str();
-            let image = wrapper_image(pod).filter(|_| next["labels"][label::INJECT] != "false")?;
+            let image = wrapper_image(pod).filter(|_| reaches_webhook && next["labels"][label::INJECT] != "false")?;
             Some(InjectedPod { pod, owner, image, pinned_image })
         })
     }
 
+    /// The StatefulSet or DaemonSet that `owner` names.
     fn set_of(self, owner: Owner<'_>) -> Option<&'a Value> {
-        self.sets.iter().find(|set| owner == Owner::StatefulSet(object_name(set)))
+        let (sets, name) = match owner {
+            Owner::StatefulSet(name) => (self.sets, name),
+            Owner::DaemonSet(name) => (self.details.daemon_sets, name),
+            _ => return None,
+        };
+        sets.iter().find(|set| object_name(set) == name)
     }
 }
 

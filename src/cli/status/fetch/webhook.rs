@@ -8,8 +8,9 @@ use serde_json::Value;
 use crate::cli::api_client::{get, send};
 use crate::cli::check::array_items;
 use crate::cli::check::namespace::sample_pod;
-use crate::cli::status::restarts::{CurrentImage, NamespaceRestarts, Workloads, wrapper_image};
+use crate::cli::status::restarts::{CurrentImage, NamespaceDetails, NamespaceRestarts, Workloads, wrapper_image};
 use crate::cli::status::webhook::{Webhook, WebhookState};
+use crate::common::names::label;
 use crate::common::names::object::INSTALLATION;
 
 /// Reads the webhook's Deployment and pods. Returns `None` if dkron-ha is not installed or the user may not read them.
@@ -44,7 +45,20 @@ pub async fn fetch_restarts(client: &Client, webhook: Option<&Webhook>, workload
         Some(pod) => wrapper_image(pod).map(CurrentImage::Injected),
         None => configured.map(CurrentImage::Configured),
     };
-    workloads.find_restarts(current, webhook)
+    let found = workloads.find_restarts(current, webhook);
+    if found.is_empty() {
+        return found;
+    }
+    let namespace_path = format!("/api/v1/namespaces/{}", workloads.namespace);
+    let daemon_sets_path = format!("/apis/apps/v1/namespaces/{}/daemonsets", workloads.namespace);
+    let (namespace, daemon_sets) = join(get(client, &namespace_path), get(client, &daemon_sets_path)).await;
+    let daemon_sets = daemon_sets.unwrap_or_default();
+    let details = NamespaceDetails {
+        is_opted_out: namespace
+            .is_ok_and(|namespace| namespace["metadata"]["labels"][label::INJECTION] != label::INJECTION_ENABLED),
+        daemon_sets: daemon_sets["items"].as_array().map_or(&[], Vec::as_slice),
+    };
+    Workloads { details, ..workloads }.find_restarts(current, webhook)
 }
 
 async fn create_sample_pod(client: &Client, namespace: &str) -> Option<Value> {

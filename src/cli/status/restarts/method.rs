@@ -70,6 +70,7 @@ impl Method {
     fn choose(owner: Owner<'_>, set: Option<&Value>, pods: &[&Value], webhook: Option<&Webhook>) -> Self {
         match (owner, set) {
             (Owner::StatefulSet(_), Some(set)) => Self::for_stateful_set(set, pods, webhook),
+            (Owner::DaemonSet(_), Some(set)) if is_on_delete(set) => Self::DeletePods,
             (Owner::Deployment(_) | Owner::DaemonSet(_), _) => Self::RolloutRestart,
             (Owner::StatefulSet(_) | Owner::Other { .. }, _) => Self::DeletePods,
             (Owner::None, _) => Self::RecreatePods,
@@ -77,11 +78,10 @@ impl Method {
     }
 
     fn for_stateful_set(set: &Value, pods: &[&Value], webhook: Option<&Webhook>) -> Self {
-        let strategy = &set["spec"]["updateStrategy"];
-        if strategy["type"] == "OnDelete" && !is_replaced_by_controller(set, webhook) {
+        if is_on_delete(set) && !is_replaced_by_controller(set, webhook) {
             return Self::DeletePods;
         }
-        if let Some(partition @ 1..) = strategy["rollingUpdate"]["partition"].as_u64() {
+        if let Some(partition @ 1..) = set["spec"]["updateStrategy"]["rollingUpdate"]["partition"].as_u64() {
             return Self::RolloutRestartWithPartition(partition);
         }
         let has_old_revision = |pod: &&Value| {
@@ -90,6 +90,11 @@ impl Method {
         };
         if pods.iter().all(has_old_revision) { Self::AwaitRollout } else { Self::RolloutRestart }
     }
+}
+
+/// Whether Kubernetes leaves the pods as they are after `kubectl rollout restart`.
+fn is_on_delete(set: &Value) -> bool {
+    set["spec"]["updateStrategy"]["type"] == "OnDelete"
 }
 
 fn is_replaced_by_controller(set: &Value, webhook: Option<&Webhook>) -> bool {
@@ -110,7 +115,7 @@ pub struct Restart {
 }
 
 impl Restart {
-    /// `set` is the owner's object if that is a StatefulSet.
+    /// `set` is the owner's object if that is a StatefulSet or a DaemonSet.
     pub fn new(
         namespace: &str,
         owner: Owner<'_>,

@@ -44,7 +44,7 @@ fn ready_webhook() -> Webhook {
 }
 
 fn workloads<'a>(sets: &'a [Value], pods: &'a [Value]) -> Workloads<'a> {
-    Workloads { namespace: "n", only_cluster: None, sets, pods }
+    Workloads { namespace: "n", only_cluster: None, sets, pods, details: NamespaceDetails::default() }
 }
 
 fn find(set: Value, pods: &[Value]) -> NamespaceRestarts {
@@ -148,6 +148,33 @@ fn the_command_depends_on_who_replaces_the_pods_of_a_stateful_set() {
         let found = workloads(&[set(spec)], &pods).find_restarts(Some(CurrentImage::Injected(NEW)), Some(&webhook));
         assert_eq!(found.restarts[0].command.as_deref(), Some(expected), "{spec} {webhook:?}");
     }
+}
+
+#[test]
+fn the_pods_of_a_daemon_set_with_on_delete_must_be_deleted() {
+    let pods = [owned_pod("node-x", OLD, "DaemonSet", "node")];
+    let cases = [
+        ("OnDelete", "kubectl -n n delete pod node-x"),
+        ("RollingUpdate", "kubectl -n n rollout restart daemonset/node"),
+    ];
+    for (strategy, expected) in cases {
+        let daemon_sets = [json!({"metadata": {"name": "node"}, "spec": {"updateStrategy": {"type": strategy}}})];
+        let details = NamespaceDetails { daemon_sets: &daemon_sets, is_opted_out: false };
+        let found =
+            Workloads { details, ..workloads(&[], &pods) }.find_restarts(Some(CurrentImage::Injected(NEW)), None);
+        assert_eq!(found.restarts[0].command.as_deref(), Some(expected));
+    }
+}
+
+#[test]
+fn in_an_opted_out_namespace_only_the_pods_of_an_injected_stateful_set_are_injected_again() {
+    let labelled = |pod| merged(pod, &json!({"metadata": {"labels": {label::INJECTED: "true"}}}));
+    let pods = [server("d-0", OLD), owned_pod("a", OLD, "ReplicaSet", "agents-5f7"), bare_pod("b", OLD)].map(labelled);
+    let details = NamespaceDetails { is_opted_out: true, daemon_sets: &[] };
+    let find =
+        |set| Workloads { details, ..workloads(&[set], &pods) }.find_restarts(Some(CurrentImage::Injected(NEW)), None);
+    assert_eq!(outdated(&find(set(&json!({"template": labelled(json!({}))})))), ["d-0"]);
+    assert!(find(set(&json!({}))).is_empty());
 }
 
 #[test]

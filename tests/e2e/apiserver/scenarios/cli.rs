@@ -151,6 +151,11 @@ pub fn status_names_the_pods_that_need_a_restart(cluster: &Cluster) -> Result<()
     let reader = new_user(&namespace, "reader", "get,list")?;
     let output = run_cli(&reader, &["status"])?;
     ensure!(output.stdout.contains("dkron-2") && !output.stdout.contains("a restart"), "{output}");
+
+    // After the namespace has opted out, a restart would remove the agent's wrapper. The servers keep theirs.
+    namespace.run(&["label", "namespace", &namespace.name, "dkron-ha.io/injection-"])?;
+    let output = run_cli(&namespace.kubectl, &["status"])?;
+    ensure!(output.stdout.contains("1 pod needs a restart: dkron-1\n"), "{output}");
     Ok(())
 }
 

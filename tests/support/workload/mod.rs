@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 
 use crate::namespaces::interrupt;
 use crate::pod_client;
@@ -70,12 +70,22 @@ impl Workload {
     }
 
     /// Adds a job that runs once, and waits until it has started.
-    pub fn run_once(&mut self, job: impl FnOnce(Schedule) -> Job) -> Result<()> {
-        let leader = self.history.wait_for_leader()?;
-        let job = job(Schedule::At(unix_time().as_secs() + 3));
-        let name = job.name.clone();
-        self.create(leader, job)?;
-        self.wait_for_start(&name, 1)
+    pub fn run_once(&mut self, job: impl Fn(Schedule) -> Job) -> Result<()> {
+        // dkron never runs a job whose only time has passed, so a slow request needs another attempt with a later time.
+        for lead_seconds in [3, 10] {
+            let leader = self.history.wait_for_leader()?;
+            let due = unix_time().as_secs() + lead_seconds;
+            let job = job(Schedule::At(due));
+            let name = job.name.clone();
+            self.create(leader, job)?;
+            let was_in_time = unix_time().as_secs() < due;
+            let started = self.wait_for_start(&name, 1);
+            if was_in_time || started.is_ok() {
+                return started;
+            }
+            self.jobs.pop();
+        }
+        bail!("dkron did not accept a job before it was due")
     }
 
     fn create(&mut self, leader: Ipv4Addr, job: Job) -> Result<()> {

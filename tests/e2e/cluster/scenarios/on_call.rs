@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context, Result, ensure};
 use dkron_ha::cli::check::{array_items, str_or_empty};
+use serde_json::json;
 
 use crate::cluster::{Cluster, collapse_whitespace};
 use crate::images::{self, DKRON};
@@ -41,14 +42,22 @@ pub fn status_shows_each_state(cluster: &Cluster) -> Result<()> {
     let agents = if cluster.assets.is_real_dkron { "Agents: 2 joined" } else { "Agents: 0 joined" };
     wait_for_status(&servers, &[headline, "persistent  4.", agents, "Rollout: all pods are at revision", "exit 0"])?;
 
+    // A partition holds the rollout after one pod. Otherwise that state could pass between two calls of `status`.
+    set_partition(&servers, 2)?;
     servers.run_kubectl(&["rollout", "restart", "statefulset/dkron"])?;
     wait_for_status(&servers, &["Rollout: 1 of 3 pods are at revision"])?;
+    set_partition(&servers, 0)?;
     servers.wait_for_rollout(seconds(240))?;
     servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
 
     break_quorum(&servers)?;
     let headline = "NO LEADER, so no jobs are scheduled; 1 of 3 voters are up (quorum is 2)";
     wait_for_status(&servers, &[headline, "  electing  ", "exit 1"])
+}
+
+fn set_partition(servers: &Servers<'_>, partition: u32) -> Result<()> {
+    let patch = json!({"spec": {"updateStrategy": {"rollingUpdate": {"partition": partition}}}});
+    servers.run_kubectl(&["patch", "statefulset", "dkron", "-p", &patch.to_string()]).map(drop)
 }
 
 /// Waits until the output of `dkron-ha status` contains all `expected` strings. No line may exceed 80 columns.

@@ -149,12 +149,18 @@ fn run_cli(servers: &Servers<'_>, arguments: &[&str]) -> Result<Output> {
     command::run(&mut cli, "", format!("dkron-ha {}", arguments.join(" ")))
 }
 
-/// Fails unless `dkron-ha` exits with 1 and prints this error code.
+/// Fails unless `dkron-ha` exits with 1 and prints this error code. The command must never succeed, but it is repeated
+/// after another error, such as a timeout on a busy machine.
 fn expect_cli_error(servers: &Servers<'_>, arguments: &[&str], code: &str) -> Result<()> {
-    let output = run_cli(servers, arguments)?;
-    let has_code = output.stdout.contains(code) || output.stderr.contains(code);
-    ensure!(output.status.code() == Some(1) && has_code, "expected the exit code 1 and {code} from {output}");
-    Ok(())
+    let mut last_output = String::new();
+    let result = wait_until(&format!("the exit code 1 and {code}"), seconds(30), || {
+        let output = run_cli(servers, arguments)?;
+        last_output = output.to_string();
+        ensure!(!output.status.success(), "expected {code}, but the command succeeded");
+        let has_code = output.stdout.contains(code) || output.stderr.contains(code);
+        Ok((output.status.code() == Some(1) && has_code).then_some(()))
+    });
+    result.context(last_output)
 }
 
 /// Waits until `dkron-ha status` lists the job as blocked, and returns that command's output.

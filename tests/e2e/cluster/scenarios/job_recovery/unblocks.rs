@@ -56,9 +56,12 @@ pub fn manually(cluster: &Cluster) -> Result<()> {
     servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
     wait_for_blocked_status(&servers, JOB)?.ok()?;
     // The exit code of `-A` depends on the clusters of other scenarios.
-    let all = run_cli(&servers, &["status", "-A", "-o", "json"])?.json()?;
-    let own = all["clusters"].as_array().into_iter().flatten().find(|entry| entry["namespace"] == *servers.namespace);
-    ensure!(own.is_some_and(|entry| entry["jobs"]["blocked"][0]["job"] == JOB), "`status -A` lacks the job: {all}");
+    wait_until("`status -A` to list the job as blocked", seconds(30), || {
+        let all = run_cli(&servers, &["status", "-A", "-o", "json"])?.json()?;
+        let mut clusters = all["clusters"].as_array().into_iter().flatten();
+        let own = clusters.find(|entry| entry["namespace"] == *servers.namespace);
+        Ok(own.filter(|entry| entry["jobs"]["blocked"][0]["job"] == JOB).map(drop))
+    })?;
     expect_cli_error(&servers, &["jobs", "run", "../isleader"], "DKHA-606")?;
     expect_cli_error(&servers, &["check"], "DKHA-601")?;
     expect_cli_error(&servers, &["jobs", "run", JOB], "DKHA-603")?;

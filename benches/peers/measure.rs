@@ -25,6 +25,9 @@ const SIZES: [RequestSize; 4] = [
     RequestSize { name: "2 MB", bytes: 2_000_000, batch_factor: 0.015 },
 ];
 
+/// The name of the server that `DKRON_HA_PREVIOUS_PROGRAM` adds.
+const PREVIOUS: &str = "previous dkron-ha";
+
 /// Measures the CPU time and memory of every server, and prints them as a Markdown table.
 pub async fn print_cpu_times(
     directory: &Path,
@@ -45,6 +48,8 @@ pub async fn print_cpu_times(
     );
     println!("| request | {} |", servers.iter().map(|server| server.name).collect::<Vec<_>>().join(" | "));
     println!("| --- |{}", " --- |".repeat(servers.len()));
+    let previous_column = servers.iter().position(|server| server.name == PREVIOUS);
+    let mut changes = Vec::new();
     for size in SIZES {
         let body = Bytes::from(request_of_size(size.bytes));
         #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, clippy::cast_precision_loss)]
@@ -64,12 +69,19 @@ pub async fn print_cpu_times(
         }
         let baseline_times = &times_by_server[0];
         let cells = times_by_server.iter().zip(&servers).map(|(times, server)| {
-            let ratio = median(times.iter().zip(baseline_times).map(|(time, baseline)| time / baseline).collect());
+            let ratio = median_ratio(times, baseline_times);
             let resident = server.memory_mib("VmRSS:")?;
             let anonymous = server.memory_mib("RssAnon:")?;
             Ok(format!("{:.1} ({ratio:.1} x), {resident:.1} MiB ({anonymous:.1})", median(times.clone())))
         });
         println!("| {} | {} |", size.name, cells.collect::<Result<Vec<_>>>()?.join(" | "));
+        if let Some(column) = previous_column {
+            let ratio = median_ratio(&times_by_server[1], &times_by_server[column]);
+            changes.push(format!("{:+.1}% for {}", (ratio - 1.0) * 100.0, size.name));
+        }
+    }
+    if !changes.is_empty() {
+        println!("\nCPU time of dkron-ha, relative to the {PREVIOUS}: {}", changes.join(", "));
     }
     Ok(())
 }
@@ -118,14 +130,17 @@ async fn start_servers(directory: &Path, go_program: Option<&Path>, launcher: &[
     ensure!(certs_status.success(), "`{program} certs` failed with {certs_status}");
     let ca_pem = std::fs::read_to_string(directory.join("certs/ca.crt")).context("reading the CA certificate")?;
 
-    let webhook_port = free_port()?;
-    let admin_port = free_port()?;
-    let command_line = format!(
-        "{program} serve --listen=127.0.0.1 --webhook-port={webhook_port} --admin-port={admin_port} \
-         --cert-dir={cert_dir} --watch=never --controller=never --drain=0"
-    );
-    let args: Vec<String> = command_line.split(' ').map(str::to_owned).collect();
-    let mut dkron_ha = Server::start("dkron-ha", &[launcher, &args].concat(), webhook_port, &ca_pem).await?;
+    let start_dkron_ha = async |name, program: &str| {
+        let webhook_port = free_port()?;
+        let admin_port = free_port()?;
+        let command_line = format!(
+            "{program} serve --listen=127.0.0.1 --webhook-port={webhook_port} --admin-port={admin_port} \
+             --cert-dir={cert_dir} --watch=never --controller=never --drain=0"
+        );
+        let args: Vec<String> = command_line.split(' ').map(str::to_owned).collect();
+        Server::start(name, &[launcher, &args].concat(), webhook_port, &ca_pem).await
+    };
+    let mut dkron_ha = start_dkron_ha("dkron-ha", &program).await?;
 
     // Save one admission response from dkron-ha, so that the other benchmarked servers can imitate it. The baseline
     // server returns that response verbatim, and the kube-rs and Go webhooks add the same values to the pod as its
@@ -147,11 +162,20 @@ async fn start_servers(directory: &Path, go_program: Option<&Path>, launcher: &[
         servers.push(Server::start(name, &[launcher, &args].concat(), port, &ca_pem).await?);
     }
     servers.insert(1, dkron_ha);
+    if let Ok(program) = std::env::var("DKRON_HA_PREVIOUS_PROGRAM") {
+        // Measure both builds one after the other, so that they meet the same conditions.
+        servers.insert(2, start_dkron_ha(PREVIOUS, &program).await?);
+    }
     Ok(servers)
 }
 
 fn free_port() -> std::io::Result<u16> {
     Ok(std::net::TcpListener::bind("127.0.0.1:0")?.local_addr()?.port())
+}
+
+/// Divides each round's time by the reference's time in that round, and returns the median.
+fn median_ratio(times: &[f64], reference_times: &[f64]) -> f64 {
+    median(times.iter().zip(reference_times).map(|(time, reference)| time / reference).collect())
 }
 
 fn median(mut values: Vec<f64>) -> f64 {

@@ -97,8 +97,8 @@ fn every_shared_name_is_in_the_reference() {
 #[test]
 fn names_in_the_documentation_exist() {
     let shared_names = shared_names();
-    let source: String =
-        [files("src", ".rs"), files("tests", ".rs"), files("tests", "run")].into_iter().flatten().map(read).collect();
+    let sources = [files("src", ".rs"), files("benches", ".rs"), files("tests", ".rs"), files("tests", "run")];
+    let source: String = sources.into_iter().flatten().map(read).collect();
     let variables: Vec<String> =
         TABLE.iter().map(dkron_ha::common::config::options::OptionSpec::env_var_name).collect();
     for file in files("", ".md") {

@@ -25,6 +25,15 @@ const RUN_CGROUP_PREFIX: &str = "dkron-ha-cluster-tier-";
 /// exit.
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// A hundred times the default CPU weight, for cgroup v1 and for cgroup v2.
+const CPU_WEIGHT: [Setting; 2] =
+    [Setting { file: "cpu.shares", value: "102400" }, Setting { file: "cpu.weight", value: "10000" }];
+
+struct Setting {
+    file: &'static str,
+    value: &'static str,
+}
+
 /// A cgroup that exists in every hierarchy. Dropping this removes the cgroup and all its descendants.
 pub struct Cgroup {
     /// The path relative to the root of each hierarchy.
@@ -38,7 +47,24 @@ impl Cgroup {
         for stale in hierarchies()?.iter().flat_map(|hierarchy| find_stale(hierarchy)) {
             remove_tree(&stale);
         }
-        Self::create(format!("{RUN_CGROUP_PREFIX}{}", process::id()))
+        let cgroup = Self::create(format!("{RUN_CGROUP_PREFIX}{}", process::id()))?;
+        cgroup.raise_cpu_weight()?;
+        Ok(cgroup)
+    }
+
+    /// Gives the pods CPU priority over the control plane and the suite's `kubectl` calls, which would have their own
+    /// machines in a real cluster. With the default weight, all pods together might get only as much CPU as one thread
+    /// of those programs, and a starved leader steps down. Hierarchies without the CPU controller are left unchanged.
+    fn raise_cpu_weight(&self) -> Result<()> {
+        for directory in &self.directories {
+            for setting in &CPU_WEIGHT {
+                let path = directory.join(setting.file);
+                if path.is_file() {
+                    fs::write(&path, setting.value).with_context(|| format!("writing {}", path.display()))?;
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Creates a node's cgroup. Only the process that runs inside the suite's namespaces can call this.

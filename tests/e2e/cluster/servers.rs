@@ -338,6 +338,19 @@ impl<'c> Servers<'c> {
         self.list()?.into_iter().map(incarnation).collect()
     }
 
+    /// Describes each server that has restarted since `before` was taken. The log lines that name a cause come early and
+    /// newest first, because CI may keep only the beginning of an error message.
+    pub fn describe_restarts(&self, before: &BTreeMap<String, Incarnation>) -> Result<Vec<String>> {
+        let after = self.incarnations()?;
+        let describe = |(pod, old): (&String, &Incarnation)| {
+            let log = self.run_kubectl(&["logs", pod, "-c=dkron"])?.stdout;
+            let is_cause = |line: &&str| line.contains("restarting") || line.contains("level=fatal");
+            let causes: Vec<_> = log.lines().rev().filter(is_cause).take(2).collect();
+            Ok(format!("{pod} was restarted: {causes:?}; before {old:?}, after {:?}", after.get(pod)))
+        };
+        before.iter().filter(|(pod, old)| after.get(*pod) != Some(old)).map(describe).collect()
+    }
+
     /// Deletes pods without a graceful shutdown. Their wrappers are frozen first, so that the servers neither leave the
     /// cluster nor wait for each other.
     pub fn kill(&self, pods: &[&str]) -> Result<()> {

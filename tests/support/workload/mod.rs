@@ -71,21 +71,21 @@ impl Workload {
 
     /// Adds a job that runs once, and waits until it has started.
     pub fn run_once(&mut self, job: impl Fn(Schedule) -> Job) -> Result<()> {
-        // dkron never runs a job whose only time has passed, so a slow request needs another attempt with a later time.
-        for lead_seconds in [3, 10] {
+        // dkron never runs a job whose scheduled time has passed. If the request was slow, or the job was due during an
+        // election, it needs another attempt with a later time.
+        for lead_seconds in [3, 10, 10] {
             let leader = self.history.wait_for_leader()?;
-            let due = unix_time().as_secs() + lead_seconds;
-            let job = job(Schedule::At(due));
+            let job = job(Schedule::At(unix_time().as_secs() + lead_seconds));
             let name = job.name.clone();
             self.create(leader, job)?;
-            let was_in_time = unix_time().as_secs() < due;
-            let started = self.wait_for_start(&name, 1);
-            if was_in_time || started.is_ok() {
-                return started;
+            if self.wait_for_start(&name, 1).is_ok() {
+                return Ok(());
             }
+            interrupt::check()?;
+            println!("    the one-off job {name} did not start");
             self.jobs.pop();
         }
-        bail!("dkron did not accept a job before it was due")
+        bail!("dkron did not start the one-off job in three attempts")
     }
 
     fn create(&mut self, leader: Ipv4Addr, job: Job) -> Result<()> {

@@ -132,6 +132,10 @@ const PLAIN_MANIFEST: &str = include_str!("../manifests/plain.yaml");
 /// tighter limit itself.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(90);
 
+/// How many times a scenario tries a setup step that an election can disrupt. An election can happen at any time,
+/// because the leader's lease expires if the machine pauses for half a second.
+const SETUP_ATTEMPTS: usize = 5;
+
 /// A cron schedule that fires only on 1 January, for jobs that should exist but not run.
 const IDLE_SCHEDULE: &str = "0 0 0 1 1 *";
 

@@ -3,19 +3,21 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 
 use crate::cluster::Cluster;
 use crate::kubernetes::wait::wait_until;
 use crate::report::Row;
-use crate::scenarios::job_runs::{EXAMPLE_MANIFEST, start_tagged_servers, start_with_pod_tags};
-use crate::scenarios::{STARTUP_TIMEOUT, seconds};
+use crate::scenarios::job_runs::{EXAMPLE_MANIFEST, start_with_pod_tags};
+use crate::scenarios::jobs::wait_for_leader;
+use crate::scenarios::{SETUP_ATTEMPTS, STARTUP_TIMEOUT, seconds};
 use crate::servers::Servers;
+use crate::workload::jobs::{Job, Schedule, Tag};
 use crate::workload::ledger::Run;
 use crate::workload::{Workload, unix_time};
 
 use super::{
-    Crash, Execution, UNBLOCK_LIMIT, annotate_template, executions, expect_cli_error, pinned_job, run_cli, runs_of,
+    Crash, Execution, UNBLOCK_LIMIT, annotate_template, executions, expect_cli_error, run_cli, runs_of,
     wait_for_blocked_status, wait_for_event, wait_for_unfinished_execution,
 };
 
@@ -26,8 +28,8 @@ const RUN_SECONDS: u64 = 28;
 /// Kills only the dkron process, so that the shell job runs on. Its execution must stay open until the job has ended.
 /// Then it must be closed with an Event, and the job must run again.
 pub fn automatically(cluster: &Cluster) -> Result<()> {
-    let servers = start_tagged_servers(cluster)?;
-    let (workload, killed_at) = crash_during_a_run(&servers, Crash::Process)?;
+    let CrashedCluster { servers, workload, killed_at } =
+        crash_during_a_run(cluster, EXAMPLE_MANIFEST, Crash::Process)?;
     let ledger = workload.ledger();
     wait_until("the execution to be closed", seconds(180), || Ok(is_closed(&servers)?.then_some(())))?;
     let closed_at = unix_time();
@@ -50,8 +52,7 @@ pub fn automatically(cluster: &Cluster) -> Result<()> {
 /// stay blocked until `dkron-ha jobs unblock` is run.
 pub fn manually(cluster: &Cluster) -> Result<()> {
     let manifest = annotate_template(EXAMPLE_MANIFEST, "dkron-ha.io/unblock-jobs: manual")?;
-    let servers = start_with_pod_tags(cluster, &manifest)?;
-    let (workload, killed_at) = crash_during_a_run(&servers, Crash::Container)?;
+    let CrashedCluster { servers, workload, killed_at } = crash_during_a_run(cluster, &manifest, Crash::Container)?;
     let event = wait_for_event(&servers, "JobBlocked", JOB)?;
     servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
     wait_for_blocked_status(&servers, JOB)?.ok()?;
@@ -79,13 +80,35 @@ pub fn manually(cluster: &Cluster) -> Result<()> {
         .finish()
 }
 
-/// Starts [`JOB`] on the leader, and kills the leader during the first run. Returns the Unix time of the kill.
-fn crash_during_a_run(servers: &Servers<'_>, crash: Crash) -> Result<(Workload, Duration)> {
-    let leader = servers.leader()?;
-    let workload = servers.start_workload(vec![pinned_job(JOB, &leader, PERIOD, RUN_SECONDS)])?;
-    wait_for_unfinished_execution(servers, JOB)?;
-    ensure!(servers.leader()?.name == leader.name, "the leader changed before it could be killed");
-    Ok((workload, crash.cause(servers, &leader)?))
+/// A dkron cluster whose leader was killed during the first run of [`JOB`].
+struct CrashedCluster<'c> {
+    servers: Servers<'c>,
+    workload: Workload,
+    /// The Unix time of the kill.
+    killed_at: Duration,
+}
+
+/// Starts the servers of `manifest`, starts [`JOB`] on the leader, and kills the leader during the first run.
+///
+/// The killed server must both dispatch and execute the run, because any other dispatcher would record the failure
+/// itself. If the leader changes before the kill, this starts over with new servers.
+fn crash_during_a_run<'c>(cluster: &'c Cluster, manifest: &str, crash: Crash) -> Result<CrashedCluster<'c>> {
+    for _ in 0..SETUP_ATTEMPTS {
+        let servers = start_with_pod_tags(cluster, manifest)?;
+        let leader = servers.leader()?;
+        // Make the first run due soon, which leaves less time for an election.
+        let schedule = Schedule::Every { period: PERIOD, offset: (unix_time().as_secs() + 3) % PERIOD };
+        let job = Job::new(JOB, schedule, RUN_SECONDS, &Tag::new("pod", &leader.name));
+        let workload = servers.start_workload(vec![job])?;
+        wait_for_unfinished_execution(&servers, JOB)?;
+        if Some(wait_for_leader(&servers)?) == leader.address {
+            let killed_at = crash.cause(&servers, &leader)?;
+            return Ok(CrashedCluster { servers, workload, killed_at });
+        }
+        println!("    {}: the leader changed before it could be killed; starting over", servers.namespace);
+        cluster.delete_scenario_namespaces();
+    }
+    bail!("the leader changed before the kill in all {SETUP_ATTEMPTS} attempts")
 }
 
 fn is_closed(servers: &Servers<'_>) -> Result<bool> {

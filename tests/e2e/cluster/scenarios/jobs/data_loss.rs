@@ -24,7 +24,7 @@ pub fn restores_after_losing_all_pods(cluster: &Cluster) -> Result<()> {
     fixture.delete_all_pods()?;
     let row =
         fixture.check_jobs_return(Row::new(cluster, "200 jobs, no volumes, all pods deleted at once", EXPECTED))?;
-    fixture.wait_for_event("JobsRestored", "restored 200 jobs")?;
+    fixture.wait_for_restore_event()?;
     let events_and_logs = fixture
         .servers
         .run_shell("kubectl get events; kubectl logs -l app=dkron -c dkron-ha-label-updater --tail=-1")?;
@@ -59,7 +59,7 @@ pub fn restores_while_a_client_writes(cluster: &Cluster) -> Result<()> {
 
     fixture.servers.delete_and_wait(&["--all"])?;
     let registration = register_until_restored(&fixture, &newer_job)?;
-    fixture.wait_for_event("JobsRestored", "restored 20 jobs")?;
+    fixture.wait_for_restore_event()?;
     let row = Row::new(cluster, "20 jobs, all pods lost, and a client keeps registering one job", EXPECTED)
         .measure("times that the client's job was overwritten", registration.overwrites)
         .check(registration.overwrites == 0, "the restore overwrote the client's job");

@@ -10,11 +10,11 @@ use dkron_ha::common::names::port::DKRON_HTTP;
 use serde_json::Value;
 
 use crate::cluster::Cluster;
-use crate::kubernetes::wait::wait_until;
+use crate::kubernetes::wait::{TimedOut, wait_until};
 use crate::ledger::Ledger;
 use crate::pod_client::{self, jobs};
 use crate::report::Row;
-use crate::scenarios::{STARTUP_TIMEOUT, seconds};
+use crate::scenarios::{SETUP_ATTEMPTS, STARTUP_TIMEOUT, seconds};
 use crate::servers::{Servers, is_leader};
 
 use super::definitions::{CHILD_JOB, CRON_JOB, DISABLED_JOB, ONE_OFF_JOB, generate_job, job_name};
@@ -53,17 +53,31 @@ impl<'c> BackedUpCluster<'c> {
     pub fn start_with(cluster: &'c Cluster, manifest: &str, jobs: impl IntoIterator<Item = Value>) -> Result<Self> {
         let mut fixture = Self { servers: start_servers(cluster, manifest)?, jobs: Vec::new() };
         fixture.write_jobs(jobs)?;
-        wait_until("the one-off job to run", seconds(60), || Ok(fixture.run_times(&job_name(ONE_OFF_JOB)).pop()))?;
+        // dkron skips a run that is due during an election, and the one-off job then needs a new time.
+        for _ in 1..SETUP_ATTEMPTS {
+            match fixture.wait_for_one_off_run() {
+                Err(error) if error.is::<TimedOut>() => {}
+                result => return result.map(|()| fixture),
+            }
+            println!("    {}: the one-off job did not run; scheduling it again", fixture.servers.namespace);
+            fixture.write_jobs([generate_job(ONE_OFF_JOB)])?;
+        }
+        fixture.wait_for_one_off_run()?;
         Ok(fixture)
     }
 
-    /// Creates or replaces jobs, and waits until the backup has the same names and owners as the cluster.
+    fn wait_for_one_off_run(&self) -> Result<()> {
+        wait_until("the one-off job to run", seconds(30), || Ok(self.run_times(&job_name(ONE_OFF_JOB)).pop().map(drop)))
+    }
+
+    /// Creates or replaces jobs, and waits until the backup has the same names, owners and schedules as the cluster.
     pub fn write_jobs(&mut self, jobs: impl IntoIterator<Item = Value>) -> Result<()> {
         let leader = wait_for_leader(&self.servers)?;
         jobs.into_iter().try_for_each(|job| jobs::send(leader, &job))?;
         self.jobs = job_definitions(&self.servers)?;
-        let is_same =
-            |(saved, live): (&Value, &Value)| saved["name"] == live["name"] && saved["owner"] == live["owner"];
+        let is_same = |(saved, live): (&Value, &Value)| {
+            ["name", "owner", "schedule"].iter().all(|field| saved[field] == live[field])
+        };
         wait_until("a backup of all jobs", seconds(240), || {
             thread::sleep(seconds(2));
             let backup = self.backup("latest").unwrap_or_default();
@@ -148,9 +162,21 @@ impl<'c> BackedUpCluster<'c> {
     }
 
     pub fn wait_for_event(&self, reason: &str, message: &str) -> Result<()> {
-        wait_until(&format!("a {reason} Event that contains {message:?}"), seconds(300), || {
+        self.wait_for_any_event(reason, &[message])
+    }
+
+    /// Waits for the Event that reports the restore of all jobs. Its message differs if an election interrupted the
+    /// last step, in which the jobs are enabled.
+    pub fn wait_for_restore_event(&self) -> Result<()> {
+        let uninterrupted = format!("restored {} jobs", self.jobs.len());
+        self.wait_for_any_event("JobsRestored", &[&uninterrupted, "of an interrupted restore"])
+    }
+
+    fn wait_for_any_event(&self, reason: &str, messages: &[&str]) -> Result<()> {
+        wait_until(&format!("a {reason} Event that contains one of {messages:?}"), seconds(300), || {
             thread::sleep(seconds(1));
-            Ok(self.events(reason)?.contains(message).then_some(()))
+            let events = self.events(reason)?;
+            Ok(messages.iter().any(|message| events.contains(message)).then_some(()))
         })
     }
 }

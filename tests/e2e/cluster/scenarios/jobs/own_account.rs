@@ -13,7 +13,7 @@ use crate::report::Row;
 use crate::scenarios::{STARTUP_TIMEOUT, seconds};
 use crate::servers::Servers;
 
-use super::definitions::custom_job;
+use super::definitions::{CRON_JOB, custom_job, generate_job};
 use super::fixture::{BackedUpCluster, EXPECTED, wait_for_leader};
 
 const MANIFEST: &str = include_str!("../../manifests/own-account.yaml");
@@ -30,12 +30,18 @@ pub fn restores_with_own_service_account(cluster: &Cluster) -> Result<()> {
     wait_for_leader(&fixture.servers)?;
     let row =
         fixture.check_jobs_return(Row::new(cluster, "20 jobs, own ServiceAccount, all volumes lost", EXPECTED))?;
-    fixture.wait_for_event("JobsRestored", "restored 20 jobs")?;
+    fixture.wait_for_restore_event()?;
     row.check(fixture.events("JobsNotCopied")?.is_empty(), "an Event says that there is no backup").finish()?;
     revokes_access_until_opt_in(&mut fixture)
 }
 
 fn revokes_access_until_opt_in(fixture: &mut BackedUpCluster<'_>) -> Result<()> {
+    // Disable the cron job to avoid unrelated restarts: dkron 4.0 and the fake dkron exit if they lose leadership while
+    // they record a run.
+    let mut cron_job = generate_job(CRON_JOB);
+    cron_job["disabled"] = true.into();
+    fixture.write_jobs([cron_job])?;
+
     let servers = &fixture.servers;
     servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
     let before = servers.incarnations()?;
@@ -58,11 +64,11 @@ fn revokes_access_until_opt_in(fixture: &mut BackedUpCluster<'_>) -> Result<()> 
     fixture.write_jobs([custom_job("after-opt-in", &json!({}))])?;
 
     fixture.servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
-    let after = fixture.servers.incarnations()?;
+    let restarts = fixture.servers.describe_restarts(&before)?;
     let expected = "access revoked with DKHA-404; after the opt-in label, backups resume without a restart";
     Row::new(fixture.servers.cluster, "an unrelated pod uses the servers' ServiceAccount", expected)
         .measure_time("access back after", access_time)
-        .check(after == before, &format!("a server was restarted: before {before:?}, after {after:?}"))
+        .check(restarts.is_empty(), &restarts.join("; "))
         .finish()
 }
 

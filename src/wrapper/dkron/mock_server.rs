@@ -1,7 +1,8 @@
 //! Test support: mock HTTP servers on loopback addresses, and sample dkron responses.
 
 use std::io::{Read, Write};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::net::{IpAddr, Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::os::fd::OwnedFd;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
@@ -32,10 +33,11 @@ impl MockServer {
             move || {
                 for stream in listener.incoming().flatten() {
                     if !*is_running.lock().expect("the flag") {
-                        return;
+                        break;
                     }
                     respond(stream, handler, &requests);
                 }
+                close(listener);
             }
         });
         Self { address, requests, is_running, thread: Some(thread) }
@@ -80,7 +82,13 @@ fn respond(mut stream: TcpStream, handler: Handler, requests: &Mutex<Vec<String>
 pub fn free_port() -> u16 {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     let mut ports = std::iter::repeat_with(|| 12_000 + NEXT.fetch_add(1, Ordering::Relaxed) % 8_000);
-    ports.find(|port| TcpListener::bind((Ipv4Addr::UNSPECIFIED, *port)).is_ok()).expect("a port")
+    ports.find(|port| TcpListener::bind((Ipv4Addr::UNSPECIFIED, *port)).map(close).is_ok()).expect("a port")
+}
+
+/// Closes a listener, and frees its port at once. Dropping it is not enough: if another test is starting a process, that
+/// process holds a copy of the socket until it calls `exec`.
+fn close(listener: TcpListener) {
+    let _ = TcpStream::from(OwnedFd::from(listener)).shutdown(Shutdown::Both);
 }
 
 /// Returns 127.0.0.`host`.

@@ -6,6 +6,8 @@
 mod fake_dkron_pro;
 mod fake_kubernetes;
 mod job_api;
+#[path = "../../support/listener.rs"]
+mod listener;
 mod mock_server;
 mod net;
 mod pro_server;

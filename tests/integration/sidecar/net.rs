@@ -10,6 +10,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream, UnixStream};
 use tokio::time::{sleep, timeout};
 
+use crate::listener;
 use crate::wait::DEFAULT_TIMEOUT;
 
 /// Returns an unused port that no other test in this process receives.
@@ -19,7 +20,8 @@ pub async fn free_port() -> u16 {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     loop {
         let port = 30_000 + NEXT.fetch_add(1, Ordering::Relaxed) % 2_000;
-        if TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).await.is_ok() {
+        if let Ok(probe) = TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).await {
+            listener::close(probe.into_std().expect("the probe's socket"));
             return port;
         }
     }

@@ -13,6 +13,7 @@ use std::thread::{self, JoinHandle};
 
 use serde_json::Value;
 
+use crate::listener;
 use crate::wrapper::write_executable;
 
 /// A response of dkron to `/v1/leader`.
@@ -47,7 +48,7 @@ pub fn free_port() -> u16 {
     loop {
         let offset = (first_offset + u32::from(NEXT.fetch_add(1, Ordering::Relaxed))) % port_count;
         let port = TEST_PORTS.start + u16::try_from(offset).expect("an offset within the port range");
-        if TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).is_ok() {
+        if TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).map(listener::close).is_ok() {
             return port;
         }
     }
@@ -111,7 +112,10 @@ impl FakeServer {
         let state = Arc::new(ServerState::default());
         let thread = thread::spawn({
             let state = Arc::clone(&state);
-            move || serve(&listener, &state)
+            move || {
+                serve(&listener, &state);
+                listener::close(listener);
+            }
         });
         Self { address, state, thread: Some(thread) }
     }

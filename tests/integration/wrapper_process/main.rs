@@ -5,6 +5,8 @@
 // Helpers.
 mod fakes;
 mod http;
+#[path = "../../support/listener.rs"]
+mod listener;
 mod namespaces;
 mod process_tree;
 mod test_pod;

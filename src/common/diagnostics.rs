@@ -112,6 +112,9 @@ codes! {
     START_NOT_CONTROLLED = 308, "the start script passes dkron settings that the wrapper cannot change";
     SERVER_ADMITTED_AS_AGENT = 309, "dkron runs as a server, but its pod was injected as an agent";
     CREDENTIALS_REJECTED = 310, "dkron's API rejects the sidecar's credentials";
+    LOG_REPLAY_TIMED_OUT = 311, "this server's jobs still differ from the leader's after three minutes";
+    AGENT_DISCONNECTED = 312, "this agent is not a member of a cluster, and receives no runs";
+    AGENT_EXIT_NOT_DELAYED = 313, "this agent may exit before the servers know that it is leaving";
 
     BACKUP_FROM_OTHER_CLUSTER = 401, "the job backup belongs to another cluster";
     BACKUP_UNREADABLE = 402, "the job backup cannot be read";
@@ -141,6 +144,7 @@ codes! {
     LONG_EVERY_PERIOD = 604, "a long @every period restarts at every change of leader";
     RUNS_NOT_CHECKED = 605, "blocked jobs or missed runs cannot be detected";
     JOB_NOT_AVAILABLE = 606, "the job does not exist or cannot be started";
+    RUNS_ABANDONED = 607, "a server had to stop before it had started child jobs or retries";
 }
 
 /// Warnings that need no action. They appear in `inject --explain` and in the audit log, but not in `kubectl apply`.

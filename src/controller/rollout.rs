@@ -20,10 +20,6 @@ use super::observed::name_of;
 use crate::common::config::options::RolloutMode;
 use crate::common::names::{annotation, label};
 
-/// How long every server must have been ready before a healthy one is replaced, so that Raft has time to replicate the
-/// log entries that a server missed. The StatefulSet's `minReadySeconds` applies if it is longer.
-pub const SETTLE_DELAY: SignedDuration = SignedDuration::from_secs(5);
-
 /// After being unready for this long, a server is not expected to recover by itself.
 pub const STUCK_TIMEOUT: SignedDuration = SignedDuration::from_mins(5);
 
@@ -122,7 +118,7 @@ pub fn evaluate(set: &StatefulSet, pods: &[Pod], now: Timestamp) -> Option<Rollo
             first_missing: missing_ordinal.map(|ordinal| format!("{}-{ordinal}", name_of(&set.metadata))),
             creation_needs_readiness: missing_ordinal.is_some() && is_ordered,
             replicas,
-            settle_delay: SETTLE_DELAY.max(min_ready),
+            min_ready,
             now,
         };
         servers.next_step()
@@ -142,7 +138,9 @@ struct Servers<'s> {
     /// pod only once all pods with lower ordinals are ready.
     creation_needs_readiness: bool,
     replicas: usize,
-    settle_delay: SignedDuration,
+    /// The StatefulSet's `minReadySeconds`. No other delay is needed, because a server is ready only once it has applied
+    /// its Raft log.
+    min_ready: SignedDuration,
     now: Timestamp,
 }
 
@@ -182,7 +180,7 @@ impl<'s> Servers<'s> {
         if let Some(step) = step_for_unready {
             return step;
         }
-        if let Some(server) = self.members.iter().find(|server| server.readiness_age(self.now) < self.settle_delay) {
+        if let Some(server) = self.members.iter().find(|server| server.readiness_age(self.now) < self.min_ready) {
             return Step::Settle(format!("{} has only just become ready", server.name()));
         }
         self.step_when_all_ready()

@@ -42,6 +42,8 @@ pub fn event_kind(reason: &Reason) -> Option<NoticeKind> {
         Reason::WaitingForQuorum { .. } => warning("StopHeld"),
         Reason::StopForced => warning("StopForced"),
         Reason::TransferFailed => warning("LeadershipTransferFailed"),
+        Reason::RunsAbandoned(_) => warning("RunsAbandoned"),
+        Reason::LogReplayTimedOut => warning("LogReplayTimedOut"),
         Reason::Hung => warning("DkronHung"),
         Reason::Killing => warning("DkronKilled"),
         _ => None,

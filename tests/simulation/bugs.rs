@@ -220,6 +220,7 @@ fn fake_empty_peer(world: &World, slot: Slot, pod: &Name) -> WrapperState {
         leader: None,
         leads: false,
         voter_for: None,
+        log_applied: None,
         raft: None,
         members: Vec::new(),
     }

@@ -78,6 +78,7 @@ fn to_old_input(input: Input) -> old::Input {
         | Input::Probed { .. }
         | Input::LogPositions(_)
         | Input::StateCorrupt(_)
+        | Input::JobsCompared { .. }
         | Input::SnapshotSaved
         | Input::VolumeUnusable(_)
         | Input::VolumeRecovered => old::Input::Tick,
@@ -98,7 +99,7 @@ fn to_old_input(input: Input) -> old::Input {
         Input::PeerRemoved(id, outcome) => old::Input::Removed(id, outcome),
         Input::TransferRequested(target, outcome) => old::Input::HandedOver(target, outcome),
         Input::Left(outcome) => old::Input::Left(outcome),
-        Input::RunsCounted(outcome) => old::Input::Busy(outcome.map(|runs| runs.local)),
+        Input::RunsListed(outcome) => old::Input::Busy(outcome.map(|runs| runs.len())),
     }
 }
 
@@ -119,7 +120,7 @@ fn from_old_action(action: old::Action) -> Action {
         old::Action::RemovePeer { at, id } => Action::RemovePeer { leader: at, id },
         old::Action::HandOver(target) => Action::TransferLeadership(target),
         old::Action::Leave => Action::Leave,
-        old::Action::AskBusy => Action::CountRuns { led_until: Moment::default() },
+        old::Action::AskBusy => Action::ListRuns { led_until: Moment::default() },
         old::Action::Mark(marker) => Action::WriteMarker(via_json(&marker)),
         old::Action::Look => Action::PollNow,
         old::Action::Say(message) => {

@@ -200,7 +200,11 @@ impl ServerStatus {
     /// Explains what the server is waiting for, or why its state is unknown. `None` for a healthy voter.
     fn note(&self) -> Option<String> {
         match &self.state {
-            Ok(state) if state.voter_for.is_some() && state.phase == Phase::Serving => None,
+            Ok(state)
+                if state.voter_for.is_some() && state.phase == Phase::Serving && state.log_applied != Some(false) =>
+            {
+                None
+            }
             Ok(state) => state.reason.as_deref().map(str::to_owned),
             Err(_) if self.pod.is_null() => {
                 Some("the pod does not exist; if this persists, run `dkron-ha check` for this namespace".into())

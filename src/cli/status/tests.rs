@@ -29,6 +29,17 @@ fn reports_two_leaders_in_the_headline() {
 }
 
 #[test]
+fn says_that_a_voter_is_still_applying_its_log() {
+    let table = |is_applied: bool| {
+        let state =
+            json!({"phase": "serving", "voterFor": 1000, "logApplied": is_applied, "reason": "applying its log"});
+        cluster([server("d-0", &state)]).to_string()
+    };
+    assert!(table(false).contains("applying its log"), "{}", table(false));
+    assert!(!table(true).contains("applying its log"), "{}", table(true));
+}
+
+#[test]
 fn accepts_an_uninjected_leader_but_not_one_without_a_pod() {
     for (pod, expected) in [(json!({}), Some("d-0")), (Value::Null, None)] {
         let leader = ServerStatus { name: "d-0".into(), pod, state: Err(String::new()) };

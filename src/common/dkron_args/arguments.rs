@@ -29,6 +29,8 @@ pub mod flag {
     pub const CONFIG: &str = "config";
     /// The directory for the Raft state.
     pub const DATA_DIR: &str = "data-dir";
+    /// The key with which gossip is encrypted.
+    pub const ENCRYPT: &str = "encrypt";
     /// The address of the HTTP API.
     pub const HTTP_ADDR: &str = "http-addr";
     /// The Serf member name, which is also the Raft server ID.

@@ -88,7 +88,7 @@ mod tests {
         let annotations = current_status.map(|status| json!({ (annotation::ROLLOUT_STATUS): status }));
         let set = json!({
             "metadata": { "name": "dkron", "namespace": "billing", "uid": "u-1", "annotations": annotations },
-            "spec": { "replicas": 2, "selector": {}, "template": {} },
+            "spec": { "replicas": 2, "minReadySeconds": 5, "selector": {}, "template": {} },
             "status": { "replicas": 2, "updateRevision": "b" },
         });
         let owner = json!({

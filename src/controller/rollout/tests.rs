@@ -151,8 +151,7 @@ fn waits_until_the_replaced_server_is_ready_and_has_settled() {
     assert_eq!(with_third(unready_for(server(2, "new"), 299)), "wait: dkron-2 is not ready yet");
     let stuck = "pause: dkron-2 is updated but is still not ready after 5 minutes; check its Events and logs";
     assert_eq!(with_third(unready_for(server(2, "new"), 300)), stuck);
-    assert_eq!(with_third(ready_for(server(2, "new"), 4)), "settle: dkron-2 has only just become ready");
-    assert_eq!(with_third(ready_for(server(2, "new"), 5)), "replace dkron-1");
+    assert_eq!(with_third(ready_for(server(2, "new"), 0)), "replace dkron-1");
     assert_eq!(with_third(ready_for(server(2, "new"), -60)), "replace dkron-1", "the node's clock is ahead of ours");
     let mut with_min_ready = stateful_set(3);
     with_min_ready.spec.as_mut().unwrap().min_ready_seconds = Some(60);

@@ -1,6 +1,6 @@
 //! Works out the values that dkron uses for the settings that the wrapper depends on.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
@@ -23,6 +23,12 @@ pub struct EffectiveConfig {
     pub data_dir: Option<PathBuf>,
     /// The port for gRPC and Raft. If it cannot be determined, dkron's default is assumed.
     pub rpc_port: u16,
+    /// The address on which dkron listens for gossip and gRPC, if the user has chosen one.
+    pub bind_ip: Option<IpAddr>,
+    /// The port for gossip. If it cannot be determined, dkron's default is assumed.
+    pub serf_port: u16,
+    /// The key with which gossip is encrypted, in Base64.
+    pub gossip_key: Option<String>,
     /// The port of the HTTP API, or `None` if it is not configured or cannot be determined.
     pub http_port: Option<u16>,
     /// The values of `retry-join` and `join`.
@@ -48,12 +54,30 @@ impl EffectiveConfig {
             node_name: value_or(flag::NODE_NAME, hostname).map(str::to_owned),
             data_dir: value_or(flag::DATA_DIR, Some(DEFAULT_DATA_DIR)).map(PathBuf::from),
             rpc_port: value_or(flag::RPC_PORT, None).and_then(|port| port.parse().ok()).unwrap_or(port::DKRON_RPC),
+            bind_ip: value_or(flag::BIND_ADDR, None).and_then(parse_ip).filter(|ip| !ip.is_unspecified()),
+            serf_port: value_or(flag::BIND_ADDR, None).and_then(parse_port).unwrap_or(port::DKRON_SERF),
+            gossip_key: value_or(flag::ENCRYPT, None).filter(|key| !key.is_empty()).map(str::to_owned),
             http_port: value_or(flag::HTTP_ADDR, None).and_then(parse_port),
             joins: [sources.values(flag::RETRY_JOIN), sources.values(flag::JOIN)].concat(),
             login: value_or(flag::USERNAME, None)
                 .map(|username| format!("{username}:{}", value_or(flag::PASSWORD, None).unwrap_or_default())),
         }
     }
+
+    /// Where dkron listens for gRPC, in a pod with the address `pod_ip`.
+    pub fn rpc_address(&self, pod_ip: IpAddr) -> SocketAddr {
+        SocketAddr::new(self.bind_ip.unwrap_or(pod_ip), self.rpc_port)
+    }
+
+    /// Where dkron listens for gossip, in a pod with the address `pod_ip`.
+    pub fn serf_address(&self, pod_ip: IpAddr) -> SocketAddr {
+        SocketAddr::new(self.bind_ip.unwrap_or(pod_ip), self.serf_port)
+    }
+}
+
+/// Parses an IP address that may be followed by a port.
+fn parse_ip(address: &str) -> Option<IpAddr> {
+    address.parse().ok().or_else(|| Some(address.parse::<SocketAddr>().ok()?.ip()))
 }
 
 /// Parses the non-zero port at the end of an address. The host may be a template, as in `{{ GetPrivateIP }}:8946`.
@@ -94,6 +118,9 @@ mod tests {
             node_name: Some("host".into()),
             data_dir: Some("dkron.data".into()),
             rpc_port: 6868,
+            bind_ip: None,
+            serf_port: 8946,
+            gossip_key: None,
             http_port: None,
             joins: Vec::new(),
             login: None,
@@ -108,6 +135,9 @@ mod tests {
             node_name: Some(name.into()),
             data_dir: Some(data_dir.into()),
             rpc_port,
+            bind_ip: None,
+            serf_port: 8946,
+            gossip_key: None,
             http_port: Some(http_port),
             joins: Vec::new(),
             login: None,
@@ -138,6 +168,15 @@ mod tests {
 
         let config = resolve(&["dkron", "agent", "--node-name=a"], &[("DKRON_SERVER", "1")], &Values::unknown());
         assert_eq!((config.is_server, config.node_name.as_deref(), config.data_dir), (Some(true), Some("a"), None));
+    }
+
+    #[test]
+    fn listens_on_the_pod_address_unless_the_user_chose_another() {
+        let serf_address =
+            |flag| resolve(&["dkron", "agent", flag], &[], &Values::default()).serf_address([10, 0, 0, 1].into());
+        let flags = ["--bind-addr=0.0.0.0:9", "--bind-addr=10.0.0.2", "--bind-addr=[::1]:9", "--bind-addr={{ X }}:9"];
+        let addresses = flags.map(|flag| serf_address(flag).to_string());
+        assert_eq!(addresses, ["10.0.0.1:9", "10.0.0.2:8946", "[::1]:9", "10.0.0.1:9"]);
     }
 
     #[test]

@@ -1,13 +1,13 @@
 //! The calls that the wrapper makes to the HTTP API of a dkron server.
 
 use std::io::{self, ErrorKind};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::Instant;
 
 use super::http::{self, Endpoint, Method};
-use super::responses::{self, Execution, SerfNode};
+use super::responses::{self, JobCounters, SerfNode};
 use crate::common::protocol::state::{Leader, SerfMember};
 use crate::wrapper::agent::MemberReport;
-use crate::wrapper::state_machine::{DkronView, Reply, RunCounts};
+use crate::wrapper::state_machine::{DkronView, JobTotals, Reply};
 
 /// A Serf member list with more servers than this is rejected. The count includes servers that have left, which Serf
 /// keeps in the list for a day.
@@ -115,21 +115,18 @@ pub fn is_unhealthy(endpoint: &Endpoint, deadline: Instant) -> bool {
     http::request(endpoint, Method::Get, "/health", deadline).is_ok_and(|response| response.status == 503)
 }
 
-/// Counts the job runs in progress that execute on `node` and, separately, those on any node that were dispatched no
-/// later than `led_until`, the last time at which `node` was the leader.
-///
-/// dkron queries every other server before it responds, which is slow if one of them is down.
+/// Sums up a server's jobs. The list is streamed, because it can have many megabytes.
 ///
 /// # Errors
-/// A socket error, or `InvalidData` if the response is not a list of executions.
-pub fn count_runs(endpoint: &Endpoint, node: &str, led_until: SystemTime, deadline: Instant) -> io::Result<RunCounts> {
-    let mut runs = RunCounts::default();
-    http::stream_array(endpoint, "/v1/busy", deadline, &mut |execution: Execution| {
-        runs.local += usize::from(execution.node_name.as_deref() == Some(node));
-        runs.dispatched += usize::from(UNIX_EPOCH + Duration::from_nanos(execution.group) <= led_until);
+/// A socket error, or `InvalidData` if the response is not a list of jobs.
+pub fn fetch_job_totals(endpoint: &Endpoint, deadline: Instant) -> io::Result<JobTotals> {
+    let mut totals = JobTotals::default();
+    http::stream_array(endpoint, "/v1/jobs", deadline, &mut |job: JobCounters| {
+        totals.jobs += 1;
+        totals.results = totals.results.wrapping_add_signed(job.success_count).wrapping_add_signed(job.error_count);
         Ok(())
     })?;
-    Ok(runs)
+    Ok(totals)
 }
 
 /// Makes dkron leave Serf and stop Raft. dkron responds once that is done, and keeps running.

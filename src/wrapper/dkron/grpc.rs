@@ -1,7 +1,7 @@
-//! Fetches a server's Raft configuration over gRPC, without decoding it.
+//! Calls dkron's gRPC API.
 //!
-//! This is just enough HTTP/2 for one call without arguments. A full client would need an async runtime. Nothing
-//! depends on the call succeeding: see [`super::raft_reader`].
+//! This is just enough HTTP/2, without TLS, for one call on a connection. A full client would need an async runtime.
+//! Dkron Pro requires TLS, so every caller has a way to do without the call.
 
 use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, TcpStream};
@@ -14,39 +14,52 @@ const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 const FRAME_HEADER_SIZE: usize = 9;
 
-/// HTTP/2's default limit for the payload of a frame. It has room for more than a hundred servers.
+/// HTTP/2's default limit for the payload of a frame.
 const MAX_FRAME_SIZE: usize = 16 * 1024;
+
+/// The limit for a response. It is announced as the flow control window, which then never has to be renewed.
+const MAX_MESSAGE_SIZE: u32 = 8 << 20;
 
 // Frame types.
 const DATA: u8 = 0;
 const HEADERS: u8 = 1;
 const SETTINGS: u8 = 4;
+const WINDOW_UPDATE: u8 = 8;
 
 // Frame flags.
 const END_STREAM: u8 = 1;
 const END_HEADERS: u8 = 4;
 
-/// A gRPC message without fields: no compression, and a length of 0.
-const EMPTY_MESSAGE: &[u8] = &[0; 5];
+/// The identifier of the setting `SETTINGS_INITIAL_WINDOW_SIZE`.
+const INITIAL_WINDOW_SIZE: [u8; 2] = [0, 4];
 
-/// One call, on an HTTP/2 stream of its own.
-struct Call {
-    stream: u32,
+/// A gRPC method. dkron 4.0.9 renamed its services, so both names are called at once, and one of the calls fails.
+#[derive(Clone, Copy, Debug)]
+pub struct Method {
     path: &'static str,
+    former_path: &'static str,
 }
 
-/// dkron 4.0.9 renamed the service, so both names are called at once. One of the calls fails.
-const CALLS: [Call; 2] = [
-    Call { stream: 1, path: "/types.v1.Dkron/RaftGetConfiguration" },
-    Call { stream: 3, path: "/types.Dkron/RaftGetConfiguration" },
-];
+pub const RAFT_GET_CONFIGURATION: Method =
+    Method { path: "/types.v1.Dkron/RaftGetConfiguration", former_path: "/types.Dkron/RaftGetConfiguration" };
 
-/// A server's Raft configuration and leader, as the server encoded them. It can only be compared.
+pub const GET_ACTIVE_EXECUTIONS: Method =
+    Method { path: "/types.v1.Dkron/GetActiveExecutions", former_path: "/types.Dkron/GetActiveExecutions" };
+
+pub const AGENT_RUN: Method = Method { path: "/types.v1.AgentService/AgentRun", former_path: "/types.Agent/AgentRun" };
+
+/// A message as the server encoded it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct EncodedConfiguration {
+pub struct Encoded {
     /// Tells which of the two service names the server has.
     stream: u32,
-    message: Vec<u8>,
+    pub message: Vec<u8>,
+}
+
+/// A call in progress. Dropping it closes the connection.
+pub struct Call {
+    connection: TcpStream,
+    open_streams: usize,
 }
 
 struct Frame {
@@ -56,27 +69,67 @@ struct Frame {
     payload: Vec<u8>,
 }
 
+/// Calls a method without arguments, and returns its response.
+///
 /// # Errors
 /// A socket error, or `InvalidData` if the server does not respond with a message.
-pub fn fetch_raft_configuration(server: SocketAddr, deadline: Instant) -> io::Result<EncodedConfiguration> {
-    let mut connection = raft_rpc::send(server, &encode_request(), deadline)?;
-    let mut open_calls = CALLS.len();
-    while open_calls > 0 {
-        let Frame { kind, flags, stream, payload } = read_frame(&mut connection, deadline)?;
-        match kind {
-            DATA if is_whole_message(&payload) => return Ok(EncodedConfiguration { stream, message: payload }),
-            DATA => break,
-            HEADERS if flags & END_STREAM != 0 => open_calls -= 1,
-            _ => {}
-        }
-    }
-    Err(ErrorKind::InvalidData.into())
+pub fn fetch(server: SocketAddr, method: Method, deadline: Instant) -> io::Result<Encoded> {
+    Call::start(server, method, &[], deadline)?.first_message(deadline)
 }
 
-fn encode_request() -> Vec<u8> {
+impl Call {
+    /// Sends `request`, which must fit into one frame.
+    ///
+    /// # Errors
+    /// A socket error.
+    pub fn start(server: SocketAddr, method: Method, request: &[u8], deadline: Instant) -> io::Result<Self> {
+        Ok(Self { connection: raft_rpc::send(server, &encode_request(method, request), deadline)?, open_streams: 2 })
+    }
+
+    /// Waits for the first message of the response.
+    ///
+    /// # Errors
+    /// A socket error, or `InvalidData` if the call ends without a message.
+    pub fn first_message(&mut self, deadline: Instant) -> io::Result<Encoded> {
+        let mut received = Vec::new();
+        while self.open_streams > 0 && received.len() < MAX_MESSAGE_SIZE as usize {
+            let Frame { kind, stream, payload, .. } = self.read_frame(deadline)?;
+            if kind == DATA {
+                received.extend(payload);
+            }
+            if let Some(message) = whole_message(&received) {
+                return Ok(Encoded { stream, message: message.to_vec() });
+            }
+        }
+        Err(ErrorKind::InvalidData.into())
+    }
+
+    /// Waits until the server has ended the call, and discards its messages.
+    ///
+    /// # Errors
+    /// A socket error.
+    pub fn wait_for_end(&mut self, deadline: Instant) -> io::Result<()> {
+        while self.open_streams > 0 {
+            self.read_frame(deadline)?;
+        }
+        Ok(())
+    }
+
+    fn read_frame(&mut self, deadline: Instant) -> io::Result<Frame> {
+        let frame = read_frame(&mut self.connection, deadline)?;
+        self.open_streams -= usize::from(frame.kind == HEADERS && frame.flags & END_STREAM != 0);
+        Ok(frame)
+    }
+}
+
+fn encode_request(method: Method, message: &[u8]) -> Vec<u8> {
     let mut request = PREFACE.to_vec();
-    append_frame(&mut request, SETTINGS, 0, 0, &[]);
-    for Call { stream, path } in CALLS {
+    let window = MAX_MESSAGE_SIZE.to_be_bytes();
+    append_frame(&mut request, SETTINGS, 0, 0, &[INITIAL_WINDOW_SIZE.as_slice(), &window].concat());
+    append_frame(&mut request, WINDOW_UPDATE, 0, 0, &window);
+    // A gRPC message starts with one byte that says whether it is compressed, and four with its length.
+    let message = [&(message.len() as u64).to_be_bytes()[3..], message].concat();
+    for (stream, path) in [(1, method.path), (3, method.former_path)] {
         let mut headers = Vec::new();
         append_header(&mut headers, ":method", "POST");
         append_header(&mut headers, ":scheme", "http");
@@ -85,7 +138,7 @@ fn encode_request() -> Vec<u8> {
         append_header(&mut headers, "content-type", "application/grpc");
         append_header(&mut headers, "te", "trailers");
         append_frame(&mut request, HEADERS, END_HEADERS, stream, &headers);
-        append_frame(&mut request, DATA, END_STREAM, stream, EMPTY_MESSAGE);
+        append_frame(&mut request, DATA, END_STREAM, stream, &message);
     }
     request
 }
@@ -129,10 +182,10 @@ fn fill(connection: &mut TcpStream, mut buffer: &mut [u8], deadline: Instant) ->
     Ok(())
 }
 
-/// Whether `payload` is exactly one gRPC message. A part of one could stay the same while the rest changes.
-fn is_whole_message(payload: &[u8]) -> bool {
-    let parts = payload.strip_prefix(&[0]).and_then(<[u8]>::split_first_chunk);
-    parts.is_some_and(|(length, message)| u32::from_be_bytes(*length) as usize == message.len())
+/// Returns the first gRPC message in `received`, once all of it has arrived.
+fn whole_message(received: &[u8]) -> Option<&[u8]> {
+    let (length, rest) = received.strip_prefix(&[0])?.split_first_chunk()?;
+    rest.get(..u32::from_be_bytes(*length) as usize)
 }
 
 #[cfg(test)]
@@ -153,16 +206,16 @@ mod tests {
     }
 
     /// Fetches from a server that sends `response` and then closes the connection.
-    fn fetch_from(response: &[u8]) -> Result<EncodedConfiguration, ErrorKind> {
+    fn fetch_from(response: &[u8]) -> Result<Encoded, ErrorKind> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
         thread::scope(|scope| {
             scope.spawn(|| {
                 let (mut stream, _) = listener.accept().expect("a connection");
-                stream.read_exact(&mut encode_request()).expect("the request");
+                stream.read_exact(&mut encode_request(RAFT_GET_CONFIGURATION, &[])).expect("the request");
                 stream.write_all(response).expect("the response");
             });
             let deadline = Instant::now() + Duration::from_secs(20);
-            fetch_raft_configuration(listener.local_addr().expect("its address"), deadline)
+            fetch(listener.local_addr().expect("its address"), RAFT_GET_CONFIGURATION, deadline)
                 .map_err(|error| error.kind())
         })
     }
@@ -170,15 +223,16 @@ mod tests {
     #[test]
     fn returns_the_message_of_the_call_that_succeeds() {
         let failed = frame(HEADERS, END_STREAM | END_HEADERS, 1, b"x");
-        let succeeded = [frame(HEADERS, END_HEADERS, 3, b"x"), frame(DATA, 0, 3, MESSAGE)].concat();
-        let response = [frame(SETTINGS, 0, 0, &[]), failed, succeeded].concat();
-        assert_eq!(fetch_from(&response), Ok(EncodedConfiguration { stream: 3, message: MESSAGE.into() }));
+        let parts = [frame(DATA, 0, 3, &MESSAGE[..3]), frame(DATA, 0, 3, &MESSAGE[3..])].concat();
+        let response = [frame(SETTINGS, 0, 0, &[]), failed, frame(HEADERS, END_HEADERS, 3, b"x"), parts].concat();
+        assert_eq!(fetch_from(&response), Ok(Encoded { stream: 3, message: MESSAGE[5..].into() }));
     }
 
     #[test]
     fn anything_but_a_whole_message_is_an_error() {
         let both_failed = [1, 3].map(|stream| frame(HEADERS, END_STREAM | END_HEADERS, stream, b"x")).concat();
-        for response in [both_failed.as_slice(), &frame(DATA, 0, 1, &MESSAGE[..6]), b"HTTP/1.1 400 Bad Request"] {
+        let cut_short = [frame(DATA, 0, 1, &MESSAGE[..6]), both_failed.clone()].concat();
+        for response in [both_failed.as_slice(), &cut_short, b"HTTP/1.1 400 Bad Request"] {
             assert_eq!(fetch_from(response), Err(ErrorKind::InvalidData));
         }
         assert_eq!(fetch_from(&frame(DATA, 0, 1, MESSAGE)[..12]), Err(ErrorKind::UnexpectedEof));

@@ -5,12 +5,12 @@ use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use super::api::{self, Leadership};
 use super::http::{self, ApiProxy, Endpoint, Method};
 use crate::common::protocol::state::{Leader, Name, SerfMember};
-use crate::wrapper::state_machine::{DkronView, Outcome, RunCounts};
+use crate::wrapper::state_machine::{DkronView, Outcome};
 
 /// The timeout for opening a connection within the pod.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(200);
@@ -70,22 +70,13 @@ impl LocalDkron {
         None
     }
 
-    /// Counts the job runs in progress that execute on `node` and, separately, those on any node that were dispatched
-    /// no later than `led_until`, the last time at which `node` was the leader.
-    ///
-    /// # Errors
-    /// `/v1/busy` could not be read.
-    pub fn count_runs(&self, node: &str, led_until: SystemTime, timeout: Duration) -> Outcome<RunCounts> {
-        stringify_error(api::count_runs(&self.preferred_endpoint(), node, led_until, Instant::now() + timeout))
-    }
-
     pub fn api_proxy(&self) -> Option<&ApiProxy> {
         self.api_proxy.as_ref()
     }
 
     /// Whether dkron's HTTP port accepts connections.
     pub fn is_listening(&self) -> bool {
-        self.direct_addresses.iter().any(|address| TcpStream::connect_timeout(address, CONNECT_TIMEOUT).is_ok())
+        self.direct_addresses.iter().copied().any(accepts_connections)
     }
 
     /// Whether dkron's port is open but does not respond to a request.
@@ -112,7 +103,8 @@ impl LocalDkron {
         stringify_error(api::leave(&self.preferred_endpoint(), Instant::now() + timeout))
     }
 
-    fn preferred_endpoint(&self) -> Endpoint {
+    /// Where dkron's API last answered.
+    pub fn preferred_endpoint(&self) -> Endpoint {
         self.endpoint(self.preferred.load(Ordering::Relaxed))
     }
 
@@ -121,6 +113,15 @@ impl LocalDkron {
     }
 }
 
-fn stringify_error<T>(result: io::Result<T>) -> Outcome<T> {
+/// Whether a port in this pod is open.
+pub fn accepts_connections(address: SocketAddr) -> bool {
+    TcpStream::connect_timeout(&address, CONNECT_TIMEOUT).is_ok()
+}
+
+/// Turns the error of a request into a message for the state machine.
+///
+/// # Errors
+/// The text of the error in `result`.
+pub fn stringify_error<T>(result: io::Result<T>) -> Outcome<T> {
     result.map_err(|error| Name::from(error.to_string()))
 }

@@ -1,4 +1,4 @@
-//! Clients for dkron's HTTP API and Raft port, and parsers for the output of its command line.
+//! Clients for dkron's HTTP API, gRPC API, Raft port and Serf port, and parsers for the output of its command line.
 //!
 //! | module | purpose | I/O |
 //! | --- | --- | --- |
@@ -9,7 +9,8 @@
 //! | `raft_rpc` | sends a request to a Raft port | sockets |
 //! | `leadership_transfer` | asks a follower to become the leader | sockets |
 //! | `log_position` | reads a server's Raft term and log length | sockets |
-//! | `grpc` | fetches a server's Raft configuration in encoded form | sockets |
+//! | `grpc` | a minimal client for dkron's gRPC API | sockets |
+//! | `runs` | lists the job runs that a server has dispatched | sockets |
 //! | `raft_reader` | decides whether `dkron raft list-peers` has to run again | none |
 //! | `raft_output` | parses the output of `dkron raft` | none |
 //! | `storage_error` | recognizes corrupt Raft state in dkron's log | none |
@@ -26,4 +27,5 @@ pub mod raft_output;
 pub mod raft_reader;
 mod raft_rpc;
 mod responses;
+pub mod runs;
 pub mod storage_error;

@@ -47,14 +47,11 @@ pub struct SerfNode {
     pub is_server: bool,
 }
 
-/// An element of `/v1/busy`: a job run that is in progress.
+/// An element of `/v1/jobs`, reduced to its counters.
 #[derive(Deserialize)]
-pub struct Execution {
-    /// The node on which the job runs.
-    pub node_name: Option<Name>,
-    /// When the run was dispatched, in nanoseconds of Unix time on the dispatching leader's clock.
-    #[serde(default)]
-    pub group: u64,
+pub struct JobCounters {
+    pub success_count: i64,
+    pub error_count: i64,
 }
 
 /// Parses the response of `/v1/leader`. Returns `None` if there is no leader, which dkron reports as status 500.

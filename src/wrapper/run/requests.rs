@@ -11,20 +11,21 @@ use crate::common::clock;
 use crate::common::moment::Moment;
 use crate::common::protocol::state::Name;
 use crate::wrapper::command::parse_generation;
-use crate::wrapper::dkron::grpc::{self, EncodedConfiguration};
-use crate::wrapper::dkron::local::LocalDkron;
+use crate::wrapper::dkron::grpc::{self, Encoded};
+use crate::wrapper::dkron::local::{LocalDkron, stringify_error};
 use crate::wrapper::dkron::raft_reader::RaftReader;
-use crate::wrapper::dkron::{leadership_transfer, log_position, raft_output};
+use crate::wrapper::dkron::runs::RunLister;
+use crate::wrapper::dkron::{api, leadership_transfer, log_position, raft_output};
 use crate::wrapper::dkron_cli::{self, Output};
 use crate::wrapper::polling::InputSender;
-use crate::wrapper::state_machine::{DkronVersion, Input, Outcome, PROBE_TIMEOUT};
+use crate::wrapper::state_machine::{DkronVersion, Input, JOB_LIST_TIMEOUT, Outcome, PROBE_TIMEOUT};
 use crate::wrapper::threads;
 
 /// The timeout for `/v1/leave`. It is longer than the 11 s after which dkron itself gives up on leaving.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The timeout for `/v1/busy`. It allows for dkron querying every other server for its running jobs before it responds.
-const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
+/// The timeout for listing the job runs. It allows for `/v1/busy`, for which dkron queries every other server.
+const RUNS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The timeout for a leadership transfer request. It is short, because a follower responds immediately or not at all.
 const TRANSFER_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
@@ -38,16 +39,18 @@ const LOG_POSITION_TIMEOUT: Duration = Duration::from_millis(400);
 const RAFT_CHECK_TIMEOUT: Duration = Duration::from_millis(250);
 
 pub struct Requests {
-    raft_reader: Arc<RaftReader<EncodedConfiguration>>,
+    raft_reader: Arc<RaftReader<Encoded>>,
     dkron: Arc<LocalDkron>,
-    /// The node name of the local dkron.
-    node: Name,
+    runs: Arc<RunLister>,
     send_input: InputSender,
 }
 
 impl Requests {
-    pub fn new(dkron: Arc<LocalDkron>, node: Name, send_input: InputSender) -> Self {
-        Self { raft_reader: Arc::default(), dkron, node, send_input }
+    /// `node` and `rpc_address` are the node name and the gRPC address of the local dkron.
+    pub fn new(dkron: Arc<LocalDkron>, node: Name, rpc_address: Option<SocketAddr>, send_input: InputSender) -> Self {
+        // A dkron that needs the sidecar's proxy may use TLS for gRPC too, and would log each call as an error.
+        let runs = Arc::new(RunLister::new(node, rpc_address.filter(|_| dkron.api_proxy().is_none())));
+        Self { raft_reader: Arc::default(), dkron, runs, send_input }
     }
 
     /// Reads the Raft term and last log index of each of these servers, one after another.
@@ -69,15 +72,31 @@ impl Requests {
         self.spawn(move || Input::Left(dkron.leave(LEAVE_TIMEOUT)));
     }
 
-    /// Counts the job runs in progress that execute on this server and, separately, those on any node that were
-    /// dispatched no later than `led_until`, the last moment at which this server was the leader.
-    pub fn count_runs(&self, led_until: Moment) {
-        let dkron = Arc::clone(&self.dkron);
-        let node = Name::clone(&self.node);
+    /// Lists the job runs that this server has dispatched. `led_until` is the last moment at which it was the leader.
+    pub fn list_runs(&self, led_until: Moment) {
+        let api = self.dkron.preferred_endpoint();
+        let runs = Arc::clone(&self.runs);
         // Convert `led_until` from a monotonic `Moment` to wall-clock time, in which dkron reports its dispatches.
         let age = clock::now().at.since(led_until);
         let led_until = SystemTime::now() - age;
-        self.spawn(move || Input::RunsCounted(dkron.count_runs(&node, led_until, BUSY_TIMEOUT)));
+        self.spawn(move || {
+            Input::RunsListed(stringify_error(runs.list(&api, led_until, Instant::now() + RUNS_TIMEOUT)))
+        });
+    }
+
+    /// Sums up the jobs of the local dkron, and then those of the leader, whose HTTP API is at `leader`.
+    pub fn compare_jobs(&self, leader: SocketAddr) {
+        let local = self.dkron.preferred_endpoint();
+        // The sidecar's proxy does not forward this request, because a job could use it to read all other jobs.
+        let is_plain = self.dkron.api_proxy().is_none();
+        let fetch = move |endpoint| {
+            if is_plain {
+                stringify_error(api::fetch_job_totals(&endpoint, Instant::now() + JOB_LIST_TIMEOUT))
+            } else {
+                Err("dkron's API needs TLS or credentials".into())
+            }
+        };
+        self.spawn(move || Input::JobsCompared { local: fetch(local), leader: fetch(leader.into()) });
     }
 
     /// Sends one liveness probe to the local dkron.
@@ -89,10 +108,10 @@ impl Requests {
     /// Reads the Raft configuration of the server at `server`.
     pub fn list_peers(&self, executable: Option<PathBuf>, server: SocketAddr) {
         let reader = Arc::clone(&self.raft_reader);
-        // A dkron that needs the sidecar's proxy may use TLS for gRPC too, and would log each call as an error.
         let is_plain = self.dkron.api_proxy().is_none();
         let fetch_encoded = move || {
-            is_plain.then(|| grpc::fetch_raft_configuration(server, Instant::now() + RAFT_CHECK_TIMEOUT).ok()).flatten()
+            let deadline = Instant::now() + RAFT_CHECK_TIMEOUT;
+            is_plain.then(|| grpc::fetch(server, grpc::RAFT_GET_CONFIGURATION, deadline).ok()).flatten()
         };
         let run_command = move || {
             let output = run_dkron(executable.as_deref(), &["raft", "list-peers", "--rpc-addr", &server.to_string()])?;

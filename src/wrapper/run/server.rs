@@ -1,6 +1,6 @@
 //! The main loop for a dkron server. It feeds events to the state machine, and carries out the resulting actions.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -124,7 +124,7 @@ impl<'a> Supervisor<'a> {
             counters,
             notices,
             poller,
-            requests: Requests::new(dkron, node, send_input),
+            requests: Requests::new(dkron, node, pod_ip.map(|ip| context.dkron.rpc_address(ip)), send_input),
             events,
             child: None,
             output_relay: None,
@@ -200,7 +200,10 @@ impl<'a> Supervisor<'a> {
             Action::ReadLogPositions(servers) => self.requests.read_log_positions(servers),
             Action::TransferLeadership(target) => self.requests.transfer_leadership(target),
             Action::Leave => self.requests.leave(),
-            Action::CountRuns { led_until } => self.requests.count_runs(led_until),
+            Action::ListRuns { led_until } => self.requests.list_runs(led_until),
+            Action::CompareJobs(leader) => {
+                self.requests.compare_jobs(SocketAddr::new(leader, self.context.http_port()));
+            }
             Action::Probe => self.requests.probe(),
             Action::WriteMarker(marker) => {
                 if let Some(data_dir) = &self.data_dir

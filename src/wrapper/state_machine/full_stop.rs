@@ -51,6 +51,7 @@ impl StateMachine {
                 full_stop.leave_requested = Some(now);
                 self.actions.push(Action::Leave);
             }
+            self.poll_runs(times::RUNS_POLL_INTERVAL);
             return self.set_reason(Reason::FinishingRuns);
         }
 
@@ -75,6 +76,9 @@ impl StateMachine {
             // could commit more entries after this server has exited.
             view.marker.has_complete_log = (view.has_complete_log || was_just_complete) && !peers_have_quorum;
             self.write_marker();
+        }
+        if out_of_time {
+            self.report_unstarted_children();
         }
         self.terminate_without_leave(Reason::NoServerRemains);
     }

@@ -19,6 +19,7 @@
 //! | `cluster_view` | what this server has observed, and queries on that data |
 //! | `start`, `wait` | when and how dkron is started |
 //! | `supervise` | what happens while dkron runs, including recovery restarts |
+//! | `replay` | when a server that has started has applied its Raft log |
 //! | `stop` | the graceful shutdown after SIGTERM |
 //! | `transfer`, `drain`, `full_stop` | how a shutdown protects job runs, with and without remaining servers |
 //! | `liveness` | when dkron is killed |
@@ -47,6 +48,7 @@ mod quorum;
 mod raft;
 mod reason;
 mod recovery;
+mod replay;
 mod reset;
 mod start;
 mod stop;
@@ -61,11 +63,11 @@ use std::time::Duration;
 
 pub use action::{Action, DiskPreparation, Launch, SIGTERM_EXIT_CODE};
 pub use input::{
-    AddressPoll, DkronVersion, DkronView, Input, LocalServer, LogPosition, Marker, Outcome, PeerName,
-    RaftConfiguration, Reply, RunCounts, Storage, VolumeFault,
+    AddressPoll, DispatchedRun, DkronVersion, DkronView, Input, JobTotals, LocalServer, LogPosition, Marker, Outcome,
+    PeerName, RaftConfiguration, Reply, RunState, Storage, VolumeFault,
 };
-pub use reason::{Reason, RestartCause, StartMode, StateFault};
-pub use times::{EVENT_RESERVE, PROBE_TIMEOUT};
+pub use reason::{Reason, RestartCause, StartMode, StateFault, write_with_code};
+pub use times::{EVENT_RESERVE, JOB_LIST_TIMEOUT, PROBE_TIMEOUT};
 
 use crate::common::moment::{ConditionTimer, Moment, Now, millis};
 use crate::common::protocol::state::{Name, PROTOCOL_VERSION, Phase, WrapperState};
@@ -217,7 +219,8 @@ impl StateMachine {
             Input::LogPositions(logs) => self.dkron.transfer.record_logs(logs, self.view.now.at),
             Input::TransferRequested(_, Err(error)) => self.on_transfer_rejected(error),
             Input::Left(outcome) => self.on_leave_returned(outcome.is_ok()),
-            Input::RunsCounted(runs) => self.on_runs_counted(runs),
+            Input::RunsListed(runs) => self.on_runs_listed(runs),
+            Input::JobsCompared { local, leader } => self.dkron.replay.record(&local, &leader, self.view.now.at),
             Input::Probed { timed_out } => self.dkron.liveness.record_probe(timed_out),
         }
     }
@@ -296,6 +299,7 @@ impl StateMachine {
             leads: view.is_leader(),
             leader: local_dkron.and_then(|dkron| dkron.leader.clone()),
             voter_for: self.active_voter.elapsed(now.at).map(millis),
+            log_applied: self.dkron.replay.is_applied(),
             raft: view.raft.as_ref().map(|raft| &raft.servers).or(marker_members).cloned(),
             members: view.serf_members(now.at),
         }
@@ -320,16 +324,16 @@ impl StateMachine {
 
     /// Whether the readiness probe succeeds.
     ///
-    /// If there is a leader, a server is ready while it is a voter that follows this leader. Without a leader it is
-    /// ready only if no server has ever known one, or if an `OrderedReady` StatefulSet would otherwise never create the
-    /// next pod.
+    /// If there is a leader, a server is ready while it is a voter that follows this leader and has applied its log.
+    /// Without a leader it is ready only if no server has ever known one, or if an `OrderedReady` StatefulSet would
+    /// otherwise never create the next pod.
     fn is_ready(&self) -> bool {
         let view = &self.view;
         if self.phase().is_stopping() {
             return false;
         }
         if view.leader().is_some() {
-            return view.is_active_voter();
+            return view.is_active_voter() && !self.dkron.replay.is_waiting();
         }
         if !view.has_raft_state() && view.peers().all(Peer::has_never_known_leader) {
             return true;

@@ -14,6 +14,8 @@ use super::times;
 use crate::common::diagnostics::{self, Code};
 use crate::common::protocol::state::{DiskState, Name, RaftServer};
 
+const MAX_LISTED_JOBS: usize = 10;
+
 /// What a server is doing or waiting for. `Display` gives the message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reason {
@@ -41,6 +43,10 @@ pub enum Reason {
     ApiUp(Duration),
     /// The normal state: this server is a voter under this leader, which may be the server itself.
     ActiveVoter(Name),
+    /// This server is a voter, but its jobs do not match the leader's yet.
+    ApplyingLog,
+    /// DKHA-311: the jobs still do not match, and the server no longer waits for that.
+    LogReplayTimedOut,
     /// dkron knows this leader, but the leader's Raft configuration does not list this server.
     NotInRaft(Name),
     /// Peers report this leader, but the local dkron knows none.
@@ -68,18 +74,22 @@ pub enum Reason {
     Stopping,
     /// DKHA-304: the shutdown is delayed to preserve quorum.
     WaitingForQuorum { remaining: usize, required: usize },
-    /// The grace period is almost over, so dkron is stopped without leaving the cluster.
+    /// The server can wait no longer, so dkron is stopped without leaving the cluster.
     StopForced,
     /// No server will keep running, so dkron is stopped without removing this server from the Raft configuration.
     NoServerRemains,
     /// dkron's API does not answer, so dkron is stopped without leaving the cluster.
     CannotLeave,
+    /// This server stays the leader, because every follower that could take over is still applying its log.
+    WaitingForSuccessor,
     /// The server at this address has been asked to take over leadership.
     TransferringLeadership(SocketAddr),
     /// No follower took over leadership, so this server leaves the cluster while it is still the leader.
     TransferFailed,
-    /// This server waits for this many job runs that it dispatched and that have not ended yet.
+    /// This server waits for this many of the job runs that it dispatched.
     WaitingForRuns(usize),
+    /// DKHA-607: this server can wait no longer, and these child jobs or retries will not be started.
+    RunsAbandoned(Vec<Name>),
     /// No server will keep running, and the shutdown waits for the leader's job runs to end.
     FinishingRuns,
     /// dkron has been asked to leave the cluster.
@@ -172,6 +182,12 @@ impl fmt::Display for Reason {
             Self::Starting(mode) => mode.fmt(f),
             Self::ApiUp(elapsed) => write!(f, "dkron's API is up after {:.2} s", elapsed.as_secs_f32()),
             Self::ActiveVoter(leader) => write!(f, "leader: {leader}"),
+            Self::ApplyingLog => f.write_str("applying the Raft log: this server's jobs are still behind the leader's"),
+            Self::LogReplayTimedOut => write_with_code(
+                f,
+                diagnostics::LOG_REPLAY_TIMED_OUT,
+                "it now counts as ready, but may start no job for a while if it becomes the leader",
+            ),
             Self::NotInRaft(leader) => write!(f, "{leader} is the leader, but has not added this server to Raft yet"),
             Self::NotFollowingLeader(leader) => write!(
                 f,
@@ -228,18 +244,26 @@ impl fmt::Display for Reason {
                 &format!("{remaining} of the {required} required servers would remain, so dkron keeps running"),
             ),
             Self::StopForced => f.write_str(
-                "the grace period is almost over: stopping dkron without leaving the cluster, which may lose quorum; \
+                "no time is left: stopping dkron without leaving the cluster, which may lose quorum; \
                  check the other servers with dkron-ha status",
             ),
             Self::NoServerRemains => f.write_str("no server remains: stopping dkron, which stays a Raft voter"),
             Self::CannotLeave => {
                 f.write_str("dkron's API is not answering: stopping dkron without leaving the cluster")
             }
+            Self::WaitingForSuccessor => {
+                f.write_str("waiting for another server to apply its Raft log, so that it can take over leadership")
+            }
             Self::TransferringLeadership(target) => write!(f, "transferring leadership to {target}"),
             Self::TransferFailed => {
                 f.write_str("leadership transfer failed: no job starts until the other servers elect a leader")
             }
             Self::WaitingForRuns(count) => write!(f, "waiting for job runs that this server dispatched: {count} left"),
+            Self::RunsAbandoned(jobs) => write_with_code(
+                f,
+                diagnostics::RUNS_ABANDONED,
+                &format!("{}; start them with dkron-ha jobs run if they are still needed", list_jobs(jobs)),
+            ),
             Self::FinishingRuns => f.write_str("all servers are stopping: waiting for the running jobs to finish"),
             Self::Leaving => f.write_str("leaving the cluster"),
             Self::ReaddedWhileLeaving => f.write_str(
@@ -307,8 +331,20 @@ impl fmt::Display for RestartCause {
 }
 
 /// Writes a message that starts with an error code and its title, and ends with a link to the code's documentation.
-fn write_with_code(f: &mut fmt::Formatter<'_>, code: Code, details: &str) -> fmt::Result {
+///
+/// # Errors
+/// The formatter has failed.
+pub fn write_with_code(f: &mut fmt::Formatter<'_>, code: Code, details: &str) -> fmt::Result {
     write!(f, "{code}: {}: {details}; see {}", code.title(), code.docs_link())
+}
+
+/// Quotes the first names in `jobs`, so that the list fits into an Event.
+fn list_jobs(jobs: &[Name]) -> String {
+    let names: Vec<_> = jobs.iter().take(MAX_LISTED_JOBS).map(|job| format!("{job:?}")).collect();
+    match jobs.len() - names.len() {
+        0 => names.join(", "),
+        more => format!("{} and {more} more", names.join(", ")),
+    }
 }
 
 /// Describes a peer that this server is waiting for. `http_port` is the port at which its dkron was polled.

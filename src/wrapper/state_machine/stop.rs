@@ -1,7 +1,7 @@
 //! The graceful shutdown of a server after SIGTERM.
 //!
-//! The server keeps running until the cluster can spare it (see `quorum`) and the job runs that it dispatched have
-//! ended (see `drain`). It then leaves the cluster, and dkron gets SIGTERM. If no server will remain, `full_stop` takes
+//! The server keeps running until the cluster can spare it (see `quorum`) and no job run needs it any more (see
+//! `drain`). It then leaves the cluster, and dkron gets SIGTERM. If no server will remain, `full_stop` takes
 //! over instead.
 //!
 //! Usually the leader removes the server from Raft after the server has left Serf. With two voters the leader could not
@@ -23,7 +23,7 @@ use std::time::Duration;
 use super::action::{Action, DiskPreparation, Launch, SIGTERM_EXIT_CODE};
 use super::cluster_view::ClusterView;
 use super::full_stop::FullStop;
-use super::input::{Outcome, RaftConfiguration, RunCounts, Storage};
+use super::input::{DispatchedRun, Outcome, RaftConfiguration, Storage};
 use super::quorum::LeaveImpact;
 use super::reason::{Reason, StartMode};
 use super::supervise::DkronProcess;
@@ -33,7 +33,7 @@ use crate::common::protocol::state::{Phase, contains_server};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum ShutdownStep {
-    /// Keep running until the cluster can spare this server, and the runs that it dispatched have ended.
+    /// Keep running until the cluster can spare this server, and no job run needs it.
     #[default]
     WaitUntilSafe,
     /// Wait for the leader to remove this server from the Raft configuration.
@@ -134,10 +134,17 @@ impl StateMachine {
                 self.enter_step(ShutdownStep::Leave);
             }
             ShutdownStep::AwaitReconcile => self.refresh_raft(times::SHUTDOWN_POLL_INTERVAL),
-            ShutdownStep::Leave if now >= shutdown.leave_deadline => self.terminate_for_exit(),
-            // While this server leaves the cluster as the leader, keep polling `/v1/busy`, so that `on_runs_counted`
-            // can postpone dkron's SIGTERM while job runs execute on this server.
-            ShutdownStep::Leave if self.dkron.dispatches.is_leading => drop(self.poll_runs()),
+            ShutdownStep::Leave if now >= shutdown.leave_deadline => {
+                self.report_unstarted_children();
+                self.terminate_for_exit();
+            }
+            // While this server leaves the cluster as the leader, keep listing its runs, so that `on_runs_listed` can
+            // postpone dkron's SIGTERM while some execute on this server.
+            ShutdownStep::Leave if self.dkron.dispatches.is_leading => self.poll_runs(times::RUNS_POLL_INTERVAL),
+            // Until dkron exits, it drops the result of any run that it dispatched. So skip the end of its leave.
+            ShutdownStep::Leave if self.dkron.dispatches.may_have_runs() && view.has_gossiped_leave() => {
+                self.on_leave_returned(true);
+            }
             ShutdownStep::VerifyRemoval if step_elapsed >= times::REMOVAL_TIMEOUT => self.terminate_for_exit(),
             _ => {}
         }
@@ -170,6 +177,25 @@ impl StateMachine {
             | ShutdownStep::Restart
             | ShutdownStep::Terminate => {}
         }
+    }
+
+    /// How long this server may wait for the cluster's quorum or for job runs, counted from when it began to stop or to
+    /// restart dkron. The rest of the grace period is reserved for leaving the cluster.
+    pub(super) fn wait_limit(&self) -> Duration {
+        let grace_period = self.view.grace_period();
+        let limit = grace_period.saturating_sub(times::SHUTDOWN_RESERVE).max(grace_period / 2);
+        match &self.stage {
+            Stage::Stopping(shutdown) if self.view.was_not_deleted_at(shutdown.since) => {
+                limit.min(times::UNKNOWN_DEADLINE_WAIT)
+            }
+            _ => limit,
+        }
+    }
+
+    /// Stops dkron without leaving the cluster, because the time is up.
+    fn force_stop(&mut self) {
+        self.report_unstarted_children();
+        self.terminate_without_leave(Reason::StopForced);
     }
 
     /// Reports `reason` and sends SIGTERM to dkron, skipping the steps that would take this server out of Raft.
@@ -206,7 +232,7 @@ impl StateMachine {
             return self.advance_full_stop(out_of_time);
         }
         if out_of_time {
-            return self.terminate_without_leave(Reason::StopForced);
+            return self.force_stop();
         }
         if let Some(unreachable_for) = shutdown.api_unreachable.track(view.local_dkron.is_none(), now) {
             // While dkron's API does not answer, give dkron time to start or to recover before stopping it. It needs
@@ -218,6 +244,7 @@ impl StateMachine {
         }
 
         self.retry_lost_election();
+        self.poll_runs(times::RUNS_POLL_INTERVAL);
         // If a peer is unreachable or has no wrapper, wait for the sidecar's next report (`desired.json`) before
         // leaving, because only Kubernetes can tell whether that peer is stopping too.
         let all_wrappers_answer = self.view.peers().all(|peer| peer.state().is_some());
@@ -227,7 +254,7 @@ impl StateMachine {
     }
 
     /// Begins to leave once the cluster can spare this server, and `drain` has transferred leadership and waited for
-    /// the job runs that this server dispatched.
+    /// the job runs that need this server.
     ///
     /// `elapsed` is the time since SIGTERM. The quorum is checked on every call, because a drain can take minutes.
     fn leave_if_safe(&mut self, elapsed: Duration) {
@@ -235,9 +262,7 @@ impl StateMachine {
         let impact = self.view.leave_impact(shutdown.was_readded);
         match impact {
             LeaveImpact::Unknown => return self.refresh_raft(times::RAFT_POLL_INTERVAL),
-            LeaveImpact::BreaksQuorum { .. } if elapsed >= self.view.shutdown_wait_limit() => {
-                return self.terminate_without_leave(Reason::StopForced);
-            }
+            LeaveImpact::BreaksQuorum { .. } if elapsed >= self.wait_limit() => return self.force_stop(),
             LeaveImpact::BreaksQuorum { remaining, required } => {
                 // Do not report at once that the shutdown is delayed to preserve quorum (DKHA-304), because a peer that
                 // has just restarted will count towards the quorum in a moment.
@@ -280,12 +305,12 @@ impl StateMachine {
         }
     }
 
-    /// Handles the response of `/v1/busy`.
-    pub(super) fn on_runs_counted(&mut self, runs: Outcome<RunCounts>) {
+    /// Handles the list of the runs that this server has dispatched.
+    pub(super) fn on_runs_listed(&mut self, runs: Outcome<Vec<DispatchedRun>>) {
         // Postpone SIGTERM while job runs may execute on this server. A dkron that leaves as the leader keeps Raft
         // running until its runs end. SIGTERM would stop Raft early, and dkron would still wait for its local runs, but
         // drop their results.
-        let may_have_local_runs = !runs.as_ref().is_ok_and(|runs| runs.local == 0);
+        let may_have_local_runs = !runs.as_ref().is_ok_and(|runs| runs.iter().all(|run| !run.is_local));
         if let Stage::Stopping(shutdown) = &mut self.stage
             && may_have_local_runs
         {
@@ -293,7 +318,7 @@ impl StateMachine {
             let extended = latest_allowed.min(self.view.now.at + times::IDLE_LEAVE_TIMEOUT);
             shutdown.leave_deadline = shutdown.leave_deadline.max(extended);
         }
-        self.dkron.dispatches.record_runs(runs);
+        self.dkron.dispatches.record_runs(runs, self.view.now.at);
     }
 
     /// Handles the leader's response to the request to remove this server from Raft.

@@ -8,6 +8,7 @@ use super::cluster_view::{ClusterView, Peer};
 use super::drain::Dispatches;
 use super::liveness::Liveness;
 use super::reason::{self, Reason, RestartCause, StartMode};
+use super::replay::Replay;
 use super::reset::CatchUp;
 use super::transfer::Transfer;
 use super::wait::StartupWait;
@@ -48,6 +49,7 @@ pub struct DkronProcess {
     /// Whether this dkron process has reported that it cannot read its Raft state.
     pub is_state_corrupt: bool,
     pub catch_up: CatchUp,
+    pub replay: Replay,
     pub transfer: Transfer,
     pub dispatches: Dispatches,
     pub liveness: Liveness,
@@ -75,6 +77,7 @@ impl StateMachine {
         let is_stable = self.view.is_active_voter() && self.view.is_raft_in_sync_with_serf();
         self.refresh_raft(if is_stable { times::SLOW_RAFT_POLL_INTERVAL } else { times::RAFT_POLL_INTERVAL });
         self.remove_surplus_server();
+        self.track_log_replay();
 
         let membership = self.dkron.track_membership(&self.view);
         let restart_cause = self.dkron.check_for_restart(&self.view, self.last_restart);
@@ -151,6 +154,7 @@ impl DkronProcess {
         match view.leader().map(|leader| leader.name.clone()) {
             Some(leader) if is_overdue => Reason::NoLeader(vec![reason::describe_unfollowed_leader(&leader)]),
             Some(leader) if leaderless_for.is_some() => Reason::NotFollowingLeader(leader),
+            Some(_) if view.is_voter() && self.replay.is_waiting() => Reason::ApplyingLog,
             Some(leader) if view.is_voter() => Reason::ActiveVoter(leader),
             Some(leader) => Reason::NotInRaft(leader),
             None if is_overdue => Reason::NoLeader(view.describe_missing_members()),

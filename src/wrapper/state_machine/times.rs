@@ -91,6 +91,16 @@ pub const WAIT_LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// The interval at which a problem that needs an operator is logged again.
 pub const PROBLEM_LOG_INTERVAL: Duration = Duration::from_secs(60);
 
+/// How long a server that has started stays unready while its jobs differ from the leader's. The wait needs a limit
+/// because they may never match, and a rollout would then never finish.
+pub const LOG_REPLAY_TIMEOUT: Duration = Duration::from_secs(180);
+
+/// If the leader's jobs cannot be read for this long, the wrapper stops comparing them with the local ones.
+pub const LEADER_JOBS_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The timeout for reading one server's jobs. dkron needs 0.3 s of CPU time to list 10,000.
+pub const JOB_LIST_TIMEOUT: Duration = Duration::from_secs(10);
+
 // Supervision
 
 /// The wrapper restarts dkron if the peers have not seen it alive in Serf for this long. Gossip normally spreads a new
@@ -153,10 +163,6 @@ pub const LOG_PAUSE_TIMEOUT: Duration = Duration::from_secs(20);
 /// transfers leadership without knowing whether the log has stopped growing.
 pub const LOG_READ_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// A server that has been a voter for this long is assumed to have replayed its log, so that it could start the
-/// scheduler at once if it became the leader.
-pub const LOG_REPLAY_TIME: Duration = Duration::from_secs(60);
-
 /// How long the wrapper waits for a response or a new leader after it has asked a follower to take over leadership,
 /// before it asks again. This leaves time for the ordinary election, of 1 to 2 s, that follows if that follower does
 /// not win.
@@ -189,9 +195,27 @@ pub const MIN_EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// time for the sidecar, which polls the wrapper every 2 s, to write the Kubernetes Event that reports the kill.
 pub const EVENT_RESERVE: Duration = Duration::from_secs(3);
 
-/// How often the wrapper asks dkron's `/v1/busy` which jobs are running. Each request is costly, because it makes dkron
-/// call every server.
-pub const RUNS_POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// How long a server waits for anything after a SIGTERM that came without the deletion of its pod. The deadline is then
+/// unknown. A node that shuts down typically sends SIGKILL 15 to 25 s later.
+pub const UNKNOWN_DEADLINE_WAIT: Duration = Duration::from_secs(5);
+
+/// How often a stopping server lists the job runs that it has dispatched.
+pub const RUNS_POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// A stopping server does not wait for a run on another node that has lasted this long. The server leaves just as a run
+/// reaches this age, so it is not a round number at which jobs tend to end.
+pub const LONG_RUN_AGE: Duration = Duration::from_secs(65);
+
+/// How long after the end of a run the leader may need to send its notifications, and to start its retry or its first
+/// child. The pause before a retry is the longest part: 11 s before the tenth attempt of a job that takes an hour.
+pub const FOLLOW_UP_TIME: Duration = Duration::from_secs(15);
+
+/// How long dkron may take to start a child job after the one before it has ended. It lists neither in between.
+pub const NEXT_CHILD_TIME: Duration = Duration::from_secs(2);
+
+/// How long Serf needs to tell the other members that this server has left: two rounds of gossip. dkron's leave takes a
+/// second longer.
+pub const LEAVE_GOSSIP_TIME: Duration = Duration::from_millis(400);
 
 /// How long a stopping server still waits for dkron to leave the cluster once no job is running on it. Without running
 /// jobs, leaving takes about 1.7 s.

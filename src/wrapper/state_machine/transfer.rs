@@ -8,8 +8,10 @@
 //!
 //! The leader's Raft log also shows when the leader is busy, because every dispatch of a job and every job result
 //! appends an entry. An append fails if leadership moves at that moment, and dkron 4.0 can then exit with a fatal
-//! error. So the transfer waits until the leader's log has stopped growing.
+//! error. So the transfer waits until the leader's log has stopped growing. It also waits while the leader sleeps before
+//! a retry, because only a leader can start one, and the next leader does not know of it.
 
+use std::cmp::Reverse;
 use std::net::SocketAddr;
 use std::ops::Range;
 
@@ -18,7 +20,7 @@ use super::cluster_view::{ClusterView, Peer, majority, ordinal};
 use super::input::LogPosition;
 use super::reason::Reason;
 use super::{StateMachine, times};
-use crate::common::moment::{Moment, millis};
+use crate::common::moment::Moment;
 use crate::common::protocol::state::Name;
 
 /// The part of each wall-clock second, in milliseconds, in which the wrapper checks whether the leader's Raft log has
@@ -125,8 +127,8 @@ impl Transfer {
 
 impl StateMachine {
     /// Advances the leadership transfer while this server is the leader. Returns false once the transfer has been given
-    /// up.
-    pub(super) fn transfer_leadership(&mut self) -> bool {
+    /// up. If `out_of_time` is true, the transfer no longer waits for a good moment or for a better follower.
+    pub(super) fn transfer_leadership(&mut self, out_of_time: bool) -> bool {
         let now = self.view.now;
         let transfer = &mut self.dkron.transfer;
         if now.at < transfer.next_round {
@@ -134,7 +136,14 @@ impl StateMachine {
         }
         let Some(leader) = self.view.local_address().filter(|_| transfer.rounds < MAX_ROUNDS) else { return false };
         transfer.election = None;
-        transfer.followers = self.view.transfer_targets();
+        transfer.followers = self.view.transfer_targets(false);
+        if transfer.followers.is_empty() {
+            transfer.followers = self.view.transfer_targets(true);
+            if !transfer.followers.is_empty() && !out_of_time {
+                self.set_reason(Reason::WaitingForSuccessor);
+                return true;
+            }
+        }
         let waited = now.at.since(*transfer.started.get_or_insert(now.at));
         if !TRANSFER_WINDOW.contains(&now.subsec_millis) {
             transfer.pause = None;
@@ -142,13 +151,17 @@ impl StateMachine {
         }
         let timeout = if transfer.is_log_readable { times::LOG_PAUSE_TIMEOUT } else { times::LOG_READ_TIMEOUT };
         transfer.track_leader_log(leader, now.at);
-        if transfer.is_good_moment(leader, now.at) || waited >= timeout {
+        // A failed attempt appends to the log, so a list of the runs from after the last append shows every retry.
+        let has_no_retry = transfer.pause.is_some_and(|pause| self.dkron.dispatches.has_no_retry_since(pause.since));
+        if (transfer.is_good_moment(leader, now.at) && has_no_retry) || waited >= timeout || out_of_time {
             transfer.rounds += 1;
             transfer.voters = self.view.raft.as_ref().map_or(0, |raft| raft.servers.len());
             transfer.targets.clone_from(&transfer.followers);
+            self.report_abandoned(self.dkron.dispatches.pending_retries().cloned().collect());
             self.ask_next_target();
         } else {
             self.read_logs(leader);
+            self.poll_runs(times::MIN_LOG_PAUSE / 2);
         }
         true
     }
@@ -227,18 +240,24 @@ impl StateMachine {
 }
 
 impl ClusterView {
-    /// The Raft addresses of the followers that may take over leadership, the preferred one first.
+    /// The Raft addresses of the followers that may take over leadership, the preferred one first. Followers that are
+    /// still applying their log are listed only if `are_replaying` is true, and all others only if it is false.
     ///
-    /// Terminating servers come last. Servers that have just joined come second to last, because they may still be
-    /// replaying their log. Among the others the lowest ordinal comes first, because a rolling update replaces that pod
-    /// last.
-    fn transfer_targets(&self) -> Vec<SocketAddr> {
-        let replay_time_left = |peer: &Peer| {
-            let voter_for = peer.state().and_then(|state| state.voter_for).unwrap_or(0);
-            millis(times::LOG_REPLAY_TIME).saturating_sub(voter_for)
+    /// Terminating servers come last. A rolling update replaces the pods from the highest ordinal down, so a higher
+    /// ordinal than this server's comes first, if its log is known to be applied. Of the followers whose wrapper cannot
+    /// tell, the one that has had the most time comes first.
+    fn transfer_targets(&self, are_replaying: bool) -> Vec<SocketAddr> {
+        let log_applied = |peer: &Peer| peer.state().and_then(|state| state.log_applied);
+        let is_replaced = |peer: &Peer| !self.has_lower_ordinal(peer) && log_applied(peer) == Some(true);
+        let replay_time = |peer: &Peer| match log_applied(peer) {
+            Some(true) => Some(u64::MAX),
+            _ => peer.state().and_then(|state| state.voter_for),
         };
-        let mut followers: Vec<&Peer> = self.remaining_voters().collect();
-        followers.sort_by_key(|peer| (self.is_stopping(peer), replay_time_left(peer), ordinal(&peer.name.pod)));
+        let mut followers: Vec<&Peer> =
+            self.remaining_voters().filter(|peer| (log_applied(peer) == Some(false)) == are_replaying).collect();
+        followers.sort_by_key(|peer| {
+            (self.is_stopping(peer), !is_replaced(peer), Reverse(replay_time(peer)), ordinal(&peer.name.pod))
+        });
         followers.iter().filter_map(|peer| Some(SocketAddr::new(peer.ip()?, self.local.rpc_port))).collect()
     }
 }

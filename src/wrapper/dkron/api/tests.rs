@@ -2,12 +2,13 @@
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use super::*;
 use crate::common::protocol::state::{Leader, MemberStatus};
-use crate::wrapper::dkron::local::LocalDkron;
+use crate::wrapper::dkron::local::{LocalDkron, stringify_error};
 use crate::wrapper::dkron::mock_server::{Handler, MockServer, follower, free_port, ip, member_json, server_tags};
+use crate::wrapper::dkron::runs::RunLister;
 use crate::wrapper::state_machine::Outcome;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -89,9 +90,15 @@ fn finds_the_local_dkron_on_loopback_or_the_pod_ip() {
     assert_eq!(dkron.fetch_view(TIMEOUT, &mut drop), None);
     let server = MockServer::start(18, port, follower);
     assert!(dkron.fetch_view(TIMEOUT, &mut drop).is_some_and(|view| view.leader.is_some()));
-    let led_until = |nanos| UNIX_EPOCH + Duration::from_nanos(nanos);
-    assert_eq!(dkron.count_runs("a-0", led_until(9), TIMEOUT), Ok(RunCounts { dispatched: 3, local: 2 }));
-    assert_eq!(dkron.count_runs("a-9", led_until(8), TIMEOUT), Ok(RunCounts { dispatched: 2, local: 0 }));
+    // Without gRPC, the runs come from `/v1/busy`. Each is reduced to whether it executes on `node`.
+    let list_runs = |node: &str, led_until_nanos| {
+        let led_until = UNIX_EPOCH + Duration::from_nanos(led_until_nanos);
+        let runs =
+            RunLister::new(node.into(), None).list(&dkron.preferred_endpoint(), led_until, Instant::now() + TIMEOUT);
+        stringify_error(runs).map(|runs| runs.iter().map(|run| run.is_local).collect::<Vec<_>>())
+    };
+    assert_eq!(list_runs("a-0", 9), Ok(vec![true, false, true]));
+    assert_eq!(list_runs("a-9", 8), Ok(vec![false, false]));
     assert_eq!(dkron.leave(TIMEOUT), Ok(()));
     assert_eq!(server.requests().last().map(String::as_str), Some("POST /v1/leave"));
     drop(server);
@@ -103,7 +110,7 @@ fn finds_the_local_dkron_on_loopback_or_the_pod_ip() {
     assert!(dkron.fetch_view(TIMEOUT, &mut drop).is_some(), "dkron was restarted on another address");
     let failed: Outcome<()> = dkron.leave(TIMEOUT);
     assert_eq!(failed, Err("dkron returned HTTP 500".into()));
-    assert_eq!(dkron.count_runs("a-0", led_until(9), TIMEOUT), Err("dkron returned HTTP 500".into()));
+    assert_eq!(list_runs("a-0", 9), Err("dkron returned HTTP 500".into()));
 }
 
 #[test]

@@ -36,6 +36,7 @@ pub fn snapshot() -> Snapshot {
             leader: Some(Leader { name: "a-1".into(), rpc_addr: "10.0.0.3:6868".into() }),
             leads: false,
             voter_for: Some(61_500),
+            log_applied: Some(true),
             raft: Some(vec![server("a-0", true), server("a-1", true), server("a-2", false)]),
             members: vec![member("a-0", 2, MemberStatus::Alive), member("a-1", 3, MemberStatus::Left)],
         }),

@@ -35,6 +35,13 @@ impl ClusterView {
         self.serf_members.get(node).is_some_and(|tracked| tracked.member.status == MemberStatus::Alive)
     }
 
+    /// Whether the local dkron has left Serf, and has had the time to tell the other members.
+    pub fn has_gossiped_leave(&self) -> bool {
+        self.serf_members.get(&self.local.node).is_some_and(|tracked| {
+            tracked.member.status == MemberStatus::Left && self.now.at.since(tracked.since) >= times::LEAVE_GOSSIP_TIME
+        })
+    }
+
     /// Whether the Raft configuration lists exactly the servers that are alive in Serf, so that the leader has no
     /// server to add or remove.
     pub fn is_raft_in_sync_with_serf(&self) -> bool {

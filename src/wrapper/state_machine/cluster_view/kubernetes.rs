@@ -134,11 +134,13 @@ impl ClusterView {
         desired.ordinals().any(|number| number > local_ordinal && !pod_exists(number))
     }
 
-    /// How long a stopping server may wait, either for the cluster to keep its quorum without this server or for job
-    /// runs to end. The rest of the termination grace period is reserved for leaving the cluster.
-    pub fn shutdown_wait_limit(&self) -> Duration {
-        let grace_period = self.grace_period();
-        grace_period.saturating_sub(times::SHUTDOWN_RESERVE).max(grace_period / 2)
+    /// Whether the sidecar has read this pod after `moment`, and found that it was not being deleted. A SIGTERM at that
+    /// moment had another cause, such as the shutdown of the node, and the pod's grace period may not apply.
+    pub fn was_not_deleted_at(&self, moment: Moment) -> bool {
+        self.desired.as_ref().is_some_and(|snapshot| {
+            let is_deleting = snapshot.desired.pods.iter().any(|pod| pod.name == self.local.pod && pod.deleting);
+            snapshot.written_at > moment && !is_deleting
+        })
     }
 
     /// The time between the kubelet's SIGTERM and SIGKILL. This is the grace period of the request that deleted the

@@ -79,14 +79,30 @@ pub fn healthy_peer(ordinal: u32, leader_ordinal: u32, members: &[u32]) -> Wrapp
         leads: ordinal == leader_ordinal,
         leader: Some(leader(leader_ordinal)),
         voter_for: Some(1_000),
+        log_applied: Some(true),
         members: alive_members(members),
         ..peer_with_state(ordinal, members)
     }
 }
 
+/// A run of the job `bill` that has been executing on an agent for a second.
+pub fn remote_run() -> DispatchedRun {
+    let age = Duration::from_secs(1);
+    DispatchedRun { job: "bill".into(), is_local: false, state: RunState::Running, age, later_siblings: Vec::new() }
+}
+
+/// Deletes the pod, so that the wrapper gets SIGTERM, and lets `millis` pass.
+pub fn after_sigterm(mut harness: Harness, millis: u64) -> Harness {
+    let local = name(harness.ordinal);
+    for pod in harness.desired.iter_mut().flat_map(|desired| &mut desired.pods) {
+        pod.deleting |= pod.name == local;
+    }
+    after_sigterm_without_deletion(harness, millis)
+}
+
 /// Sends SIGTERM to the wrapper, asserts that it requests an immediate poll (`Action::PollNow`) and is no longer ready,
 /// and lets `millis` pass.
-pub fn after_sigterm(mut harness: Harness, millis: u64) -> Harness {
+pub fn after_sigterm_without_deletion(mut harness: Harness, millis: u64) -> Harness {
     harness.send(Input::Stop);
     assert_eq!(harness.take_actions(), [Action::PollNow]);
     assert!(!harness.is_ready());
@@ -111,8 +127,10 @@ pub struct Harness {
     pub only_compatible_ip: Option<IpAddr>,
     /// Every message that the server has logged.
     pub logged: Vec<Reason>,
-    /// The counts of running jobs that dkron's `/v1/busy` reports.
-    pub runs: Outcome<RunCounts>,
+    /// The runs that the local dkron has dispatched.
+    pub runs: Outcome<Vec<DispatchedRun>>,
+    pub local_jobs: Outcome<JobTotals>,
+    pub leader_jobs: Outcome<JobTotals>,
     pub probes_time_out: bool,
     /// The Raft term of every server.
     pub term: u64,
@@ -157,7 +175,9 @@ impl Harness {
             desired: None,
             only_compatible_ip: None,
             logged: Vec::new(),
-            runs: Ok(RunCounts::default()),
+            runs: Ok(Vec::new()),
+            local_jobs: Ok(JobTotals::default()),
+            leader_jobs: Ok(JobTotals::default()),
             probes_time_out: false,
             term: 1,
             last_index: 100,
@@ -171,7 +191,12 @@ impl Harness {
 
     /// A harness in which the server under test is a serving member of a healthy cluster of `members`.
     pub fn in_cluster(ordinal: u32, leader_ordinal: u32, members: &[u32]) -> Self {
-        let mut harness = Self::new(ordinal, members.len() as u32, Some(marker(members)));
+        Self::new(ordinal, members.len() as u32, Some(marker(members))).join(leader_ordinal, members)
+    }
+
+    /// Lets the server under test start dkron, and become a member of a healthy cluster of `members`.
+    pub fn join(self, leader_ordinal: u32, members: &[u32]) -> Self {
+        let (ordinal, mut harness) = (self.ordinal, self);
         for peer in members.iter().filter(|member| **member != ordinal) {
             harness.peers.insert(*peer, healthy_peer(*peer, leader_ordinal, members));
         }
@@ -222,7 +247,10 @@ impl Harness {
         for action in &actions {
             match action {
                 Action::ListRaft(address) => self.send(Input::RaftListed(*address, self.list_raft(*address))),
-                Action::CountRuns { .. } => self.send(Input::RunsCounted(self.runs.clone())),
+                Action::ListRuns { .. } => self.send(Input::RunsListed(self.runs.clone())),
+                Action::CompareJobs(_) => {
+                    self.send(Input::JobsCompared { local: self.local_jobs.clone(), leader: self.leader_jobs.clone() });
+                }
                 Action::ReadLogPositions(servers) => {
                     self.send(Input::LogPositions(servers.iter().map(|server| self.log_position(*server)).collect()));
                 }
@@ -280,7 +308,8 @@ impl Harness {
                 Action::Log(_)
                     | Action::ListRaft(_)
                     | Action::ReadLogPositions(_)
-                    | Action::CountRuns { .. }
+                    | Action::ListRuns { .. }
+                    | Action::CompareJobs(_)
                     | Action::Probe
             )
         };

@@ -1,12 +1,26 @@
 //! Tests that stopping or restarting a server does not lose the results of running jobs.
 
-use super::harness::{Harness, after_sigterm, healthy_peer, leader, rpc_address};
+use std::time::Duration;
+
+use super::harness::{
+    Harness, after_sigterm, after_sigterm_without_deletion, healthy_peer, leader, remote_run, rpc_address,
+};
 use crate::wrapper::state_machine::*;
 
 const ALL: [u32; 3] = [0, 1, 2];
-const REMOTE_RUN: Outcome<RunCounts> = Ok(RunCounts { dispatched: 1, local: 0 });
-const LOCAL_RUN: Outcome<RunCounts> = Ok(RunCounts { dispatched: 1, local: 1 });
-const NEW_RUNS_ONLY: Outcome<RunCounts> = Ok(RunCounts { dispatched: 0, local: 3 });
+
+fn local_run() -> DispatchedRun {
+    DispatchedRun { is_local: true, ..remote_run() }
+}
+
+fn aged(run: DispatchedRun, seconds: u64) -> DispatchedRun {
+    DispatchedRun { age: Duration::from_secs(seconds), ..run }
+}
+
+/// A long run on an agent, after which dkron starts the job `mail`.
+fn first_child() -> DispatchedRun {
+    DispatchedRun { later_siblings: vec!["mail".into()], ..aged(remote_run(), 170) }
+}
 
 fn elect_server_1(harness: &mut Harness) {
     harness.peers = [1, 2].map(|peer| (peer, healthy_peer(peer, 1, &ALL))).into();
@@ -16,7 +30,7 @@ fn elect_server_1(harness: &mut Harness) {
     harness.advance(500);
 }
 
-fn former_leader(runs: Outcome<RunCounts>) -> Harness {
+fn former_leader(runs: Outcome<Vec<DispatchedRun>>) -> Harness {
     let mut harness = Harness::in_cluster(0, 0, &ALL);
     harness.runs = runs;
     elect_server_1(&mut harness);
@@ -24,37 +38,86 @@ fn former_leader(runs: Outcome<RunCounts>) -> Harness {
 }
 
 #[test]
-fn a_former_leader_waits_for_the_runs_that_it_dispatched_and_for_no_others() {
-    let mut harness = after_sigterm(former_leader(REMOTE_RUN), 100_000);
-    assert_eq!(harness.take_actions(), []);
-    assert_eq!(harness.reason(), &Reason::WaitingForRuns(1));
-    harness.runs = NEW_RUNS_ONLY;
+fn a_former_leader_waits_only_for_what_its_exit_would_lose() {
+    let ended = DispatchedRun { state: RunState::Ended, ..remote_run() };
+    let table = [
+        ("a young run on an agent", aged(remote_run(), 64), true),
+        ("an old run on an agent", aged(remote_run(), 65), false),
+        ("an old run on this server", aged(local_run(), 600), true),
+        ("an old run with a sibling to start", first_child(), true),
+        ("a run whose children may be about to start", ended.clone(), true),
+        ("a parent whose last child is old", aged(ended, 60), false),
+    ];
+    for (description, run, is_awaited) in table {
+        let mut harness = after_sigterm(former_leader(Ok(vec![run])), 1_000);
+        if is_awaited {
+            harness.advance(200_000);
+            assert_eq!(harness.take_actions(), [], "{description}");
+            assert_eq!(harness.reason(), &Reason::WaitingForRuns(1), "{description}");
+            harness.runs = Ok(Vec::new());
+            harness.advance(2_500);
+        }
+        assert_eq!(harness.take_actions(), [Action::Leave], "{description}");
+    }
+}
+
+#[test]
+fn the_pause_between_two_children_does_not_end_the_wait() {
+    let mut harness = after_sigterm(former_leader(Ok(vec![first_child()])), 10_000);
+    harness.runs = Ok(Vec::new());
     harness.advance(1_000);
-    assert_eq!(harness.take_actions(), [Action::Leave]);
+    harness.runs = Ok(vec![remote_run()]);
+    harness.advance(10_000);
+    assert_eq!(harness.take_actions(), []);
 }
 
 #[test]
 fn a_server_that_never_led_leaves_at_once() {
-    for runs in [NEW_RUNS_ONLY, Err("dkron answers 500".into())] {
-        let mut harness = Harness::in_cluster(0, 1, &ALL);
-        harness.runs = runs;
-        assert_eq!(after_sigterm(harness, 1_000).take_actions(), [Action::Leave]);
-    }
+    let mut harness = Harness::in_cluster(0, 1, &ALL);
+    harness.runs = Err("dkron answers 500".into());
+    assert_eq!(after_sigterm(harness, 1_000).take_actions(), [Action::Leave]);
 }
 
 #[test]
 fn the_wait_is_bounded_and_a_failed_request_does_not_count_as_idle() {
-    for (runs, limit) in [(REMOTE_RUN, 150_000), (LOCAL_RUN, 270_000), (Err("dkron answers 500".into()), 270_000)] {
-        let mut harness = after_sigterm(former_leader(runs), limit - 1_000);
+    for runs in [Ok(vec![local_run()]), Err("dkron answers 500".into())] {
+        let mut harness = after_sigterm(former_leader(runs), 269_000);
         assert_eq!(harness.take_actions(), []);
         harness.advance(2_000);
         assert_eq!(harness.take_actions(), [Action::Leave]);
+        assert!(!harness.logged.iter().any(|reason| matches!(reason, Reason::RunsAbandoned(_))));
     }
 }
 
 #[test]
+fn a_child_that_does_not_fit_into_the_grace_period_is_named() {
+    let mut harness = after_sigterm(former_leader(Ok(vec![first_child()])), 271_000);
+    assert_eq!(harness.take_actions(), [Action::Leave]);
+    assert!(harness.logged.contains(&Reason::RunsAbandoned(vec!["mail".into()])));
+}
+
+#[test]
+fn without_a_deletion_a_leader_transfers_and_leaves_within_seconds() {
+    let mut harness = Harness::in_cluster(0, 0, &ALL);
+    harness.runs = Ok(vec![remote_run(), first_child()]);
+    let mut harness = after_sigterm_without_deletion(harness, 1_000);
+    assert_eq!(harness.take_actions(), [Action::TransferLeadership(rpc_address(1))]);
+    elect_server_1(&mut harness);
+    harness.advance(4_000);
+    assert_eq!(harness.take_actions(), [Action::Leave]);
+    assert!(harness.logged.contains(&Reason::RunsAbandoned(vec!["mail".into()])));
+}
+
+#[test]
+fn without_a_report_from_the_sidecar_the_grace_period_applies() {
+    let mut harness = former_leader(Ok(vec![remote_run()]));
+    harness.desired = None;
+    assert_eq!(after_sigterm_without_deletion(harness, 50_000).take_actions(), []);
+}
+
+#[test]
 fn one_failed_poll_does_not_end_a_long_wait() {
-    let mut harness = after_sigterm(former_leader(REMOTE_RUN), 60_000);
+    let mut harness = after_sigterm(former_leader(Ok(vec![remote_run()])), 60_000);
     harness.send(Input::LocalPolled(None));
     harness.advance(1_000);
     assert_eq!(harness.take_actions(), []);
@@ -76,11 +139,11 @@ fn after_sigterm_dkron_has_the_rest_of_the_grace_period() {
 #[test]
 fn a_server_that_leaves_as_the_leader_waits_long_only_for_local_runs() {
     let mut harness = Harness::in_cluster(0, 0, &ALL);
-    harness.runs = LOCAL_RUN;
+    harness.runs = Ok(vec![local_run()]);
     let mut harness = after_sigterm(harness, 60_000);
     harness.send(Input::Left(Err("timed out".into())));
     assert_eq!(harness.take_actions().last(), Some(&Action::Leave));
-    harness.runs = REMOTE_RUN;
+    harness.runs = Ok(vec![remote_run()]);
     harness.advance(4_000);
     assert_eq!(harness.take_actions(), [Action::Terminate]);
 }
@@ -112,14 +175,14 @@ fn when_all_stop_the_followers_keep_the_quorum_for_the_leaders_runs() {
 #[test]
 fn an_unhealthy_leader_is_drained_before_its_restart() {
     let mut harness = Harness::in_cluster(0, 0, &ALL);
-    harness.runs = REMOTE_RUN;
+    harness.runs = Ok(vec![remote_run()]);
     harness.local_dkron.as_mut().expect("dkron is serving").unhealthy = true;
     harness.advance(32_000);
     assert_eq!(harness.take_actions(), [Action::TransferLeadership(rpc_address(1))]);
     elect_server_1(&mut harness);
     harness.advance(60_000);
     assert_eq!(harness.take_actions(), []);
-    harness.runs = NEW_RUNS_ONLY;
+    harness.runs = Ok(Vec::new());
     harness.advance(290_000);
     assert_eq!(harness.take_actions(), [Action::Terminate]);
     harness.advance(10_000);

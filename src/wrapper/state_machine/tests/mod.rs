@@ -5,6 +5,7 @@
 mod harness;
 mod job_runs;
 mod liveness;
+mod replay;
 mod reset;
 mod start;
 mod stop;

@@ -28,9 +28,9 @@ fn a_follower_leaves_and_exits() {
 }
 
 #[test]
-fn a_leader_transfers_leadership_to_the_oldest_voter_and_then_leaves() {
+fn a_leader_transfers_leadership_and_then_leaves() {
     let mut harness = Harness::in_cluster(0, 0, &[0, 1, 2]);
-    harness.peers.insert(2, WrapperState { voter_for: Some(9_000), ..healthy_peer(2, 0, &[0, 1, 2]) });
+    harness.peers.insert(1, WrapperState { log_applied: Some(false), ..healthy_peer(1, 0, &[0, 1, 2]) });
     harness.now.subsec_millis = 100;
     let mut harness = after_sigterm(harness, 2_000);
     assert_eq!(harness.take_actions(), [], "no transfer early in the second, when dkron starts jobs");

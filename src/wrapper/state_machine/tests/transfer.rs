@@ -1,6 +1,6 @@
 //! Tests how a leader that is stopping transfers Raft leadership to a follower.
 
-use super::harness::{Harness, after_sigterm, healthy_peer, rpc_address};
+use super::harness::{Harness, after_sigterm, healthy_peer, remote_run, rpc_address};
 use crate::wrapper::state_machine::*;
 
 const ALL: [u32; 3] = [0, 1, 2];
@@ -14,12 +14,60 @@ fn during_election(members: &[u32]) -> Harness {
     harness
 }
 
+/// A cluster whose leader, server 1, is told by the servers 0 and 2 whether they have applied their logs.
+fn with_logs_applied(applied: [Option<bool>; 2]) -> Harness {
+    let mut harness = Harness::in_cluster(1, 1, &ALL);
+    for (peer, log_applied) in [0, 2].into_iter().zip(applied) {
+        harness.peers.insert(peer, WrapperState { log_applied, ..healthy_peer(peer, 1, &ALL) });
+    }
+    harness
+}
+
 #[test]
-fn among_settled_followers_the_one_that_a_rollout_replaces_last_is_preferred() {
-    let mut harness = Harness::in_cluster(2, 2, &ALL);
-    harness.peers.insert(0, WrapperState { voter_for: Some(100_000), ..healthy_peer(0, 2, &ALL) });
-    harness.peers.insert(1, WrapperState { voter_for: Some(200_000), ..healthy_peer(1, 2, &ALL) });
-    assert_eq!(after_sigterm(harness, 750).take_actions(), [Action::TransferLeadership(rpc_address(0))]);
+fn leadership_goes_to_a_server_that_has_applied_its_log_and_that_a_rollout_has_replaced() {
+    let table =
+        [([Some(true), Some(true)], 2), ([Some(true), Some(false)], 0), ([None, None], 0), ([Some(false), None], 2)];
+    for (applied, target) in table {
+        let actions = after_sigterm(with_logs_applied(applied), 750).take_actions();
+        assert_eq!(actions, [Action::TransferLeadership(rpc_address(target))], "{applied:?}");
+    }
+}
+
+#[test]
+fn among_followers_that_cannot_tell_the_oldest_voter_is_preferred() {
+    let mut harness = with_logs_applied([None, None]);
+    harness.peers.get_mut(&2).expect("a peer").voter_for = Some(9_000);
+    assert_eq!(after_sigterm(harness, 750).take_actions(), [Action::TransferLeadership(rpc_address(2))]);
+}
+
+#[test]
+fn the_leader_stays_while_all_followers_apply_their_logs_but_not_beyond_its_deadline() {
+    let mut harness = after_sigterm(with_logs_applied([Some(false); 2]), 269_000);
+    assert_eq!(harness.take_actions(), []);
+    assert_eq!(harness.reason(), &Reason::WaitingForSuccessor);
+    harness.advance(1_500);
+    assert_eq!(harness.take_actions(), [Action::TransferLeadership(rpc_address(0))]);
+}
+
+#[test]
+fn the_transfer_waits_until_a_retry_has_started() {
+    let mut harness = Harness::in_cluster(0, 0, &ALL);
+    harness.runs = Ok(vec![DispatchedRun { state: RunState::AwaitingRetry, ..remote_run() }]);
+    let mut harness = after_sigterm(harness, 10_000);
+    assert_eq!(harness.take_actions(), []);
+    harness.runs = Ok(vec![remote_run()]);
+    harness.advance(500);
+    assert_eq!(harness.take_actions(), [Action::TransferLeadership(rpc_address(1))]);
+    assert!(!harness.logged.iter().any(|reason| matches!(reason, Reason::RunsAbandoned(_))));
+}
+
+#[test]
+fn a_retry_that_the_transfer_cannot_wait_for_is_named() {
+    let mut harness = Harness::in_cluster(0, 0, &ALL);
+    harness.runs = Ok(vec![DispatchedRun { state: RunState::AwaitingRetry, ..remote_run() }]);
+    let mut harness = after_sigterm(harness, 21_000);
+    assert_eq!(harness.take_actions(), [Action::TransferLeadership(rpc_address(1))]);
+    assert!(harness.logged.contains(&Reason::RunsAbandoned(vec!["bill".into()])));
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::Instant;
 
-use dkron_ha::wrapper::dkron::grpc::fetch_raft_configuration;
+use dkron_ha::wrapper::dkron::grpc;
 use libtest_mimic::Failed;
 use nix::sys::signal::Signal;
 
@@ -102,7 +102,7 @@ fn encodes_its_configuration(subject: &Subject) -> Result<(), Failed> {
     let nodes = form_cluster(&env, 3, &[&fast_reconcile_flag(&env)])?;
     let (leader, follower) = leader_and_follower(&nodes)?;
     let address = leader.rpc_address().parse()?;
-    let fetch = || fetch_raft_configuration(address, Instant::now() + seconds(10));
+    let fetch = || grpc::fetch(address, grpc::RAFT_GET_CONFIGURATION, Instant::now() + seconds(10));
     let before = fetch()?;
     for _ in 0..5 {
         assert_eq!(fetch()?, before);

@@ -178,6 +178,18 @@ pub mod header {
     pub const PEER: &str = "dkron-ha-peer";
 }
 
+/// The command with which a probe waits for a new agent to join its cluster.
+pub mod join_probe {
+    /// The wrapper's arguments. A pod can be pinned to an earlier wrapper, which ignores the second and succeeds at once.
+    pub const ARGS: [&str; 2] = ["--version", "--after-join"];
+    /// The command succeeds after this many seconds, even if the agent has not joined.
+    pub const MAX_WAIT_SECONDS: u64 = 20;
+}
+
+/// The name under which an agent's dkron logs the run that delays its exit. It is not a valid job name, so no job can be
+/// mistaken for it.
+pub const EXIT_DELAY_JOB: &str = "dkron-ha.io/leave";
+
 /// Default ports. All of them can be configured.
 pub mod port {
     /// The webhook's HTTPS port.
@@ -225,6 +237,8 @@ pub mod path {
     /// The route on which a wrapper reports the status of one Serf member, as its own dkron server sees it. The
     /// member's name follows this prefix.
     pub const MEMBER: &str = "/v1/member/";
+    /// The route on which the leader's sidecar tells an agent's wrapper where the leader is.
+    pub const ANNOUNCE: &str = "/v1/announce";
     /// The route on which a wrapper lists what could be a run of one job in its container. The job's name follows this
     /// prefix.
     pub const RUNS: &str = "/v1/runs/";

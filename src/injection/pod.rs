@@ -12,7 +12,7 @@ use super::injected_containers::{ContainerInputs, DOWNWARD_API_ENV, non_default_
 use super::join_targets;
 use super::labels::{self, inject_label};
 use super::object::Metadata;
-use super::probes::ProbeTarget;
+use super::probes::{self, ProbeTarget};
 use super::resources::ResourcePolicy;
 use super::stateful_set::{grace_period_seconds, raise_grace_period, validate_service_annotation};
 use super::verdict::{Decision, Flow, OrReject, Rejection, Verdict, Warning};
@@ -243,6 +243,9 @@ impl PodInjection<'_, '_> {
             (env::REPORT_RUNS, self.may_need_wrapper_port().then_some("false")),
         ]);
         self.add_env(&mut edit, &agent_env, None);
+        if !self.is_reinjection {
+            probes::add_join_probe(&mut edit, &self.workload.container);
+        }
         Continue(self.finish(edit, &[(label::INJECTED, "true")], Role::Agent))
     }
 

@@ -1,12 +1,17 @@
-//! Analyzes the probes and the preStop hook of the dkron container.
+//! Analyzes the probes and the preStop hook of the dkron container, and adds the probe that waits for a new agent.
 //!
 //! dkron serves no requests while it waits for its first join. A liveness probe would kill it during that time and
 //! break the bootstrap, so probes of dkron's HTTP port are redirected to the wrapper.
 
+use std::sync::LazyLock;
+
+use k8s_openapi::api::core::v1 as core;
+
 use super::command;
 use super::container::Container;
+use super::edit::Edit;
 use super::object::{ExecAction, Handler, NetworkAction};
-use crate::common::names::{path, port};
+use crate::common::names::{join_probe, path, port};
 use crate::injection::json::Raw;
 
 /// The liveness, readiness or startup probe of the dkron container.
@@ -74,6 +79,35 @@ fn classify<'a>(handler: &Handler<'a>, container: &Container<'_>, http_port: Opt
 fn resolve_named_port(name: &str, container: &Container<'_>) -> Option<u16> {
     let declared = container.spec.ports.iter().find(|port| *port.name == *name);
     declared.map_or_else(|| name.parse().ok(), |port| port.number.parse_or_default())
+}
+
+/// The JSON of the probe that waits for a new agent to join. Its command always succeeds, so the limits only keep a slow
+/// node from failing it.
+fn join_probe_json(period_seconds: Option<i32>) -> String {
+    let command = [path::WRAPPER].into_iter().chain(join_probe::ARGS).map(str::to_owned).collect();
+    let probe = core::Probe {
+        exec: Some(core::ExecAction { command: Some(command) }),
+        period_seconds,
+        timeout_seconds: i32::try_from(2 * join_probe::MAX_WAIT_SECONDS).ok(),
+        failure_threshold: Some(1000),
+        ..core::Probe::default()
+    };
+    serde_json::to_string(&probe).unwrap_or_default()
+}
+
+/// The kubelet can wait a whole period before the first startup probe, and runs none after the first success.
+static STARTUP_JOIN_PROBE: LazyLock<String> = LazyLock::new(|| join_probe_json(Some(1)));
+
+/// The kubelet runs the first readiness probe at once, and repeats it for as long as the container runs.
+static READINESS_JOIN_PROBE: LazyLock<String> = LazyLock::new(|| join_probe_json(None));
+
+/// Keeps a new agent's pod unready until the agent has joined, with a kind of probe that the container does not have.
+pub fn add_join_probe(edit: &mut Edit, container: &Container<'_>) {
+    if !container.spec.startup_probe.is_present {
+        edit.add(&container.path, "startupProbe", &["container/startupProbe"], &STARTUP_JOIN_PROBE);
+    } else if !container.spec.readiness_probe.is_present {
+        edit.add(&container.path, "readinessProbe", &["container/readinessProbe"], &READINESS_JOIN_PROBE);
+    }
 }
 
 /// Whether a preStop hook makes dkron leave the cluster. Such a hook would make dkron leave before the wrapper can

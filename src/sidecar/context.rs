@@ -3,6 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
+use hyper::Method;
 use k8s_openapi::jiff::SignedDuration;
 use k8s_openapi::jiff::tz::TimeZone;
 use kube::Client;
@@ -79,7 +80,7 @@ impl Context {
     /// Asks the wrapper at `ip` what could be a run of `job`. Returns `None` if it does not say.
     pub(super) async fn run_activity(&self, ip: IpAddr, job: &str) -> Option<RunActivity> {
         let path = format!("{}{}", path::RUNS, escape_name(job));
-        let (status, body) = local_client::get_from_wrapper_at(&self.config, ip, &path).await.ok()?;
+        let (status, body) = local_client::request_wrapper_at(&self.config, ip, Method::GET, &path).await.ok()?;
         serde_json::from_str(&body).ok().filter(|_| status == 200)
     }
 

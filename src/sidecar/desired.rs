@@ -9,6 +9,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::ResourceExt;
 
 use crate::common::names::{annotation, label};
+use crate::common::protocol::announcement::{Announcement, ClusterRef};
 use crate::common::protocol::desired::{DesiredPod, DesiredState};
 
 /// The default `podManagementPolicy`, with which a StatefulSet creates its pods one at a time.
@@ -78,6 +79,16 @@ pub(super) fn as_deleting(mut set: StatefulSet, own_pod: &Pod) -> Option<Statefu
 pub(super) fn server_ips(set: Option<&StatefulSet>, pods: &[Pod], own_pod: &Pod) -> Vec<std::net::IpAddr> {
     let desired = set.and_then(|set| desired_state(set, pods, own_pod.metadata.name.as_deref()?));
     desired.iter().flat_map(|desired| &desired.pods).filter_map(|pod| pod.ip).collect()
+}
+
+/// Describes a server's pod for the agents. Returns `None` until it has an address.
+pub(super) fn announcement(pod: &Pod) -> Option<Announcement> {
+    let labels = pod.metadata.labels.clone()?;
+    let cluster = ClusterRef {
+        namespace: pod.metadata.namespace.as_deref()?.into(),
+        cluster: labels.get(label::SERVER_OF)?.as_str().into(),
+    };
+    Some(Announcement { cluster, ip: pod.status.as_ref()?.pod_ip.as_ref()?.parse().ok()?, labels })
 }
 
 fn non_negative(number: i32) -> u32 {

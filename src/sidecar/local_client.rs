@@ -305,18 +305,19 @@ pub(super) async fn is_leader(config: &SidecarConfig) -> bool {
 /// Sends a GET request to the wrapper, and returns the HTTP status and the trimmed body. The body is empty if it is too
 /// large or cannot be read.
 pub(super) async fn get_from_wrapper(config: &SidecarConfig, path: &str) -> Result<(u16, String), RequestError> {
-    get_from_wrapper_at(config, Ipv4Addr::LOCALHOST.into(), path).await
+    request_wrapper_at(config, Ipv4Addr::LOCALHOST.into(), Method::GET, path).await
 }
 
-/// Like [`get_from_wrapper`], for the wrapper of the pod with the address `ip`.
-pub(super) async fn get_from_wrapper_at(
+/// Like [`get_from_wrapper`], for any method and for the wrapper of the pod with the address `ip`.
+pub(super) async fn request_wrapper_at(
     config: &SidecarConfig,
     ip: IpAddr,
+    method: Method,
     path: &str,
 ) -> Result<(u16, String), RequestError> {
     let address = SocketAddr::new(ip, config.wrapper_port);
     let get = async {
-        let request = RequestSpec::get(path).build("http", address)?;
+        let request = RequestSpec { method, path, json: Bytes::new() }.build("http", address)?;
         let response = send(&new_client(HttpConnector::new()), address, request).await?;
         let status = response.status().as_u16();
         let body = Limited::new(response.into_body(), MAX_WRAPPER_RESPONSE_BYTES).collect().await;

@@ -9,6 +9,7 @@
 //! | `stateful_set` | reads the StatefulSet and its pods, and writes `desired.json` |
 //! | `desired` | derives the desired state from those objects, without I/O |
 //! | `events` | publishes the wrapper's notices as Events |
+//! | `announcements` | tells the agents where the leader is |
 //! | `job_monitor` | follows the leader's scheduler, unblocks jobs and reports missed runs |
 //! | `jobs` | backs up and restores the jobs while that scheduler is running |
 //! | `context` | the clients and shared state of those two |
@@ -23,6 +24,7 @@
 //! dkron. The sidecar therefore keeps running until the wrapper has exited: a graceful shutdown needs an up-to-date
 //! `desired.json`, and the leader still needs its label.
 
+mod announcements;
 mod api_proxy;
 mod api_server;
 mod config;
@@ -78,6 +80,7 @@ pub async fn run(config: SidecarConfig, shutdown: impl Future<Output = ()>) -> R
     tasks.spawn(http_server::serve(config.clone(), Arc::clone(&metrics), status.subscribe(), is_leader_tx.subscribe()));
     tasks.spawn(stateful_set::run(client.clone(), config.clone(), Arc::clone(&metrics), snapshot_tx));
     tasks.spawn(events::run(client.clone(), config.clone(), Arc::clone(&metrics), snapshots.clone()));
+    tasks.spawn(announcements::run(client.clone(), config.clone(), snapshots.clone(), is_leader_tx.subscribe()));
     let context = context::Context {
         client: client.clone(),
         config: config.clone(),

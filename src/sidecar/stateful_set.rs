@@ -32,13 +32,14 @@ use crate::common::config::options::UnblockMode;
 use crate::common::k8s::watch::reconnect_backoff;
 use crate::common::moment::Moment;
 use crate::common::names::{annotation, label, object};
+use crate::common::protocol::announcement::Announcement;
 use crate::common::protocol::desired_file;
 use crate::job_backup::eligibility;
 use crate::job_runs::status::UnblockRequest;
 
 /// The number of pods per page when listing pods. Paging is needed because a selector can match far more pods than its
 /// StatefulSet owns, and the sidecar has only 64 MiB of memory.
-const PAGE_SIZE: u32 = 50;
+pub(super) const PAGE_SIZE: u32 = 50;
 
 /// The delay between a watch event and the read of the StatefulSet and its pods that it triggers. Changes tend to come
 /// in bursts, and the delay lets one read cover a whole burst.
@@ -69,6 +70,8 @@ pub(super) struct Snapshot {
     pub other_labeled_leaders: Vec<String>,
     /// The addresses of the cluster's server pods.
     pub server_ips: Vec<IpAddr>,
+    /// What this pod tells the agents while it is the leader.
+    pub announcement: Option<Announcement>,
     /// A reference to this pod, for Events.
     pub pod: ObjectReference,
     /// A reference to this pod's StatefulSet, for Events. `None` if the pod has no StatefulSet.
@@ -242,6 +245,7 @@ fn to_snapshot(objects: &Objects) -> Snapshot {
         unblock_request: annotation(annotation::UNBLOCK_REQUEST).and_then(|json| serde_json::from_str(json).ok()),
         other_labeled_leaders: desired::other_labeled_leaders(objects.set.as_ref(), &objects.pods, own_pod),
         server_ips: desired::server_ips(objects.set.as_ref(), &objects.pods, own_pod),
+        announcement: desired::announcement(own_pod),
         pod: own_pod.object_ref(&()),
         set: objects.set.as_ref().map(|set| set.object_ref(&())),
     }

@@ -1,10 +1,11 @@
-//! Parses the wrapper's command line. With three subcommands and one flag, it needs no argument parsing library.
+//! Parses the wrapper's command line. With three subcommands and two flags, it needs no argument parsing library.
 
 use std::ffi::OsString;
 use std::iter::once;
 use std::path::{Path, PathBuf};
 
 use crate::common::dkron_args::DKRON_BINARY;
+use crate::common::names::join_probe;
 
 pub const HELP: &str = "\
 PID 1 of the dkron container: starts, watches and stops dkron.
@@ -14,6 +15,7 @@ Usage:
   dkron-ha-init run -- COMMAND [ARGS...]      run and supervise COMMAND
   dkron-ha-init run --find-dkron -- ARGS...   find dkron in the image and run it with ARGS
   dkron-ha-init dkron PATH ARGS...            internal: exec dkron from a command that `run` rewrote
+  dkron-ha-init --version --after-join        internal: a probe that waits for a new agent to join
   dkron-ha-init --help | --version
 
 See docs/wrapper.md for environment variables, exit codes and probes.
@@ -34,6 +36,8 @@ pub enum Invocation {
     ExecDkron(Vec<OsString>),
     Help,
     Version,
+    /// Print the version once this container's agent has joined its cluster, or the wait for that is over.
+    VersionAfterJoin,
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -67,6 +71,9 @@ impl Invocation {
                 }
             }
             Some("--help" | "-h" | "help") => Ok(Self::Help),
+            Some("--version") if arguments.next().is_some_and(|arg| arg == join_probe::ARGS[1]) => {
+                Ok(Self::VersionAfterJoin)
+            }
             Some("--version" | "-V") => Ok(Self::Version),
             Some(_) => Err(UsageError("unknown subcommand")),
             None => Err(UsageError("missing subcommand")),
@@ -116,6 +123,7 @@ mod tests {
         assert_eq!(parse(&["dkron", "/d", "agent"]), Ok(Invocation::ExecDkron(vec!["/d".into(), "agent".into()])));
         assert_eq!(parse(&["--help"]), Ok(Invocation::Help));
         assert_eq!(parse(&["--version"]), Ok(Invocation::Version));
+        assert_eq!(parse(&join_probe::ARGS), Ok(Invocation::VersionAfterJoin));
     }
 
     #[test]

@@ -16,7 +16,7 @@
 //! | [`unmanaged`] | the reasons for which a server runs without high availability | none |
 //! | [`config`] | reads dkron's configuration file, and writes a copy with one added setting | files |
 //! | [`disk`] | dkron's data directory and the marker file | files |
-//! | [`dkron`] | clients for dkron's HTTP API and Raft port | sockets |
+//! | [`dkron`] | clients for dkron's HTTP, gRPC, Raft and Serf ports | sockets |
 //! | `dkron_cli` | runs dkron subcommands such as `raft list-peers` | processes |
 //! | [`polling`] | polls the peers and the local dkron | DNS, sockets |
 //! | [`notices`] | selects the log messages that become Kubernetes Events | none |
@@ -25,6 +25,7 @@
 //! | `signals`, `child`, `process_tree` | receive signals; start, signal, reap and identify processes | processes |
 //! | `output_relay` | reads dkron's output after a crash | pipes |
 //! | `jobs` | counts the jobs that run on an agent | files |
+//! | `join_probe` | keeps a new agent's pod unready until the agent has joined | files |
 //! | `run_activity` | lists the processes and sockets that could be a run of a job | files |
 //! | `threads`, `deadline`, `random` | helpers for threads, socket deadlines and random values | threads, sockets, files |
 //! | `exit`, `fatal_error` | exit codes, and the errors that cause them | stderr |
@@ -46,6 +47,7 @@ pub mod http_server;
 mod install;
 mod invocation;
 mod jobs;
+mod join_probe;
 mod log;
 pub mod notices;
 mod output_relay;
@@ -68,6 +70,8 @@ use std::process::ExitCode;
 use exit::Exit;
 use invocation::{HELP, Invocation};
 
+const VERSION: &str = concat!("dkron-ha-init ", env!("CARGO_PKG_VERSION"), "\n");
+
 /// Runs the wrapper. `arguments` starts with the program name. `docs/wrapper.md` lists the exit codes.
 pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     let exit = match Invocation::parse_with_program(arguments) {
@@ -81,7 +85,11 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         Ok(Invocation::Run { find_dkron, args }) => run::run(find_dkron, args),
         Ok(Invocation::ExecDkron(args)) => shim::exec_dkron(args),
         Ok(Invocation::Help) => print(HELP),
-        Ok(Invocation::Version) => print(concat!("dkron-ha-init ", env!("CARGO_PKG_VERSION"), "\n")),
+        Ok(Invocation::Version) => print(VERSION),
+        Ok(Invocation::VersionAfterJoin) => {
+            join_probe::wait();
+            print(VERSION)
+        }
         Err(error) => {
             print_error(&error);
             Exit::Usage

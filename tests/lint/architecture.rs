@@ -51,6 +51,7 @@ const PURE: &[&str] = &[
     "common::moment",
     "common::names",
     "common::protocol::cluster_id",
+    "common::protocol::announcement",
     "common::protocol::desired",
     "common::protocol::notices",
     "common::protocol::state",

@@ -4,6 +4,7 @@
 //! changed or removed. The JSON names come from the Rust names: if you rename a field or a variant, keep the old name
 //! with `#[serde(rename)]`.
 
+pub mod announcement;
 pub mod cluster_id;
 pub mod desired;
 pub mod desired_file;

@@ -1,45 +1,55 @@
 //! The state machine that supervises a dkron agent.
 //!
-//! An agent stays in the cluster through gossip. If all servers change their IPs at once, its Serf only retries the
-//! old addresses and never finds them again. The wrapper therefore asks the servers whether they see the agent, and
-//! restarts dkron if they do not and no job is running.
+//! dkron joins its cluster once. If it reaches only other agents then, or if all servers change their IPs later, it never
+//! finds a server again. The wrapper therefore checks the agent's membership, and introduces the agent to a server if it
+//! is missing. If that does not help and no job is running, it restarts dkron.
 //!
 //! Like the [`state_machine`](super::state_machine) of a server, this module does no I/O: [`Input`]s and the current
 //! time go in, and [`Action`]s come out.
 
+mod discovery;
+mod input;
 mod message;
+mod servers;
 
 use std::mem;
+use std::net::SocketAddr;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
-
+use self::servers::Servers;
 use super::state_machine::{Health, Outcome};
-use crate::common::moment::Moment;
-use crate::common::protocol::state::{MemberStatus, Name, SerfMember};
+use crate::common::moment::{ConditionTimer, Moment};
+use crate::common::protocol::announcement::Announcement;
 
-pub use message::AgentMessage;
+pub use discovery::DiscoveryQuery;
+pub use input::{Input, LocalAgent, MemberReport, Membership};
+pub use message::{AgentMessage, Obstacle};
 
-/// How often the wrapper asks the dkron servers whether this agent is an alive member, while their answer is yes. The
-/// interval is long because the request can be expensive: a server that runs without the wrapper can only answer by
-/// listing every agent.
+/// How often the wrapper checks the membership of an agent that is a member. The interval is long because the check can
+/// be expensive: a server that runs without the wrapper can only answer by listing every agent.
 const SLOW_POLL_INTERVAL: Duration = Duration::from_secs(20);
 
-/// How often the wrapper asks the dkron servers whether this agent is an alive member, while their answer is no.
+/// How often the wrapper checks the membership of an agent that is missing from the cluster.
 const FAST_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// How often the wrapper asks the dkron servers whether this agent is an alive member, just after dkron has started.
-/// The interval is short because the pod is not ready until they confirm it.
-const STARTUP_POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How often it checks that during the first [`UNSEEN_TIMEOUT`] after dkron has started or a leader has been found. The
+/// agent is then expected to become a member at any moment.
+const JOINING_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long this agent may be missing from the servers' alive members before the wrapper restarts dkron. An agent that
-/// is missing for this long will not rejoin by itself: dkron starts within one second, and gossip takes only a few
-/// more.
+/// How long a server and this agent must not have known each other before they are introduced. A server's wrapper needs
+/// up to a second to notice an agent that has joined by itself.
+const INTRODUCTION_DELAY: Duration = Duration::from_millis(1500);
+
+/// How long this agent may be missing from the servers' alive members before the wrapper restarts dkron, or reports that
+/// it cannot help.
 const UNSEEN_TIMEOUT: Duration = Duration::from_secs(15);
 
+/// Replaces [`UNSEEN_TIMEOUT`] for the restart if the wrapper finds no server. The servers are then probably down, and
+/// their next leader will announce itself.
+const NO_SERVER_TIMEOUT: Duration = Duration::from_secs(60);
+
 /// The longest time that this agent may be missing from the cluster before dkron is restarted, not counting jitter.
-/// That time starts at [`UNSEEN_TIMEOUT`], and doubles after every restart that did not get the agent back into the
-/// cluster.
+/// That time doubles after every restart that did not get the agent back into the cluster.
 const MAX_UNSEEN_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
 /// The upper limit of a per-agent delay that is added before dkron is restarted. It keeps agents that dropped out of
@@ -53,65 +63,19 @@ const MIN_EXIT_TIMEOUT: Duration = Duration::from_secs(60);
 /// The time until the state machine needs its next `Input::Tick`, while it is not waiting for any timeout.
 const IDLE_TICK_INTERVAL: Duration = Duration::from_secs(3600);
 
-/// This agent's identity and settings.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct LocalAgent {
-    /// dkron's node name.
-    pub node: Name,
-    /// Whether the wrapper knows any server names or addresses that it can ask about this agent's membership.
-    pub has_servers: bool,
-    /// Whether the servers that the wrapper polls are known to be the ones that this agent joins. They are if their
-    /// addresses come from dkron's join setting, or if that setting selects their cluster's pods by label.
-    pub servers_confirmed: bool,
-    /// The dkron cluster that this agent should belong to, if the webhook has named it. Responses from servers of
-    /// another cluster are ignored.
-    pub cluster: Option<ClusterRef>,
-    /// The pod's termination grace period.
-    pub grace_period: Duration,
-}
-
-/// Identifies a dkron cluster.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ClusterRef {
-    pub namespace: Name,
-    pub cluster: Name,
-}
-
-/// The response of a server's wrapper to `/v1/member/NAME`: the Serf status of that one member, as the server sees it.
-/// The response is kept small because every agent polls this endpoint.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MemberReport {
-    /// The cluster that the responding server belongs to. `None` for a server without a wrapper, which cannot report
-    /// it.
-    #[serde(flatten)]
-    pub cluster: Option<ClusterRef>,
-    /// Whether the responding server's dkron knows a leader.
-    #[serde(rename = "led")]
-    pub has_leader: bool,
-    /// The server's Serf entry for the requested member, or `None` if the server has never heard of that member.
-    pub member: Option<SerfMember>,
-}
-
-/// An event for the state machine to process.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Input {
-    /// Time has passed. The first tick starts dkron.
-    Tick,
-    /// The result of asking the dkron servers whether this agent is an alive member. `Err` if no server answered.
-    ServersPolled(Outcome<MemberReport>),
-    /// The number of jobs that are running on this agent, in response to [`Action::CountJobs`].
-    JobsCounted(usize),
-    /// dkron exited with this code (128 + n after signal n).
-    DkronExited(u8),
-    /// The wrapper received SIGTERM or SIGINT.
-    Stop,
-}
-
 /// One thing for the caller to do. Actions must be carried out in the order in which they are returned.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Start dkron. Its exit is reported as `Input::DkronExited`.
     Start,
+    /// Check the agent's membership at once.
+    PollNow,
+    /// Introduce the agent to the server whose Serf port is at this address. Answered by `Input::Introduced`.
+    Introduce(SocketAddr),
+    /// Let the probe that waits for this agent to join succeed.
+    ReportJoined,
+    /// Keep dkron from exiting before it has left Serf. Always answered by `Input::ExitDelayed`.
+    DelayExit,
     /// Send SIGTERM to dkron.
     Terminate,
     /// Send SIGKILL to dkron.
@@ -136,6 +100,21 @@ enum Stage {
     Stopping,
 }
 
+/// Whether the agent is a member of a cluster, according to the latest check.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Standing {
+    /// Neither the servers nor dkron have said.
+    Unknown,
+    /// A server that knows a leader lists the agent as alive.
+    Seen,
+    /// None of the agent's servers has answered, but dkron knows a live server.
+    KnowsServer,
+    /// One of the agent's servers knows a leader, and does not list the agent as alive.
+    Unseen,
+    /// None of the agent's servers has answered, and dkron knows no live server.
+    Alone,
+}
+
 /// The state machine of one dkron agent.
 ///
 /// Call [`step`](Self::step) for each input, and carry out the returned actions in order. If no other input arrives,
@@ -143,23 +122,24 @@ enum Stage {
 #[derive(Debug)]
 pub struct Agent {
     local: LocalAgent,
+    servers: Servers,
     stage: Stage,
     /// When dkron was last started.
     started_at: Moment,
-    /// One for the original start of dkron, plus the number of restarts since the servers last listed this agent as
-    /// alive. The wait before the next restart doubles with each of those restarts.
+    /// One for the original start of dkron, plus the number of restarts since the agent was last a member. The wait
+    /// before the next restart doubles with each of those restarts.
     start_attempts: u32,
-    /// Whether the latest response from a server that knows a leader listed this agent as alive.
-    is_seen: bool,
-    /// Whether the polled servers are known to belong to the cluster that this agent joins. They are if the join
-    /// settings show it (`LocalAgent::servers_confirmed`), or once one of them has heard of this agent.
-    servers_are_ours: bool,
-    /// When this agent went missing from the cluster: the start of the current unbroken run of polls in which a server
-    /// that knows a leader did not list the agent as alive.
-    missing_since: Option<Moment>,
-    /// Whether the wrapper has already logged why it does not restart dkron although this agent is missing from the
-    /// cluster. It is cleared when the servers list the agent as alive again.
-    has_logged_skipped_restart: bool,
+    standing: Standing,
+    /// When `standing` got its value.
+    standing_since: Moment,
+    /// Since when the agent has not been a member.
+    missing: ConditionTimer,
+    /// Since when a server has been known to which the agent should be introduced.
+    needs_introduction: ConditionTimer,
+    /// Whether the agent has been a member since the wrapper started.
+    has_been_member: bool,
+    /// The messages that have been logged since the agent was last a member. Each is logged only once.
+    logged: Vec<AgentMessage>,
     /// The actions that the current step will return.
     actions: Vec<Action>,
 }
@@ -168,14 +148,17 @@ impl Agent {
     /// Creates the state machine. It starts dkron on the first tick.
     pub fn new(local: LocalAgent) -> Self {
         Self {
-            servers_are_ours: local.servers_confirmed,
+            servers: Servers::new(&local),
             local,
             stage: Stage::NotStarted,
             started_at: Moment::default(),
             start_attempts: 0,
-            is_seen: false,
-            missing_since: None,
-            has_logged_skipped_restart: false,
+            standing: Standing::Unknown,
+            standing_since: Moment::default(),
+            missing: ConditionTimer::default(),
+            needs_introduction: ConditionTimer::default(),
+            has_been_member: false,
+            logged: Vec::new(),
             actions: Vec::new(),
         }
     }
@@ -189,13 +172,22 @@ impl Agent {
                 self.stage = Stage::Restarting { since: now };
                 self.actions.push(Action::CountJobs);
             }
-            (Input::ServersPolled(response), Stage::Running) => self.on_servers_polled(now, response),
+            (Input::Polled(membership), Stage::Running) => self.on_polled(now, membership),
+            (Input::Announced(announcement), _) => {
+                let is_new_leader = self.servers.record_announcement(announcement);
+                self.actions.extend(is_new_leader.then_some(Action::PollNow));
+            }
+            (Input::Introduced(server, outcome), Stage::Running) => self.on_introduced(now, server, outcome),
             (Input::JobsCounted(jobs), _) => self.on_jobs_counted(now, jobs),
-            // Send dkron SIGTERM without counting its jobs first. On SIGTERM, dkron itself stops taking new jobs and
-            // waits for the running ones.
             (Input::Stop, Stage::Running) => {
-                self.actions.extend([Action::Log(AgentMessage::Stopping), Action::Terminate]);
+                self.actions.extend([Action::Log(AgentMessage::Stopping), Action::DelayExit]);
                 self.stage = Stage::Stopping;
+            }
+            // On SIGTERM, dkron itself stops taking new jobs and waits for the running ones.
+            (Input::ExitDelayed(outcome), Stage::Stopping) => {
+                let error = outcome.err().filter(|_| self.is_member());
+                self.actions.extend(error.map(|error| Action::Log(AgentMessage::ExitNotDelayed(error))));
+                self.actions.push(Action::Terminate);
             }
             // Do not signal dkron again. It has already been sent SIGTERM for the restart, and a second signal would
             // change its exit code.
@@ -217,28 +209,37 @@ impl Agent {
         }
     }
 
-    /// How often the servers should be polled in the current state.
+    /// How often the agent's membership should be checked in the current state.
     pub fn poll_interval(&self, now: Moment) -> Duration {
-        if self.is_seen {
-            SLOW_POLL_INTERVAL
-        } else if now.since(self.started_at) < UNSEEN_TIMEOUT {
-            STARTUP_POLL_INTERVAL
-        } else {
-            FAST_POLL_INTERVAL
+        let leader_found_at = self.needs_introduction.started_at();
+        let is_joining = now.since(leader_found_at.unwrap_or(self.started_at).max(self.started_at)) < UNSEEN_TIMEOUT;
+        match self.standing {
+            Standing::Seen if leader_found_at.is_none() => SLOW_POLL_INTERVAL,
+            Standing::Seen => FAST_POLL_INTERVAL,
+            _ if is_joining || now.since(self.standing_since) < UNSEEN_TIMEOUT => JOINING_POLL_INTERVAL,
+            Standing::KnowsServer => SLOW_POLL_INTERVAL,
+            _ => FAST_POLL_INTERVAL,
         }
     }
 
-    /// The results of the container's probes. An agent is always live. It is ready if the servers see it, or if there
-    /// are no servers to poll.
+    /// The leader to ask first about the agent's membership.
+    pub fn announced_leader(&self) -> Option<&Announcement> {
+        self.servers.announced.as_ref()
+    }
+
+    /// The results of the wrapper's probes. An agent is always live, and is ready while it is a member.
     pub fn health(&self) -> Health {
-        let ready = if !self.local.has_servers {
-            Ok("this agent's membership is not checked, because no servers are known".into())
-        } else if self.is_seen {
-            Ok("the servers see this agent".into())
-        } else {
-            Err("no server with a leader sees this agent as alive".into())
+        let ready = match self.standing {
+            Standing::Seen => Ok("the servers see this agent".into()),
+            Standing::KnowsServer => Ok("this agent knows a live server".into()),
+            Standing::Unseen => Err("no server with a leader sees this agent as alive".into()),
+            Standing::Alone | Standing::Unknown => Err("this agent knows no live server".into()),
         };
         Health { live: Ok("alive".into()), ready }
+    }
+
+    fn is_member(&self) -> bool {
+        matches!(self.standing, Standing::Seen | Standing::KnowsServer)
     }
 
     /// How long the wrapper waits for dkron to exit after the SIGTERM for a restart, before it considers SIGKILL. dkron
@@ -248,13 +249,6 @@ impl Agent {
         self.local.grace_period.max(MIN_EXIT_TIMEOUT)
     }
 
-    /// How long this agent must have been missing from the servers' alive members before dkron is restarted.
-    fn restart_delay(&self) -> Duration {
-        let failed_restarts = self.start_attempts.saturating_sub(1);
-        let timeout = UNSEEN_TIMEOUT.saturating_mul(1 << failed_restarts.min(8)).min(MAX_UNSEEN_TIMEOUT);
-        timeout + jitter(&self.local.node)
-    }
-
     fn start_dkron(&mut self, now: Moment) {
         self.stage = Stage::Running;
         self.started_at = now;
@@ -262,42 +256,84 @@ impl Agent {
         self.actions.push(Action::Start);
     }
 
-    fn on_servers_polled(&mut self, now: Moment, response: Outcome<MemberReport>) {
-        let is_from_another_cluster = |report: &MemberReport| {
-            self.local.cluster.is_some() && report.cluster.is_some() && report.cluster != self.local.cluster
+    fn on_polled(&mut self, now: Moment, membership: Membership) {
+        let Membership { has_started, knows_server, report } = membership;
+        let knows_no_server = knows_server == Some(false);
+        // A server without a leader may be partitioned itself, so its list says nothing about the agent.
+        let report = report.and_then(|report| {
+            let report = self.servers.record_report(report, knows_no_server).ok_or("another cluster has answered")?;
+            if report.has_leader { Ok(report) } else { Err("the servers have none".into()) }
+        });
+        let standing = match (&report, knows_server) {
+            (Ok(report), _) if report.lists_agent_as_alive() => Standing::Seen,
+            (Ok(_), _) if self.servers.are_ours => Standing::Unseen,
+            (_, Some(true)) => Standing::KnowsServer,
+            (_, Some(false)) => Standing::Alone,
+            (_, None) => Standing::Unknown,
         };
-        let report = response.ok().filter(|report| !is_from_another_cluster(report));
-        self.servers_are_ours |= report.as_ref().is_some_and(|report| report.member.is_some());
-        // Do not count the agent as missing unless a server with a leader responded. A server without a leader may be
-        // partitioned itself, in which case restarting the agent would not help.
-        let Some(report) = report.filter(|report| report.has_leader) else {
-            self.missing_since = None;
-            return;
-        };
+        self.set_standing(now, standing);
+        if self.is_member() && has_started && !mem::replace(&mut self.has_been_member, true) {
+            self.actions.push(Action::ReportJoined);
+        }
 
-        if report.member.is_some_and(|member| member.status == MemberStatus::Alive) {
-            let missing_for = self.missing_since.take().map(|since| now.since(since));
-            if !self.is_seen {
+        // A dkron that has not finished starting is still trying to join, and could not execute a run. An agent can be seen
+        // and yet know no server, because it rejects servers with the names of failed ones for half a minute.
+        let is_stranger = has_started && (standing == Standing::Unseen || knows_no_server);
+        let server = report.as_ref().ok().and_then(|report| report.gossip);
+        let server = server.filter(|_| is_stranger && self.servers.may_be_joined());
+        if self.needs_introduction.track(server.is_some(), now) >= Some(INTRODUCTION_DELAY) {
+            self.actions.extend(server.map(Action::Introduce));
+        }
+
+        if !self.is_member() && self.missing.elapsed(now) >= Some(UNSEEN_TIMEOUT) && standing != Standing::Unseen {
+            self.log_once(AgentMessage::Disconnected(
+                report.map_or_else(Obstacle::NoServerAnswers, |_| Obstacle::UnknownToServers),
+            ));
+        }
+        if self.is_restart_due(now, has_started) {
+            self.actions.push(Action::CountJobs);
+        }
+    }
+
+    fn set_standing(&mut self, now: Moment, standing: Standing) {
+        let missing_for = self.missing.elapsed(now).filter(|_| self.has_been_member);
+        if mem::replace(&mut self.standing, standing) != standing {
+            self.standing_since = now;
+            if standing == Standing::Seen {
                 self.actions.push(Action::Log(AgentMessage::SeenByServers(missing_for)));
             }
-            self.is_seen = true;
+        }
+        if self.missing.track(!self.is_member(), now).is_none() {
             self.start_attempts = 1;
-            self.has_logged_skipped_restart = false;
-            return;
+            self.logged.clear();
         }
+    }
 
-        self.is_seen = false;
-        let missing_since = *self.missing_since.get_or_insert(now);
-        // Do not restart dkron until the agent has been missing for `restart_delay`. If dkron was started after the
-        // agent went missing, count from that start, so that each new dkron process has the whole delay to join the
-        // cluster.
-        if now.since(missing_since.max(self.started_at)) < self.restart_delay() {
-            return;
-        }
-        if self.servers_are_ours {
-            self.actions.push(Action::CountJobs);
-        } else {
-            self.log_skipped_restart(AgentMessage::UnknownToServers);
+    /// Whether the agent has been missing for so long that dkron should be restarted, unless a job is running.
+    fn is_restart_due(&self, now: Moment, has_started: bool) -> bool {
+        let timeout = match self.standing {
+            Standing::Unseen => UNSEEN_TIMEOUT,
+            // The wrapper cannot repeat a discovery query, but dkron does when it starts. The wrapper does ask the hosts
+            // that dkron joins, so a restart would not find them either, and dkron would forget the servers that it knew.
+            Standing::Alone if has_started && self.local.joins.iter().any(|join| join.contains("provider=")) => {
+                NO_SERVER_TIMEOUT
+            }
+            _ => return false,
+        };
+        let failed_restarts = self.start_attempts.saturating_sub(1);
+        let timeout = timeout.saturating_mul(1 << failed_restarts.min(8)).min(MAX_UNSEEN_TIMEOUT);
+        // Each new dkron process gets the whole time to join the cluster.
+        now.since(self.standing_since.max(self.started_at)) >= timeout + jitter(&self.local.node)
+    }
+
+    fn on_introduced(&mut self, now: Moment, server: SocketAddr, outcome: Outcome<()>) {
+        match outcome {
+            _ if self.is_member() => {}
+            Ok(()) => self.log_once(AgentMessage::Introduced(server)),
+            Err(error) if self.needs_introduction.elapsed(now) >= Some(UNSEEN_TIMEOUT) => {
+                self.log_once(AgentMessage::Disconnected(Obstacle::IntroductionFailed(error)));
+            }
+            Err(_) => {}
         }
     }
 
@@ -309,7 +345,7 @@ impl Agent {
                 self.stage = Stage::Restarting { since: now };
                 self.actions.extend([Action::Log(AgentMessage::Restarting), Action::Terminate]);
             }
-            Stage::Running => self.log_skipped_restart(AgentMessage::RestartPostponed(jobs)),
+            Stage::Running => self.log_once(AgentMessage::Disconnected(Obstacle::JobsRunning(jobs))),
             Stage::Restarting { .. } if jobs == 0 => {
                 self.actions.extend([Action::Log(AgentMessage::Killing), Action::Kill]);
             }
@@ -317,10 +353,10 @@ impl Agent {
         }
     }
 
-    /// Logs why dkron is not restarted, at most once until the servers see this agent again.
-    fn log_skipped_restart(&mut self, message: AgentMessage) {
-        if !self.has_logged_skipped_restart {
-            self.has_logged_skipped_restart = true;
+    /// Logs `message`, unless one of the same kind has been logged since the agent was last a member.
+    fn log_once(&mut self, message: AgentMessage) {
+        if !self.logged.iter().any(|logged| logged.is_same_kind(&message)) {
+            self.logged.push(message.clone());
             self.actions.push(Action::Log(message));
         }
     }

@@ -1,6 +1,13 @@
 //! Unit tests for the state machine of an agent, with scripted servers and a fake clock.
 
 use super::*;
+use crate::common::protocol::announcement::ClusterRef;
+use crate::common::protocol::state::{MemberStatus, SerfMember};
+
+const SERVER: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 1)), 8946);
+
+/// A query that selects the servers of [`announcement`], and agents too.
+const QUERY: &str = "provider=k8s namespace=n label_selector=app=cron";
 
 /// The state machine of an agent that has started dkron, with a fake clock, a fake job count and the actions that it
 /// has returned.
@@ -16,22 +23,47 @@ struct Harness {
 fn local_agent() -> LocalAgent {
     LocalAgent {
         node: "w-1".into(),
-        has_servers: true,
+        joins: vec!["a.n.svc".into()],
         servers_confirmed: true,
         cluster: Some(cluster_ref("a")),
         grace_period: Duration::from_secs(300),
     }
 }
 
+/// An agent that was injected before any cluster existed, and that joins with `query`.
+fn discovering_agent(query: &str) -> LocalAgent {
+    LocalAgent { joins: vec![query.into()], servers_confirmed: false, cluster: None, ..local_agent() }
+}
+
 fn cluster_ref(name: &str) -> ClusterRef {
     ClusterRef { namespace: "n".into(), cluster: name.into() }
+}
+
+fn announcement(cluster: &str) -> Input {
+    let labels = [("app".into(), "cron".into())].into();
+    Input::Announced(Announcement { cluster: cluster_ref(cluster), ip: SERVER.ip(), labels })
 }
 
 /// Builds the response of a server that belongs to cluster `a`, knows a leader, and lists the agent with `status`. With
 /// `None`, the server has never heard of the agent.
 fn report(status: Option<MemberStatus>) -> MemberReport {
     let member = status.map(|status| SerfMember::new("w-1".into(), [10, 0, 0, 9].into(), status));
-    MemberReport { cluster: Some(cluster_ref("a")), has_leader: true, member }
+    MemberReport { cluster: Some(cluster_ref("a")), has_leader: true, member, gossip: Some(SERVER) }
+}
+
+/// dkron and the servers know each other.
+fn seen() -> Membership {
+    Membership { has_started: true, knows_server: Some(true), report: Ok(report(Some(MemberStatus::Alive))) }
+}
+
+/// dkron knows no server, and the servers have never heard of it.
+fn unseen() -> Membership {
+    Membership { has_started: true, knows_server: Some(false), report: Ok(report(None)) }
+}
+
+/// dkron knows no server, and the wrapper finds none.
+fn alone() -> Membership {
+    Membership { report: Err("no address".into()), ..unseen() }
 }
 
 impl Harness {
@@ -45,8 +77,8 @@ impl Harness {
     /// An agent that its servers have seen as alive.
     fn joined() -> Self {
         let mut harness = Self::new(local_agent());
-        harness.send(Input::ServersPolled(Ok(report(Some(MemberStatus::Alive)))));
-        assert_eq!(harness.take_actions(), [Action::Log(AgentMessage::SeenByServers(None))]);
+        harness.send(Input::Polled(seen()));
+        assert_eq!(harness.take_actions(), [Action::Log(AgentMessage::SeenByServers(None)), Action::ReportJoined]);
         harness
     }
 
@@ -67,15 +99,15 @@ impl Harness {
         }
     }
 
-    /// Lets at least `seconds` pass, and answers every poll of the servers with `response`.
-    fn advance(&mut self, seconds: u64, response: &Outcome<MemberReport>) {
+    /// Lets at least `seconds` pass, and answers every poll with `membership`.
+    fn advance(&mut self, seconds: u64, membership: &Membership) {
         let end = self.second + seconds;
         while self.second < end {
             self.second += self.agent.poll_interval(self.now()).as_secs();
             if self.agent.next_tick(self.now()) <= self.now() {
                 self.send(Input::Tick);
             }
-            self.send(Input::ServersPolled(response.clone()));
+            self.send(Input::Polled(membership.clone()));
         }
     }
 
@@ -89,31 +121,118 @@ impl Harness {
     fn take_restart(&mut self) -> bool {
         self.take_actions().contains(&Action::Terminate)
     }
+
+    /// Like [`Self::take_actions`], but without the introductions, which are repeated for as long as they do not help.
+    fn take_other_actions(&mut self) -> Vec<Action> {
+        self.take_actions().into_iter().filter(|action| *action != Action::Introduce(SERVER)).collect()
+    }
+
+    fn is_ready(&self) -> bool {
+        self.agent.health().ready.is_ok()
+    }
+}
+
+fn disconnected(obstacle: Obstacle) -> Action {
+    Action::Log(AgentMessage::Disconnected(obstacle))
 }
 
 #[test]
 fn a_healthy_agent_is_polled_slowly_and_never_restarted() {
     let mut harness = Harness::joined();
-    harness.advance(3600, &Ok(report(Some(MemberStatus::Alive))));
+    harness.advance(3600, &seen());
     assert_eq!(harness.take_actions(), []);
     assert_eq!(harness.agent.poll_interval(harness.now()), SLOW_POLL_INTERVAL);
-    assert!(harness.agent.health().ready.is_ok());
+    assert!(harness.is_ready());
 }
 
 #[test]
-fn restarts_a_lost_agent_and_logs_its_return() {
+fn has_joined_only_once_dkron_accepts_runs() {
+    let mut harness = Harness::new(local_agent());
+    harness.advance(3, &Membership { has_started: false, ..seen() });
+    assert!(!harness.take_actions().contains(&Action::ReportJoined));
+    harness.advance(1, &seen());
+    assert_eq!(harness.take_actions(), [Action::ReportJoined]);
+}
+
+#[test]
+fn an_agent_that_knows_no_server_is_never_ready_and_says_why() {
+    for local in [local_agent(), discovering_agent(QUERY), LocalAgent::default()] {
+        let mut harness = Harness::new(local);
+        assert!(!harness.is_ready());
+        harness.advance(50, &alone());
+        assert!(!harness.is_ready());
+        assert_eq!(harness.take_actions(), [disconnected(Obstacle::NoServerAnswers("no address".into()))]);
+        harness.advance(1, &Membership { knows_server: Some(true), ..alone() });
+        assert!(harness.is_ready());
+    }
+}
+
+#[test]
+fn introduces_a_busy_agent_to_its_new_servers_without_a_restart() {
+    let mut harness = Harness::joined();
+    harness.jobs = 2;
+    harness.send(announcement("a"));
+    assert_eq!(harness.take_actions(), [Action::PollNow]);
+    harness.send(Input::Polled(unseen()));
+    assert_eq!(harness.take_actions(), [], "the agent may have joined by itself a moment ago");
+    harness.advance(2, &unseen());
+    assert_eq!(harness.take_actions(), [Action::Introduce(SERVER)]);
+    harness.send(Input::Introduced(SERVER, Ok(())));
+    harness.advance(1, &seen());
+    let seen_again = AgentMessage::SeenByServers(Some(Duration::from_secs(3)));
+    assert_eq!(harness.take_actions(), [AgentMessage::Introduced(SERVER), seen_again].map(Action::Log));
+}
+
+#[test]
+fn an_agent_that_joined_only_other_agents_is_introduced_to_the_leader_that_its_query_selects() {
+    let mut harness = Harness::new(discovering_agent(QUERY));
+    harness.advance(10, &alone());
+    harness.send(announcement("a"));
+    assert!(harness.agent.announced_leader().is_some());
+    harness.advance(3, &unseen());
+    assert_eq!(harness.take_actions(), [Action::PollNow, Action::Introduce(SERVER)]);
+}
+
+#[test]
+fn an_announcement_never_redirects_an_agent() {
+    let other_selector = discovering_agent("provider=k8s namespace=n label_selector=app=other");
+    let other_host = LocalAgent { joins: vec!["cron.example.com".into()], ..discovering_agent("") };
+    let other_cluster = LocalAgent { cluster: Some(cluster_ref("b")), ..local_agent() };
+    for local in [other_selector, other_host, other_cluster] {
+        let mut harness = Harness::new(local.clone());
+        harness.send(announcement("a"));
+        assert_eq!(harness.agent.announced_leader(), None, "{local:?}");
+        harness.advance(50, &unseen());
+        assert!(!harness.take_actions().contains(&Action::Introduce(SERVER)), "{local:?}");
+    }
+}
+
+#[test]
+fn a_query_that_selects_two_clusters_leaves_the_agent_in_the_one_that_it_joined() {
+    let mut harness = Harness::new(discovering_agent(QUERY));
+    harness.send(announcement("a"));
+    harness.advance(3600, &Membership { knows_server: Some(true), ..unseen() });
+    assert_eq!(harness.take_actions(), [Action::PollNow, Action::ReportJoined]);
+}
+
+#[test]
+fn restarts_a_lost_agent_if_introductions_fail() {
     let mut harness = Harness::joined();
     let start = harness.second;
-    while !harness.take_restart() {
-        harness.advance(5, &Ok(report(None)));
-        assert!(harness.agent.health().ready.is_err());
+    let mut actions = Vec::new();
+    while !actions.contains(&Action::Terminate) {
+        harness.advance(1, &unseen());
+        assert!(!harness.is_ready());
+        actions.extend(harness.take_other_actions());
+        harness.send(Input::Introduced(SERVER, Err("timed out".into())));
     }
     // dkron is restarted after the agent has been missing for 15 s, plus up to 15 s of jitter. Polling adds up to 20 s
     // until a poll first finds the agent missing, and up to 5 s until the poll that triggers the restart.
     assert!((15..=55).contains(&(harness.second - start)), "{}", harness.second - start);
+    assert_eq!(actions[0], disconnected(Obstacle::IntroductionFailed("timed out".into())));
     harness.send(Input::DkronExited(0));
     assert_eq!(harness.take_actions(), [Action::Start]);
-    harness.advance(3, &Ok(report(Some(MemberStatus::Alive))));
+    harness.advance(3, &seen());
     assert!(matches!(harness.take_actions()[..], [Action::Log(AgentMessage::SeenByServers(Some(_)))]));
 }
 
@@ -121,10 +240,10 @@ fn restarts_a_lost_agent_and_logs_its_return() {
 fn postpones_the_restart_while_jobs_run_and_logs_that_once() {
     let mut harness = Harness::joined();
     harness.jobs = 2;
-    harness.advance(3600, &Ok(report(None)));
-    assert_eq!(harness.take_actions(), [Action::Log(AgentMessage::RestartPostponed(2))]);
+    harness.advance(3600, &unseen());
+    assert_eq!(harness.take_other_actions(), [disconnected(Obstacle::JobsRunning(2))]);
     harness.jobs = 0;
-    harness.advance(10, &Ok(report(None)));
+    harness.advance(10, &unseen());
     assert!(harness.take_restart());
 }
 
@@ -132,30 +251,39 @@ fn postpones_the_restart_while_jobs_run_and_logs_that_once() {
 fn does_not_restart_if_the_servers_are_unreachable_leaderless_or_of_another_cluster() {
     let leaderless = MemberReport { has_leader: false, ..report(None) };
     let other_cluster = MemberReport { cluster: Some(cluster_ref("b")), ..report(None) };
-    for response in [Err("no address".into()), Ok(leaderless), Ok(other_cluster)] {
+    for report in [Err("no address".into()), Ok(leaderless), Ok(other_cluster)] {
+        let membership = Membership { report, ..unseen() };
         let mut harness = Harness::joined();
-        harness.advance(3600, &response);
-        assert_eq!(harness.take_actions(), [], "{response:?}");
-        // A failed poll, or a response from a server without a leader or of another cluster, resets the time for which
-        // the agent has been missing.
-        harness.advance(10, &Ok(report(None)));
-        harness.advance(600, &response);
-        harness.advance(10, &Ok(report(None)));
+        harness.advance(3600, &membership);
+        let actions = harness.take_actions();
+        assert!(matches!(actions[..], [Action::Log(AgentMessage::Disconnected(_))]), "{actions:?}");
+        // Such a poll also resets the time for which the servers have not seen the agent.
+        harness.advance(10, &unseen());
+        harness.advance(600, &membership);
+        harness.advance(10, &unseen());
         assert!(!harness.take_restart());
     }
 }
 
 #[test]
-fn does_not_restart_until_unconfirmed_servers_have_heard_of_the_agent() {
+fn restarts_a_lone_agent_so_that_dkron_repeats_its_discovery() {
+    let mut harness = Harness::new(discovering_agent(QUERY));
+    harness.advance(55, &alone());
+    assert!(!harness.take_restart());
+    harness.advance(30, &alone());
+    assert!(harness.take_restart());
+}
+
+#[test]
+fn leaves_the_agent_alone_until_unconfirmed_servers_have_heard_of_it() {
     let mut harness = Harness::new(LocalAgent { servers_confirmed: false, ..local_agent() });
-    assert_eq!(harness.agent.poll_interval(Moment(1_001_000)), STARTUP_POLL_INTERVAL);
-    harness.advance(3600, &Ok(report(None)));
+    harness.advance(3600, &unseen());
     assert_eq!(
         harness.take_actions(),
-        [Action::Log(AgentMessage::UnknownToServers)],
+        [disconnected(Obstacle::UnknownToServers)],
         "these could be the servers of another cluster"
     );
-    harness.advance(60, &Ok(report(Some(MemberStatus::Failed))));
+    harness.advance(60, &Membership { report: Ok(report(Some(MemberStatus::Failed))), ..unseen() });
     assert!(harness.take_restart(), "a failed entry proves that these are the agent's servers");
 }
 
@@ -164,7 +292,7 @@ fn backs_off_when_restarts_do_not_help() {
     let mut harness = Harness::joined();
     let mut restarts = Vec::new();
     while harness.second < 1000 + 2 * 3600 {
-        harness.advance(5, &Ok(report(None)));
+        harness.advance(5, &unseen());
         if harness.take_restart() {
             restarts.push(harness.second);
             harness.send(Input::DkronExited(0));
@@ -190,21 +318,36 @@ fn jitter_is_stable_and_evenly_spread() {
 }
 
 #[test]
-fn forwards_sigterm_immediately_and_only_once() {
+fn forwards_sigterm_once_and_only_after_delaying_the_exit() {
     let mut harness = Harness::joined();
     harness.send(Input::Stop);
     harness.send(Input::Stop);
-    assert_eq!(harness.take_actions(), [Action::Log(AgentMessage::Stopping), Action::Terminate]);
-    harness.advance(3600, &Ok(report(Some(MemberStatus::Left))));
+    assert_eq!(harness.take_actions(), [Action::Log(AgentMessage::Stopping), Action::DelayExit]);
+    harness.send(Input::ExitDelayed(Ok(())));
+    assert_eq!(harness.take_actions(), [Action::Terminate]);
+    harness.advance(3600, &Membership { report: Ok(report(Some(MemberStatus::Left))), ..seen() });
     assert_eq!(harness.take_actions(), [], "dkron waits for its jobs, and the kubelet for dkron");
     harness.send(Input::DkronExited(0));
     assert_eq!(harness.take_actions(), [Action::Exit(0)]);
 }
 
 #[test]
+fn stops_even_if_the_exit_cannot_be_delayed_and_warns_if_that_can_lose_runs() {
+    let warning = Action::Log(AgentMessage::ExitNotDelayed("refused".into()));
+    let table =
+        [(Harness::joined(), vec![warning, Action::Terminate]), (Harness::new(local_agent()), vec![Action::Terminate])];
+    for (mut harness, expected) in table {
+        harness.send(Input::Stop);
+        harness.take_actions();
+        harness.send(Input::ExitDelayed(Err("refused".into())));
+        assert_eq!(harness.take_actions(), expected);
+    }
+}
+
+#[test]
 fn sigterm_cancels_a_restart() {
     let mut harness = Harness::joined();
-    harness.advance(60, &Ok(report(None)));
+    harness.advance(60, &unseen());
     assert!(harness.take_restart());
     harness.send(Input::Stop);
     harness.send(Input::DkronExited(0));
@@ -214,7 +357,7 @@ fn sigterm_cancels_a_restart() {
 #[test]
 fn kills_a_dkron_that_does_not_exit_once_no_job_is_running() {
     let mut harness = Harness::joined();
-    harness.advance(60, &Ok(report(None)));
+    harness.advance(60, &unseen());
     assert!(harness.take_restart());
     harness.second += 200;
     harness.send(Input::Tick);
@@ -236,9 +379,4 @@ fn exits_when_dkron_exits_by_itself() {
     let mut harness = Harness::joined();
     harness.send(Input::DkronExited(1));
     assert_eq!(harness.take_actions(), [Action::Exit(1)]);
-}
-
-#[test]
-fn is_ready_if_there_are_no_servers_to_poll() {
-    assert!(Harness::new(LocalAgent { has_servers: false, ..local_agent() }).agent.health().ready.is_ok());
 }

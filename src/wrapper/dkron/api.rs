@@ -106,7 +106,7 @@ pub fn fetch_membership(endpoint: impl Into<Endpoint>, node: &str, deadline: Ins
         Ok(())
     })?;
     // Leave `cluster` unset, because dkron, unlike a wrapper, does not know the namespace and name of its cluster.
-    Ok(MemberReport { cluster: None, has_leader, member: found })
+    Ok(MemberReport { cluster: None, has_leader, member: found, gossip: None })
 }
 
 /// Whether `/health` returns 503, as it does from dkron 4.1 on once a plugin has exited. A failed request does not

@@ -11,11 +11,15 @@
 //! | `log_position` | reads a server's Raft term and log length | sockets |
 //! | `grpc` | a minimal client for dkron's gRPC API | sockets |
 //! | `runs` | lists the job runs that a server has dispatched | sockets |
+//! | `exit_delay` | keeps an agent from exiting until it has left Serf | sockets |
+//! | `gossip` | reads a node's Serf members, and introduces an agent to a server | sockets |
 //! | `raft_reader` | decides whether `dkron raft list-peers` has to run again | none |
 //! | `raft_output` | parses the output of `dkron raft` | none |
 //! | `storage_error` | recognizes corrupt Raft state in dkron's log | none |
 
 pub mod api;
+pub mod exit_delay;
+pub mod gossip;
 pub mod grpc;
 pub mod http;
 pub mod leadership_transfer;

@@ -6,8 +6,9 @@ use serde::Serialize;
 use super::metrics;
 use super::shared_status::SharedStatus;
 use crate::common::names::path;
+use crate::common::protocol::announcement::{Announcement, ClusterRef};
 use crate::common::protocol::state::WrapperState;
-use crate::wrapper::agent::{ClusterRef, MemberReport};
+use crate::wrapper::agent::MemberReport;
 
 const TEXT_CONTENT_TYPE: &str = "text/plain; charset=utf-8";
 const METRICS_CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -19,7 +20,7 @@ const METHOD_NOT_ALLOWED: &str = "405 Method Not Allowed";
 const INTERNAL_SERVER_ERROR: &str = "500 Internal Server Error";
 const SERVICE_UNAVAILABLE: &str = "503 Service Unavailable";
 
-/// The paths of all routes. [`path::MEMBER`] and [`path::RUNS`] are only prefixes, to which requests append a name.
+/// The paths of all `GET` routes. [`path::MEMBER`] and [`path::RUNS`] are only prefixes, to which requests append a name.
 const PATHS: [&str; 8] = [
     path::STATE,
     path::NOTICES,
@@ -95,6 +96,9 @@ pub fn handle(request: &[u8], status: &SharedStatus) -> Response {
     let Some(request) = RequestLine::parse(request) else {
         return Response::text(BAD_REQUEST, "not a valid HTTP/1.0 or HTTP/1.1 request");
     };
+    if request.path == path::ANNOUNCE && request.method == "POST" {
+        return post_announcement(request.query, status);
+    }
     let snapshot = status.snapshot();
     let member_name = request.path.strip_prefix(path::MEMBER);
     let job_name = request.path.strip_prefix(path::RUNS);
@@ -152,7 +156,17 @@ fn get_member(name: &str, state: Option<&WrapperState>, status: &SharedStatus) -
         return Response::text(NOT_FOUND, "the wrapper has no complete member list; query dkron's /v1/members instead");
     };
     let cluster = ClusterRef { namespace: state.namespace.clone(), cluster: state.cluster.clone() };
-    Response::json(&MemberReport { cluster: Some(cluster), has_leader: state.leader.is_some(), member })
+    let gossip = status.gossip_address();
+    Response::json(&MemberReport { cluster: Some(cluster), has_leader: state.leader.is_some(), member, gossip })
+}
+
+/// Handles `/v1/announce`, with which the leader's sidecar tells an agent where the leader is.
+fn post_announcement(query: &str, status: &SharedStatus) -> Response {
+    match Announcement::from_query(query).map(|announcement| status.deliver(announcement)) {
+        Ok(true) => Response::text(OK, "received"),
+        Ok(false) => Response::text(NOT_FOUND, "announcements are only accepted by dkron agents"),
+        Err(error) => Response::text(BAD_REQUEST, &format!("the parameter leader is not valid: {error}")),
+    }
 }
 
 fn probe_response(result: &Result<String, String>) -> Response {

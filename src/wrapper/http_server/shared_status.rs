@@ -1,8 +1,11 @@
 //! The status that the main loop and the pollers publish, and that the HTTP server's threads read.
 
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::fmt;
+use std::net::SocketAddr;
+use std::sync::{Arc, Condvar, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
+use crate::common::protocol::announcement::Announcement;
 use crate::common::protocol::notices::Notices;
 use crate::common::protocol::state::{Name, SerfMember, WrapperState};
 use crate::wrapper::run_activity::RunObserver;
@@ -51,7 +54,20 @@ pub struct SharedStatus {
     members: Mutex<Option<Vec<SerfMember>>>,
     /// The pod whose wrapper requested `/v1/state` most recently.
     last_caller: Mutex<Option<Name>>,
+    /// The address of a server's Serf port.
+    gossip_address: OnceLock<Option<SocketAddr>>,
+    /// Set in an agent's wrapper only.
+    announcements: OnceLock<AnnouncementSink>,
     pub runs: RunObserver,
+}
+
+/// Passes an announcement to the main loop.
+struct AnnouncementSink(Box<dyn Fn(Announcement) + Send + Sync>);
+
+impl fmt::Debug for AnnouncementSink {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("AnnouncementSink")
+    }
 }
 
 /// The notices (messages that the sidecar publishes as Kubernetes Events), and whether the sidecar has fetched them.
@@ -72,6 +88,8 @@ impl SharedStatus {
             notices_read: Condvar::new(),
             members: Mutex::default(),
             last_caller: Mutex::default(),
+            gossip_address: OnceLock::new(),
+            announcements: OnceLock::new(),
             runs: RunObserver::default(),
         }
     }
@@ -126,6 +144,25 @@ impl SharedStatus {
         let members = self.members.lock().unwrap_or_else(PoisonError::into_inner);
         let members = members.as_ref()?;
         Some(members.iter().find(|member| *member.name == *name).cloned())
+    }
+
+    /// Only the first call has an effect.
+    pub fn set_gossip_address(&self, address: Option<SocketAddr>) {
+        self.gossip_address.get_or_init(|| address);
+    }
+
+    pub fn gossip_address(&self) -> Option<SocketAddr> {
+        *self.gossip_address.get()?
+    }
+
+    /// Passes all future announcements to `deliver`. Only the first call has an effect.
+    pub fn accept_announcements(&self, deliver: Box<dyn Fn(Announcement) + Send + Sync>) {
+        self.announcements.get_or_init(|| AnnouncementSink(deliver));
+    }
+
+    /// Returns false if this wrapper accepts no announcements.
+    pub fn deliver(&self, announcement: Announcement) -> bool {
+        self.announcements.get().map(|AnnouncementSink(deliver)| deliver(announcement)).is_some()
     }
 
     /// Records that the wrapper in `pod` has requested `/v1/state`. Every peer polls once a second, so it is enough to

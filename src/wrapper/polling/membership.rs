@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use super::{Ports, dns};
 use crate::common::names::path;
+use crate::common::protocol::announcement::Announcement;
 use crate::common::protocol::state::Name;
 use crate::wrapper::agent::MemberReport;
 use crate::wrapper::dkron::{api, http};
@@ -40,17 +41,24 @@ impl MembershipChecker {
     }
 
     /// Asks the servers, one at a time, whether they see this agent in Serf. Returns the response of the first server
-    /// that knows a leader, or else of the last server that responded.
+    /// that knows a leader, or else of the last server that responded. The `announced` leader is asked first.
     ///
     /// # Errors
     /// No server could be resolved or queried.
-    pub fn check(&self) -> Outcome<MemberReport> {
+    pub fn check(&self, announced: Option<&Announcement>) -> Outcome<MemberReport> {
+        // The announced address may belong to another pod by now.
+        let from_leader = announced.and_then(|leader| {
+            self.query_server(leader.ip).ok().filter(|report| report.cluster.as_ref() == Some(&leader.cluster))
+        });
+        let mut fallback = match from_leader {
+            Some(report) if report.has_leader => return Ok(report),
+            report => report.ok_or_else(|| Name::from("no server address is known")),
+        };
         let mut addresses = Vec::new();
-        let mut fallback = Err(Name::from("no server address is known"));
         for host in &self.hosts {
             match dns::resolve(host) {
                 Ok(resolved) => addresses.extend(resolved),
-                Err(error) => fallback = Err(error),
+                Err(error) => fallback = fallback.or(Err(error)),
             }
         }
         addresses.sort_unstable();

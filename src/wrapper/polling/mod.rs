@@ -74,6 +74,11 @@ impl PollSchedule {
         until_due
     }
 
+    /// Makes the next poll due at once.
+    pub fn reset(&mut self) {
+        self.last_started = None;
+    }
+
     /// Starts `poll` even if another poll is in flight.
     fn start<T>(&mut self, poll: impl FnOnce() -> T + Send + 'static, on_result: impl FnOnce(T) + Send + 'static) {
         self.last_started = Some(Instant::now());

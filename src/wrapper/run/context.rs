@@ -7,7 +7,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use super::container::{Container, name_or_empty};
 use super::requests::read_dkron_version;
 use crate::common::clock;
-use crate::common::names::label;
+use crate::common::protocol::announcement::ClusterRef;
 use crate::common::protocol::cluster_id;
 use crate::common::protocol::desired::find_pod_ip;
 use crate::common::protocol::notices::Notices;
@@ -42,8 +42,12 @@ impl<'a> RunContext<'a> {
     /// Returns the configuration of an agent's state machine, and the hosts of the servers that should see the agent.
     pub fn agent_config(&self) -> (agent::LocalAgent, Vec<Name>) {
         let settings = self.settings;
-        let user_joins = &self.dkron.joins;
-        let mut hosts = parse_join_hosts(user_joins);
+        let joins = if self.dkron.joins.is_empty() {
+            Vec::from_iter(settings.default_join.clone())
+        } else {
+            self.dkron.joins.clone()
+        };
+        let mut hosts = parse_join_hosts(&self.dkron.joins);
         // Whether it is certain that `hosts`, the servers that are asked whether they see this agent, are the servers
         // that the agent joins.
         let mut joins_these_hosts = !hosts.is_empty();
@@ -52,25 +56,18 @@ impl<'a> RunContext<'a> {
             && let Some((namespace, cluster)) = settings.namespace.as_deref().zip(settings.cluster.as_deref())
         {
             hosts.extend(settings.servers_host.as_deref());
-            expected_cluster = Some(agent::ClusterRef { namespace: namespace.into(), cluster: cluster.into() });
+            expected_cluster = Some(ClusterRef { namespace: namespace.into(), cluster: cluster.into() });
             // It is certain that the agent joins this cluster's servers only if its join setting selects them by label.
             // The webhook may have assigned the agent to this cluster only because it knew no other, so an agent with a
             // different label selector may join another cluster.
-            let selector = format!("{}={cluster}\"", label::SERVER_OF);
-            let injected_join = settings.default_join.iter().filter(|_| user_joins.is_empty());
-            joins_these_hosts = user_joins.iter().chain(injected_join).any(|join| join.contains(&selector));
-        }
-        let node = self.dkron.node_name.as_deref().map(Name::from);
-        if node.is_none() {
-            // The agent's node name is unknown, so turn off the check that the servers see this agent in Serf. With a
-            // wrong name, that check would always report the agent as missing.
-            hosts.clear();
+            let mut queries = joins.iter().filter_map(|join| agent::DiscoveryQuery::parse(join));
+            joins_these_hosts = queries.any(|query| query.names_cluster(namespace, cluster));
         }
         let hosts: Vec<Name> =
             hosts.into_iter().map(|host| fully_qualify(host, self.container.domain.as_deref()).into()).collect();
         let config = agent::LocalAgent {
-            node: node.unwrap_or_default(),
-            has_servers: !hosts.is_empty(),
+            node: name_or_empty(self.dkron.node_name.as_ref()),
+            joins,
             servers_confirmed: joins_these_hosts,
             cluster: expected_cluster,
             grace_period: settings.grace.unwrap_or(DEFAULT_GRACE_PERIOD),

@@ -11,7 +11,9 @@
 //! | `server` | the main loop for a dkron server |
 //! | `requests` | runs a server's slow actions in the background |
 //! | `non_server` | the main loop for an agent, and for a dkron that is not managed |
+//! | `agent_requests` | runs an agent's slow actions in the background |
 
+mod agent_requests;
 mod container;
 mod context;
 mod events;

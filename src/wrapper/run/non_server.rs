@@ -4,17 +4,17 @@
 //! signals to it, and exits when it does.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
+use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal};
 
+use super::agent_requests::AgentRequests;
 use super::context::RunContext;
 use super::events::{Event, EventQueue};
 use super::launcher::Launcher;
 use super::mode::Mode;
 use crate::common::clock;
-use crate::common::protocol::state::Name;
 use crate::wrapper::agent::{Action, Agent, Input, LocalAgent};
 use crate::wrapper::child;
 use crate::wrapper::dkron::local::LocalDkron;
@@ -23,9 +23,8 @@ use crate::wrapper::exit::Exit;
 use crate::wrapper::fatal_error::FatalError;
 use crate::wrapper::http_server::shared_status::{Counters, Snapshot};
 use crate::wrapper::jobs;
+use crate::wrapper::join_probe;
 use crate::wrapper::log::{info, warn};
-use crate::wrapper::polling::PollSchedule;
-use crate::wrapper::polling::membership::MembershipChecker;
 use crate::wrapper::process_tree;
 use crate::wrapper::report;
 use crate::wrapper::signals::{self, CaughtSignal};
@@ -39,8 +38,9 @@ struct Supervisor<'a> {
     launcher: Launcher<'a>,
     state_machine: Agent,
     mode: Mode,
-    /// The servers that an agent joins.
-    server_hosts: Vec<Name>,
+    /// The address on which an agent gossips.
+    agent_ip: Option<IpAddr>,
+    requests: AgentRequests,
     counters: Counters,
     child: Option<Pid>,
     /// How the most recent child exited.
@@ -58,43 +58,36 @@ pub fn run<'a>(
 ) -> Result<Exit, FatalError> {
     let is_agent = mode == Mode::Agent;
     let (config, server_hosts) = if is_agent { context.agent_config() } else { (LocalAgent::default(), Vec::new()) };
-    if is_agent && !config.has_servers {
-        info(
-            "cannot check whether the servers see this agent, because their addresses or its node name are unknown; \
-             dkron will not be restarted if it loses contact with them",
-        );
-    }
-    let checker = config
-        .has_servers
-        .then(|| Arc::new(MembershipChecker::new(server_hosts.clone(), context.ports(), &config.node)));
-    let mut check_schedule = PollSchedule::default();
+    let agent_ip = if is_agent { context.agent_ip(&server_hosts) } else { None };
+    let ip = agent_ip.unwrap_or(Ipv4Addr::LOCALHOST.into());
     let mut supervisor = Supervisor {
         context,
         launcher,
         state_machine: Agent::new(config),
         mode,
-        server_hosts,
+        agent_ip,
+        requests: AgentRequests::new(context, ip, server_hosts, events.sender()),
         counters: Counters::default(),
         child: None,
         last_child_exit: None,
         final_exit: None,
     };
+    if is_agent {
+        let sender = events.sender();
+        let deliver = move |announcement| drop(sender.send(Event::AgentInput(Input::Announced(announcement))));
+        context.container.status.accept_announcements(Box::new(deliver));
+    }
     supervisor.announce();
     supervisor.step(Input::Tick)?;
     while supervisor.final_exit.is_none() {
         let now = clock::now().at;
-        let mut timeout = supervisor.state_machine.next_tick(now).since(now);
-        if let Some(checker) = &checker {
-            let checker = Arc::clone(checker);
-            let sender = events.sender();
-            let on_result = move |result| drop(sender.send(Event::AgentInput(Input::ServersPolled(result))));
-            let interval = supervisor.state_machine.poll_interval(now);
-            timeout = timeout.min(check_schedule.start_if_due(interval, move || checker.check(), on_result));
-        }
-        if matches!(supervisor.mode, Mode::Unmanaged(_)) {
-            timeout = timeout.min(PORT_CHECK_INTERVAL);
-        }
-        supervisor.handle_next_event(events, timeout)?;
+        let agent = &supervisor.state_machine;
+        let until_next_check = match supervisor.mode {
+            Mode::Agent => supervisor.requests.poll_if_due(agent.poll_interval(now), agent.announced_leader().cloned()),
+            Mode::Unmanaged(_) => PORT_CHECK_INTERVAL,
+            Mode::Server | Mode::PassThrough => Duration::MAX,
+        };
+        supervisor.handle_next_event(events, agent.next_tick(now).since(now).min(until_next_check))?;
     }
     Ok(supervisor.final_exit.unwrap_or(Exit::SystemError))
 }
@@ -107,6 +100,9 @@ impl Supervisor<'_> {
         container.start_http_server_if_configured();
         if self.context.dkron.is_server == Some(true) && self.mode == Mode::PassThrough {
             container.start_http_server();
+        }
+        if self.mode != Mode::Agent {
+            join_probe::end_wait(&self.context.settings.run_dir);
         }
         match &self.mode {
             Mode::Agent => info("starting dkron as an agent"),
@@ -168,9 +164,14 @@ impl Supervisor<'_> {
             for action in self.state_machine.step(clock::now().at, input) {
                 match action {
                     Action::Start => self.start_child()?,
+                    Action::PollNow => self.requests.poll_now(),
+                    Action::Introduce(server) => self.requests.introduce(server),
+                    Action::ReportJoined => join_probe::end_wait(&self.context.settings.run_dir),
+                    Action::DelayExit => self.requests.delay_exit(),
                     Action::Terminate => process_tree::signal_dkron(self.child, Signal::TERM),
                     Action::Kill => process_tree::signal_dkron(self.child, Signal::KILL),
                     Action::CountJobs => inputs.push_back(Input::JobsCounted(self.count_jobs())),
+                    Action::Log(message) if message.is_warning() => warn(message),
                     Action::Log(message) => info(message),
                     Action::Exit(code) => {
                         // Exit with the child's own exit status if it matches the code that the state machine chose.
@@ -198,7 +199,7 @@ impl Supervisor<'_> {
         }
         let changes = if self.mode == Mode::Agent {
             let default_join = self.context.settings.default_join.clone();
-            Changes::Agent { default_join, pod_ip: self.context.agent_ip(&self.server_hosts) }
+            Changes::Agent { default_join, pod_ip: self.agent_ip }
         } else {
             Changes::None
         };

@@ -100,6 +100,7 @@ impl<'a> Supervisor<'a> {
         let status = Arc::clone(&context.container.status);
         status.set_snapshot(snapshot);
         status.set_notices(&notices);
+        status.set_gossip_address(pod_ip.map(|ip| context.dkron.serf_address(ip)));
         // Start the HTTP server before polling any peer, because all servers may start and poll each other at the same
         // moment.
         context.container.start_http_server();

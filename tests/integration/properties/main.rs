@@ -91,6 +91,7 @@ fn is_allowed_path(path: &str) -> bool {
             ["command" | "env" | "volumeMounts" | "lifecycle"] => true,
             ["env" | "volumeMounts", _] => true,
             ["lifecycle", "preStop"] => true,
+            ["startupProbe" | "readinessProbe"] => true,
             [probe, "httpGet" | "tcpSocket"] => probe.ends_with("Probe"),
             _ => false,
         },

@@ -58,13 +58,15 @@ fn may_change(path: &str) -> bool {
         "/updateStrategy/rollingUpdate",
         "/topologySpreadConstraints",
         // The following fields may differ after injection, because they change from null to a list or a map when
-        // injection adds their first item.
+        // injection adds their first item, or an agent's join probe.
         "/env",
         "/volumeMounts",
         "/volumes",
         "/initContainers",
         "/labels",
         "/annotations",
+        "/startupProbe",
+        "/readinessProbe",
     ];
     is_in_http_probe || fields.iter().any(|field| path.ends_with(field))
 }

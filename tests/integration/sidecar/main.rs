@@ -16,6 +16,7 @@ mod wait;
 mod wrapper;
 
 // Tests.
+mod announcements;
 mod api_proxy;
 mod backup_properties;
 mod credentials;

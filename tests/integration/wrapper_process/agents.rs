@@ -8,6 +8,7 @@ use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use dkron_ha::common::names::join_probe;
 use dkron_ha::common::protocol::runs::RunActivity;
 use rustix::process::Signal;
 use serde_json::json;
@@ -15,7 +16,7 @@ use tempfile::TempDir;
 
 use crate::fakes::{FakeServer, free_port, write_fake_dkron};
 use crate::wait::{wait_until, wait_until_with};
-use crate::wrapper::{RunningWrapper, WrapperCommand};
+use crate::wrapper::{RunningWrapper, WrapperCommand, wrapper_path};
 
 const AGENT_IP: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 30);
 const SERVER_IP: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 31);
@@ -137,6 +138,8 @@ fn restarts_a_lost_agent_only_when_no_job_is_running() {
     let rpc_listener = TcpListener::bind(rpc_address).expect("bind the RPC port");
     let _server_side = TcpStream::connect(rpc_address).expect("connect to the RPC port");
     let _agent_side = rpc_listener.accept().expect("accept the connection");
+    // An agent counts as having joined only once its RPC port is open.
+    let _idle_rpc_listener = TcpListener::bind((AGENT_IP, idle.rpc_port)).expect("bind the RPC port");
 
     let agents = [&idle, &with_job_process, &with_job_connection];
     let servers = agents.map(TestAgent::start_server);
@@ -239,8 +242,23 @@ fn reports_runs_unless_it_must_leave_its_port_free() {
 fn logs_that_it_knows_no_server_to_poll() {
     let agent = TestAgent::new();
     let wrapper = agent.start_with(agent.wrapper_command(DISCOVERY_JOIN));
-    wrapper.wait_for_text("stderr", "cannot check whether the servers see this agent");
+    wait_for_restart_decision("the warning", || wrapper.read("stderr").contains("DKHA-312"));
     wrapper.signal(Signal::INT);
     let output = wrapper.wait();
     assert_eq!(output.code, Some(0), "{}", output.stderr);
+}
+
+/// A Deployment must finish, and an application beside dkron must become ready, even while the servers are down.
+#[test]
+fn the_join_probe_succeeds_without_servers_and_waits_only_once() {
+    let run_dir = tempfile::tempdir().expect("a temporary directory");
+    let probe = || {
+        let started = Instant::now();
+        let output = Command::new(wrapper_path()).args(join_probe::ARGS).env("DKRON_HA_RUN", run_dir.path()).output();
+        assert!(output.expect("run the probe").status.success());
+        started.elapsed()
+    };
+    let max_wait = Duration::from_secs(join_probe::MAX_WAIT_SECONDS);
+    assert!(probe() >= max_wait);
+    assert!(probe() < max_wait);
 }

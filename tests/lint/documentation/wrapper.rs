@@ -10,7 +10,7 @@ use dkron_ha::common::protocol::desired::DesiredState;
 use dkron_ha::common::protocol::desired_file;
 use dkron_ha::common::protocol::notices::{AsEvent as _, Notices};
 use dkron_ha::common::protocol::state::{RaftServer, WrapperState};
-use dkron_ha::wrapper::agent::{AgentMessage, MemberReport};
+use dkron_ha::wrapper::agent::{AgentMessage, MemberReport, Obstacle};
 use dkron_ha::wrapper::notices;
 use dkron_ha::wrapper::state_machine::{Marker, Reason, RestartCause, StartMode, StateFault, VolumeFault};
 use dkron_ha::wrapper::unmanaged::UnmanagedServer;
@@ -90,14 +90,19 @@ fn server_reasons() -> impl Iterator<Item = Reason> {
 /// Returns an example of every variant of `AgentMessage`, the messages that the wrapper of a dkron agent reports. As in
 /// [`server_reasons`], an exhaustive `match` ensures that no variant is missing.
 fn agent_messages() -> impl Iterator<Item = AgentMessage> {
+    use AgentMessage::Disconnected;
     successors(Some(AgentMessage::SeenByServers(None)), |message| {
         Some(match message {
             AgentMessage::SeenByServers(None) => AgentMessage::SeenByServers(Some(Duration::from_secs(12))),
-            AgentMessage::SeenByServers(Some(_)) => AgentMessage::UnknownToServers,
-            AgentMessage::UnknownToServers => AgentMessage::Restarting,
-            AgentMessage::Restarting => AgentMessage::RestartPostponed(2),
-            AgentMessage::RestartPostponed(_) => AgentMessage::Stopping,
-            AgentMessage::Stopping => AgentMessage::Killing,
+            AgentMessage::SeenByServers(Some(_)) => AgentMessage::Introduced(([10, 0, 0, 8], 8946).into()),
+            AgentMessage::Introduced(_) => Disconnected(Obstacle::NoServerAnswers("…".into())),
+            Disconnected(Obstacle::NoServerAnswers(_)) => Disconnected(Obstacle::UnknownToServers),
+            Disconnected(Obstacle::UnknownToServers) => Disconnected(Obstacle::IntroductionFailed("…".into())),
+            Disconnected(Obstacle::IntroductionFailed(_)) => Disconnected(Obstacle::JobsRunning(2)),
+            Disconnected(Obstacle::JobsRunning(_)) => AgentMessage::Restarting,
+            AgentMessage::Restarting => AgentMessage::Stopping,
+            AgentMessage::Stopping => AgentMessage::ExitNotDelayed("…".into()),
+            AgentMessage::ExitNotDelayed(_) => AgentMessage::Killing,
             AgentMessage::Killing => return None,
         })
     })
@@ -192,6 +197,7 @@ fn the_page_names_every_code_variable_and_path() {
         path::STATE,
         path::NOTICES,
         path::MEMBER,
+        path::ANNOUNCE,
         path::PROBE_LIVE,
         path::PROBE_READY,
         path::PROBE_START,

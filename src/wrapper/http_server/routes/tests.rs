@@ -6,7 +6,6 @@ use crate::common::protocol::notices::Notices;
 use crate::common::protocol::state::{
     DiskState, Leader, MemberStatus, PROTOCOL_VERSION, Phase, RaftServer, SerfMember, WrapperState,
 };
-use crate::wrapper::agent::{ClusterRef, MemberReport};
 use crate::wrapper::http_server::shared_status::{Counters, Snapshot};
 use crate::wrapper::state_machine::{Health, Reason, RestartCause};
 
@@ -148,7 +147,7 @@ fn serves_a_serf_member_with_the_cluster_identity() {
         serde_json::from_slice::<MemberReport>(&response.body).expect("valid JSON")
     };
     let cluster = Some(ClusterRef { namespace: "n".into(), cluster: "a".into() });
-    let expected = MemberReport { cluster, has_leader: true, member: Some(members[1].clone()) };
+    let expected = MemberReport { cluster, has_leader: true, member: Some(members[1].clone()), gossip: None };
     assert_eq!(get_member("w-1"), expected);
     assert_eq!(get_member("w-10").member.as_ref(), Some(&members[2]));
     assert_eq!(get_member("w"), MemberReport { member: None, ..expected.clone() });
@@ -159,6 +158,23 @@ fn serves_a_serf_member_with_the_cluster_identity() {
     leaderless.state.as_mut().expect("a server").leader = None;
     status.set_snapshot(leaderless);
     assert_eq!(get_member("w-1"), MemberReport { has_leader: false, ..expected });
+}
+
+#[test]
+fn passes_announcements_to_an_agent() {
+    let status = status_with(snapshot());
+    let post = |path: &str| handle(format!("POST {path} HTTP/1.1\r\n\r\n").as_bytes(), &status).status;
+    let cluster = ClusterRef { namespace: "n".into(), cluster: "a".into() };
+    let labels = [("example.com/app".into(), "a b&c".into())].into();
+    let announcement = Announcement { cluster, ip: [10, 0, 0, 2].into(), labels };
+    assert_eq!(post(&announcement.to_request_path()), "404 Not Found", "a server");
+    let (sender, delivered) = std::sync::mpsc::channel();
+    status.accept_announcements(Box::new(move |announcement| sender.send(announcement).expect("a receiver")));
+    for invalid in ["/v1/announce", "/v1/announce?leader=%7B%7D", "/v1/announce?leader=%ff"] {
+        assert_eq!(post(invalid), "400 Bad Request", "{invalid}");
+    }
+    assert_eq!(post(&announcement.to_request_path()), "200 OK");
+    assert_eq!(delivered.try_iter().collect::<Vec<_>>(), [announcement]);
 }
 
 #[test]

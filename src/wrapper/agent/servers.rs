@@ -1,0 +1,70 @@
+//! Decides which servers an agent belongs to.
+//!
+//! The webhook may have assigned the agent to a cluster only because it knew no other, and the leader of every cluster in
+//! the namespace announces itself. Neither may redirect the agent: only dkron's own join settings decide.
+
+use super::discovery::DiscoveryQuery;
+use super::{LocalAgent, MemberReport};
+use crate::common::protocol::announcement::{Announcement, ClusterRef};
+
+#[derive(Debug)]
+pub struct Servers {
+    queries: Vec<DiscoveryQuery>,
+    /// The cluster whose responses count. With `None`, the wrapper asks the hosts that dkron joins, and any counts.
+    cluster: Option<ClusterRef>,
+    /// Whether dkron's join settings lead to these servers.
+    are_selected: bool,
+    /// Whether the agent should be a member of their cluster. A query that selects them is not enough for that, because
+    /// it can also select another cluster that the agent has joined.
+    pub are_ours: bool,
+    /// The cluster that has most recently listed the agent as alive.
+    member_of: Option<ClusterRef>,
+    /// The latest announcement of these servers' leader.
+    pub announced: Option<Announcement>,
+}
+
+impl Servers {
+    pub fn new(local: &LocalAgent) -> Self {
+        Self {
+            queries: local.joins.iter().filter_map(|join| DiscoveryQuery::parse(join)).collect(),
+            cluster: local.cluster.clone(),
+            are_selected: local.servers_confirmed,
+            are_ours: local.servers_confirmed,
+            member_of: None,
+            announced: None,
+        }
+    }
+
+    /// Whether the agent may be introduced to these servers, as if dkron had joined again.
+    pub fn may_be_joined(&self) -> bool {
+        self.are_selected && self.are_ours
+    }
+
+    /// Records an announcement if it comes from this agent's servers. Returns whether it names a new leader.
+    pub fn record_announcement(&mut self, announcement: Announcement) -> bool {
+        let cluster = Some(&announcement.cluster);
+        let is_selected = self.queries.iter().any(|query| query.selects(&announcement));
+        if is_selected && self.cluster.as_ref() == cluster {
+            self.are_selected = true;
+        } else if is_selected && !(self.cluster.is_some() && self.may_be_joined()) {
+            (self.cluster, self.are_selected, self.are_ours) = (cluster.cloned(), true, false);
+        } else if self.member_of.as_ref() != cluster {
+            return false;
+        }
+        let is_new = self.announced.as_ref().is_none_or(|known| known.ip != announcement.ip);
+        self.announced = Some(announcement);
+        is_new
+    }
+
+    /// Learns from a server's response, and returns it unless it comes from another cluster.
+    pub fn record_report(&mut self, report: MemberReport, knows_no_server: bool) -> Option<MemberReport> {
+        if self.cluster.is_some() && report.cluster.is_some() && report.cluster != self.cluster {
+            return None;
+        }
+        self.are_ours |= report.member.is_some() || (self.are_selected && knows_no_server);
+        if report.lists_agent_as_alive() {
+            self.member_of.clone_from(&report.cluster);
+        }
+        Some(report)
+    }
+}

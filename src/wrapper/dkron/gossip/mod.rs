@@ -1,0 +1,129 @@
+//! Reads a node's Serf members, and introduces an agent to a server.
+//!
+//! dkron joins a cluster only when it starts, and an agent has no API that shows its members. But any client of a node's
+//! Serf port can exchange member lists with it, as the members do among themselves. The wrapper uses that to read an
+//! agent's list, and to pass lists between an agent and a server that do not know each other.
+
+pub mod message;
+
+use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+
+use self::message::{Key, Liveness, MAX_MESSAGE_SIZE, Member, MemberList};
+use super::raft_rpc;
+use crate::wrapper::deadline::read_before;
+
+const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A client for the Serf ports of one cluster.
+#[derive(Clone, Debug)]
+pub struct Gossip {
+    key: Option<Key>,
+}
+
+impl Gossip {
+    /// `key` is the value of dkron's setting `encrypt`. An invalid key is ignored, because dkron does not start with it.
+    pub fn new(key: Option<&str>) -> Self {
+        Self { key: key.and_then(Key::from_base64) }
+    }
+
+    /// Reads the members that the node at `node` knows.
+    ///
+    /// # Errors
+    /// A socket error, or `InvalidData` if the response is not a member list, for example because of another key.
+    pub fn read_members(&self, node: SocketAddr) -> io::Result<MemberList> {
+        self.exchange(node, &message::encode(None))
+    }
+
+    /// Makes the agent named `name` a member of the cluster of `server`.
+    ///
+    /// The agent gets the server's whole list, but the server gets only the agent's own entry. The rest of what the agent
+    /// knows is outdated, and can include earlier servers with the same names.
+    ///
+    /// # Errors
+    /// An exchange failed, or the introduction is not safe yet.
+    pub fn introduce(&self, name: &str, agent: SocketAddr, server: SocketAddr) -> io::Result<()> {
+        let server_list = self.read_members(server)?;
+        if let Some(member) = find_obstacle(name, &self.read_members(agent)?.members, &server_list.members) {
+            return Err(io::Error::other(format!("Serf still has the member {:?} at another address", member.name)));
+        }
+        self.exchange(agent, &server_list.encoded)?;
+        // Read the agent's entry only now. If the server lists it as failed, the agent has just refuted that.
+        let own_entry = self.read_members(agent)?.members.into_iter().find(|member| member.name == name);
+        self.exchange(server, &message::encode(Some(&own_entry.ok_or(ErrorKind::InvalidData)?))).map(drop)
+    }
+
+    /// Sends a member list, and returns the node's own. The node closes the connection once it has merged the two.
+    fn exchange(&self, node: SocketAddr, list: &[u8]) -> io::Result<MemberList> {
+        let deadline = Instant::now() + EXCHANGE_TIMEOUT;
+        let request = self.key.as_ref().map_or_else(|| Ok(list.to_vec()), |key| key.encrypt(list))?;
+        let mut stream = raft_rpc::send(node, &request, deadline)?;
+        let mut response = Vec::new();
+        let mut chunk = [0; 4096];
+        while let length @ 1.. = read_before(&mut stream, &mut chunk, deadline)? {
+            response.extend(&chunk[..length]);
+            if response.len() > MAX_MESSAGE_SIZE {
+                return Err(message::invalid());
+            }
+        }
+        message::decode(match &self.key {
+            Some(key) => key.decrypt(&response)?,
+            None => response,
+        })
+    }
+}
+
+/// Returns a member because of which the agent `name` must not join the server's cluster now.
+///
+/// Once it has joined, the agent spreads what it knows. If it still takes a replaced server for alive, the new server
+/// with that name can lose Serf's name conflict resolution and drop out. If it knows a live server with another name, it
+/// belongs to another cluster, and the two would merge.
+fn find_obstacle<'a>(name: &str, agent_list: &'a [Member], server_list: &[Member]) -> Option<&'a Member> {
+    agent_list.iter().find(|member| match server_list.iter().find(|known| known.name == member.name) {
+        Some(known) if known.address == member.address => false,
+        Some(known) if member.name == name => known.liveness != Liveness::Left,
+        Some(_) => member.liveness == Liveness::Alive,
+        None => member.is_live_server(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn member(name: &str, host: u8, liveness: Liveness) -> Member {
+        let address = ([10, 0, 0, host], 8946).into();
+        Member { name: name.into(), address, liveness, is_server: !name.starts_with('w'), encoded: Vec::new() }
+    }
+
+    /// The obstacle for the agent `w-1`, which knows itself and `other`. The server knows itself and `known`.
+    fn obstacle(other: Member, known: Option<Member>) -> Option<String> {
+        let server_list: Vec<_> = [member("a-0", 1, Liveness::Alive)].into_iter().chain(known).collect();
+        find_obstacle("w-1", &[member("w-1", 9, Liveness::Alive), other], &server_list).map(|found| found.name.clone())
+    }
+
+    #[test]
+    fn waits_until_the_agent_doubts_a_replaced_server() {
+        assert_eq!(obstacle(member("a-0", 2, Liveness::Alive), None).as_deref(), Some("a-0"));
+        assert_eq!(obstacle(member("a-0", 2, Liveness::Suspect), None), None);
+        assert_eq!(obstacle(member("a-0", 1, Liveness::Alive), None), None, "the same server");
+    }
+
+    #[test]
+    fn never_connects_two_clusters() {
+        for liveness in [Liveness::Alive, Liveness::Suspect] {
+            assert_eq!(obstacle(member("b-0", 2, liveness), None).as_deref(), Some("b-0"));
+        }
+        assert_eq!(obstacle(member("b-0", 2, Liveness::Dead), None), None);
+        assert_eq!(obstacle(member("w-2", 2, Liveness::Alive), None), None, "another agent without a server");
+    }
+
+    #[test]
+    fn waits_until_the_agents_own_name_is_free() {
+        let with_previous_pod =
+            |liveness| obstacle(member("w-2", 2, Liveness::Alive), Some(member("w-1", 8, liveness)));
+        assert_eq!(with_previous_pod(Liveness::Dead).as_deref(), Some("w-1"));
+        assert_eq!(with_previous_pod(Liveness::Left), None);
+    }
+}

@@ -1,0 +1,105 @@
+//! Runs the slow actions of an agent's state machine, each on a worker thread, and delivers the results as inputs.
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::sync::mpsc::Sender;
+use std::time::Duration;
+
+use super::context::RunContext;
+use super::events::Event;
+use crate::common::protocol::announcement::Announcement;
+use crate::common::protocol::state::Name;
+use crate::wrapper::agent::{Input, Membership};
+use crate::wrapper::dkron::exit_delay::ExitDelay;
+use crate::wrapper::dkron::gossip::Gossip;
+use crate::wrapper::dkron::gossip::message::Member;
+use crate::wrapper::dkron::local::{accepts_connections, stringify_error};
+use crate::wrapper::polling::PollSchedule;
+use crate::wrapper::polling::membership::MembershipChecker;
+use crate::wrapper::threads;
+
+pub struct AgentRequests {
+    clients: Arc<Clients>,
+    schedule: PollSchedule,
+}
+
+/// What the worker threads share.
+struct Clients {
+    /// dkron's node name, if it is known. With a wrong name, the servers would always report the agent as missing.
+    node: Option<Name>,
+    serf_address: SocketAddr,
+    rpc_address: SocketAddr,
+    gossip: Gossip,
+    checker: MembershipChecker,
+    events: Sender<Event>,
+}
+
+impl Clients {
+    fn send(&self, input: Input) {
+        // Sending only fails while the wrapper is exiting.
+        drop(self.events.send(Event::AgentInput(input)));
+    }
+
+    fn check_membership(&self, announced: Option<&Announcement>) -> Membership {
+        let has_started = accepts_connections(self.rpc_address);
+        let members = self.gossip.read_members(self.serf_address).ok();
+        let knows_server = members.map(|list| list.members.iter().any(Member::is_live_server));
+        let report = if self.node.is_some() {
+            self.checker.check(announced)
+        } else {
+            Err("dkron's node name is unknown".into())
+        };
+        Membership { has_started, knows_server, report }
+    }
+}
+
+impl AgentRequests {
+    /// `ip` is the address on which the agent gossips, and `hosts` are the servers that should see it.
+    pub fn new(context: &RunContext<'_>, ip: IpAddr, hosts: Vec<Name>, events: Sender<Event>) -> Self {
+        let node = context.dkron.node_name.as_deref().map(Name::from);
+        let clients = Clients {
+            checker: MembershipChecker::new(hosts, context.ports(), &node.clone().unwrap_or_default()),
+            node,
+            serf_address: context.dkron.serf_address(ip),
+            rpc_address: context.dkron.rpc_address(ip),
+            gossip: Gossip::new(context.dkron.gossip_key.as_deref()),
+            events,
+        };
+        Self { clients: Arc::new(clients), schedule: PollSchedule::default() }
+    }
+
+    /// Starts a check of the agent's membership if one is due, and returns the time until the next one is.
+    pub fn poll_if_due(&mut self, interval: Duration, announced: Option<Announcement>) -> Duration {
+        let [poller, sender] = [&self.clients; 2].map(Arc::clone);
+        let poll = move || poller.check_membership(announced.as_ref());
+        self.schedule.start_if_due(interval, poll, move |membership| sender.send(Input::Polled(membership)))
+    }
+
+    pub fn poll_now(&mut self) {
+        self.schedule.reset();
+    }
+
+    /// If no thread can be spawned, the state machine repeats this action after the next poll.
+    pub fn introduce(&self, server: SocketAddr) {
+        let clients = Arc::clone(&self.clients);
+        drop(threads::run_task(Box::new(move || {
+            let node = clients.node.as_deref().unwrap_or_default();
+            let outcome = stringify_error(clients.gossip.introduce(node, clients.serf_address, server));
+            clients.send(Input::Introduced(server, outcome));
+        })));
+    }
+
+    pub fn delay_exit(&self) {
+        let clients = Arc::clone(&self.clients);
+        let spawned = threads::run_task(Box::new(move || match ExitDelay::start(clients.rpc_address) {
+            Ok(delay) => {
+                clients.send(Input::ExitDelayed(Ok(())));
+                delay.end_after_leave(clients.serf_address);
+            }
+            Err(error) => clients.send(Input::ExitDelayed(stringify_error(Err(error)))),
+        }));
+        if spawned.is_err() {
+            self.clients.send(Input::ExitDelayed(stringify_error(spawned)));
+        }
+    }
+}

@@ -1,0 +1,35 @@
+//! The leader's sidecar tells the agents in its namespace where the leader is.
+
+use dkron_ha::common::protocol::announcement::Announcement;
+use serde_json::json;
+
+use crate::fake_kubernetes::{FakeKubernetes, server_pod};
+use crate::mock_server::{Behaviour, FOLLOWER, LEADER, MockServer};
+use crate::sidecar::{TestSidecar, patient_timing};
+use crate::wait::wait_until;
+
+#[tokio::test]
+async fn only_the_leader_announces_itself() {
+    let agent = json!({
+        "metadata": {"name": "worker", "namespace": "jobs", "labels": {"dkron-ha.io/injected": "true"}},
+        "status": {"phase": "Running", "podIP": "127.0.0.1"}
+    });
+    let kubernetes = FakeKubernetes::start(vec![server_pod("dkron-0", "127.0.0.9", false), agent]).await;
+    let dkron = MockServer::start(FOLLOWER).await;
+    // All wrappers use the same port, so this mock is both the sidecar's own wrapper and the agent's.
+    let wrapper = MockServer::start(Behaviour::Respond(404, "")).await;
+    let sidecar = TestSidecar::start(dkron.address, wrapper.address, kubernetes.address, patient_timing()).await;
+    let find_announcement = || wrapper.requests().into_iter().find(|request| request.method == "POST");
+
+    dkron.wait_for_requests(10).await;
+    assert!(find_announcement().is_none());
+    dkron.set_behaviour(LEADER);
+    wait_until("an announcement", || find_announcement().is_some()).await;
+
+    let uri = find_announcement().expect("an announcement").uri;
+    let announcement = Announcement::from_query(uri.strip_prefix("/v1/announce?").expect(&uri)).expect(&uri);
+    assert_eq!((&*announcement.cluster.namespace, &*announcement.cluster.cluster), ("jobs", "dkron"));
+    assert_eq!(announcement.ip.to_string(), "127.0.0.9");
+    assert_eq!(announcement.labels["app"], "dkron");
+    sidecar.stop().await;
+}

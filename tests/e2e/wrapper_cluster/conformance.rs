@@ -11,6 +11,7 @@ mod command_line;
 mod configuration;
 mod cron;
 mod faults;
+mod follow_ups;
 mod http;
 mod http_api;
 mod job_updates;
@@ -70,6 +71,7 @@ pub fn trials() -> Vec<Trial> {
             jobs::CHECKS,
             job_updates::CHECKS,
             runs::CHECKS,
+            follow_ups::CHECKS,
             run_evidence::CHECKS,
             scheduling::CHECKS,
             set_execution::CHECKS,

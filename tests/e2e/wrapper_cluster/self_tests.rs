@@ -111,7 +111,8 @@ fn the_workload_counts_each_kind_of_damage() {
     let mut add = |due: u64, started: u64, ended: bool, success: bool| {
         let id = format!("run-{}", runs.len());
         let output = if success { id.clone() } else { String::new() };
-        executions.insert(id.clone(), Execution { due, group: due, output, finished: success, success });
+        executions
+            .insert(id.clone(), Execution { due, group: due, node: String::new(), output, finished: success, success });
         runs.push(Run { id, job: "a".to_owned(), started: Duration::from_secs(started), ended });
     };
     add(600, 600, true, true);

@@ -22,6 +22,7 @@ pub struct Execution {
     /// dkron's execution group, which identifies one scheduled run of the job. If dkron dispatches that run again, the
     /// group stays the same.
     pub group: u64,
+    pub node: String,
     pub output: String,
     /// Whether dkron has recorded the end of the run. Until then, it reports `finished_at` as the year 1.
     pub finished: bool,
@@ -73,6 +74,7 @@ pub fn executions(at: Ipv4Addr, name: &str, known: &mut Executions) -> Result<()
         let read = Execution {
             due: group / 1_000_000_000,
             group,
+            node: text("node_name"),
             output: text("output"),
             finished: !text("finished_at").is_empty() && !text("finished_at").starts_with("0001"),
             success: execution["success"] == true,
@@ -113,4 +115,14 @@ impl Ticks {
     pub fn missed_at_most(&self, percent: usize) -> bool {
         self.missed * 100 <= self.expected * percent || self.expected < 100 && self.missed <= percent
     }
+}
+
+/// Gives the cluster a history that a restarted server needs long to replay: runs one job `count` times, with `bytes` of
+/// output each.
+pub fn create_history(leader: Ipv4Addr, count: usize, bytes: usize) -> Result<()> {
+    create(leader, "verbose", "@manually", &format!("printf %{bytes}s x"), &json!({"server": "true:1"}))?;
+    for _ in 0..count {
+        super::request((leader, DKRON_HTTP), "POST", "/v1/jobs/verbose/run", None, CREATE_TIMEOUT)?.json()?;
+    }
+    Ok(())
 }

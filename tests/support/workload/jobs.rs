@@ -69,9 +69,15 @@ pub struct Job {
     pub duration: Duration,
     /// Whether the job has `concurrency: forbid`.
     pub forbid: bool,
+    /// The number of nodes on which each run must start. With `None`, dkron chooses one.
+    pub on_all_of: Option<usize>,
+    pub parent: Option<String>,
+    /// Whether the first attempt of each run fails after a second, so that only its retry counts as the run.
+    pub needs_retry: bool,
+    /// How much later than it is due a run may start, because of the runs that come before it.
+    pub start_delay: Duration,
     executor: Executor,
     target: Tag,
-    parent: Option<String>,
 }
 
 impl Job {
@@ -84,7 +90,10 @@ impl Job {
             forbid: true,
             executor: Executor::Shell,
             target: target.clone(),
+            on_all_of: None,
             parent: None,
+            needs_retry: false,
+            start_delay: Duration::ZERO,
         }
     }
 
@@ -98,16 +107,24 @@ impl Job {
         Self { forbid: false, ..self }
     }
 
+    /// Makes this job a child of `parent`. It starts at most `delay` seconds after the parent was due.
+    #[must_use]
+    pub fn child_of(self, parent: &str, delay: u64) -> Self {
+        Self { parent: Some(parent.to_owned()), start_delay: Duration::from_secs(delay), ..self }
+    }
+
     /// The body for `POST /v1/jobs`. Every run of the job reports its start and end to the test's `Ledger` server at
     /// `ledger`, and prints the run ID that this server assigns to it.
     pub fn definition(&self, ledger: SocketAddr) -> Value {
         let Self { name, target, .. } = self;
-        let seconds = self.duration.as_secs();
+        let seconds = self.duration.as_secs_f64();
+        let node_limit = if self.on_all_of.is_some() { "" } else { ":1" };
         let mut job = json!({
             "name": name,
             "timezone": "UTC",
             "concurrency": if self.forbid { "forbid" } else { "allow" },
-            "tags": BTreeMap::from([(&target.key, format!("{}:1", target.value))]),
+            "tags": BTreeMap::from([(&target.key, format!("{}{node_limit}", target.value))]),
+            "retries": u8::from(self.needs_retry),
         });
         match &self.parent {
             Some(parent) => job["parent_job"] = json!(parent),
@@ -116,7 +133,8 @@ impl Job {
         match self.executor {
             Executor::Shell => {
                 let get = format!("wget -qO- http://{ledger}");
-                let command = format!("id=$({get}/start/{name}) && sleep {seconds} && {get}/end/$id");
+                let attempt = if self.needs_retry { format!("{get}/attempt/{name} && ") } else { String::new() };
+                let command = format!("{attempt}id=$({get}/start/{name}) && sleep {seconds} && {get}/end/$id");
                 job["executor"] = json!("shell");
                 job["executor_config"] = json!({"shell": "true", "command": command});
             }
@@ -149,7 +167,7 @@ pub fn short(workers: &Tag) -> Vec<Job> {
         Job::new("overlapping", every(4, 1), 8, server).over_http().allow_overlap(),
         Job::new("request", every(10, 3), 4, workers).over_http(),
         Job::new("parent", every(10, 6), 2, server).allow_overlap(),
-        Job { parent: Some("parent".to_owned()), ..Job::new("child", every(10, 6), 2, workers) },
+        Job::new("child", every(10, 6), 2, workers).child_of("parent", 3),
     ];
     staggered(workers).into_iter().chain(others).collect()
 }
@@ -159,4 +177,22 @@ pub fn full(workers: &Tag) -> Vec<Job> {
     let server = &Tag::server();
     let long = [Job::new("long-12", every(20, 0), 12, server), Job::new("long-45", every(60, 0), 45, server)];
     short(workers).into_iter().chain(long).collect()
+}
+
+/// A job that is due every second, and ends at once.
+pub fn tick(name: &str, target: &Tag) -> Job {
+    Job::new(name, every(1, 0), 0, target).allow_overlap()
+}
+
+/// Jobs for `agents` agents, for which one due time means several runs: a job with a retry, a parent with three children,
+/// and a job that runs on every agent.
+pub fn compound(agents: usize) -> Vec<Job> {
+    let job = |name: &str, offset| Job::new(name, every(10, offset), 1, &Tag::agent()).allow_overlap();
+    let children = (1..=3).map(|number| job(&format!("step-{number}"), 0).child_of("steps", 2 * number));
+    let others = [
+        Job { needs_retry: true, start_delay: Duration::from_secs(4), ..job("retried", 2) },
+        Job { on_all_of: Some(agents), ..job("everywhere", 7) },
+        job("steps", 0),
+    ];
+    others.into_iter().chain(children).collect()
 }

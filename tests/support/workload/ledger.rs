@@ -8,12 +8,16 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use axum::Router;
 use axum::extract::{Path, State};
+use axum::http::StatusCode;
 use axum::routing::get;
 use serde::Deserialize;
 use tokio::net::TcpListener;
 use tokio::runtime::{Builder, Runtime};
 
 use super::unix_time;
+
+/// An attempt that comes later than this after a failed one belongs to the next run.
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(8);
 
 #[derive(Clone, Debug)]
 pub struct Run {
@@ -32,6 +36,8 @@ struct Runs(Arc<Mutex<Entries>>);
 struct Entries {
     runs: Vec<Run>,
     end_times: BTreeMap<String, Duration>,
+    /// When each job's latest first attempt began, until its retry has begun.
+    first_attempts: BTreeMap<String, Duration>,
 }
 
 impl Runs {
@@ -55,6 +61,7 @@ impl Ledger {
         let address = listener.local_addr()?;
         let runs = Runs::default();
         let router = Router::new()
+            .route("/attempt/{job}", get(attempt))
             .route("/start/{job}", get(start))
             .route("/end/{id}", get(end))
             .route("/run/{job}/{seconds}", get(run))
@@ -72,6 +79,17 @@ impl Ledger {
     pub fn end_time(&self, run: &Run) -> Option<Duration> {
         self.runs.lock().end_times.get(&run.id).copied()
     }
+}
+
+/// Fails a run's first attempt after a second, and lets its retry go on at once.
+async fn attempt(State(runs): State<Runs>, Path(job): Path<String>) -> StatusCode {
+    let previous = runs.lock().first_attempts.remove(&job);
+    if previous.is_some_and(|began| unix_time() < began + MAX_RETRY_DELAY) {
+        return StatusCode::OK;
+    }
+    runs.lock().first_attempts.insert(job, unix_time());
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    StatusCode::INTERNAL_SERVER_ERROR
 }
 
 async fn start(State(runs): State<Runs>, Path(job): Path<String>) -> String {

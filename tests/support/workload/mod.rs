@@ -19,7 +19,7 @@ use crate::pod_client;
 use crate::report::Row;
 
 use history::History;
-use jobs::{Job, Schedule};
+use jobs::{Job, Schedule, Tag};
 use ledger::{Ledger, Run};
 pub use report::Report;
 
@@ -29,8 +29,8 @@ const MAX_GAP: Duration = Duration::from_secs(2);
 /// How late a run may end, or its record appear, before it counts as killed or unrecorded.
 const TOLERANCE: Duration = Duration::from_secs(5);
 
-/// The time within which a child job is expected to start, counted from when its parent job was due.
-const CHILD_DELAY: Duration = Duration::from_secs(3);
+/// The time within which every run is expected to start, unless its job has a longer `start_delay`.
+const START_DELAY: Duration = Duration::from_secs(3);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -88,6 +88,23 @@ impl Workload {
         bail!("dkron did not start the one-off job in three attempts")
     }
 
+    /// Adds a parent that runs once, and children that take these numbers of seconds. Waits until the first child has
+    /// started.
+    pub fn run_chain(&mut self, target: &Tag, child_seconds: &[u64]) -> Result<()> {
+        let leader = self.history.wait_for_leader()?;
+        let schedule = Schedule::At(unix_time().as_secs() + 5);
+        self.create(leader, Job::new("chain", schedule, 0, target))?;
+        for (index, seconds) in child_seconds.iter().enumerate() {
+            self.create(leader, Job::new(&format!("chain-{index}"), schedule, *seconds, target).child_of("chain", 0))?;
+        }
+        self.wait_for_start("chain-0", 1)
+    }
+
+    /// How often the job has started.
+    pub fn starts(&self, job: &str) -> usize {
+        self.ledger.runs().iter().filter(|run| run.job == job).count()
+    }
+
     fn create(&mut self, leader: Ipv4Addr, job: Job) -> Result<()> {
         pod_client::jobs::send(leader, &job.definition(self.ledger.address))?;
         self.history.track(&job.name);
@@ -108,7 +125,8 @@ impl Workload {
     pub fn report(&mut self) -> Result<Report> {
         let interval = self.since..unix_time().as_secs();
         self.since = interval.end;
-        let last_start = Duration::from_secs(interval.end) + CHILD_DELAY;
+        let delay = self.jobs.iter().map(|job| job.start_delay).fold(START_DELAY, Duration::max);
+        let last_start = Duration::from_secs(interval.end) + delay;
         let is_pending = |run: &Run| run.started < last_start && self.may_still_end(run);
         while unix_time() < last_start || self.ledger.runs().iter().any(is_pending) {
             pause()?;
@@ -147,6 +165,18 @@ impl Row {
     pub fn no_run_damaged(self, report: &Report) -> Self {
         let damage = report.damage();
         self.measure("runs:", report).check(damage.is_none(), &damage.unwrap_or_default())
+    }
+
+    /// Checks that no run was damaged, and that every run that was due has started.
+    #[must_use]
+    pub fn no_run_lost(self, report: &Report) -> Self {
+        self.no_run_damaged(report).check(report.missed.is_empty(), &format!("missed {:?}", report.missed))
+    }
+
+    /// Checks that once dkron had begun a run, it also started its retry, its children and its copies on other nodes.
+    #[must_use]
+    pub fn no_run_incomplete(self, report: &Report) -> Self {
+        self.check(report.incomplete.is_empty(), &format!("incomplete {:?}", report.incomplete))
     }
 
     /// Checks the job runs after a graceful restart. In addition to the checks of `no_run_damaged`, dkron must have

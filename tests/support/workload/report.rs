@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use super::history::Records;
-use super::jobs::Job;
+use super::jobs::{Job, Schedule};
 use super::ledger::Run;
 use crate::pod_client::jobs::Executions;
 
@@ -22,6 +22,9 @@ pub struct Report {
     pub due: usize,
     /// The runs that were due, but never started.
     pub missed: Vec<String>,
+    /// The missed runs that should have followed from one that dkron did start: retries, children, and runs on further
+    /// nodes.
+    pub incomplete: Vec<String>,
     /// The runs that started more often than they were due.
     pub duplicated: Vec<String>,
     /// The runs that started, but never ended.
@@ -54,13 +57,24 @@ impl Report {
         for run in runs.iter().filter(|run| run.job == job.name) {
             let record = executions.values().find(|execution| execution.output.trim() == run.id);
             let dispatched = record.map_or(run.started.as_secs(), |record| record.due);
-            let due_times = (dispatched - MAX_DELAY..=dispatched).rev().filter(|time| job.schedule.is_due(*time));
+            // The child of a one-off job can only belong to that one run, however long its siblings have taken.
+            let earliest = match job.schedule {
+                Schedule::At(due) if job.parent.is_some() => due,
+                _ => dispatched - MAX_DELAY,
+            };
+            let due_times = (earliest..=dispatched).rev().filter(|time| job.schedule.is_due(*time));
             let due = due_times.clone().next().unwrap_or(dispatched);
-            let is_repeat = record.is_some_and(|record| !dispatches.insert(record.group));
+            let is_repeat =
+                record.is_some_and(|record| !dispatches.insert((record.group, job.on_all_of.map(|_| &record.node))));
             // Match each run, which may have started late, to the latest time at which the job was due and that has no
             // run yet. Times before the job's first run are not considered.
             let first = served.first().copied().unwrap_or(due).min(due);
-            let is_extra = is_repeat || !due_times.filter(|time| *time >= first).any(|time| served.insert(time));
+            let is_extra = if job.on_all_of.is_some() {
+                served.insert(due);
+                is_repeat
+            } else {
+                is_repeat || !due_times.filter(|time| *time >= first).any(|time| served.insert(time))
+            };
             if !interval.contains(&due) {
                 continue;
             }
@@ -75,7 +89,17 @@ impl Report {
         }
         let due = interval.clone().filter(|time| job.schedule.is_due(*time));
         self.due += due.clone().count();
-        self.missed.extend(due.filter(|time| !served.contains(time)).map(label));
+        for time in due {
+            let attempts = executions.values().filter(|execution| execution.due == time).count();
+            let is_missed =
+                !served.contains(&time) || job.on_all_of.is_some_and(|nodes| (1..nodes).contains(&attempts));
+            let has_begun = match &job.parent {
+                Some(parent) => !self.was_missed(parent, time),
+                None => attempts > 0,
+            };
+            self.missed.extend(is_missed.then(|| label(time)));
+            self.incomplete.extend((is_missed && has_begun).then(|| label(time)));
+        }
         let latest = executions.values().max_by_key(|execution| execution.group);
         let stuck = latest.filter(|latest| job.forbid && !latest.finished && latest.due < interval.end);
         self.blocked.extend(stuck.map(|execution| label(execution.due)));

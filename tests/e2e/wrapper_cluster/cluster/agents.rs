@@ -3,9 +3,14 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
+use dkron_ha::common::names::{env, join_probe, port};
+use dkron_ha::common::protocol::announcement::{Announcement, ClusterRef};
+use dkron_ha::wrapper::dkron::gossip::Gossip;
+use dkron_ha::wrapper::dkron::gossip::message::Member;
 use rustix::process::Signal;
 
 use super::Cluster;
@@ -14,6 +19,7 @@ use super::manifest::PodInstance;
 use super::pod::Pod;
 use super::spec::{self, ContainerPaths, agent_name};
 use super::wait::wait_until;
+use crate::pod_client;
 
 const MEMBER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -23,7 +29,7 @@ impl Cluster {
         (0..count).try_for_each(|number| self.start_agent(number))
     }
 
-    fn start_agent(&self, number: u32) -> Result<()> {
+    pub fn start_agent(&self, number: u32) -> Result<()> {
         let pod = self.agent(number)?;
         let (sandbox, log) = self.create_sandbox(pod)?;
         let address = sandbox.address();
@@ -40,7 +46,7 @@ impl Cluster {
                 shared: dirs.shared.clone(),
                 run: dirs.run.clone(),
             };
-            Ok(spec::agent_container(&self.spec, pod.name(), address, &paths))
+            Ok(spec::agent_container(&self.spec, number, address, &paths))
         })?;
         self.note(&format!("{instance} starts at {address}"));
         Ok(())
@@ -71,6 +77,39 @@ impl Cluster {
         Ok(seen_after)
     }
 
+    /// Waits until the agent's own member list has a server at its current address.
+    pub fn wait_until_agent_knows_a_server(&self, number: u32, timeout: Duration) -> Result<()> {
+        let gossip = Gossip::new(self.spec.encrypted.then_some(spec::GOSSIP_KEY));
+        let agent = (self.address_of(&agent_name(number))?, port::DKRON_SERF).into();
+        let is_current = |member: &Member| {
+            member.is_live_server() && self.address_of(&member.name).is_ok_and(|ip| member.address.ip() == ip)
+        };
+        let poll =
+            || Ok(gossip.read_members(agent).is_ok_and(|list| list.members.iter().any(is_current)).then_some(()));
+        wait_until("the agent to know a server", timeout, Duration::from_secs(1), poll).map(drop)
+    }
+
+    /// Waits as the kubelet would, until the probe that the webhook gives an agent has succeeded.
+    pub fn wait_for_join_probe(&self, number: u32) -> Result<()> {
+        let run_dir = self.agent(number)?.run_dir().context("the agent is not running")?;
+        let mut probe = Command::new(spec::wrapper_path());
+        let output = probe.args(join_probe::ARGS).env(env::RUN_DIR, run_dir).output().context("running the probe")?;
+        ensure!(output.status.success(), "the probe failed: {output:?}");
+        Ok(())
+    }
+
+    /// Announces the leader to this agent, as the leader's sidecar does. Its pod has the label `app=dkron`.
+    pub fn announce_leader(&self, number: u32) -> Result<()> {
+        let (_, leader) = self.observer.leader().context("no leader")?;
+        let cluster = ClusterRef { namespace: spec::NAMESPACE.into(), cluster: spec::NAME.into() };
+        let announcement = Announcement { cluster, ip: leader.into(), labels: [("app".into(), "dkron".into())].into() };
+        let agent = (self.address_of(&agent_name(number))?, port::WRAPPER);
+        let response =
+            pod_client::request(agent, "POST", &announcement.to_request_path(), None, Duration::from_secs(10))?;
+        ensure!(response.status == 200, "the agent's wrapper answered {}", response.status);
+        Ok(())
+    }
+
     /// Creates a job that runs once on this agent, two seconds from now.
     pub fn run_on_agent(&self, number: u32, name: &str, command: &str) -> Result<()> {
         self.run_in_pod(&agent_name(number), name, command)
@@ -90,15 +129,15 @@ impl Cluster {
         Ok(StopResult { elapsed, code: status.and_then(|status| status.code()) })
     }
 
-    /// Counts the lines of the agent's log that contain any of `needles`.
-    pub fn count_agent_log_lines(&self, number: u32, needles: &[&str]) -> Result<usize> {
+    /// Counts the lines of the agent's log that contain `needle`.
+    pub fn count_agent_log_lines(&self, number: u32, needle: &str) -> Result<usize> {
         let path = self.dir.join(format!("{}.log", agent_name(number)));
         let text = fs::read_to_string(&path).with_context(|| format!("reading {}", path.display()))?;
-        Ok(text.lines().filter(|line| needles.iter().any(|needle| line.contains(needle))).count())
+        Ok(text.lines().filter(|line| line.contains(needle)).count())
     }
 
-    /// The path of a file that a job on this agent can create to prove that it ran to completion.
-    pub fn job_done_file(&self, number: u32) -> PathBuf {
+    /// The path of a file that a job on this agent and the scenario can both change.
+    pub fn job_file(&self, number: u32) -> PathBuf {
         self.dir.join(format!("{}.mark", agent_name(number)))
     }
 }

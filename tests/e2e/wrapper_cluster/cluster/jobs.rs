@@ -29,6 +29,11 @@ impl Cluster {
         jobs::create(self.leader_address()?, name, EACH_SECOND, "true", &json!({"any": format!("{NAME}:1")}))
     }
 
+    /// Stores `count` executions with `bytes` of output each.
+    pub fn create_history(&self, count: usize, bytes: usize) -> Result<()> {
+        jobs::create_history(self.leader_address()?, count, bytes)
+    }
+
     /// Creates or replaces a job that never runs. This adds one entry to the Raft log.
     pub fn create_idle_job(&self, name: &str) -> Result<()> {
         let job = json!({"name": name, "schedule": "@manually", "disabled": true, "executor": "shell"});

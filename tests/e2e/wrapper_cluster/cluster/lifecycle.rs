@@ -85,10 +85,16 @@ impl Cluster {
     /// Deletes the pod: sends SIGTERM, and SIGKILL when the grace period ends.
     pub fn delete(&self, ordinal: Ordinal) -> Result<StopResult> {
         let pod = self.pod(ordinal)?;
-        let container = pod.container()?;
         self.log.line(format_args!("{} is deleted", pod.name()));
-        pod.mark_deleting();
         self.sidecar.mark_deleting(pod.name(), self.spec.grace);
+        self.terminate(ordinal)
+    }
+
+    /// Stops the pod without deleting it, as the kubelet does when its node shuts down.
+    pub fn terminate(&self, ordinal: Ordinal) -> Result<StopResult> {
+        let pod = self.pod(ordinal)?;
+        let container = pod.container()?;
+        pod.mark_deleting();
         let started = Instant::now();
         container.signal(Signal::TERM);
         let status = container.wait(self.spec.grace);

@@ -65,6 +65,12 @@ impl Pod {
         self.dir.join("data")
     }
 
+    /// The directory of the wrapper's own volume, or `None` if the pod does not exist at present.
+    pub fn run_dir(&self) -> Option<PathBuf> {
+        let state = self.lock();
+        state.instance.as_ref().map(|_| self.dir.join(state.instance_count.to_string()).join("run"))
+    }
+
     pub fn wipe_disk(&self) -> Result<()> {
         let data = self.data_dir();
         if data.exists() {

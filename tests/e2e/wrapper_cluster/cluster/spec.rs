@@ -53,6 +53,9 @@ pub struct ClusterSpec {
     pub launch_mode: LaunchMode,
     /// Whether gossip is encrypted.
     pub encrypted: bool,
+    /// For each agent, the label selector with which it discovers its servers, instead of joining them by name. There is no
+    /// Kubernetes to ask, so dkron only finds itself, as it does if the selector matches agents and no server is ready.
+    pub agent_selectors: Vec<&'static str>,
     /// Replaces the servers' standard container.
     pub server_manifest: Option<ManifestContainer>,
     /// Replaces the agents' standard container.
@@ -78,6 +81,7 @@ impl ClusterSpec {
             dead_address: DeadAddress::Blackhole,
             launch_mode: LaunchMode::Wrapped,
             encrypted: false,
+            agent_selectors: Vec::new(),
             server_manifest: None,
             agent_manifest: None,
             http_port: port::DKRON_HTTP,
@@ -168,15 +172,28 @@ pub fn server_container(
     ContainerSpec { argv, environment }
 }
 
-/// Builds the dkron container of an agent pod, which joins the servers by their DNS names.
-pub fn agent_container(spec: &ClusterSpec, pod: &str, address: Ipv4Addr, paths: &ContainerPaths<'_>) -> ContainerSpec {
+/// Builds the dkron container of an agent pod.
+pub fn agent_container(
+    spec: &ClusterSpec,
+    number: u32,
+    address: Ipv4Addr,
+    paths: &ContainerPaths<'_>,
+) -> ContainerSpec {
+    let pod = &agent_name(number);
     let mut argv: Vec<OsString> = vec![wrapper_path().into()];
     argv.extend(["run", "--", "dkron", "agent"].map(OsString::from));
     argv.push(format!("--data-dir={}", paths.data.display()).into());
     argv.extend([format!("--tag=pod={pod}").into(), "--tag=worker=cron".into()]);
     argv.extend(spec.encrypt_flag());
-    argv.extend((0..spec.initial_size).map(|peer| format!("--retry-join={}", host_name(&pod_name(peer))).into()));
-    let injected: [(&str, OsString); 6] = [
+    let joins = match spec.agent_selectors.get(number as usize) {
+        Some(selector) => {
+            vec![format!(r#""provider=k8s namespace={NAMESPACE} label_selector=""{selector}""""#), address.to_string()]
+        }
+        None => (0..spec.initial_size).map(|peer| host_name(&pod_name(peer))).collect(),
+    };
+    argv.extend(joins.iter().map(|join| format!("--retry-join={join}").into()));
+    let injected: [(&str, OsString); 7] = [
+        (RUN_DIR_VARIABLE, paths.run.clone().into()),
         (env::POD_NAME, pod.into()),
         (env::POD_IP, address.to_string().into()),
         (env::STATEFULSET_NAMESPACE, NAMESPACE.into()),

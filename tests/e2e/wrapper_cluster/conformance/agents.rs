@@ -1,7 +1,10 @@
 //! Checks how dkron agents join and stop. An agent that has lost its servers never finds them again by itself.
 
+use std::net::SocketAddr;
 use std::thread;
 
+use dkron_ha::wrapper::dkron::exit_delay::ExitDelay;
+use dkron_ha::wrapper::dkron::gossip::Gossip;
 use libtest_mimic::Failed;
 use nix::sys::signal::Signal;
 
@@ -18,6 +21,13 @@ pub const CHECKS: &[Check] = &[
         3..=4,
         exits_promptly_when_idle,
     ),
+    Check::new(
+        "as an idle agent, leaves before it exits while the wrapper delays that",
+        4..=4,
+        leaves_with_an_exit_delay,
+    ),
+    Check::new("as an agent, stops joining once it has reached another agent", 3..=4, is_content_with_another_agent),
+    Check::new("as an agent, becomes a member when it is introduced to a server", 3..=4, accepts_an_introduction),
 ];
 
 fn start_leader(env: &TestEnv, host: u8, args: &[&str]) -> Result<Node, Failed> {
@@ -98,10 +108,74 @@ fn waits_for_its_job_on_sigterm(subject: &Subject) -> Result<(), Failed> {
 }
 
 fn exits_promptly_when_idle(subject: &Subject) -> Result<(), Failed> {
+    // A round of gossip can happen to fall between the signal and the exit.
+    for _attempt in 0..10 {
+        let env = TestEnv::new(subject);
+        let server = start_leader(&env, 1, &[])?;
+        let mut agent = start_agent(&env, &server, &[])?;
+        agent.signal(Signal::SIGTERM);
+        assert_eq!(agent.wait_for_exit(seconds(3)), Some(0));
+        if server.member(&agent.name)["Status"] == 1 {
+            return Ok(());
+        }
+    }
+    Err("the server always heard that the agent was leaving".into())
+}
+
+fn serf_address(node: &Node) -> SocketAddr {
+    format!("{}:8946", node.address).parse().expect("an address")
+}
+
+fn leaves_with_an_exit_delay(subject: &Subject) -> Result<(), Failed> {
     let env = TestEnv::new(subject);
     let server = start_leader(&env, 1, &[])?;
     let mut agent = start_agent(&env, &server, &[])?;
+    let delay = ExitDelay::start(agent.rpc_address().parse()?)?;
     agent.signal(Signal::SIGTERM);
-    assert_eq!(agent.wait_for_exit(seconds(3)), Some(0));
+    poll(seconds(20), || (!agent.is_listening(8946)).then_some(())).ok_or("the Serf port stayed open")?;
+    assert_eq!(server.member(&agent.name)["Status"], 3);
+    assert_eq!(agent.wait_for_exit(seconds(2)), None, "the run has not ended");
+    delay.end_after_leave(serf_address(&agent));
+    assert_eq!(agent.wait_for_exit(seconds(20)), Some(0));
+    assert!(!agent.log().contains("falling back") && !server.log().contains("dkron-ha.io"), "{}", agent.log());
+    Ok(())
+}
+
+fn is_content_with_another_agent(subject: &Subject) -> Result<(), Failed> {
+    let env = TestEnv::new(subject);
+    let other = env.start(8, 8, &[]);
+    let joins = [1, 8].map(|host| format!("--retry-join={}", env.address(host)));
+    let agent = env.start(9, 9, &[&joins[0], &joins[1], "--retry-interval=1s"]);
+    poll(seconds(20), || agent.is_listening(6868).then_some(())).ok_or("the agent did not join")?;
+    let server = start_leader(&env, 1, &[])?;
+    thread::sleep(seconds(3));
+    assert!(server.member(&agent.name).is_null());
+    let members = Gossip::new(None).read_members(serf_address(&agent))?.members;
+    let mut names: Vec<_> = members.iter().filter(|member| !member.is_server).map(|member| &member.name).collect();
+    names.sort();
+    assert_eq!(names, [&other.name, &agent.name]);
+    Ok(())
+}
+
+fn accepts_an_introduction(subject: &Subject) -> Result<(), Failed> {
+    // No key, and keys of 16, 24 and 32 bytes.
+    let keys = ["", "MDEyMzQ1Njc4OWFiY2RlZg==", &"A".repeat(32), &format!("{}=", "A".repeat(43))];
+    for key in keys {
+        let env = TestEnv::new(subject);
+        let flag = format!("--encrypt={key}");
+        let server = start_leader(&env, 1, &[&flag])?;
+        let agent = env.start(9, 9, &[&flag]);
+        poll(seconds(20), || agent.is_listening(6868).then_some(())).ok_or("the agent did not start")?;
+        let other_key = Gossip::new(Some("ZmVkY2JhOTg3NjU0MzIxMA=="));
+        assert!(other_key.introduce(&agent.name, serf_address(&agent), serf_address(&server)).is_err());
+
+        let gossip = Gossip::new(Some(key).filter(|key| !key.is_empty()));
+        gossip.introduce(&agent.name, serf_address(&agent), serf_address(&server))?;
+        assert_eq!(server.member(&agent.name)["Status"], 1);
+        let members = gossip.read_members(serf_address(&agent))?.members;
+        let servers: Vec<_> =
+            members.iter().filter(|member| member.is_live_server()).map(|member| member.address).collect();
+        assert_eq!(servers, [serf_address(&server)]);
+    }
     Ok(())
 }

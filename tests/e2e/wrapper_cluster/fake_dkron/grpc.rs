@@ -1,18 +1,21 @@
-//! The calls of dkron's real gRPC API that dkron-ha makes: `SetExecution` and `RaftGetConfiguration`, over HTTP/2
-//! without TLS.
+//! The calls of dkron's real gRPC API that dkron-ha makes, over HTTP/2 without TLS.
 
+use std::collections::BTreeMap;
 use std::error::Error;
 use std::net::TcpStream;
 use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
 
 use axum::body::Bytes;
-use h2::RecvStream;
 use h2::server::SendResponse;
+use h2::{RecvStream, SendStream};
 use hyper::{HeaderMap, Request, Response};
 use prost::Message;
 use prost_types::Timestamp;
 
 use super::jobs::execution::Execution;
+use super::jobs::job::Job;
+use super::jobs::run;
 use super::node::Node;
 use super::rpc::RaftPeer;
 use super::time::{NANOS_PER_SECOND, UnixNanos};
@@ -34,8 +37,8 @@ struct Status {
     message: String,
 }
 
-/// dkron's protobuf message `Execution`, without `attempt`, because the fake does not retry jobs.
-#[derive(Message)]
+/// dkron's protobuf message `Execution`.
+#[derive(Clone, Message)]
 struct ExecutionMessage {
     #[prost(string, tag = "1")]
     job_name: String,
@@ -47,10 +50,38 @@ struct ExecutionMessage {
     node_name: String,
     #[prost(int64, tag = "5")]
     group: i64,
+    #[prost(uint32, tag = "6")]
+    attempt: u32,
     #[prost(message, optional, tag = "7")]
     started_at: Option<Timestamp>,
     #[prost(message, optional, tag = "8")]
     finished_at: Option<Timestamp>,
+}
+
+/// dkron's protobuf message `GetActiveExecutionsResponse`. With one execution, it is also an `AgentRunStream`.
+#[derive(Message)]
+struct ExecutionsMessage {
+    #[prost(message, repeated, tag = "1")]
+    executions: Vec<ExecutionMessage>,
+}
+
+#[derive(Message)]
+struct AgentRunMessage {
+    #[prost(message, required, tag = "1")]
+    job: JobMessage,
+    #[prost(message, required, tag = "2")]
+    execution: ExecutionMessage,
+}
+
+/// The fields of dkron's protobuf message `Job` that the executing node reads.
+#[derive(Clone, Message)]
+struct JobMessage {
+    #[prost(string, tag = "1")]
+    name: String,
+    #[prost(string, tag = "17")]
+    executor: String,
+    #[prost(btree_map = "string, string", tag = "18")]
+    executor_config: BTreeMap<String, String>,
 }
 
 /// dkron's protobuf message `RaftGetConfigurationResponse`, without `index`, which Raft leaves at 0.
@@ -90,6 +121,23 @@ impl From<ExecutionMessage> for Execution {
             output: String::from_utf8_lossy(&message.output).into_owned(),
             node_name: message.node_name,
             group: message.group.try_into().unwrap_or(0),
+            attempt: message.attempt,
+        }
+    }
+}
+
+impl From<&Execution> for ExecutionMessage {
+    fn from(execution: &Execution) -> Self {
+        let to_timestamp = |time: UnixNanos| Timestamp::from(UNIX_EPOCH + Duration::from_nanos(time));
+        Self {
+            job_name: execution.job_name.clone(),
+            success: execution.success,
+            output: execution.output.clone().into(),
+            node_name: execution.node_name.clone(),
+            group: execution.group.try_into().unwrap_or(0),
+            attempt: execution.attempt,
+            started_at: Some(to_timestamp(execution.started_at)),
+            finished_at: Some(to_timestamp(execution.finished_at)),
         }
     }
 }
@@ -132,8 +180,13 @@ async fn handle_call(
         body.flow_control().release_capacity(chunk.len())?;
         frame.extend(chunk);
     }
-    let result = tokio::task::spawn_blocking(move || call(&node, head.uri.path(), &frame)).await?;
     let response = Response::builder().header("content-type", "application/grpc");
+    let agent_service = if node.version == MajorVersion::V3 { "types.Agent" } else { "types.v1.AgentService" };
+    if head.uri.path() == format!("/{agent_service}/AgentRun") {
+        let request = decode(&frame).ok_or("not an AgentRun request")?;
+        return agent_run(node, request, responder.send_response(response.body(())?, false)?).await;
+    }
+    let result = tokio::task::spawn_blocking(move || call(&node, head.uri.path(), &frame)).await?;
     let message = match result {
         Ok(message) => message,
         Err(Status { code, message }) => {
@@ -143,9 +196,36 @@ async fn handle_call(
             return Ok(());
         }
     };
-    let length = u32::try_from(message.len())?.to_be_bytes();
     let mut stream = responder.send_response(response.body(())?, false)?;
-    stream.send_data(Bytes::from([&[0], length.as_slice(), &message].concat()), false)?;
+    send_message(&mut stream, &message)?;
+    finish(stream)
+}
+
+/// Runs a job on this node, and reports its start and its result.
+async fn agent_run(node: Arc<Node>, request: AgentRunMessage, mut stream: SendStream<Bytes>) -> Result<(), Failure> {
+    let job = Job::for_executor(request.job.name, request.job.executor, request.job.executor_config);
+    let mut execution = request.execution.into();
+    run::mark_started(&node, &job, &mut execution);
+    send_message(&mut stream, &encode_executions([&execution]))?;
+    let execute = move || {
+        run::execute(&node, &job, &mut execution);
+        execution
+    };
+    let execution = tokio::task::spawn_blocking(execute).await?;
+    send_message(&mut stream, &encode_executions([&execution]))?;
+    finish(stream)
+}
+
+fn encode_executions<'a>(executions: impl IntoIterator<Item = &'a Execution>) -> Vec<u8> {
+    ExecutionsMessage { executions: executions.into_iter().map(Into::into).collect() }.encode_to_vec()
+}
+
+fn send_message(stream: &mut SendStream<Bytes>, message: &[u8]) -> Result<(), Failure> {
+    let length = u32::try_from(message.len())?.to_be_bytes();
+    Ok(stream.send_data(Bytes::from([&[0], length.as_slice(), message].concat()), false)?)
+}
+
+fn finish(mut stream: SendStream<Bytes>) -> Result<(), Failure> {
     let mut trailers = HeaderMap::new();
     trailers.insert("grpc-status", 0.into());
     Ok(stream.send_trailers(trailers)?)
@@ -162,18 +242,21 @@ fn call(node: &Arc<Node>, path: &str, frame: &[u8]) -> Result<Vec<u8>, Status> {
         let servers = node.raft_peers().into_iter().map(Into::into).collect();
         return Ok(RaftConfigurationMessage { servers }.encode_to_vec());
     }
+    if method == "GetActiveExecutions" {
+        return Ok(encode_executions(node.active_executions().values()));
+    }
     if method != "SetExecution" {
         let message = format!("unknown method {method} for service {service}");
         return Err(Status { code: CODE_UNIMPLEMENTED, message });
     }
-    let message = decode(frame)
+    let message = decode::<ExecutionMessage>(frame)
         .ok_or_else(|| Status { code: CODE_INTERNAL, message: "grpc: error unmarshalling request".to_owned() })?;
     let reply = rpc_server::handle_request(node, rpc::Request::SetExecution(message.into()));
     reply.map(|_| Vec::new()).map_err(|message| Status { code: CODE_UNKNOWN, message })
 }
 
 /// Decodes a frame: a compression flag of 0, a 4-byte big-endian length, and a message of that length.
-fn decode(frame: &[u8]) -> Option<ExecutionMessage> {
+fn decode<M: Message + Default>(frame: &[u8]) -> Option<M> {
     let (length, message) = frame.strip_prefix(&[0])?.split_first_chunk()?;
-    ExecutionMessage::decode(message).ok().filter(|_| u32::from_be_bytes(*length) as usize == message.len())
+    M::decode(message).ok().filter(|_| u32::from_be_bytes(*length) as usize == message.len())
 }

@@ -35,10 +35,9 @@ pub fn monitor(node: &Arc<Node>, raft: &Arc<Raft>) {
 /// Starts the scheduler, and then reconciles the Raft configuration with Serf's member list, both immediately and after
 /// every `reconcile_interval`. Returns when this node is no longer the leader of `term`.
 fn run_leader_loop(node: &Arc<Node>, raft: &Arc<Raft>, term: u64) {
-    // Wait until a Raft log entry of this leader's term is committed. Only then is the job store known to be up to
-    // date.
+    // Wait until a Raft log entry of this leader's term is applied. Only then is the job store up to date.
     let mut core = raft.core();
-    while core.storage.term_at(core.commit_index()) != term {
+    while core.storage.term_at(core.applied_index()) != term {
         if !core.is_leader_in(term) {
             return;
         }

@@ -9,11 +9,13 @@
 //! - the failure to start on a corrupt `raft.db`, or on a volume that cannot be written
 //! - leaving the cluster, signal handling, and plugins as child processes
 //! - enough of jobs to count scheduled runs, and to lose or keep the result of a long run
-//! - the processes and sockets by which the wrapper recognises a run, and the gRPC call `SetExecution`
+//! - retries and child jobs, and the time that a restarted server needs to apply a log with large outputs
+//! - the processes and sockets by which the wrapper recognises a run
+//! - the gRPC calls and the exchange of Serf member lists that dkron-ha uses
 //!
-//! It does not model other gRPC calls, snapshots, TLS, encryption (`--encrypt` only keeps out nodes with another key),
-//! the web UI, restore, pause, metrics, discovery providers, executors other than `shell` and `http` (GET only),
-//! retries, time zones, or the start and expiry dates of jobs.
+//! It does not model other gRPC calls, snapshots, TLS, encryption between fakes (`--encrypt` only keeps out nodes with
+//! another key), the web UI, restore, pause, metrics, discovery providers, executors other than `shell` and `http` (GET
+//! only), time zones, or the start and expiry dates of jobs.
 //!
 //! Fakes talk to each other in their own protocol ([`wire`]), so a real dkron cannot join their cluster.
 //!

@@ -1,5 +1,5 @@
 //! Serves the RPC port: calls from other fake dkron nodes and from the command line, real Raft requests from the
-//! wrapper, and real gRPC calls from the sidecar.
+//! wrapper, and real gRPC calls from both.
 
 use std::io::{self, Write};
 use std::net::{TcpListener, TcpStream};
@@ -96,7 +96,7 @@ pub fn handle_request(node: &Arc<Node>, request: Request) -> Reply {
         Request::Leave => empty_reply(node.leave()),
         Request::SetJob(job) => empty_reply(set_job(node, raft, job)),
         Request::DeleteJob(name) => delete_job(node, raft, &name).and_then(|job| json_reply(&job)),
-        Request::RunJob(name) => run::run_job(node, &name).and_then(|job| json_reply(&job)),
+        Request::RunJob(name) => run::run_job(node, &Execution::new(&name)).and_then(|job| json_reply(&job)),
         Request::GetActiveExecutions => json_reply(&node.active_executions().values().collect::<Vec<_>>()),
         Request::ExecutionDone(execution) => empty_reply(handle_execution_done(node, raft, execution)),
         Request::SetExecution(execution) => {
@@ -151,8 +151,8 @@ fn delete_job(node: &Node, raft: &Raft, name: &str) -> Result<Job, String> {
     Ok(job)
 }
 
-/// Records a finished execution, and runs the job's dependent jobs if it succeeded. An ephemeral job is deleted after
-/// that.
+/// Records a finished execution. Retries it if it failed, and runs the job's dependent jobs one after another if it
+/// succeeded. An ephemeral job is deleted after that.
 ///
 /// A server that is not the leader forwards the execution to the leader, and returns an error even if that worked.
 fn handle_execution_done(node: &Arc<Node>, raft: &Raft, execution: Execution) -> Result<(), String> {
@@ -164,8 +164,13 @@ fn handle_execution_done(node: &Arc<Node>, raft: &Raft, execution: Execution) ->
         return Err("not found".to_owned());
     }
     let job_name = execution.job_name.clone();
-    raft.apply_command(Command::ExecutionDone(execution))?;
+    raft.apply_command(Command::ExecutionDone(execution.clone()))?;
     let find_job = |name: &str| raft.core().store.job(name).cloned();
+    if !execution.success && find_job(&job_name).is_some_and(|job| execution.attempt <= job.retries) {
+        let retry = Execution { attempt: execution.attempt + 1, output: String::new(), ..execution };
+        thread::sleep(retry.backoff());
+        return run::run_job(node, &retry).map(drop);
+    }
     let Some(job) = find_job(&job_name).filter(|job| job.status == "success") else { return Ok(()) };
     for child in job.dependent_jobs.iter().flatten().filter_map(|name| find_job(name)).filter(|child| !child.disabled) {
         run::run_due_job(node, &child);

@@ -29,7 +29,7 @@ pub fn rolling_restart() -> Result<()> {
     let mut roll_times = Times::default();
     let report = Cluster::with(ClusterSpec::new(&dkron, 3), "runs-roll", |cluster| {
         let servers = form_with_agent(cluster, 3)?;
-        let mut workload = cluster.workload(jobs::short(&Tag::agent()))?;
+        let mut workload = cluster.workload([jobs::short(&Tag::agent()), jobs::compound(1)].concat())?;
         for _ in 0..rolls {
             let started = cluster.now();
             servers.iter().rev().try_for_each(|server| replace(cluster, *server))?;
@@ -41,7 +41,77 @@ pub fn rolling_restart() -> Result<()> {
         .measure("roll", &roll_times)
         .at_most(roll_times.longest(), seconds(90), "the longest roll")
         .jobs_undisturbed(&report)
+        .no_run_incomplete(&report)
         .finish()
+}
+
+/// Rolls servers that need long to apply their log. If one of them took over leadership meanwhile, no job would start.
+pub fn rolling_restart_with_a_history() -> Result<()> {
+    let dkron = Dkron::primary()?;
+    let report = Cluster::with(ClusterSpec::new(&dkron, 3), "runs-history", |cluster| {
+        let servers = form_cluster(cluster, 3)?;
+        cluster.create_history(200, 30_000)?;
+        let mut workload = cluster.workload(vec![jobs::tick("tick", &Tag::server())])?;
+        servers.iter().rev().try_for_each(|server| replace(cluster, *server))?;
+        workload.report()
+    })?;
+    Row::new("rolling restart of servers with a history", &dkron, 1, "no run damaged; gap <= 2 s")
+        .jobs_undisturbed(&report)
+        .check(report.missed.len() <= 2, "more runs were missed than leadership transfers can explain")
+        .finish()
+}
+
+/// Replaces an idle agent as a Deployment does: the old one is deleted as soon as the new one's probe has succeeded.
+pub fn agent_deployments() -> Result<()> {
+    let dkron = Dkron::primary()?;
+    let deployments = repetitions(3, 19);
+    let mut stop_times = Times::default();
+    let report = Cluster::with(ClusterSpec::new(&dkron, 3), "runs-agents", |cluster| {
+        form_with_agent(cluster, 3)?;
+        let mut workload = cluster.workload(vec![jobs::tick("tick", &Tag::agent())])?;
+        for old in 0..u32::try_from(deployments)? {
+            cluster.start_agent(old + 1)?;
+            cluster.wait_for_join_probe(old + 1)?;
+            stop_times.push(cluster.delete_agent(old)?.elapsed);
+        }
+        workload.report()
+    })?;
+    Row::new("deployments of an idle agent", &dkron, deployments, "no run missed or damaged; stop <= 5 s")
+        .measure("stop", &stop_times)
+        .at_most(stop_times.longest(), seconds(5), "the longest stop")
+        .no_run_lost(&report)
+        .finish()
+}
+
+/// Restarts the leader while the first of two children runs on an agent, for more than half of the grace period.
+pub fn leader_with_children_to_start() -> Result<()> {
+    let dkron = Dkron::primary()?;
+    let spec = ClusterSpec { grace: seconds(90), ..ClusterSpec::new(&dkron, 3) };
+    Cluster::with(spec, "runs-children", |cluster| {
+        form_with_agent(cluster, 3)?;
+        let mut workload = cluster.workload(Vec::new())?;
+        workload.run_chain(&Tag::agent(), &[50, 0])?;
+        replace(cluster, cluster.leader().context("no leader")?)?;
+        Row::new("the leader restarts during the first of two children", &dkron, 1, "each child runs once")
+            .no_run_lost(&workload.report()?)
+            .finish()
+    })
+}
+
+/// Sends the leader SIGTERM without deleting its pod, while a long run that it has dispatched executes on an agent.
+pub fn node_shutdown() -> Result<()> {
+    let dkron = Dkron::primary()?;
+    Cluster::with(ClusterSpec::new(&dkron, 3), "runs-shutdown", |cluster| {
+        form_with_agent(cluster, 3)?;
+        let mut workload = cluster.workload(Vec::new())?;
+        workload.run_once(|schedule| Job::new("long", schedule, 600, &Tag::agent()))?;
+        let stop = cluster.terminate(cluster.leader().context("no leader")?)?;
+        Row::new("the leader's node shuts down during a long run on an agent", &dkron, 1, "stop <= 10 s")
+            .measure("stop", Times(vec![stop.elapsed]))
+            .at_most(stop.elapsed, seconds(10), "the stop")
+            .check(stop.code == Some(0), "dkron did not exit cleanly")
+            .finish()
+    })
 }
 
 /// Restarts the leader while all jobs run on an agent. The leader runs no job itself and so looks idle, but the results

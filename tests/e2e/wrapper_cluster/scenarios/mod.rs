@@ -33,7 +33,7 @@ use crate::cluster::{Cluster, Ordinal, Rng, log_dirs};
 type Scenario = fn() -> Result<()>;
 
 /// All scenarios except those in the lists below.
-const SCENARIOS: [(&str, Scenario); 52] = [
+const SCENARIOS: [(&str, Scenario); 53] = [
     ("first_start_of_3", first_start::three_servers),
     ("first_start_of_5", first_start::five_servers),
     ("first_start_of_2", first_start::two_servers),
@@ -57,6 +57,7 @@ const SCENARIOS: [(&str, Scenario); 52] = [
     ("agents_after_all_servers_moved", agents::after_all_servers_moved),
     ("agents_after_all_servers_moved_v3", agents::after_all_servers_moved_v3),
     ("agents_with_encrypted_gossip", agents::with_encrypted_gossip),
+    ("agents_started_before_the_servers", agents::started_before_the_servers),
     ("agents_stop", agents::stopping),
     ("all_at_once_scaled", all_at_once::scaled),
     ("all_at_once_deleted", all_at_once::deleted),
@@ -103,9 +104,13 @@ const IPV6_SCENARIOS: [(&str, Scenario); 1] = [("ipv6_only", ipv6::only)];
 const SLOW_IPV6_SCENARIOS: [(&str, Scenario); 1] = [("dual_stack_opt_in", ipv6::dual_stack_opt_in)];
 
 /// Scenarios that count lost and duplicated job runs. `.ci/run` selects them by the prefix `job_runs_`.
-const JOB_RUN_SCENARIOS: [(&str, Scenario); 6] = [
+const JOB_RUN_SCENARIOS: [(&str, Scenario); 10] = [
     ("job_runs_leader_with_remote_runs", job_runs::leader_with_remote_runs),
     ("job_runs_rolling_restart", job_runs::rolling_restart),
+    ("job_runs_rolling_restart_with_a_history", job_runs::rolling_restart_with_a_history),
+    ("job_runs_agent_deployments", job_runs::agent_deployments),
+    ("job_runs_leader_with_children_to_start", job_runs::leader_with_children_to_start),
+    ("job_runs_node_shutdown", job_runs::node_shutdown),
     ("job_runs_dispatcher_restarts_first", job_runs::dispatcher_restarts_first),
     ("job_runs_single_server", job_runs::single_server),
     ("job_runs_all_servers_together", job_runs::all_servers_together),

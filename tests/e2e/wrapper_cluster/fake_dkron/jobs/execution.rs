@@ -1,5 +1,7 @@
 //! An execution, which is one run of a job on one node, and its JSON representations in dkron's HTTP API.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -10,19 +12,21 @@ pub struct Execution {
     pub job_name: String,
     /// When the execution started, or 0 if it has not started.
     pub started_at: UnixNanos,
-    /// When the execution finished, or 0 if it has not finished.
+    /// When the execution finished, or 0 if it has not finished. A running retry has the value of the attempt before it.
     pub finished_at: UnixNanos,
     pub success: bool,
     pub output: String,
     pub node_name: String,
     /// When the job was dispatched. Executions that were dispatched to several nodes together share this value.
     pub group: UnixNanos,
+    /// 1, or more for a retry.
+    pub attempt: u32,
 }
 
 impl Execution {
     /// Creates an execution that has not started, in a new group.
     pub fn new(job_name: &str) -> Self {
-        Self { job_name: job_name.to_owned(), group: time::now(), ..Self::default() }
+        Self { job_name: job_name.to_owned(), group: time::now(), attempt: 1, ..Self::default() }
     }
 
     pub fn id(&self) -> String {
@@ -31,6 +35,12 @@ impl Execution {
 
     pub fn is_finished(&self) -> bool {
         self.finished_at != 0
+    }
+
+    /// How long the leader sleeps before it starts this attempt. `started_at` is still that of the previous one.
+    pub fn backoff(&self) -> Duration {
+        let half_seconds = time::now().saturating_sub(self.started_at) / (time::NANOS_PER_SECOND / 2);
+        half_seconds.checked_ilog2().map_or(Duration::ZERO, |log| Duration::from_millis(500) * (log + self.attempt))
     }
 
     /// The execution as `/v1/busy` lists it.
@@ -47,7 +57,7 @@ impl Execution {
         }
         json["node_name"] = self.node_name.as_str().into();
         json["group"] = self.group.into();
-        json["attempt"] = 1.into();
+        json["attempt"] = self.attempt.into();
         json
     }
 

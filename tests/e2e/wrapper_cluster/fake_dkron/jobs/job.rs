@@ -29,7 +29,7 @@ pub struct Job {
     pub disabled: bool,
     pub tags: Option<BTreeMap<String, String>>,
     metadata: Option<BTreeMap<String, String>>,
-    retries: u64,
+    pub retries: u32,
     pub dependent_jobs: Option<Vec<String>>,
     pub parent_job: String,
     pub processors: Option<Map<String, Value>>,
@@ -72,6 +72,11 @@ impl Job {
         };
         job.validate().map_err(|error| format!("{error_prefix}: {error}."))?;
         Ok(job)
+    }
+
+    /// A job with only the fields that the node that executes it needs.
+    pub fn for_executor(name: String, executor: String, config: BTreeMap<String, String>) -> Self {
+        Self { name, executor, executor_config: Some(config), ..Self::default() }
     }
 
     fn validate(&self) -> Result<(), String> {

@@ -36,7 +36,7 @@ pub fn run_due_job(node: &Arc<Node>, job: &Job) {
         node.log.info("job: Skipping concurrent execution", &[("job", &job.name)]);
         return;
     }
-    if let Err(error) = run_job(node, &job.name) {
+    if let Err(error) = run_job(node, &Execution::new(&job.name)) {
         node.log.error("job: Error running job", &[("error", &error)]);
     }
 }
@@ -56,27 +56,34 @@ pub fn fetch_active_executions(node: &Node) -> Option<Vec<Execution>> {
     Some(executions)
 }
 
-/// Runs a job on its target nodes, and waits for all of its executions to finish.
+/// Runs a job on its target nodes, or a retry on the node of the previous attempt, and waits for all of its executions to finish.
 ///
 /// # Errors
 /// Returns dkron's message if the job is unknown, cannot be stored or has no target nodes. A failed execution is not an
 /// error.
-pub fn run_job(node: &Arc<Node>, name: &str) -> Result<Job, String> {
+pub fn run_job(node: &Arc<Node>, execution: &Execution) -> Result<Job, String> {
+    let name = &execution.job_name;
     let raft = node.raft().ok_or("raft not initialized")?;
     let stored_job = raft.core().store.job(name).cloned();
     let mut job = stored_job.ok_or_else(|| format!("agent: Run error retrieving job: {name} from store: not found"))?;
-    // A job that has a parent job is triggered by that parent, not by the scheduler, so it has no next run time.
-    let next_run = if job.parent_job.is_empty() { node.scheduler.next_run(name) } else { Some(0) };
-    let next_run = next_run.ok_or_else(|| format!("agent: Run error retrieving job: {name} from scheduler"))?;
-    job.next = time::format_rfc3339(next_run);
-    raft.apply_command(Command::SetJob(Box::new(job.clone())))
-        .map_err(|error| format!("agent: Run error storing job {name} before running: {error}"))?;
-    let execution = Execution::new(name);
-    let targets = select_targets(node, &job);
+    // A child job has no next run time to store, so even a server that no longer leads can start it.
+    if job.parent_job.is_empty() {
+        let next_run = node.scheduler.next_run(name);
+        let next_run = next_run.ok_or_else(|| format!("agent: Run error retrieving job: {name} from scheduler"))?;
+        job.next = time::format_rfc3339(next_run);
+        raft.apply_command(Command::SetJob(Box::new(job.clone())))
+            .map_err(|error| format!("agent: Run error storing job {name} before running: {error}"))?;
+    }
+    let is_retry_target = |member: &Member| member.name == execution.node_name && member.status == Status::Alive;
+    let targets = if execution.attempt > 1 {
+        node.serf.members().into_iter().filter(is_retry_target).collect()
+    } else {
+        select_targets(node, &job)
+    };
     if targets.is_empty() {
         return Err(format!("no target nodes found to run job {name}"));
     }
-    let dispatches: Vec<_> = targets.iter().map(|target| spawn_dispatch(node, target, &job, &execution)).collect();
+    let dispatches: Vec<_> = targets.iter().map(|target| spawn_dispatch(node, target, &job, execution)).collect();
     for dispatch in dispatches {
         let _ = dispatch.join();
     }
@@ -139,7 +146,7 @@ fn dispatch(node: &Arc<Node>, address: &str, job: Job, mut execution: Execution)
                 return Err(error.to_string());
             }
         }
-        if execution.is_finished() {
+        if execution.finished_at >= execution.started_at {
             break Ok(());
         }
     };
@@ -159,26 +166,11 @@ fn dispatch(node: &Arc<Node>, address: &str, job: Job, mut execution: Execution)
 ///
 /// If the dispatching server has disconnected, the result goes to the first alive server that accepts a connection.
 pub fn handle_agent_run(node: &Arc<Node>, mut stream: TcpStream, job: &Job, mut execution: Execution) {
-    node.log.info("grpc_agent: Starting job", &[("job", &job.name)]);
-    execution.started_at = time::now();
-    execution.node_name.clone_from(&node.settings.node_name);
+    mark_started(node, job, &mut execution);
     if wire::send(&mut stream, &to_reply(&execution)).is_err() {
         return;
     }
-    let has_executor = ["shell", "http"].contains(&job.executor.as_str());
-    if has_executor {
-        node.running_jobs.fetch_add(1, Ordering::SeqCst);
-        let _socket = PluginSocket::open(plugin_socket::random_path());
-        let result = node.plugins.execute(job).recv().unwrap_or_else(|_| JobResult::failure("plugin exited"));
-        execution.success = result.success;
-        execution.output = result.output;
-    } else {
-        "grpc_agent: Specified executor is not present".clone_into(&mut execution.output);
-    }
-    execution.finished_at = time::now();
-    if has_executor {
-        node.running_jobs.fetch_sub(1, Ordering::SeqCst);
-    }
+    execute(node, job, &mut execution);
     if has_peer_disconnected(&mut stream) || wire::send(&mut stream, &to_reply(&execution)).is_err() {
         node.log.error(
             "grpc_agent: error sending the final execution, falling back to ExecutionDone",
@@ -190,6 +182,27 @@ pub fn handle_agent_run(node: &Arc<Node>, mut stream: TcpStream, job: &Job, mut 
             let _ = rpc::call_grpc::<()>(&address, &Request::ExecutionDone(execution));
         }
     }
+}
+
+pub fn mark_started(node: &Node, job: &Job, execution: &mut Execution) {
+    node.log.info("grpc_agent: Starting job", &[("job", &job.name)]);
+    execution.started_at = time::now();
+    execution.node_name.clone_from(&node.settings.node_name);
+}
+
+/// Runs the job on this node, and stores the result in `execution`.
+pub fn execute(node: &Node, job: &Job, execution: &mut Execution) {
+    if ["shell", "http"].contains(&job.executor.as_str()) {
+        node.running_jobs.fetch_add(1, Ordering::SeqCst);
+        let _socket = PluginSocket::open(plugin_socket::random_path());
+        let result = node.plugins.execute(job).recv().unwrap_or_else(|_| JobResult::failure("plugin exited"));
+        execution.success = result.success;
+        execution.output = result.output;
+        node.running_jobs.fetch_sub(1, Ordering::SeqCst);
+    } else {
+        "grpc_agent: Specified executor is not present".clone_into(&mut execution.output);
+    }
+    execution.finished_at = time::now();
 }
 
 fn to_reply(execution: &Execution) -> Reply {

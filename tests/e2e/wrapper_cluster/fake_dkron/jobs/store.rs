@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use k8s_openapi::jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -13,6 +14,9 @@ use crate::fake_dkron::time;
 
 /// dkron keeps only this many of a job's latest executions.
 const MAX_EXECUTIONS_PER_JOB: usize = 100;
+
+/// With this cost, 1,500 executions of one job with 8 KB of output each take 40 s to apply, as with dkron 4.1.2.
+const COST_PER_OUTPUT_BYTE: Duration = Duration::from_nanos(16);
 
 /// A change to the store, as it is recorded in the Raft log.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -48,6 +52,15 @@ impl Store {
 
     pub fn has_unfinished_execution(&self, job_name: &str) -> bool {
         self.executions.get(job_name).into_iter().flatten().any(|execution| !execution.is_finished())
+    }
+
+    /// How long dkron takes to apply `command`. It reads all of a job's executions again whenever it stores one.
+    pub fn cost(&self, command: &Command) -> Duration {
+        let (Command::SetExecution(execution) | Command::ExecutionDone(execution)) = command else {
+            return Duration::ZERO;
+        };
+        let stored = self.executions.get(&execution.job_name).into_iter().flatten();
+        COST_PER_OUTPUT_BYTE * stored.map(|execution| u32::try_from(execution.output.len()).unwrap_or(0)).sum::<u32>()
     }
 
     pub fn apply(&mut self, command: &Command) {

@@ -10,6 +10,9 @@ use super::storage::{Entry, Payload, Server, Storage};
 use crate::fake_dkron::jobs::store::Store;
 use crate::fake_dkron::random;
 
+/// How much work on the job store may be done at once, to make up for the time between two ticks.
+const MAX_APPLY_BURST: Duration = Duration::from_millis(50);
+
 const MAX_ENTRIES_PER_REQUEST: usize = 64;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,6 +63,8 @@ pub struct Core {
     leader: Option<Server>,
     commit_index: u64,
     applied_index: u64,
+    /// When real dkron would have finished applying the entry at `applied_index`.
+    applying_until: Instant,
     /// When the election timer was last reset, for example by a message from the leader.
     election_timer_start: Instant,
     /// The current randomised election timeout.
@@ -82,6 +87,7 @@ impl Core {
             leader: None,
             commit_index: 0,
             applied_index: 0,
+            applying_until: now,
             election_timer_start: now,
             election_timeout: random::add_jitter(timeouts.election),
             election: None,
@@ -270,10 +276,15 @@ impl Core {
         self.progress.get(id).map_or(0, |progress| progress.match_index)
     }
 
-    fn apply_committed_entries(&mut self) {
-        while self.applied_index < self.commit_index.min(self.storage.last_index()) {
+    /// Applies committed entries, but no faster than real dkron. Raft does not wait for that: a server with a backlog
+    /// votes, and can become the leader.
+    pub fn apply_committed_entries(&mut self) {
+        let now = Instant::now();
+        self.applying_until = self.applying_until.max(now.checked_sub(MAX_APPLY_BURST).unwrap_or(now));
+        while self.applied_index < self.commit_index.min(self.storage.last_index()) && self.applying_until <= now {
             self.applied_index += 1;
             if let Some(Entry { payload: Payload::Command(command), .. }) = self.storage.entry(self.applied_index) {
+                self.applying_until += self.store.cost(command);
                 self.store.apply(command);
             }
         }

@@ -133,9 +133,11 @@ impl Raft {
             }
             let previous_role = core.role();
             let vote_request = core.tick(Instant::now());
-            let has_role_changed = core.role() != previous_role;
+            let previously_applied = core.applied_index();
+            core.apply_committed_entries();
+            let has_changed = core.role() != previous_role || core.applied_index() != previously_applied;
             drop(core);
-            if has_role_changed {
+            if has_changed {
                 self.changed.notify_all();
             }
             if let Some(request) = vote_request {

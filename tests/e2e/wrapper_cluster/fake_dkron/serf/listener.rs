@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
+use dkron_ha::wrapper::dkron::gossip::message::Key;
+
 use super::{Datagram, DatagramKind, Envelope, Request, Response, Serf, push_pull};
 use crate::fake_dkron::sync::lock;
 use crate::fake_dkron::wire;
@@ -33,7 +35,7 @@ impl Serf {
     fn handle_connection(self: &Arc<Self>, mut stream: TcpStream) {
         let setup = stream.set_nonblocking(false).and_then(|()| stream.set_read_timeout(Some(READ_TIMEOUT)));
         let mut first_byte = [0];
-        if setup.is_ok() && stream.peek(&mut first_byte).is_ok() && first_byte[0] == push_pull::MESSAGE_TYPE {
+        if setup.is_ok() && stream.peek(&mut first_byte).is_ok() && push_pull::FIRST_BYTES.contains(&first_byte[0]) {
             // Ignore a failure of the memberlist push/pull exchange, because an interrupted exchange leaves this node's
             // list of members unchanged.
             let _ = self.handle_push_pull(&mut stream);
@@ -55,14 +57,12 @@ impl Serf {
     }
 
     /// Handles a memberlist push/pull exchange: sends this node's member records, and merges those of the caller. The
-    /// caller is not a Serf member, but a relay that may pass the records on to another node. See [`push_pull`].
+    /// caller is not a Serf member, but the wrapper of an agent.
     fn handle_push_pull(self: &Arc<Self>, stream: &mut TcpStream) -> io::Result<()> {
-        let remote_records = push_pull::read(stream)?;
-        if !self.encrypt_key.is_empty() {
-            return push_pull::reject(stream);
-        }
+        let key = Some(&self.encrypt_key).filter(|key| !key.is_empty()).and_then(|key| Key::from_base64(key));
+        let remote_records = push_pull::read(stream, key.as_ref())?;
         let local_records = lock(&self.table).records_to_gossip();
-        push_pull::write(stream, &local_records)?;
+        push_pull::write(stream, &local_records, key.as_ref())?;
         self.merge_records(&remote_records);
         Ok(())
     }

@@ -35,7 +35,7 @@ use super::wire;
 const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long a node stays in the status `leaving` before it announces that it has left.
-const LEAVE_INTENT_DELAY: Duration = Duration::from_millis(400);
+const LEAVE_INTENT_DELAY: Duration = Duration::from_millis(300);
 
 /// How long a node keeps gossiping after it has left, so that the other members learn of it.
 const LEAVE_PROPAGATION_DELAY: Duration = Duration::from_secs(1);
@@ -232,6 +232,8 @@ impl Serf {
         }
         if !lock(&self.table).live_peers().is_empty() {
             lock(&self.table).update_local(Instant::now(), |local| local.is_leaving = true);
+            // Like every announcement, this one waits for the next round of gossip.
+            thread::sleep(background::GOSSIP_INTERVAL / 2);
             self.gossip_to_all();
             thread::sleep(LEAVE_INTENT_DELAY);
         }

@@ -1,0 +1,133 @@
+//! Checks what the leader does after a run has ended, and how that shows in its list of runs. The wrapper's drain relies
+//! on this behaviour.
+
+use std::net::SocketAddr;
+use std::time::{Instant, SystemTime};
+
+use dkron_ha::wrapper::dkron::runs::RunLister;
+use dkron_ha::wrapper::state_machine::{DispatchedRun, RunState};
+use libtest_mimic::Failed;
+use serde_json::{Value, json};
+
+use super::Check;
+use super::jobs::{executions, tagged_servers};
+use super::node::{Node, TestEnv, poll, seconds};
+use super::rpc::timeout_now;
+use super::subject::Subject;
+use crate::pod_client::jobs::in_two_seconds;
+
+pub const CHECKS: &[Check] = &[
+    Check::new("starts the later children even after it has lost leadership", 4..=4, continues_a_chain_as_a_follower),
+    Check::new("never starts the later children if it exits during the first", 4..=4, loses_a_chain_when_it_exits),
+    Check::new("retries a failed run after a pause, and lists both attempts", 4..=4, retries_after_a_pause),
+    Check::new("loses a retry if leadership moves during the pause", 4..=4, loses_a_retry_with_its_leadership),
+];
+
+/// Three servers. All jobs run on `runner`.
+struct Fixture {
+    leader: Node,
+    runner: Node,
+    successor: Node,
+}
+
+impl Fixture {
+    fn new(env: &TestEnv) -> Result<Self, Failed> {
+        let mut nodes = tagged_servers(env)?;
+        nodes.sort_by_cached_key(Node::is_leader);
+        let [successor, runner, leader] = <[Node; 3]>::try_from(nodes).map_err(|_| "not three servers")?;
+        Ok(Self { leader, runner, successor })
+    }
+
+    /// Creates a shell job with these additional `fields`.
+    fn create(&self, name: &str, command: &str, mut fields: Value) {
+        let job = json!({
+            "name": name, "tags": {"pod": self.runner.name}, "executor": "shell",
+            "executor_config": {"shell": "true", "command": command},
+        });
+        json_patch::merge(&mut fields, &job);
+        assert_eq!(self.leader.post("/v1/jobs", &fields.to_string()).map(|response| response.status), Some(201));
+    }
+
+    /// Waits until the first leader lists a run that meets `condition`, and returns all runs that it lists.
+    fn wait_for_run(&self, condition: impl Fn(&DispatchedRun) -> bool) -> Result<Vec<DispatchedRun>, Failed> {
+        let lister = RunLister::new(self.leader.name.as_str().into(), self.leader.rpc_address().parse().ok());
+        let api = format!("{}:8080", self.leader.address).parse::<SocketAddr>()?.into();
+        let list = || lister.list(&api, SystemTime::now(), Instant::now() + seconds(5)).ok();
+        Ok(poll(seconds(30), || list().filter(|runs| runs.iter().any(&condition))).ok_or("the run was not listed")?)
+    }
+
+    /// Starts a parent with two children, and returns while the first child is running.
+    fn start_chain(&self) -> Result<(), Failed> {
+        self.create("parent", "true", json!({"schedule": "@manually"}));
+        self.create("first", "sleep 6", json!({"parent_job": "parent"}));
+        self.create("second", "true", json!({"parent_job": "parent"}));
+        self.create("parent", "true", json!({"schedule": in_two_seconds()?}));
+        let mut runs = self.wait_for_run(|run| &*run.job == "first")?;
+        runs.sort_by_key(|run| run.job.clone());
+        let runs: Vec<_> = runs.iter().map(|run| (&*run.job, run.state, run.later_siblings.join(","))).collect();
+        assert_eq!(runs, [("first", RunState::Running, "second".into()), ("parent", RunState::Ended, String::new())]);
+        poll(seconds(10), || executions(&self.successor, "first").pop()).ok_or("the start was not recorded")?;
+        Ok(())
+    }
+
+    /// Starts a job that fails after 4 s and has one retry, and returns during the pause of 2.5 s before that retry.
+    fn start_failing_job(&self) -> Result<(), Failed> {
+        self.create("failing", "sleep 4; exit 1", json!({"schedule": in_two_seconds()?, "retries": 1}));
+        self.wait_for_run(|run| run.state == RunState::AwaitingRetry)?;
+        let has_failed = || (self.successor.get("/v1/jobs/failing")?.json()["error_count"] == 1).then_some(());
+        Ok(poll(seconds(10), has_failed).ok_or("the failure was not recorded")?)
+    }
+
+    fn transfer_leadership(&self) -> Result<(), Failed> {
+        let transferred = poll(seconds(10), || {
+            timeout_now(&self.successor).ok()?;
+            poll(seconds(1), || self.successor.is_leader().then_some(()))
+        });
+        Ok(transferred.ok_or("leadership did not move")?)
+    }
+
+    fn wait_for_success(&self, job: &str, limit: u64) -> Option<Value> {
+        poll(seconds(limit), || executions(&self.successor, job).into_iter().find(|run| run["success"] == true))
+    }
+}
+
+fn continues_a_chain_as_a_follower(subject: &Subject) -> Result<(), Failed> {
+    let env = TestEnv::new(subject);
+    let fixture = Fixture::new(&env)?;
+    fixture.start_chain()?;
+    fixture.transfer_leadership()?;
+    fixture.wait_for_success("second", 30).ok_or("the second child did not run")?;
+    Ok(())
+}
+
+fn loses_a_chain_when_it_exits(subject: &Subject) -> Result<(), Failed> {
+    let env = TestEnv::new(subject);
+    let mut fixture = Fixture::new(&env)?;
+    fixture.start_chain()?;
+    fixture.transfer_leadership()?;
+    fixture.leader.kill();
+    fixture.wait_for_success("first", 30).ok_or("the first child was not recorded")?;
+    assert_eq!(fixture.wait_for_success("second", 3), None);
+    Ok(())
+}
+
+fn retries_after_a_pause(subject: &Subject) -> Result<(), Failed> {
+    let env = TestEnv::new(subject);
+    let fixture = Fixture::new(&env)?;
+    fixture.start_failing_job()?;
+    let runs = fixture.wait_for_run(|run| run.state == RunState::Running)?;
+    assert_eq!(runs.iter().filter(|run| run.state == RunState::Ended).count(), 1, "{runs:?}");
+    let find_retry = || executions(&fixture.leader, "failing").into_iter().find(|run| run["attempt"] == 2);
+    let retry = poll(seconds(10), find_retry).ok_or("the retry was not recorded")?;
+    assert_eq!(retry["node_name"], fixture.runner.name);
+    Ok(())
+}
+
+fn loses_a_retry_with_its_leadership(subject: &Subject) -> Result<(), Failed> {
+    let env = TestEnv::new(subject);
+    let fixture = Fixture::new(&env)?;
+    fixture.start_failing_job()?;
+    fixture.transfer_leadership()?;
+    assert_eq!(poll(seconds(6), || executions(&fixture.successor, "failing").get(1).cloned()), None);
+    Ok(())
+}

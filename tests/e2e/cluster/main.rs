@@ -168,10 +168,16 @@ fn unavailable_scenarios(assets: &Assets) -> Vec<Skip> {
     let alerts = prometheus::program()
         .is_none()
         .then_some(Skip { name_prefix: "on_call::alerts", reason: "DKRON_HA_PROMETHEUS does not name a program" });
-    let real_dkron_only = ["idle::cpu", "job_recovery::benchmark", "jobs::survives_a_slow_log_replay"]
-        .into_iter()
-        .filter(|_| !assets.is_real_dkron)
-        .map(|name_prefix| Skip { name_prefix, reason: "DKRON_BIN does not name real dkron" });
+    let real_dkron_only = [
+        "agent_discovery::official_chart",
+        "agent_discovery::without_dns",
+        "idle::cpu",
+        "job_recovery::benchmark",
+        "jobs::survives_a_slow_log_replay",
+    ]
+    .into_iter()
+    .filter(|_| !assets.is_real_dkron)
+    .map(|name_prefix| Skip { name_prefix, reason: "DKRON_BIN does not name real dkron" });
     let first_release = ["upgrade::from_the_first_release", "upgrade::mixed_wrappers_and_sidecars"]
         .into_iter()
         .filter(|_| assets.first_release_image.is_none())

@@ -1,20 +1,21 @@
 //! Compares dkron with and without dkron-ha. Starts one dkron cluster of each kind from the same manifest, disrupts
 //! both in the same way, and prints their measurements side by side.
 
+use std::collections::BTreeMap;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow};
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, is_terminating};
 use crate::kubernetes::wait::TimedOut;
 use crate::report::Row;
 use crate::servers::{Server, Servers};
-use crate::workload::jobs::{self, Tag};
+use crate::workload::jobs::{self, Job, Tag};
 
 use super::adoption::{self, DATA_VOLUME, RUNNING_MANIFEST};
-use super::job_runs::AGENTS_MANIFEST;
-use super::{STARTUP_TIMEOUT, seconds};
+use super::job_runs::{self, AGENTS_MANIFEST};
+use super::{STARTUP_TIMEOUT, agent_deployments, seconds, stops};
 
 /// Probes for the dkron container. With them, Kubernetes waits for each uninjected server to rejoin during a rollout,
 /// and restarts one that hangs.
@@ -22,22 +23,25 @@ const PROBES: &str = "        readinessProbe: {httpGet: {path: /v1/leader, port:
         livenessProbe: {httpGet: {path: /health, port: http}}
 ";
 
-/// How long the injected and the uninjected cluster are each observed after a restart begins. The period is fixed, so
-/// that the same number of job runs is due in both.
-const OBSERVATION_PERIOD: Duration = seconds(180);
-
 /// One cell of the table that compares uninjected and injected dkron. A lower value is better.
 struct Measurement {
     name: &'static str,
     value: u64,
 }
 
+/// The only measurement that may be worse with dkron-ha, which spends that time on saving runs.
+const TIME_TO_STOP: &str = "longest time to stop, seconds";
+
 struct Disruption {
     name: &'static str,
     measure: fn(&Servers<'_>) -> Result<Vec<Measurement>>,
 }
 
-const DISRUPTIONS: [Disruption; 3] = [
+const DISRUPTIONS: [Disruption; 7] = [
+    Disruption { name: "five deployments of the agents", measure: agents_deployed },
+    Disruption { name: "leader evicted", measure: leader_evicted },
+    Disruption { name: "leader's node shut down", measure: node_shut_down },
+    Disruption { name: "rolling restart with a history", measure: rolling_restart_with_a_history },
     Disruption { name: "rolling restart", measure: rolling_restart },
     Disruption { name: "leader's pod deleted", measure: leader_deleted },
     Disruption { name: "leader frozen", measure: leader_frozen },
@@ -61,10 +65,11 @@ impl<'c> Pair<'c> {
     }
 }
 
-/// No measurement may be worse with dkron-ha than with plain dkron.
+/// No measurement but [`TIME_TO_STOP`] may be worse with dkron-ha than with plain dkron.
 pub fn plain_and_injected(cluster: &Cluster) -> Result<()> {
     let mut table = vec!["| disruption | measurement | plain dkron | dkron-ha |\n| --- | --- | --- | --- |".to_owned()];
-    let mut row = Row::new(cluster, "plain and injected dkron side by side", "no row is worse with dkron-ha");
+    let mut row =
+        Row::new(cluster, "plain and injected dkron side by side", "only the time to stop is worse with dkron-ha");
     for Disruption { name, measure } in DISRUPTIONS {
         // Start new dkron clusters for each disruption. A disruption can leave a run recorded as still running, and
         // dkron then never starts that job again if it has `concurrency: forbid`.
@@ -76,7 +81,9 @@ pub fn plain_and_injected(cluster: &Cluster) -> Result<()> {
         });
         for (plain, injected) in plain.context("plain dkron")?.iter().zip(injected.context("injected dkron")?) {
             let line = format!("| {name} | {} | {} | {} |", plain.name, plain.value, injected.value);
-            row = row.check(injected.value <= plain.value, &format!("worse with dkron-ha: {line}"));
+            let is_acceptable = injected.value <= plain.value || plain.name == TIME_TO_STOP;
+            row = row.check(is_acceptable, &format!("worse with dkron-ha: {line}"));
+            println!("    {line}");
             table.push(line);
         }
     }
@@ -84,20 +91,72 @@ pub fn plain_and_injected(cluster: &Cluster) -> Result<()> {
     row.measure("rows", table.len() - 1).finish()
 }
 
+fn agents_deployed(servers: &Servers<'_>) -> Result<Vec<Measurement>> {
+    under_workload(servers, vec![jobs::tick("tick", &Tag::agent())], seconds(60), || {
+        (0..5).try_for_each(|_| agent_deployments::redeploy(servers)).map(|()| Duration::ZERO)
+    })
+}
+
+fn leader_evicted(servers: &Servers<'_>) -> Result<Vec<Measurement>> {
+    under_workload(servers, jobs::short(&Tag::agent()), seconds(40), || stops::evict(servers, &find_leader(servers)?))
+}
+
+fn node_shut_down(servers: &Servers<'_>) -> Result<Vec<Measurement>> {
+    under_workload(servers, jobs::short(&Tag::agent()), seconds(40), || {
+        stops::shut_down(servers, &find_leader(servers)?)
+    })
+}
+
+fn rolling_restart_with_a_history(servers: &Servers<'_>) -> Result<Vec<Measurement>> {
+    job_runs::create_history(adoption::wait_for_leader(servers, STARTUP_TIMEOUT)?)?;
+    under_workload(servers, vec![jobs::tick("tick", &Tag::server())], seconds(240), || start_rollout(servers))
+}
+
 fn rolling_restart(servers: &Servers<'_>) -> Result<Vec<Measurement>> {
-    under_workload(servers, || servers.run_kubectl(&["rollout", "restart", "statefulset/dkron"]).map(drop))
+    under_workload(servers, jobs::full(&Tag::agent()), seconds(180), || start_rollout(servers))
 }
 
 fn leader_deleted(servers: &Servers<'_>) -> Result<Vec<Measurement>> {
-    under_workload(servers, || servers.delete(&find_leader(servers)?, &[]))
+    under_workload(servers, jobs::full(&Tag::agent()), seconds(90), || {
+        servers.delete(&find_leader(servers)?, &[]).map(|()| Duration::ZERO)
+    })
 }
 
-fn under_workload(servers: &Servers<'_>, disrupt: impl FnOnce() -> Result<()>) -> Result<Vec<Measurement>> {
+fn start_rollout(servers: &Servers<'_>) -> Result<Duration> {
+    servers.run_kubectl(&["rollout", "restart", "statefulset/dkron"]).map(|_| Duration::ZERO)
+}
+
+/// Watches the pods for `period`, and returns the longest time for which one of them was terminating.
+fn watch_terminations(servers: &Servers<'_>, period: Duration) -> Result<Duration> {
+    let started = Instant::now();
+    let mut terminating_since = BTreeMap::new();
+    let mut longest = Duration::ZERO;
+    while started.elapsed() < period {
+        let pods = servers.kubectl.list_json("pods", &servers.namespace)?;
+        thread::sleep(seconds(1));
+        for pod in pods.iter().filter(|pod| is_terminating(pod)) {
+            let since = terminating_since.entry(pod["metadata"]["uid"].to_string()).or_insert_with(Instant::now);
+            longest = longest.max(since.elapsed() + seconds(1));
+        }
+    }
+    Ok(longest)
+}
+
+/// Observes the jobs for `period` after the disruption begins. The period is fixed, so that the same number of runs is
+/// due in both clusters. If `disrupt` has waited for a container to stop, it returns how long that took.
+fn under_workload(
+    servers: &Servers<'_>,
+    jobs: Vec<Job>,
+    period: Duration,
+    disrupt: impl FnOnce() -> Result<Duration>,
+) -> Result<Vec<Measurement>> {
     servers.kubectl.apply(AGENTS_MANIFEST, &[])?.ok()?;
     servers.wait_for_members_at(adoption::wait_for_leader(servers, STARTUP_TIMEOUT)?, 5, STARTUP_TIMEOUT)?;
-    let mut workload = servers.start_workload(jobs::full(&Tag::agent()))?;
-    disrupt()?;
-    thread::sleep(OBSERVATION_PERIOD);
+    let mut workload = servers.start_workload(jobs)?;
+    let time_to_stop = thread::scope(|scope| {
+        let watcher = scope.spawn(|| watch_terminations(servers, period));
+        anyhow::Ok(disrupt()?.max(watcher.join().map_err(|_| anyhow!("the watcher panicked"))??))
+    })?;
     let recovered =
         servers.wait_for_rollout(seconds(2)).and_then(|()| servers.wait_for_voters(&servers.list()?, seconds(2)));
     let unfinished = match recovered {
@@ -114,7 +173,8 @@ fn under_workload(servers: &Servers<'_>, disrupt: impl FnOnce() -> Result<()>) -
         count("runs unrecorded", &report.unrecorded),
         count("jobs left blocked", &report.blocked),
         Measurement { name: "longest scheduling gap, seconds", value: report.longest_gap.as_secs() },
-        Measurement { name: "restarts unfinished after 3 minutes", value: unfinished.into() },
+        Measurement { name: "restarts unfinished at the end", value: unfinished.into() },
+        Measurement { name: TIME_TO_STOP, value: time_to_stop.as_secs() },
     ])
 }
 

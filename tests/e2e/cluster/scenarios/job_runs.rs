@@ -1,18 +1,20 @@
 //! Performs routine operations, such as rollouts, node drains and scaling, while dkron is running jobs. No operation
 //! may cause a run to be killed, duplicated or left unrecorded.
 
+use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
 use crate::cluster::Cluster;
 use crate::kubernetes::wait::wait_until;
+use crate::pod_client;
 use crate::report::{Row, Times};
 use crate::servers::Servers;
 use crate::workload::Workload;
 use crate::workload::jobs::{self, Job, Tag};
 
-use super::{STARTUP_TIMEOUT, nodes, quick_start, repetitions, scale, seconds};
+use super::{STARTUP_TIMEOUT, agent_deployments, nodes, quick_start, repetitions, scale, seconds};
 
 pub const EXAMPLE_MANIFEST: &str = include_str!("../../../../deploy/example/dkron.yaml");
 pub const AGENTS_MANIFEST: &str = include_str!("../manifests/agents.yaml");
@@ -23,17 +25,39 @@ const LEADER_LAST_PATCH: &str =
 /// How long to wait for pods to be replaced. It allows each of three servers to use its whole grace period.
 const ROLLOUT_TIMEOUT: Duration = seconds(1000);
 
+/// Restarts the servers on three nodes. The jobs include some for which one due time means several runs.
+pub fn rolling_restarts_on_three_nodes(cluster: &Cluster) -> Result<()> {
+    nodes::ensure_three_nodes(cluster)?;
+    let servers = start_tagged_servers(cluster)?;
+    let restarts = repetitions(1, 10);
+    let name = format!("{restarts} rolling restarts of the servers");
+    LoadedCluster::start_with(&servers, jobs::compound(2))?.measure(&name, 0..restarts, |_| restart_servers(&servers))
+}
+
+/// Restarts servers that need tens of seconds to apply their log, while a job is due every second.
+pub fn rolling_restarts_with_a_history(cluster: &Cluster) -> Result<()> {
+    let servers = start_tagged_servers(cluster)?;
+    create_history(servers.leader_address()?)?;
+    let mut workload = servers.start_workload(vec![jobs::tick("tick", &Tag::server())])?;
+    let durations = time_each(0..repetitions(1, 3), |_| restart_servers(&servers))?;
+    Row::new(cluster, &format!("{} rolling restarts of servers with a history", durations.0.len()), "no run missed")
+        .measure("took", durations)
+        .no_run_lost(&workload.report()?)
+        .finish()
+}
+
+/// Stores 1,500 executions with 8 KB of output each.
+pub fn create_history(leader: Ipv4Addr) -> Result<()> {
+    pod_client::jobs::create_history(leader, 1500, 8192)
+}
+
 /// Runs the README's quick start on three nodes. Then, while jobs are running, restarts the servers and the agents,
 /// drains each node, and scales the servers up and down.
 pub fn routine_operations(cluster: &Cluster) -> Result<()> {
     nodes::ensure_three_nodes(cluster)?;
     quick_start::with_servers(cluster, |servers, _| {
         let mut loaded = LoadedCluster::start(servers)?;
-        let restarts = repetitions(1, 10);
         let results = [
-            loaded.measure(&format!("{restarts} rolling restarts of the servers"), 0..restarts, |_| {
-                restart_servers(servers)
-            }),
             loaded.measure("a leader-last rollout", [LEADER_LAST_PATCH], |patch| {
                 servers.run_kubectl(&["patch", "statefulset/dkron", "--patch", patch])?;
                 servers.wait_for_rollout(ROLLOUT_TIMEOUT)?;
@@ -106,6 +130,17 @@ pub fn start_with_pod_tags<'c>(cluster: &'c Cluster, manifest: &str) -> Result<S
     Ok(servers)
 }
 
+/// Runs `operation` for each input, and returns how long each call took.
+pub fn time_each<T>(inputs: impl IntoIterator<Item = T>, operation: impl Fn(T) -> Result<()>) -> Result<Times> {
+    let mut durations = Times::default();
+    for input in inputs {
+        let started = Instant::now();
+        operation(input)?;
+        durations.push(started.elapsed());
+    }
+    Ok(durations)
+}
+
 pub fn restart_servers(servers: &Servers<'_>) -> Result<()> {
     servers.run_kubectl(&["rollout", "restart", "statefulset/dkron"])?;
     servers.wait_for_rollout(ROLLOUT_TIMEOUT)?;
@@ -113,13 +148,7 @@ pub fn restart_servers(servers: &Servers<'_>) -> Result<()> {
 }
 
 fn restart_agents(servers: &Servers<'_>) -> Result<()> {
-    let list_pods =
-        || servers.run_kubectl(&["get", "pods", "--selector=app=dkron-agent", "--output=name"]).map(|list| list.stdout);
-    let old_pods = list_pods()?;
-    servers.run_kubectl(&["rollout", "restart", "deployment/dkron-agent"])?;
-    wait_until("the old agents to be gone", ROLLOUT_TIMEOUT, || {
-        Ok(list_pods()?.lines().all(|pod| !old_pods.contains(pod)).then_some(()))
-    })?;
+    agent_deployments::redeploy(servers)?;
     servers.wait_for_members(5, STARTUP_TIMEOUT)
 }
 
@@ -132,9 +161,16 @@ struct LoadedCluster<'c> {
 
 impl<'c> LoadedCluster<'c> {
     fn start(servers: &Servers<'c>) -> Result<Self> {
+        Self::start_with(servers, Vec::new())
+    }
+
+    fn start_with(servers: &Servers<'c>, more_jobs: Vec<Job>) -> Result<Self> {
         servers.kubectl.apply(AGENTS_MANIFEST, &[])?.ok()?;
         servers.wait_for_members(5, STARTUP_TIMEOUT)?;
-        Ok(Self { cluster: servers.cluster, workload: servers.start_workload(jobs::full(&Tag::agent()))? })
+        Ok(Self {
+            cluster: servers.cluster,
+            workload: servers.start_workload([jobs::full(&Tag::agent()), more_jobs].concat())?,
+        })
     }
 
     /// Runs `operation` for each input, and adds a row to the results table with what happened to the job runs in the
@@ -145,15 +181,12 @@ impl<'c> LoadedCluster<'c> {
         inputs: impl IntoIterator<Item = T>,
         operation: impl Fn(T) -> Result<()>,
     ) -> Result<()> {
-        let mut durations = Times::default();
-        for input in inputs {
-            let started = Instant::now();
-            operation(input)?;
-            durations.push(started.elapsed());
-        }
+        let durations = time_each(inputs, operation)?;
+        let report = self.workload.report()?;
         Row::new(self.cluster, name, "no run killed, duplicated or unrecorded; no job blocked; gap <= 2 s")
             .measure("took", durations)
-            .jobs_undisturbed(&self.workload.report()?)
+            .jobs_undisturbed(&report)
+            .no_run_incomplete(&report)
             .finish()
     }
 }

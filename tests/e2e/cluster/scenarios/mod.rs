@@ -4,6 +4,8 @@
 //! The time limits in the scenarios' comments are those for real dkron. `Row::at_most` extends them for the fake dkron.
 
 mod adoption;
+mod agent_deployments;
+mod agent_discovery;
 mod certificates;
 mod check;
 mod comparison;
@@ -22,6 +24,7 @@ mod restart;
 mod rollout;
 mod scale;
 mod shapes;
+mod stops;
 mod upgrade;
 
 use std::time::Duration;
@@ -34,7 +37,15 @@ pub type Scenario = fn(&Cluster) -> Result<()>;
 
 /// Scenarios that spend minutes waiting for dkron's own timers. Load hardly affects them, so several run at a time even
 /// with real dkron.
-pub const SLOW: [(&str, Scenario); 18] = [
+pub const SLOW: [(&str, Scenario); 26] = [
+    ("agent_deployments::idle", agent_deployments::idle),
+    ("agent_deployments::busy", agent_deployments::busy),
+    ("stops::children_to_start", stops::children_to_start),
+    ("stops::eviction", stops::eviction),
+    ("stops::rollout_during_long_runs", stops::rollout_during_long_runs),
+    ("stops::children_beyond_the_grace_period", stops::children_beyond_the_grace_period),
+    ("agent_discovery::servers_replaced", agent_discovery::servers_replaced),
+    ("agent_discovery::without_dns", agent_discovery::without_dns),
     ("job_recovery::crashes::leader", job_recovery::crashes::leader),
     ("job_recovery::crashes::follower", job_recovery::crashes::follower),
     ("job_recovery::crashes::agent", job_recovery::crashes::agent),
@@ -97,7 +108,7 @@ pub const MULTI_NODE: [(&str, Scenario); 9] = [
 
 /// Scenarios that run one at a time, because they have tight time limits or disrupt what other scenarios need. The
 /// order matters: the last one uninstalls dkron-ha.
-pub const EXCLUSIVE: [(&str, Scenario); 25] = [
+pub const EXCLUSIVE: [(&str, Scenario); 30] = [
     ("quick_start::works_as_written", quick_start::works_as_written),
     ("adoption::opts_in_a_stalled_cluster", adoption::opts_in_a_stalled_cluster),
     ("restart::recovers_from_pod_deletion", restart::recovers_from_pod_deletion),
@@ -106,8 +117,13 @@ pub const EXCLUSIVE: [(&str, Scenario); 25] = [
     ("scale::up_and_down", scale::up_and_down),
     ("job_runs::long_run_on_a_follower", job_runs::long_run_on_a_follower),
     ("job_runs::run_longer_than_the_grace_period", job_runs::run_longer_than_the_grace_period),
+    ("job_runs::rolling_restarts_with_a_history", job_runs::rolling_restarts_with_a_history),
+    ("stops::node_shutdown", stops::node_shutdown),
+    ("stops::loss_window", stops::loss_window),
+    ("agent_discovery::official_chart", agent_discovery::official_chart),
     ("comparison::plain_and_injected", comparison::plain_and_injected),
     ("idle::cpu", idle::cpu),
+    ("job_runs::rolling_restarts_on_three_nodes", job_runs::rolling_restarts_on_three_nodes),
     ("job_runs::routine_operations", job_runs::routine_operations),
     ("jobs::resumes_a_large_restore", jobs::resumes_a_large_restore),
     ("jobs::resumes_without_repeating_runs", jobs::resumes_without_repeating_runs),

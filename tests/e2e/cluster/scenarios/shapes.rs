@@ -21,11 +21,14 @@ const AUTOMOUNT_DISABLED: &str = include_str!("../../../fixtures/manifests/serve
 const RESOURCE_QUOTA: &str = include_str!("../manifests/quota.yaml");
 const BARE_POD_CLAIMS: &str = include_str!("../manifests/claims.yaml");
 
+/// The manifest has no `--config` flag, because the suite's dkron image does not contain the configuration file that it
+/// names, and dkron fails if that file is missing.
+pub fn official_chart_manifest() -> String {
+    OFFICIAL_CHART.replace("            - --config=/etc/dkron/dkron.yaml\n", "")
+}
+
 pub fn official_chart(cluster: &Cluster) -> Result<()> {
-    // Remove the `--config` flag, because the suite's dkron image does not contain the configuration file that it
-    // names, and dkron fails if that file is missing.
-    let manifest = OFFICIAL_CHART.replace("            - --config=/etc/dkron/dkron.yaml\n", "");
-    let servers = Servers::apply(cluster, "chart", &manifest)?.with_set_name("scheduler-dkron-server");
+    let servers = Servers::apply(cluster, "chart", &official_chart_manifest())?.with_set_name("scheduler-dkron-server");
     check_startup(&servers, "a manifest like that of the official chart")
 }
 

@@ -1,0 +1,80 @@
+//! Redeploys and scales the agents while a job is due on them every second. No run may be missed, killed or unrecorded.
+
+use std::time::Instant;
+
+use anyhow::Result;
+
+use crate::cluster::Cluster;
+use crate::kubernetes::wait::wait_until;
+use crate::report::Row;
+use crate::servers::Servers;
+use crate::workload::jobs::{self, Job, Tag};
+
+use super::job_runs::{self, AGENTS_MANIFEST};
+use super::{STARTUP_TIMEOUT, repetitions, seconds};
+
+const EXPECTED: &str = "no run missed, killed, duplicated or unrecorded";
+
+/// No job keeps these agents running after SIGTERM. Each must still leave the cluster, and exit within 5 s.
+pub fn idle(cluster: &Cluster) -> Result<()> {
+    deploy_and_scale(cluster, "idle", Vec::new())
+}
+
+pub fn busy(cluster: &Cluster) -> Result<()> {
+    deploy_and_scale(cluster, "busy", jobs::staggered(&Tag::agent()))
+}
+
+fn deploy_and_scale(cluster: &Cluster, load: &str, mut jobs: Vec<Job>) -> Result<()> {
+    let are_idle = jobs.is_empty();
+    jobs.push(jobs::tick("tick", &Tag::agent()));
+    let servers = job_runs::start_tagged_servers(cluster)?;
+    servers.kubectl.apply(&AGENTS_MANIFEST.replace("replicas: 2", "replicas: 1"), &[])?.ok()?;
+    servers.wait_for_members(4, STARTUP_TIMEOUT)?;
+    let mut workload = servers.start_workload(jobs)?;
+    let deployments = repetitions(1, 20);
+    let mut results = Vec::new();
+    for (agents, description) in [(1, "one agent"), (3, "three agents")] {
+        scale(&servers, agents)?;
+        let times = job_runs::time_each(0..deployments, |_| redeploy(&servers))?;
+        let row = Row::new(cluster, &format!("{deployments} deployments of {description}, {load}"), EXPECTED);
+        results.push(row.measure("took", times).no_run_lost(&workload.report()?).finish());
+    }
+
+    let old_agents = servers.list_agents()?;
+    scale(&servers, 1)?;
+    let scaled_at = Instant::now();
+    wait_until("two agents to exit", STARTUP_TIMEOUT, || {
+        let running = old_agents.iter().map(|agent| agent.has_process("\0agent\0")).collect::<Result<Vec<_>>>()?;
+        Ok((running.into_iter().filter(|is_running| *is_running).count() == 1).then_some(()))
+    })?;
+    let stop_time = scaled_at.elapsed();
+    scale(&servers, 3)?;
+    servers.wait_for_members(6, STARTUP_TIMEOUT)?;
+    let mut row = Row::new(cluster, &format!("scaling the agents from 3 to 1 to 3, {load}"), EXPECTED);
+    if are_idle {
+        row = row.at_most(stop_time, seconds(5), "the exit of an idle agent");
+    }
+    results.push(row.measure_time("exit after", stop_time).no_run_lost(&workload.report()?).finish());
+    results.into_iter().collect()
+}
+
+/// Returns as soon as the new agents are ready. The ones that are no longer needed may still be terminating.
+fn scale(servers: &Servers<'_>, agents: usize) -> Result<()> {
+    servers.run_kubectl(&["scale", "deployment/dkron-agent", &format!("--replicas={agents}")])?;
+    wait_until_ready(servers)
+}
+
+fn wait_until_ready(servers: &Servers<'_>) -> Result<()> {
+    servers.run_kubectl(&["rollout", "status", "deployment/dkron-agent", "--timeout=5m"]).map(drop)
+}
+
+/// Restarts the agents, and waits until the old ones are gone.
+pub fn redeploy(servers: &Servers<'_>) -> Result<()> {
+    let old_agents = servers.list_agents()?;
+    servers.run_kubectl(&["rollout", "restart", "deployment/dkron-agent"])?;
+    wait_until_ready(servers)?;
+    wait_until("the old agents to be gone", seconds(300), || {
+        let agents = servers.list_agents()?;
+        Ok(agents.iter().all(|agent| old_agents.iter().all(|old| old.uid != agent.uid)).then_some(()))
+    })
+}

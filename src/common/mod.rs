@@ -9,10 +9,9 @@ pub mod dkron_args;
 pub mod moment;
 pub mod names;
 pub mod protocol;
+pub mod text;
 
 #[cfg(feature = "webhook")]
 pub mod config;
 #[cfg(feature = "webhook")]
 pub mod k8s;
-#[cfg(feature = "webhook")]
-pub mod text;

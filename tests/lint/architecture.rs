@@ -55,6 +55,7 @@ const PURE: &[&str] = &[
     "common::protocol::desired",
     "common::protocol::notices",
     "common::protocol::state",
+    "common::text",
     "injection",
     "install",
     "webhook::admission",

@@ -13,8 +13,7 @@ use super::input::{LocalServer, VolumeFault};
 use super::times;
 use crate::common::diagnostics::{self, Code};
 use crate::common::protocol::state::{DiskState, Name, RaftServer};
-
-const MAX_LISTED_JOBS: usize = 10;
+use crate::common::text::list_names;
 
 /// What a server is doing or waiting for. `Display` gives the message.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -259,11 +258,11 @@ impl fmt::Display for Reason {
                 f.write_str("leadership transfer failed: no job starts until the other servers elect a leader")
             }
             Self::WaitingForRuns(count) => write!(f, "waiting for job runs that this server dispatched: {count} left"),
-            Self::RunsAbandoned(jobs) => write_with_code(
-                f,
-                diagnostics::RUNS_ABANDONED,
-                &format!("{}; start them with dkron-ha jobs run if they are still needed", list_jobs(jobs)),
-            ),
+            Self::RunsAbandoned(jobs) => {
+                let names = list_names(jobs.iter().map(|job| &**job));
+                let details = format!("{names}; start them with dkron-ha jobs run if they are still needed");
+                write_with_code(f, diagnostics::RUNS_ABANDONED, &details)
+            }
             Self::FinishingRuns => f.write_str("all servers are stopping: waiting for the running jobs to finish"),
             Self::Leaving => f.write_str("leaving the cluster"),
             Self::ReaddedWhileLeaving => f.write_str(
@@ -336,15 +335,6 @@ impl fmt::Display for RestartCause {
 /// The formatter has failed.
 pub fn write_with_code(f: &mut fmt::Formatter<'_>, code: Code, details: &str) -> fmt::Result {
     write!(f, "{code}: {}: {details}; see {}", code.title(), code.docs_link())
-}
-
-/// Quotes the first names in `jobs`, so that the list fits into an Event.
-fn list_jobs(jobs: &[Name]) -> String {
-    let names: Vec<_> = jobs.iter().take(MAX_LISTED_JOBS).map(|job| format!("{job:?}")).collect();
-    match jobs.len() - names.len() {
-        0 => names.join(", "),
-        more => format!("{} and {more} more", names.join(", ")),
-    }
 }
 
 /// Describes a peer that this server is waiting for. `http_port` is the port at which its dkron was polled.

@@ -6,6 +6,7 @@ pub mod atomic_file;
 pub mod clock;
 pub mod diagnostics;
 pub mod dkron_args;
+pub mod dkron_proto;
 pub mod moment;
 pub mod names;
 pub mod protocol;

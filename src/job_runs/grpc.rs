@@ -15,33 +15,13 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::dkron::Execution;
+use crate::common::dkron_proto::{Execution as ExecutionMessage, Timestamp};
 
 const SET_EXECUTION: &str = "/types.v1.Dkron/SetExecution";
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 type CallResult = Result<(), Box<dyn Error + Send + Sync>>;
-
-/// dkron's protobuf message `types.v1.Execution`.
-#[derive(Message)]
-struct ExecutionMessage {
-    #[prost(string, tag = "1")]
-    job_name: String,
-    #[prost(bool, tag = "2")]
-    success: bool,
-    #[prost(bytes, tag = "3")]
-    output: Vec<u8>,
-    #[prost(string, tag = "4")]
-    node_name: String,
-    #[prost(int64, tag = "5")]
-    group: i64,
-    #[prost(uint32, tag = "6")]
-    attempt: u32,
-    #[prost(message, optional, tag = "7")]
-    started_at: Option<prost_types::Timestamp>,
-    #[prost(message, optional, tag = "8")]
-    finished_at: Option<prost_types::Timestamp>,
-}
 
 /// Records `execution` as failed, with `output`. `address` must be the leader's: dkron 4.0.9 exits if it receives this
 /// call as a follower.
@@ -53,7 +33,7 @@ struct ExecutionMessage {
 /// Fails if dkron cannot be reached, requires TLS, or rejects the call.
 pub async fn close_execution(address: SocketAddr, execution: &Execution, output: &str) -> Result<(), String> {
     let started_at = execution.started_at;
-    let time = prost_types::Timestamp { seconds: started_at.as_second(), nanos: started_at.subsec_nanosecond() };
+    let time = Timestamp { seconds: started_at.as_second(), nanos: started_at.subsec_nanosecond() };
     let message = ExecutionMessage {
         job_name: execution.job_name.clone(),
         success: false,

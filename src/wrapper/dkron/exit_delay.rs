@@ -16,6 +16,7 @@ use prost::Message;
 
 use super::grpc::{self, Call};
 use super::local::accepts_connections;
+use crate::common::dkron_proto::Execution;
 use crate::common::names::EXIT_DELAY_JOB;
 use crate::wrapper::deadline::time_left;
 
@@ -47,12 +48,6 @@ struct Job {
     executor_config: BTreeMap<String, String>,
 }
 
-#[derive(Clone, Message)]
-struct Execution {
-    #[prost(string, tag = "1")]
-    job_name: String,
-}
-
 /// A run that keeps the agent from exiting.
 pub struct ExitDelay {
     call: Call,
@@ -73,7 +68,7 @@ impl ExitDelay {
         let executor_config = config.into_iter().map(|(key, value)| (key.to_owned(), value)).collect();
         let request = AgentRunRequest {
             job: Job { name: EXIT_DELAY_JOB.into(), executor: "http".into(), executor_config },
-            execution: Execution { job_name: EXIT_DELAY_JOB.into() },
+            execution: Execution { job_name: EXIT_DELAY_JOB.into(), ..Execution::default() },
         };
         let mut call = Call::start(agent, grpc::AGENT_RUN, &request.encode_to_vec(), deadline)?;
         call.first_message(deadline)?;

@@ -12,6 +12,7 @@ use serde::Deserialize;
 
 use super::grpc;
 use super::http::{self, Endpoint, Method};
+use crate::common::dkron_proto::Execution;
 use crate::common::protocol::state::Name;
 use crate::wrapper::state_machine::{DispatchedRun, RunState};
 
@@ -23,33 +24,6 @@ const GRPC_TIMEOUT: Duration = Duration::from_secs(2);
 struct ActiveExecutions {
     #[prost(message, repeated, tag = "1")]
     executions: Vec<Execution>,
-}
-
-/// dkron's protobuf message `Execution`, without the output.
-#[derive(Clone, Message)]
-struct Execution {
-    #[prost(string, tag = "1")]
-    job_name: String,
-    #[prost(bool, tag = "2")]
-    success: bool,
-    #[prost(string, tag = "4")]
-    node_name: String,
-    #[prost(int64, tag = "5")]
-    group: i64,
-    #[prost(uint32, tag = "6")]
-    attempt: u32,
-    #[prost(message, optional, tag = "7")]
-    started_at: Option<Timestamp>,
-    #[prost(message, optional, tag = "8")]
-    finished_at: Option<Timestamp>,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Message)]
-struct Timestamp {
-    #[prost(int64, tag = "1")]
-    seconds: i64,
-    #[prost(int32, tag = "2")]
-    nanos: i32,
 }
 
 /// An element of `/v1/busy`.
@@ -197,6 +171,7 @@ fn describe(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::common::dkron_proto::Timestamp;
     use crate::wrapper::dkron::mock_server::{MockServer, free_port, ip};
 
     /// Go's zero time, which dkron sends for a run that has not ended.
@@ -207,6 +182,7 @@ mod tests {
         Execution {
             job_name: "bill".into(),
             success: false,
+            output: Vec::new(),
             node_name: "worker".into(),
             group: 7,
             attempt,

@@ -1,5 +1,6 @@
 //! The wrapper's HTTP server. It serves this server's state to the other wrappers, notices (messages that become
-//! Kubernetes Events) to the sidecar, the container's probes, and metrics. On an agent, it also receives the leader's announcements.
+//! Kubernetes Events) to the sidecar, the container's probes, and metrics. On an agent, it also receives the leader's
+//! announcements.
 //!
 //! No response needs an answer from dkron, so the server works before dkron starts and while it hangs.
 //!

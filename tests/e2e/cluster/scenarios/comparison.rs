@@ -117,7 +117,7 @@ fn rolling_restart(servers: &Servers<'_>) -> Result<Vec<Measurement>> {
 }
 
 fn leader_deleted(servers: &Servers<'_>) -> Result<Vec<Measurement>> {
-    under_workload(servers, jobs::full(&Tag::agent()), seconds(90), || {
+    under_workload(servers, jobs::full(&Tag::agent()), seconds(180), || {
         servers.delete(&find_leader(servers)?, &[]).map(|()| Duration::ZERO)
     })
 }

@@ -10,7 +10,7 @@ use crate::report::Row;
 use crate::servers::Servers;
 use crate::workload::jobs::{self, Job, Tag};
 
-use super::job_runs::{self, AGENTS_MANIFEST};
+use super::job_runs;
 use super::{STARTUP_TIMEOUT, repetitions, seconds};
 
 const EXPECTED: &str = "no run missed, killed, duplicated or unrecorded";
@@ -28,8 +28,7 @@ fn deploy_and_scale(cluster: &Cluster, load: &str, mut jobs: Vec<Job>) -> Result
     let are_idle = jobs.is_empty();
     jobs.push(jobs::tick("tick", &Tag::agent()));
     let servers = job_runs::start_tagged_servers(cluster)?;
-    servers.kubectl.apply(&AGENTS_MANIFEST.replace("replicas: 2", "replicas: 1"), &[])?.ok()?;
-    servers.wait_for_members(4, STARTUP_TIMEOUT)?;
+    job_runs::start_agents(&servers, 1)?;
     let mut workload = servers.start_workload(jobs)?;
     let deployments = repetitions(1, 20);
     let mut results = Vec::new();
@@ -41,8 +40,8 @@ fn deploy_and_scale(cluster: &Cluster, load: &str, mut jobs: Vec<Job>) -> Result
     }
 
     let old_agents = servers.list_agents()?;
-    scale(&servers, 1)?;
     let scaled_at = Instant::now();
+    scale(&servers, 1)?;
     wait_until("two agents to exit", STARTUP_TIMEOUT, || {
         let running = old_agents.iter().map(|agent| agent.has_process("\0agent\0")).collect::<Result<Vec<_>>>()?;
         Ok((running.into_iter().filter(|is_running| *is_running).count() == 1).then_some(()))

@@ -11,7 +11,7 @@ use crate::servers::{Server, Servers, is_leader};
 use crate::workload::jobs::{self, Job, Tag};
 use crate::workload::{Workload, unix_time};
 
-use super::job_runs::{self, AGENTS_MANIFEST};
+use super::job_runs;
 use super::{PLAIN_MANIFEST, STARTUP_TIMEOUT, repetitions, seconds, shapes};
 
 /// Applies a manifest like the official chart's, with the agents first. Their discovery query selects agents too, so
@@ -43,9 +43,8 @@ pub fn official_chart(cluster: &Cluster) -> Result<()> {
 /// Replaces all servers at once, while a long run keeps one of the agents busy.
 pub fn servers_replaced(cluster: &Cluster) -> Result<()> {
     let servers = job_runs::start_tagged_servers(cluster)?;
-    servers.kubectl.apply(&AGENTS_MANIFEST.replace("replicas: 2", "replicas: 1"), &[])?.ok()?;
-    servers.wait_for_members(4, STARTUP_TIMEOUT)?;
-    let mut workload = servers.start_workload(ticks(&Tag::agent()))?;
+    job_runs::start_agents(&servers, 1)?;
+    let mut workload = servers.start_workload(ticks())?;
     workload.run_once(|schedule| Job::new("long", schedule, 3600, &Tag::agent()))?;
     let agent = servers.list_agents()?.pop().context("no agent")?;
     replace_servers(&servers, &workload, "all servers are replaced, and the agent is busy")?
@@ -60,12 +59,12 @@ pub fn without_dns(cluster: &Cluster) -> Result<()> {
     let servers = Servers::apply(cluster, "no-dns", &format!("{servers}{no_dns}{agents}"))?;
     servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
     servers.wait_for_members(5, STARTUP_TIMEOUT)?;
-    let workload = servers.start_workload(ticks(&Tag::agent()))?;
+    let workload = servers.start_workload(ticks())?;
     replace_servers(&servers, &workload, "all servers are replaced, and the agents have no DNS")?.finish()
 }
 
-fn ticks(agents: &Tag) -> Vec<Job> {
-    vec![jobs::tick("on-server", &Tag::server()), jobs::tick("on-agent", agents)]
+fn ticks() -> Vec<Job> {
+    vec![jobs::tick("on-server", &Tag::server()), jobs::tick("on-agent", &Tag::agent())]
 }
 
 /// Measures how much later than the new servers the agents run their first job.

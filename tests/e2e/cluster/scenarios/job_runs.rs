@@ -130,6 +130,12 @@ pub fn start_with_pod_tags<'c>(cluster: &'c Cluster, manifest: &str) -> Result<S
     Ok(servers)
 }
 
+/// Adds `count` agents to three servers, and waits until they are members.
+pub fn start_agents(servers: &Servers<'_>, count: usize) -> Result<()> {
+    servers.kubectl.apply(&AGENTS_MANIFEST.replace("replicas: 2", &format!("replicas: {count}")), &[])?.ok()?;
+    servers.wait_for_members(3 + count, STARTUP_TIMEOUT)
+}
+
 /// Runs `operation` for each input, and returns how long each call took.
 pub fn time_each<T>(inputs: impl IntoIterator<Item = T>, operation: impl Fn(T) -> Result<()>) -> Result<Times> {
     let mut durations = Times::default();
@@ -165,8 +171,7 @@ impl<'c> LoadedCluster<'c> {
     }
 
     fn start_with(servers: &Servers<'c>, more_jobs: Vec<Job>) -> Result<Self> {
-        servers.kubectl.apply(AGENTS_MANIFEST, &[])?.ok()?;
-        servers.wait_for_members(5, STARTUP_TIMEOUT)?;
+        start_agents(servers, 2)?;
         Ok(Self {
             cluster: servers.cluster,
             workload: servers.start_workload([jobs::full(&Tag::agent()), more_jobs].concat())?,

@@ -14,7 +14,7 @@ use crate::servers::{Server, Servers};
 use crate::workload::jobs::{self, Job, Schedule, Tag};
 use crate::workload::unix_time;
 
-use super::job_runs::{self, AGENTS_MANIFEST};
+use super::job_runs;
 use super::{STARTUP_TIMEOUT, seconds};
 
 /// A little more than the age at which the leader stops waiting for a run on another node.
@@ -53,7 +53,7 @@ pub fn node_shutdown(cluster: &Cluster) -> Result<()> {
         .finish()
 }
 
-/// Agents always have a young ten-minute run. The first leader to be replaced is the server that a rollout starts with.
+/// Agents always have a young ten-minute run. The leader is not the server that a rollout replaces last.
 pub fn rollout_during_long_runs(cluster: &Cluster) -> Result<()> {
     let servers = start_with_agents(cluster)?;
     if servers.leader()?.name == "dkron-0" {
@@ -120,8 +120,7 @@ pub fn loss_window(cluster: &Cluster) -> Result<()> {
 
 fn start_with_agents(cluster: &Cluster) -> Result<Servers<'_>> {
     let servers = job_runs::start_tagged_servers(cluster)?;
-    servers.kubectl.apply(AGENTS_MANIFEST, &[])?.ok()?;
-    servers.wait_for_members(5, STARTUP_TIMEOUT)?;
+    job_runs::start_agents(&servers, 2)?;
     Ok(servers)
 }
 

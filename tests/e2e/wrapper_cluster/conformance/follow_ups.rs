@@ -10,7 +10,7 @@ use libtest_mimic::Failed;
 use serde_json::{Value, json};
 
 use super::Check;
-use super::jobs::{executions, tagged_servers};
+use super::jobs::{executions, tagged_servers_with_leader_last};
 use super::node::{Node, TestEnv, poll, seconds};
 use super::rpc::timeout_now;
 use super::subject::Subject;
@@ -32,9 +32,7 @@ struct Fixture {
 
 impl Fixture {
     fn new(env: &TestEnv) -> Result<Self, Failed> {
-        let mut nodes = tagged_servers(env)?;
-        nodes.sort_by_cached_key(Node::is_leader);
-        let [successor, runner, leader] = <[Node; 3]>::try_from(nodes).map_err(|_| "not three servers")?;
+        let [successor, runner, leader] = tagged_servers_with_leader_last(env)?;
         Ok(Self { leader, runner, successor })
     }
 

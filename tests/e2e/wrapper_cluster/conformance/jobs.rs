@@ -184,6 +184,13 @@ pub fn tagged_servers(env: &TestEnv) -> Result<Vec<Node>, Failed> {
     Ok(nodes)
 }
 
+/// Like [`tagged_servers`], and returns the two followers and then the leader.
+pub fn tagged_servers_with_leader_last(env: &TestEnv) -> Result<[Node; 3], Failed> {
+    let mut nodes = tagged_servers(env)?;
+    nodes.sort_by_cached_key(Node::is_leader);
+    Ok(nodes.try_into().map_err(|_| "not three servers")?)
+}
+
 fn loses_the_result_when_the_leader_leaves(subject: &Subject) -> Result<(), Failed> {
     let env = TestEnv::new(subject);
     let nodes = tagged_servers(&env)?;

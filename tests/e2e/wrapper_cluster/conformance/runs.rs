@@ -9,7 +9,7 @@ use nix::sys::signal::Signal;
 use serde_json::Value;
 
 use super::Check;
-use super::jobs::{executions, tagged_servers};
+use super::jobs::{executions, tagged_servers_with_leader_last};
 use super::node::{Node, TestEnv, poll, seconds};
 use super::rpc::timeout_now;
 use super::subject::Subject;
@@ -44,9 +44,7 @@ struct Fixture {
 
 impl Fixture {
     fn new(env: &TestEnv) -> Result<Self, Failed> {
-        let mut nodes = tagged_servers(env)?;
-        nodes.sort_by_cached_key(Node::is_leader);
-        let [other, runner, dispatcher] = <[Node; 3]>::try_from(nodes).map_err(|_| "not three servers")?;
+        let [other, runner, dispatcher] = tagged_servers_with_leader_last(env)?;
         let ledger = Ledger::start(Ipv4Addr::LOCALHOST)?;
         let schedule = Schedule::Every { period: 2, offset: 0 };
         let job = Job::new(JOB, schedule, 12, &Tag::new("pod", &runner.name)).over_http();

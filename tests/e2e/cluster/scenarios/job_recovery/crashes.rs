@@ -9,7 +9,7 @@ use anyhow::{Context, Result};
 use crate::cluster::Cluster;
 use crate::kubernetes::wait::wait_until;
 use crate::report::{Row, Times};
-use crate::scenarios::job_runs::{AGENTS_MANIFEST, start_tagged_servers};
+use crate::scenarios::job_runs::{start_agents, start_tagged_servers};
 use crate::scenarios::{STARTUP_TIMEOUT, repetitions, seconds};
 use crate::servers::{Server, Servers};
 use crate::workload::jobs::{self, Job, Schedule, Tag};
@@ -125,8 +125,7 @@ struct Fixture<'c> {
 impl<'c> Fixture<'c> {
     fn start(cluster: &'c Cluster) -> Result<Self> {
         let servers = start_tagged_servers(cluster)?;
-        servers.kubectl.apply(AGENTS_MANIFEST, &[])?.ok()?;
-        servers.wait_for_members(5, STARTUP_TIMEOUT)?;
+        start_agents(&servers, 2)?;
         let mut jobs = jobs::full(&Tag::agent());
         // Give each server a shell job and an HTTP job of its own, so that every crash of a server costs a run of each.
         for server in &servers.list()? {

@@ -32,21 +32,6 @@ struct Measurement {
 /// The only measurement that may be worse with dkron-ha, which spends that time on saving runs.
 const TIME_TO_STOP: &str = "longest time to stop, seconds";
 
-struct Disruption {
-    name: &'static str,
-    measure: fn(&Servers<'_>) -> Result<Vec<Measurement>>,
-}
-
-const DISRUPTIONS: [Disruption; 7] = [
-    Disruption { name: "five deployments of the agents", measure: agents_deployed },
-    Disruption { name: "leader evicted", measure: leader_evicted },
-    Disruption { name: "leader's node shut down", measure: node_shut_down },
-    Disruption { name: "rolling restart with a history", measure: rolling_restart_with_a_history },
-    Disruption { name: "rolling restart", measure: rolling_restart },
-    Disruption { name: "leader's pod deleted", measure: leader_deleted },
-    Disruption { name: "leader frozen", measure: leader_frozen },
-];
-
 /// Two dkron clusters of three servers, from the same manifest.
 pub struct Pair<'c> {
     pub plain: Servers<'c>,
@@ -56,70 +41,100 @@ pub struct Pair<'c> {
 impl<'c> Pair<'c> {
     /// Starts both clusters, and waits until each has a leader.
     pub fn start(cluster: &'c Cluster) -> Result<Self> {
-        let manifest = format!("{}{PROBES}{DATA_VOLUME}", adoption::with_parallel_policy(RUNNING_MANIFEST));
-        let plain = adoption::start_uninjected(cluster, &manifest)?;
-        let injected = Servers::apply(cluster, "injected", &manifest)?;
-        injected.wait_until_healthy(3, STARTUP_TIMEOUT)?;
-        adoption::wait_for_leader(&plain, STARTUP_TIMEOUT)?;
-        Ok(Self { plain, injected })
+        Ok(Self { plain: start_plain(cluster)?, injected: start_injected(cluster)? })
     }
 }
 
-/// No measurement but [`TIME_TO_STOP`] may be worse with dkron-ha than with plain dkron.
-pub fn plain_and_injected(cluster: &Cluster) -> Result<()> {
-    let mut table = vec!["| disruption | measurement | plain dkron | dkron-ha |\n| --- | --- | --- | --- |".to_owned()];
-    let mut row =
-        Row::new(cluster, "plain and injected dkron side by side", "only the time to stop is worse with dkron-ha");
-    for Disruption { name, measure } in DISRUPTIONS {
-        // Start new dkron clusters for each disruption. A disruption can leave a run recorded as still running, and
-        // dkron then never starts that job again if it has `concurrency: forbid`.
-        cluster.delete_scenario_namespaces();
-        let Pair { plain, injected } = Pair::start(cluster)?;
-        let [plain, injected] = thread::scope(|scope| {
-            let threads = [&plain, &injected].map(|servers| scope.spawn(move || measure(servers)));
-            threads.map(|thread| thread.join().map_err(|_| anyhow!("a measurement panicked"))?)
-        });
-        for (plain, injected) in plain.context("plain dkron")?.iter().zip(injected.context("injected dkron")?) {
-            let line = format!("| {name} | {} | {} | {} |", plain.name, plain.value, injected.value);
-            let is_acceptable = injected.value <= plain.value || plain.name == TIME_TO_STOP;
-            row = row.check(is_acceptable, &format!("worse with dkron-ha: {line}"));
-            println!("    {line}");
-            table.push(line);
-        }
+fn manifest() -> String {
+    format!("{}{PROBES}{DATA_VOLUME}", adoption::with_parallel_policy(RUNNING_MANIFEST))
+}
+
+fn start_plain(cluster: &Cluster) -> Result<Servers<'_>> {
+    let servers = adoption::start_uninjected(cluster, &manifest())?;
+    adoption::wait_for_leader(&servers, STARTUP_TIMEOUT)?;
+    Ok(servers)
+}
+
+fn start_injected(cluster: &Cluster) -> Result<Servers<'_>> {
+    let servers = Servers::apply(cluster, "injected", &manifest())?;
+    servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
+    Ok(servers)
+}
+
+/// Disrupts both clusters at the same time.
+fn compare(cluster: &Cluster, name: &str, measure: fn(&Servers<'_>) -> Result<Vec<Measurement>>) -> Result<()> {
+    let Pair { plain, injected } = Pair::start(cluster)?;
+    let [plain, injected] = thread::scope(|scope| {
+        let threads = [&plain, &injected].map(|servers| scope.spawn(move || measure(servers)));
+        threads.map(|thread| thread.join().map_err(|_| anyhow!("a measurement panicked"))?)
+    });
+    report(cluster, name, &plain.context("plain dkron")?, &injected.context("injected dkron")?)
+}
+
+/// Prints the rows of the table. No measurement but [`TIME_TO_STOP`] may be worse with dkron-ha than with plain dkron.
+fn report(cluster: &Cluster, name: &str, plain: &[Measurement], injected: &[Measurement]) -> Result<()> {
+    let mut row = Row::new(cluster, name, "only the time to stop is worse with dkron-ha than without");
+    for (plain, injected) in plain.iter().zip(injected) {
+        let line = format!("| {name} | {} | {} | {} |", plain.name, plain.value, injected.value);
+        let is_acceptable = injected.value <= plain.value || plain.name == TIME_TO_STOP;
+        row = row.check(is_acceptable, &format!("worse with dkron-ha: {line}"));
+        println!("    {line}");
     }
-    println!("\n{}\n", table.join("\n"));
-    row.measure("rows", table.len() - 1).finish()
+    row.measure("measurements", plain.len()).finish()
 }
 
-fn agents_deployed(servers: &Servers<'_>) -> Result<Vec<Measurement>> {
-    under_workload(servers, vec![jobs::tick("tick", &Tag::agent())], seconds(60), || {
-        (0..5).try_for_each(|_| agent_deployments::redeploy(servers)).map(|()| Duration::ZERO)
+pub fn agents_deployed(cluster: &Cluster) -> Result<()> {
+    compare(cluster, "five deployments of the agents", |servers| {
+        under_workload(servers, vec![jobs::tick("tick", &Tag::agent())], seconds(60), || {
+            (0..5).try_for_each(|_| agent_deployments::redeploy(servers)).map(|()| Duration::ZERO)
+        })
     })
 }
 
-fn leader_evicted(servers: &Servers<'_>) -> Result<Vec<Measurement>> {
-    under_workload(servers, jobs::short(&Tag::agent()), seconds(40), || stops::evict(servers, &find_leader(servers)?))
-}
-
-fn node_shut_down(servers: &Servers<'_>) -> Result<Vec<Measurement>> {
-    under_workload(servers, jobs::short(&Tag::agent()), seconds(40), || {
-        stops::shut_down(servers, &find_leader(servers)?)
+pub fn leader_evicted(cluster: &Cluster) -> Result<()> {
+    compare(cluster, "leader evicted", |servers| {
+        under_workload(servers, jobs::short(&Tag::agent()), seconds(40), || {
+            stops::evict(servers, &find_leader(servers)?)
+        })
     })
 }
 
-fn rolling_restart_with_a_history(servers: &Servers<'_>) -> Result<Vec<Measurement>> {
-    job_runs::create_history(adoption::wait_for_leader(servers, STARTUP_TIMEOUT)?)?;
-    under_workload(servers, vec![jobs::tick("tick", &Tag::server())], seconds(240), || start_rollout(servers))
-}
-
-fn rolling_restart(servers: &Servers<'_>) -> Result<Vec<Measurement>> {
-    under_workload(servers, jobs::full(&Tag::agent()), seconds(180), || start_rollout(servers))
-}
-
-fn leader_deleted(servers: &Servers<'_>) -> Result<Vec<Measurement>> {
-    under_workload(servers, jobs::full(&Tag::agent()), seconds(180), || {
-        servers.delete(&find_leader(servers)?, &[]).map(|()| Duration::ZERO)
+pub fn node_shut_down(cluster: &Cluster) -> Result<()> {
+    compare(cluster, "leader's node shut down", |servers| {
+        under_workload(servers, jobs::short(&Tag::agent()), seconds(40), || {
+            stops::shut_down(servers, &find_leader(servers)?)
+        })
     })
+}
+
+/// The clusters take turns, because six servers that store or replay a history overload a machine with two cores.
+pub fn history_rolled(cluster: &Cluster) -> Result<()> {
+    let measure = |servers: Servers<'_>| {
+        job_runs::create_history(adoption::wait_for_leader(&servers, STARTUP_TIMEOUT)?)?;
+        under_workload(&servers, vec![jobs::tick("tick", &Tag::server())], seconds(240), || start_rollout(&servers))
+    };
+    let plain = measure(start_plain(cluster)?).context("plain dkron")?;
+    cluster.delete_scenario_namespaces();
+    let injected = measure(start_injected(cluster)?).context("injected dkron")?;
+    report(cluster, "rolling restart with a history", &plain, &injected)
+}
+
+pub fn rolling_restart(cluster: &Cluster) -> Result<()> {
+    compare(cluster, "rolling restart", |servers| {
+        under_workload(servers, jobs::full(&Tag::agent()), seconds(180), || start_rollout(servers))
+    })
+}
+
+pub fn leader_deleted(cluster: &Cluster) -> Result<()> {
+    compare(cluster, "leader's pod deleted", |servers| {
+        under_workload(servers, jobs::full(&Tag::agent()), seconds(180), || {
+            servers.delete(&find_leader(servers)?, &[]).map(|()| Duration::ZERO)
+        })
+    })
+}
+
+pub fn leader_frozen(cluster: &Cluster) -> Result<()> {
+    compare(cluster, "leader frozen", freeze_leader)
 }
 
 fn start_rollout(servers: &Servers<'_>) -> Result<Duration> {
@@ -181,7 +196,7 @@ fn under_workload(
 /// Freezes the leader's dkron with SIGSTOP, and measures how long it takes until that server is a Raft voter again. Job
 /// runs are not measured, because a frozen leader loses the results of the runs that it dispatched, with or without
 /// injection.
-fn leader_frozen(servers: &Servers<'_>) -> Result<Vec<Measurement>> {
+fn freeze_leader(servers: &Servers<'_>) -> Result<Vec<Measurement>> {
     let pid = servers.find_dkron_process(&find_leader(servers)?)?;
     let frozen_at = Instant::now();
     servers.run_shell(&format!("kill -STOP {pid}"))?;

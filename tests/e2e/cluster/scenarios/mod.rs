@@ -108,7 +108,7 @@ pub const MULTI_NODE: [(&str, Scenario); 9] = [
 
 /// Scenarios that run one at a time, because they have tight time limits or disrupt what other scenarios need. The
 /// order matters: the last one uninstalls dkron-ha.
-pub const EXCLUSIVE: [(&str, Scenario); 30] = [
+pub const EXCLUSIVE: [(&str, Scenario); 36] = [
     ("quick_start::works_as_written", quick_start::works_as_written),
     ("adoption::opts_in_a_stalled_cluster", adoption::opts_in_a_stalled_cluster),
     ("restart::recovers_from_pod_deletion", restart::recovers_from_pod_deletion),
@@ -121,7 +121,13 @@ pub const EXCLUSIVE: [(&str, Scenario); 30] = [
     ("stops::node_shutdown", stops::node_shutdown),
     ("stops::loss_window", stops::loss_window),
     ("agent_discovery::official_chart", agent_discovery::official_chart),
-    ("comparison::plain_and_injected", comparison::plain_and_injected),
+    ("comparison::agents_deployed", comparison::agents_deployed),
+    ("comparison::leader_evicted", comparison::leader_evicted),
+    ("comparison::node_shut_down", comparison::node_shut_down),
+    ("comparison::history_rolled", comparison::history_rolled),
+    ("comparison::rolling_restart", comparison::rolling_restart),
+    ("comparison::leader_deleted", comparison::leader_deleted),
+    ("comparison::leader_frozen", comparison::leader_frozen),
     ("idle::cpu", idle::cpu),
     ("job_runs::rolling_restarts_on_three_nodes", job_runs::rolling_restarts_on_three_nodes),
     ("job_runs::routine_operations", job_runs::routine_operations),

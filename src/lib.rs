@@ -13,14 +13,15 @@
 //! | [`sidecar`] | in each server pod | labels the leader, relays Kubernetes state, and backs up and monitors the jobs |
 //! | [`cli`] | everywhere | the command line of `dkron-ha`, including `check`, `status` and `demo` |
 //!
-//! They build on six libraries.
+//! They build on seven libraries.
 //!
 //! | library | job |
 //! | --- | --- |
 //! | [`injection`] | decides what to add to a Pod or StatefulSet, and how to undo it |
 //! | [`pki`] | the webhook's certificates and its built-in CA |
 //! | [`job_backup`] | the format of the job backup, and when to write or restore it |
-//! | [`job_runs`] | dkron's schedules and executions, and the reports of blocked jobs and missed runs |
+//! | [`job_runs`] | when jobs are due, the audit of their runs, and catch-up |
+//! | [`dkron`] | the client for dkron's API |
 //! | [`install`] | the manifests that install dkron-ha |
 //! | [`common`] | names, error codes, settings and data types that several parts share |
 //!
@@ -41,6 +42,8 @@ pub mod wrapper;
 pub mod cli;
 #[cfg(feature = "webhook")]
 pub mod controller;
+#[cfg(feature = "webhook")]
+pub mod dkron;
 #[cfg(feature = "webhook")]
 pub mod injection;
 #[cfg(feature = "webhook")]

@@ -10,11 +10,9 @@
 //! | [`order`] | the order in which jobs are restored | no |
 //! | [`pause`] | how a job is kept from running during a restore | no |
 //! | [`eligibility`] | which pods back up their jobs, and whether jobs can read the pod's token | no |
-//! | [`dkron`] | reads and writes jobs through dkron's HTTP API | yes |
 //! | [`restore`] | the two passes of a restore | yes |
 //! | [`sync`] | one round of the automatic backup | yes |
 
-pub mod dkron;
 pub mod eligibility;
 pub mod items;
 pub mod kept;
@@ -30,6 +28,7 @@ use std::collections::BTreeMap;
 use serde_json::value::RawValue;
 
 use crate::common::diagnostics::{self, Code};
+use crate::dkron::DkronError;
 
 /// The fields of a JSON object in a job, with each value exactly as dkron encoded it.
 type JobFields<'a> = BTreeMap<String, &'a RawValue>;
@@ -52,5 +51,11 @@ impl BackupError {
     /// Creates the error for a request to dkron or the API server that failed, but may succeed when it is retried.
     pub fn transient(detail: impl Into<String>) -> Self {
         Self::new(diagnostics::JOBS_INACCESSIBLE, detail)
+    }
+}
+
+impl From<DkronError> for BackupError {
+    fn from(error: DkronError) -> Self {
+        Self::transient(error.to_string())
     }
 }

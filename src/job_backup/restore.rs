@@ -16,12 +16,12 @@ use futures_util::stream::FuturesUnordered;
 use serde_json::value::RawValue;
 
 use super::BackupError;
-use super::dkron::{self, DkronTransport};
-use super::list::JobList;
+use super::list::{JobList, JobListBuilder};
 use super::order::{Job, RestorePlan};
 use super::pause::{self, Mark};
 use crate::common::diagnostics;
 use crate::common::text::list_names;
+use crate::dkron::{Dkron, DkronTransport};
 
 /// The maximum number of jobs that are written at once. Writing them concurrently lets Raft commit several together.
 const MAX_CONCURRENT_WRITES: usize = 8;
@@ -52,6 +52,16 @@ pub enum ManualRestore {
     },
 }
 
+/// Reads all jobs of a cluster, without a size limit.
+///
+/// # Errors
+/// Fails if the request fails.
+pub async fn read_jobs(dkron: &impl DkronTransport) -> Result<JobList, BackupError> {
+    let mut builder = JobListBuilder::new(usize::MAX);
+    Dkron(dkron).for_each_job(|job| builder.add(job).map(drop)).await?;
+    builder.finish()
+}
+
 /// Restores the jobs of `plan` for `dkron-ha jobs restore`. `existing` are the cluster's jobs.
 ///
 /// # Errors
@@ -78,7 +88,7 @@ pub async fn restore_manually(
             ManualRestore::Completed(created)
         };
         // The API server's pod proxy answers 404 once the leader's pod is gone, which looks like a missing job above.
-        let paused = dkron::read_jobs(dkron, usize::MAX).await?.paused;
+        let paused = read_jobs(dkron).await?.paused;
         if jobs.iter().any(|job| paused.get(&*job.name) == Some(&Mark::Manual)) {
             return Err(BackupError::transient("some restored jobs are still disabled"));
         }
@@ -163,7 +173,7 @@ async fn create_if_missing(
 ) -> Result<Creation, BackupError> {
     // dkron cannot create a job conditionally. Look again right before writing, because a client may have created the
     // job since the list was read.
-    if dkron::read_job(dkron, &job.name).await?.is_some() {
+    if Dkron(dkron).job_json(&job.name).await?.is_some() {
         return Ok(Creation::Exists);
     }
     let mut body = job.request_body(&definition)?;
@@ -173,7 +183,7 @@ async fn create_if_missing(
         };
         body = paused;
     }
-    let is_accepted = dkron::write_job(dkron, body).await?;
+    let is_accepted = Dkron(dkron).write_job(body).await?;
     Ok(if is_accepted { Creation::Created } else { Creation::Rejected(job.name.to_string()) })
 }
 
@@ -187,11 +197,11 @@ async fn replace_mark(
     old: Mark,
     new: Option<Mark>,
 ) -> Result<bool, BackupError> {
-    let job = dkron::read_job(dkron, name).await?;
+    let job = Dkron(dkron).job_json(name).await?;
     let Some(job) = job.filter(|job| pause::find_mark(job) == Some(old)) else { return Ok(false) };
     let failed = || BackupError::transient(format!("failed to enable the restored job {}", list_names([name])));
     let body = pause::set_mark(&job, new).map_err(|_| failed())?;
-    if dkron::write_job(dkron, body).await? { Ok(true) } else { Err(failed()) }
+    if Dkron(dkron).write_job(body).await? { Ok(true) } else { Err(failed()) }
 }
 
 /// Runs one batch at a time, with its writes in parallel, and passes each result to `record`.

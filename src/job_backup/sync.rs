@@ -10,12 +10,13 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::jiff::Timestamp;
 
-use super::dkron::{self, DkronTransport};
+use super::BackupError;
+use super::list::JobList;
 use super::order::RestorePlan;
 use super::pause::Mark;
 use super::restore::{self, Created};
 use super::store::{BackupAction, ClusterBackup, ListSummary, LiveCluster, Retained};
-use super::{BackupError, list};
+use crate::dkron::DkronTransport;
 
 /// How often the Secret is read even though no job has changed. It may have been deleted, and old jobs in it expire.
 const SECRET_RESYNC_INTERVAL: Duration = Duration::from_secs(600);
@@ -93,7 +94,8 @@ struct LastSync {
 }
 
 impl Synchronizer {
-    /// Runs one round. Changed jobs are saved no sooner than `min_interval` after the last backup.
+    /// Runs one round with `jobs`, which have just been read from dkron. Changed jobs
+    /// are saved no sooner than `min_interval` after the last backup.
     ///
     /// # Errors
     /// Fails if a request fails, if the Secret cannot be used, or if the jobs do not fit into it.
@@ -101,10 +103,10 @@ impl Synchronizer {
         &mut self,
         env: &impl Environment,
         cluster: &ClusterIdentity,
+        jobs: JobList,
         min_interval: Duration,
     ) -> Result<Outcome, BackupError> {
         let last_sync = self.last_sync.take();
-        let jobs = dkron::read_jobs(env, list::MAX_JSON_BYTES).await?;
         self.job_count = jobs.names.len();
         self.compressed_bytes = jobs.compressed.len();
         let has_paused_jobs = jobs.has_mark(Mark::Automatic);

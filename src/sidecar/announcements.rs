@@ -16,7 +16,7 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::stateful_set::{PAGE_SIZE, Snapshot};
-use super::{SidecarConfig, local_client};
+use super::{SidecarConfig, wrapper_client};
 use crate::common::names::{env, label};
 use crate::common::protocol::announcement::Announcement;
 
@@ -64,7 +64,7 @@ async fn announce(pods: &Api<Pod>, config: &SidecarConfig, own_pod: &Announcemen
     loop {
         let page = timeout(config.timing.api_timeout, pods.list(&params)).await??;
         let addresses: Vec<_> = page.items.into_iter().filter_map(|pod| wrapper_address(&pod)).collect();
-        let send = |ip| local_client::request_wrapper_at(config, ip, Method::POST, &path).map(drop);
+        let send = |ip| wrapper_client::request(config, ip, Method::POST, &path).map(drop);
         stream::iter(addresses).for_each_concurrent(CONCURRENT_REQUESTS, send).await;
         match page.metadata.continue_.filter(|token| !token.is_empty()) {
             Some(token) => params = params.continue_token(&token),

@@ -25,10 +25,11 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::SidecarConfig;
-use super::local_client::{DkronApi, RequestError};
-use super::observed_api::{basic_authorization, is_rejection};
 use super::stateful_set::Snapshot;
 use crate::common::names::header;
+use crate::dkron::DkronError;
+use crate::dkron::direct::DkronApi;
+use crate::dkron::direct::observed::{basic_authorization, is_rejection};
 
 /// The only requests that the proxy forwards to dkron. They are the ones that the wrapper needs to send.
 const ALLOWED_REQUESTS: [(Method, &str); 6] = [
@@ -121,7 +122,7 @@ async fn send(
     method: &Method,
     path: &str,
     login: Option<HeaderValue>,
-) -> Result<hyper::Response<Incoming>, RequestError> {
+) -> Result<hyper::Response<Incoming>, DkronError> {
     let response = dkron.send(method.clone(), path).await?;
     let Some(login) = login.filter(|_| is_rejection(response.status().as_u16())) else { return Ok(response) };
     let response = dkron.with_authorization(login.clone()).send(method.clone(), path).await?;

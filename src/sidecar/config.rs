@@ -7,8 +7,8 @@ use std::time::Duration;
 use kube::config::KubeconfigError;
 
 use super::api_server;
-use super::local_client::{DEFAULT_SERVER_NAME, DkronApi};
 use crate::common::names::{env, path, port};
+use crate::dkron::direct::{DEFAULT_SERVER_NAME, DkronApi};
 
 #[derive(Clone)]
 pub struct SidecarConfig {

@@ -4,7 +4,6 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use hyper::Method;
-use k8s_openapi::jiff::SignedDuration;
 use k8s_openapi::jiff::tz::TimeZone;
 use kube::Client;
 use kube::runtime::events::{Event, EventType};
@@ -13,18 +12,14 @@ use tokio::time::sleep;
 
 use crate::common::names::path;
 use crate::common::protocol::runs::RunActivity;
-use crate::job_backup::dkron::escape_name;
-use crate::job_runs::dkron::{DkronError, Job, Reader};
+use crate::dkron::direct::DkronApi;
+use crate::dkron::{Dkron, DkronError, escape_name};
 use crate::job_runs::schedule;
 use crate::job_runs::status::JobsStatus;
 use crate::sidecar::config::SidecarConfig;
-use crate::sidecar::events;
-use crate::sidecar::local_client::{self, DkronApi};
 use crate::sidecar::metrics::Metrics;
 use crate::sidecar::stateful_set::Snapshot;
-
-/// An `@every` period of this length is likely to be cut short by a change of leader.
-const LONG_PERIOD: SignedDuration = SignedDuration::from_hours(1);
+use crate::sidecar::{events, wrapper_client};
 
 pub struct Context {
     pub client: Client,
@@ -34,54 +29,33 @@ pub struct Context {
     pub status: watch::Sender<JobsStatus>,
 }
 
-#[derive(Default)]
-struct JobSelection {
-    total: usize,
-    /// The names of the jobs with an `@every` period of at least [`LONG_PERIOD`].
-    long_periods: Vec<String>,
-    needed: Vec<Job>,
-}
-
 impl Context {
-    pub(super) fn dkron(&self) -> Reader<'_, DkronApi> {
-        Reader(&self.config.dkron)
+    pub(super) fn dkron(&self) -> Dkron<'_, DkronApi> {
+        Dkron(&self.config.dkron)
     }
 
-    /// Returns the jobs for which `is_needed` is true, and publishes what the status says about all jobs.
-    pub(super) async fn read_jobs(&self, is_needed: fn(&Job) -> bool) -> Result<Vec<Job>, DkronError> {
-        let add = move |list: &mut JobSelection, job: Job| {
-            list.total += 1;
-            if job.is_scheduled() && schedule::every_period(&job.schedule) >= Some(LONG_PERIOD) {
-                list.long_periods.push(job.name.to_string());
-            }
-            if is_needed(&job) {
-                list.needed.push(job);
-            }
-        };
-        let JobSelection { total, long_periods, needed } = self.dkron().fold_jobs(add).await?;
-        self.status.send_modify(|status| {
-            status.count = Some(total);
-            status.long_periods = long_periods;
-        });
-        Ok(needed)
+    /// Asks dkron whether it is the leader. A failed request counts as "no".
+    pub(super) async fn is_leader(&self) -> bool {
+        self.config.dkron.is_leader(self.config.timing.local_request_timeout).await
     }
 
-    /// Like [`Self::read_jobs`], but retries until it succeeds.
-    pub(super) async fn wait_for_jobs(&self, is_needed: fn(&Job) -> bool) -> Vec<Job> {
-        loop {
-            match self.read_jobs(is_needed).await {
-                Ok(jobs) => return jobs,
-                Err(error) => self.status.send_modify(|status| status.blocked_error = Some(error.to_string())),
-            }
-            sleep(self.config.timing.job_poll_interval).await;
+    /// Fails unless this server is still the leader, with a running scheduler.
+    pub(super) async fn confirm_leadership(&self) -> Result<(), DkronError> {
+        if self.dkron().is_scheduler_running().await? == Some(false) || !self.is_leader().await {
+            return Err(DkronError::Failed("this server is no longer running the scheduler".into()));
         }
+        Ok(())
+    }
+
+    pub(super) fn is_terminating(&self) -> bool {
+        self.snapshots.borrow().as_ref().is_some_and(|pod| pod.is_terminating)
     }
 
     /// Asks the wrapper at `ip` what could be a run of `job`. Returns `None` if it does not say.
     pub(super) async fn run_activity(&self, ip: IpAddr, job: &str) -> Option<RunActivity> {
         let path = format!("{}{}", path::RUNS, escape_name(job));
-        let (status, body) = local_client::request_wrapper_at(&self.config, ip, Method::GET, &path).await.ok()?;
-        serde_json::from_str(&body).ok().filter(|_| status == 200)
+        let response = wrapper_client::request(&self.config, ip, Method::GET, &path).await.ok()?;
+        serde_json::from_str(&response.body).ok().filter(|_| response.status == 200)
     }
 
     /// Asks this pod's wrapper for the time zone in which dkron evaluates schedules that name none.

@@ -20,7 +20,7 @@ use tokio::time::{sleep, timeout};
 
 use super::metrics::Metrics;
 use super::stateful_set::Snapshot;
-use super::{SidecarConfig, labels, local_client};
+use super::{SidecarConfig, labels, wrapper_client};
 use crate::common::clock;
 use crate::common::diagnostics;
 use crate::common::moment::Moment;
@@ -207,7 +207,7 @@ pub(super) async fn fetch_wrapper_state(config: &SidecarConfig) -> Option<Wrappe
 
 /// Fetches a JSON document from the wrapper. Returns `None` if the request fails or the response cannot be parsed.
 async fn fetch_json<T: DeserializeOwned>(config: &SidecarConfig, path: &str) -> Option<T> {
-    let (status, body) = local_client::get_from_wrapper(config, path).await.ok()?;
+    let wrapper_client::WrapperResponse { status, body } = wrapper_client::get(config, path).await.ok()?;
     if status == 200 { serde_json::from_str(&body).ok() } else { None }
 }
 

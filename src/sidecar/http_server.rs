@@ -17,8 +17,8 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::SidecarConfig;
-use super::local_client;
 use super::metrics::{self, Metrics};
+use super::wrapper_client::{self, WrapperResponse};
 use crate::common::names::path;
 use crate::job_runs::status::JobsStatus;
 
@@ -65,9 +65,9 @@ pub(super) async fn serve(
 }
 
 async fn get_readiness(State(config): State<Arc<SidecarConfig>>) -> Response {
-    match local_client::get_from_wrapper(&config, path::PROBE_READY).await {
-        Ok((200, body)) => format!("{body}\n").into_response(),
-        Ok((status, body)) => {
+    match wrapper_client::get(&config, path::PROBE_READY).await {
+        Ok(WrapperResponse { status: 200, body }) => format!("{body}\n").into_response(),
+        Ok(WrapperResponse { status, body }) => {
             (StatusCode::SERVICE_UNAVAILABLE, format!("wrapper answers {status}: {body}\n")).into_response()
         }
         Err(error) => (StatusCode::SERVICE_UNAVAILABLE, format!("wrapper: {error}\n")).into_response(),

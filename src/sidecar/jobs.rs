@@ -1,6 +1,7 @@
 //! Backs up the jobs to a Secret, and restores them, while this server is the leader and its scheduler is running.
 //!
-//! This module schedules the rounds of [`crate::job_backup::sync`], and reports their results.
+//! This module schedules the rounds of [`crate::job_backup::sync`], and reports their results. Each round begins by
+//! reading the [job list](super::job_list), even if the backup is off, because the job monitor needs it too.
 
 use std::time::{Duration, Instant};
 
@@ -17,15 +18,17 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::context::Context;
-use super::local_client::DkronSession;
+use super::events;
+use super::job_list::{self, LatestJobs};
 use super::stateful_set::Snapshot;
-use super::{events, local_client};
 use crate::common::diagnostics::{self, Code};
 use crate::common::k8s::event_limiter::EventLimiter;
 use crate::common::names::{injected, object};
 use crate::common::text::{count_of, list_names};
+use crate::dkron::direct::DkronSession;
+use crate::dkron::{DkronError, DkronTransport};
 use crate::job_backup::BackupError;
-use crate::job_backup::dkron::DkronTransport;
+use crate::job_backup::list::JobList;
 use crate::job_backup::store::{ListSummary, Retained};
 use crate::job_backup::sync::{ClusterIdentity, Environment, Outcome, Synchronizer};
 use crate::job_runs::status::BackupStatus;
@@ -42,6 +45,7 @@ const EVENT_ACTION: &str = "CopyingJobs";
 /// The state of the backup loop. It is discarded when the scheduler stops.
 struct BackupLoop<'a> {
     context: &'a Context,
+    latest_jobs: &'a watch::Sender<LatestJobs>,
     synchronizer: Synchronizer,
     /// Since when every round has failed in a way that a retry may fix.
     failing_since: Option<Instant>,
@@ -52,9 +56,14 @@ struct BackupLoop<'a> {
 }
 
 /// Runs the backup loop until it is cancelled. dkron's scheduler must be running, or the job list may be incomplete.
-pub(super) async fn run(context: &Context, mut is_leader: watch::Receiver<bool>) {
+pub(super) async fn run(
+    context: &Context,
+    latest_jobs: &watch::Sender<LatestJobs>,
+    mut is_leader: watch::Receiver<bool>,
+) {
     let mut backup = BackupLoop {
         context,
+        latest_jobs,
         synchronizer: Synchronizer::default(),
         failing_since: None,
         unreported: Vec::new(),
@@ -87,18 +96,28 @@ impl BackupLoop<'_> {
         let Context { config, metrics, snapshots, .. } = self.context;
         let timing = config.timing;
         let Some(snapshot) = snapshots.borrow().clone() else { return timing.retry_delay };
-        if !snapshot.backup_enabled {
-            metrics.set_backup_problem(None);
-            self.set_status(BackupStatus::Disabled);
-            self.synchronizer = Synchronizer::default();
-            return timing.backup_retry_delay;
-        }
-        let problem = match self.sync(&snapshot).await {
+        let jobs = job_list::read(self.context, self.latest_jobs, snapshot.backup_enabled).await;
+        let mut interval = timing.job_list_interval(self.context.status.borrow().count.unwrap_or(0));
+        let result = match jobs {
+            Ok(Some(jobs)) => self.sync(&snapshot, jobs).await,
+            Err(problem) if snapshot.backup_enabled => Err(problem),
+            result => {
+                metrics.set_backup_problem(None);
+                self.set_status(BackupStatus::Disabled);
+                self.synchronizer = Synchronizer::default();
+                return if result.is_ok() { interval } else { timing.backup_retry_delay };
+            }
+        };
+        let problem = match result {
             Ok(Some(outcome)) => {
+                // The job monitor is waiting for the restored jobs.
+                if matches!(outcome, Outcome::Restored { .. } | Outcome::Resumed { .. }) {
+                    interval = timing.retry_delay;
+                }
                 self.report(outcome).await;
                 None
             }
-            Ok(None) => return timing.retry_delay,
+            Ok(None) => return timing.backup_retry_delay,
             Err(problem) => Some(problem),
         };
         while let Some(unreported) = self.unreported.last().cloned()
@@ -131,11 +150,11 @@ impl BackupLoop<'_> {
             }
             None => {}
         }
-        timing.job_list_interval(self.synchronizer.job_count)
+        interval
     }
 
     /// Compares dkron's jobs with the backup Secret. Returns `None` while the cluster has no ID.
-    async fn sync(&mut self, snapshot: &Snapshot) -> Result<Option<Outcome>, BackupError> {
+    async fn sync(&mut self, snapshot: &Snapshot, jobs: JobList) -> Result<Option<Outcome>, BackupError> {
         let Context { config, metrics, .. } = self.context;
         let environment = PodEnvironment {
             context: self.context,
@@ -158,7 +177,7 @@ impl BackupLoop<'_> {
             id: id.to_string(),
             bootstrapped: !was_adopted,
         };
-        let outcome = self.synchronizer.sync(&environment, &cluster, config.timing.backup_interval).await;
+        let outcome = self.synchronizer.sync(&environment, &cluster, jobs, config.timing.backup_interval).await;
         metrics.set_backup_size(self.synchronizer.compressed_bytes);
         outcome.map(Some)
     }
@@ -274,7 +293,7 @@ impl PodEnvironment<'_> {
 }
 
 impl DkronTransport for PodEnvironment<'_> {
-    async fn request(&self, method: Method, path: &str, json: Vec<u8>) -> Result<Response<Body>, String> {
+    async fn request(&self, method: Method, path: &str, json: Vec<u8>) -> Result<Response<Body>, DkronError> {
         self.dkron.request(method, path, json).await
     }
 }
@@ -300,12 +319,7 @@ impl Environment for PodEnvironment<'_> {
     }
 
     async fn confirm_leadership(&self) -> Result<(), BackupError> {
-        let scheduler = self.context.dkron().is_scheduler_running().await;
-        let is_stopped = scheduler.map_err(|error| BackupError::transient(error.to_string()))? == Some(false);
-        if is_stopped || !local_client::is_leader(&self.context.config).await {
-            return Err(BackupError::transient("this server is no longer running the scheduler"));
-        }
-        Ok(())
+        Ok(self.context.confirm_leadership().await?)
     }
 
     fn now(&self) -> Timestamp {

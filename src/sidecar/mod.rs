@@ -13,9 +13,8 @@
 //! | `job_monitor` | follows the leader's scheduler, unblocks jobs and reports missed runs |
 //! | `jobs` | backs up and restores the jobs while that scheduler is running |
 //! | `context` | the clients and shared state of those two |
-//! | `local_client` | HTTP client for this pod's dkron and for the wrappers |
-//! | `observed_api` | dkron's port and login, as the wrapper has seen them |
-//! | `self_signed` | TLS configuration for the self-signed certificate of Dkron Pro |
+//! | `job_list` | the one read of dkron's jobs that those two share |
+//! | `wrapper_client` | HTTP client for the wrappers |
 //! | `api_proxy` | Unix socket through which the wrapper calls a dkron that needs TLS or credentials |
 //! | `http_server`, `metrics` | the sidecar's readiness, status and metrics endpoints |
 //! | `config`, `api_server` | the sidecar's settings, and its Kubernetes client |
@@ -32,14 +31,13 @@ mod context;
 mod desired;
 mod events;
 mod http_server;
+mod job_list;
 mod job_monitor;
 mod jobs;
 mod labels;
-mod local_client;
 mod metrics;
-mod observed_api;
-mod self_signed;
 mod stateful_set;
+mod wrapper_client;
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -50,13 +48,13 @@ use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
 pub use config::{SidecarConfig, SidecarError, Timing};
-pub use local_client::DkronApi;
 pub use metrics::Metrics;
 
 use crate::common::names::path;
+use crate::dkron::direct::DkronSession;
 use crate::job_runs::status::JobsStatus;
 use labels::LeaderLabels;
-use local_client::{DkronSession, IS_LEADER_PATH, RequestError};
+use wrapper_client::WrapperError;
 
 /// How often the sidecar checks during shutdown whether the wrapper has exited.
 const WRAPPER_EXIT_POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -125,7 +123,7 @@ pub async fn run(config: SidecarConfig, shutdown: impl Future<Output = ()>) -> R
 ///
 /// The polls share one connection, which halves their cost in dkron and in the sidecar.
 async fn poll_is_leader<'a>(config: &'a SidecarConfig, session: &mut DkronSession<'a>, metrics: &Metrics) -> bool {
-    let status = session.get_status(IS_LEADER_PATH, config.timing.local_request_timeout).await;
+    let status = session.leader_status(config.timing.local_request_timeout).await;
     if let Err(error) = &status {
         // A new session reads the CA file again.
         *session = config.dkron.session();
@@ -140,8 +138,8 @@ async fn poll_is_leader<'a>(config: &'a SidecarConfig, session: &mut DkronSessio
 async fn wait_for_wrapper_exit(config: &SidecarConfig) {
     let mut failures = 0;
     while failures < WRAPPER_EXIT_THRESHOLD {
-        let response = local_client::get_from_wrapper(config, path::PROBE_LIVE).await;
-        failures = if let Err(RequestError::Connect { .. }) = response { failures + 1 } else { 0 };
+        let response = wrapper_client::get(config, path::PROBE_LIVE).await;
+        failures = if let Err(WrapperError::Connect { .. }) = response { failures + 1 } else { 0 };
         sleep(WRAPPER_EXIT_POLL_INTERVAL).await;
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::{Method, Response};
-use dkron_ha::job_backup::dkron::{self, DkronTransport};
+use dkron_ha::dkron::{DkronError, DkronTransport};
 use dkron_ha::job_backup::restore::{self, Created, ManualRestore};
 use dkron_ha::job_backup::store::{self, SecretData, Version};
 use dkron_ha::job_backup::sync::{ClusterIdentity, Environment, Outcome, Synchronizer};
@@ -54,7 +54,8 @@ impl Cluster {
             id: NEW_CLUSTER_ID.into(),
             bootstrapped: true,
         };
-        match Synchronizer::default().sync(self, &identity, Duration::ZERO).await {
+        let jobs = restore::read_jobs(self).await.expect("the cluster's jobs");
+        match Synchronizer::default().sync(self, &identity, jobs, Duration::ZERO).await {
             Ok(Outcome::Restored { created, .. }) => created,
             other => panic!("expected a restore: {other:?}"),
         }
@@ -62,7 +63,7 @@ impl Cluster {
 }
 
 impl DkronTransport for Cluster {
-    async fn request(&self, method: Method, path: &str, json: Vec<u8>) -> Result<Response<Body>, String> {
+    async fn request(&self, method: Method, path: &str, json: Vec<u8>) -> Result<Response<Body>, DkronError> {
         Ok(self.dkron.lock().expect("an unpoisoned lock").handle(&method, path, &json))
     }
 }
@@ -134,7 +135,7 @@ async fn the_older_lists_can_be_restored_manually_after_an_automatic_restore() {
         let plan = order::RestorePlan::from_json(file).expect("a job list");
 
         let cluster = Cluster::new();
-        let existing = dkron::read_jobs(&cluster, list::MAX_JSON_BYTES).await.expect("the cluster's jobs");
+        let existing = restore::read_jobs(&cluster).await.expect("the cluster's jobs");
         let result = restore::restore_manually(&cluster, &plan, &existing).await;
         assert_eq!(result, Ok(ManualRestore::Completed(Created { count: 1, rejected: Vec::new() })));
         assert_eq!(cluster.jobs(), [job(name)]);

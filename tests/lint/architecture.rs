@@ -19,19 +19,30 @@ struct Part {
 }
 
 /// All top-level modules of the crate. Each may only use modules that come later in this list.
-const PARTS: [Part; 11] = [
+const PARTS: [Part; 12] = [
     Part {
         name: "cli",
-        may_use: &["webhook", "controller", "sidecar", "injection", "pki", "job_runs", "job_backup", "install"],
+        may_use: &[
+            "webhook",
+            "controller",
+            "sidecar",
+            "injection",
+            "pki",
+            "job_runs",
+            "job_backup",
+            "dkron",
+            "install",
+        ],
     },
     Part { name: "controller", may_use: &["injection", "job_backup", "install"] },
     Part { name: "webhook", may_use: &["injection", "pki"] },
-    Part { name: "sidecar", may_use: &["job_runs", "job_backup"] },
+    Part { name: "sidecar", may_use: &["job_runs", "job_backup", "dkron"] },
     Part { name: "wrapper", may_use: &[] },
     Part { name: "injection", may_use: &[] },
     Part { name: "pki", may_use: &[] },
-    Part { name: "job_runs", may_use: &["job_backup"] },
-    Part { name: "job_backup", may_use: &[] },
+    Part { name: "job_runs", may_use: &["dkron"] },
+    Part { name: "job_backup", may_use: &["dkron"] },
+    Part { name: "dkron", may_use: &[] },
     Part { name: "install", may_use: &[] },
     Part { name: "common", may_use: &[] },
 ];
@@ -67,6 +78,8 @@ const PURE: &[&str] = &[
 /// Modules that must do no I/O themselves. Unlike those in `PURE`, they may share types with modules that do I/O.
 const WITHOUT_IO: &[&str] = &[
     "controller::queue",
+    "dkron::json_array",
+    "dkron::types",
     "job_backup::kept",
     "job_backup::order",
     "job_backup::pause",

@@ -13,7 +13,7 @@ use kube::Client;
 use serde_json::Value;
 use tokio::time::timeout;
 
-pub use proxy::{PodProxy, find_leader_pod};
+pub use proxy::{POD_TIMEOUT, PodProxy, find_leader_pod};
 
 use crate::cli::check::{ApiError, ApiResult};
 

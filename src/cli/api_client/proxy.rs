@@ -12,11 +12,11 @@ use tokio::time::timeout;
 use crate::cli::check::{ApiError, ApiResult, array_items, object_name, str_or_empty};
 use crate::cli::status::env_value;
 use crate::common::names::{env, label, port};
-use crate::job_backup::dkron::DkronTransport;
+use crate::dkron::{DkronError, DkronTransport};
 
 /// The timeout of a request to a pod through the API server's pod proxy. Without it, the API server would wait 30
 /// seconds for a pod on a dead node.
-const POD_TIMEOUT: Duration = Duration::from_secs(4);
+pub const POD_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// A client for one port of one pod.
 pub struct PodProxy<'a> {
@@ -87,10 +87,11 @@ fn port_from_env(pod: &Value, variable: &str) -> Option<u16> {
 }
 
 impl DkronTransport for PodProxy<'_> {
-    async fn request(&self, method: Method, path: &str, json: Vec<u8>) -> Result<Response<Body>, String> {
+    async fn request(&self, method: Method, path: &str, json: Vec<u8>) -> Result<Response<Body>, DkronError> {
         let path = format!("{}{path}", self.base_path);
-        let request = super::build_request(method, &path, json).map_err(|error| error.to_string())?;
-        let response = self.client.send(request.map(Into::into)).await.map_err(|error| error.to_string())?;
-        Ok(response.map(Body::new))
+        let request =
+            super::build_request(method, &path, json).map_err(|error| DkronError::Failed(error.to_string()))?;
+        let response = self.client.send(request.map(Into::into)).await;
+        Ok(response.map_err(|error| DkronError::Failed(error.to_string()))?.map(Body::new))
     }
 }

@@ -16,12 +16,12 @@ use crate::cli::progress::with_progress;
 use crate::common::diagnostics;
 use crate::common::k8s::manifest;
 use crate::common::names::object;
+use crate::dkron::Dkron;
 use crate::job_backup::list::{self, JobList};
 use crate::job_backup::pause::Mark;
 use crate::job_backup::restore::{self, ManualRestore};
 use crate::job_backup::store::{self, Version};
-use crate::job_backup::{BackupError, dkron, order};
-use crate::job_runs::dkron::Reader;
+use crate::job_backup::{BackupError, order};
 
 /// How long to wait for a new leader to start its scheduler and restore the backup. With 10,000 jobs that can take over a minute.
 const SCHEDULER_TIMEOUT: Duration = Duration::from_secs(120);
@@ -71,15 +71,15 @@ struct LeaderJobs<'a> {
 async fn read_from_leader<'a>(client: &'a Client, set: Option<&str>) -> anyhow::Result<LeaderJobs<'a>> {
     let started = Instant::now();
     let is_ready = async |leader: &PodProxy<'_>| {
-        let is_running = Reader(leader).is_scheduler_running().await;
-        is_running.map(|running| running != Some(false)).map_err(|error| BackupError::transient(error.to_string()))
+        let is_running = Dkron(leader).is_scheduler_running().await;
+        is_running.map(|running| running != Some(false)).map_err(BackupError::from)
     };
     let read = async {
         loop {
             let leader = PodProxy::to_leader(client, set).await?;
             let mut obstacle = "the leader has not started its scheduler";
             if is_ready(&leader).await? {
-                let jobs = dkron::read_jobs(&leader, usize::MAX).await?;
+                let jobs = restore::read_jobs(&leader).await?;
                 if jobs.has_mark(Mark::Automatic) {
                     obstacle = "the backup is being restored";
                 // Check again, in case dkron was restarted while the list was being read.

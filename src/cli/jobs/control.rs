@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::time::{Duration, Instant};
 
 use anyhow::{bail, ensure};
-use hyper::{Method, StatusCode};
+use hyper::StatusCode;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Patch, PatchParams};
 use kube::{Api, Client};
@@ -18,9 +18,9 @@ use crate::cli::text_wrap::printable;
 use crate::common::diagnostics::{JOB_BLOCKED, JOB_NOT_AVAILABLE, RUN_IN_PROGRESS, RUNS_NOT_CHECKED};
 use crate::common::names::{annotation, injected};
 use crate::common::text::count_of;
-use crate::job_backup::dkron::{DkronTransport as _, escape_name};
+use crate::dkron::Dkron;
+use crate::dkron::types::{Execution, Job};
 use crate::job_runs::RunError;
-use crate::job_runs::dkron::{Execution, Job, Reader};
 use crate::job_runs::status::{SchedulerState, UnblockRequest};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -34,7 +34,7 @@ const UNBLOCK_TIMEOUT: Duration = Duration::from_secs(30);
 /// Starts one run of a job, and returns a message once dkron has recorded its start. It does not wait for the end.
 pub async fn run(client: &Client, set: Option<&str>, name: &str) -> anyhow::Result<String> {
     let leader = PodProxy::to_leader(client, set).await?;
-    let dkron = Reader(&leader);
+    let dkron = Dkron(&leader);
     let job = read_job(&dkron, name).await?;
     ensure!(!job.disabled, RunError::new(JOB_NOT_AVAILABLE, format!("{name} is disabled; enable it first")));
     let is_stopped = dkron.is_scheduler_running().await? == Some(false);
@@ -54,13 +54,11 @@ pub async fn run(client: &Client, set: Option<&str>, name: &str) -> anyhow::Resu
         }
     }
 
-    // dkron answers only when the run and its child jobs have ended. Closing the connection cancels nothing.
-    let path = format!("/v1/jobs/{}/run", escape_name(name));
-    let mut request = pin!(leader.request(Method::POST, &path, Vec::new()));
+    let mut request = pin!(dkron.run_job(name));
     let deadline = Instant::now() + START_TIMEOUT;
     loop {
         let response = timeout(POLL_INTERVAL, &mut request).await.ok();
-        let status = response.as_ref().and_then(|response| response.as_ref().ok()).map(hyper::Response::status);
+        let status = response.as_ref().and_then(|response| response.as_ref().ok()).copied();
         let executions = match dkron.executions(name).await {
             // dkron deletes an ephemeral job after its run.
             Err(error) if error.is_not_found() => return Ok(format!("started {name}, which no longer exists")),
@@ -87,7 +85,7 @@ pub async fn run(client: &Client, set: Option<&str>, name: &str) -> anyhow::Resu
 pub async fn unblock(client: &Client, set: Option<&str>, name: &str, force: bool) -> anyhow::Result<String> {
     let pod = api_client::find_leader_pod(client, set).await?;
     let leader = PodProxy::to_dkron(client, &pod);
-    let dkron = Reader(&leader);
+    let dkron = Dkron(&leader);
     read_job(&dkron, name).await?;
     let unfinished = read_unfinished(&dkron, name).await?;
     if let Some(execution) = dkron.dispatched_executions().await?.iter().find(|execution| execution.job_name == name) {
@@ -141,7 +139,7 @@ async fn ensure_not_running(client: &Client, pod: &Value, name: &str) -> anyhow:
     bail!(RunError::new(RUN_IN_PROGRESS, format!("{name}: {problem}; pass --force if you know that the run has ended")))
 }
 
-async fn read_job(dkron: &Reader<'_, PodProxy<'_>>, name: &str) -> anyhow::Result<Job> {
+async fn read_job(dkron: &Dkron<'_, PodProxy<'_>>, name: &str) -> anyhow::Result<Job> {
     let not_found =
         || RunError::new(JOB_NOT_AVAILABLE, format!("no job is named {name:?}; see `dkron-ha jobs export`"));
     // dkron allows no other characters in a name. Checking them also keeps `..` out of the URL.
@@ -150,7 +148,7 @@ async fn read_job(dkron: &Reader<'_, PodProxy<'_>>, name: &str) -> anyhow::Resul
     dkron.job(name).await.map_err(|error| if error.is_not_found() { not_found().into() } else { error.into() })
 }
 
-async fn read_unfinished(dkron: &Reader<'_, PodProxy<'_>>, job: &str) -> anyhow::Result<Vec<Execution>> {
+async fn read_unfinished(dkron: &Dkron<'_, PodProxy<'_>>, job: &str) -> anyhow::Result<Vec<Execution>> {
     Ok(dkron.executions(job).await?.into_iter().filter(|execution| execution.finished_at.is_none()).collect())
 }
 

@@ -12,13 +12,16 @@ use futures_util::{StreamExt as _, stream};
 use k8s_openapi::jiff::Timestamp;
 use kube::Client;
 use serde_json::{Value, json};
+use tokio::time::timeout;
 
-use crate::cli::api_client::{PodProxy, get, select_cluster, strip_kind_prefix};
+use crate::cli::api_client::{POD_TIMEOUT, PodProxy, get, select_cluster, strip_kind_prefix};
 use crate::cli::check::{ApiError, object_name};
 use crate::cli::offline::pods_for_workload;
 use crate::cli::status::restarts::{NamespaceDetails, Workloads};
 use crate::cli::status::{ClusterStatus, Report, ServerStatus};
 use crate::common::names::{label, path};
+use crate::dkron::Dkron;
+use crate::dkron::types::Member;
 use crate::job_runs::status::JobsStatus;
 use list::list_by_namespace;
 use webhook::{fetch_restarts, fetch_webhook};
@@ -164,10 +167,9 @@ async fn fetch_server(client: &Client, name: &str, pods: &[Value]) -> ServerStat
 }
 
 /// Fetches the Serf members from one running dkron, preferably the leader.
-async fn fetch_members(client: &Client, servers: &[ServerStatus]) -> Option<Vec<Value>> {
+async fn fetch_members(client: &Client, servers: &[ServerStatus]) -> Option<Vec<Member>> {
     let running =
         servers.iter().filter_map(|server| Some((server, server.state.as_ref().ok().filter(|state| state.up)?)));
     let (server, _) = running.max_by_key(|(_, state)| state.leads)?;
-    let members = PodProxy::to_dkron(client, &server.pod).get("/v1/members").await.ok()?;
-    serde_json::from_value(members).ok()
+    timeout(POD_TIMEOUT, Dkron(&PodProxy::to_dkron(client, &server.pod)).members()).await.ok()?.ok()
 }

@@ -17,7 +17,7 @@ use serde_json::Value;
 use crate::cli::text_wrap::{COLUMNS, printable, wrap};
 use crate::common::names::{annotation, env};
 use crate::common::protocol::state::{Phase, WrapperState};
-use crate::job_runs::dkron::SERF_STATUS_ALIVE;
+use crate::dkron::types::Member;
 use crate::job_runs::status::JobsStatus;
 use jobs::{format_age, format_jobs};
 use restarts::NamespaceRestarts;
@@ -51,7 +51,7 @@ pub struct ClusterStatus {
     /// The server pods that exist or should exist.
     pub servers: Vec<ServerStatus>,
     /// The response of dkron's `/v1/members`, or `None` if it could not be fetched.
-    pub members: Option<Vec<Value>>,
+    pub members: Option<Vec<Member>>,
     /// What the leader's sidecar reports about the jobs, or why it could not be asked. `None` without a leader.
     pub jobs: Option<Result<JobsStatus, String>>,
     /// When the data was collected.
@@ -128,12 +128,11 @@ impl ClusterStatus {
     }
 
     fn dkron_version(&self, server: &ServerStatus) -> Option<&str> {
-        self.members.iter().flatten().find(|member| member["Name"] == server.node())?["Tags"]["version"].as_str()
+        self.members.iter().flatten().find(|member| member.name == server.node())?.tags.get("version")
     }
 
     fn agent_count(&self) -> Option<usize> {
-        let is_live_agent =
-            |member: &&Value| member["Status"] == SERF_STATUS_ALIVE && member["Tags"]["server"] != "true";
+        let is_live_agent = |member: &&Member| member.is_alive() && member.tags.get("server") != Some("true");
         Some(self.members.as_ref()?.iter().filter(is_live_agent).count())
     }
 

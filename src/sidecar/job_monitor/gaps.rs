@@ -6,7 +6,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::fmt::Debug;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use k8s_openapi::api::coordination::v1::Lease;
@@ -26,13 +25,14 @@ use super::missed::{Audit, History, HistoryNeed, Interval};
 use crate::common::diagnostics;
 use crate::common::names::{annotation, injected, object};
 use crate::common::text::{count_of, list_names};
+use crate::dkron::types::Job;
 use crate::job_runs::RunError;
-use crate::job_runs::dkron::Job;
 use crate::job_runs::gap_log::{self, Gap, GapLog, MissedRuns, UnknownRuns};
 use crate::job_runs::schedule::Schedule;
 use crate::job_runs::status::{BackupStatus, JobsStatus};
 use crate::sidecar::context::Context;
 use crate::sidecar::events;
+use crate::sidecar::job_list::{self, LatestJobs};
 
 /// A run that was due this shortly before the scheduler was last seen may not have been dispatched.
 const DISPATCH_DELAY: SignedDuration = SignedDuration::from_secs(2);
@@ -100,11 +100,11 @@ impl<'a> GapReporter<'a> {
         Self { context, reported: None }
     }
 
-    /// Reports the gap that ended at `start`, and then writes heartbeats forever. `jobs` were read at that time.
+    /// Reports the gap that ended at `start`, and then writes heartbeats forever.
     pub async fn run(
         &mut self,
         start: SchedulerStart,
-        jobs: Arc<Vec<Job>>,
+        latest_jobs: watch::Receiver<LatestJobs>,
         zone: Option<TimeZone>,
         mut sighting: watch::Receiver<Sighting>,
     ) {
@@ -115,7 +115,7 @@ impl<'a> GapReporter<'a> {
             sleep(delay).await;
             let attempt = async {
                 let cluster = self.identify_cluster().await?;
-                let storage_error = self.report_gap(&cluster, start, &jobs, zone.as_ref()).await?;
+                let storage_error = self.report_gap(&cluster, start, latest_jobs.clone(), zone.as_ref()).await?;
                 Ok::<_, Failure>((cluster, storage_error))
             };
             match attempt.await {
@@ -124,7 +124,6 @@ impl<'a> GapReporter<'a> {
             }
             delay = (delay * 2).min(timing.heartbeat_interval);
         };
-        drop(jobs);
         self.reported = Some(Reported { cluster, started_by: start.started_by, sighting: sighting.clone() });
         loop {
             let started = Instant::now();
@@ -162,7 +161,7 @@ impl<'a> GapReporter<'a> {
         &self,
         cluster: &Identity,
         SchedulerStart { idle_at, started_by }: SchedulerStart,
-        jobs: &[Job],
+        mut latest_jobs: watch::Receiver<LatestJobs>,
         zone: Option<&TimeZone>,
     ) -> Result<Option<String>, Failure> {
         let mut log = self.read_log(cluster).await?;
@@ -179,9 +178,9 @@ impl<'a> GapReporter<'a> {
             is_history_lost: heartbeat.cluster_id.zip(cluster.id.as_ref()).is_some_and(|(old, new)| old != *new),
         };
         let gap = if interval.is_history_lost {
-            self.examine_after_restore(interval, zone).await?
+            self.examine_after_restore(latest_jobs, interval, zone).await?
         } else if start < started_by {
-            self.examine(jobs, interval, zone).await?
+            self.examine(job_list::read_after(&mut latest_jobs, Timestamp::MIN).await.all(), interval, zone).await?
         } else {
             return Ok(None);
         };
@@ -215,7 +214,12 @@ impl<'a> GapReporter<'a> {
     }
 
     /// Examines the gap of a new cluster. It has no jobs until the backup is restored, so its gap lasts until then.
-    async fn examine_after_restore(&self, interval: Interval, zone: Option<&TimeZone>) -> Result<Gap, Failure> {
+    async fn examine_after_restore(
+        &self,
+        mut latest_jobs: watch::Receiver<LatestJobs>,
+        interval: Interval,
+        zone: Option<&TimeZone>,
+    ) -> Result<Gap, Failure> {
         let is_restore_over = |status: &JobsStatus| match status.backup {
             BackupStatus::Pending => false,
             BackupStatus::Failed { restoring, .. } => !restoring && status.count > Some(0),
@@ -223,9 +227,9 @@ impl<'a> GapReporter<'a> {
         };
         self.context.status.subscribe().wait_for(is_restore_over).await?;
         let interval = Interval { end: Timestamp::now(), ..interval };
-        let jobs = self.context.read_jobs(Job::is_scheduled).await?;
+        let jobs = job_list::read_after(&mut latest_jobs, interval.end).await;
         sleep(self.context.config.timing.gap_report_delay).await;
-        self.examine(&jobs, interval, zone).await
+        self.examine(jobs.all(), interval, zone).await
     }
 
     async fn examine(&self, jobs: &[Job], interval: Interval, zone: Option<&TimeZone>) -> Result<Gap, Failure> {

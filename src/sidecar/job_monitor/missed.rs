@@ -7,7 +7,7 @@ use std::iter::successors;
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
-use crate::job_runs::dkron::{Execution, Job, MAX_EXECUTIONS};
+use crate::dkron::types::{Execution, Job, MAX_EXECUTIONS};
 use crate::job_runs::gap_log::{MissedRuns, UnknownRuns};
 use crate::job_runs::schedule::Schedule;
 

@@ -16,7 +16,6 @@ mod proof;
 mod scan;
 mod unblock;
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
@@ -28,7 +27,7 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::context::Context;
-use super::jobs;
+use super::{job_list, jobs};
 use crate::common::k8s::watch::reconnect_backoff;
 use crate::common::names::label;
 use crate::job_runs::status::{BackupStatus, JobsStatus, SchedulerState};
@@ -104,18 +103,19 @@ async fn monitor_scheduler(
         sleep(context.config.timing.log_replay_delay).await;
     }
     let sighting = watch::Sender::new(Sighting { at: started_by, next_within: Duration::ZERO });
+    let latest_jobs = watch::Sender::new(None);
     let work = async {
-        let jobs = Arc::new(context.wait_for_jobs(|job| job.is_scheduled() || job.can_be_blocked()).await);
+        job_list::read_after(&mut latest_jobs.subscribe(), Timestamp::MIN).await;
         let zone = context.local_zone().await;
         let unblocker = Unblocker::new(context, terminations, zone.clone());
         tokio::join!(
-            unblocker.run(Arc::clone(&jobs)),
-            gaps.run(SchedulerStart { idle_at, started_by }, jobs, zone, sighting.subscribe())
+            unblocker.run(latest_jobs.subscribe()),
+            gaps.run(SchedulerStart { idle_at, started_by }, latest_jobs.subscribe(), zone, sighting.subscribe())
         );
     };
     tokio::select! {
         () = work => {}
-        () = jobs::run(context, is_leader) => {}
+        () = jobs::run(context, &latest_jobs, is_leader) => {}
         () = follow_scheduler(context, &sighting) => {}
     }
 }

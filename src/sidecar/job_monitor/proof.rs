@@ -11,7 +11,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use crate::common::names::env;
 use crate::common::protocol::runs::{JobProcess, RunActivity};
-use crate::job_runs::dkron::{Execution, Member};
+use crate::dkron::types::{Execution, Member};
 use crate::job_runs::status::BlockCause;
 
 /// dkron opens a run's socket and starts its process within this time after the execution's `started_at`.
@@ -182,7 +182,7 @@ mod tests {
 
     use super::*;
     use crate::common::protocol::runs::PluginSocket;
-    use crate::job_runs::dkron::Tags;
+    use crate::dkron::types::Tags;
 
     /// When the run under test started, in Unix milliseconds.
     const START: i64 = 1_000_000_300;
@@ -208,8 +208,7 @@ mod tests {
             now: START + 60_000,
             ..RunActivity::default()
         };
-        let member =
-            Member { status: 1, tags: Tags { version: "4.1.2".into(), ..Tags::default() }, ..Member::default() };
+        let member = Member { status: 1, tags: Tags([("version".into(), "4.1.2".into())].into()), ..Member::default() };
         let terminations = Terminations::default();
         let mut case =
             Case { is_shell_job: true, is_dispatched: false, member, activity: Some(activity), terminations };
@@ -275,7 +274,7 @@ mod tests {
         let verdict = |version: &str, created_at| {
             assess_with(|case| {
                 case.is_shell_job = false;
-                case.member.tags.version = version.into();
+                case.member.tags.0.insert("version".into(), version.into());
                 case.activity().sockets.push(PluginSocket { created_at });
             })
         };

@@ -10,7 +10,7 @@ use k8s_openapi::jiff::tz::TimeZone;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use crate::common::moment::Moment;
-use crate::job_runs::dkron::Job;
+use crate::dkron::types::Job;
 use crate::job_runs::schedule::Schedule;
 
 /// The share of the time that dkron may spend on the search.

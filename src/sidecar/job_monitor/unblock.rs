@@ -2,25 +2,26 @@
 //! reports the jobs that stay blocked.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
+use futures_util::FutureExt as _;
 use k8s_openapi::jiff::tz::TimeZone;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use tokio::sync::watch;
 use tokio::task::coop::consume_budget;
-use tokio::time::timeout;
+use tokio::time::sleep;
 
 use super::proof::{self, Evidence, Proof, Terminations, Verdict};
 use super::scan::{self, Budget, Priority};
 use crate::common::k8s::event_limiter::EventLimiter;
 use crate::common::text::list_names;
 use crate::common::{clock, diagnostics};
-use crate::job_runs::dkron::{DkronError, Execution, Job, Member};
+use crate::dkron::types::{Execution, Job, Member};
+use crate::dkron::{DkronError, grpc};
 use crate::job_runs::status::{BlockCause, BlockedJob, UnblockRequest};
-use crate::job_runs::{RunError, grpc};
+use crate::job_runs::{Jobs, RunError};
 use crate::sidecar::context::Context;
-use crate::sidecar::local_client;
+use crate::sidecar::job_list::{self, LatestJobs};
 use crate::sidecar::stateful_set::Snapshot;
 
 /// The start of the output of every execution that the sidecar closes.
@@ -77,45 +78,42 @@ impl<'a> Unblocker<'a> {
         }
     }
 
-    /// Runs forever. `jobs` is the job list for the first search.
-    pub async fn run(mut self, jobs: Arc<Vec<Job>>) {
+    /// Runs forever, and searches each new job list.
+    pub async fn run(mut self, mut latest_jobs: watch::Receiver<LatestJobs>) {
         let timing = self.context.config.timing;
         let mut snapshots = self.context.snapshots.clone();
-        let mut first_jobs = Some(jobs);
-        let mut next_search = Instant::now();
+        let mut searched = Timestamp::MIN;
         loop {
             let mut result = self.handle_request().await;
-            if Instant::now() >= next_search {
-                result = result.and(self.search(first_jobs.take()).await);
-                let jobs = self.context.status.borrow().count.unwrap_or(0);
-                let delay =
-                    if result.is_ok() { timing.job_list_interval(jobs) } else { timing.unfinished_poll_interval };
-                next_search = Instant::now() + delay;
+            let mut seen_list = searched;
+            if let Some(jobs) = job_list::newer_than(&mut latest_jobs, searched) {
+                seen_list = jobs.read_at;
+                let search = self.search(&jobs).await;
+                searched = if search.is_ok() { seen_list } else { searched };
+                result = result.and(search);
             }
             result = result.and(self.follow_up().await);
+            let is_idle = self.unfinished.is_empty() && result.is_ok();
             self.report(result.err()).await;
 
-            let until_search = next_search.saturating_duration_since(Instant::now());
-            let limit = if self.unfinished.is_empty() { Duration::MAX } else { timing.unfinished_poll_interval };
             let seen = self.request();
             let has_new_request = |snapshot: &Option<Snapshot>| {
                 snapshot.as_ref().is_some_and(|snapshot| snapshot.unblock_request != seen)
             };
-            let is_pending = seen != self.handled_request;
-            let limit = if is_pending { timing.retry_delay } else { limit };
-            let _ = timeout(until_search.min(limit), snapshots.wait_for(has_new_request)).await;
+            let delay = if seen == self.handled_request { timing.unfinished_poll_interval } else { timing.retry_delay };
+            tokio::select! {
+                () = sleep(delay), if !is_idle || seen != self.handled_request => {}
+                () = snapshots.wait_for(has_new_request).map(drop) => {}
+                _ = job_list::read_after(&mut latest_jobs, seen_list), if is_idle => {}
+            }
         }
     }
 
     /// Reads the executions of the jobs that are most likely to have an unfinished one, as far as the budget allows.
-    async fn search(&mut self, jobs: Option<Arc<Vec<Job>>>) -> Result<(), DkronError> {
+    async fn search(&mut self, jobs: &Jobs) -> Result<(), DkronError> {
         let now = Timestamp::now();
-        let jobs = match jobs {
-            Some(jobs) => jobs,
-            None => Arc::new(self.context.read_jobs(Job::can_be_blocked).await?),
-        };
         let jobs: BTreeMap<&str, &Job> =
-            jobs.iter().filter(|job| job.can_be_blocked()).map(|job| (&*job.name, job)).collect();
+            jobs.all().iter().filter(|job| job.can_be_blocked()).map(|job| (&*job.name, job)).collect();
         self.last_read.retain(|name, _| jobs.contains_key(&**name));
         self.unfinished.retain(|name, _| jobs.contains_key(&**name));
         if jobs.is_empty() || !self.context.dkron().own_tags().await?.blocks_on_lost_results() {
@@ -283,12 +281,11 @@ impl<'a> Unblocker<'a> {
         let tags = self.context.dkron().own_tags().await.map_err(|error| error.to_string())?;
         let address = tags.rpc_address().ok_or("dkron does not report the address of its gRPC API")?;
         // dkron 4.0.9 exits if it gets the call after it has lost leadership, which a terminating leader is about to.
-        let is_terminating = self.context.snapshots.borrow().as_ref().is_some_and(|pod| pod.is_terminating);
-        if is_terminating || !local_client::is_leader(&self.context.config).await {
+        if self.context.is_terminating() || !self.context.is_leader().await {
             return Err("this server is stopping or is no longer the leader".into());
         }
         let output = format!("{CLOSED_OUTPUT}: {reason}. Whether the run succeeded is unknown.");
-        grpc::close_execution(address, execution, &output).await?;
+        grpc::close_execution(address, execution, &output).await.map_err(|error| error.to_string())?;
         self.context.metrics.record_unblock();
         tracing::info!(job = ?execution.job_name, execution = ?execution.id(), reason, "closed a lost execution");
         Ok(())

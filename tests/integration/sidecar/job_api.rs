@@ -36,9 +36,8 @@ impl JobApi {
         } else if let Some(name) = path.strip_prefix("/v1/jobs/") {
             self.jobs.get(name).map_or((StatusCode::NOT_FOUND, Value::Null), |job| (StatusCode::OK, json!(job)))
         } else {
-            let bounds: Vec<usize> = path.split(['=', '&']).flat_map(str::parse).collect();
-            let [start, end] = bounds[..] else { panic!("expected `_start` and `_end`: {path}") };
-            (StatusCode::OK, json!(self.jobs.values().take(end).skip(start).collect::<Vec<_>>()))
+            assert_eq!(path, "/v1/jobs");
+            (StatusCode::OK, json!(self.jobs.values().collect::<Vec<_>>()))
         };
         Response::builder().status(status).body(json.to_string().into()).expect("a valid response")
     }

@@ -4,7 +4,8 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use dkron_ha::sidecar::{DkronApi, SidecarConfig, SidecarError, Timing, run};
+use dkron_ha::dkron::direct::DkronApi;
+use dkron_ha::sidecar::{SidecarConfig, SidecarError, Timing, run};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};

@@ -2,8 +2,8 @@
 
 use std::thread;
 
-use dkron_ha::job_runs::dkron::Execution;
-use dkron_ha::job_runs::grpc;
+use dkron_ha::dkron::grpc;
+use dkron_ha::dkron::types::Execution;
 use libtest_mimic::Failed;
 use serde_json::{Value, json};
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::{Method, Response};
-use dkron_ha::job_backup::dkron::{self, DkronTransport};
+use dkron_ha::dkron::{DkronError, DkronTransport};
 use dkron_ha::job_backup::restore::{self, ManualRestore};
 use dkron_ha::job_backup::store::Retained;
 use dkron_ha::job_backup::sync::{ClusterIdentity, Environment, Outcome, Synchronizer};
@@ -65,7 +65,9 @@ impl<'a> Server<'a> {
         let cluster = ClusterIdentity { namespace: "jobs".into(), name: "dkron".into(), id, bootstrapped: true };
         let mut synchronizer = Synchronizer::default();
         loop {
-            let result = synchronizer.sync(&self, &cluster, BACKUP_INTERVAL).await;
+            let round =
+                async { synchronizer.sync(&self, &cluster, restore::read_jobs(&self).await?, BACKUP_INTERVAL).await };
+            let result = round.await;
             let mut world = lock(self.world);
             self.log(&mut world, &format!("ends a round: {:?}", result.as_ref().map_err(|error| &error.detail)));
             let is_idle = matches!(result, Ok(Outcome::Unchanged | Outcome::UpToDate(_) | Outcome::Postponed(_)));
@@ -85,7 +87,7 @@ impl<'a> Server<'a> {
     pub async fn restore_manually(mut self, file: Vec<u8>) {
         self.manual_source = Some(jobs::parse(&file));
         let plan = order::RestorePlan::from_json(file).expect("a valid job list");
-        let Ok(existing) = dkron::read_jobs(&self, usize::MAX).await else { return };
+        let Ok(existing) = restore::read_jobs(&self).await else { return };
         let result = restore::restore_manually(&self, &plan, &existing).await;
         let mut world = lock(self.world);
         self.log(&mut world, &format!("ends: {:?}", result.as_ref().map_err(|error| &error.detail)));
@@ -178,7 +180,7 @@ impl<'a> Server<'a> {
 }
 
 impl DkronTransport for Server<'_> {
-    async fn request(&self, method: Method, path: &str, json: Vec<u8>) -> Result<Response<Body>, String> {
+    async fn request(&self, method: Method, path: &str, json: Vec<u8>) -> Result<Response<Body>, DkronError> {
         let mut delivery = self.wait_for_turn().await;
         let world = &mut *lock(self.world);
         let job = serde_json::from_slice(&json).ok().as_ref().map(jobs::describe);
@@ -187,12 +189,12 @@ impl DkronTransport for Server<'_> {
         }
         self.log(world, &format!("sends {method} {}: {delivery:?}", job.as_deref().unwrap_or(path)));
         if delivery == Delivery::Fails {
-            return Err("the request was lost".into());
+            return Err(DkronError::Failed("the request was lost".into()));
         }
         let response = if method == Method::POST { self.post(world, path, &json) } else { self.get(world, path) };
         let is_lost = delivery == Delivery::FailsAfterEffect;
         world.coverage.count_if(is_lost && method == Method::POST, Situation::WriteAppliedButFailed);
-        if is_lost { Err("the response was lost".into()) } else { Ok(response) }
+        if is_lost { Err(DkronError::Failed("the response was lost".into())) } else { Ok(response) }
     }
 }
 

@@ -1,12 +1,10 @@
 //! When the sidecar writes a backup, and what that backup contains.
 
-use std::collections::BTreeMap;
-
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use dkron_ha::job_backup::{dkron, list};
-use dkron_ha::sidecar::DkronApi;
-use serde_json::{Value, json};
+use dkron_ha::dkron::direct::DkronApi;
+use dkron_ha::job_backup::restore;
+use serde_json::json;
 use tokio::time::sleep;
 
 use super::fake_dkron::{FakeDkron, Scheduler, make_jobs, serve};
@@ -81,19 +79,11 @@ async fn keeps_the_last_complete_backup_when_the_secret_is_full() {
     assert!(metrics.contains("dkron_ha_label_jobs_copy_problem{code=\"DKHA-403\"} 1"), "{metrics}");
 }
 
-/// Returns how many jobs are read from a dkron that deletes jobs after each page, or `None` if the read fails.
-async fn count_read_jobs(jobs: BTreeMap<String, Value>, deletions_per_page: usize) -> Option<usize> {
-    let (_, port) = serve(FakeDkron { jobs, deletions_per_page, ..FakeDkron::default() }).await;
-    let job_list = dkron::read_jobs(&DkronApi::plain_http(port), list::MAX_JSON_BYTES).await.ok()?;
-    Some(job_list.names.len())
-}
-
 #[tokio::test]
-async fn paging_skips_no_job_despite_large_jobs_or_concurrent_deletions() {
-    assert_eq!(count_read_jobs(make_jobs(1000, ""), 0).await, Some(1000));
-    assert_eq!(count_read_jobs(make_jobs(2500, ""), 3).await, Some(2500));
-    // If too many jobs are deleted between two pages of the job list, reading the list must fail instead of returning
-    // an incomplete result.
-    assert_eq!(count_read_jobs(make_jobs(2500, ""), 200).await, None);
-    assert_eq!(count_read_jobs(make_jobs(25, &"x".repeat(100_000)), 0).await, Some(25));
+async fn reads_all_of_a_long_list_and_of_a_list_with_large_jobs() {
+    for jobs in [make_jobs(2500, ""), make_jobs(25, &"x".repeat(100_000))] {
+        let names = jobs.keys().cloned().collect();
+        let (_, port) = serve(FakeDkron { jobs, ..FakeDkron::default() }).await;
+        assert_eq!(restore::read_jobs(&DkronApi::plain_http(port)).await.expect("the job list").names, names);
+    }
 }

@@ -32,8 +32,6 @@ pub struct FakeDkron {
     pub created_count: usize,
     /// The number of requests that created or replaced a job, and left it enabled.
     pub enabled_count: usize,
-    /// How many jobs disappear from the start of the list each time that a page is read.
-    pub deletions_per_page: usize,
 }
 
 impl FakeDkron {
@@ -63,16 +61,7 @@ async fn handle_request(
                 json!({"namespace": "jobs", "cluster": "dkron", "setUid": "set-1", "founding": dkron.cluster_id});
             (StatusCode::OK, json!({"namespace": "jobs", "pod": "dkron-0", "formed": true, "owner": owner}))
         }
-        "/v1/jobs" if method == Method::GET => {
-            // The backup asks for one page, and the job monitor for all jobs.
-            let bounds: Vec<usize> = uri.query().unwrap_or_default().split(['=', '&']).flat_map(str::parse).collect();
-            let [start, end] = bounds.try_into().unwrap_or([0, usize::MAX]);
-            let page = dkron.jobs.values().take(end).skip(start).cloned().collect();
-            for _ in 0..dkron.deletions_per_page {
-                dkron.jobs.pop_first();
-            }
-            (StatusCode::OK, page)
-        }
+        "/v1/jobs" if method == Method::GET => (StatusCode::OK, dkron.jobs.values().cloned().collect()),
         "/v1/jobs" if dkron.job_limit == Some(dkron.jobs.len()) => (StatusCode::INTERNAL_SERVER_ERROR, Value::Null),
         "/v1/jobs" if body.contains("invalid") => (StatusCode::BAD_REQUEST, Value::Null),
         "/v1/jobs" => {

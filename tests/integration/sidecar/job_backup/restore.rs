@@ -66,7 +66,7 @@ async fn restores_only_once_the_scheduler_has_started() {
 async fn next_leader_resumes_a_failed_restore() {
     let fixture = Fixture::with_backup().await;
     fixture.replace_dkron(FakeDkron { job_limit: Some(7), ..FakeDkron::empty("second") }).await;
-    fixture.wait_for_event("JobsCopyFailed", "POST /v1/jobs returned 500").await;
+    fixture.wait_for_event("JobsCopyFailed", "answered POST /v1/jobs with 500").await;
     assert_eq!(fixture.backup_job_count("latest"), Some(20));
 
     let restored_so_far = fixture.dkron().jobs.clone();

@@ -14,7 +14,8 @@ use prost::Message;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::dkron::Execution;
+use super::DkronError;
+use super::types::Execution;
 use crate::common::dkron_proto::{Execution as ExecutionMessage, Timestamp};
 
 const SET_EXECUTION: &str = "/types.v1.Dkron/SetExecution";
@@ -31,7 +32,7 @@ type CallResult = Result<(), Box<dyn Error + Send + Sync>>;
 ///
 /// # Errors
 /// Fails if dkron cannot be reached, requires TLS, or rejects the call.
-pub async fn close_execution(address: SocketAddr, execution: &Execution, output: &str) -> Result<(), String> {
+pub async fn close_execution(address: SocketAddr, execution: &Execution, output: &str) -> Result<(), DkronError> {
     let started_at = execution.started_at;
     let time = Timestamp { seconds: started_at.as_second(), nanos: started_at.subsec_nanosecond() };
     let message = ExecutionMessage {
@@ -45,7 +46,7 @@ pub async fn close_execution(address: SocketAddr, execution: &Execution, output:
         finished_at: Some(time),
     };
     let result = timeout(CALL_TIMEOUT, call(address, &message)).await.unwrap_or_else(|elapsed| Err(elapsed.into()));
-    result.map_err(|error| format!("the gRPC call to {address} failed: {error}"))
+    result.map_err(|error| DkronError::Failed(format!("the gRPC call to {address} failed: {error}")))
 }
 
 async fn call(address: SocketAddr, message: &ExecutionMessage) -> CallResult {

@@ -19,39 +19,39 @@ pub struct ObservedApi {
 }
 
 impl ObservedApi {
-    pub(super) fn port(&self) -> Option<u16> {
+    pub(crate) fn port(&self) -> Option<u16> {
         Some(self.port.load(Ordering::Relaxed)).filter(|port| *port > 0)
     }
 
-    pub(super) fn set_port(&self, port: Option<u16>) {
+    pub(crate) fn set_port(&self, port: Option<u16>) {
         self.port.store(port.unwrap_or(0), Ordering::Relaxed);
     }
 
-    pub(super) fn authorization(&self) -> Option<HeaderValue> {
+    pub(crate) fn authorization(&self) -> Option<HeaderValue> {
         self.authorization.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    pub(super) fn set_authorization(&self, header: HeaderValue) {
+    pub(crate) fn set_authorization(&self, header: HeaderValue) {
         *self.authorization.lock().unwrap_or_else(PoisonError::into_inner) = Some(header);
     }
 
     /// Whether dkron rejected the credentials of the latest leader poll that it answered.
-    pub(super) fn is_rejected(&self) -> bool {
+    pub(crate) fn is_rejected(&self) -> bool {
         self.is_rejected.load(Ordering::Relaxed)
     }
 
-    pub(super) fn record_poll(&self, status: Option<u16>) {
+    pub(crate) fn record_poll(&self, status: Option<u16>) {
         if let Some(status) = status {
             self.is_rejected.store(is_rejection(status), Ordering::Relaxed);
         }
     }
 }
 
-pub(super) fn is_rejection(status: u16) -> bool {
+pub(crate) fn is_rejection(status: u16) -> bool {
     status == StatusCode::UNAUTHORIZED || status == StatusCode::FORBIDDEN
 }
 
 /// Returns the `Authorization` header for `username:password`.
-pub(super) fn basic_authorization(login: impl AsRef<[u8]>) -> String {
+pub(crate) fn basic_authorization(login: impl AsRef<[u8]>) -> String {
     format!("Basic {}", STANDARD.encode(login))
 }

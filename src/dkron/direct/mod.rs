@@ -1,9 +1,12 @@
-//! The HTTP client for the other two processes in the pod: dkron and the wrapper. It also reaches the wrappers of
-//! other pods.
+//! The sidecar's connection to the dkron in its pod, or to that of another server.
 //!
 //! Requests to dkron use TLS and credentials if those are configured. The CA and credentials files are read again
 //! each time they are needed, because Secrets can be updated while the pod runs.
 
+pub mod observed;
+mod self_signed;
+
+use std::fmt::Display;
 use std::fs;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -23,38 +26,21 @@ use hyper_util::rt::TokioExecutor;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
-use tokio::time::timeout;
 
-use super::SidecarConfig;
-use super::observed_api::{ObservedApi, basic_authorization};
-use super::self_signed::unverified_tls_config;
+use super::client::with_timeout;
+use super::{DkronError, DkronTransport};
 use crate::common::k8s::error::root_cause;
-use crate::job_backup::dkron::DkronTransport;
+use observed::{ObservedApi, basic_authorization};
+use self_signed::unverified_tls_config;
 
 /// The name that dkron's certificate must be valid for, unless another one is configured.
-pub(super) const DEFAULT_SERVER_NAME: &str = "localhost";
+pub(crate) const DEFAULT_SERVER_NAME: &str = "localhost";
 
 /// dkron responds with 200 on this path if it is the leader, and with 404 if it is not.
-pub(super) const IS_LEADER_PATH: &str = "/v1/isleader";
-
-/// The size limit for the wrapper's responses. The response to a probe has only a line or two, and the wrapper's state
-/// document has one entry per server.
-const MAX_WRAPPER_RESPONSE_BYTES: usize = 256 * 1024;
+const IS_LEADER_PATH: &str = "/v1/isleader";
 
 /// The size of a connection's read buffer. By default, each large response would grow it to 400 KiB.
 const READ_BUFFER_BYTES: usize = 32 * 1024;
-
-#[derive(Debug, thiserror::Error)]
-pub(super) enum RequestError {
-    #[error("request to {address} timed out after {limit:?}")]
-    TimedOut { address: SocketAddr, limit: Duration },
-    #[error("failed to connect to {address}: {cause}")]
-    Connect { address: SocketAddr, cause: String },
-    #[error("HTTP request to {address} failed: {cause}")]
-    Http { address: SocketAddr, cause: String },
-    #[error("failed to prepare the request; check the CA and credentials for dkron: {0}")]
-    Prepare(#[from] io::Error),
-}
 
 /// How to reach the HTTP API of the dkron in this pod.
 #[derive(Clone, Debug)]
@@ -101,13 +87,13 @@ impl DkronApi {
     }
 
     /// Returns the settings for the dkron of another server of the same cluster.
-    pub(super) fn for_peer(&self, ip: IpAddr) -> Self {
+    pub(crate) fn for_peer(&self, ip: IpAddr) -> Self {
         // Whether it uses TLS is detected separately, because its pod may have an older template.
         Self { peer: Some(ip), pro_uses_tls: self.pro_uses_tls.as_ref().map(|_| Arc::default()), ..self.clone() }
     }
 
     /// Returns these settings with other credentials.
-    pub(super) fn with_authorization(&self, header: HeaderValue) -> Self {
+    pub(crate) fn with_authorization(&self, header: HeaderValue) -> Self {
         let observed = ObservedApi::default();
         observed.set_port(self.observed.port());
         observed.set_authorization(header);
@@ -125,11 +111,16 @@ impl DkronApi {
     }
 
     /// Sends a request without a body, and waits for the response headers. The caller must apply a timeout.
-    pub(super) async fn send(&self, method: Method, path: &str) -> Result<Response<Incoming>, RequestError> {
+    pub(crate) async fn send(&self, method: Method, path: &str) -> Result<Response<Incoming>, DkronError> {
         self.session().send(&RequestSpec { method, path, json: Bytes::new() }).await
     }
 
-    pub(super) fn session(&self) -> DkronSession<'_> {
+    /// Asks dkron whether it is the leader, on a new connection. A failed request counts as "no".
+    pub async fn is_leader(&self, limit: Duration) -> bool {
+        self.session().leader_status(limit).await == Ok(StatusCode::OK.as_u16())
+    }
+
+    pub fn session(&self) -> DkronSession<'_> {
         DkronSession { api: self, http: OnceLock::new(), https: OnceLock::new() }
     }
 
@@ -152,7 +143,7 @@ impl DkronApi {
 }
 
 /// A series of requests to dkron that reuse their connections. Dropping the session closes them.
-pub(super) struct DkronSession<'a> {
+pub struct DkronSession<'a> {
     api: &'a DkronApi,
     http: OnceLock<HttpClient<HttpConnector>>,
     https: OnceLock<HttpClient<HttpsConnector<HttpConnector>>>,
@@ -161,28 +152,32 @@ pub(super) struct DkronSession<'a> {
 type HttpClient<C> = Client<C, Full<Bytes>>;
 
 impl DkronSession<'_> {
-    /// Sends a GET request, and returns the HTTP status. The body is read only so that the connection can be reused.
-    pub async fn get_status(&self, path: &str, limit: Duration) -> Result<u16, RequestError> {
+    /// Asks dkron whether it is the leader, and returns the HTTP status, which is 200 if it is. The body is read only so
+    /// that the connection can be reused.
+    ///
+    /// # Errors
+    /// Fails if dkron does not answer within `limit`.
+    pub async fn leader_status(&self, limit: Duration) -> Result<u16, DkronError> {
         let get_status = async {
-            let response = self.send(&RequestSpec::get(path)).await?;
+            let response = self.send(&RequestSpec::get(IS_LEADER_PATH)).await?;
             let status = response.status().as_u16();
             let _ = Limited::new(response.into_body(), READ_BUFFER_BYTES).collect().await;
             Ok(status)
         };
-        with_timeout(limit, loopback(self.api.current_port()), get_status).await
+        with_timeout(limit, get_status).await
     }
 
     /// Sends a request to dkron on the loopback interface, or on the pod's IP address if that connection fails.
-    async fn send(&self, spec: &RequestSpec<'_>) -> Result<Response<Incoming>, RequestError> {
+    async fn send(&self, spec: &RequestSpec<'_>) -> Result<Response<Incoming>, DkronError> {
         let port = self.api.current_port();
         let first_address = self.api.peer.map_or(loopback(port), |ip| SocketAddr::new(ip, port));
         match (self.send_to(first_address, spec).await, self.api.pod_ip.filter(|_| self.api.peer.is_none())) {
-            (Err(RequestError::Connect { .. }), Some(ip)) => self.send_to(SocketAddr::new(ip, port), spec).await,
+            (Err(DkronError::Unreachable { .. }), Some(ip)) => self.send_to(SocketAddr::new(ip, port), spec).await,
             (response, _) => response,
         }
     }
 
-    async fn send_to(&self, address: SocketAddr, spec: &RequestSpec<'_>) -> Result<Response<Incoming>, RequestError> {
+    async fn send_to(&self, address: SocketAddr, spec: &RequestSpec<'_>) -> Result<Response<Incoming>, DkronError> {
         match (&self.api.ca_file, &self.api.pro_uses_tls) {
             (Some(_), _) => self.send_https(address, spec).await,
             (None, Some(tls_cache)) => {
@@ -199,27 +194,23 @@ impl DkronSession<'_> {
             // Refuse to send the credentials without TLS, because any process that listens on dkron's port would
             // receive them, including a dkron job.
             (None, None) if self.api.credentials_file.is_some() => {
-                Err(io::Error::other("credentials are only sent over TLS, but no CA file is configured").into())
+                Err(setup_failed("credentials are only sent over TLS, but no CA file is configured"))
             }
             (None, None) => self.send_http(address, spec).await,
         }
     }
 
-    async fn send_http(&self, address: SocketAddr, spec: &RequestSpec<'_>) -> Result<Response<Incoming>, RequestError> {
+    async fn send_http(&self, address: SocketAddr, spec: &RequestSpec<'_>) -> Result<Response<Incoming>, DkronError> {
         let mut request = spec.build("http", address)?;
-        self.api.add_authorization(&mut request)?;
+        self.api.add_authorization(&mut request).map_err(setup_failed)?;
         send(self.http.get_or_init(|| new_client(HttpConnector::new())), address, request).await
     }
 
-    async fn send_https(
-        &self,
-        address: SocketAddr,
-        spec: &RequestSpec<'_>,
-    ) -> Result<Response<Incoming>, RequestError> {
+    async fn send_https(&self, address: SocketAddr, spec: &RequestSpec<'_>) -> Result<Response<Incoming>, DkronError> {
         let mut request = spec.build("https", address)?;
-        self.api.add_authorization(&mut request)?;
+        self.api.add_authorization(&mut request).map_err(setup_failed)?;
         // The future of a TLS connection is large and rarely needed. Boxing it keeps the callers' futures small.
-        Box::pin(send(self.https_client()?, address, request)).await
+        Box::pin(send(self.https_client().map_err(setup_failed)?, address, request)).await
     }
 
     fn https_client(&self) -> io::Result<&HttpClient<HttpsConnector<HttpConnector>>> {
@@ -242,15 +233,15 @@ impl DkronSession<'_> {
 }
 
 impl DkronTransport for DkronApi {
-    async fn request(&self, method: Method, path: &str, json: Vec<u8>) -> Result<Response<Body>, String> {
+    async fn request(&self, method: Method, path: &str, json: Vec<u8>) -> Result<Response<Body>, DkronError> {
         self.session().request(method, path, json).await
     }
 }
 
 impl DkronTransport for DkronSession<'_> {
-    async fn request(&self, method: Method, path: &str, json: Vec<u8>) -> Result<Response<Body>, String> {
+    async fn request(&self, method: Method, path: &str, json: Vec<u8>) -> Result<Response<Body>, DkronError> {
         let response = self.send(&RequestSpec { method, path, json: json.into() }).await;
-        response.map(|response| response.map(Body::new)).map_err(|error| error.to_string())
+        response.map(|response| response.map(Body::new))
     }
 }
 
@@ -267,17 +258,17 @@ impl<'a> RequestSpec<'a> {
         Self { method: Method::GET, path, json: Bytes::new() }
     }
 
-    fn build(&self, scheme: &str, address: SocketAddr) -> io::Result<Request<Full<Bytes>>> {
+    fn build(&self, scheme: &str, address: SocketAddr) -> Result<Request<Full<Bytes>>, DkronError> {
         let Self { method, path, json } = self;
         let builder = Request::builder().method(method).uri(format!("{scheme}://{address}{path}"));
         let builder = if json.is_empty() { builder } else { builder.header(CONTENT_TYPE, "application/json") };
-        builder.body(Full::new(json.clone())).map_err(io::Error::other)
+        builder.body(Full::new(json.clone())).map_err(setup_failed)
     }
 }
 
 /// Detects whether dkron uses TLS by sending it a plain HTTP request, to which a Go TLS server responds with 400.
 /// Trying TLS first could hang, because a plain HTTP server would keep waiting for the end of the request line.
-async fn detect_tls(address: SocketAddr) -> Result<bool, RequestError> {
+async fn detect_tls(address: SocketAddr) -> Result<bool, DkronError> {
     let request = RequestSpec::get("/health").build("http", address)?;
     let response = send(&new_client(HttpConnector::new()), address, request).await?;
     Ok(response.status() == StatusCode::BAD_REQUEST)
@@ -292,51 +283,12 @@ fn tls_config_for_ca(ca_file: &Path) -> io::Result<ClientConfig> {
     Ok(ClientConfig::builder().with_root_certificates(roots).with_no_client_auth())
 }
 
-/// Sends a GET request to dkron on a new connection, and returns the HTTP status.
-pub(super) async fn get_dkron_status(config: &SidecarConfig, path: &str) -> Result<u16, RequestError> {
-    config.dkron.session().get_status(path, config.timing.local_request_timeout).await
-}
-
-/// Asks dkron whether it is the leader. A failed request counts as "no".
-pub(super) async fn is_leader(config: &SidecarConfig) -> bool {
-    get_dkron_status(config, IS_LEADER_PATH).await.is_ok_and(|status| status == 200)
-}
-
-/// Sends a GET request to the wrapper, and returns the HTTP status and the trimmed body. The body is empty if it is too
-/// large or cannot be read.
-pub(super) async fn get_from_wrapper(config: &SidecarConfig, path: &str) -> Result<(u16, String), RequestError> {
-    request_wrapper_at(config, Ipv4Addr::LOCALHOST.into(), Method::GET, path).await
-}
-
-/// Like [`get_from_wrapper`], for any method and for the wrapper of the pod with the address `ip`.
-pub(super) async fn request_wrapper_at(
-    config: &SidecarConfig,
-    ip: IpAddr,
-    method: Method,
-    path: &str,
-) -> Result<(u16, String), RequestError> {
-    let address = SocketAddr::new(ip, config.wrapper_port);
-    let get = async {
-        let request = RequestSpec { method, path, json: Bytes::new() }.build("http", address)?;
-        let response = send(&new_client(HttpConnector::new()), address, request).await?;
-        let status = response.status().as_u16();
-        let body = Limited::new(response.into_body(), MAX_WRAPPER_RESPONSE_BYTES).collect().await;
-        let text = body.map(|body| String::from_utf8_lossy(&body.to_bytes()).trim().to_owned());
-        Ok((status, text.unwrap_or_default()))
-    };
-    with_timeout(config.timing.local_request_timeout, address, get).await
-}
-
 fn loopback(port: u16) -> SocketAddr {
     SocketAddr::new(Ipv4Addr::LOCALHOST.into(), port)
 }
 
-async fn with_timeout<T>(
-    limit: Duration,
-    address: SocketAddr,
-    request: impl Future<Output = Result<T, RequestError>>,
-) -> Result<T, RequestError> {
-    timeout(limit, request).await.unwrap_or(Err(RequestError::TimedOut { address, limit }))
+fn setup_failed(error: impl Display) -> DkronError {
+    DkronError::Failed(format!("failed to prepare the request; check the CA and credentials for dkron: {error}"))
 }
 
 fn new_client<C: Connect + Clone>(connector: C) -> HttpClient<C> {
@@ -347,13 +299,13 @@ async fn send<C: Connect + Clone + Send + Sync + 'static>(
     client: &HttpClient<C>,
     address: SocketAddr,
     request: Request<Full<Bytes>>,
-) -> Result<Response<Incoming>, RequestError> {
+) -> Result<Response<Incoming>, DkronError> {
     client.request(request).await.map_err(|error| {
         let cause = root_cause(&error);
         if error.is_connect() {
-            RequestError::Connect { address, cause }
+            DkronError::Unreachable { address, cause }
         } else {
-            RequestError::Http { address, cause }
+            DkronError::Failed(format!("HTTP request to {address} failed: {cause}"))
         }
     })
 }

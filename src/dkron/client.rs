@@ -1,0 +1,251 @@
+//! The calls of dkron's HTTP API.
+
+use std::fmt::Display;
+use std::time::Duration;
+
+use axum::body::{Body, Bytes, to_bytes};
+use futures_util::StreamExt as _;
+use hyper::{Method, Response, StatusCode};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::value::RawValue;
+use tokio::time::timeout;
+
+use super::DkronError;
+use super::json_array::{JsonArray, MAX_ITEM_BYTES};
+use super::types::{Execution, Job, Member, Tags};
+
+const JOBS_PATH: &str = "/v1/jobs";
+
+/// The timeout of one request. It matches the time that dkron itself waits for Raft.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The timeout for reading a list. The sidecar compresses the jobs while they arrive, with a tenth of a CPU.
+const LIST_TIMEOUT: Duration = Duration::from_secs(120);
+
+const ESCAPED_IN_PATHS: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_');
+
+/// Sends requests to dkron's HTTP API. The sidecar connects directly, and the CLI through the API server's pod proxy.
+pub trait DkronTransport: Sync {
+    /// Sends a request, and returns the response as soon as its headers have arrived.
+    fn request(
+        &self,
+        method: Method,
+        path: &str,
+        json: Vec<u8>,
+    ) -> impl Future<Output = Result<Response<Body>, DkronError>> + Send;
+}
+
+/// dkron's HTTP API. Each call fails if dkron cannot be reached or returns an error.
+pub struct Dkron<'a, T>(pub &'a T);
+
+#[allow(clippy::missing_errors_doc, reason = "documented on the type")]
+impl<T: DkronTransport> Dkron<'_, T> {
+    /// Passes the JSON of each job to `visit` as it arrives. Asking for pages would cost dkron as much for each page as
+    /// the whole list does.
+    pub async fn for_each_job<E: From<DkronError>>(
+        &self,
+        visit: impl FnMut(&RawValue) -> Result<(), E>,
+    ) -> Result<(), E> {
+        self.for_each_item(JOBS_PATH, visit).await
+    }
+
+    pub async fn job(&self, name: &str) -> Result<Job, DkronError> {
+        self.get_json(&job_path(name)).await
+    }
+
+    /// Reads the JSON of one job with all its fields. Returns `None` if it does not exist.
+    pub async fn job_json(&self, name: &str) -> Result<Option<String>, DkronError> {
+        match self.get_bytes(&job_path(name)).await {
+            Err(error) if error.is_not_found() => Ok(None),
+            body => Ok(Some(String::from_utf8_lossy(&body?).into())),
+        }
+    }
+
+    /// Creates or replaces one job. Returns `false` if dkron rejects it as invalid, or because its parent is missing.
+    pub async fn write_job(&self, json: String) -> Result<bool, DkronError> {
+        let write = async {
+            let (head, body) = self.0.request(Method::POST, JOBS_PATH, json.into_bytes()).await?.into_parts();
+            // The body is read only so that the connection can be reused.
+            let _ = to_bytes(body, MAX_ITEM_BYTES).await;
+            match head.status {
+                status if status.is_success() => Ok(true),
+                StatusCode::BAD_REQUEST | StatusCode::NOT_FOUND => Ok(false),
+                status => Err(DkronError::Status { request: format!("POST {JOBS_PATH}"), status }),
+            }
+        };
+        with_timeout(REQUEST_TIMEOUT, write).await
+    }
+
+    /// Starts a run, whatever the job's `concurrency` and expiry say. Completes only when the run and its child jobs have
+    /// ended, or dkron has given up on its node. Dropping the future does not cancel the run.
+    ///
+    /// dkron answers 200 even if the run did not start, and 404 if the job is disabled or no live node has its tags.
+    pub async fn run_job(&self, name: &str) -> Result<StatusCode, DkronError> {
+        Ok(self.0.request(Method::POST, &format!("{}/run", job_path(name)), Vec::new()).await?.status())
+    }
+
+    /// Reads a job's stored executions. dkron scans its whole store for each call.
+    pub async fn executions(&self, job: &str) -> Result<Vec<Execution>, DkronError> {
+        self.get_list(&format!("{}/executions?output_size_limit=0", job_path(job))).await
+    }
+
+    /// Reads the executions for whose result a live server is waiting. A run whose dispatching server has restarted is
+    /// not among them, although it may still be in progress.
+    pub async fn dispatched_executions(&self) -> Result<Vec<Execution>, DkronError> {
+        self.get_list("/v1/busy").await
+    }
+
+    pub async fn members(&self) -> Result<Vec<Member>, DkronError> {
+        self.get_list("/v1/members").await
+    }
+
+    /// Reads the Serf tags of the server that answers.
+    pub async fn own_tags(&self) -> Result<Tags, DkronError> {
+        #[derive(Deserialize)]
+        struct Index {
+            tags: Tags,
+        }
+        Ok(self.get_json::<Index>("/v1").await?.tags)
+    }
+
+    /// Reads whether the scheduler is running. Returns `None` if this dkron does not say.
+    pub async fn is_scheduler_running(&self) -> Result<Option<bool>, DkronError> {
+        const PATH: &str = "/debug/vars";
+        let read = async {
+            let mut chunks = self.get(PATH).await?.into_data_stream();
+            let mut search = SchedulerSearch::default();
+            while let Some(chunk) = chunks.next().await {
+                search.extend(&chunk.map_err(|error| get_failed(PATH, error))?);
+            }
+            Ok(search.is_running)
+        };
+        match with_timeout(REQUEST_TIMEOUT, read).await {
+            Err(DkronError::Status { status, .. }) if !status.is_server_error() => Ok(None),
+            result => result,
+        }
+    }
+
+    async fn get_list<V: DeserializeOwned>(&self, path: &str) -> Result<Vec<V>, DkronError> {
+        let mut list = Vec::new();
+        self.for_each_item(path, |item| parse(path, item.get().as_bytes()).map(|item| list.push(item))).await?;
+        Ok(list)
+    }
+
+    async fn for_each_item<E: From<DkronError>>(
+        &self,
+        path: &str,
+        mut visit: impl FnMut(&RawValue) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let mut chunks = with_timeout(REQUEST_TIMEOUT, self.get(path)).await?.into_data_stream();
+        let read = async {
+            let mut array = JsonArray::default();
+            while let Some(chunk) = chunks.next().await {
+                let chunk = chunk.map_err(|error| get_failed(path, error))?;
+                array.extend(&chunk).map_err(|error| get_failed(path, error))?;
+                while let Some(item) = array.next_item().map_err(|error| get_failed(path, error))? {
+                    visit(item)?;
+                }
+            }
+            Ok(array.finish().map_err(|error| get_failed(path, error))?)
+        };
+        with_timeout(LIST_TIMEOUT, read).await
+    }
+
+    async fn get_json<V: DeserializeOwned>(&self, path: &str) -> Result<V, DkronError> {
+        parse(path, &self.get_bytes(path).await?)
+    }
+
+    async fn get_bytes(&self, path: &str) -> Result<Bytes, DkronError> {
+        let read =
+            async { to_bytes(self.get(path).await?, MAX_ITEM_BYTES).await.map_err(|error| get_failed(path, error)) };
+        with_timeout(REQUEST_TIMEOUT, read).await
+    }
+
+    async fn get(&self, path: &str) -> Result<Body, DkronError> {
+        let response = self.0.request(Method::GET, path, Vec::new()).await?;
+        match response.status() {
+            StatusCode::OK => Ok(response.into_body()),
+            status => Err(DkronError::Status { request: format!("GET {path}"), status }),
+        }
+    }
+}
+
+/// Escapes a job name for use as one segment of a URL path.
+pub fn escape_name(job: &str) -> String {
+    utf8_percent_encode(job, ESCAPED_IN_PATHS).to_string()
+}
+
+fn job_path(name: &str) -> String {
+    format!("{JOBS_PATH}/{}", escape_name(name))
+}
+
+/// Parses a response. The error leaves out serde's message, which quotes values.
+fn parse<V: DeserializeOwned>(path: &str, json: &[u8]) -> Result<V, DkronError> {
+    serde_json::from_slice(json).map_err(|_| get_failed(path, "the response has an unexpected format"))
+}
+
+fn get_failed(path: &str, cause: impl Display) -> DkronError {
+    DkronError::Failed(format!("GET {path} failed: {cause}"))
+}
+
+pub(super) async fn with_timeout<V, E: From<DkronError>>(
+    limit: Duration,
+    request: impl Future<Output = Result<V, E>>,
+) -> Result<V, E> {
+    let timed_out = |_| Err(DkronError::Failed(format!("dkron did not respond within {limit:?}")).into());
+    timeout(limit, request).await.unwrap_or_else(timed_out)
+}
+
+/// Finds `scheduler_started` in the output of Go's `expvar`, which has one variable per line.
+///
+/// The output cannot be parsed as JSON, because it contains the jobs' tags without escaping. A tag could even imitate
+/// the line, so the last match counts: the variable sorts after the one that lists the jobs.
+#[derive(Default)]
+struct SchedulerSearch {
+    window: Vec<u8>,
+    is_running: Option<bool>,
+}
+
+impl SchedulerSearch {
+    fn extend(&mut self, chunk: &[u8]) {
+        const KEY: &[u8] = b"\n\"scheduler_started\": ";
+        self.window.extend_from_slice(chunk);
+        let value = memchr::memmem::rfind(&self.window, KEY).and_then(|start| self.window.get(start + KEY.len()));
+        self.is_running = value.map(|digit| *digit == b'1').or(self.is_running);
+        self.window.drain(..self.window.len().saturating_sub(KEY.len()));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn find_scheduler_state(output: &str, chunk_size: usize) -> Option<bool> {
+        let mut search = SchedulerSearch::default();
+        output.as_bytes().chunks(chunk_size).for_each(|chunk| search.extend(chunk));
+        search.is_running
+    }
+
+    #[test]
+    fn finds_the_scheduler_state_wherever_the_chunks_end_and_ignores_a_tag_that_imitates_it() {
+        let output = "{\n\"cron_entries\": \"\n\"scheduler_started\": 1\",\n\"scheduler_started\": 0\n}\n";
+        for chunk_size in 1..=output.len() {
+            assert_eq!(find_scheduler_state(output, chunk_size), Some(false), "{chunk_size}");
+        }
+        assert_eq!(find_scheduler_state("{\n\"scheduler_started\": 1\n}", 5), Some(true));
+        assert_eq!(find_scheduler_state("<html>", 5), None);
+    }
+
+    #[test]
+    fn a_job_name_stays_one_path_segment() {
+        assert_eq!(escape_name("a-b_c/../ü?x"), "a-b_c%2F%2E%2E%2F%C3%BC%3Fx");
+    }
+
+    #[test]
+    fn an_error_does_not_quote_the_response() {
+        let error = parse::<Job>(JOBS_PATH, br#"{"disabled": "secret"}"#).unwrap_err();
+        assert_eq!(error.to_string(), "GET /v1/jobs failed: the response has an unexpected format");
+    }
+}

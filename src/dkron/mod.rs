@@ -1,0 +1,41 @@
+//! The client for dkron's API that the sidecar and the CLI use. The wrapper has its own, because PID 1 has no async
+//! runtime and no TLS.
+//!
+//! | module | contents |
+//! | --- | --- |
+//! | `client` | the calls of dkron's HTTP API, over any [`DkronTransport`] |
+//! | [`types`] | jobs, executions and members |
+//! | [`direct`] | the sidecar's transport, with TLS and credentials |
+//! | [`grpc`] | the one call for which the HTTP API has no equivalent |
+//! | `json_array` | splits a list into its items while it arrives |
+
+mod client;
+pub mod direct;
+pub mod grpc;
+mod json_array;
+pub mod types;
+
+use std::net::SocketAddr;
+
+use hyper::StatusCode;
+
+pub use client::{Dkron, DkronTransport, escape_name};
+
+/// A request to dkron failed. The message contains no field of a job but its name, because the others can hold
+/// passwords.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum DkronError {
+    /// There was no connection, so dkron has not received the request.
+    #[error("failed to connect to {address}: {cause}")]
+    Unreachable { address: SocketAddr, cause: String },
+    #[error("dkron answered {request} with {status}")]
+    Status { request: String, status: StatusCode },
+    #[error("{0}")]
+    Failed(String),
+}
+
+impl DkronError {
+    pub fn is_not_found(&self) -> bool {
+        matches!(self, Self::Status { status: StatusCode::NOT_FOUND, .. })
+    }
+}

@@ -1,0 +1,170 @@
+//! dkron's jobs, executions and members. The types have only the fields that are needed, so that a list of 10,000 jobs
+//! takes little memory.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+
+use k8s_openapi::jiff::Timestamp;
+use serde::{Deserialize, Deserializer};
+
+/// dkron deletes a job's oldest executions beyond this number.
+pub const MAX_EXECUTIONS: usize = 100;
+
+/// The `Status` of a Serf member that is alive.
+const SERF_STATUS_ALIVE: u8 = 1;
+
+/// The `Status` values of a Serf member that is leaving, and of one that has left.
+const SERF_STATUSES_LEFT: [u8; 2] = [2, 3];
+
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub struct Job {
+    pub name: Box<str>,
+    pub schedule: Box<str>,
+    pub timezone: Box<str>,
+    pub disabled: bool,
+    pub parent_job: Box<str>,
+    pub concurrency: Box<str>,
+    pub executor: Box<str>,
+    #[serde(deserialize_with = "optional_time")]
+    pub last_success: Option<Timestamp>,
+    #[serde(deserialize_with = "optional_time")]
+    pub last_error: Option<Timestamp>,
+    #[serde(deserialize_with = "optional_time")]
+    pub starts_at: Option<Timestamp>,
+    #[serde(deserialize_with = "optional_time")]
+    pub expires_at: Option<Timestamp>,
+}
+
+impl Job {
+    /// Whether dkron skips a run while another one is unfinished.
+    pub fn forbids_overlap(&self) -> bool {
+        &*self.concurrency == "forbid"
+    }
+
+    /// Whether a lost result can keep the job from running.
+    pub fn can_be_blocked(&self) -> bool {
+        self.forbids_overlap() && !self.disabled
+    }
+
+    /// Whether dkron's scheduler starts the job. It does not start a child job, which runs after its parent.
+    pub fn is_scheduled(&self) -> bool {
+        !self.disabled && self.parent_job.is_empty()
+    }
+
+    /// Whether `time` lies between the job's `starts_at` and `expires_at`.
+    pub fn is_active_at(&self, time: Timestamp) -> bool {
+        self.starts_at.is_none_or(|start| start <= time) && self.expires_at.is_none_or(|end| time < end)
+    }
+
+    /// When the most recent run with a recorded result ended.
+    pub fn last_result(&self) -> Option<Timestamp> {
+        self.last_success.max(self.last_error)
+    }
+}
+
+/// dkron's record of one run of a job on one node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default)]
+pub struct Execution {
+    pub job_name: String,
+    pub node_name: String,
+    /// When the node started the run, on its own clock.
+    pub started_at: Timestamp,
+    /// `None` while the run is in progress, and also if its result was lost.
+    #[serde(deserialize_with = "optional_time")]
+    pub finished_at: Option<Timestamp>,
+    /// When the leader dispatched the run, in Unix nanoseconds.
+    pub group: i64,
+    pub attempt: u32,
+}
+
+impl Execution {
+    /// dkron's ID of the execution, which is unique within its job.
+    pub fn id(&self) -> String {
+        format!("{}-{}", self.started_at.as_nanosecond(), self.node_name)
+    }
+
+    pub fn is_same(&self, other: &Self) -> bool {
+        self.started_at == other.started_at && self.node_name == other.node_name && self.job_name == other.job_name
+    }
+
+    pub fn dispatched_at(&self) -> Timestamp {
+        Timestamp::from_nanosecond(self.group.into()).unwrap_or(self.started_at)
+    }
+}
+
+/// A server or agent, as Serf knows it.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct Member {
+    pub name: String,
+    pub addr: Option<IpAddr>,
+    pub status: u8,
+    pub tags: Tags,
+}
+
+impl Member {
+    pub fn is_alive(&self) -> bool {
+        self.status == SERF_STATUS_ALIVE
+    }
+
+    /// Whether the member has left gracefully. It then still finishes its runs.
+    pub fn has_left(&self) -> bool {
+        SERF_STATUSES_LEFT.contains(&self.status)
+    }
+}
+
+/// The Serf tags of a node: those that dkron sets itself, and the user's.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+pub struct Tags(pub BTreeMap<String, String>);
+
+impl Tags {
+    pub fn get(&self, key: &str) -> Option<&str> {
+        self.0.get(key).map(String::as_str)
+    }
+
+    /// The address of the gRPC API.
+    pub fn rpc_address(&self) -> Option<SocketAddr> {
+        self.get("rpc_addr")?.parse().ok()
+    }
+
+    /// The major, minor and patch version, or `None` for a build without a version number.
+    pub fn release(&self) -> Option<[u32; 3]> {
+        let mut numbers =
+            self.get("version")?.trim_start_matches('v').split(['.', '-', '+']).map(|part| part.parse().ok());
+        Some([numbers.next()??, numbers.next()??, numbers.next()??])
+    }
+
+    /// Whether a stored unfinished execution blocks a job with `concurrency: forbid`. It does since dkron 4.0.9.
+    pub fn blocks_on_lost_results(&self) -> bool {
+        self.release().is_none_or(|release| release >= [4, 0, 9])
+    }
+}
+
+/// Parses a time that dkron may leave unset: as `null`, or as Go's zero time in the year 1. A time that is out of
+/// range, such as the last day of the year 9999, also counts as unset.
+fn optional_time<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Timestamp>, D::Error> {
+    let time = Option::<String>::deserialize(deserializer)?.and_then(|text| text.parse::<Timestamp>().ok());
+    Ok(time.filter(|time| *time > Timestamp::UNIX_EPOCH))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unset_and_out_of_range_times_are_none() {
+        let json = r#"{"last_success": null, "last_error": "0001-01-01T00:00:00Z",
+            "starts_at": "2026-01-01T01:00:00+01:00", "expires_at": "9999-12-31T23:59:59Z"}"#;
+        let job: Job = serde_json::from_str(json).unwrap();
+        assert_eq!((job.last_result(), job.expires_at), (None, None));
+        assert_eq!(job.starts_at, "2026-01-01T00:00:00Z".parse().ok());
+    }
+
+    #[test]
+    fn only_releases_before_4_0_9_ignore_lost_results() {
+        let blocks = |version: &str| Tags([("version".into(), version.into())].into()).blocks_on_lost_results();
+        assert_eq!(["3.2.7", "v4.0.8", "4.0.9", "4.1.0-beta1", "devel"].map(blocks), [false, false, true, true, true]);
+    }
+}

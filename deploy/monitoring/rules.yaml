@@ -70,14 +70,15 @@ spec:
         summary: A job of dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} cannot run, because an unfinished execution blocks it.
         description: Run "dkron-ha status -n {{ $labels.namespace }}" to see which jobs are blocked, and "dkron-ha explain DKHA-601" for the fix.
     # A timestamp also works for a new pod, whose series has no earlier sample to compare with. max_over_time keeps the
-    # alert firing if the leader that reported the gap is replaced.
+    # alert firing if the leader that reported the loss is replaced. `or` takes the second metric only from the sidecars of
+    # earlier releases, which lack the first.
     - alert: DkronRunsMissed
-      expr: time() - (max by (namespace, dkron_cluster) (max_over_time(dkron_ha_label_missed_runs_timestamp_seconds[1h])) > 0) < 3600
+      expr: time() - (max by (namespace, dkron_cluster) (max_over_time(dkron_ha_label_lost_runs_timestamp_seconds[1h]) or max_over_time(dkron_ha_label_missed_runs_timestamp_seconds[1h])) > 0) < 3600
       for: 0m
       labels: {severity: warning}
       annotations:
-        summary: dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} missed scheduled runs during a gap that ended within the last hour.
-        description: Run "dkron-ha jobs missed -n {{ $labels.namespace }} {{ $labels.dkron_cluster }}" to list them. They are not rerun automatically; "dkron-ha jobs run" starts a job.
+        summary: dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} has lost runs within the last hour.
+        description: Run "dkron-ha jobs missed -n {{ $labels.namespace }} {{ $labels.dkron_cluster }}" to list them. They will not be caught up; "dkron-ha jobs run" starts a job.
     - alert: DkronJobsNotCopied
       expr: dkron_ha_label_jobs_copy_problem == 1
       for: 10m

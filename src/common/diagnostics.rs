@@ -139,12 +139,14 @@ codes! {
     WRAPPER_PORT_BLOCKED = 512, "the servers cannot reach each other on the wrapper's port";
 
     JOB_BLOCKED = 601, "a job is blocked by an execution whose result was lost";
-    RUNS_MISSED = 602, "runs were missed while no scheduler was running";
+    RUNS_MISSED = 602, "runs were due but did not start";
     RUN_IN_PROGRESS = 603, "a run of the job may still be in progress";
     LONG_EVERY_PERIOD = 604, "a long @every period restarts at every change of leader";
     RUNS_NOT_CHECKED = 605, "blocked jobs or missed runs cannot be detected";
     JOB_NOT_AVAILABLE = 606, "the job does not exist or cannot be started";
     RUNS_ABANDONED = 607, "a server had to stop before it had started child jobs or retries";
+    CATCH_UP_FAILED = 608, "a missed run could not be caught up";
+    CATCH_UP_INVALID = 609, "a job has an invalid value for dkron-ha.io/catch-up";
 }
 
 /// Warnings that need no action. They appear in `inject --explain` and in the audit log, but not in `kubectl apply`.

@@ -4,8 +4,11 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
+use flate2::Crc;
 use k8s_openapi::jiff::Timestamp;
 use serde::{Deserialize, Deserializer};
+
+use crate::common::names::annotation;
 
 /// dkron deletes a job's oldest executions beyond this number.
 pub const MAX_EXECUTIONS: usize = 100;
@@ -26,6 +29,12 @@ pub struct Job {
     pub parent_job: Box<str>,
     pub concurrency: Box<str>,
     pub executor: Box<str>,
+    pub retries: u32,
+    #[serde(deserialize_with = "job_tags")]
+    pub tags: Box<[JobTag]>,
+    /// The value of `dkron-ha.io/catch-up` in the job's metadata.
+    #[serde(rename = "metadata", deserialize_with = "catch_up_value")]
+    pub catch_up: Option<Box<str>>,
     #[serde(deserialize_with = "optional_time")]
     pub last_success: Option<Timestamp>,
     #[serde(deserialize_with = "optional_time")]
@@ -36,7 +45,35 @@ pub struct Job {
     pub expires_at: Option<Timestamp>,
 }
 
+/// A tag that a node must have to run a job. The value may end with a colon and the number of nodes to choose.
+#[derive(Clone, Debug)]
+pub struct JobTag {
+    key: Box<str>,
+    value: Box<str>,
+}
+
 impl Job {
+    /// Whether dkron may choose a node with these tags.
+    pub fn can_run_on(&self, node: &Tags) -> bool {
+        self.tags.iter().all(|JobTag { key, value }| {
+            let (value, count) = value.split_once(':').unwrap_or((value, "1"));
+            node.get(key) == Some(value) && (count.contains(':') || count.parse::<i64>().is_ok_and(|count| count > 0))
+        })
+    }
+
+    /// A checksum of the fields that decide when the job is due. It is stored, so it must not change between releases.
+    pub fn fingerprint(&self) -> u32 {
+        let mut checksum = Crc::new();
+        for text in [&self.name, &self.schedule, &self.timezone, &self.parent_job] {
+            checksum.update(text.as_bytes());
+            checksum.update(b"\0");
+        }
+        for time in [self.starts_at, self.expires_at] {
+            checksum.update(&time.map_or(0, Timestamp::as_second).to_be_bytes());
+        }
+        checksum.sum()
+    }
+
     /// Whether dkron skips a run while another one is unfinished.
     pub fn forbids_overlap(&self) -> bool {
         &*self.concurrency == "forbid"
@@ -71,12 +108,13 @@ pub struct Execution {
     pub node_name: String,
     /// When the node started the run, on its own clock.
     pub started_at: Timestamp,
-    /// `None` while the run is in progress, and also if its result was lost.
+    /// As dkron stores it, and uses it for `concurrency: forbid`. [`Self::ended_at`] says whether the run has ended.
     #[serde(deserialize_with = "optional_time")]
     pub finished_at: Option<Timestamp>,
     /// When the leader dispatched the run, in Unix nanoseconds.
     pub group: i64,
     pub attempt: u32,
+    pub success: bool,
 }
 
 impl Execution {
@@ -87,6 +125,27 @@ impl Execution {
 
     pub fn is_same(&self, other: &Self) -> bool {
         self.started_at == other.started_at && self.node_name == other.node_name && self.job_name == other.job_name
+    }
+
+    /// Whether both are attempts of one run on one node.
+    pub fn is_same_run(&self, other: &Self) -> bool {
+        self.group == other.group && self.node_name == other.node_name
+    }
+
+    /// `None` while the run is in progress, and also if its result was lost. A running retry still has the `finished_at`
+    /// of the attempt before it.
+    pub fn ended_at(&self) -> Option<Timestamp> {
+        self.finished_at.filter(|end| self.attempt <= 1 || *end >= self.started_at)
+    }
+
+    /// Whether a node has confirmed the start. If the connection breaks earlier, dkron records a failure without a node.
+    pub fn has_started(&self) -> bool {
+        !self.node_name.is_empty()
+    }
+
+    /// Whether dkron-ha has [closed](super::grpc::close_execution) the execution, so that its real end is unknown.
+    pub fn was_closed(&self) -> bool {
+        !self.success && self.finished_at == Some(self.started_at)
     }
 
     pub fn dispatched_at(&self) -> Timestamp {
@@ -142,6 +201,16 @@ impl Tags {
     }
 }
 
+fn job_tags<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Box<[JobTag]>, D::Error> {
+    let tags = Option::<BTreeMap<Box<str>, Box<str>>>::deserialize(deserializer)?;
+    Ok(tags.into_iter().flatten().map(|(key, value)| JobTag { key, value }).collect())
+}
+
+fn catch_up_value<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Box<str>>, D::Error> {
+    let metadata = Option::<BTreeMap<Box<str>, Box<str>>>::deserialize(deserializer)?;
+    Ok(metadata.and_then(|mut metadata| metadata.remove(annotation::CATCH_UP)))
+}
+
 /// Parses a time that dkron may leave unset: as `null`, or as Go's zero time in the year 1. A time that is out of
 /// range, such as the last day of the year 9999, also counts as unset.
 fn optional_time<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Timestamp>, D::Error> {
@@ -160,6 +229,34 @@ mod tests {
         let job: Job = serde_json::from_str(json).unwrap();
         assert_eq!((job.last_result(), job.expires_at), (None, None));
         assert_eq!(job.starts_at, "2026-01-01T00:00:00Z".parse().ok());
+    }
+
+    #[test]
+    fn a_running_retry_has_not_ended() {
+        let retry = |started_at: &str| -> Execution {
+            let json =
+                serde_json::json!({"attempt": 2, "started_at": started_at, "finished_at": "2026-01-01T00:00:10Z"});
+            serde_json::from_value(json).unwrap()
+        };
+        assert_eq!(retry("2026-01-01T00:00:11Z").ended_at(), None);
+        assert!(retry("2026-01-01T00:00:09Z").ended_at().is_some());
+    }
+
+    #[test]
+    fn a_node_needs_all_tags_of_a_job_that_asks_for_at_least_one_node() {
+        let node = Tags([("role".into(), "web".into()), ("zone".into(), "a".into())].into());
+        let can_run =
+            |tags: &str| serde_json::from_str::<Job>(&format!(r#"{{"tags": {tags}}}"#)).unwrap().can_run_on(&node);
+        assert!(["null", r#"{"role": "web:2"}"#, r#"{"role": "web", "zone": "a:1"}"#].into_iter().all(can_run));
+        assert!(
+            ![r#"{"role": "db"}"#, r#"{"role": "web", "gpu": "y"}"#, r#"{"role": "web:0"}"#].into_iter().any(can_run)
+        );
+    }
+
+    #[test]
+    fn the_fingerprint_is_stable() {
+        let job = Job { name: "bill".into(), schedule: "@daily".into(), ..Job::default() };
+        assert_eq!(job.fingerprint(), 419_180_039);
     }
 
     #[test]

@@ -451,6 +451,8 @@ impl PodInjection<'_, '_> {
         if role == Role::Server && self.workload.options.unblock_jobs == Some(UnblockMode::Manual) {
             annotations.push((annotation::UNBLOCK_JOBS, UnblockMode::Manual.text()));
         }
+        let catch_up = self.workload.options.catch_up.as_deref().filter(|_| role == Role::Server);
+        annotations.extend(catch_up.map(|window| (annotation::CATCH_UP, window)));
         edit.merge_map(&metadata.annotations, &metadata_path, "annotations", &annotations);
 
         // Injecting an already injected pod only restores what was removed since the first injection. It keeps the

@@ -67,6 +67,7 @@ mod tests {
             rollout: Some(RolloutMode::LeaderLast),
             job_backup: Some(JobBackupMode::None),
             unblock_jobs: Some(UnblockMode::Manual),
+            catch_up: Some("30m".into()),
             sidecar_mode: Some(SidecarMode::Container),
             image: Some("registry.example/dkron-ha:1".into()),
             image_pull_policy: Some("Always".into()),

@@ -1,20 +1,30 @@
-//! What the sidecar and the CLI need to tell whether jobs are running: dkron's schedules and executions, and the
-//! reports of blocked jobs and missed runs. The sidecar's `job_monitor` makes the decisions.
+//! Whether jobs are running: when they are due, which runs were missed, and which of those to catch up. The leader's
+//! sidecar runs the audit, and the CLI reads its reports.
 //!
-//! | module | contents |
-//! | --- | --- |
-//! | [`schedule`] | when a job is due |
-//! | [`status`] | the report that the leader's sidecar serves, and the request to unblock a job |
-//! | [`gap_log`] | the stored list of missed runs |
+//! | module | contents | I/O |
+//! | --- | --- | --- |
+//! | [`schedule`] | when a schedule is due | no |
+//! | [`audit`] | which runs were missed, and why | no |
+//! | [`catch_up`] | whether to start a job for a missed run | no |
+//! | [`report`] | the stored list of missed runs, and how far the audit has come | no |
+//! | [`status`] | what the leader's sidecar serves, and the request to unblock a job | no |
+//! | [`budget`] | how much of dkron's time the reads of executions may take | no |
+//! | [`auditor`] | reads from dkron, stores the report, and starts jobs | yes |
 
-pub mod gap_log;
+pub mod audit;
+pub mod auditor;
+pub mod budget;
+pub mod catch_up;
+mod jobs;
+pub mod report;
 pub mod schedule;
 pub mod status;
+#[cfg(test)]
+mod test_data;
 
-use k8s_openapi::jiff::Timestamp;
+pub use jobs::Jobs;
 
 use crate::common::diagnostics::Code;
-use crate::dkron::types::Job;
 
 /// A problem with job runs.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -27,29 +37,5 @@ pub struct RunError {
 impl RunError {
     pub fn new(code: Code, detail: impl Into<String>) -> Self {
         Self { code, detail: detail.into() }
-    }
-}
-
-/// All jobs of a cluster.
-#[derive(Debug)]
-pub struct Jobs {
-    /// Sorted by name.
-    jobs: Vec<Job>,
-    /// When the read of the list began.
-    pub read_at: Timestamp,
-}
-
-impl Jobs {
-    pub fn new(mut jobs: Vec<Job>, read_at: Timestamp) -> Self {
-        jobs.sort_unstable_by(|a, b| a.name.cmp(&b.name));
-        Self { jobs, read_at }
-    }
-
-    pub fn all(&self) -> &[Job] {
-        &self.jobs
-    }
-
-    pub fn get(&self, name: &str) -> Option<&Job> {
-        self.jobs.get(self.jobs.binary_search_by(|job| (*job.name).cmp(name)).ok()?)
     }
 }

@@ -8,6 +8,7 @@ use k8s_openapi::jiff::tz::TimeZone;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use crate::common::protocol::runs::LocalZone;
+use crate::dkron::types::Job;
 
 /// A longer schedule is not evaluated. Listing every value of every field takes about 550 bytes.
 const MAX_SCHEDULE_BYTES: usize = 1024;
@@ -23,13 +24,22 @@ pub enum Schedule {
     },
     /// `@at` or `@after`.
     Once(Timestamp),
-    /// `@every`. The period counts from the start of the scheduler, so the schedule has no fixed due times.
+    /// `@every`. dkron counts the period from the start of its scheduler, so the schedule has no fixed due times.
     Every(SignedDuration),
     /// `@manually`.
     Never,
 }
 
 impl Schedule {
+    /// The schedule by which dkron starts a job. It ignores the schedule of a child job.
+    ///
+    /// # Errors
+    /// The same as for [`Self::parse`].
+    pub fn of(job: &Job, local_zone: Option<&TimeZone>) -> Result<Self, String> {
+        let schedule = if job.parent_job.is_empty() { &*job.schedule } else { "" };
+        Self::parse(&job.name, schedule, &job.timezone, local_zone)
+    }
+
     /// Parses a job's `schedule` and `timezone`. `local_zone` is the zone of the leader's container, if it is known.
     ///
     /// # Errors

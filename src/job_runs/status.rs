@@ -4,7 +4,7 @@
 use k8s_openapi::jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::gap_log::GapSummary;
+use super::report::GapSummary;
 
 /// Whether a cluster's jobs are running, as the leader's sidecar sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -16,7 +16,7 @@ pub struct JobsStatus {
     pub blocked: Vec<BlockedJob>,
     /// The jobs with a run that is still in progress, although no server is waiting for its result.
     pub running: Vec<String>,
-    /// The enabled jobs with an `@every` period of an hour or more.
+    /// The enabled jobs with an `@every` period of an hour or more, which do not ask for catch-up.
     pub long_periods: Vec<String>,
     pub last_gap: Option<GapSummary>,
     /// The most recent gap in which a run was missed.
@@ -25,7 +25,29 @@ pub struct JobsStatus {
     pub blocked_error: Option<String>,
     /// Why missed runs cannot be detected or stored at the moment.
     pub gap_error: Option<String>,
+    /// `None` until the audit has begun, and from a sidecar that only reports gaps.
+    pub audit: Option<AuditStatus>,
     pub backup: BackupStatus,
+}
+
+/// What the audit of runs has found, whatever the cause.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct AuditStatus {
+    /// Runs that were due until this time have been examined.
+    pub checked_until: Timestamp,
+    /// The number of jobs that have lost a run in the last 24 hours.
+    pub lost_jobs: usize,
+    /// The number of jobs for which that is unknown.
+    pub unknown_jobs: usize,
+    /// The number of jobs that are waiting for catch-up.
+    pub waiting_jobs: usize,
+    /// When it last became clear that a run stays lost.
+    pub last_lost_at: Option<Timestamp>,
+    /// The enabled jobs whose schedule cannot be evaluated.
+    pub unchecked_jobs: Vec<String>,
+    /// The enabled jobs with an invalid value for `dkron-ha.io/catch-up`.
+    pub invalid_catch_up: Vec<String>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

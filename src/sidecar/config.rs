@@ -68,8 +68,8 @@ pub struct Timing {
     pub scheduler_poll_interval: Duration,
     /// The minimum time between two records in the Lease that the scheduler is running.
     pub heartbeat_interval: Duration,
-    /// How long after the start of the scheduler the missed runs are worked out.
-    pub gap_report_delay: Duration,
+    /// How long after the start of the scheduler the audit of runs begins, and the longest time between two of its steps.
+    pub audit_interval: Duration,
     /// How often the sidecar checks whether the run behind an unfinished execution has ended.
     pub unfinished_poll_interval: Duration,
     /// How long an unfinished execution must have been neither running nor closed before its job counts as blocked.
@@ -103,7 +103,7 @@ impl Default for Timing {
             backup_interval: Duration::from_secs(60),
             scheduler_poll_interval: Duration::from_millis(4500),
             heartbeat_interval: Duration::from_secs(14),
-            gap_report_delay: Duration::from_secs(5),
+            audit_interval: Duration::from_secs(5),
             unfinished_poll_interval: Duration::from_secs(5),
             blocked_delay: Duration::from_secs(30),
             label_reset_timeout: Duration::from_secs(3),

@@ -14,6 +14,7 @@ use crate::common::names::path;
 use crate::common::protocol::runs::RunActivity;
 use crate::dkron::direct::DkronApi;
 use crate::dkron::{Dkron, DkronError, escape_name};
+use crate::job_runs::catch_up::Window;
 use crate::job_runs::schedule;
 use crate::job_runs::status::JobsStatus;
 use crate::sidecar::config::SidecarConfig;
@@ -45,6 +46,11 @@ impl Context {
             return Err(DkronError::Failed("this server is no longer running the scheduler".into()));
         }
         Ok(())
+    }
+
+    /// The catch-up window of the jobs that have none of their own.
+    pub(super) fn default_catch_up(&self) -> Window {
+        self.snapshots.borrow().as_ref()?.default_catch_up
     }
 
     pub(super) fn is_terminating(&self) -> bool {

@@ -11,7 +11,7 @@ use crate::dkron::DkronError;
 use crate::dkron::types::Job;
 use crate::job_backup::BackupError;
 use crate::job_backup::list::{self, JobList, JobListBuilder};
-use crate::job_runs::{Jobs, schedule};
+use crate::job_runs::{Jobs, catch_up, schedule};
 
 /// An `@every` period of this length is likely to be cut short by a change of leader.
 const LONG_PERIOD: SignedDuration = SignedDuration::from_hours(1);
@@ -51,7 +51,11 @@ pub(super) async fn read(
         context.status.send_modify(|status| status.blocked_error = Some(error.to_string()));
         return Err(error.into());
     }
-    let has_long_period = |job: &&Job| job.is_scheduled() && schedule::every_period(&job.schedule) >= Some(LONG_PERIOD);
+    let default_window = context.default_catch_up();
+    let has_long_period = |job: &&Job| {
+        let is_caught_up = matches!(catch_up::window_of(job, default_window), Ok(Some(_)));
+        job.is_scheduled() && schedule::every_period(&job.schedule) >= Some(LONG_PERIOD) && !is_caught_up
+    };
     context.status.send_modify(|status| {
         status.count = Some(jobs.len());
         status.long_periods = jobs.iter().filter(has_long_period).map(|job| job.name.to_string()).collect();

@@ -1,5 +1,6 @@
 //! The sidecar's Prometheus metrics.
 
+use k8s_openapi::jiff::Timestamp;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -32,6 +33,9 @@ pub struct Metrics {
     unblocks: Counter,
     missed_runs: Gauge,
     missed_runs_time: Gauge,
+    lost_runs_time: Gauge,
+    waiting_jobs: Gauge,
+    catch_ups: LabeledCounter,
 }
 
 impl Default for Metrics {
@@ -69,6 +73,13 @@ impl Default for Metrics {
                 "missed_runs_timestamp_seconds",
                 "When the last gap with missed runs ended",
             ),
+            lost_runs_time: register(
+                &mut registry,
+                "lost_runs_timestamp_seconds",
+                "When a run was last found to stay lost, whatever the cause",
+            ),
+            waiting_jobs: register(&mut registry, "jobs_awaiting_catch_up", "Jobs that are waiting for catch-up"),
+            catch_ups: register(&mut registry, "catch_ups", "Finished catch-ups, by outcome"),
             registry,
         }
     }
@@ -139,6 +150,10 @@ impl Metrics {
         self.unblocks.inc();
     }
 
+    pub fn record_catch_ups(&self, outcome: &'static str, count: u64) {
+        self.catch_ups.get_or_create(&[("outcome", outcome)]).inc_by(count);
+    }
+
     /// Sets the gauges that describe the jobs.
     pub fn set_jobs_status(&self, status: &JobsStatus) {
         let value = |count: usize| count.try_into().unwrap_or(i64::MAX);
@@ -148,6 +163,9 @@ impl Metrics {
         self.blocked_jobs.set(value(status.blocked.len()));
         self.missed_runs.set(gap.map_or(0, |gap| value(gap.missed_runs)));
         self.missed_runs_time.set(gap.map_or(0, |gap| gap.end.as_second()));
+        let audit = status.audit.as_ref();
+        self.lost_runs_time.set(audit.and_then(|audit| audit.last_lost_at).map_or(0, Timestamp::as_second));
+        self.waiting_jobs.set(value(audit.map_or(0, |audit| audit.waiting_jobs)));
     }
 
     /// Renders all metrics in the `OpenMetrics` text format.

@@ -10,7 +10,7 @@
 //! | `desired` | derives the desired state from those objects, without I/O |
 //! | `events` | publishes the wrapper's notices as Events |
 //! | `announcements` | tells the agents where the leader is |
-//! | `job_monitor` | follows the leader's scheduler, unblocks jobs and reports missed runs |
+//! | `job_monitor` | follows the leader's scheduler, unblocks jobs, and reports and catches up missed runs |
 //! | `jobs` | backs up and restores the jobs while that scheduler is running |
 //! | `context` | the clients and shared state of those two |
 //! | `job_list` | the one read of dkron's jobs that those two share |

@@ -35,6 +35,7 @@ use crate::common::names::{annotation, label, object};
 use crate::common::protocol::announcement::Announcement;
 use crate::common::protocol::desired_file;
 use crate::job_backup::eligibility;
+use crate::job_runs::catch_up::{self, Window};
 use crate::job_runs::status::UnblockRequest;
 
 /// The number of pods per page when listing pods. Paging is needed because a selector can match far more pods than its
@@ -64,6 +65,7 @@ pub(super) struct Snapshot {
     pub is_terminating: bool,
     /// Whether the sidecar may close lost executions by itself.
     pub unblocks_jobs: bool,
+    pub default_catch_up: Window,
     /// The request that `dkron-ha jobs unblock` has put on this pod.
     pub unblock_request: Option<UnblockRequest>,
     /// The names of the cluster's other pods whose leader label is `"true"`.
@@ -242,6 +244,7 @@ fn to_snapshot(objects: &Objects) -> Snapshot {
         uses_managed_account: eligibility::account_name(own_pod) == Some(object::SERVER_ACCOUNT),
         is_terminating: own_pod.metadata.deletion_timestamp.is_some(),
         unblocks_jobs: annotation(annotation::UNBLOCK_JOBS).is_none_or(|mode| mode == UnblockMode::Auto.text()),
+        default_catch_up: annotation(annotation::CATCH_UP).and_then(|text| catch_up::parse_window(text).ok()?),
         unblock_request: annotation(annotation::UNBLOCK_REQUEST).and_then(|json| serde_json::from_str(json).ok()),
         other_labeled_leaders: desired::other_labeled_leaders(objects.set.as_ref(), &objects.pods, own_pod),
         server_ips: desired::server_ips(objects.set.as_ref(), &objects.pods, own_pod),

@@ -33,6 +33,7 @@ pub fn sidecar() -> String {
     metrics.record_patch(true, true);
     metrics.record_read(true);
     metrics.record_event("written");
+    metrics.record_catch_ups("started", 1);
     metrics.set_backup_problem(Some(diagnostics::BACKUP_TOO_LARGE));
     metrics.render().expect("a text")
 }

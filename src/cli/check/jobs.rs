@@ -1,9 +1,9 @@
 //! Checks whether a cluster's jobs are running, from the status that the leader's sidecar reports. Does no I/O.
 
 use super::{ApiError, CheckResult, Fault};
-use crate::common::diagnostics::{JOB_BLOCKED, LONG_EVERY_PERIOD, RUNS_NOT_CHECKED};
+use crate::common::diagnostics::{CATCH_UP_INVALID, JOB_BLOCKED, LONG_EVERY_PERIOD, RUNS_NOT_CHECKED};
 use crate::common::text::list_names;
-use crate::job_runs::status::{BlockCause, BlockedJob, JobsStatus};
+use crate::job_runs::status::{AuditStatus, BlockCause, BlockedJob, JobsStatus};
 
 pub fn check_jobs(namespace: &str, cluster: &str, status: Result<JobsStatus, ApiError>) -> CheckResult {
     let result = |findings| {
@@ -36,7 +36,26 @@ pub fn check_jobs(namespace: &str, cluster: &str, status: Result<JobsStatus, Api
     if !status.long_periods.is_empty() {
         let names = list_names(status.long_periods.iter().map(String::as_str));
         let problem = format!("every change of leader restarts the @every period of {names}, so runs can be very late");
-        warnings.push(Fault::new(LONG_EVERY_PERIOD, problem, "use a cron expression, such as \"0 0 3 * * *\""));
+        warnings.push(Fault::new(
+            LONG_EVERY_PERIOD,
+            problem,
+            "use catch-up, or a cron expression such as \"0 0 3 * * *\"",
+        ));
+    }
+    let AuditStatus { invalid_catch_up, unchecked_jobs, .. } = status.audit.unwrap_or_default();
+    if !invalid_catch_up.is_empty() {
+        let problem = format!("{} will not be caught up", list_names(invalid_catch_up.iter().map(String::as_str)));
+        warnings.push(Fault::new(
+            CATCH_UP_INVALID,
+            problem,
+            "set dkron-ha.io/catch-up to a duration such as 30m, or 0",
+        ));
+    }
+    if !unchecked_jobs.is_empty() {
+        let names = list_names(unchecked_jobs.iter().map(String::as_str));
+        let problem =
+            format!("missed runs of {names} cannot be detected, because dkron-ha cannot evaluate the schedule");
+        warnings.push(Fault::new(RUNS_NOT_CHECKED, problem, format!("dkron-ha explain {RUNS_NOT_CHECKED}")));
     }
     if let Some(error) = &status.gap_error {
         let problem = format!("missed runs are not being recorded: {error}");
@@ -69,7 +88,11 @@ mod tests {
     fn warnings_do_not_change_the_outcome() {
         let long_period = check(json!({"longPeriods": ["nightly"]}));
         let old_sidecar = check_jobs("billing", "cron", Err(ApiError { status: 404, message: "old".into() }));
-        for (result, code) in [(long_period, "DKHA-604"), (old_sidecar, "DKHA-605")] {
+        let invalid = check(json!({"audit": {"invalidCatchUp": ["bill"]}}));
+        let unchecked = check(json!({"audit": {"uncheckedJobs": ["odd"]}}));
+        for (result, code) in
+            [(long_period, "DKHA-604"), (old_sidecar, "DKHA-605"), (invalid, "DKHA-609"), (unchecked, "DKHA-605")]
+        {
             assert_eq!(result.outcome, Outcome::Ok);
             assert!(result.to_string().starts_with("warning") && result.to_string().contains(code), "{result}");
         }

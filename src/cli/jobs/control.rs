@@ -43,7 +43,7 @@ pub async fn run(client: &Client, set: Option<&str>, name: &str) -> anyhow::Resu
     // dkron's own route ignores `concurrency: forbid`.
     if job.forbids_overlap() {
         let is_stored_state_reliable = dkron.own_tags().await?.blocks_on_lost_results();
-        let stored = before.iter().filter(|execution| is_stored_state_reliable && execution.finished_at.is_none());
+        let stored = before.iter().filter(|execution| is_stored_state_reliable && execution.ended_at().is_none());
         let dispatched = dkron.dispatched_executions().await?;
         if let Some(other) = dispatched.iter().chain(stored).find(|execution| execution.job_name == name) {
             let detail = format!(
@@ -149,7 +149,7 @@ async fn read_job(dkron: &Dkron<'_, PodProxy<'_>>, name: &str) -> anyhow::Result
 }
 
 async fn read_unfinished(dkron: &Dkron<'_, PodProxy<'_>>, job: &str) -> anyhow::Result<Vec<Execution>> {
-    Ok(dkron.executions(job).await?.into_iter().filter(|execution| execution.finished_at.is_none()).collect())
+    Ok(dkron.executions(job).await?.into_iter().filter(|execution| execution.ended_at().is_none()).collect())
 }
 
 /// Sets or removes the unblock request on the leader's pod.

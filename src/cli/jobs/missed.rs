@@ -1,92 +1,176 @@
-//! `dkron-ha jobs missed`: prints the runs that were missed in a cluster's recent scheduling gaps.
+//! `dkron-ha jobs missed`: prints the runs that a cluster has missed, and what became of them.
 
+use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
 
 use anyhow::Context as _;
 use k8s_openapi::api::core::v1::ConfigMap;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::Client;
+use serde::Serialize;
 
 use crate::cli::api_client;
 use crate::cli::check::{array_items, str_or_empty};
 use crate::cli::text_wrap::{printable, wrap};
 use crate::common::names::{label, object};
-use crate::common::text::count_of;
-use crate::job_runs::gap_log::{Gap, GapLog, KEY_SUFFIX};
+use crate::common::text::{count_of, list_names};
+use crate::job_runs::report::{
+    GAP_LOG_SUFFIX, GapLog, Heartbeat, Miss, Outcome, REPORT_SUFFIX, Report, Stored, Trigger,
+};
 
-/// Reads the stored gaps of `set`, or of the only cluster in the namespace. This works while no server is running.
-pub async fn read_log(client: &Client, set: Option<&str>) -> anyhow::Result<GapLog> {
+/// A heartbeat may be this late before the scheduler counts as not seen. That covers a transfer of leadership.
+const HEARTBEAT_TOLERANCE: SignedDuration = SignedDuration::from_secs(10);
+
+/// The command's JSON output.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Missed {
+    /// Oldest first.
+    misses: Vec<Miss>,
+    /// The number of misses that did not fit into the stored report.
+    omitted: usize,
+    checked_until: Option<Timestamp>,
+    /// When a scheduler was last seen, if none has been seen recently.
+    no_scheduler_since: Option<Timestamp>,
+    #[serde(flatten)]
+    gaps: GapLog,
+}
+
+/// Reads the report of `set`, or of the only cluster in the namespace. This works while no server is running.
+pub async fn read(client: &Client, set: Option<&str>) -> anyhow::Result<Missed> {
     let namespace = client.default_namespace();
     let name = object::MISSED_RUNS_CONFIG_MAP;
     let stored = match api_client::get(client, &format!("/api/v1/namespaces/{namespace}/configmaps/{name}")).await {
         Err(error) if error.status == 404 => ConfigMap::default(),
         response => serde_json::from_value(response?)?,
     };
-    let stored = stored.binary_data.unwrap_or_default();
-    // A running cluster that has had no gap yet has no key in the ConfigMap.
+    let mut keys = stored.binary_data.unwrap_or_default();
+    // A cluster that has only just started has no key in the ConfigMap.
     let pods_path = format!("/api/v1/namespaces/{namespace}/pods?labelSelector={}", label::SERVER_OF);
     let pods = api_client::get(client, &pods_path).await?;
     let running = array_items(&pods["items"]).map(|pod| str_or_empty(&pod["metadata"]["labels"][label::SERVER_OF]));
-    let clusters = stored.keys().filter_map(|key| key.strip_suffix(KEY_SUFFIX)).chain(running).collect();
+    let clusters = keys.keys().filter_map(|key| key.strip_suffix(GAP_LOG_SUFFIX)).chain(running).collect();
     let cluster = api_client::select_cluster(set, &clusters, &format!("dkron cluster in namespace {namespace}"))?;
-    let Some(log) = stored.get(&format!("{cluster}{KEY_SUFFIX}")) else { return Ok(GapLog::default()) };
-    GapLog::decode(&log.0)
-        .with_context(|| format!("ConfigMap {name} is damaged; the next gap will replace its contents"))
+    let mut take = |suffix| keys.remove(&format!("{cluster}{suffix}")).map(|value| value.0);
+    let report = Stored { report: take(REPORT_SUFFIX), gap_log: take(GAP_LOG_SUFFIX) }.decode();
+    let report =
+        report.with_context(|| format!("ConfigMap {name} is damaged; the leader will replace its contents"))?;
+
+    // The report is still of use to a user who may not read Leases.
+    let lease_path = format!("/apis/coordination.k8s.io/v1/namespaces/{namespace}/leases/{}", object::SCHEDULER_LEASE);
+    let lease = api_client::get(client, &lease_path).await.unwrap_or_default();
+    let heartbeat = Heartbeat::parse(str_or_empty(&lease["metadata"]["annotations"][Heartbeat::key(&cluster)]));
+    Ok(Missed::new(report, heartbeat.as_ref(), Timestamp::now()))
 }
 
-pub fn format_log(log: &GapLog) -> Result<String, fmt::Error> {
-    let mut text = String::new();
-    for gap in log.gaps.iter().filter(|gap| gap.has_findings()) {
-        format_gap(&mut text, gap)?;
+impl Missed {
+    fn new(mut report: Report, heartbeat: Option<&Heartbeat>, now: Timestamp) -> Self {
+        let gaps = report.gap_log();
+        report.misses.sort_by_key(|miss| miss.last_due);
+        let stored_mark = Some(report.checked_until).filter(|mark| *mark > Timestamp::UNIX_EPOCH);
+        let is_overdue = |heartbeat: &&Heartbeat| now.duration_since(heartbeat.stopped_by) > HEARTBEAT_TOLERANCE;
+        Self {
+            misses: report.misses,
+            omitted: report.gaps.iter().fold(report.omitted, |sum, gap| sum.saturating_add(gap.omitted)),
+            checked_until: stored_mark.max(heartbeat.and_then(|heartbeat| heartbeat.checked_until)),
+            no_scheduler_since: heartbeat.filter(is_overdue).map(|heartbeat| heartbeat.running_at),
+            gaps,
+        }
     }
-    if text.is_empty() {
-        return Ok("No missed runs have been recorded.\n".into());
-    }
-    Ok(text + "Nothing is rerun automatically. To start a job: dkron-ha jobs run JOB\n")
-}
 
-fn format_gap(text: &mut String, gap: &Gap) -> fmt::Result {
-    writeln!(text, "Scheduling was interrupted between {:.0} and {:.0}", gap.start, gap.end)?;
-    // The name comes last, so that a long one does not push the other columns out of line.
-    let mut row =
-        |runs: &str, first: &str, last: &str, job: &str| writeln!(text, "{runs:7}  {first:20}  {last:20}  {job}");
-    row("MISSED", "FIRST DUE", "LAST DUE", "JOB")?;
-    for missed in &gap.missed {
-        let runs = format!("{}{}", missed.runs, if missed.at_least { "+" } else { "" });
-        let last_due = if missed.at_least { "-".into() } else { format!("{:.0}", missed.last_due) };
-        row(&runs, &format!("{:.0}", missed.first_due), &last_due, &printable(&missed.job))?;
+    pub fn format(&self) -> Result<String, fmt::Error> {
+        let mut text = String::new();
+        if !self.misses.is_empty() {
+            self.format_table(&mut text)?;
+        }
+        if self.omitted > 0 {
+            writeln!(text, "{} did not fit into the stored list.", count_of(self.omitted, "more job"))?;
+        }
+        if self.misses.iter().any(|miss| miss.outcome.is_lost()) {
+            writeln!(text, "To start a job: dkron-ha jobs run JOB")?;
+        }
+        if let Some(since) = self.no_scheduler_since {
+            let outage = format!(
+                "No scheduler has been seen since {since:.0}. Runs that were due after that are not listed yet; see \
+                 `dkron-ha status`."
+            );
+            text += &wrap(&outage, "");
+        } else if text.is_empty() {
+            writeln!(text, "No missed runs have been recorded.")?;
+        }
+        Ok(text)
     }
-    for unknown in &gap.unknown {
-        writeln!(text, "{:7}  {:20}  {:20}  {}", "unknown", "-", "-", printable(&unknown.job))?;
-        text.push_str(&wrap(&unknown.reason, "  "));
+
+    fn format_table(&self, text: &mut String) -> fmt::Result {
+        // The name comes last, so that a long one does not push the other columns out of line.
+        let mut row = |[runs, first, last, cause, outcome, job]: [&str; 6]| {
+            writeln!(text, "{runs:6}  {first:20}  {last:20}  {cause:16}  {outcome:11}  {job}")
+        };
+        row(["MISSED", "FIRST DUE", "LAST DUE", "CAUSE", "OUTCOME", "JOB"])?;
+        let mut reasons = BTreeMap::<_, Vec<_>>::new();
+        for miss in &self.misses {
+            let mut runs = format!("{}{}", miss.runs, if miss.at_least { "+" } else { "" });
+            if let Outcome::Unknown { reason } = &miss.outcome {
+                reasons.entry(reason).or_default().push(&*miss.job);
+                runs = "?".into();
+            }
+            let trigger = match miss.trigger {
+                Trigger::Schedule => "",
+                Trigger::Parent => " (after its parent)",
+                Trigger::Retry => " (retry)",
+            };
+            let [first, last] = [miss.first_due, miss.last_due].map(|time| format!("{time:.0}"));
+            row([&runs, &first, &last, miss.cause.text(), miss.outcome.text(), &(printable(&miss.job) + trigger)])?;
+        }
+        writeln!(text)?;
+        for (reason, jobs) in reasons {
+            text.push_str(&wrap(&format!("Unknown for {}: {reason}.", list_names(jobs)), ""));
+        }
+        Ok(())
     }
-    if gap.omitted > 0 {
-        writeln!(text, "{} did not fit into the stored list.", count_of(gap.omitted, "more job"))?;
-    }
-    writeln!(text)
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
+    use crate::job_runs::report::Cause;
+
+    fn at(time: &str) -> Timestamp {
+        format!("2026-06-01T{time}Z").parse().unwrap()
+    }
 
     #[test]
-    fn prints_each_gap_with_findings_and_no_control_characters() {
-        let time = "2026-06-01T09:00:00Z";
-        let missed = json!({"job": "bill\u{1b}[2J", "runs": 100, "firstDue": time, "lastDue": time, "atLeast": true});
-        let gap = |missed, unknown| json!({"start": time, "end": time, "missed": missed, "unknown": unknown});
-        let gaps = [gap(json!([missed]), json!([{"job": "odd", "reason": "why"}])), gap(json!([]), json!([]))];
-        let text = format_log(&serde_json::from_value(json!({"gaps": gaps})).unwrap()).unwrap();
+    fn prints_each_miss_with_its_cause_and_outcome_and_no_control_characters() {
+        let miss = |job, time, cause| Miss::new(job, at(time), cause);
+        let misses = vec![
+            Miss { runs: 100, at_least: true, ..miss("bill\u{1b}[2J", "09:00:00", Cause::NoScheduler) },
+            Miss { outcome: Outcome::Unknown { reason: "why".into() }, ..miss("odd", "10:00:00", Cause::Unknown) },
+            Miss {
+                trigger: Trigger::Retry,
+                outcome: Outcome::CaughtUp { at: at("08:01:00") },
+                ..miss("export", "08:00:00.5", Cause::NodeGone)
+            },
+        ];
         let expected = "\
-Scheduling was interrupted between 2026-06-01T09:00:00Z and 2026-06-01T09:00:00Z
-MISSED   FIRST DUE             LAST DUE              JOB
-100+     2026-06-01T09:00:00Z  -                     bill[2J
-unknown  -                     -                     odd
-  why
+MISSED  FIRST DUE             LAST DUE              CAUSE             OUTCOME      JOB
+1       2026-06-01T08:00:00Z  2026-06-01T08:00:00Z  node was gone     caught up    export (retry)
+100+    2026-06-01T09:00:00Z  2026-06-01T09:00:00Z  no scheduler      lost         bill[2J
+?       2026-06-01T10:00:00Z  2026-06-01T10:00:00Z  not known         unknown      odd
 
-Nothing is rerun automatically. To start a job: dkron-ha jobs run JOB
+Unknown for odd: why.
+To start a job: dkron-ha jobs run JOB
 ";
-        assert_eq!(text, expected);
+        assert_eq!(
+            Missed::new(Report { misses, ..Report::default() }, None, at("12:00:00")).format().unwrap(),
+            expected
+        );
+    }
+
+    #[test]
+    fn does_not_say_that_nothing_was_missed_during_an_outage() {
+        let heartbeat = Heartbeat { running_at: at("09:00:00"), stopped_by: at("09:00:20"), ..Heartbeat::default() };
+        let format = |now| Missed::new(Report::default(), Some(&heartbeat), at(now)).format().unwrap();
+        assert_eq!(format("09:00:25"), "No missed runs have been recorded.\n");
+        assert!(format("09:00:31").starts_with("No scheduler has been seen since 2026-06-01T09:00:00Z."));
     }
 }

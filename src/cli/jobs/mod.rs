@@ -50,7 +50,7 @@ enum Command {
         #[arg(long)]
         missing: bool,
     },
-    /// List the runs that were due while no scheduler was running
+    /// List the runs that were due but did not start, why, and whether they were caught up
     Missed {
         /// Name of the StatefulSet, or the cluster name of bare pods [default: the only cluster in the namespace]
         set: Option<String>,
@@ -89,10 +89,10 @@ impl Jobs {
                 backup::restore(&self.cluster, set.as_deref(), filename, *missing)?;
             }
             Command::Missed { set, output } => {
-                let log = self.cluster.with_client(async |client| missed::read_log(&client, set.as_deref()).await)?;
+                let missed = self.cluster.with_client(async |client| missed::read(&client, set.as_deref()).await)?;
                 match output {
-                    OutputFormat::Text => write!(io::stdout(), "{}", missed::format_log(&log)?)?,
-                    OutputFormat::Json => writeln!(io::stdout(), "{}", serde_json::to_string_pretty(&log)?)?,
+                    OutputFormat::Text => write!(io::stdout(), "{}", missed.format()?)?,
+                    OutputFormat::Json => writeln!(io::stdout(), "{}", serde_json::to_string_pretty(&missed)?)?,
                 }
             }
             Command::Run { job, set } => {

@@ -5,8 +5,8 @@ use k8s_openapi::jiff::Timestamp;
 use crate::cli::text_wrap::wrap;
 use crate::common::diagnostics::{JOB_BLOCKED, RUNS_NOT_CHECKED};
 use crate::common::text::{count_of, list_names};
-use crate::job_runs::gap_log::GapSummary;
-use crate::job_runs::status::{BackupStatus, JobsStatus, SchedulerState};
+use crate::job_runs::report::GapSummary;
+use crate::job_runs::status::{AuditStatus, BackupStatus, JobsStatus, SchedulerState};
 
 /// The number of blocked jobs whose cause the text output explains. The JSON output has all of them.
 const MAX_EXPLAINED_JOBS: usize = 5;
@@ -26,6 +26,7 @@ pub fn format_jobs(status: Result<&JobsStatus, &str>, now: Timestamp) -> String 
     let mut text = wrap(&format!("Scheduler: {scheduler}"), "");
     if status.scheduler != SchedulerState::Stopped {
         text += &format_blocked(status);
+        text.extend(status.audit.as_ref().map(|audit| wrap(&format!("Missed: {}", describe_audit(audit)), "")));
         text += &format_gaps(status, now);
     }
     text + &wrap(&format!("Backup: {}", describe_backup(&status.backup, now)), "")
@@ -47,6 +48,20 @@ fn format_blocked(status: &JobsStatus) -> String {
         text += &wrap(&format!("waiting for runs that are still active but no longer tracked by dkron: {names}"), "  ");
     }
     text
+}
+
+fn describe_audit(audit: &AuditStatus) -> String {
+    let findings = [
+        (audit.lost_jobs, "LOST a run in the last 24h"),
+        (audit.unknown_jobs, "may have lost a run in the last 24h"),
+        (audit.waiting_jobs, "waiting for catch-up"),
+    ];
+    let findings = findings.iter().filter(|(jobs, _)| *jobs > 0);
+    let findings: Vec<_> = findings.map(|(jobs, finding)| format!("{} {finding}", count_of(*jobs, "job"))).collect();
+    if findings.is_empty() {
+        return "no run was lost in the last 24h".into();
+    }
+    format!("{}; see `dkron-ha jobs missed`", findings.join(", "))
 }
 
 fn format_gaps(status: &JobsStatus, now: Timestamp) -> String {
@@ -121,7 +136,7 @@ mod tests {
             "job": "bill", "node": "a", "startedAt": "2026-06-01T09:00:00.5Z", "cause": "new", "detail": "why\u{1b}",
         });
         let text = format(json!({
-            "scheduler": "running", "count": 12, "blocked": [blocked],
+            "scheduler": "running", "count": 12, "blocked": [blocked], "audit": {"lostJobs": 1, "waitingJobs": 2},
             "lastGap": gap("11:59:00", "11:59:03", 0), "lastGapWithMissedRuns": gap("08:00:00", "09:00:00", 3),
             "backup": {"state": "saved", "at": "2026-05-29T12:00:00Z", "jobs": 12, "current": true},
         }));
@@ -129,6 +144,8 @@ mod tests {
 Scheduler: running, 12 jobs
 Blocked: bill (DKHA-601)
   bill, since 2026-06-01T09:00:00Z: why
+Missed: 1 job LOST a run in the last 24h, 2 jobs waiting for catch-up; see
+`dkron-ha jobs missed`
 Last gap: at most 3s, ended 57s ago; no run is known to be missed
   earlier: at most 60m, ended 3h ago; 3 runs of 1 job MISSED; see `dkron-ha jobs
   missed`

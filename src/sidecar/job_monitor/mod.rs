@@ -1,18 +1,18 @@
-//! Watches whether jobs are running while this server is the leader. It unblocks jobs whose result was lost, and
-//! reports the runs that were missed while no scheduler was running. It never starts a job. It also runs the
-//! [job backup](super::jobs), which needs a running scheduler too.
+//! Watches whether jobs are running while this server is the leader. It unblocks jobs whose result was lost, reports the
+//! runs that were missed, and starts those whose job asks for catch-up. It also runs the [job backup](super::jobs),
+//! which needs a running scheduler too.
 //!
 //! | module | purpose | I/O |
 //! | --- | --- | --- |
 //! | `proof` | whether the run behind an unfinished execution has ended | no |
 //! | `scan` | whose executions to read next | no |
-//! | `missed` | which runs were missed in a gap | no |
 //! | `unblock` | finds and closes lost executions | yes |
-//! | `gaps` | writes the scheduler's heartbeat, and reports the gap before it | yes |
+//! | `audit` | runs the audit, publishes its Events, and writes the scheduler's heartbeat | yes |
+//! | `records` | the Lease and the ConfigMap | yes |
 
-mod gaps;
-mod missed;
+mod audit;
 mod proof;
+mod records;
 mod scan;
 mod unblock;
 
@@ -27,11 +27,12 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::context::Context;
-use super::{job_list, jobs};
+use super::jobs;
 use crate::common::k8s::watch::reconnect_backoff;
 use crate::common::names::label;
+use crate::job_runs::report::SchedulerStart;
 use crate::job_runs::status::{BackupStatus, JobsStatus, SchedulerState};
-use gaps::{GapReporter, SchedulerStart, Sighting};
+use audit::{AuditLoop, Sighting};
 use proof::Terminations;
 use unblock::Unblocker;
 
@@ -53,15 +54,15 @@ pub(super) async fn run(context: Context, mut is_leader: watch::Receiver<bool>) 
     let terminations = watch::Sender::new(Terminations::default());
     let monitor = async {
         while is_leader.wait_for(|is_leader| *is_leader).await.is_ok() {
-            let mut gaps = GapReporter::new(&context);
-            // Stopping at any point is safe. The heartbeat only moves on once the gap before it has been reported.
+            let mut audit = AuditLoop::new(&context);
+            // Stopping at any point is safe. The stored mark only moves on once the runs before it have been reported.
             tokio::select! {
-                () = monitor_scheduler(&context, &mut gaps, &terminations, is_leader.clone()) => {}
+                () = monitor_scheduler(&context, &mut audit, &terminations, is_leader.clone()) => {}
                 () = wait_for_lost_leadership(&context, &mut is_leader) => {}
             }
             context.status.send_replace(JobsStatus::default());
             context.metrics.set_backup_problem(None);
-            gaps.record_stop().await;
+            audit.record_stop().await;
         }
     };
     tokio::join!(monitor, watch_terminations(&context, &terminations));
@@ -78,7 +79,7 @@ async fn wait_for_lost_leadership(context: &Context, is_leader: &mut watch::Rece
 /// Waits for dkron's scheduler to start, and backs up and monitors the jobs until it stops.
 async fn monitor_scheduler(
     context: &Context,
-    gaps: &mut GapReporter<'_>,
+    audit: &mut AuditLoop<'_>,
     terminations: &watch::Sender<Terminations>,
     is_leader: watch::Receiver<bool>,
 ) {
@@ -103,14 +104,14 @@ async fn monitor_scheduler(
         sleep(context.config.timing.log_replay_delay).await;
     }
     let sighting = watch::Sender::new(Sighting { at: started_by, next_within: Duration::ZERO });
+    let start = SchedulerStart { elected_by: began_at, idle_at, started_by, is_history_lost: false };
     let latest_jobs = watch::Sender::new(None);
     let work = async {
-        job_list::read_after(&mut latest_jobs.subscribe(), Timestamp::MIN).await;
         let zone = context.local_zone().await;
         let unblocker = Unblocker::new(context, terminations, zone.clone());
         tokio::join!(
             unblocker.run(latest_jobs.subscribe()),
-            gaps.run(SchedulerStart { idle_at, started_by }, latest_jobs.subscribe(), zone, sighting.subscribe())
+            audit.run(start, latest_jobs.subscribe(), zone, sighting.subscribe())
         );
     };
     tokio::select! {

@@ -4,20 +4,14 @@
 //! Reading them for 10,000 jobs would take two minutes of CPU time. The search therefore starts with the likely jobs,
 //! and is limited to a small share of dkron's time.
 
-use std::time::Duration;
-
 use k8s_openapi::jiff::tz::TimeZone;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
-use crate::common::moment::Moment;
 use crate::dkron::types::Job;
 use crate::job_runs::schedule::Schedule;
 
 /// The share of the time that dkron may spend on the search.
-const BUDGET_SHARE: f64 = 0.006;
-
-/// The time that dkron may spend on the search at once. It lets a new leader read the executions of hundreds of jobs.
-const MAX_BUDGET: Duration = Duration::from_secs(5);
+pub const BUDGET_SHARE: f64 = 0.006;
 
 /// A run that was due this long ago should have an execution.
 const DISPATCH_DELAY: SignedDuration = SignedDuration::from_secs(2);
@@ -58,32 +52,6 @@ pub fn priority(job: &Job, last_read: Option<Timestamp>, now: Timestamp, zone: O
     is_stale(ROUTINE_INTERVAL).then_some(Priority::Routine)
 }
 
-/// The time that dkron may still spend on the search. It is a token bucket.
-pub struct Budget {
-    seconds: f64,
-    refilled_at: Moment,
-}
-
-impl Budget {
-    pub fn new(now: Moment) -> Self {
-        Self { seconds: MAX_BUDGET.as_secs_f64(), refilled_at: now }
-    }
-
-    /// Whether another request may be sent.
-    pub fn is_available(&mut self, now: Moment) -> bool {
-        let earned = now.since(self.refilled_at).as_secs_f64() * BUDGET_SHARE;
-        self.seconds = (self.seconds + earned).min(MAX_BUDGET.as_secs_f64());
-        self.refilled_at = now;
-        self.seconds > 0.0
-    }
-
-    /// Charges the duration of a request. The debt is limited, because a request that took very long was waiting
-    /// rather than working, and must not pause the search for an hour.
-    pub fn charge(&mut self, duration: Duration) {
-        self.seconds = (self.seconds - duration.as_secs_f64()).max(-0.1);
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -112,20 +80,5 @@ mod tests {
         let job = Job { parent_job: "parent".into(), ..Job::default() };
         let check = |now| priority(&job, Some(at("09:00:00")), at(now), None);
         assert_eq!([check("09:00:59"), check("09:01:00")], [None, Some(Priority::Unscheduled)]);
-    }
-
-    #[test]
-    fn the_search_takes_less_than_one_percent_of_an_hour() {
-        let request = Duration::from_millis(12);
-        let start = Moment(0);
-        let mut budget = Budget::new(start);
-        let mut spent = Duration::ZERO;
-        for minute in 0..=60 {
-            while budget.is_available(start + Duration::from_secs(minute * 60)) {
-                budget.charge(request);
-                spent += request;
-            }
-        }
-        assert!((Duration::from_secs(25)..Duration::from_secs(36)).contains(&spent), "{spent:?}");
     }
 }

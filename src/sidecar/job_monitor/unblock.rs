@@ -12,12 +12,13 @@ use tokio::task::coop::consume_budget;
 use tokio::time::sleep;
 
 use super::proof::{self, Evidence, Proof, Terminations, Verdict};
-use super::scan::{self, Budget, Priority};
+use super::scan::{self, Priority};
+use crate::common::diagnostics;
 use crate::common::k8s::event_limiter::EventLimiter;
 use crate::common::text::list_names;
-use crate::common::{clock, diagnostics};
 use crate::dkron::types::{Execution, Job, Member};
 use crate::dkron::{DkronError, grpc};
+use crate::job_runs::budget::Budget;
 use crate::job_runs::status::{BlockCause, BlockedJob, UnblockRequest};
 use crate::job_runs::{Jobs, RunError};
 use crate::sidecar::context::Context;
@@ -70,7 +71,7 @@ impl<'a> Unblocker<'a> {
             context,
             terminations,
             zone,
-            budget: Budget::new(clock::now().at),
+            budget: Budget::new(scan::BUDGET_SHARE, Timestamp::now()),
             last_read: HashMap::new(),
             unfinished: BTreeMap::new(),
             handled_request: None,
@@ -142,13 +143,12 @@ impl<'a> Unblocker<'a> {
         }
         queue.sort_by_key(|candidate| (candidate.priority, candidate.last_read));
         for Candidate { job, .. } in queue {
-            let started = Instant::now();
-            if !self.budget.is_available(clock::now().at) {
+            let read_at = Timestamp::now();
+            if !self.budget.is_available(read_at) {
                 break;
             }
-            let read_at = Timestamp::now();
             let executions = self.read_unfinished(&job.name).await?;
-            self.budget.charge(started.elapsed());
+            self.budget.charge(Timestamp::now().duration_since(read_at));
             if executions.is_empty() || self.unfinished.contains_key(&*job.name) {
                 self.last_read.insert(job.name.clone(), read_at);
             }
@@ -159,7 +159,7 @@ impl<'a> Unblocker<'a> {
 
     async fn read_unfinished(&self, job: &str) -> Result<Vec<Execution>, DkronError> {
         match self.context.dkron().executions(job).await {
-            Ok(executions) => Ok(executions.into_iter().filter(|execution| execution.finished_at.is_none()).collect()),
+            Ok(executions) => Ok(executions.into_iter().filter(|execution| execution.ended_at().is_none()).collect()),
             Err(error) if error.is_not_found() => Ok(Vec::new()),
             Err(error) => Err(error),
         }
@@ -334,7 +334,11 @@ impl<'a> Unblocker<'a> {
     /// Publishes the blocked jobs in the status, and in an Event if any has not been reported recently.
     async fn report(&mut self, error: Option<DkronError>) {
         let entries = || self.unfinished.values().flatten();
-        let is_overdue = |entry: &&Unfinished| entry.is_overdue;
+        // dkron takes a running retry for finished, so its lost result blocks the job only while a server waits for it.
+        let is_overdue = |entry: &&Unfinished| {
+            let is_dispatched = entry.verdict == Verdict::Unproven(BlockCause::StillDispatched);
+            entry.is_overdue && (entry.execution.finished_at.is_none() || is_dispatched)
+        };
         let blocked: Vec<_> =
             self.unfinished.values().filter_map(|entries| entries.iter().find(is_overdue)?.to_blocked_job()).collect();
         let running = entries().filter(|entry| entry.verdict == Verdict::Running);

@@ -1,4 +1,4 @@
-//! The leader's sidecar reports blocked jobs and missed runs. The cluster suite tests the closing of executions, which
+//! The leader's sidecar reports blocked jobs and missed runs, and catches up. The cluster suite tests the closing of executions, which
 //! needs dkron's gRPC API.
 
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -32,12 +32,15 @@ struct FakeDkron {
     rpc_port: u16,
     jobs: Value,
     executions: Value,
+    /// The jobs that were started through the API. Each has an execution of its own from then on.
+    started: Vec<String>,
     /// The job processes that the wrapper reports, or `None` if it does not answer.
     processes: Option<Value>,
 }
 
 async fn handle_request(State(dkron): State<Arc<Mutex<FakeDkron>>>, uri: Uri) -> Result<String, StatusCode> {
-    let dkron = dkron.lock().expect("an unpoisoned lock");
+    let mut dkron = dkron.lock().expect("an unpoisoned lock");
+    let job = uri.path().split('/').nth(3).unwrap_or_default().to_owned();
     let tags = json!({"version": dkron.version, "rpc_addr": format!("127.0.0.1:{}", dkron.rpc_port)});
     let response = match uri.path() {
         "/debug/vars" => return Ok(format!("{{\n\"scheduler_started\": {}\n}}\n", u8::from(dkron.is_scheduling))),
@@ -47,7 +50,18 @@ async fn handle_request(State(dkron): State<Arc<Mutex<FakeDkron>>>, uri: Uri) ->
         "/v1/members" => json!([{"Name": "dkron-0", "Addr": "127.0.0.1", "Status": 1, "Tags": tags}]),
         "/v1/busy" => json!([]),
         "/v1/jobs" => dkron.jobs.clone(),
+        path if path.ends_with("/run") => {
+            dkron.started.push(job);
+            Value::Null
+        }
+        path if path.ends_with("/executions") && dkron.started.contains(&job) => {
+            json!([{"node_name": "dkron-0", "group": Timestamp::now().as_millisecond() * 1_000_000 + 1_000_000}])
+        }
         path if path.ends_with("/executions") => dkron.executions.clone(),
+        path if path.starts_with("/v1/jobs/") => {
+            let mut jobs = dkron.jobs.as_array().into_iter().flatten();
+            jobs.find(|other| other["name"] == job).ok_or(StatusCode::NOT_FOUND)?.clone()
+        }
         path if path.starts_with("/v1/runs/") => json!({
             "namespace": "jobs", "pod": "dkron-0", "node": "dkron-0", "since": 0,
             "now": Timestamp::now().as_millisecond(), "sockets": [], "orphanedPlugins": 0,
@@ -78,6 +92,7 @@ impl Fixture {
             rpc_port,
             jobs,
             executions,
+            started: Vec::new(),
             processes: Some(json!([])),
         };
         let dkron = Arc::new(Mutex::new(dkron));
@@ -149,7 +164,10 @@ async fn a_gap_ends_when_the_scheduler_starts_and_is_reported_once() {
         let started = Timestamp::now();
         fixture.dkron().is_scheduling = true;
         wait_until("a heartbeat", || fixture.heartbeat_time() > started).await;
-        assert_eq!(fixture.status().await.last_gap_with_missed_runs.map(|gap| gap.missed_runs), Some(1));
+        fixture
+            .wait_for_status(|status| status.last_gap_with_missed_runs.is_some_and(|gap| gap.missed_runs == 1))
+            .await;
+        wait_until("the Event", || !fixture.notes("RunsMissed").is_empty()).await;
         fixture.dkron().is_scheduling = false;
         fixture.wait_for_status(|status| status.scheduler == SchedulerState::Stopped).await;
     }
@@ -164,8 +182,40 @@ async fn a_refused_config_map_does_not_hold_back_the_event_or_the_heartbeat() {
     fixture.kubernetes.state().forbidden_write = Some(CONFIG_MAP);
     fixture.dkron().is_scheduling = true;
     wait_until("a heartbeat", || fixture.heartbeat_time() > hours_ago(1)).await;
-    assert_eq!(fixture.notes("RunsMissed").len(), 1);
+    wait_until("the Event", || fixture.notes("RunsMissed").len() == 1).await;
     fixture.wait_for_status(|status| status.gap_error.is_some()).await;
+}
+
+#[tokio::test]
+async fn starts_only_the_job_that_asks_for_catch_up_and_names_one_with_an_invalid_value() {
+    let fixture = Fixture::after_an_outage().await;
+    let schedule = fixture.dkron().jobs[0]["schedule"].clone();
+    let job = |name, window| json!({"name": name, "schedule": schedule, "metadata": {"dkron-ha.io/catch-up": window}});
+    fixture.dkron().jobs = json!([job("bill", "2h"), job("late", "30m"), job("typo", "2 hours")]);
+    fixture.dkron().is_scheduling = true;
+    wait_until("the Event of the catch-up", || !fixture.notes("RunCaughtUp").is_empty()).await;
+    wait_until("the Event of the invalid value", || !fixture.notes("CatchUpInvalid").is_empty()).await;
+    assert_eq!(fixture.dkron().started, ["bill"]);
+    assert!(fixture.notes("RunCaughtUp")[0].contains("started bill, 360"));
+    assert!(fixture.notes("CatchUpInvalid")[0].contains("typo will not be caught up"));
+    let audit = fixture.status().await.audit.expect("the status of the audit");
+    assert_eq!((audit.lost_jobs, audit.waiting_jobs), (2, 0));
+    let metrics = get(fixture.sidecar.port, "/metrics").await.body;
+    assert!(metrics.contains("dkron_ha_label_catch_ups_total{outcome=\"started\"} 1\n"), "{metrics}");
+}
+
+#[tokio::test]
+async fn starts_nothing_without_a_stored_claim() {
+    let fixture = Fixture::after_an_outage().await;
+    fixture.dkron().jobs[0]["metadata"] = json!({"dkron-ha.io/catch-up": "2h"});
+    fixture.kubernetes.state().forbidden_write = Some(CONFIG_MAP);
+    fixture.dkron().is_scheduling = true;
+    fixture.wait_for_status(|status| status.audit.as_ref().is_some_and(|audit| audit.waiting_jobs == 1)).await;
+    sleep(SEVERAL_POLLS).await;
+    assert!(fixture.dkron().started.is_empty());
+
+    fixture.kubernetes.state().forbidden_write = None;
+    wait_until("the catch-up", || fixture.dkron().started == ["bill"]).await;
 }
 
 #[tokio::test]

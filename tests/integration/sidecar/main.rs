@@ -18,6 +18,7 @@ mod wrapper;
 // Tests.
 mod announcements;
 mod api_proxy;
+mod audit_properties;
 mod backup_properties;
 mod credentials;
 mod dkron_pro;

@@ -30,7 +30,7 @@ pub fn fast_timing() -> Timing {
         backup_interval: Duration::from_millis(300),
         scheduler_poll_interval: Duration::from_millis(50),
         heartbeat_interval: Duration::from_millis(200),
-        gap_report_delay: Duration::from_millis(50),
+        audit_interval: Duration::from_millis(50),
         unfinished_poll_interval: Duration::from_millis(50),
         blocked_delay: Duration::from_millis(200),
         // Do not let the sidecar wait for the wrapper to exit during shutdown, because a fake wrapper never exits.

@@ -8,14 +8,14 @@ mod values;
 
 pub use values::{
     JobBackupMode, Role, RolloutMode, SidecarMode, Storage, UnblockMode, is_dns_name, is_valid_cluster_size,
-    parse_cluster_size,
+    parse_catch_up_seconds, parse_cluster_size,
 };
 
 use crate::common::k8s::quantity;
 use crate::common::names::MAX_ARG_BYTES;
 use values::{
-    OptionValue, parse_command, parse_domain, parse_grace_seconds, parse_image, parse_name, parse_pull_policy,
-    parse_quantity,
+    OptionValue, parse_catch_up, parse_command, parse_domain, parse_grace_seconds, parse_image, parse_name,
+    parse_pull_policy, parse_quantity,
 };
 
 /// The definition of one option.
@@ -99,6 +99,9 @@ options! {
     unblock_jobs: UnblockMode = UnblockMode::parse, "unblock-jobs",
         "auto | manual",
         "whether a job that is blocked by a lost result is unblocked automatically";
+    catch_up: String = parse_catch_up, "catch-up",
+        "0, or a duration up to 720h, such as 90s, 30m or 1h30m",
+        "how late a missed run is still started, for jobs that do not set this themselves";
     acl_token_secret: String = parse_name, "acl-token-secret",
         "a Secret name",
         "the Secret whose key token holds an ACL token for Dkron Pro";

@@ -116,6 +116,30 @@ keyword_enums! {
     }
 }
 
+/// Parses a catch-up window of at most 30 days: `0`, or whole numbers with the units `h`, `m` and `s`.
+pub fn parse_catch_up_seconds(text: &str) -> Option<u32> {
+    const MAX_SECONDS: u32 = 720 * 3600;
+    if text == "0" {
+        return Some(0);
+    }
+    let add_part = |sum: u32, part: &str| {
+        let (number, unit) = part.split_at_checked(part.len() - 1)?;
+        let seconds = match unit {
+            "h" => 3600,
+            "m" => 60,
+            "s" => 1,
+            _ => return None,
+        };
+        let number: u32 = number.parse().ok().filter(|_| !number.starts_with('+'))?;
+        sum.checked_add(number.checked_mul(seconds)?).filter(|sum| *sum <= MAX_SECONDS)
+    };
+    text.split_inclusive(['h', 'm', 's']).try_fold(0, add_part).filter(|_| !text.is_empty())
+}
+
+pub(super) fn parse_catch_up(text: &str) -> Option<String> {
+    parse_catch_up_seconds(text).map(|_| text.to_owned())
+}
+
 /// Parses a number of servers from an annotation, an environment variable or a flag.
 pub fn parse_cluster_size(text: &str) -> Option<u32> {
     parse_digits(text).filter(|size| is_valid_cluster_size(*size))

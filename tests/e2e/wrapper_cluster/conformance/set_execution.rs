@@ -26,7 +26,7 @@ fn close(node: &Node, execution: &Value) -> Result<(), String> {
     let execution: Execution = serde_json::from_str(&execution.to_string()).expect("an execution");
     let address = node.rpc_address().parse().expect("an address");
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-    runtime.block_on(grpc::close_execution(address, &execution, OUTPUT))
+    runtime.block_on(grpc::close_execution(address, &execution, OUTPUT)).map_err(|error| error.to_string())
 }
 
 /// Runs the job `done`, and returns its finished execution. The run lasts a second, because dkron 4.0.9 compares

@@ -26,6 +26,7 @@ mod world;
 
 use coverage::Coverage;
 use oracle::Property;
+pub use server::lock;
 use world::Defect;
 
 const DEFAULT_CASES: u64 = 60;
@@ -33,7 +34,7 @@ const DEFAULT_CASES: u64 = 60;
 /// The number of cases within which a deliberate defect must be detected.
 const MAX_CASES_PER_DEFECT: u64 = 3000;
 
-fn number_from_env(variable: &str, default: u64) -> u64 {
+pub fn number_from_env(variable: &str, default: u64) -> u64 {
     std::env::var(variable).map_or(default, |text| text.parse().expect("the variable must be a number"))
 }
 

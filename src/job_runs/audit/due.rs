@@ -1,0 +1,146 @@
+//! Lists the times at which a job was due: by its schedule, after its parent's success, and after a failed attempt.
+
+use std::collections::BTreeMap;
+use std::iter::successors;
+
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+
+use super::{History, JobAudit};
+use crate::dkron::types::{Execution, Job};
+use crate::job_runs::report::Trigger;
+use crate::job_runs::schedule::Schedule;
+
+/// Of the due times in one interval, only this many at its start and at its end are listed.
+pub(super) const MAX_DUE_TIMES: usize = 120;
+
+/// The end of a run is measured on the clock of its node, which may be this far ahead of the leader's.
+const MAX_CLOCK_SKEW: SignedDuration = SignedDuration::from_secs(30);
+
+/// A time at which a run should have started.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Due<'a> {
+    pub at: Timestamp,
+    pub trigger: Trigger,
+    /// The execution of the parent or the failed attempt, if it has been read.
+    pub after: Option<&'a Execution>,
+    /// Whether earlier due times were left out.
+    pub follows_omitted: bool,
+}
+
+impl Due<'_> {
+    fn new(at: Timestamp, trigger: Trigger) -> Self {
+        Self { at, trigger, after: None, follows_omitted: false }
+    }
+
+    /// The earliest time at which the run can have been dispatched, on the leader's clock.
+    pub fn earliest_dispatch(&self) -> Timestamp {
+        self.after.map_or(self.at, |after| after.dispatched_at().max(self.at - MAX_CLOCK_SKEW))
+    }
+}
+
+impl JobAudit<'_> {
+    /// Returns the due times that have not been checked yet, oldest first. Without `history`, the job list stands in for
+    /// the executions: it shows the latest result of each job.
+    pub(super) fn due_times<'h>(&self, history: Option<&'h History>) -> Vec<Due<'h>> {
+        let mut followers = self.after_parent(history);
+        followers.extend(self.after_failure(history));
+        followers.retain(|due| self.checked_until() < due.at && due.at <= self.audit.until);
+        let mut due_times = self.by_schedule(history);
+        due_times.extend(followers);
+        due_times.retain(|due| self.job.is_active_at(due.at));
+        due_times.sort_by_key(|due| due.at);
+        due_times
+    }
+
+    fn by_schedule<'h>(&self, history: Option<&History>) -> Vec<Due<'h>> {
+        let until = self.job.expires_at.map_or(self.audit.until, |end| end.min(self.audit.until));
+        let active_after = self.job.starts_at.map(|start| start - SignedDuration::from_nanos(1));
+        let Schedule::Every(period) = self.schedule else {
+            let after = active_after.into_iter().fold(self.checked_until(), Timestamp::max);
+            return list(after, until, |time| self.schedule.next_after(time));
+        };
+        // Each start begins a new period.
+        let origin = self.period_start(history);
+        let later_starts = history.iter().flat_map(|history| history.starts()).filter(|start| *start > origin);
+        let starts: Vec<_> = [origin].into_iter().chain(later_starts).collect();
+        let ends = starts.iter().skip(1).chain([&until]);
+        let in_period = |(start, end): (&Timestamp, &Timestamp)| {
+            let after = active_after.into_iter().fold(self.audit.checked_since.max(*start), Timestamp::max);
+            list(after, until.min(*end), |time| next_in_phase(*start, period, time))
+        };
+        starts.iter().zip(ends).flat_map(in_period).collect()
+    }
+
+    /// When the period of an `@every` job began that was running at its mark.
+    pub(super) fn period_start(&self, history: Option<&History>) -> Timestamp {
+        let last_start = match history {
+            Some(history) => history.starts().into_iter().rfind(|start| *start <= self.checked_until()),
+            None => self.last_start.or(self.job.last_result()),
+        };
+        last_start.max(self.mark.period_start).unwrap_or(self.checked_until())
+    }
+
+    /// dkron starts a job's children when all executions of one run have succeeded. A run that needed a retry does not
+    /// count, because its failed attempt is one of them.
+    fn after_parent<'h>(&self, history: Option<&'h History>) -> Vec<Due<'h>> {
+        let Some(history) = history else {
+            let success = self.parent().and_then(|parent| parent.last_success);
+            return success.map(|at| Due::new(at.min(self.audit.until), Trigger::Parent)).into_iter().collect();
+        };
+        let mut runs = BTreeMap::<_, Vec<_>>::new();
+        for execution in &history.parent {
+            runs.entry(execution.group).or_default().push(execution);
+        }
+        let succeeded = runs.into_values().filter(|executions| executions.iter().all(|execution| execution.success));
+        let last = succeeded.filter_map(|executions| executions.into_iter().max_by_key(|last| last.ended_at()));
+        last.filter_map(|execution| follow(execution, Trigger::Parent)).collect()
+    }
+
+    fn after_failure<'h>(&self, history: Option<&'h History>) -> Vec<Due<'h>> {
+        let Job { retries, last_error, .. } = self.job;
+        let Some(history) = history else {
+            let failure = last_error.filter(|_| *retries > 0);
+            return failure.map(|at| Due::new(at.min(self.audit.until), Trigger::Retry)).into_iter().collect();
+        };
+        let needs_retry = |execution: &&Execution| {
+            !execution.success && execution.attempt <= *retries && execution.has_started() && !execution.was_closed()
+        };
+        history.own.iter().filter(needs_retry).filter_map(|execution| follow(execution, Trigger::Retry)).collect()
+    }
+}
+
+fn follow(execution: &Execution, trigger: Trigger) -> Option<Due<'_>> {
+    Some(Due { after: Some(execution), ..Due::new(execution.ended_at()?, trigger) })
+}
+
+/// Returns the first time after `after` that lies a whole number of periods after `start`. dkron's periods begin at a
+/// whole second.
+pub(super) fn next_in_phase(start: Timestamp, period: SignedDuration, after: Timestamp) -> Option<Timestamp> {
+    let periods = (after.as_second() - start.as_second()).max(0) / period.as_secs() + 1;
+    Timestamp::from_second(start.as_second().checked_add(periods.checked_mul(period.as_secs())?)?).ok()
+}
+
+/// Lists the times between `after` and `until`. If there are too many, it leaves out the middle, so that the latest one
+/// is always among them.
+fn list<'h>(after: Timestamp, until: Timestamp, next: impl Fn(Timestamp) -> Option<Timestamp>) -> Vec<Due<'h>> {
+    let times_after = |after| successors(next(after), |time| next(*time)).take_while(|time| *time <= until);
+    let due = |at| Due::new(at, Trigger::Schedule);
+    let mut due_times: Vec<_> = times_after(after).take(MAX_DUE_TIMES).map(due).collect();
+    let Some(listed_until) = due_times.get(MAX_DUE_TIMES - 1).map(|due| due.at) else { return due_times };
+    // Bisect for a time after which some are left, but not too many. No two are less than a second apart.
+    let (mut too_early, mut too_late) = (listed_until, until);
+    let mut start = listed_until;
+    while too_late.duration_since(too_early) > SignedDuration::from_secs(1) {
+        match times_after(start).take(MAX_DUE_TIMES + 1).count() {
+            0 => too_late = start,
+            1..=MAX_DUE_TIMES => break,
+            _ => too_early = start,
+        }
+        start = too_early + too_late.duration_since(too_early) / 2;
+    }
+    due_times.extend(times_after(start).map(due));
+    if let Some(resumed) = due_times.get_mut(MAX_DUE_TIMES) {
+        resumed.follows_omitted = next(listed_until) != Some(resumed.at);
+    }
+    due_times
+}

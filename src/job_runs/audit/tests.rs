@@ -1,0 +1,357 @@
+use std::collections::BTreeSet;
+
+use super::*;
+use crate::job_runs::test_data::{MIDNIGHT, at, finished, job, nodes, running};
+
+/// One round for the job `job`. By default it examines the seconds from 0 to 100, at second 200.
+struct Case {
+    job: Job,
+    relatives: Vec<Job>,
+    mark: JobMark,
+    from: i64,
+    until: i64,
+    now: i64,
+    gaps: Vec<Gap>,
+    nodes: NodeHistory,
+    dispatched: Vec<Execution>,
+    unfinished: Unfinished,
+    backlog: Backlog,
+    history: Option<History>,
+}
+
+impl Case {
+    fn new(job: Job, executions: impl IntoIterator<Item = Execution>) -> Self {
+        Self {
+            job,
+            relatives: Vec::new(),
+            mark: JobMark::default(),
+            from: 0,
+            until: 100,
+            now: 200,
+            gaps: Vec::new(),
+            nodes: NodeHistory::default(),
+            dispatched: Vec::new(),
+            unfinished: Unfinished::default(),
+            backlog: Backlog::default(),
+            history: Some(History { own: executions.into_iter().collect(), ..History::default() }),
+        }
+    }
+
+    /// A child whose parent has these executions, and which has the sibling `first`.
+    fn child(own: Vec<Execution>, parent: &[Execution]) -> Self {
+        let child = |name: &str| Job { name: name.into(), parent_job: "parent".into(), ..job("* * * * * *") };
+        let last_success = parent.iter().filter(|run| run.success).filter_map(Execution::ended_at).max();
+        let relatives = vec![Job { name: "parent".into(), last_success, ..job("@manually") }, child("first")];
+        let parent = parent.iter().cloned().map(|run| of("parent", run)).collect();
+        Self { relatives, history: Some(History { own, parent, ..History::default() }), ..Self::new(child("job"), []) }
+    }
+
+    fn with_audit<V>(&self, use_audit: impl FnOnce(JobAudit<'_>) -> V) -> V {
+        let jobs = Jobs::new([&self.job].into_iter().chain(&self.relatives).cloned().collect(), at(self.until));
+        let audit = Audit {
+            jobs: &jobs,
+            checked_since: at(0),
+            checked_until: at(self.from),
+            until: at(self.until),
+            now: at(self.now),
+            gaps: &self.gaps,
+            nodes: &self.nodes,
+            dispatched: &self.dispatched,
+            dispatched_before: &[],
+            unfinished: &self.unfinished,
+            backlog: self.backlog,
+            zone: Some(&TimeZone::UTC),
+        };
+        use_audit(JobAudit::new(&audit, &self.job, self.mark, None).unwrap())
+    }
+
+    fn check(&self) -> Finding {
+        self.with_audit(|audit| audit.check(self.history.as_ref()))
+    }
+
+    /// Describes each entry as `RUNS FIRST-LAST CAUSE`, and an undecided due time as `SECOND?`.
+    fn result(&self) -> String {
+        let second = |time: Timestamp| time.as_second() - MIDNIGHT;
+        let Finding { misses, mark, .. } = self.check();
+        let describe = |miss: &Miss| {
+            let runs = if miss.is_unknown() { "?".into() } else { miss.runs.to_string() };
+            let bound = if miss.at_least { "+" } else { "" };
+            format!("{runs}{bound} {}-{} {:?}", second(miss.first_due), second(miss.last_due), miss.cause)
+        };
+        let undecided = mark.checked_until.map(|time| format!("{}?", second(time + SignedDuration::from_nanos(1))));
+        misses.iter().map(describe).chain(undecided).collect::<Vec<_>>().join(", ")
+    }
+}
+
+fn of(job: &str, execution: Execution) -> Execution {
+    Execution { job_name: job.into(), ..execution }
+}
+
+fn failed(second: i64, duration: i64) -> Execution {
+    Execution { success: false, ..finished(second, duration) }
+}
+
+/// The old scheduler may have run for 20 s after `start`, and the new one was seen idle a second before `end`.
+fn gap(start: i64, end: i64) -> Gap {
+    Gap { start: at(start), end: at(end), stopped_by: at(start + 20), idle_at: Some(at(end - 1)), ..Gap::default() }
+}
+
+fn at_50() -> Job {
+    job("50 0 0 * * *")
+}
+
+fn forbid(schedule: &str) -> Job {
+    Job { concurrency: "forbid".into(), ..job(schedule) }
+}
+
+#[test]
+fn names_the_runs_that_were_due_and_have_no_execution() {
+    assert_eq!(Case::new(job("*/20 * * * * *"), [finished(20, 1), running(60)]).result(), "3 40-100 Unknown");
+    assert_eq!(Case::new(job(&format!("@at {}", at(50))), []).result(), "1 50-50 Unknown");
+    assert_eq!(Case::new(job("0 0 5 * * *"), []).result(), "");
+    let limited = Job { starts_at: Some(at(40)), expires_at: Some(at(70)), ..job("*/10 * * * * *") };
+    assert_eq!(Case::new(limited, []).result(), "3 40-60 Unknown");
+}
+
+#[test]
+fn a_run_that_can_still_start_is_not_reported_and_a_late_one_is_not_missed() {
+    assert_eq!(Case { now: 104, ..Case::new(at_50(), []) }.result(), "50?");
+    assert_eq!(Case { now: 105, ..Case::new(at_50(), []) }.result(), "1 50-50 Unknown");
+    assert_eq!(Case::new(at_50(), [finished(150, 1)]).result(), "");
+    assert_eq!(Case { dispatched: vec![running(50)], ..Case::new(at_50(), []) }.result(), "");
+}
+
+#[test]
+fn a_failure_that_no_node_has_confirmed_is_no_start() {
+    assert_eq!(
+        Case::new(at_50(), [Execution { node_name: String::new(), ..failed(50, 1) }]).result(),
+        "1 50-50 Unknown"
+    );
+}
+
+#[test]
+fn a_run_in_a_gap_is_reported_at_once_unless_a_scheduler_may_have_dispatched_it() {
+    let result = |gap, now, nodes| Case { gaps: vec![gap], until: 55, now, nodes, ..Case::new(at_50(), []) }.result();
+    assert_eq!(result(gap(10, 52), 56, nodes(&[])), "1 50-50 NoScheduler");
+    assert_eq!(result(gap(40, 52), 56, nodes(&[])), "50?");
+    assert_eq!(result(gap(40, 52), 63, nodes(&[(52, "a"), (62, "a")])), "1 50-50 NoScheduler");
+    assert_eq!(result(gap(40, 52), 63, nodes(&[(52, "a"), (62, "A")])), "50?", "the node may come back");
+}
+
+#[test]
+fn tells_a_missing_node_from_one_that_was_gone() {
+    let result = |reads| Case { nodes: nodes(reads), ..Case::new(at_50(), []) }.result();
+    assert_eq!(result(&[(48, "A"), (53, "A"), (58, "b")]), "1 50-50 NoNode");
+    assert_eq!(result(&[(48, "a"), (53, "")]), "1 50-50 NoNode");
+    assert_eq!(result(&[(48, "ab"), (53, "ab"), (58, "Ab")]), "1 50-50 NodeGone");
+    assert_eq!(result(&[(48, "ab"), (53, "b")]), "1 50-50 NodeGone");
+    assert_eq!(result(&[(48, "Ab"), (53, "Ab"), (150, "AB")]), "1 50-50 Unknown");
+}
+
+#[test]
+fn a_forbid_job_has_missed_nothing_while_its_run_is_really_going() {
+    let case = |execution| Case { until: 45, ..Case::new(forbid("*/10 * * * * *"), [execution]) };
+    assert_eq!(case(finished(0, 25)).result(), "2 30-40 Unknown");
+    assert_eq!(Case { dispatched: vec![running(0)], ..case(running(0)) }.result(), "");
+    let job = || BTreeSet::from(["job".to_owned()]);
+    assert_eq!(
+        Case { unfinished: Unfinished { running: job(), ..Unfinished::default() }, ..case(running(0)) }.result(),
+        ""
+    );
+
+    assert_eq!(case(running(0)).result(), "4 10-40 Blocked");
+    assert_eq!(case(Execution { finished_at: Some(at(0)), ..running(0) }).result(), "4 10-40 Blocked");
+    let blocked = Unfinished { blocked: job(), ..Unfinished::default() };
+    assert_eq!(
+        Case { dispatched: vec![running(0)], unfinished: blocked, ..case(running(0)) }.result(),
+        "4 10-40 Blocked"
+    );
+}
+
+#[test]
+fn a_forbid_run_is_not_taken_for_lost_before_it_has_been_examined_or_because_of_a_newer_run() {
+    let in_gap = Case { gaps: vec![gap(10, 90)], now: 110, ..Case::new(forbid("50 0 0 * * *"), [running(0)]) };
+    assert_eq!(in_gap.result(), "50?");
+    assert_eq!(Case::new(forbid("50 0 0 * * *"), [finished(0, 80), finished(10, 1)]).result(), "");
+}
+
+#[test]
+fn the_last_of_thousands_of_runs_that_were_due_together_may_be_minutes_late() {
+    let mut backlog = Backlog::default();
+    let mut result = |due_jobs, now| {
+        backlog.update(due_jobs, at(now));
+        Case { backlog, now, ..Case::new(at_50(), []) }.result()
+    };
+    assert_eq!([result(5000, 60), result(100, 195), result(1, 270)], ["50?", "50?", "1 50-50 Unknown"]);
+}
+
+#[test]
+fn the_run_of_a_forbid_job_includes_its_retries_and_its_children() {
+    let retry = Execution { attempt: 2, started_at: at(7), ..failed(0, 5) };
+    let case =
+        Case { until: 45, ..Case::new(Job { retries: 1, ..forbid("*/10 * * * * *") }, [failed(0, 5), retry.clone()]) };
+    assert_eq!(Case { dispatched: vec![retry], ..case }.result(), "");
+
+    let history = History { own: vec![finished(0, 1)], descendants: vec![finished(1, 25)], ..History::default() };
+    let case = Case { until: 45, history: Some(history), ..Case::new(forbid("*/10 * * * * *"), []) };
+    assert_eq!(case.result(), "2 30-40 Unknown");
+}
+
+#[test]
+fn a_retry_is_due_after_a_failed_attempt() {
+    let case = |executions: &[Execution]| Case::new(Job { retries: 1, ..job("@manually") }, executions.to_vec());
+    assert_eq!(Case { nodes: nodes(&[(25, "b")]), ..case(&[failed(10, 10)]) }.result(), "1 20-20 NodeGone");
+    assert_eq!(Case { now: 80, ..case(&[failed(10, 10)]) }.result(), "20?");
+    assert_eq!(
+        case(&[failed(-20_000, 20_020)]).result(),
+        "? 20-20 NodeGone",
+        "dkron may have closed a stale execution"
+    );
+    let running_retry = Execution { attempt: 2, started_at: at(22), ..failed(10, 10) };
+    let last_attempt = Execution { finished_at: Some(at(30)), ..running_retry.clone() };
+    let closed = Execution { finished_at: Some(at(10)), ..running(10) };
+    for executions in [&[failed(10, 10), running_retry][..], &[failed(10, 10), last_attempt], &[closed]] {
+        assert_eq!(case(executions).result(), "", "{executions:?}");
+    }
+}
+
+#[test]
+fn a_child_is_due_after_each_run_of_its_parent_that_succeeded_everywhere() {
+    assert_eq!(Case::child(vec![finished(62, 1)], &[finished(10, 2), finished(60, 2)]).result(), "1 12-12 Unknown");
+    let on_b = |execution| Execution { node_name: "b".into(), ..execution };
+    for other in [on_b(failed(10, 1)), on_b(running(10))] {
+        assert_eq!(Case::child(Vec::new(), &[finished(10, 2), other]).result(), "");
+    }
+    let overlapping = Case::child(vec![finished(-10, 1)], &[finished(-110, 100), finished(-50, 100)]);
+    assert_eq!(overlapping.result(), "1 50-50 Unknown");
+    let unread = Case { history: None, ..Case::child(Vec::new(), &[finished(10, 2), finished(60, 2)]) };
+    assert_eq!(unread.result(), "0?", "the mark must not pass the earlier success");
+    // The clock of the parent's node is ahead of the leader's.
+    assert_eq!(Case::child(vec![finished(11, 1)], &[finished(10, 4)]).result(), "");
+}
+
+#[test]
+fn a_child_waits_for_its_siblings_and_is_unknown_if_their_node_has_failed() {
+    let case = |nodes| Case {
+        now: 5000,
+        nodes,
+        dispatched: vec![of("parent", finished(10, 2)), of("first", running(12))],
+        ..Case::child(Vec::new(), &[finished(10, 2)])
+    };
+    assert_eq!(case(nodes(&[(4990, "a")])).result(), "12?");
+    assert_eq!(case(nodes(&[(4990, "a"), (4995, "A")])).result(), "? 12-12 Unknown");
+}
+
+#[test]
+fn overlapping_runs_of_a_parent_do_not_cause_a_false_report() {
+    // Each run reaches this child 70 s after its parent's end, when the parent has already run again.
+    let case = |now| Case {
+        now,
+        dispatched: vec![of("parent", finished(60, 2)), of("first", running(62))],
+        ..Case::child(vec![finished(82, 1)], &[finished(10, 2), finished(60, 2)])
+    };
+    assert_eq!([case(120).result(), case(400).result()], ["12?", ""]);
+}
+
+#[test]
+fn an_every_job_is_due_one_period_after_its_last_start_whatever_the_leader_does() {
+    let case = |until| Case {
+        from: until - 15,
+        until,
+        now: until + 5,
+        gaps: vec![gap(100, 130)],
+        ..Case::new(job("@every 3m"), [finished(10, 1)])
+    };
+    assert_eq!(case(185).result(), "");
+    assert_eq!(case(195).result(), "1 190-190 PeriodRestarted");
+    assert_eq!(Case { mark: case(195).check().mark, ..case(210) }.result(), "", "it is reported once");
+    assert_eq!(Case { gaps: vec![gap(20, 50)], ..case(195) }.result(), "190?", "the scheduler will start it in 40 s");
+    assert_eq!(Case::new(job("@every 20s"), [0, 20, 45, 65, 85].map(|second| finished(second, 1))).result(), "");
+}
+
+#[test]
+fn the_period_of_an_every_job_that_has_never_run_survives_in_its_mark() {
+    let first = Case::new(job("@every 3m"), []).check().mark;
+    assert_eq!(first.period_start, Some(at(0)));
+    let later = Case { mark: first, from: 170, until: 185, now: 300, ..Case::new(job("@every 3m"), []) };
+    assert_eq!(later.result(), "1 180-180 Unknown");
+}
+
+#[test]
+fn a_due_time_before_a_job_was_first_seen_is_never_called_missed() {
+    let result =
+        |job| Case { mark: JobMark { known_since: Some(at(70)), ..JobMark::default() }, ..Case::new(job, []) }.result();
+    assert_eq!(result(job("*/20 * * * * *")), "2 80-100 Unknown");
+    assert_eq!(result(at_50()), "? 50-50 Unknown");
+    assert_eq!(result(job(&format!("@at {}", at(50)))), "1 50-50 Unknown");
+}
+
+#[test]
+fn a_run_that_may_have_started_before_the_disks_were_lost_is_unknown() {
+    let gaps = vec![Gap { is_history_lost: true, ..gap(10, 90) }];
+    let case = Case { gaps, until: 90, ..Case::new(job("*/20 * * * * *"), []) };
+    assert_eq!(case.result(), "? 20-20 NoScheduler, 3 40-80 NoScheduler");
+}
+
+#[test]
+fn without_its_executions_a_job_is_only_reported_if_nothing_can_have_started_it() {
+    let unread = |job| Case { history: None, ..Case::new(job, []) };
+    let need = |case: &Case| case.with_audit(|audit| audit.need());
+    let in_gap = Case { gaps: vec![gap(10, 90)], ..unread(at_50()) };
+    assert_eq!((need(&in_gap), &*in_gap.result()), (Some(Need::ConfirmsMiss), "1 50-50 NoScheduler"));
+    let succeeded = unread(Job { last_success: Some(at(51)), ..at_50() });
+    assert_eq!((need(&succeeded), &*succeeded.result()), (Some(Need::ConfirmsRun), ""));
+    assert_eq!((need(&unread(at_50())), &*unread(at_50()).result()), (Some(Need::Required), "50?"));
+    assert_eq!(Case { now: 700, ..unread(at_50()) }.result(), "? 50-50 Unknown");
+    assert_eq!(need(&unread(job("0 0 5 * * *"))), None);
+}
+
+#[test]
+fn runs_whose_executions_dkron_has_deleted_are_not_missed() {
+    let executions = (100..200).map(|second| finished(second, 0));
+    assert_eq!(
+        Case { until: 202, now: 300, ..Case::new(job("* * * * * *"), executions) }.result(),
+        "3 200-202 Unknown"
+    );
+}
+
+#[test]
+fn finds_the_latest_due_time_of_a_very_long_gap_without_counting_all() {
+    let year = 86_400 * 365;
+    for (schedule, last_due) in [("* * * * * *", year), ("* * 3 * * *", year - 20 * 3600 - 1), ("@every 7s", year - 6)]
+    {
+        let case = Case { until: year, now: year + 100, ..Case::new(job(schedule), []) };
+        let [miss] = &case.check().misses[..] else { panic!("expected one entry for {schedule}") };
+        assert_eq!((miss.at_least, miss.last_due), (true, at(last_due)), "{schedule}");
+        assert!(miss.runs <= 2 * due::MAX_DUE_TIMES);
+    }
+}
+
+#[test]
+fn consecutive_rounds_report_exactly_what_a_simulated_scheduler_missed() {
+    for seed in 0..200 {
+        let mut random = fastrand::Rng::with_seed(seed);
+        let period = [1, 2, 5, 15, 30][random.usize(..5)];
+        let due = (1..=400).filter(|second| second % period == 0);
+        let (lost, ran): (Vec<_>, Vec<_>) = due.partition(|second| *second < 300 && random.u8(..4) == 0);
+        // A run is dispatched on time, but up to 30 s can pass until it starts and is stored.
+        let stored_at: Vec<_> =
+            ran.iter().map(|second| second + random.i64(0..30) * i64::from(random.bool())).collect();
+        let mut case = Case { until: 0, ..Case::new(job(&format!("*/{period} * * * * *")), []) };
+        let mut reported = 0;
+        while case.until < 380 {
+            (case.from, case.until) = (case.until, case.until + random.i64(5..=20));
+            case.now = case.until + 5;
+            let stored = ran.iter().zip(&stored_at).filter(|(_, stored_at)| **stored_at <= case.now);
+            let own = stored.rev().take(MAX_EXECUTIONS).map(|(second, _)| running(*second)).collect();
+            case.history = Some(History { own, ..History::default() });
+            let finding = case.check();
+            case.mark = finding.mark;
+            for miss in finding.misses {
+                assert!([miss.first_due, miss.last_due].iter().all(|due| lost.contains(&(due.as_second() - MIDNIGHT))));
+                reported += miss.runs;
+            }
+        }
+        assert_eq!(reported, lost.len(), "seed {seed}");
+    }
+}

@@ -1,0 +1,225 @@
+//! Runs the audit and the catch-up for one scheduler: reads from dkron what the decisions need, and keeps the stored
+//! report up to date.
+//!
+//! A step may fail or be cancelled at any point. The stored report holds everything that the next leader needs in order
+//! to continue, and is only replaced if no other sidecar has changed it. All I/O goes through [`Environment`], so that
+//! tests can interleave it with failures.
+//!
+//! | module | purpose |
+//! | --- | --- |
+//! | `round` | checks every job of a new job list |
+//! | `starts` | claims, starts and confirms catch-ups |
+//! | `news` | what still has to be announced in Events |
+
+mod news;
+mod round;
+mod starts;
+
+use std::collections::HashMap;
+
+use k8s_openapi::jiff::tz::TimeZone;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use tokio::sync::oneshot;
+
+pub use news::News;
+
+use super::Jobs;
+use super::audit::{NodeHistory, Unfinished};
+use super::budget::Budget;
+use super::catch_up::Window;
+use super::report::{Heartbeat, Report, SchedulerStart, Stored};
+use super::status::AuditStatus;
+use crate::dkron::{Dkron, DkronError, DkronTransport};
+
+/// The share of the time that dkron may spend on listing executions for the audit.
+const BUDGET_SHARE: f64 = 0.015;
+
+/// The members are read from this long before a due time, so that a miss can be explained.
+const NODE_LOOKAHEAD: SignedDuration = SignedDuration::from_secs(10);
+
+/// The status counts the misses of this period.
+const STATUS_PERIOD: SignedDuration = SignedDuration::from_hours(24);
+
+/// The leader's access to its dkron, to the ConfigMap and to the time.
+pub trait Environment: DkronTransport {
+    /// Reads this cluster's keys.
+    fn read_report(&self) -> impl Future<Output = Result<Versioned, AuditError>> + Send;
+
+    /// Replaces this cluster's keys. Fails if the ConfigMap no longer has that version.
+    fn write_report(&self, report: Versioned) -> impl Future<Output = Result<(), AuditError>> + Send;
+
+    /// Fails unless this server is still the leader, with a running scheduler.
+    fn confirm_leadership(&self) -> impl Future<Output = Result<(), DkronError>> + Send;
+
+    /// Asks dkron in the background to run a job. The receiver gets a message once it is certain that dkron will not
+    /// start the run later: it has answered, or has never received the request.
+    fn request_run(&self, job: &str) -> oneshot::Receiver<()>;
+
+    fn now(&self) -> Timestamp;
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Versioned {
+    /// The ConfigMap's `resourceVersion`, or `None` if it does not exist.
+    pub version: Option<String>,
+    pub data: Stored,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum AuditError {
+    #[error(transparent)]
+    Dkron(#[from] DkronError),
+    /// A request to the API server failed, but may succeed when it is retried.
+    #[error("{0}")]
+    Unavailable(String),
+    /// The report cannot be stored, for example because of a quota.
+    #[error("{0}")]
+    Refused(String),
+    /// The auditor must be opened again.
+    #[error("the stored report was changed or deleted by someone else")]
+    Outdated,
+}
+
+/// What the rest of the sidecar knows at the time of a step.
+pub struct Observed<'a> {
+    /// The latest job list, if there is one at the moment.
+    pub jobs: Option<&'a Jobs>,
+    pub unfinished: Unfinished,
+    pub zone: Option<&'a TimeZone>,
+    pub default_window: Window,
+    /// Whether this server is about to stop, so that it could not see a catch-up through.
+    pub is_terminating: bool,
+}
+
+pub struct Auditor {
+    report: Report,
+    /// Whether `report` differs from the stored one in more than its mark.
+    is_changed: bool,
+    /// The stored report as it was last read or written.
+    stored: Option<Vec<u8>>,
+    /// The report of the last write that failed. Only its response may have been lost.
+    attempted: Option<Vec<u8>>,
+    /// The mark up to which the stored report is complete.
+    stored_mark: Option<Timestamp>,
+    nodes: NodeHistory,
+    rounds: round::Rounds,
+    starts: starts::Starts,
+    pub news: News,
+}
+
+impl Auditor {
+    /// Reads the stored report, and adds the gap since `heartbeat`.
+    ///
+    /// # Errors
+    /// Fails if the ConfigMap cannot be read.
+    pub async fn open(
+        env: &impl Environment,
+        start: SchedulerStart,
+        heartbeat: Option<&Heartbeat>,
+        nodes: &mut NodeHistory,
+    ) -> Result<Self, AuditError> {
+        let stored = env.read_report().await?.data;
+        let only_report = || Stored { gap_log: None, ..stored.clone() }.decode();
+        let only_gap_log = || Stored { report: None, ..stored.clone() }.decode();
+        let mut report = stored.decode().unwrap_or_else(|error| {
+            tracing::warn!(%error, "the stored list of missed runs is damaged; continuing with what can be read");
+            only_report().or_else(|_| only_gap_log()).unwrap_or_default()
+        });
+        report.resume(start, heartbeat);
+        Ok(Self {
+            stored_mark: stored.report.is_some().then_some(report.checked_until),
+            rounds: round::Rounds::new(Budget::new(BUDGET_SHARE, env.now()), start.started_by),
+            report,
+            is_changed: true,
+            stored: stored.report,
+            attempted: None,
+            nodes: std::mem::take(nodes),
+            starts: starts::Starts { requests: HashMap::new(), postponed: HashMap::new(), has_backlog: false },
+            news: News::default(),
+        })
+    }
+
+    /// Checks the jobs if their list is new, stores the findings, and goes on with the catch-ups.
+    ///
+    /// # Errors
+    /// Fails if a request fails. Findings that could not be stored are kept for the next step.
+    pub async fn step(&mut self, env: &impl Environment, observed: &Observed<'_>) -> Result<(), AuditError> {
+        let audited = self.audit(env, observed).await;
+        self.store(env).await?;
+        audited?;
+        self.catch_up(env, observed).await
+    }
+
+    async fn audit(&mut self, env: &impl Environment, observed: &Observed<'_>) -> Result<(), DkronError> {
+        let is_run_near = self.rounds.next_due.is_some_and(|due| due <= env.now() + NODE_LOOKAHEAD);
+        if is_run_near || self.report.misses.iter().any(|miss| miss.outcome.deadline().is_some()) {
+            self.read_nodes(env).await?;
+        }
+        match observed.jobs.filter(|jobs| jobs.read_at > self.rounds.last_list) {
+            Some(jobs) => self.check_jobs(env, jobs, observed).await,
+            None => Ok(()),
+        }
+    }
+
+    async fn read_nodes(&mut self, env: &impl Environment) -> Result<(), DkronError> {
+        self.nodes.record(&Dkron(env).members().await?, env.now());
+        Ok(())
+    }
+
+    /// Writes the report if it has changed.
+    async fn store(&mut self, env: &impl Environment) -> Result<(), AuditError> {
+        if self.is_changed {
+            let Versioned { version, data } = env.read_report().await?;
+            if data.report != self.stored && (data.report.is_none() || data.report != self.attempted) {
+                return Err(AuditError::Outdated);
+            }
+            self.stored = data.report;
+            // Confirm leadership after reading the ConfigMap. A successor has then either not written yet, or it makes
+            // this write fail. So a former leader, whose executions are outdated, cannot report or claim a run.
+            env.confirm_leadership().await?;
+            let data = self.report.encode(env.now()).map_err(|error| AuditError::Refused(error.to_string()))?;
+            self.attempted.clone_from(&data.report);
+            env.write_report(Versioned { version, data }).await?;
+            self.stored = self.attempted.take();
+            self.is_changed = false;
+        }
+        self.stored_mark = Some(self.report.checked_until);
+        Ok(())
+    }
+
+    pub fn report(&self) -> &Report {
+        &self.report
+    }
+
+    /// Whether the stored report has all findings.
+    pub fn is_stored(&self) -> bool {
+        !self.is_changed
+    }
+
+    /// The value for [`Heartbeat::checked_until`].
+    pub fn stored_mark(&self) -> Option<Timestamp> {
+        self.stored_mark
+    }
+
+    /// Whether the next step should follow soon, because catch-ups are being started.
+    pub fn is_catching_up(&self) -> bool {
+        self.starts.has_backlog
+    }
+
+    pub fn status(&self, now: Timestamp) -> AuditStatus {
+        let mut status = AuditStatus {
+            checked_until: self.report.checked_until,
+            last_lost_at: self.report.misses.iter().filter_map(|miss| miss.lost_at).max(),
+            unchecked_jobs: self.rounds.unchecked_jobs.clone(),
+            invalid_catch_up: self.rounds.invalid_catch_up.clone(),
+            ..AuditStatus::default()
+        };
+        let is_recent = |time: Timestamp| now.duration_since(time) < STATUS_PERIOD;
+        for misses in self.report.misses.chunk_by(|a, b| a.job == b.job) {
+            status.lost_jobs += usize::from(misses.iter().any(|miss| miss.lost_at.is_some_and(is_recent)));
+            status.unknown_jobs += usize::from(misses.iter().any(|miss| miss.is_unknown() && is_recent(miss.last_due)));
+            status.waiting_jobs += usize::from(misses.iter().any(|miss| miss.outcome.deadline().is_some()));
+        }
+        status
+    }
+}

@@ -1,0 +1,142 @@
+//! Collects what has to be announced in Events, and words their notes. Does no I/O.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+
+use crate::common::diagnostics::{CATCH_UP_FAILED, RUNS_MISSED};
+use crate::common::text::{count_of, list_names};
+use crate::job_runs::RunError;
+use crate::job_runs::report::{Cause, Miss, Outcome};
+
+/// How often entries are announced again while they keep growing. Kubernetes deletes an Event after an hour.
+const REPEAT_INTERVAL: SignedDuration = SignedDuration::from_mins(50);
+
+/// The findings that no Event has announced yet.
+#[derive(Debug, Default)]
+pub struct News {
+    misses: BTreeMap<Cause, Misses>,
+    unknown: BTreeSet<String>,
+    /// When a miss with each cause was last announced.
+    announced_at: BTreeMap<Cause, Timestamp>,
+    caught_up: VecDeque<String>,
+    /// The jobs that could not be caught up, by the reason.
+    failed: BTreeMap<&'static str, BTreeSet<String>>,
+    /// The number of finished catch-ups that the metrics have not counted yet, by their outcome.
+    pub outcomes: BTreeMap<&'static str, u64>,
+}
+
+/// The misses with one cause.
+#[derive(Debug)]
+struct Misses {
+    /// The number of missed runs of each job.
+    runs: BTreeMap<String, usize>,
+    first_due: Timestamp,
+    last_due: Timestamp,
+    at_least: bool,
+    has_catch_up: bool,
+}
+
+impl News {
+    pub(super) fn add_miss(&mut self, miss: &Miss, is_new: bool, now: Timestamp) {
+        let announced_at = self.announced_at.get(&miss.cause);
+        if !is_new && announced_at.is_some_and(|time| now.duration_since(*time) < REPEAT_INTERVAL) {
+            return;
+        }
+        let Miss { job, runs, first_due, last_due, at_least, cause, outcome, .. } = miss.clone();
+        if miss.is_unknown() {
+            self.announced_at.insert(cause, now);
+            self.unknown.insert(job);
+            return;
+        }
+        let empty = Misses { runs: BTreeMap::new(), first_due, last_due, at_least, has_catch_up: false };
+        let misses = self.misses.entry(cause).or_insert(empty);
+        misses.runs.insert(job, runs);
+        misses.first_due = misses.first_due.min(first_due);
+        misses.last_due = misses.last_due.max(last_due);
+        misses.at_least |= at_least;
+        misses.has_catch_up |= outcome.deadline().is_some();
+    }
+
+    pub(super) fn add_outcome(&mut self, job: &str, due: Timestamp, outcome: &Outcome) {
+        let (label, problem) = match outcome {
+            Outcome::CaughtUp { at } => {
+                let late = at.duration_since(due).as_secs();
+                self.caught_up
+                    .push_back(format!("started {}, {late} s after it was due at {due:.0}", list_names([job])));
+                ("started", None)
+            }
+            Outcome::Expired => ("expired", Some("the deadline passed before the job could be started")),
+            Outcome::Unconfirmed { .. } => {
+                ("unconfirmed", Some("dkron may have been asked to start the job, but has recorded no execution"))
+            }
+            Outcome::Superseded { .. } => ("superseded", None),
+            _ => ("cancelled", None),
+        };
+        *self.outcomes.entry(label).or_default() += 1;
+        if let Some(problem) = problem {
+            self.failed.entry(problem).or_default().insert(job.to_owned());
+        }
+    }
+
+    /// The note of the next Event `RunsMissed`, if there is something to say.
+    pub fn missed_note(&self) -> Option<String> {
+        let mut findings: Vec<_> = self.misses.iter().map(|(cause, misses)| misses.describe(*cause)).collect();
+        if !self.unknown.is_empty() {
+            let names = list_names(self.unknown.iter().map(String::as_str));
+            findings.push(format!("it is unknown whether a run was missed by {names}"));
+        }
+        let has_catch_up = self.misses.values().any(|misses| misses.has_catch_up);
+        let next =
+            if has_catch_up { "jobs that ask for catch-up will be started" } else { "nothing is rerun automatically" };
+        (!findings.is_empty())
+            .then(|| format!("{RUNS_MISSED}: {}; {next}, see `dkron-ha jobs missed`", findings.join("; ")))
+    }
+
+    pub fn clear_missed(&mut self, now: Timestamp) {
+        self.announced_at.extend(std::mem::take(&mut self.misses).into_keys().map(|cause| (cause, now)));
+        self.unknown.clear();
+    }
+
+    /// The note of the next Event `RunCaughtUp`.
+    pub fn caught_up_note(&self) -> Option<String> {
+        self.caught_up.front().cloned()
+    }
+
+    pub fn clear_caught_up(&mut self) {
+        self.caught_up.pop_front();
+    }
+
+    /// The note of the next Event `CatchUpFailed`.
+    pub fn failed_note(&self) -> Option<String> {
+        let (problem, jobs) = self.failed.first_key_value()?;
+        let detail = format!("{}: {problem}", list_names(jobs.iter().map(String::as_str)));
+        Some(RunError::new(CATCH_UP_FAILED, detail).to_string())
+    }
+
+    pub fn clear_failed(&mut self) {
+        self.failed.pop_first();
+    }
+}
+
+impl Misses {
+    fn describe(&self, cause: Cause) -> String {
+        let Self { runs, first_due, last_due, at_least, .. } = self;
+        let total = runs.values().fold(0, |sum, runs| runs.saturating_add(sum));
+        // Name the jobs with the fewest missed runs first. One missed daily run matters more than many missed ticks.
+        let mut jobs: Vec<_> = runs.iter().collect();
+        jobs.sort_by_key(|(_, runs)| **runs);
+        let due = if first_due == last_due {
+            format!("at {first_due:.0}")
+        } else {
+            format!("between {first_due:.0} and {last_due:.0}")
+        };
+        format!(
+            "{}{} did not start: {}; due {due}, cause: {}",
+            if *at_least { "at least " } else { "" },
+            count_of(total, "run"),
+            list_names(jobs.into_iter().map(|(job, _)| job.as_str())),
+            cause.text(),
+        )
+    }
+}

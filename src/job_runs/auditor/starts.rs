@@ -1,0 +1,201 @@
+//! Starts the jobs that are waiting for catch-up.
+//!
+//! A job is started only after its claim has been stored, and only by the sidecar that stored it. The claim is given up
+//! only if dkron has answered and has no execution. In any other case, a second start could repeat the run.
+
+use std::collections::HashMap;
+
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use tokio::sync::oneshot;
+
+use super::round::read_executions;
+use super::{AuditError, Auditor, Environment, Observed};
+use crate::dkron::types::{Execution, Job};
+use crate::dkron::{Dkron, DkronError};
+use crate::job_runs::Jobs;
+use crate::job_runs::catch_up::{CatchUp, Decision, first_start_since};
+use crate::job_runs::report::Outcome;
+
+/// The number of jobs that one step examines closely, and so at most starts. Steps are at least a second apart.
+const BATCH_SIZE: usize = 10;
+
+/// No more jobs are started while this many claims have no execution.
+const MAX_OPEN_CLAIMS: usize = 50;
+
+/// How long a claim may have no execution. dkron tries to reach an unresponsive node for 47 s.
+const CLAIM_TIMEOUT: SignedDuration = SignedDuration::from_secs(75);
+
+/// How long to wait before a job is examined again that could not be started.
+const RETRY_DELAY: SignedDuration = SignedDuration::from_secs(10);
+
+pub(super) struct Starts {
+    /// This sidecar's requests to dkron that have not led to an execution yet, by job.
+    pub requests: HashMap<String, oneshot::Receiver<()>>,
+    /// When each job may be examined again.
+    pub postponed: HashMap<String, Timestamp>,
+    pub has_backlog: bool,
+}
+
+/// The latest miss of a job whose catch-up is not finished.
+struct Pending {
+    job: String,
+    due: Timestamp,
+    deadline: Timestamp,
+    claimed_at: Option<Timestamp>,
+}
+
+impl Auditor {
+    pub(super) async fn catch_up(&mut self, env: &impl Environment, observed: &Observed<'_>) -> Result<(), AuditError> {
+        self.starts.has_backlog = false;
+        self.starts.postponed.retain(|_, until| *until > env.now());
+        let (claimed, waiting): (Vec<_>, Vec<_>) = self.pending().partition(|pending| pending.claimed_at.is_some());
+        if claimed.is_empty() && waiting.is_empty() {
+            return Ok(());
+        }
+        let mut open_claims = 0;
+        for claim in &claimed {
+            open_claims += usize::from(!self.confirm(env, claim).await?);
+        }
+        let mut batch = Vec::new();
+        if let Some(jobs) = observed.jobs.filter(|_| open_claims < MAX_OPEN_CLAIMS && !observed.is_terminating) {
+            batch = self.select(env, jobs, observed, waiting).await?;
+        }
+
+        let at = env.now();
+        for job in &batch {
+            self.change(job, at, |outcome| Some(Outcome::Claimed { at, deadline: outcome.deadline()? }));
+        }
+        if let Err(error) = self.store(env).await {
+            // Nothing has been started. If the claims were stored after all, the next write withdraws them.
+            for job in &batch {
+                self.release(job, at);
+            }
+            return Err(error);
+        }
+        self.starts.has_backlog |= !batch.is_empty();
+        for job in batch {
+            let request = env.request_run(&job);
+            self.starts.requests.insert(job, request);
+        }
+        Ok(())
+    }
+
+    /// Lists each job with an unfinished catch-up once. A claim comes before any miss that was found after it.
+    fn pending(&self) -> impl Iterator<Item = Pending> {
+        self.report.misses.chunk_by(|a, b| a.job == b.job).filter_map(|misses| {
+            let unfinished = misses.iter().filter_map(|miss| Some((miss, miss.outcome.deadline()?)));
+            let claimed_at =
+                |outcome: &Outcome| if let Outcome::Claimed { at, .. } = outcome { Some(*at) } else { None };
+            let (miss, deadline) = unfinished.max_by_key(|(miss, _)| (claimed_at(&miss.outcome), miss.last_due))?;
+            Some(Pending { job: miss.job.clone(), due: miss.last_due, deadline, claimed_at: claimed_at(&miss.outcome) })
+        })
+    }
+
+    /// Looks for the execution of a claim. Returns whether the claim has been resolved.
+    async fn confirm(&mut self, env: &impl Environment, claim: &Pending) -> Result<bool, DkronError> {
+        let Pending { job, claimed_at: Some(at), .. } = claim else { return Ok(true) };
+        let now = env.now();
+        // The message stays in the channel, in case one of the following requests fails.
+        let is_answered = self.starts.requests.get(job).is_some_and(|answer| !answer.is_empty());
+        let executions = read_executions(env, job).await?;
+        let outcome = match executions.map(|executions| first_start_since(executions.iter(), *at)) {
+            Some(Some(at)) => Outcome::CaughtUp { at },
+            // dkron deletes an ephemeral job after its run.
+            None if is_answered => Outcome::CaughtUp { at: *at },
+            Some(None) if is_answered => {
+                // Only the leader is sure to have every execution.
+                env.confirm_leadership().await?;
+                self.starts.requests.remove(job);
+                self.starts.postponed.insert(job.clone(), now + RETRY_DELAY);
+                self.release(job, now);
+                return Ok(true);
+            }
+            _ if now.duration_since(*at) > CLAIM_TIMEOUT => Outcome::Unconfirmed { at: *at },
+            _ => return Ok(false),
+        };
+        self.starts.requests.remove(job);
+        self.change(job, now, |old| matches!(old, Outcome::Claimed { .. }).then(|| outcome.clone()));
+        self.news.add_outcome(job, claim.due, &outcome);
+        Ok(true)
+    }
+
+    /// Returns the jobs to start now, and finishes the catch-ups that will never start.
+    async fn select(
+        &mut self,
+        env: &impl Environment,
+        jobs: &Jobs,
+        observed: &Observed<'_>,
+        mut waiting: Vec<Pending>,
+    ) -> Result<Vec<String>, DkronError> {
+        waiting.retain(|pending| !self.starts.postponed.contains_key(&pending.job));
+        if waiting.is_empty() {
+            return Ok(Vec::new());
+        }
+        waiting.sort_by_key(|pending| pending.deadline);
+        let dispatched = Dkron(env).dispatched_executions().await?;
+        let mut batch = Vec::new();
+        let mut examined = 0;
+        for pending in waiting {
+            let facts = Facts { observed, dispatched: &dispatched, now: env.now() };
+            let mut decision = self.describe(&pending, jobs.get(&pending.job), &facts).decide_without_history();
+            if decision.is_none() && examined < BATCH_SIZE {
+                examined += 1;
+                // The list can be a minute old, and the job may have been disabled since.
+                let job = match Dkron(env).job(&pending.job).await {
+                    Err(error) if error.is_not_found() => None,
+                    job => Some(job?),
+                };
+                let executions = read_executions(env, &pending.job).await?.unwrap_or_default();
+                decision = Some(self.describe(&pending, job.as_ref(), &facts).decide(&executions));
+                if decision == Some(Decision::Wait) {
+                    self.starts.postponed.insert(pending.job.clone(), facts.now + RETRY_DELAY);
+                }
+            }
+            match decision {
+                None => self.starts.has_backlog = true,
+                Some(Decision::Wait) => {}
+                Some(Decision::Start) => batch.push(pending.job),
+                Some(Decision::Finish(outcome)) => {
+                    self.change(&pending.job, facts.now, |old| old.deadline().map(|_| outcome.clone()));
+                    self.news.add_outcome(&pending.job, pending.due, &outcome);
+                }
+            }
+        }
+        Ok(batch)
+    }
+
+    fn describe<'a>(&'a self, pending: &Pending, job: Option<&'a Job>, facts: &Facts<'a>) -> CatchUp<'a> {
+        CatchUp {
+            job,
+            due: pending.due,
+            deadline: pending.deadline,
+            default_window: facts.observed.default_window,
+            dispatched: facts.dispatched,
+            unfinished: &facts.observed.unfinished,
+            nodes: &self.nodes,
+            zone: facts.observed.zone,
+            now: facts.now,
+        }
+    }
+
+    fn release(&mut self, job: &str, now: Timestamp) {
+        self.change(job, now, |outcome| Some(Outcome::Waiting { deadline: outcome.deadline()? }));
+    }
+
+    /// Replaces the outcome of each of the job's misses for which `change` returns one.
+    fn change(&mut self, job: &str, now: Timestamp, change: impl Fn(&Outcome) -> Option<Outcome>) {
+        for miss in self.report.misses_of(job) {
+            if let Some(outcome) = change(&miss.outcome) {
+                miss.set_outcome(outcome, now);
+                self.is_changed = true;
+            }
+        }
+    }
+}
+
+/// What one step knows about the cluster.
+struct Facts<'a> {
+    observed: &'a Observed<'a>,
+    dispatched: &'a [Execution],
+    now: Timestamp,
+}

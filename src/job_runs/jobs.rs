@@ -1,0 +1,60 @@
+//! The job list, with its parents and children.
+
+use std::iter::successors;
+
+use k8s_openapi::jiff::Timestamp;
+
+use crate::dkron::types::Job;
+
+/// Ancestors beyond this depth are ignored. dkron does not prevent a cycle of parents.
+const MAX_DEPTH: usize = 100;
+
+/// All jobs of a cluster.
+#[derive(Debug)]
+pub struct Jobs {
+    by_name: Vec<Job>,
+    /// The indices of the jobs that have a parent, sorted by that parent.
+    by_parent: Vec<usize>,
+    /// When the read of the list began.
+    pub read_at: Timestamp,
+}
+
+impl Jobs {
+    pub fn new(mut jobs: Vec<Job>, read_at: Timestamp) -> Self {
+        jobs.sort_unstable_by(|a, b| a.name.cmp(&b.name));
+        let mut by_parent: Vec<_> = (0..jobs.len()).filter(|index| !jobs[*index].parent_job.is_empty()).collect();
+        by_parent.sort_by_key(|index| &jobs[*index].parent_job);
+        Self { by_name: jobs, by_parent, read_at }
+    }
+
+    pub fn all(&self) -> &[Job] {
+        &self.by_name
+    }
+
+    pub fn get(&self, name: &str) -> Option<&Job> {
+        self.by_name.get(self.by_name.binary_search_by(|job| (*job.name).cmp(name)).ok()?)
+    }
+
+    pub fn children<'a>(&'a self, parent: &'a str) -> impl Iterator<Item = &'a Job> {
+        let first = self.by_parent.partition_point(|index| *self.by_name[*index].parent_job < *parent);
+        self.by_parent[first..]
+            .iter()
+            .map(|index| &self.by_name[*index])
+            .take_while(move |job| *job.parent_job == *parent)
+    }
+
+    /// Returns up to `limit` of a job's children, their children, and so on.
+    pub fn descendants<'a>(&'a self, ancestor: &'a str, limit: usize) -> Vec<&'a Job> {
+        let mut found: Vec<_> = self.children(ancestor).take(limit).collect();
+        for index in 0..limit {
+            let Some(job) = found.get(index) else { break };
+            found.extend(self.children(&job.name).take(limit - found.len()));
+        }
+        found
+    }
+
+    pub fn descends_from(&self, name: &str, ancestor: &str) -> bool {
+        let lineage = successors(self.get(name), |job| self.get(&job.parent_job));
+        lineage.take(MAX_DEPTH).any(|job| *job.parent_job == *ancestor)
+    }
+}

@@ -1,0 +1,178 @@
+//! An entry of the report: runs of one job that were due and have no execution.
+
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use serde::{Deserialize, Serialize};
+
+/// A job's misses with the same cause share an entry if they are at most this far apart.
+const MERGE_DISTANCE: SignedDuration = SignedDuration::from_hours(1);
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Miss {
+    pub job: String,
+    pub trigger: Trigger,
+    /// Zero if the job's due times are unknown.
+    pub runs: usize,
+    pub first_due: Timestamp,
+    pub last_due: Timestamp,
+    /// Whether `runs` is a lower bound, because too many runs were due to count them all.
+    pub at_least: bool,
+    pub cause: Cause,
+    pub outcome: Outcome,
+    /// When it last became clear that one of these runs stays lost.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lost_at: Option<Timestamp>,
+}
+
+/// What made a run due.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Trigger {
+    /// The success of the job's parent.
+    Parent,
+    /// A failed attempt of a job with `retries`.
+    Retry,
+    #[serde(other)]
+    Schedule,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Cause {
+    NoScheduler,
+    /// No live node had the job's tags.
+    NoNode,
+    /// A node that dkron may have chosen failed or left at that time.
+    NodeGone,
+    /// The job forbids overlapping runs, and dkron took a run that had ended for unfinished.
+    Blocked,
+    /// A new leader restarted the period of an `@every` job.
+    PeriodRestarted,
+    #[serde(other)]
+    Unknown,
+}
+
+/// What became of a miss.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "state", rename_all = "camelCase")]
+pub enum Outcome {
+    /// The run may have started, so it is never caught up.
+    Unknown {
+        reason: String,
+    },
+    /// The job asks for catch-up, which may start it until `deadline`.
+    Waiting {
+        deadline: Timestamp,
+    },
+    /// A sidecar is about to start the job, or has asked dkron to. No other sidecar may start it for this miss.
+    Claimed {
+        at: Timestamp,
+        deadline: Timestamp,
+    },
+    CaughtUp {
+        at: Timestamp,
+    },
+    /// The job has started in another way, so there is nothing to catch up.
+    Superseded {
+        at: Timestamp,
+    },
+    /// The deadline passed before the job could be started.
+    Expired,
+    /// The job was deleted or disabled, expired, or no longer asks for catch-up.
+    Cancelled,
+    /// A claim has led to no execution, and dkron's answer to it is unknown.
+    Unconfirmed {
+        at: Timestamp,
+    },
+    /// The job does not ask for catch-up.
+    #[serde(other)]
+    Lost,
+}
+
+impl Cause {
+    pub fn text(self) -> &'static str {
+        match self {
+            Self::NoScheduler => "no scheduler",
+            Self::NoNode => "no live node",
+            Self::NodeGone => "node was gone",
+            Self::Blocked => "job was blocked",
+            Self::PeriodRestarted => "period restarted",
+            Self::Unknown => "not known",
+        }
+    }
+}
+
+impl Outcome {
+    pub fn text(&self) -> &'static str {
+        match self {
+            Self::Unknown { .. } => "unknown",
+            Self::Waiting { .. } => "waiting",
+            Self::Claimed { .. } => "starting",
+            Self::CaughtUp { .. } => "caught up",
+            Self::Superseded { .. } => "ran since",
+            Self::Expired => "too late",
+            Self::Cancelled => "cancelled",
+            Self::Unconfirmed { .. } => "unconfirmed",
+            Self::Lost => "lost",
+        }
+    }
+
+    /// Whether the run has not taken place as far as anyone knows, and dkron-ha will not start it.
+    pub fn is_lost(&self) -> bool {
+        matches!(self, Self::Lost | Self::Expired | Self::Cancelled | Self::Unconfirmed { .. })
+    }
+
+    /// The deadline of a catch-up that is still to be completed.
+    pub fn deadline(&self) -> Option<Timestamp> {
+        match self {
+            Self::Waiting { deadline } | Self::Claimed { deadline, .. } => Some(*deadline),
+            _ => None,
+        }
+    }
+}
+
+impl Miss {
+    /// One run that was due at `due`, of a job that does not ask for catch-up.
+    pub fn new(job: &str, due: Timestamp, cause: Cause) -> Self {
+        Self {
+            job: job.to_owned(),
+            trigger: Trigger::Schedule,
+            runs: 1,
+            first_due: due,
+            last_due: due,
+            at_least: false,
+            cause,
+            outcome: Outcome::Lost,
+            lost_at: None,
+        }
+    }
+
+    pub fn is_unknown(&self) -> bool {
+        matches!(self.outcome, Outcome::Unknown { .. })
+    }
+
+    pub fn set_outcome(&mut self, outcome: Outcome, now: Timestamp) {
+        self.lost_at = outcome.is_lost().then_some(now).or(self.lost_at);
+        self.outcome = outcome;
+    }
+
+    /// Whether `later`, a miss of the same job, belongs into this entry.
+    pub(super) fn is_continued_by(&self, later: &Self) -> bool {
+        let is_waiting = |miss: &Self| matches!(miss.outcome, Outcome::Waiting { .. });
+        self.trigger == later.trigger
+            && self.cause == later.cause
+            && (self.outcome == later.outcome || (is_waiting(self) && is_waiting(later)))
+            && later.first_due.duration_since(self.last_due) <= MERGE_DISTANCE
+    }
+
+    pub(super) fn extend(&mut self, later: Self, now: Timestamp) {
+        // Each new miss moves the deadline, so a job that keeps missing runs would otherwise never count as lost.
+        let window = later.outcome.deadline().map(|deadline| deadline.duration_since(later.last_due));
+        let is_overdue = window.is_some_and(|window| now.duration_since(self.first_due) > window);
+        self.lost_at = later.lost_at.or(is_overdue.then_some(now)).or(self.lost_at);
+        self.runs = self.runs.saturating_add(later.runs);
+        self.last_due = later.last_due;
+        self.at_least |= later.at_least;
+        self.outcome = later.outcome;
+    }
+}

@@ -1,0 +1,180 @@
+//! The durable state of the audit: the missed runs, and how far each job has been checked. It is stored in the ConfigMap
+//! `dkron-ha-missed-runs`, so that it survives the loss of all pods and disks.
+//!
+//! | module | contents |
+//! | --- | --- |
+//! | `miss` | an entry, with its cause and outcome |
+//! | `gap` | scheduling gaps, and the scheduler's heartbeat |
+//! | `gap_log` | the format of earlier releases |
+//! | `stored` | compression and size limits |
+
+mod gap;
+mod gap_log;
+mod miss;
+mod stored;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use serde::{Deserialize, Serialize};
+
+pub use gap::{DISPATCH_DELAY, Gap, Heartbeat, SchedulerStart};
+pub use gap_log::{GapLog, GapSummary};
+pub use miss::{Cause, Miss, Outcome, Trigger};
+pub use stored::{GAP_LOG_SUFFIX, REPORT_SUFFIX, Stored};
+
+/// The number of gaps whose misses are kept however old they are.
+const MAX_NOTABLE_GAPS: usize = 10;
+
+/// How long other misses are kept.
+const RETENTION: SignedDuration = SignedDuration::from_hours(30 * 24);
+
+/// How long a gap without misses is kept after its end. Runs that were due in it may still be undecided.
+const EMPTY_GAP_RETENTION: SignedDuration = SignedDuration::from_mins(15);
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Report {
+    /// When the audit began, or began again after a leader that did not audit. Earlier runs are not examined.
+    pub checked_since: Timestamp,
+    /// Every run that was due until this time has an execution or is among `misses`, unless its job is in `marks`.
+    pub checked_until: Timestamp,
+    /// The oldest comes first.
+    pub gaps: Vec<Gap>,
+    /// Sorted by job, and then by time.
+    pub misses: Vec<Miss>,
+    /// The number of misses outside of gaps that were dropped because the report was full.
+    pub omitted: usize,
+    /// The jobs for which `checked_until` does not say everything.
+    pub marks: BTreeMap<String, JobMark>,
+    /// The sorted [fingerprints](crate::dkron::types::Job::fingerprint) of the jobs that were enabled at
+    /// `checked_until`. dkron does not record when a job was created or changed. If this is `None`, every job counts as
+    /// known.
+    pub known_jobs: Option<Vec<u32>>,
+}
+
+/// How far one job has been checked.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct JobMark {
+    /// Set while a later run is undecided, so that the job is behind the report's own mark.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub checked_until: Option<Timestamp>,
+    /// When a new or changed job was first seen. It may not have existed at an earlier due time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub known_since: Option<Timestamp>,
+    /// When the current period of an `@every` job began, if that was later than its last run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub period_start: Option<Timestamp>,
+}
+
+impl Report {
+    /// Prepares a stored or empty report for a new scheduler. `heartbeat` is the last one that was written.
+    pub fn resume(&mut self, start: SchedulerStart, heartbeat: Option<&Heartbeat>) {
+        let is_stored = self.checked_until > Timestamp::UNIX_EPOCH;
+        // Without the Lease, the report's own mark is the last sign of a scheduler.
+        let at_mark =
+            Heartbeat { running_at: self.checked_until, stopped_by: start.elected_by, ..Heartbeat::default() };
+        let Some(heartbeat) = heartbeat.or(is_stored.then_some(&at_mark)) else {
+            self.begin_at(start.started_by, Some(Vec::new()));
+            return;
+        };
+        let gap = Gap::before(start, heartbeat, self.gaps.last());
+        match heartbeat.checked_until {
+            Some(mark) if is_stored => self.checked_until = self.checked_until.max(mark),
+            None if heartbeat.running_at <= self.checked_until => {}
+            _ if gap.start < gap.end => self.begin_at(gap.start, None),
+            // The heartbeat is this scheduler's own, so the report was deleted while it was running.
+            _ => self.begin_at(gap.start, Some(Vec::new())),
+        }
+        if gap.start < gap.end {
+            self.gaps.push(gap);
+        }
+    }
+
+    fn begin_at(&mut self, time: Timestamp, known_jobs: Option<Vec<u32>>) {
+        self.checked_since = time;
+        self.checked_until = time;
+        self.marks.clear();
+        self.known_jobs = known_jobs;
+    }
+
+    /// Adds misses, each of which is later than all earlier ones of its job. Calls `on_added` for each with the entry
+    /// that holds it, and with whether that entry is new.
+    pub fn add(&mut self, mut misses: Vec<Miss>, now: Timestamp, mut on_added: impl FnMut(&Miss, bool)) {
+        misses.sort_by(|a, b| a.job.cmp(&b.job));
+        let known = self.misses.len();
+        for miss in misses {
+            // The job's entries are among the sorted ones, or at the end of those that this call has added.
+            let is_same_job = |index: &usize| self.misses[*index].job == miss.job;
+            let end = self.misses[..known].partition_point(|other| other.job <= miss.job);
+            let added = (known..self.misses.len()).rev().take_while(is_same_job);
+            let is_continued = |index: &usize| {
+                let earlier = &self.misses[*index];
+                earlier.is_continued_by(&miss) && self.gap_of(earlier) == self.gap_of(&miss)
+            };
+            if let Some(index) = added.chain((0..end).rev().take_while(is_same_job)).find(is_continued) {
+                self.misses[index].extend(miss, now);
+                on_added(&self.misses[index], false);
+            } else {
+                on_added(&miss, true);
+                self.misses.push(miss);
+            }
+        }
+        self.sort_misses();
+    }
+
+    fn sort_misses(&mut self) {
+        self.misses.sort_unstable_by(|a, b| a.job.cmp(&b.job).then(a.first_due.cmp(&b.first_due)));
+    }
+
+    /// The entries of one job.
+    pub fn misses_of(&mut self, job: &str) -> &mut [Miss] {
+        let start = self.misses.partition_point(|miss| *miss.job < *job);
+        let end = self.misses.partition_point(|miss| *miss.job <= *job);
+        &mut self.misses[start..end]
+    }
+
+    /// The gap that caused a miss, if it is still known.
+    pub fn gap_of(&self, miss: &Miss) -> Option<&Gap> {
+        self.gaps.iter().find(|gap| is_caused_by(miss, gap))
+    }
+
+    fn misses_in<'a>(&'a self, gap: &'a Gap) -> impl Iterator<Item = &'a Miss> {
+        self.misses.iter().filter(|miss| is_caused_by(miss, gap))
+    }
+
+    /// Whether a gap deserves a lasting place. A job whose schedule cannot be evaluated is unknown in every gap, so that
+    /// alone does not make a transfer of leadership notable.
+    fn is_notable(&self, gap: &Gap) -> bool {
+        gap.omitted > 0 || self.misses_in(gap).any(|miss| miss.runs > 0 || !gap.is_transfer())
+    }
+
+    /// Drops old gaps and misses.
+    fn prune(&mut self, now: Timestamp) {
+        let mut notable = 0;
+        let mut kept = Vec::new();
+        for (age, gap) in std::mem::take(&mut self.gaps).into_iter().rev().enumerate() {
+            let is_notable = self.is_notable(&gap);
+            notable += usize::from(is_notable);
+            let is_recent = age == 0 || now.duration_since(gap.end) < EMPTY_GAP_RETENTION;
+            if is_recent || (is_notable && notable <= MAX_NOTABLE_GAPS) {
+                kept.insert(0, gap);
+            } else if !is_notable {
+                self.misses.retain(|miss| !is_caused_by(miss, &gap));
+            }
+        }
+        self.misses.retain(|miss| {
+            now.duration_since(miss.lost_at.unwrap_or(miss.last_due)) < RETENTION
+                || miss.outcome.deadline().is_some()
+                || kept.iter().any(|gap| is_caused_by(miss, gap))
+        });
+        self.gaps = kept;
+    }
+}
+
+fn is_caused_by(miss: &Miss, gap: &Gap) -> bool {
+    miss.cause == Cause::NoScheduler && gap.contains(miss.first_due)
+}

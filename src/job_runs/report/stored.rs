@@ -1,0 +1,101 @@
+//! The stored form of the report: gzip-compressed JSON, under two keys per cluster.
+
+use std::cmp::Reverse;
+use std::io::{self, BufReader, BufWriter, Read as _};
+
+use flate2::Compression;
+use flate2::read::GzDecoder;
+use flate2::write::GzEncoder;
+use k8s_openapi::jiff::Timestamp;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::{Outcome, Report, is_caused_by};
+
+/// The suffix of a cluster's key for the report. A format that older releases would misread needs a new suffix.
+pub const REPORT_SUFFIX: &str = ".v2.json.gz";
+
+/// The suffix of a cluster's key for the [gap log](super::GapLog).
+pub const GAP_LOG_SUFFIX: &str = ".v1.json.gz";
+
+/// The size limit of a compressed report. All clusters in a namespace share the ConfigMap's 1 MiB.
+pub(super) const MAX_COMPRESSED_BYTES: usize = 384 << 10;
+
+/// The limit on the number of misses, which bounds the sidecar's memory.
+const MAX_MISSES: usize = 20_000;
+
+const MAX_JSON_BYTES: u64 = 16 << 20;
+
+/// A low level, because the sidecar has a tenth of a CPU and compresses the report for every batch of catch-ups.
+const COMPRESSION_LEVEL: u32 = 3;
+
+/// The values of a cluster's keys in the ConfigMap.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Stored {
+    pub report: Option<Vec<u8>>,
+    pub gap_log: Option<Vec<u8>>,
+}
+
+impl Stored {
+    /// Reads the report, with the gaps that a sidecar of an earlier release has added.
+    ///
+    /// # Errors
+    /// Fails if the data is damaged or too large.
+    pub fn decode(&self) -> io::Result<Report> {
+        let mut report: Report = self.report.as_deref().map(decompress).transpose()?.unwrap_or_default();
+        report.import(self.gap_log.as_deref().map(decompress).transpose()?.unwrap_or_default());
+        Ok(report)
+    }
+}
+
+impl Report {
+    /// Drops what is too old or does not fit, and returns the data to store.
+    ///
+    /// # Errors
+    /// Fails if the report is too large even without its misses.
+    pub fn encode(&mut self, now: Timestamp) -> io::Result<Stored> {
+        self.prune(now);
+        self.drop_misses(self.misses.len().saturating_sub(MAX_MISSES));
+        loop {
+            let report = compress(self)?;
+            // gzip data ends with its uncompressed size.
+            let json_bytes = report.last_chunk().map_or(0, |length| u32::from_le_bytes(*length));
+            if report.len() <= MAX_COMPRESSED_BYTES && u64::from(json_bytes) < MAX_JSON_BYTES {
+                return Ok(Stored { report: Some(report), gap_log: Some(compress(&self.gap_log())?) });
+            }
+            if self.drop_misses(self.misses.len().div_ceil(4)) == 0 && self.known_jobs.take().is_none() {
+                return Err(io::Error::other("too many jobs have undecided runs to store the report"));
+            }
+        }
+    }
+
+    /// Drops up to `count` misses, the oldest first, and returns how many it has dropped. A claim is never dropped, and
+    /// a miss that waits for catch-up only after all others.
+    fn drop_misses(&mut self, count: usize) -> usize {
+        if count == 0 {
+            return 0;
+        }
+        let is_claimed = |outcome: &Outcome| matches!(outcome, Outcome::Claimed { .. });
+        self.misses.sort_unstable_by_key(|miss| {
+            (is_claimed(&miss.outcome), miss.outcome.deadline().is_some(), miss.last_due, Reverse(miss.runs))
+        });
+        let count = self.misses.iter().take(count).filter(|miss| !is_claimed(&miss.outcome)).count();
+        for miss in self.misses.drain(..count) {
+            let gap = self.gaps.iter_mut().find(|gap| is_caused_by(&miss, gap));
+            let omitted = gap.map_or(&mut self.omitted, |gap| &mut gap.omitted);
+            *omitted = omitted.saturating_add(1);
+        }
+        self.sort_misses();
+        count
+    }
+}
+
+fn compress(value: &impl Serialize) -> io::Result<Vec<u8>> {
+    let mut writer = BufWriter::new(GzEncoder::new(Vec::new(), Compression::new(COMPRESSION_LEVEL)));
+    serde_json::to_writer(&mut writer, value)?;
+    writer.into_inner()?.finish()
+}
+
+fn decompress<V: DeserializeOwned>(compressed: &[u8]) -> io::Result<V> {
+    Ok(serde_json::from_reader(BufReader::new(GzDecoder::new(compressed).take(MAX_JSON_BYTES)))?)
+}

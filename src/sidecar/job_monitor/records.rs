@@ -1,0 +1,166 @@
+//! Reads and writes the scheduler's heartbeat in a Lease and the report of missed runs in a ConfigMap, and gives the
+//! auditor its access to dkron.
+//!
+//! All clusters in a namespace share the two objects. Each applies its own keys, as a separate field manager.
+
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+use std::time::Duration;
+
+use axum::body::Body;
+use hyper::{Method, Response};
+use k8s_openapi::api::coordination::v1::Lease;
+use k8s_openapi::api::core::v1::ConfigMap;
+use k8s_openapi::jiff::Timestamp;
+use k8s_openapi::{ByteString, NamespaceResourceScope};
+use kube::api::{ObjectMeta, Patch, PatchParams};
+use kube::{Api, Resource};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::sync::oneshot;
+use tokio::time::{sleep, timeout};
+
+use crate::common::k8s::error::root_cause;
+use crate::common::names::{injected, object};
+use crate::dkron::direct::DkronSession;
+use crate::dkron::{Dkron, DkronError, DkronTransport};
+use crate::job_runs::auditor::{AuditError, Environment, Versioned};
+use crate::job_runs::report::{GAP_LOG_SUFFIX, Heartbeat, REPORT_SUFFIX, Stored};
+use crate::sidecar::context::Context;
+use crate::sidecar::events;
+
+/// The timeout for reading or writing the Lease or the ConfigMap.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A request to run a job is kept open for at least this long, so that it reaches dkron even if the audit ends.
+const MIN_RUN_REQUEST_TIME: Duration = Duration::from_secs(2);
+
+pub struct Records<'a> {
+    context: &'a Context,
+    /// A round can read the executions of hundreds of jobs, so the requests share their connections.
+    dkron: DkronSession<'a>,
+    cluster: String,
+    pub cluster_id: Option<String>,
+}
+
+impl<'a> Records<'a> {
+    /// Asks the wrapper for the name and the ID of this pod's dkron cluster.
+    pub async fn find(context: &'a Context) -> Result<Self, AuditError> {
+        let state = events::fetch_wrapper_state(&context.config).await;
+        let state = state.ok_or_else(|| AuditError::Unavailable("the wrapper does not answer".into()))?;
+        let cluster_id = state.owner.and_then(|owner| owner.cluster_id).map(|id| id.to_string());
+        Ok(Self { context, dkron: context.config.dkron.session(), cluster: state.cluster, cluster_id })
+    }
+
+    pub async fn read_heartbeat(&self) -> Result<Option<Heartbeat>, AuditError> {
+        let lease = with_timeout(self.api::<Lease>().get_opt(object::SCHEDULER_LEASE)).await?;
+        let json = lease.and_then(|lease| lease.metadata.annotations?.remove(&Heartbeat::key(&self.cluster)));
+        Ok(json.and_then(|json| Heartbeat::parse(&json)))
+    }
+
+    pub async fn write_heartbeat(&self, heartbeat: &Heartbeat) -> Result<(), AuditError> {
+        let json = serde_json::to_string(heartbeat).map_err(|error| AuditError::Refused(error.to_string()))?;
+        let annotations = Some(BTreeMap::from([(Heartbeat::key(&self.cluster), json)]));
+        let lease = Lease { metadata: ObjectMeta { annotations, ..metadata(object::SCHEDULER_LEASE) }, spec: None };
+        self.apply(&format!("{}-{}", injected::SIDECAR_CONTAINER, self.cluster), &lease).await
+    }
+
+    fn api<K: StoredObject>(&self) -> Api<K> {
+        Api::namespaced(self.context.client.clone(), &self.context.config.namespace)
+    }
+
+    async fn apply<K: StoredObject>(&self, manager: &str, object: &K) -> Result<(), AuditError> {
+        let params = PatchParams::apply(manager).force();
+        let name = object.meta().name.as_deref().unwrap_or_default();
+        with_timeout(self.api::<K>().patch_metadata(name, &params, &Patch::Apply(object))).await.map(drop)
+    }
+
+    fn key(&self, suffix: &str) -> String {
+        format!("{}{suffix}", self.cluster)
+    }
+}
+
+impl DkronTransport for Records<'_> {
+    async fn request(&self, method: Method, path: &str, json: Vec<u8>) -> Result<Response<Body>, DkronError> {
+        self.dkron.request(method, path, json).await
+    }
+}
+
+impl Environment for Records<'_> {
+    async fn read_report(&self) -> Result<Versioned, AuditError> {
+        let config_map = with_timeout(self.api::<ConfigMap>().get_opt(object::MISSED_RUNS_CONFIG_MAP)).await?;
+        let ConfigMap { metadata, binary_data, .. } = config_map.unwrap_or_default();
+        let mut keys = binary_data.unwrap_or_default();
+        let mut take = |suffix| keys.remove(&self.key(suffix)).map(|value| value.0);
+        let data = Stored { report: take(REPORT_SUFFIX), gap_log: take(GAP_LOG_SUFFIX) };
+        Ok(Versioned { version: metadata.resource_version, data })
+    }
+
+    async fn write_report(&self, Versioned { version, data }: Versioned) -> Result<(), AuditError> {
+        let mut config_map = ConfigMap { metadata: metadata(object::MISSED_RUNS_CONFIG_MAP), ..ConfigMap::default() };
+        config_map.metadata.resource_version = if version.is_some() {
+            version
+        } else {
+            // Server-side apply cannot require that an object is new. So create it empty, and check that it still is.
+            self.apply(injected::SIDECAR_CONTAINER, &config_map).await?;
+            let created = self.read_report().await?;
+            if created.data.report.is_some() {
+                return Err(AuditError::Outdated);
+            }
+            created.version
+        };
+        let values = [(REPORT_SUFFIX, data.report), (GAP_LOG_SUFFIX, data.gap_log)];
+        let values = values.into_iter().filter_map(|(suffix, value)| Some((self.key(suffix), ByteString(value?))));
+        config_map.binary_data = Some(values.collect());
+        // Sidecars that only report gaps use the manager of the Lease here too. Their apply would delete the report if
+        // that manager owned it.
+        self.apply(&format!("dkron-ha-audit-{}", self.cluster), &config_map).await
+    }
+
+    async fn confirm_leadership(&self) -> Result<(), DkronError> {
+        self.context.confirm_leadership().await
+    }
+
+    fn request_run(&self, job: &str) -> oneshot::Receiver<()> {
+        let (mut answer, receiver) = oneshot::channel();
+        let (api, job) = (self.context.config.dkron.clone(), job.to_owned());
+        tokio::spawn(async move {
+            let dkron = Dkron(&api);
+            let result = tokio::select! {
+                result = dkron.run_job(&job) => result,
+                _ = async { tokio::join!(answer.closed(), sleep(MIN_RUN_REQUEST_TIME)) } => return,
+            };
+            if matches!(result, Ok(_) | Err(DkronError::Unreachable { .. })) {
+                let _ = answer.send(());
+            }
+        });
+        receiver
+    }
+
+    fn now(&self) -> Timestamp {
+        Timestamp::now()
+    }
+}
+
+trait StoredObject:
+    Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + Debug + Serialize + DeserializeOwned
+{
+}
+impl StoredObject for Lease {}
+impl StoredObject for ConfigMap {}
+
+async fn with_timeout<T>(request: impl Future<Output = kube::Result<T>>) -> Result<T, AuditError> {
+    match timeout(REQUEST_TIMEOUT, request).await {
+        Ok(Ok(value)) => Ok(value),
+        Ok(Err(kube::Error::Api(status))) if matches!(status.code, 400 | 403 | 413 | 422) => {
+            Err(AuditError::Refused(status.message))
+        }
+        Ok(Err(kube::Error::Api(status))) => Err(AuditError::Unavailable(status.message)),
+        Ok(Err(error)) => Err(AuditError::Unavailable(format!("cannot reach the API server: {}", root_cause(&error)))),
+        Err(_) => Err(AuditError::Unavailable("the API server is not responding".into())),
+    }
+}
+
+fn metadata(name: &str) -> ObjectMeta {
+    ObjectMeta { name: Some(name.into()), ..ObjectMeta::default() }
+}

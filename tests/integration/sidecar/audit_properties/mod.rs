@@ -1,0 +1,81 @@
+//! Runs the real auditor against a model of dkron and the API server, through seeded random failures: changes of leader
+//! after which the old sidecar goes on, write conflicts, lost requests and responses, and API server outages.
+//!
+//! No due time may be started twice, and none may be dropped silently.
+
+mod sidecar;
+mod world;
+
+use std::collections::BTreeSet;
+use std::pin::Pin;
+use std::sync::Mutex;
+use std::task::{Context, Waker};
+
+use dkron_ha::job_runs::report::Outcome;
+
+use crate::backup_properties::{lock, number_from_env};
+use sidecar::Sidecar;
+use world::{Defect, END, Situation, World};
+
+const DEFAULT_CASES: u64 = 20;
+
+/// Runs one case to its end.
+fn run(seed: u64, defect: Option<Defect>) -> World {
+    let world = Mutex::new(World::new(seed, defect));
+    let mut sidecars: Vec<Pin<Box<dyn Future<Output = ()>>>> = Vec::new();
+    while lock(&world).second() < END {
+        let new_scheduler = lock(&world).advance();
+        if let Some(start) = new_scheduler {
+            sidecars.push(Box::pin(Sidecar::new(&world).run(start)));
+        }
+        // Each poll lets a sidecar make one request.
+        sidecars.retain_mut(|sidecar| {
+            let requests = lock(&world).random.usize(..12);
+            (0..requests).all(|_| sidecar.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending())
+        });
+    }
+    drop(sidecars);
+    world.into_inner().expect("an unpoisoned lock")
+}
+
+/// Compares the stored report with what really happened. Returns the first job for which they disagree.
+fn find_violation(world: &mut World) -> Option<String> {
+    let report = world.config_map.decode().expect("a valid report");
+    for job in &world.jobs {
+        let outcomes: Vec<_> =
+            report.misses.iter().filter(|miss| miss.job == job.name).map(|miss| &miss.outcome).collect();
+        let situation = match (job.scheduled_starts, job.requested_starts, &outcomes[..]) {
+            (1, 0, []) => continue,
+            (0, 0, [Outcome::Lost]) if !job.has_catch_up => Situation::Lost,
+            (0, 1, [Outcome::CaughtUp { .. }]) if job.has_catch_up => Situation::CaughtUp,
+            (0, 0, [Outcome::Unconfirmed { .. }]) if job.has_catch_up => Situation::Unconfirmed,
+            _ => return Some(format!("{job:?} has the outcomes {outcomes:?}")),
+        };
+        world.situations.insert(situation);
+    }
+    None
+}
+
+#[tokio::test]
+async fn no_due_time_is_started_twice_or_dropped_silently() {
+    let first = number_from_env("DKRON_HA_FIRST", 0);
+    let cases = number_from_env("DKRON_HA_AUDITS", DEFAULT_CASES);
+    let mut situations = BTreeSet::new();
+    for seed in first..first + cases {
+        let mut world = tokio::task::unconstrained(async { run(seed, None) }).await;
+        let violation = find_violation(&mut world);
+        assert_eq!(violation, None, "replay it with DKRON_HA_FIRST={seed} DKRON_HA_AUDITS=1");
+        situations.extend(world.situations);
+    }
+    if cases >= DEFAULT_CASES {
+        assert_eq!(situations, Situation::ALL.into(), "the cases do not reach every situation");
+    }
+}
+
+#[tokio::test]
+async fn the_test_detects_a_broken_assumption() {
+    for defect in [Defect::FormerLeaderCanWrite, Defect::AnswerComesBeforeTheStart] {
+        let detect = async { (0..200).any(|seed| find_violation(&mut run(seed, Some(defect))).is_some()) };
+        assert!(tokio::task::unconstrained(detect).await, "{defect:?}");
+    }
+}

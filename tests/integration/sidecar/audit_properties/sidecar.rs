@@ -1,0 +1,194 @@
+//! Runs the auditor of one leader, and answers its requests from the [`World`].
+
+use std::future::poll_fn;
+use std::sync::{Mutex, MutexGuard};
+use std::task::Poll;
+
+use axum::body::Body;
+use axum::http::{Method, Response};
+use dkron_ha::dkron::{DkronError, DkronTransport};
+use dkron_ha::job_runs::Jobs;
+use dkron_ha::job_runs::audit::{NodeHistory, Unfinished};
+use dkron_ha::job_runs::auditor::{AuditError, Auditor, Environment, Observed, Versioned};
+use dkron_ha::job_runs::report::{Heartbeat, SchedulerStart};
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use serde_json::{Value, json};
+use tokio::sync::oneshot;
+
+use super::world::{Defect, Execution, Job, Situation, World};
+use crate::backup_properties::lock;
+
+const LIST_INTERVAL: SignedDuration = SignedDuration::from_secs(15);
+
+/// After its term, a server is cut off from the others. It still has its executions, and still reaches the API server.
+pub struct Sidecar<'a> {
+    world: &'a Mutex<World>,
+    term: usize,
+}
+
+impl<'a> Sidecar<'a> {
+    pub fn new(world: &'a Mutex<World>) -> Self {
+        Self { world, term: lock(world).term }
+    }
+
+    /// Does what the sidecar's audit loop does, until some time after the end of its term.
+    pub async fn run(self, start: SchedulerStart) {
+        let mut auditor = None;
+        let mut jobs = self.list_jobs();
+        let mut last_seen = start.started_by;
+        let overtime = SignedDuration::from_secs(lock(self.world).random.i64(0..120));
+        while self.now() < last_seen + overtime + LIST_INTERVAL {
+            let wake_at = lock(self.world).in_seconds(1..6);
+            poll_fn(|_| if self.now() < wake_at { Poll::Pending } else { Poll::Ready(()) }).await;
+            if self.now() >= jobs.read_at + LIST_INTERVAL {
+                jobs = self.list_jobs();
+            }
+            if self.is_leader(&lock(self.world)) {
+                last_seen = self.now();
+            }
+            match self.step(&mut auditor, start, &jobs).await {
+                Err(AuditError::Outdated) => {
+                    lock(self.world).situations.insert(Situation::ReportOutdated);
+                    auditor = None;
+                }
+                _ => self.write_heartbeat(auditor.as_ref(), last_seen).await,
+            }
+        }
+    }
+
+    async fn step(&self, auditor: &mut Option<Auditor>, start: SchedulerStart, jobs: &Jobs) -> Result<(), AuditError> {
+        let auditor = if let Some(auditor) = auditor {
+            auditor
+        } else {
+            let heartbeat = self.reach_api_server().await?.heartbeat.clone();
+            auditor.insert(Auditor::open(self, start, heartbeat.as_ref(), &mut NodeHistory::default()).await?)
+        };
+        let unfinished = Unfinished::default();
+        auditor
+            .step(
+                self,
+                &Observed { jobs: Some(jobs), unfinished, zone: None, default_window: None, is_terminating: false },
+            )
+            .await
+    }
+
+    async fn write_heartbeat(&self, auditor: Option<&Auditor>, running_at: Timestamp) {
+        if let Some(auditor) = auditor.filter(|auditor| auditor.is_stored())
+            && let Ok(mut world) = self.reach_api_server().await
+        {
+            let stopped_by = running_at + SignedDuration::from_secs(20);
+            world.heartbeat = Some(Heartbeat {
+                running_at,
+                stopped_by,
+                checked_until: auditor.stored_mark(),
+                ..Heartbeat::default()
+            });
+        }
+    }
+
+    fn list_jobs(&self) -> Jobs {
+        let world = lock(self.world);
+        let parse = |job| serde_json::from_value(self.describe(job)).expect("a job");
+        Jobs::new(world.jobs.iter().map(parse).collect(), world.now)
+    }
+
+    fn executions<'j>(&self, job: &'j Job) -> impl Iterator<Item = &'j Execution> {
+        let term = self.term;
+        job.executions.iter().filter(move |execution| execution.term <= term)
+    }
+
+    fn describe(&self, job: &Job) -> Value {
+        json!({
+            "name": job.name,
+            "schedule": format!("@at {}", job.due),
+            "last_success": self.executions(job).map(|execution| execution.stored_at).max(),
+            "metadata": job.has_catch_up.then(|| json!({"dkron-ha.io/catch-up": "1h"})),
+        })
+    }
+
+    fn is_leader(&self, world: &World) -> bool {
+        self.term == world.term
+    }
+
+    /// Lets the rest of the world go on before a request arrives.
+    async fn wait_for_turn(&self) -> MutexGuard<'a, World> {
+        let mut has_waited = false;
+        poll_fn(|_| if std::mem::replace(&mut has_waited, true) { Poll::Ready(()) } else { Poll::Pending }).await;
+        lock(self.world)
+    }
+
+    async fn reach_api_server(&self) -> Result<MutexGuard<'a, World>, AuditError> {
+        let mut world = self.wait_for_turn().await;
+        if world.now < world.api_down_until || world.fails(15) {
+            return Err(AuditError::Unavailable("the request was lost".into()));
+        }
+        Ok(world)
+    }
+}
+
+impl DkronTransport for Sidecar<'_> {
+    async fn request(&self, _: Method, path: &str, _: Vec<u8>) -> Result<Response<Body>, DkronError> {
+        let mut world = self.wait_for_turn().await;
+        if world.fails(40) {
+            return Err(DkronError::Failed("the request was lost".into()));
+        }
+        let job = || world.jobs.iter().find(|job| Some(&*job.name) == path.split('/').nth(3)).expect("a known job");
+        let execution = |run: &Execution| {
+            let group = i64::try_from(run.dispatched_at.as_nanosecond()).expect("a time of this century");
+            json!({"node_name": "a", "group": group, "started_at": run.stored_at, "finished_at": run.stored_at, "success": true})
+        };
+        let response = match path {
+            "/v1/busy" => json!([]),
+            "/v1/members" => json!([{"Name": "a", "Status": if world.now < world.no_node_until { 3 } else { 1 }}]),
+            _ if path.contains("/executions") => self.executions(job()).map(execution).collect(),
+            _ => self.describe(job()),
+        };
+        Ok(Response::new(response.to_string().into()))
+    }
+}
+
+impl Environment for Sidecar<'_> {
+    async fn read_report(&self) -> Result<Versioned, AuditError> {
+        let world = self.reach_api_server().await?;
+        Ok(Versioned { version: Some(world.version.to_string()), data: world.config_map.clone() })
+    }
+
+    async fn write_report(&self, report: Versioned) -> Result<(), AuditError> {
+        let mut world = self.reach_api_server().await?;
+        if report.version != Some(world.version.to_string()) && world.defect != Some(Defect::FormerLeaderCanWrite) {
+            world.situations.insert(Situation::Conflict);
+            return Err(AuditError::Unavailable("the object has been modified".into()));
+        }
+        world.config_map = report.data;
+        world.version += 1;
+        if world.fails(6) {
+            world.situations.insert(Situation::WriteAppliedButFailed);
+            return Err(AuditError::Unavailable("the response was lost".into()));
+        }
+        Ok(())
+    }
+
+    async fn confirm_leadership(&self) -> Result<(), DkronError> {
+        let mut world = self.wait_for_turn().await;
+        if self.is_leader(&world) || world.defect == Some(Defect::FormerLeaderCanWrite) {
+            return Ok(());
+        }
+        world.situations.insert(Situation::FormerLeaderRefused);
+        Err(DkronError::Failed("this server is no longer the leader".into()))
+    }
+
+    /// A former leader forwards the request to its successor.
+    fn request_run(&self, name: &str) -> oneshot::Receiver<()> {
+        let mut world = lock(self.world);
+        let (answer, receiver) = oneshot::channel();
+        let job = world.jobs.iter().position(|job| job.name == name).expect("a known job");
+        if world.is_scheduling() && !world.fails(10) {
+            world.dispatch(job, Some(answer));
+        }
+        receiver
+    }
+
+    fn now(&self) -> Timestamp {
+        lock(self.world).now
+    }
+}

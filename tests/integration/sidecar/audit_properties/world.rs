@@ -1,0 +1,209 @@
+//! A cluster whose jobs are each due once, its API server, and what happens to both.
+
+use std::collections::BTreeSet;
+
+use dkron_ha::job_runs::report::{Heartbeat, SchedulerStart, Stored};
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use tokio::sync::oneshot;
+
+/// The jobs are due in these seconds. Failures happen until the end of them.
+const BUSY_SECONDS: std::ops::Range<i64> = 60..400;
+
+/// By this second every job must have been dealt with.
+pub const END: i64 = 750;
+
+const BEGINNING: Timestamp = Timestamp::constant(1_800_000_000, 0);
+const TICK: SignedDuration = SignedDuration::from_millis(500);
+
+/// A way in which the model breaks what the auditor relies on. The test must notice it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Defect {
+    /// A former leader believes that it still leads, and its writes never conflict.
+    FormerLeaderCanWrite,
+    AnswerComesBeforeTheStart,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Situation {
+    Lost,
+    CaughtUp,
+    Unconfirmed,
+    LateStart,
+    AnsweredWithoutStart,
+    Conflict,
+    WriteAppliedButFailed,
+    FormerLeaderRefused,
+    ReportOutdated,
+}
+
+impl Situation {
+    pub const ALL: [Self; 9] = [
+        Self::Lost,
+        Self::CaughtUp,
+        Self::Unconfirmed,
+        Self::LateStart,
+        Self::AnsweredWithoutStart,
+        Self::Conflict,
+        Self::WriteAppliedButFailed,
+        Self::FormerLeaderRefused,
+        Self::ReportOutdated,
+    ];
+}
+
+#[derive(Debug)]
+pub struct Job {
+    pub name: String,
+    pub due: Timestamp,
+    pub has_catch_up: bool,
+    pub executions: Vec<Execution>,
+    /// How often the scheduler has started the job.
+    pub scheduled_starts: usize,
+    /// How often a sidecar has started it.
+    pub requested_starts: usize,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Execution {
+    pub dispatched_at: Timestamp,
+    pub stored_at: Timestamp,
+    /// The first leader that has the execution.
+    pub term: usize,
+}
+
+/// A run that the leader is trying to send to its node. It is dropped if leadership changes.
+struct Dispatch {
+    job: usize,
+    began_at: Timestamp,
+    ends_at: Timestamp,
+    is_requested: bool,
+    succeeds: bool,
+    answer: Option<oneshot::Sender<()>>,
+}
+
+pub struct World {
+    pub random: fastrand::Rng,
+    pub defect: Option<Defect>,
+    pub situations: BTreeSet<Situation>,
+    pub now: Timestamp,
+    pub jobs: Vec<Job>,
+    dispatches: Vec<Dispatch>,
+    /// Counts the leaders.
+    pub term: usize,
+    elected_at: Timestamp,
+    /// When the current leader's scheduler starts, if it has not yet.
+    scheduler_starts_at: Option<Timestamp>,
+    pub no_node_until: Timestamp,
+    pub api_down_until: Timestamp,
+    pub config_map: Stored,
+    pub version: u64,
+    pub heartbeat: Option<Heartbeat>,
+}
+
+impl World {
+    pub fn new(seed: u64, defect: Option<Defect>) -> Self {
+        let mut random = fastrand::Rng::with_seed(seed);
+        let job = |number: usize| Job {
+            name: format!("job-{number}"),
+            due: BEGINNING + SignedDuration::from_secs(random.i64(BUSY_SECONDS)),
+            has_catch_up: !number.is_multiple_of(3),
+            executions: Vec::new(),
+            scheduled_starts: 0,
+            requested_starts: 0,
+        };
+        Self {
+            jobs: (0..24).map(job).collect(),
+            random,
+            defect,
+            situations: BTreeSet::new(),
+            now: BEGINNING,
+            dispatches: Vec::new(),
+            term: 0,
+            elected_at: BEGINNING,
+            scheduler_starts_at: Some(BEGINNING),
+            no_node_until: BEGINNING,
+            api_down_until: BEGINNING,
+            config_map: Stored::default(),
+            version: 0,
+            heartbeat: None,
+        }
+    }
+
+    pub fn second(&self) -> i64 {
+        self.now.duration_since(BEGINNING).as_secs()
+    }
+
+    /// Whether a failure with a probability of one in `odds` happens now.
+    pub fn fails(&mut self, odds: u32) -> bool {
+        BUSY_SECONDS.contains(&self.second()) && self.random.u32(..odds) == 0
+    }
+
+    pub fn in_seconds(&mut self, seconds: std::ops::Range<i64>) -> Timestamp {
+        self.now + SignedDuration::from_secs(self.random.i64(seconds))
+    }
+
+    pub fn is_scheduling(&self) -> bool {
+        self.scheduler_starts_at.is_none()
+    }
+
+    /// Lets half a second pass. Returns how a scheduler has started, if one has.
+    pub fn advance(&mut self) -> Option<SchedulerStart> {
+        self.now += TICK;
+        if self.fails(120) {
+            self.term += 1;
+            self.dispatches.clear();
+            self.elected_at = self.in_seconds(0..4);
+            self.scheduler_starts_at = Some(self.in_seconds(4..20));
+        }
+        if self.fails(300) {
+            self.no_node_until = self.in_seconds(5..40);
+        }
+        if self.fails(300) {
+            self.api_down_until = self.in_seconds(5..60);
+        }
+        // Another cluster in the namespace writes its own keys.
+        self.version += u64::from(self.fails(10));
+
+        let now = self.now;
+        for job in 0..self.jobs.len() {
+            if self.jobs[job].due == now && self.is_scheduling() {
+                self.dispatch(job, None);
+            }
+        }
+        self.finish_dispatches();
+        self.scheduler_starts_at.take_if(|start| *start <= now)?;
+        Some(SchedulerStart {
+            elected_by: self.elected_at,
+            idle_at: Some(now - TICK),
+            started_by: now,
+            is_history_lost: false,
+        })
+    }
+
+    /// Begins to send a run to its node, for the scheduler or for a request whose `answer` is awaited.
+    pub fn dispatch(&mut self, job: usize, mut answer: Option<oneshot::Sender<()>>) {
+        let is_requested = answer.is_some();
+        let has_node = self.now >= self.no_node_until;
+        let ends_at = if has_node && self.fails(4) { self.in_seconds(1..48) } else { self.now };
+        let succeeds = has_node && !self.fails(4);
+        if self.defect == Some(Defect::AnswerComesBeforeTheStart) {
+            answer.take().map(|answer| answer.send(()));
+        }
+        let answer = answer.filter(|_| !self.fails(5));
+        self.dispatches.push(Dispatch { job, began_at: self.now, ends_at, is_requested, succeeds, answer });
+    }
+
+    fn finish_dispatches(&mut self) {
+        let now = self.now;
+        for dispatch in self.dispatches.extract_if(.., |dispatch| dispatch.ends_at <= now) {
+            let job = &mut self.jobs[dispatch.job];
+            if dispatch.succeeds {
+                job.executions.push(Execution { dispatched_at: dispatch.began_at, stored_at: now, term: self.term });
+                *if dispatch.is_requested { &mut job.requested_starts } else { &mut job.scheduled_starts } += 1;
+                self.situations.extend((now > dispatch.began_at + TICK * 60).then_some(Situation::LateStart));
+            }
+            if dispatch.answer.is_some_and(|answer| answer.send(()).is_ok()) && !dispatch.succeeds {
+                self.situations.insert(Situation::AnsweredWithoutStart);
+            }
+        }
+    }
+}

@@ -58,6 +58,10 @@ tests:
   - {series: 'dkron_ha_label_missed_runs_timestamp_seconds{namespace="a", dkron_cluster="leader-gone", pod="leader-gone-0"}', values: 0x9 600x2 stale}
   - {series: 'dkron_ha_label_missed_runs_timestamp_seconds{namespace="a", dkron_cluster="leader-gone", pod="leader-gone-1"}', values: 0x100}
   - {series: 'dkron_ha_label_missed_runs_timestamp_seconds{namespace="a", dkron_cluster="no-gap", pod="no-gap-0"}', values: 0x100}
+  # A sidecar that also reports lost runs raises the alert for those, and not for runs that it has caught up.
+  - {series: 'dkron_ha_label_lost_runs_timestamp_seconds{namespace="a", dkron_cluster="lost", pod="lost-0"}', values: 0x9 600x90}
+  - {series: 'dkron_ha_label_lost_runs_timestamp_seconds{namespace="a", dkron_cluster="caught-up", pod="caught-up-0"}', values: 0x100}
+  - {series: 'dkron_ha_label_missed_runs_timestamp_seconds{namespace="a", dkron_cluster="caught-up", pod="caught-up-0"}', values: 0x9 600x90}
   # A new leader reports a gap that ended more than an hour ago.
   - {series: 'dkron_ha_label_missed_runs_timestamp_seconds{namespace="a", dkron_cluster="old-gap", pod="old-gap-0"}', values: _x69 60x30}
   promql_expr_test:
@@ -68,6 +72,7 @@ tests:
     - {labels: '{alertname="DkronRunsMissed", dkron_cluster="same-pod"}', value: 1}
     - {labels: '{alertname="DkronRunsMissed", dkron_cluster="new-pod"}', value: 1}
     - {labels: '{alertname="DkronRunsMissed", dkron_cluster="leader-gone"}', value: 1}
+    - {labels: '{alertname="DkronRunsMissed", dkron_cluster="lost"}', value: 1}
   - {eval_time: 69m, expr: *firing, exp_samples: *missed}
   - {eval_time: 70m, expr: *firing, exp_samples: []}
 

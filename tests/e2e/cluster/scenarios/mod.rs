@@ -37,8 +37,9 @@ pub type Scenario = fn(&Cluster) -> Result<()>;
 
 /// Scenarios that spend minutes waiting for dkron's own timers. Load hardly affects them, so several run at a time even
 /// with real dkron.
-pub const SLOW: [(&str, Scenario); 26] = [
+pub const SLOW: [(&str, Scenario); 30] = [
     ("agent_deployments::idle", agent_deployments::idle),
+    ("job_recovery::audit::two_faults", job_recovery::audit::two_faults),
     ("agent_deployments::busy", agent_deployments::busy),
     ("stops::children_to_start", stops::children_to_start),
     ("stops::eviction", stops::eviction),
@@ -50,6 +51,9 @@ pub const SLOW: [(&str, Scenario); 26] = [
     ("job_recovery::crashes::follower", job_recovery::crashes::follower),
     ("job_recovery::crashes::agent", job_recovery::crashes::agent),
     ("job_recovery::live_runs::dispatcher_killed", job_recovery::live_runs::dispatcher_killed),
+    ("job_recovery::audit::period_outlasts_leaders", job_recovery::audit::period_outlasts_leaders),
+    ("job_recovery::audit::catch_up_delay", job_recovery::audit::catch_up_delay),
+    ("job_recovery::audit::quiet_workload", job_recovery::audit::quiet_workload),
     ("job_recovery::missed::rolling_restarts", job_recovery::missed::rolling_restarts),
     ("job_recovery::missed::outage_without_volumes", job_recovery::missed::outage_without_volumes),
     ("job_recovery::missed::outage_with_volumes", job_recovery::missed::outage_with_volumes),
@@ -94,7 +98,7 @@ pub const CONCURRENT: [(&str, Scenario); 23] = [
 ];
 
 /// Scenarios that need several nodes. They run one at a time, and leave the cluster with three nodes.
-pub const MULTI_NODE: [(&str, Scenario); 9] = [
+pub const MULTI_NODE: [(&str, Scenario); 10] = [
     ("nodes::spreads_servers", nodes::spreads_servers),
     ("nodes::drain", nodes::drain),
     ("nodes::failure_and_recovery", nodes::failure_and_recovery),
@@ -102,13 +106,14 @@ pub const MULTI_NODE: [(&str, Scenario); 9] = [
     ("nodes::network_partition", nodes::network_partition),
     ("job_recovery::live_runs::node_partitioned", job_recovery::live_runs::node_partitioned),
     ("nodes::api_server_outage", nodes::api_server_outage),
+    ("job_recovery::audit::random_faults", job_recovery::audit::random_faults),
     ("nodes::power_outage", nodes::power_outage),
     ("nodes::pool_replacement", nodes::pool_replacement),
 ];
 
 /// Scenarios that run one at a time, because they have tight time limits or disrupt what other scenarios need. The
 /// order matters: the last one uninstalls dkron-ha.
-pub const EXCLUSIVE: [(&str, Scenario); 36] = [
+pub const EXCLUSIVE: [(&str, Scenario); 39] = [
     ("quick_start::works_as_written", quick_start::works_as_written),
     ("adoption::opts_in_a_stalled_cluster", adoption::opts_in_a_stalled_cluster),
     ("restart::recovers_from_pod_deletion", restart::recovers_from_pod_deletion),
@@ -128,6 +133,7 @@ pub const EXCLUSIVE: [(&str, Scenario); 36] = [
     ("comparison::rolling_restart", comparison::rolling_restart),
     ("comparison::leader_deleted", comparison::leader_deleted),
     ("comparison::leader_frozen", comparison::leader_frozen),
+    ("job_recovery::audit::daily_jobs", job_recovery::audit::daily_jobs),
     ("idle::cpu", idle::cpu),
     ("job_runs::rolling_restarts_on_three_nodes", job_runs::rolling_restarts_on_three_nodes),
     ("job_runs::routine_operations", job_runs::routine_operations),
@@ -135,6 +141,7 @@ pub const EXCLUSIVE: [(&str, Scenario); 36] = [
     ("jobs::resumes_without_repeating_runs", jobs::resumes_without_repeating_runs),
     ("jobs::survives_a_slow_log_replay", jobs::survives_a_slow_log_replay),
     ("job_recovery::benchmark::many_jobs", job_recovery::benchmark::many_jobs),
+    ("job_recovery::benchmark::many_jobs_with_a_history", job_recovery::benchmark::many_jobs_with_a_history),
     ("policies::default_deny", policies::default_deny),
     ("outage::webhook_down", outage::webhook_down),
     ("check::reports_each_fault", check::reports_each_fault),
@@ -144,6 +151,7 @@ pub const EXCLUSIVE: [(&str, Scenario); 36] = [
     ("upgrade::from_the_first_release", upgrade::from_the_first_release),
     ("upgrade::mixed_wrappers_and_sidecars", upgrade::mixed_wrappers_and_sidecars),
     ("upgrade::from_the_previous_release", upgrade::from_the_previous_release),
+    ("upgrade::from_the_previous_release_with_reports", upgrade::from_the_previous_release_with_reports),
     ("upgrade::uninstall_leaves_nothing", upgrade::uninstall_leaves_nothing),
 ];
 

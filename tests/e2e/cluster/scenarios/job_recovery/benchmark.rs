@@ -8,14 +8,14 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use dkron_ha::common::names::port::DKRON_HTTP;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
 use crate::kubernetes::wait::wait_until;
 use crate::ledger::MANIFEST_WITH_VOLUMES;
 use crate::pod_client;
 use crate::report::Row;
-use crate::scenarios::jobs::{leader_sidecar_usage, wait_for_leader};
+use crate::scenarios::jobs::{leader_sidecar_usage, single_server, wait_for_leader};
 use crate::scenarios::{STARTUP_TIMEOUT, seconds};
 use crate::servers::Servers;
 use crate::workload::jobs::Schedule;
@@ -38,7 +38,7 @@ const CLOCK_TICK: Duration = Duration::from_millis(10);
 /// Restarts a single server with 100, 1,000 and 10,000 `forbid` jobs. All jobs are due while it is down for the last
 /// time. The sidecar must stay below 32 MiB, and its checks must cost dkron less than 2% of a core.
 pub fn many_jobs(cluster: &Cluster) -> Result<()> {
-    let manifest = MANIFEST_WITH_VOLUMES.replace("replicas: 3", "replicas: 1").replace("expect=3", "expect=1");
+    let manifest = single_server(MANIFEST_WITH_VOLUMES);
     let servers = Servers::apply(cluster, "many", &annotate_template(&manifest, "dkron-ha.io/jobs-copy: none")?)?;
     servers.wait_until_healthy(1, STARTUP_TIMEOUT)?;
     wait_for_heartbeat(&servers)?;
@@ -60,20 +60,77 @@ pub fn many_jobs(cluster: &Cluster) -> Result<()> {
     measure_sidecar(&servers, due)
 }
 
+/// Gives each of 10,000 daily jobs an execution. They are due evenly over the day, ask for catch-up, and are backed up.
+/// The sidecar must stay below 32 MiB, and cost dkron less than 3% of a core.
+pub fn many_jobs_with_a_history(cluster: &Cluster) -> Result<()> {
+    let manifest = annotate_template(&single_server(MANIFEST_WITH_VOLUMES), "dkron-ha.io/catch-up: 30m")?;
+    let servers = Servers::apply(cluster, "many", &manifest)?;
+    servers.wait_until_healthy(1, STARTUP_TIMEOUT)?;
+    let leader = wait_for_leader(&servers)?;
+    for number in 0..JOB_COUNT {
+        pod_client::jobs::send(leader, &daily_job(number, (number * 86_400 / JOB_COUNT).try_into()?))?;
+    }
+    for number in 0..JOB_COUNT {
+        pod_client::request(
+            (leader, DKRON_HTTP),
+            "POST",
+            &format!("/v1/jobs/{}/run", job_name(number)),
+            None,
+            seconds(60),
+        )?;
+    }
+    wait_for_backup(&servers, JOB_COUNT)?;
+    let DkronCpu { with_sidecar, without_sidecar } = measure_dkron_cpu(&servers, seconds(180))?;
+    let peak_rss = leader_sidecar_usage(&servers)?.peak_rss_kib;
+    Row::new(cluster, "10,000 daily jobs with a history", "the sidecar uses < 32 MiB, and adds < 3% of a core to dkron")
+        .measure("dkron's CPU with the sidecar", format!("{with_sidecar:.2}%"))
+        .measure("with the sidecar stopped", format!("{without_sidecar:.2}%"))
+        .measure("the sidecar's peak RSS in KiB", peak_rss)
+        .check(with_sidecar - without_sidecar < 3.0, "the checks cost dkron too much CPU time")
+        .check(peak_rss < MEMORY_LIMIT_KIB, "the sidecar used too much memory")
+        .finish()
+}
+
+fn job_name(number: usize) -> String {
+    format!("invoice-{number:05}")
+}
+
+/// A `forbid` job that is due daily at the time of day of `due`, which is a Unix time.
+fn daily_job(number: usize, due: u64) -> Value {
+    json!({
+        "name": job_name(number),
+        "schedule": Schedule::At(due).cron(),
+        "timezone": "UTC",
+        "concurrency": "forbid",
+        "executor": "shell",
+        "executor_config": {"command": "true"},
+    })
+}
+
+/// Percentages of one core.
+struct DkronCpu {
+    with_sidecar: f64,
+    without_sidecar: f64,
+}
+
+/// Measures the leader's dkron for `interval`, and then for a minute while its sidecar is stopped.
+fn measure_dkron_cpu(servers: &Servers<'_>, interval: Duration) -> Result<DkronCpu> {
+    let server = servers.leader()?;
+    let dkron = servers.find_dkron_process(&server)?;
+    let with_sidecar = measure_cpu_percent(&dkron, interval)?;
+    let sidecar = servers.find_process(&server.name, "dkron-ha\0label")?;
+    servers.run_shell(&format!("kill -STOP {sidecar}"))?;
+    let without_sidecar = measure_cpu_percent(&dkron, seconds(60));
+    servers.run_shell(&format!("kill -CONT {sidecar}"))?;
+    Ok(DkronCpu { with_sidecar, without_sidecar: without_sidecar? })
+}
+
 /// Creates jobs that are due daily at the time of day of `due`, which is a Unix time.
 fn create_jobs(servers: &Servers<'_>, numbers: Range<usize>, due: Duration) -> Result<()> {
     let leader = wait_for_leader(servers)?;
     for number in numbers {
         ensure!(unix_time() + seconds(15) < due, "only {number} jobs could be created within {SETUP_TIME:?}");
-        let job = json!({
-            "name": format!("invoice-{number:05}"),
-            "schedule": Schedule::At(due.as_secs()).cron(),
-            "timezone": "UTC",
-            "concurrency": "forbid",
-            "executor": "shell",
-            "executor_config": {"command": "true"},
-        });
-        pod_client::jobs::send(leader, &job)?;
+        pod_client::jobs::send(leader, &daily_job(number, due.as_secs()))?;
     }
     Ok(())
 }
@@ -98,16 +155,10 @@ fn measure_sidecar(servers: &Servers<'_>, due: Duration) -> Result<()> {
     let rss_after_outage = peak_rss()?;
 
     sleep_until(started_at + seconds(20))?;
-    let server = servers.leader()?;
-    let dkron = servers.find_dkron_process(&server)?;
-    let with_sidecar = measure_cpu_percent(&dkron, seconds(120))?;
+    let DkronCpu { with_sidecar, without_sidecar } = measure_dkron_cpu(servers, seconds(120))?;
     let rss_after_checks = peak_rss()?;
-    let sidecar = servers.find_process(&server.name, "dkron-ha\0label")?;
-    servers.run_shell(&format!("kill -STOP {sidecar}"))?;
-    let without_sidecar = measure_cpu_percent(&dkron, seconds(60));
-    servers.run_shell(&format!("kill -CONT {sidecar}"))?;
-    let without_sidecar = without_sidecar?;
 
+    let server = servers.leader()?;
     servers.run_kubectl(&["annotate", "pod", &server.name, "--overwrite", "dkron-ha.io/jobs-copy=secret"])?;
     let is_backed_up = wait_for_backup(servers, JOB_COUNT).is_ok();
     let rss_with_backup = peak_rss()?;

@@ -3,6 +3,7 @@
 //! The scenarios observe dkron-ha as a user would, through its CLI, Events and dkron's API. The workload's ledger shows
 //! what the jobs really did.
 
+pub mod audit;
 pub mod benchmark;
 pub mod crashes;
 pub mod live_runs;
@@ -219,7 +220,7 @@ fn wait_for_gap(servers: &Servers<'_>, ended_after: Duration, timeout: Duration)
 }
 
 /// Waits until the leader's sidecar has recorded that the scheduler runs. No gap can be reported before that.
-fn wait_for_heartbeat(servers: &Servers<'_>) -> Result<()> {
+pub fn wait_for_heartbeat(servers: &Servers<'_>) -> Result<()> {
     let find_lease = || servers.kubectl.find("lease", &servers.namespace, "dkron-ha-scheduler");
     wait_until("the scheduler's heartbeat", STARTUP_TIMEOUT, find_lease).map(drop)
 }
@@ -234,17 +235,20 @@ fn wait_for_backup(servers: &Servers<'_>, job_count: usize) -> Result<()> {
 }
 
 /// Scales to zero, and kills the servers that have not stopped after 10 s, so that the outage begins on time.
-fn stop_all_servers(servers: &Servers<'_>) -> Result<()> {
+pub fn stop_all_servers(servers: &Servers<'_>) -> Result<()> {
     scale(servers, 0)?;
     let wait_until_gone =
         |timeout| wait_until("all servers to be gone", timeout, || Ok(servers.list()?.is_empty().then_some(())));
     wait_until_gone(seconds(10)).or_else(|_| {
-        servers.run_kubectl(&["delete", "pods", "--all", "--grace-period=1", "--wait=false", "--ignore-not-found"])?;
+        servers
+            .list()?
+            .iter()
+            .try_for_each(|server| servers.delete(server, &["--grace-period=1", "--ignore-not-found"]))?;
         wait_until_gone(STARTUP_TIMEOUT)
     })
 }
 
-fn scale(servers: &Servers<'_>, replicas: usize) -> Result<()> {
+pub fn scale(servers: &Servers<'_>, replicas: usize) -> Result<()> {
     servers.run_kubectl(&["scale", "statefulset/dkron", &format!("--replicas={replicas}")]).map(drop)
 }
 
@@ -262,6 +266,6 @@ fn parse_time(text: &str) -> Result<Duration> {
 }
 
 /// Sleeps until this Unix time, unless the suite is interrupted.
-fn sleep_until(time: Duration) -> Result<()> {
+pub fn sleep_until(time: Duration) -> Result<()> {
     wait_until("the clock to advance", Duration::MAX, || Ok((unix_time() >= time).then_some(())))
 }

@@ -27,15 +27,20 @@ const RESTART_NOTICES: [&str; 2] = ["need a restart", "needs a restart"];
 /// Every job and the job backup must survive an upgrade and a downgrade, and each release must be able to restore the
 /// backup that the other one wrote.
 pub fn from_the_previous_release(cluster: &Cluster) -> Result<()> {
+    with_previous_release(cluster, upgrade_and_downgrade)
+}
+
+/// Uninstalls dkron-ha, runs `scenario` with the previous release, and installs the current one again.
+pub(super) fn with_previous_release(cluster: &Cluster, scenario: fn(&Cluster, &Release) -> Result<()>) -> Result<()> {
     let previous = Release::previous(cluster)?;
     uninstall(cluster)?;
-    let result = upgrade_and_downgrade(cluster, &previous);
+    let result = scenario(cluster, &previous);
     cluster.switch_image(images::DKRON_HA)?;
     result
 }
 
 fn upgrade_and_downgrade(cluster: &Cluster, previous: &Release) -> Result<()> {
-    let current = Release { image: images::DKRON_HA, program: cluster.assets.dkron_ha.clone() };
+    let current = Release::current(cluster);
     previous.install(cluster)?;
     let mut sets = Sets::start(cluster)?;
 
@@ -54,13 +59,17 @@ fn upgrade_and_downgrade(cluster: &Cluster, previous: &Release) -> Result<()> {
     upgraded.and(row.finish())
 }
 
-struct Release {
-    image: &'static str,
+pub(super) struct Release {
+    pub image: &'static str,
     /// The release's `dkron-ha`.
-    program: PathBuf,
+    pub program: PathBuf,
 }
 
 impl Release {
+    pub fn current(cluster: &Cluster) -> Self {
+        Self { image: images::DKRON_HA, program: cluster.assets.dkron_ha.clone() }
+    }
+
     /// Takes the program of the previous release out of its image.
     fn previous(cluster: &Cluster) -> Result<Self> {
         let program = cluster.control_plane.state_dir.join("previous-dkron-ha");
@@ -71,7 +80,7 @@ impl Release {
 
     /// Applies the release's manifests, and waits until the webhook pods of any other release are gone. Until then,
     /// those pods answer on the API server's existing connections, and so can still inject their own wrapper.
-    fn install(&self, cluster: &Cluster) -> Result<()> {
+    pub fn install(&self, cluster: &Cluster) -> Result<()> {
         let command = format!("'{}' manifests --image {} | kubectl apply -f -", self.program.display(), self.image);
         shell::run(cluster, cluster.kubectl(), &command)?;
         cluster.wait_for_webhook()?;

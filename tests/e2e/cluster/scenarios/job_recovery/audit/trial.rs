@@ -1,0 +1,232 @@
+//! Creates daily jobs that are each due once, and compares what dkron-ha reports about them with the ledger.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::Duration;
+
+use anyhow::{Result, anyhow};
+use serde::Deserialize;
+use serde_json::json;
+
+use crate::network::CONTROL_PLANE_IP;
+use crate::pod_client;
+use crate::report::Row;
+use crate::scenarios::adoption::wait_for_leader;
+use crate::scenarios::job_recovery::{parse_time, run_cli};
+use crate::scenarios::{STARTUP_TIMEOUT, seconds};
+use crate::servers::Servers;
+use crate::workload::jobs::{Job, Schedule, Tag};
+use crate::workload::ledger::Ledger;
+use crate::workload::unix_time;
+
+/// A miss must be reported before the cluster has been healthy for this long.
+const REPORT_LIMIT: Duration = seconds(120);
+
+/// A run that was due this shortly before a crash may have been cut off between its start and its record.
+const CRASH_WINDOW: Duration = Duration::from_millis(1500);
+
+/// The output of `dkron-ha jobs missed -o json`.
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Missed {
+    pub misses: Vec<Miss>,
+    checked_until: Option<String>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+pub struct Miss {
+    pub job: String,
+    pub cause: String,
+    pub outcome: Outcome,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+pub struct Outcome {
+    pub state: String,
+    #[serde(default)]
+    reason: String,
+}
+
+impl Missed {
+    pub fn read(servers: &Servers<'_>) -> Result<Self> {
+        Ok(serde_json::from_value(run_cli(servers, &["jobs", "missed", "-o", "json"])?.ok()?.json()?)?)
+    }
+
+    pub fn is_checked_until(&self, time: Duration) -> bool {
+        self.checked_until.as_deref().is_some_and(|until| parse_time(until).is_ok_and(|until| until >= time))
+    }
+}
+
+pub struct DailyJob {
+    pub name: String,
+    /// As Unix time.
+    pub due: Duration,
+    pub has_catch_up: bool,
+}
+
+pub struct Trial<'a> {
+    servers: &'a Servers<'a>,
+    pub ledger: Ledger,
+    pub jobs: Vec<DailyJob>,
+    /// Tells the jobs apart from those of an earlier trial in the same cluster.
+    pub name_prefix: String,
+    /// What has been reported about each job, and when that was first seen.
+    reported: BTreeMap<String, Reported>,
+    /// The Unix times at which the cluster was disrupted.
+    pub disruptions: Vec<Range<Duration>>,
+    pub crashes: Vec<Duration>,
+}
+
+struct Reported {
+    miss: Miss,
+    first_seen: Duration,
+}
+
+impl<'a> Trial<'a> {
+    pub fn new(servers: &'a Servers<'a>) -> Result<Self> {
+        let ledger = Ledger::start(CONTROL_PLANE_IP)?;
+        Ok(Self {
+            servers,
+            ledger,
+            jobs: Vec::new(),
+            name_prefix: "daily".into(),
+            reported: BTreeMap::new(),
+            disruptions: Vec::new(),
+            crashes: Vec::new(),
+        })
+    }
+
+    /// Creates a job on the agents for each of these Unix seconds. Every other one forbids overlapping runs.
+    pub fn add_jobs(&mut self, due_times: impl Iterator<Item = u64>, has_catch_up: bool) -> Result<()> {
+        let leader = wait_for_leader(self.servers, STARTUP_TIMEOUT)?;
+        for due in due_times {
+            let name = format!("{}-{}", self.name_prefix, self.jobs.len());
+            let mut job = Job::new(&name, Schedule::At(due), 0, &Tag::agent());
+            job.forbid = self.jobs.len().is_multiple_of(2);
+            let mut definition = job.definition(self.ledger.address);
+            if has_catch_up {
+                definition["metadata"] = json!({"dkron-ha.io/catch-up": "30m"});
+            }
+            pod_client::jobs::send(leader, &definition)?;
+            self.jobs.push(DailyJob { name, due: seconds(due), has_catch_up });
+        }
+        Ok(())
+    }
+
+    /// Runs `disrupt` while the report is being watched. Then waits until every job that was due by its end has run or
+    /// has been reported, or the time for that is up, and forgets the later jobs.
+    pub fn observe(&mut self, disrupt: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
+        let servers = self.servers;
+        let is_over = AtomicBool::new(false);
+        let mut reported = std::mem::take(&mut self.reported);
+        let result = thread::scope(|scope| {
+            let watcher = scope.spawn(|| {
+                while !is_over.load(Ordering::Relaxed) {
+                    poll(servers, &mut reported);
+                }
+            });
+            let result = disrupt(self);
+            is_over.store(true, Ordering::Relaxed);
+            result.and(watcher.join().map_err(|_| anyhow!("the watcher panicked")))
+        });
+        self.reported = reported;
+        result?;
+
+        let ended_at = unix_time();
+        self.jobs.retain(|job| job.due < ended_at);
+        while unix_time() < ended_at + 2 * REPORT_LIMIT {
+            // A run that has started must not be reported later either, so the audit has to get past all due times.
+            let is_checked = poll(servers, &mut self.reported).is_checked_until(ended_at);
+            if is_checked && self.jobs.iter().all(|job| self.is_settled(job)) {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn is_settled(&self, job: &DailyJob) -> bool {
+        match self.reported.get(&job.name) {
+            Some(reported) => !["waiting", "claimed"].contains(&&*reported.miss.outcome.state),
+            None => !self.starts(job).is_empty(),
+        }
+    }
+
+    /// The Unix times at which the job has started.
+    pub fn starts(&self, job: &DailyJob) -> Vec<Duration> {
+        self.ledger.runs().into_iter().filter(|run| run.job == job.name).map(|run| run.started).collect()
+    }
+
+    pub fn report_of(&self, job: &DailyJob) -> Option<&Miss> {
+        self.reported.get(&job.name).map(|reported| &reported.miss)
+    }
+
+    /// Returns how the report and the ledger contradict the guarantee for one job, if they do.
+    fn find_violation(&self, job: &DailyJob) -> Option<&'static str> {
+        let starts = self.starts(job).len();
+        let Some(Miss { outcome, .. }) = self.report_of(job) else {
+            return (starts == 0).then_some("neither ran nor was reported");
+        };
+        match (&*outcome.state, starts) {
+            ("unknown", _) if outcome.reason.contains("lost with the disks") => None,
+            ("caughtUp", 1) if job.has_catch_up => None,
+            ("lost", 0) if !job.has_catch_up => None,
+            (_, 0) => Some("did not run, and has the wrong outcome"),
+            _ => Some("started, but was reported"),
+        }
+    }
+
+    /// For how long the cluster was healthy between a job's due time and its report.
+    fn report_delay(&self, job: &DailyJob) -> Option<Duration> {
+        let reported_at = self.reported.get(&job.name)?.first_seen;
+        let overlap = |fault: &Range<Duration>| fault.end.min(reported_at).saturating_sub(fault.start.max(job.due));
+        Some(reported_at.saturating_sub(job.due).saturating_sub(self.disruptions.iter().map(overlap).sum()))
+    }
+
+    /// Checks that each job has run or was reported in time, and that each job with catch-up has run.
+    pub fn check(&self, row: Row) -> Row {
+        let mut row = row;
+        let mut cut_off = Vec::new();
+        for job in &self.jobs {
+            let Some(violation) = self.find_violation(job) else { continue };
+            let description = format!("{} (due at {:?}) {violation}: {:?}", job.name, job.due, self.report_of(job));
+            if self.crashes.iter().any(|crash| (job.due..job.due + CRASH_WINDOW).contains(crash)) {
+                cut_off.push(description);
+            } else {
+                row = row.check(false, &description);
+            }
+        }
+        let mut reports = BTreeMap::<_, usize>::new();
+        for job in &self.jobs {
+            if let Some(Miss { cause, outcome, .. }) = self.report_of(job) {
+                *reports.entry(format!("{cause}/{}", outcome.state)).or_default() += 1;
+            }
+        }
+        let never_ran = |has_catch_up| {
+            self.jobs.iter().filter(|job| job.has_catch_up == has_catch_up && self.starts(job).is_empty()).count()
+        };
+        let duplicated: Vec<_> =
+            self.jobs.iter().filter(|job| self.starts(job).len() > 1).map(|job| &job.name).collect();
+        let delay = self.jobs.iter().filter_map(|job| self.report_delay(job)).max().unwrap_or_default();
+        row.measure("jobs due", self.jobs.len())
+            .measure("never ran with catch-up", never_ran(true))
+            .measure("without", never_ran(false))
+            .measure("reported", format!("{reports:?}"))
+            .measure("duplicated", format!("{duplicated:?}"))
+            .measure("cut off by a crash between start and record", format!("{cut_off:?}"))
+            .measure_time("longest healthy time until a report", delay)
+            .at_most(delay, REPORT_LIMIT, "reporting a miss")
+    }
+}
+
+/// Reads the report once, after a pause. It is empty while the API server is down.
+fn poll(servers: &Servers<'_>, reported: &mut BTreeMap<String, Reported>) -> Missed {
+    thread::sleep(seconds(3));
+    let missed = Missed::read(servers).unwrap_or_default();
+    for miss in missed.misses.iter().cloned() {
+        let first_seen = reported.get(&miss.job).map_or_else(unix_time, |earlier| earlier.first_seen);
+        reported.insert(miss.job.clone(), Reported { miss, first_seen });
+    }
+    missed
+}

@@ -1,0 +1,84 @@
+//! Upgrades from the previous release, downgrades, and upgrades again, with an outage under each release.
+
+use std::collections::BTreeSet;
+
+use anyhow::Result;
+use serde_json::json;
+
+use crate::cluster::Cluster;
+use crate::kubernetes::wait::wait_until;
+use crate::ledger::MANIFEST_WITH_VOLUMES;
+use crate::network::CONTROL_PLANE_IP;
+use crate::pod_client;
+use crate::report::Row;
+use crate::scenarios::job_recovery::{scale, sleep_until, stop_all_servers, wait_for_heartbeat};
+use crate::scenarios::{STARTUP_TIMEOUT, seconds};
+use crate::servers::{Servers, job_names};
+use crate::workload::jobs::{Job, Schedule, Tag};
+use crate::workload::ledger::Ledger;
+use crate::workload::unix_time;
+
+use super::previous_release::{Release, with_previous_release};
+use super::wait_for_release;
+
+/// Each release must keep the runs that the other has reported. All jobs ask for catch-up, but only a miss that the
+/// current release has found itself may be started.
+pub fn from_the_previous_release_with_reports(cluster: &Cluster) -> Result<()> {
+    with_previous_release(cluster, |cluster, previous| {
+        let current = &Release::current(cluster);
+        previous.install(cluster)?;
+        let servers = Servers::apply(cluster, "reports", MANIFEST_WITH_VOLUMES)?;
+        servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
+        wait_for_heartbeat(&servers)?;
+        let ledger = Ledger::start(CONTROL_PLANE_IP)?;
+        let mut jobs = BTreeSet::new();
+        for (job, release) in [("first", previous), ("upgraded", current), ("downgraded", previous), ("last", current)]
+        {
+            if !jobs.is_empty() {
+                release.install(cluster)?;
+                servers.run_kubectl(&["rollout", "restart", "statefulset/dkron"])?;
+                wait_for_release(&servers, release.image)?;
+            }
+            miss_a_run(&servers, job, &ledger)?;
+            jobs.insert(job.to_owned());
+            for reader in [previous, current] {
+                wait_until(&format!("{} to report {jobs:?}", reader.image), STARTUP_TIMEOUT, || {
+                    Ok((reported_jobs(&servers, reader)? == jobs).then_some(()))
+                })?;
+            }
+            if release.image == current.image {
+                wait_until("the catch-up", STARTUP_TIMEOUT, || {
+                    Ok(ledger.runs().into_iter().find(|run| run.job == job))
+                })?;
+            }
+        }
+        let started: Vec<_> = ledger.runs().into_iter().map(|run| run.job).collect();
+        let kept: BTreeSet<_> = job_names(servers.leader_address()?)?.into_iter().collect();
+        Row::new(cluster, "an outage under each of two releases, twice", "both report all misses; no old miss starts")
+            .measure("started", format!("{started:?}"))
+            .check(started == ["upgraded", "last"], "the wrong jobs were started")
+            .check(kept == jobs, "a job is gone")
+            .finish()
+    })
+}
+
+/// Creates a job that asks for catch-up, and stops all servers while it is due.
+fn miss_a_run(servers: &Servers<'_>, name: &str, ledger: &Ledger) -> Result<()> {
+    let outage = unix_time() + seconds(30);
+    let due = outage + seconds(15);
+    let mut job = Job::new(name, Schedule::At(due.as_secs()), 0, &Tag::server()).definition(ledger.address);
+    job["metadata"] = json!({"dkron-ha.io/catch-up": "1h"});
+    pod_client::jobs::send(servers.leader_address()?, &job)?;
+    sleep_until(outage)?;
+    stop_all_servers(servers)?;
+    sleep_until(due)?;
+    scale(servers, 3)?;
+    servers.wait_until_healthy(3, STARTUP_TIMEOUT)
+}
+
+/// The jobs that the release's `jobs missed` lists in its gaps.
+fn reported_jobs(servers: &Servers<'_>, release: &Release) -> Result<BTreeSet<String>> {
+    let report = servers.run_shell(&format!("sleep 1; '{}' jobs missed -o json", release.program.display()))?.json()?;
+    let missed = report["gaps"].as_array().into_iter().flatten().filter_map(|gap| gap["missed"].as_array()).flatten();
+    Ok(missed.filter_map(|missed| missed["job"].as_str().map(str::to_owned)).collect())
+}

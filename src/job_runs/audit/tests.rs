@@ -180,7 +180,7 @@ fn the_last_of_thousands_of_runs_that_were_due_together_may_be_minutes_late() {
     let mut backlog = Backlog::default();
     let mut result = |due_jobs, now| {
         backlog.update(due_jobs, at(now));
-        Case { backlog, now, ..Case::new(at_50(), []) }.result()
+        Case { now, backlog, ..Case::new(at_50(), []) }.result()
     };
     assert_eq!([result(5000, 60), result(100, 195), result(1, 270)], ["50?", "50?", "1 50-50 Unknown"]);
 }

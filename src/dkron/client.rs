@@ -12,9 +12,9 @@ use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 use tokio::time::timeout;
 
-use super::DkronError;
 use super::json_array::{JsonArray, MAX_ITEM_BYTES};
 use super::types::{Execution, Job, Member, Tags};
+use super::{DkronError, if_found};
 
 const JOBS_PATH: &str = "/v1/jobs";
 
@@ -57,10 +57,7 @@ impl<T: DkronTransport> Dkron<'_, T> {
 
     /// Reads the JSON of one job with all its fields. Returns `None` if it does not exist.
     pub async fn job_json(&self, name: &str) -> Result<Option<String>, DkronError> {
-        match self.get_bytes(&job_path(name)).await {
-            Err(error) if error.is_not_found() => Ok(None),
-            body => Ok(Some(String::from_utf8_lossy(&body?).into())),
-        }
+        Ok(if_found(self.get_bytes(&job_path(name)).await)?.map(|body| String::from_utf8_lossy(&body).into()))
     }
 
     /// Creates or replaces one job. Returns `false` if dkron rejects it as invalid, or because its parent is missing.

@@ -34,8 +34,13 @@ pub enum DkronError {
     Failed(String),
 }
 
-impl DkronError {
-    pub fn is_not_found(&self) -> bool {
-        matches!(self, Self::Status { status: StatusCode::NOT_FOUND, .. })
+/// Returns `None` if a request has failed because its job does not exist.
+///
+/// # Errors
+/// Passes on any other error.
+pub fn if_found<V>(result: Result<V, DkronError>) -> Result<Option<V>, DkronError> {
+    match result {
+        Err(DkronError::Status { status: StatusCode::NOT_FOUND, .. }) => Ok(None),
+        result => result.map(Some),
     }
 }

@@ -36,6 +36,11 @@ pub fn window_of(job: &Job, default: Window) -> Result<Window, InvalidWindow> {
     job.catch_up.as_deref().map_or(Ok(default), parse_window)
 }
 
+/// Whether a job asks for catch-up.
+pub fn is_requested(job: &Job, default: Window) -> bool {
+    matches!(window_of(job, default), Ok(Some(_)))
+}
+
 /// The outcome that a newly found miss begins with.
 pub fn first_outcome(job: &Job, default: Window, due: Timestamp, now: Timestamp) -> Outcome {
     match window_of(job, default).ok().flatten().map(|window| due + window) {
@@ -91,8 +96,7 @@ impl CatchUp<'_> {
         if let Some(at) = first_start_since(executions.iter().chain(dispatched()), self.due) {
             return Some(Decision::Finish(Outcome::Superseded { at }));
         }
-        let asks_for_it = matches!(window_of(job, self.default_window), Ok(Some(_)));
-        if job.disabled || !job.is_active_at(self.now) || !asks_for_it {
+        if job.disabled || !job.is_active_at(self.now) || !is_requested(job, self.default_window) {
             return Some(Decision::Finish(Outcome::Cancelled));
         }
         if self.now > self.deadline {

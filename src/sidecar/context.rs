@@ -60,8 +60,7 @@ impl Context {
     /// Asks the wrapper at `ip` what could be a run of `job`. Returns `None` if it does not say.
     pub(super) async fn run_activity(&self, ip: IpAddr, job: &str) -> Option<RunActivity> {
         let path = format!("{}{}", path::RUNS, escape_name(job));
-        let response = wrapper_client::request(&self.config, ip, Method::GET, &path).await.ok()?;
-        serde_json::from_str(&response.body).ok().filter(|_| response.status == 200)
+        wrapper_client::request(&self.config, ip, Method::GET, &path).await.ok()?.json()
     }
 
     /// Asks this pod's wrapper for the time zone in which dkron evaluates schedules that name none.

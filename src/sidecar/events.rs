@@ -207,8 +207,7 @@ pub(super) async fn fetch_wrapper_state(config: &SidecarConfig) -> Option<Wrappe
 
 /// Fetches a JSON document from the wrapper. Returns `None` if the request fails or the response cannot be parsed.
 async fn fetch_json<T: DeserializeOwned>(config: &SidecarConfig, path: &str) -> Option<T> {
-    let wrapper_client::WrapperResponse { status, body } = wrapper_client::get(config, path).await.ok()?;
-    if status == 200 { serde_json::from_str(&body).ok() } else { None }
+    wrapper_client::get(config, path).await.ok()?.json()
 }
 
 /// Truncates an Event's message to the characters that start within its first [`MAX_NOTE_BYTES`] bytes.

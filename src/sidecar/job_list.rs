@@ -53,8 +53,9 @@ pub(super) async fn read(
     }
     let default_window = context.default_catch_up();
     let has_long_period = |job: &&Job| {
-        let is_caught_up = matches!(catch_up::window_of(job, default_window), Ok(Some(_)));
-        job.is_scheduled() && schedule::every_period(&job.schedule) >= Some(LONG_PERIOD) && !is_caught_up
+        job.is_scheduled()
+            && schedule::every_period(&job.schedule) >= Some(LONG_PERIOD)
+            && !catch_up::is_requested(job, default_window)
     };
     context.status.send_modify(|status| {
         status.count = Some(jobs.len());

@@ -8,6 +8,7 @@ use hyper::body::Bytes;
 use hyper::{Method, Request};
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
+use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
 use super::SidecarConfig;
@@ -31,6 +32,13 @@ pub(super) struct WrapperResponse {
     pub status: u16,
     /// The trimmed body. It is empty if it is too large or cannot be read.
     pub body: String,
+}
+
+impl WrapperResponse {
+    /// Returns `None` unless the request has succeeded, and the body can be parsed.
+    pub fn json<T: DeserializeOwned>(&self) -> Option<T> {
+        if self.status == 200 { serde_json::from_str(&self.body).ok() } else { None }
+    }
 }
 
 /// Sends a GET request to this pod's wrapper.

@@ -18,8 +18,8 @@ use crate::cli::text_wrap::printable;
 use crate::common::diagnostics::{JOB_BLOCKED, JOB_NOT_AVAILABLE, RUN_IN_PROGRESS, RUNS_NOT_CHECKED};
 use crate::common::names::{annotation, injected};
 use crate::common::text::count_of;
-use crate::dkron::Dkron;
 use crate::dkron::types::{Execution, Job};
+use crate::dkron::{Dkron, if_found};
 use crate::job_runs::RunError;
 use crate::job_runs::status::{SchedulerState, UnblockRequest};
 
@@ -59,10 +59,9 @@ pub async fn run(client: &Client, set: Option<&str>, name: &str) -> anyhow::Resu
     loop {
         let response = timeout(POLL_INTERVAL, &mut request).await.ok();
         let status = response.as_ref().and_then(|response| response.as_ref().ok()).copied();
-        let executions = match dkron.executions(name).await {
+        let Some(executions) = if_found(dkron.executions(name).await)? else {
             // dkron deletes an ephemeral job after its run.
-            Err(error) if error.is_not_found() => return Ok(format!("started {name}, which no longer exists")),
-            result => result?,
+            return Ok(format!("started {name}, which no longer exists"));
         };
         if let Some(started) = executions.iter().find(|execution| !before.iter().any(|old| old.is_same(execution))) {
             return Ok(format!("started {name} on {}", printable(&started.node_name)));
@@ -145,7 +144,7 @@ async fn read_job(dkron: &Dkron<'_, PodProxy<'_>>, name: &str) -> anyhow::Result
     // dkron allows no other characters in a name. Checking them also keeps `..` out of the URL.
     let is_valid = !name.is_empty() && name.chars().all(|letter| letter.is_alphanumeric() || "-_".contains(letter));
     ensure!(is_valid, not_found());
-    dkron.job(name).await.map_err(|error| if error.is_not_found() { not_found().into() } else { error.into() })
+    if_found(dkron.job(name).await)?.ok_or_else(|| not_found().into())
 }
 
 async fn read_unfinished(dkron: &Dkron<'_, PodProxy<'_>>, job: &str) -> anyhow::Result<Vec<Execution>> {

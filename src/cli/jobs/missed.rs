@@ -14,9 +14,7 @@ use crate::cli::check::{array_items, str_or_empty};
 use crate::cli::text_wrap::{printable, wrap};
 use crate::common::names::{label, object};
 use crate::common::text::{count_of, list_names};
-use crate::job_runs::report::{
-    GAP_LOG_SUFFIX, GapLog, Heartbeat, Miss, Outcome, REPORT_SUFFIX, Report, Stored, Trigger,
-};
+use crate::job_runs::report::{GAP_LOG_SUFFIX, GapLog, Heartbeat, Miss, Outcome, Report, Stored, Trigger};
 
 /// A heartbeat may be this late before the scheduler counts as not seen. That covers a transfer of leadership.
 const HEARTBEAT_TOLERANCE: SignedDuration = SignedDuration::from_secs(10);
@@ -44,15 +42,14 @@ pub async fn read(client: &Client, set: Option<&str>) -> anyhow::Result<Missed> 
         Err(error) if error.status == 404 => ConfigMap::default(),
         response => serde_json::from_value(response?)?,
     };
-    let mut keys = stored.binary_data.unwrap_or_default();
+    let keys = stored.binary_data.unwrap_or_default();
     // A cluster that has only just started has no key in the ConfigMap.
     let pods_path = format!("/api/v1/namespaces/{namespace}/pods?labelSelector={}", label::SERVER_OF);
     let pods = api_client::get(client, &pods_path).await?;
     let running = array_items(&pods["items"]).map(|pod| str_or_empty(&pod["metadata"]["labels"][label::SERVER_OF]));
     let clusters = keys.keys().filter_map(|key| key.strip_suffix(GAP_LOG_SUFFIX)).chain(running).collect();
     let cluster = api_client::select_cluster(set, &clusters, &format!("dkron cluster in namespace {namespace}"))?;
-    let mut take = |suffix| keys.remove(&format!("{cluster}{suffix}")).map(|value| value.0);
-    let report = Stored { report: take(REPORT_SUFFIX), gap_log: take(GAP_LOG_SUFFIX) }.decode();
+    let report = Stored::from_keys(keys, &cluster).decode();
     let report =
         report.with_context(|| format!("ConfigMap {name} is damaged; the leader will replace its contents"))?;
 

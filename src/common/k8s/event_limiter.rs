@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 /// How long to wait before an identical Event is published again. Kubernetes deletes an Event after an
 /// hour, so a lasting warning has to be repeated before then.
-const REPEAT_INTERVAL: Duration = Duration::from_secs(50 * 60);
+pub const REPEAT_INTERVAL: Duration = Duration::from_secs(50 * 60);
 
 /// Remembers when each recent Event was published.
 #[derive(Default)]

@@ -2,15 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use k8s_openapi::jiff::Timestamp;
 
 use crate::common::diagnostics::{CATCH_UP_FAILED, RUNS_MISSED};
+use crate::common::k8s::event_limiter::REPEAT_INTERVAL;
 use crate::common::text::{count_of, list_names};
 use crate::job_runs::RunError;
 use crate::job_runs::report::{Cause, Miss, Outcome};
-
-/// How often entries are announced again while they keep growing. Kubernetes deletes an Event after an hour.
-const REPEAT_INTERVAL: SignedDuration = SignedDuration::from_mins(50);
 
 /// The findings that no Event has announced yet.
 #[derive(Debug, Default)]
@@ -40,7 +38,7 @@ struct Misses {
 impl News {
     pub(super) fn add_miss(&mut self, miss: &Miss, is_new: bool, now: Timestamp) {
         let announced_at = self.announced_at.get(&miss.cause);
-        if !is_new && announced_at.is_some_and(|time| now.duration_since(*time) < REPEAT_INTERVAL) {
+        if !is_new && announced_at.is_some_and(|time| now < *time + REPEAT_INTERVAL) {
             return;
         }
         let Miss { job, runs, first_due, last_due, at_least, cause, outcome, .. } = miss.clone();

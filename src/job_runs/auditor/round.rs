@@ -7,7 +7,7 @@ use tokio::task::coop::consume_budget;
 
 use super::{Auditor, Environment, Observed};
 use crate::dkron::types::{Execution, Job};
-use crate::dkron::{Dkron, DkronError};
+use crate::dkron::{Dkron, DkronError, if_found};
 use crate::job_runs::audit::{Audit, Backlog, Finding, History, JobAudit, Need};
 use crate::job_runs::budget::Budget;
 use crate::job_runs::report::{Cause, Gap, JobMark, Miss, Outcome, Report};
@@ -247,8 +247,5 @@ async fn read_history(env: &impl Environment, jobs: &Jobs, job: &Job) -> Result<
 
 /// Returns `None` if the job has been deleted.
 pub(super) async fn read_executions(env: &impl Environment, job: &str) -> Result<Option<Vec<Execution>>, DkronError> {
-    match Dkron(env).executions(job).await {
-        Err(error) if error.is_not_found() => Ok(None),
-        executions => executions.map(Some),
-    }
+    if_found(Dkron(env).executions(job).await)
 }

@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 use super::round::read_executions;
 use super::{AuditError, Auditor, Environment, Observed};
 use crate::dkron::types::{Execution, Job};
-use crate::dkron::{Dkron, DkronError};
+use crate::dkron::{Dkron, DkronError, if_found};
 use crate::job_runs::Jobs;
 use crate::job_runs::catch_up::{CatchUp, Decision, first_start_since};
 use crate::job_runs::report::Outcome;
@@ -141,10 +141,7 @@ impl Auditor {
             if decision.is_none() && examined < BATCH_SIZE {
                 examined += 1;
                 // The list can be a minute old, and the job may have been disabled since.
-                let job = match Dkron(env).job(&pending.job).await {
-                    Err(error) if error.is_not_found() => None,
-                    job => Some(job?),
-                };
+                let job = if_found(Dkron(env).job(&pending.job).await)?;
                 let executions = read_executions(env, &pending.job).await?.unwrap_or_default();
                 decision = Some(self.describe(&pending, job.as_ref(), &facts).decide(&executions));
                 if decision == Some(Decision::Wait) {

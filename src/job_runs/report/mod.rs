@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 pub use gap::{DISPATCH_DELAY, Gap, Heartbeat, SchedulerStart};
 pub use gap_log::{GapLog, GapSummary};
 pub use miss::{Cause, Miss, Outcome, Trigger};
-pub use stored::{GAP_LOG_SUFFIX, REPORT_SUFFIX, Stored};
+pub use stored::{GAP_LOG_SUFFIX, Stored};
 
 /// The number of gaps whose misses are kept however old they are.
 const MAX_NOTABLE_GAPS: usize = 10;
@@ -138,7 +138,7 @@ impl Report {
     }
 
     /// The gap that caused a miss, if it is still known.
-    pub fn gap_of(&self, miss: &Miss) -> Option<&Gap> {
+    fn gap_of(&self, miss: &Miss) -> Option<&Gap> {
         self.gaps.iter().find(|gap| is_caused_by(miss, gap))
     }
 

@@ -1,11 +1,13 @@
 //! The stored form of the report: gzip-compressed JSON, under two keys per cluster.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::io::{self, BufReader, BufWriter, Read as _};
 
 use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
+use k8s_openapi::ByteString;
 use k8s_openapi::jiff::Timestamp;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -13,7 +15,7 @@ use serde::de::DeserializeOwned;
 use super::{Outcome, Report, is_caused_by};
 
 /// The suffix of a cluster's key for the report. A format that older releases would misread needs a new suffix.
-pub const REPORT_SUFFIX: &str = ".v2.json.gz";
+const REPORT_SUFFIX: &str = ".v2.json.gz";
 
 /// The suffix of a cluster's key for the [gap log](super::GapLog).
 pub const GAP_LOG_SUFFIX: &str = ".v1.json.gz";
@@ -37,6 +39,20 @@ pub struct Stored {
 }
 
 impl Stored {
+    /// Picks a cluster's keys from the ConfigMap's `binaryData`.
+    pub fn from_keys(mut keys: BTreeMap<String, ByteString>, cluster: &str) -> Self {
+        let mut take = |suffix| keys.remove(&format!("{cluster}{suffix}")).map(|value| value.0);
+        Self { report: take(REPORT_SUFFIX), gap_log: take(GAP_LOG_SUFFIX) }
+    }
+
+    pub fn into_keys(self, cluster: &str) -> BTreeMap<String, ByteString> {
+        let values = [(REPORT_SUFFIX, self.report), (GAP_LOG_SUFFIX, self.gap_log)];
+        values
+            .into_iter()
+            .filter_map(|(suffix, value)| Some((format!("{cluster}{suffix}"), ByteString(value?))))
+            .collect()
+    }
+
     /// Reads the report, with the gaps that a sidecar of an earlier release has added.
     ///
     /// # Errors

@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use axum::body::Body;
 use hyper::{Method, Response};
+use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::jiff::Timestamp;
-use k8s_openapi::{ByteString, NamespaceResourceScope};
 use kube::api::{ObjectMeta, Patch, PatchParams};
 use kube::{Api, Resource};
 use serde::Serialize;
@@ -25,7 +25,7 @@ use crate::common::names::{injected, object};
 use crate::dkron::direct::DkronSession;
 use crate::dkron::{Dkron, DkronError, DkronTransport};
 use crate::job_runs::auditor::{AuditError, Environment, Versioned};
-use crate::job_runs::report::{GAP_LOG_SUFFIX, Heartbeat, REPORT_SUFFIX, Stored};
+use crate::job_runs::report::{Heartbeat, Stored};
 use crate::sidecar::context::Context;
 use crate::sidecar::events;
 
@@ -74,10 +74,6 @@ impl<'a> Records<'a> {
         let name = object.meta().name.as_deref().unwrap_or_default();
         with_timeout(self.api::<K>().patch_metadata(name, &params, &Patch::Apply(object))).await.map(drop)
     }
-
-    fn key(&self, suffix: &str) -> String {
-        format!("{}{suffix}", self.cluster)
-    }
 }
 
 impl DkronTransport for Records<'_> {
@@ -90,9 +86,7 @@ impl Environment for Records<'_> {
     async fn read_report(&self) -> Result<Versioned, AuditError> {
         let config_map = with_timeout(self.api::<ConfigMap>().get_opt(object::MISSED_RUNS_CONFIG_MAP)).await?;
         let ConfigMap { metadata, binary_data, .. } = config_map.unwrap_or_default();
-        let mut keys = binary_data.unwrap_or_default();
-        let mut take = |suffix| keys.remove(&self.key(suffix)).map(|value| value.0);
-        let data = Stored { report: take(REPORT_SUFFIX), gap_log: take(GAP_LOG_SUFFIX) };
+        let data = Stored::from_keys(binary_data.unwrap_or_default(), &self.cluster);
         Ok(Versioned { version: metadata.resource_version, data })
     }
 
@@ -109,9 +103,7 @@ impl Environment for Records<'_> {
             }
             created.version
         };
-        let values = [(REPORT_SUFFIX, data.report), (GAP_LOG_SUFFIX, data.gap_log)];
-        let values = values.into_iter().filter_map(|(suffix, value)| Some((self.key(suffix), ByteString(value?))));
-        config_map.binary_data = Some(values.collect());
+        config_map.binary_data = Some(data.into_keys(&self.cluster));
         // Sidecars that only report gaps use the manager of the Lease here too. Their apply would delete the report if
         // that manager owned it.
         self.apply(&format!("dkron-ha-audit-{}", self.cluster), &config_map).await

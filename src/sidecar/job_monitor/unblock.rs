@@ -17,7 +17,7 @@ use crate::common::diagnostics;
 use crate::common::k8s::event_limiter::EventLimiter;
 use crate::common::text::list_names;
 use crate::dkron::types::{Execution, Job, Member};
-use crate::dkron::{DkronError, grpc};
+use crate::dkron::{DkronError, grpc, if_found};
 use crate::job_runs::budget::Budget;
 use crate::job_runs::status::{BlockCause, BlockedJob, UnblockRequest};
 use crate::job_runs::{Jobs, RunError};
@@ -86,11 +86,9 @@ impl<'a> Unblocker<'a> {
         let mut searched = Timestamp::MIN;
         loop {
             let mut result = self.handle_request().await;
-            let mut seen_list = searched;
             if let Some(jobs) = job_list::newer_than(&mut latest_jobs, searched) {
-                seen_list = jobs.read_at;
                 let search = self.search(&jobs).await;
-                searched = if search.is_ok() { seen_list } else { searched };
+                searched = if search.is_ok() { jobs.read_at } else { searched };
                 result = result.and(search);
             }
             result = result.and(self.follow_up().await);
@@ -105,7 +103,7 @@ impl<'a> Unblocker<'a> {
             tokio::select! {
                 () = sleep(delay), if !is_idle || seen != self.handled_request => {}
                 () = snapshots.wait_for(has_new_request).map(drop) => {}
-                _ = job_list::read_after(&mut latest_jobs, seen_list), if is_idle => {}
+                _ = job_list::read_after(&mut latest_jobs, searched), if is_idle => {}
             }
         }
     }
@@ -158,11 +156,8 @@ impl<'a> Unblocker<'a> {
     }
 
     async fn read_unfinished(&self, job: &str) -> Result<Vec<Execution>, DkronError> {
-        match self.context.dkron().executions(job).await {
-            Ok(executions) => Ok(executions.into_iter().filter(|execution| execution.ended_at().is_none()).collect()),
-            Err(error) if error.is_not_found() => Ok(Vec::new()),
-            Err(error) => Err(error),
-        }
+        let executions = if_found(self.context.dkron().executions(job).await)?;
+        Ok(executions.into_iter().flatten().filter(|execution| execution.ended_at().is_none()).collect())
     }
 
     /// Replaces the job's unfinished executions, and keeps what is known about those that were already followed.

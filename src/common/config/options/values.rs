@@ -130,8 +130,7 @@ pub fn parse_catch_up_seconds(text: &str) -> Option<u32> {
             "s" => 1,
             _ => return None,
         };
-        let number: u32 = number.parse().ok().filter(|_| !number.starts_with('+'))?;
-        sum.checked_add(number.checked_mul(seconds)?).filter(|sum| *sum <= MAX_SECONDS)
+        sum.checked_add(parse_digits(number)?.checked_mul(seconds)?).filter(|sum| *sum <= MAX_SECONDS)
     };
     text.split_inclusive(['h', 'm', 's']).try_fold(0, add_part).filter(|_| !text.is_empty())
 }

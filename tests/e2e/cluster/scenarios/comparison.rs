@@ -61,6 +61,12 @@ fn start_injected(cluster: &Cluster) -> Result<Servers<'_>> {
     Ok(servers)
 }
 
+/// Starts two agents. It finds the leader by asking dkron, so it also works without injection.
+pub fn add_agents(servers: &Servers<'_>) -> Result<()> {
+    servers.kubectl.apply(AGENTS_MANIFEST, &[])?.ok()?;
+    servers.wait_for_members_at(adoption::wait_for_leader(servers, STARTUP_TIMEOUT)?, 5, STARTUP_TIMEOUT)
+}
+
 /// Disrupts both clusters at the same time.
 fn compare(cluster: &Cluster, name: &str, measure: fn(&Servers<'_>) -> Result<Vec<Measurement>>) -> Result<()> {
     let Pair { plain, injected } = Pair::start(cluster)?;
@@ -165,8 +171,7 @@ fn under_workload(
     period: Duration,
     disrupt: impl FnOnce() -> Result<Duration>,
 ) -> Result<Vec<Measurement>> {
-    servers.kubectl.apply(AGENTS_MANIFEST, &[])?.ok()?;
-    servers.wait_for_members_at(adoption::wait_for_leader(servers, STARTUP_TIMEOUT)?, 5, STARTUP_TIMEOUT)?;
+    add_agents(servers)?;
     let mut workload = servers.start_workload(jobs)?;
     let time_to_stop = thread::scope(|scope| {
         let watcher = scope.spawn(|| watch_terminations(servers, period));

@@ -16,8 +16,8 @@ use crate::network::CONTROL_PLANE_IP;
 use crate::pod_client;
 use crate::report::Row;
 use crate::scenarios::adoption::wait_for_leader;
-use crate::scenarios::comparison::Pair;
-use crate::scenarios::job_runs::{AGENTS_MANIFEST, start_agents};
+use crate::scenarios::comparison::{Pair, add_agents};
+use crate::scenarios::job_runs::start_agents;
 use crate::scenarios::{STARTUP_TIMEOUT, nodes, repetitions, seconds};
 use crate::servers::Servers;
 use crate::workload::jobs::{self, Job, Schedule, Tag};
@@ -47,8 +47,8 @@ fn start_with_catch_up(cluster: &Cluster) -> Result<Servers<'_>> {
 }
 
 /// Creates a job for every other second of `period`, half of them with catch-up. Returns when the first is due.
-fn add_mixed_jobs(trial: &mut Trial<'_>, delay: u64, period: u64) -> Result<Duration> {
-    let first = unix_time().as_secs() + delay;
+fn add_mixed_jobs(trial: &mut Trial<'_>, period: u64) -> Result<Duration> {
+    let first = unix_time().as_secs() + NEW_JOB_DELAY;
     trial.add_jobs((first..first + period).step_by(4), true)?;
     trial.add_jobs((first + 2..first + period).step_by(4), false)?;
     Ok(seconds(first))
@@ -74,7 +74,7 @@ pub fn random_faults(cluster: &Cluster) -> Result<()> {
     let mut faults = Fault::ALL;
     random.shuffle(&mut faults);
     let mut trial = Trial::new(&servers)?;
-    let first_due = add_mixed_jobs(&mut trial, NEW_JOB_DELAY, MAX_PERIOD)?;
+    let first_due = add_mixed_jobs(&mut trial, MAX_PERIOD)?;
     trial.observe(|trial| {
         sleep_until(first_due)?;
         for fault in faults {
@@ -95,7 +95,7 @@ pub fn random_faults(cluster: &Cluster) -> Result<()> {
 pub fn two_faults(cluster: &Cluster) -> Result<()> {
     let servers = start(cluster, MANIFEST_WITH_VOLUMES)?;
     let mut trial = Trial::new(&servers)?;
-    let first_due = add_mixed_jobs(&mut trial, NEW_JOB_DELAY, 90)?;
+    let first_due = add_mixed_jobs(&mut trial, 90)?;
     trial.observe(|trial| {
         sleep_until(first_due)?;
         [Fault::NoAgents, Fault::AllServersDown].into_iter().try_for_each(|fault| cause(trial, &servers, fault))
@@ -187,7 +187,7 @@ pub fn quiet_workload(cluster: &Cluster) -> Result<()> {
         .finish()
 }
 
-/// Prints the README's table: what becomes of 100 daily jobs that fall due 3 s apart during six faults.
+/// Prints what becomes of 100 daily jobs that fall due 3 s apart during six faults.
 pub fn daily_jobs(cluster: &Cluster) -> Result<()> {
     const FAULTS: [Fault; 6] = [
         Fault::AgentDeployment,
@@ -198,10 +198,8 @@ pub fn daily_jobs(cluster: &Cluster) -> Result<()> {
         Fault::AllServersDown,
     ];
     let Pair { plain, injected } = Pair::start(cluster)?;
-    for servers in [&plain, &injected] {
-        servers.kubectl.apply(AGENTS_MANIFEST, &[])?.ok()?;
-        servers.wait_for_members_at(wait_for_leader(servers, STARTUP_TIMEOUT)?, 5, STARTUP_TIMEOUT)?;
-    }
+    add_agents(&plain)?;
+    add_agents(&injected)?;
     wait_for_heartbeat(&injected)?;
     let first_due = unix_time().as_secs() + NEW_JOB_DELAY;
     let due_times = || (first_due..).step_by(3).take(100);

@@ -57,20 +57,25 @@ impl<'a> AuditLoop<'a> {
     pub async fn run(
         &mut self,
         start: SchedulerStart,
-        latest_jobs: watch::Receiver<LatestJobs>,
+        mut latest_jobs: watch::Receiver<LatestJobs>,
         zone: Option<TimeZone>,
         sighting: watch::Receiver<Sighting>,
     ) {
         let context = self.context;
+        let delay = context.config.timing.audit_interval;
         let mut nodes = NodeHistory::default();
-        if let Ok(members) = context.dkron().members().await {
-            nodes.record(&members, Timestamp::now());
-        }
+        // The first runs can only be explained if the nodes are known from the start. A cluster without jobs has none.
+        let read_nodes = async {
+            let has_jobs = !job_list::read_after(&mut latest_jobs, start.started_by).await.all().is_empty();
+            if has_jobs && let Ok(members) = context.dkron().members().await {
+                nodes.record(&members, Timestamp::now());
+            }
+        };
+        // The delay lets dkron record the first runs, and lets the previous leader write its last heartbeat.
+        let _ = tokio::join!(sleep(delay), timeout(delay, read_nodes));
         let (heartbeat_error_tx, heartbeat_error) = watch::channel(None);
         let limiter = EventLimiter::default();
         let mut steps = Steps { context, latest_jobs, zone, nodes, failures: 0, heartbeat_error, limiter };
-        // The delay lets dkron record the first runs, and lets the previous leader write its last heartbeat.
-        sleep(context.config.timing.audit_interval).await;
         let checked_until = watch::Sender::new(None);
         let mut progress = checked_until.subscribe();
         let heartbeats = async {

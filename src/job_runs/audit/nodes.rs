@@ -34,6 +34,12 @@ struct Stay {
     last_checked: Timestamp,
 }
 
+impl Stay {
+    fn covers(&self, read: Timestamp) -> bool {
+        (self.first_seen..=self.last_seen).contains(&read)
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum End {
     Failed,
@@ -83,25 +89,37 @@ impl NodeHistory {
         self.stays.iter().any(|stay| stay.node == node && stay.end.is_none() && Some(&stay.first_seen) <= first_read)
     }
 
+    /// Whether no node with the job's tags was alive at the reads before and after `due`, so that dkron had none to choose.
+    pub(super) fn had_no_node(&self, job: &Job, due: Timestamp) -> bool {
+        matches!(self.reads_around(due)[..], [before, after] if !self.had_node(job, before) && !self.had_node(job, after))
+    }
+
     /// Returns what the nodes with the job's tags have to do with a run that was due at `due`, if anything.
     pub(super) fn explain(&self, job: &Job, due: Timestamp) -> Option<Cause> {
-        let stays = || self.stays.iter().filter(|stay| job.can_run_on(&stay.tags));
-        let next = self.reads.partition_point(|read| *read <= due);
-        let around = self.reads.iter().take(next + 1).skip(next.saturating_sub(1));
-        let around: Vec<_> = around.copied().filter(|read| read.duration_since(due).abs() <= MAX_DISTANCE).collect();
-        let covers = |stay: &Stay, read: &Timestamp| (stay.first_seen..=stay.last_seen).contains(read);
+        let around = self.reads_around(due);
         let has_ended = |end| {
-            stays().any(|stay| {
+            self.stays.iter().filter(|stay| job.can_run_on(&stay.tags)).any(|stay| {
                 let has_ended_soon = stay.end == Some(end) && stay.last_checked.duration_since(due) <= DETECTION_DELAY;
-                has_ended_soon && around.iter().any(|read| covers(stay, read))
+                has_ended_soon && around.iter().any(|read| stay.covers(*read))
             })
         };
         if has_ended(End::Failed) {
             Some(Cause::NodeGone)
-        } else if around.iter().any(|read| !stays().any(|stay| covers(stay, read))) {
+        } else if around.iter().any(|read| !self.had_node(job, *read)) {
             Some(Cause::NoNode)
         } else {
             has_ended(End::Left).then_some(Cause::NodeGone)
         }
+    }
+
+    /// The last read before `time` and the first one after it, unless they are too far away.
+    fn reads_around(&self, time: Timestamp) -> Vec<Timestamp> {
+        let next = self.reads.partition_point(|read| *read <= time);
+        let around = self.reads.iter().take(next + 1).skip(next.saturating_sub(1));
+        around.copied().filter(|read| read.duration_since(time).abs() <= MAX_DISTANCE).collect()
+    }
+
+    fn had_node(&self, job: &Job, read: Timestamp) -> bool {
+        self.stays.iter().any(|stay| stay.covers(read) && job.can_run_on(&stay.tags))
     }
 }

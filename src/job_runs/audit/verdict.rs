@@ -11,9 +11,10 @@ use crate::job_runs::schedule::Schedule;
 /// How long after its due time a run can still start. dkron tries to reach an unresponsive node for 47 s.
 const MAX_LATENESS: SignedDuration = SignedDuration::from_secs(55);
 
-/// The same for a run that an earlier scheduler should have dispatched, unless a node has failed since. It is long enough
-/// for Serf to notice such a failure.
-const FORMER_LEADER_LATENESS: SignedDuration = SignedDuration::from_secs(12);
+/// The same if dkron cannot be trying to reach a node: the job had none, or an earlier scheduler should have dispatched the
+/// run and no node has failed since. It is long enough for Serf to notice such a failure, and for the check of `forbid` to
+/// give up on a dead server.
+const SHORT_LATENESS: SignedDuration = SignedDuration::from_secs(12);
 
 /// dkron waits half a second per attempt before a retry, and at most this much more after a long run.
 const RETRY_BACKOFF: SignedDuration = SignedDuration::from_secs(10);
@@ -138,11 +139,13 @@ impl JobAudit<'_> {
         if let Some(restarted_due) = self.restarted_due(due) {
             return restarted_due < due.at + MAX_LATENESS && now < restarted_due + MAX_LATENESS;
         }
-        let has_lost_node = || self.audit.nodes.explain(self.job, due.at) == Some(Cause::NodeGone);
+        let nodes = self.audit.nodes;
+        let has_lost_node = || nodes.explain(self.job, due.at) == Some(Cause::NodeGone);
+        let had_no_node = || due.trigger == Trigger::Schedule && nodes.had_no_node(self.job, due.at);
         let lateness = if was_idle {
             return false;
-        } else if Some(active_at) <= self.scheduler_start() && !has_lost_node() {
-            FORMER_LEADER_LATENESS
+        } else if (Some(active_at) <= self.scheduler_start() && !has_lost_node()) || had_no_node() {
+            SHORT_LATENESS
         } else {
             MAX_LATENESS
         };

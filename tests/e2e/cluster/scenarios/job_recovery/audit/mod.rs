@@ -116,7 +116,7 @@ pub fn two_faults(cluster: &Cluster) -> Result<()> {
 pub fn catch_up_delay(cluster: &Cluster) -> Result<()> {
     let servers = start(cluster, MANIFEST_WITH_VOLUMES)?;
     let mut results = Vec::new();
-    for (fault, limit) in [(Fault::LeaderKilled, 30), (Fault::AllServersDown, 30), (Fault::NoAgents, 90)] {
+    for fault in [Fault::LeaderKilled, Fault::AllServersDown, Fault::NoAgents] {
         let mut trial = Trial::new(&servers)?;
         // This job shows when runs start again. It replaces the one of the previous trial.
         let tick = jobs::tick("tick", &Tag::agent()).definition(trial.ledger.address);
@@ -132,13 +132,23 @@ pub fn catch_up_delay(cluster: &Cluster) -> Result<()> {
         let ticks = runs_of(&trial.ledger, "tick");
         let longest_gap = ticks.windows(2).max_by_key(|pair| pair[1].started.saturating_sub(pair[0].started));
         let returned_at = longest_gap.context("the job `tick` did not run")?[1].started;
-        let last_start =
-            trial.jobs.iter().filter(|job| trial.report_of(job).is_some()).flat_map(|job| trial.starts(job));
-        let delay = last_start.max().context("no job was caught up")?.saturating_sub(returned_at);
-        let row =
-            Row::new(cluster, &format!("catch-up after {fault:?}"), &format!("<= {limit} s after runs start again"))
-                .measure_time("last catch-up after", delay)
-                .at_most(delay, seconds(limit), "the catch-up");
+        // After a restart of all servers, the scheduler can be back before the agents, so both causes can occur.
+        let delay = |for_scheduler: bool| {
+            let has_cause = |job: &&DailyJob| {
+                trial.report_of(job).is_some_and(|miss| (miss.cause == "noScheduler") == for_scheduler)
+            };
+            let last_start = trial.jobs.iter().filter(has_cause).flat_map(|job| trial.starts(job)).max();
+            last_start.map(|start| start.saturating_sub(returned_at))
+        };
+        let expected = "<= 30 s after the scheduler's return, <= 90 s after a node's";
+        let mut row = Row::new(cluster, &format!("catch-up after {fault:?}"), expected)
+            .check(delay(fault != Fault::NoAgents).is_some(), "no job was caught up for that cause");
+        for (what, delay, limit) in [("without a scheduler", delay(true), 30), ("without a node", delay(false), 90)] {
+            if let Some(delay) = delay {
+                let what = format!("last catch-up of the runs {what}");
+                row = row.measure_time(&what, delay).at_most(delay, seconds(limit), &what);
+            }
+        }
         results.push(trial.check(row).finish());
     }
     results.into_iter().collect()

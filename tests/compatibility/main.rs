@@ -13,6 +13,7 @@ mod first_release;
 #[path = "../integration/sidecar/job_api.rs"]
 mod job_api;
 mod job_restore;
+mod missed_runs;
 mod observe;
 mod record;
 #[path = "../support/source.rs"]

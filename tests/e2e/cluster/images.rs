@@ -26,8 +26,8 @@ pub const DKRON_HA_NEXT: &str = "dkron-ha:next";
 /// The image of dkron-ha's first release.
 pub const DKRON_HA_FIRST: &str = "dkron-ha:first";
 
-/// The image of the release before the current one, under the name that its own manifests use.
-pub const DKRON_HA_PREVIOUS: &str = "dkron-ha:0.1.0";
+/// The image of the release before the current one.
+pub const DKRON_HA_PREVIOUS: &str = "dkron-ha:previous";
 
 /// The sandbox image, whose container only sleeps to keep a pod's namespaces alive.
 pub const PAUSE: &str = "docker.io/tier/pause:1";
@@ -62,9 +62,9 @@ impl Images {
         let named = |path| Archive { path, import_as: None };
         let current_name = (!has_containerd_name(&assets.image)?).then_some(DKRON_HA);
         let archives = [
-            // The first and the previous release have the same name in their archives, and the later import keeps it.
+            // An earlier release can have the same name in its archive as the current one. The last import keeps it.
             assets.first_release_image.clone().map(|path| Archive { path, import_as: Some(DKRON_HA_FIRST) }),
-            assets.previous_release_image.clone().map(named),
+            assets.previous_release_image.clone().map(|path| Archive { path, import_as: Some(DKRON_HA_PREVIOUS) }),
             Some(Archive { path: assets.image.clone(), import_as: current_name }),
             Some(named(build_pause(directory)?)),
             Some(named(build_dkron(assets, directory)?)),

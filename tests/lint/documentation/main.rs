@@ -146,10 +146,12 @@ fn ci_runs_the_test_commands_of_the_readme() {
 
 #[test]
 fn the_readme_repeats_whole_rows_of_the_measurements() {
-    let table = |page| markdown::table(&read(page), "comparison").expect("the table");
-    let measured = table("docs/measured.md");
-    for row in table("README.md") {
-        assert!(measured.contains(&row), "not in docs/measured.md: {row:?}");
+    for name in ["daily-jobs", "comparison"] {
+        let table = |page| markdown::table(&read(page), name).expect("the table");
+        let measured = table("docs/measured.md");
+        for row in table("README.md") {
+            assert!(measured.contains(&row), "not in docs/measured.md: {row:?}");
+        }
     }
 }
 

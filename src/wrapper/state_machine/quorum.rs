@@ -84,12 +84,16 @@ impl ClusterView {
 
     /// Decides whether this server can leave while there is no leader, and so no authoritative Raft configuration. It
     /// must stay for the election if its own or any peer's Raft configuration lists it, or if the last leader has just
-    /// re-added it to Raft.
+    /// re-added it to Raft. Its own configuration is outdated if a majority of the servers have a leader without it, for
+    /// example because it has restarted in another region.
     fn leave_impact_without_leader(&self, local_configuration: &[RaftServer], was_readded: bool) -> LeaveImpact {
         if was_readded {
             return LeaveImpact::BreaksQuorum { remaining: 0, required: 1 };
         }
-        let configurations = self.peers().filter_map(Peer::raft_configuration).chain([local_configuration]);
+        let has_leader =
+            |peer: &&Peer| !self.is_stopping(peer) && peer.dkron().is_some_and(|dkron| dkron.leader.is_some());
+        let own = (!self.is_member_majority(self.peers().filter(has_leader))).then_some(local_configuration);
+        let configurations = self.peers().filter_map(Peer::raft_configuration).chain(own);
         let most_voters =
             configurations.filter(|servers| contains_server(servers, &self.local.node)).map(<[RaftServer]>::len).max();
         match most_voters {

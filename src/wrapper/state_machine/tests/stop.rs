@@ -57,6 +57,20 @@ fn a_server_that_the_quorum_needs_stays_until_the_grace_period_is_almost_over() 
 }
 
 #[test]
+fn a_server_without_a_leader_stays_unless_the_others_have_a_leader_without_it() {
+    let actions = |second_peer| {
+        let mut harness = Harness::in_cluster(2, 0, &[0, 1, 2]);
+        harness.serve(None, &[0, 1, 2]);
+        harness.peers = [(0, healthy_peer(0, 0, &[0, 1])), (1, second_peer)].into();
+        harness.advance(3_000);
+        after_sigterm(harness, 5_000).take_actions()
+    };
+    assert_eq!(actions(healthy_peer(1, 0, &[0, 1])), [Action::Leave]);
+    assert_eq!(actions(healthy_peer(1, 0, &[0, 1, 2])), [], "a peer counts on its vote");
+    assert_eq!(actions(WrapperState { phase: Phase::Leaving, ..healthy_peer(1, 0, &[0, 1]) }), []);
+}
+
+#[test]
 fn one_of_two_voters_is_removed_before_it_leaves_and_restarts_if_it_was_readded() {
     let mut harness = Harness::in_cluster(0, 1, &[0, 1]);
     harness.send(Input::Stop);

@@ -13,12 +13,13 @@
 //! | [`sidecar`] | in each server pod | labels the leader, relays Kubernetes state, and backs up and monitors the jobs |
 //! | [`cli`] | everywhere | the command line of `dkron-ha`, including `check`, `status` and `demo` |
 //!
-//! They build on seven libraries.
+//! They build on eight libraries.
 //!
 //! | library | job |
 //! | --- | --- |
 //! | [`injection`] | decides what to add to a Pod or StatefulSet, and how to undo it |
 //! | [`pki`] | the webhook's certificates and its built-in CA |
+//! | [`health`] | what is wrong with a cluster, for `status`, `check`, the alerts and Events |
 //! | [`job_backup`] | the format of the job backup, and when to write or restore it |
 //! | [`job_runs`] | when jobs are due, the audit of their runs, and catch-up |
 //! | [`dkron`] | the client for dkron's API |
@@ -44,6 +45,8 @@ pub mod cli;
 pub mod controller;
 #[cfg(feature = "webhook")]
 pub mod dkron;
+#[cfg(feature = "webhook")]
+pub mod health;
 #[cfg(feature = "webhook")]
 pub mod injection;
 #[cfg(feature = "webhook")]

@@ -323,3 +323,57 @@ webhooks:
   sideEffects: None
   reinvocationPolicy: Never
   timeoutSeconds: 3
+# This webhook receives the Deployments and DaemonSets that may run dkron. It changes nothing, and returns a warning if
+# they run servers, which cannot be injected. Its failurePolicy is Ignore for the same reason.
+- name: workloads.dkron-ha.io
+  admissionReviewVersions:
+  - v1
+  clientConfig:
+    service:
+      name: dkron-ha
+      namespace: dkron-ha
+      path: /mutate
+      port: 443
+  rules:
+  - apiGroups:
+    - apps
+    apiVersions:
+    - v1
+    resources:
+    - deployments
+    - daemonsets
+    operations:
+    - CREATE
+    - UPDATE
+    scope: Namespaced
+  namespaceSelector:
+    matchExpressions:
+    - key: dkron-ha.io/injection
+      operator: In
+      values:
+      - enabled
+    - key: kubernetes.io/metadata.name
+      operator: NotIn
+      values:
+      - kube-system
+      - kube-public
+      - kube-node-lease
+      - dkron-ha
+  objectSelector:
+    matchExpressions:
+    - key: dkron-ha.io/inject
+      operator: NotIn
+      values:
+      - "false"
+  matchPolicy: Equivalent
+  matchConditions:
+  - name: dkron-ha.io/template-changed
+    expression: request.operation == 'CREATE' || object.spec.template != oldObject.spec.template
+  - name: dkron-ha.io/may-run-dkron
+    expression: >-
+      object.spec.template.?metadata.?labels[?'dkron-ha.io/inject'].orValue('') == 'true' || object.spec.template.spec.containers.exists(c,
+      ([c.?image.orValue('')] + c.?command.orValue([]) + c.?args.orValue([])).exists(word, word.contains('dkron')))
+  failurePolicy: Ignore
+  sideEffects: None
+  reinvocationPolicy: Never
+  timeoutSeconds: 3

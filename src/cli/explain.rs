@@ -1,22 +1,33 @@
-//! `dkron-ha explain`: prints an error code's section of `docs/codes.md`.
+//! `dkron-ha explain`: prints what the manual says about an error code, the reason of an Event, or an alert.
 
 use std::io::{self, Write as _};
 
-use anyhow::Context as _;
+use anyhow::ensure;
 use clap::Args;
 
 use super::exit::Exit;
-use super::text_wrap::wrap;
+use super::text_wrap::{printable, wrap};
 use crate::common::diagnostics;
 
 const CODES_PAGE: &str = include_str!("../../docs/codes.md");
 
-/// Explain an error code, such as DKHA-301
+/// The pages with the tables of Event reasons and of alerts.
+const PAGES_WITH_NAMES: [Page; 2] = [
+    Page { file: "operations.md", text: include_str!("../../docs/operations.md") },
+    Page { file: "wrapper.md", text: include_str!("../../docs/wrapper.md") },
+];
+
+struct Page {
+    file: &'static str,
+    text: &'static str,
+}
+
+/// Explain an error code, the reason of an Event, or an alert
 ///
-/// Prints what the code means, why it matters and how to fix the problem.
+/// Prints what it means, why it matters and how to fix the problem.
 #[derive(Debug, Args)]
 pub struct Explain {
-    /// Code to explain, such as DKHA-301 or 301 [default: list all codes]
+    #[arg(help = "What to explain, such as DKHA-301, 301, JobBlocked or DkronNoLeader [default: list all codes]")]
     code: Option<String>,
 }
 
@@ -27,13 +38,23 @@ impl Explain {
             diagnostics::ALL.iter().try_for_each(|code| writeln!(out, "{code}  {}", code.title()))?;
             return Ok(Exit::Success);
         };
-        let section = find_section(&code)
-            .with_context(|| format!("unknown code {code}; run `dkron-ha explain` to list all codes"))?;
+        let meaning = find_meaning(&code);
+        let linked_codes =
+            meaning.iter().flat_map(|meaning| meaning.split("](").filter_map(|text| text.rsplit('[').next()));
+        let sections: Vec<_> = linked_codes.chain([&*code]).filter_map(find_section).collect();
+        ensure!(
+            meaning.is_some() || !sections.is_empty(),
+            "unknown code {}, and no Event or alert has that name; run `dkron-ha explain` to list all codes",
+            printable(&code)
+        );
         // A section of `docs/codes.md` starts with the error code and its title as two paragraphs. Print them as one.
-        for paragraph in section.replacen("\n\n", ": ", 1).trim().split("\n\n") {
-            // Omit the example link; the user already has a manifest that triggers this code.
-            let paragraph = paragraph.split(" [Example]").next().unwrap_or_default();
-            writeln!(out, "{}", wrap(&markdown_to_text(paragraph), ""))?;
+        let sections = sections.iter().map(|section| section.replacen("\n\n", ": ", 1));
+        for text in meaning.iter().cloned().chain(sections) {
+            for paragraph in text.trim().split("\n\n") {
+                // Omit the example link; the user already has a manifest that triggers this code.
+                let paragraph = paragraph.split(" [Example]").next().unwrap_or_default();
+                writeln!(out, "{}", wrap(&markdown_to_text(paragraph), ""))?;
+            }
         }
         Ok(Exit::Success)
     }
@@ -44,6 +65,22 @@ fn find_section(code: &str) -> Option<&'static str> {
     let number: u16 = code.to_uppercase().trim_start_matches("DKHA").trim_matches(['-', ':']).parse().ok()?;
     let heading = format!("DKHA-{number:03}\n");
     CODES_PAGE.split("\n## ").find(|section| section.starts_with(&heading))
+}
+
+/// Finds the row of an Event's reason or of an alert, in any case, and returns its sentences.
+fn find_meaning(name: &str) -> Option<String> {
+    PAGES_WITH_NAMES.iter().find_map(|Page { file, text }| {
+        let tables =
+            text.split("\n\n").filter(|block| block.starts_with("| reason |") || block.starts_with("| alert |"));
+        tables.flat_map(str::lines).find_map(|row| {
+            let mut cells = row.trim_matches('|').split('|').map(str::trim);
+            let found =
+                cells.next()?.split(", ").map(|it| it.trim_matches('`')).find(|it| it.eq_ignore_ascii_case(name))?;
+            let sentences: Vec<_> = cells.filter(|cell| cell.ends_with('.')).collect();
+            let meaning = sentences.join(" ").replace("](#", &format!("]({file}#"));
+            (!meaning.is_empty()).then(|| format!("{found}: {meaning}"))
+        })
+    })
 }
 
 /// Removes bold markers, and turns each `[text](page)` link into `text (URL of the page)`.

@@ -5,10 +5,14 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use clap::Args;
+use serde_json::Value;
 
+use super::check::array_items;
 use super::exit::Exit;
 use super::flags::PodFlags;
-use crate::cli::offline::{AdmissionRecord, AppliedDocument, OfflineCluster, SharedClusters, apply_documents};
+use crate::cli::offline::{
+    AdmissionRecord, AppliedDocument, OfflineCluster, SharedClusters, apply_documents, pods_for_workload,
+};
 use crate::common::k8s::manifest::{self, Document};
 use crate::injection::Engine;
 use crate::webhook::admission::{ReviewError, Reviewer};
@@ -19,7 +23,7 @@ use crate::webhook::admission::{ReviewError, Reviewer};
 /// lost. If an object is rejected, it is omitted, the reason is printed to stderr, and the exit code is 1.
 #[derive(Debug, Args)]
 pub struct Inject {
-    /// Manifest file to inject, or - for stdin; can be repeated
+    /// Manifest file or directory to inject, or - for stdin; can be repeated
     #[arg(short, long = "filename", value_name = "FILE", required = true)]
     filename: Vec<PathBuf>,
     /// Namespace for objects that do not specify one
@@ -37,33 +41,72 @@ pub struct Inject {
 
 impl Inject {
     pub fn run(self) -> anyhow::Result<Exit> {
-        let documents = read_documents(&self.filename)?;
+        let inputs = self.filename.iter().map(|path| read_documents(std::slice::from_ref(path)));
+        let inputs = inputs.collect::<anyhow::Result<Vec<_>>>()?;
+        let documents = inputs.concat();
         let clusters = SharedClusters::default();
         let engine = Engine::new(self.settings.to_settings(), Box::new(clusters.clone()));
-        let explain = |record: &AdmissionRecord| {
-            self.explain.then(|| engine.explain(&record.namespace, &record.submitted.json)).flatten()
-        };
         let cluster =
             OfflineCluster { default_namespace: self.namespace, preview_pods: self.pods, dkron_clusters: clusters };
         let mut call_webhook = |request: &str| -> Result<Vec<u8>, ReviewError> {
             engine.review(request.as_bytes()).map(|response| response.body)
         };
         let applied = apply_documents(&documents, &cluster, &mut call_webhook)?;
-        let exit = print_diagnostics(applied.iter().flat_map(|document| &document.admissions), explain)?;
+        let records = applied.iter().flat_map(|document| &document.admissions);
+        let exit = print_diagnostics(records, self.explain.then_some(&engine))?;
+        let mut results = documents.iter().zip(&applied);
+        for (path, input) in self.filename.iter().zip(&inputs) {
+            let with_dkron = results.by_ref().take(input.len()).filter(|(document, applied)| {
+                let has_message = |record: &AdmissionRecord| {
+                    record.outcome.rejection.is_some() || !record.outcome.warnings.is_empty()
+                };
+                applied.admissions.iter().any(has_message) || runs_dkron(&engine, document)
+            });
+            if with_dkron.count() == 0 {
+                writeln!(io::stderr(), "Warning: {} contains no workload that runs dkron", input_name(path))?;
+            }
+        }
         let output: Vec<Document> = applied.into_iter().flat_map(output_documents).collect();
         io::stdout().write_all(manifest::write(&output)?.as_bytes()).context("standard output")?;
         Ok(exit)
     }
 }
 
-/// Reads all documents from the files, in order.
-pub fn read_documents(files: &[PathBuf]) -> anyhow::Result<Vec<Document>> {
+/// Whether the document, or an item of a list, is a dkron pod or has one in its template.
+fn runs_dkron(engine: &Engine, document: &Document) -> bool {
+    let object: Value = serde_json::from_str(&document.json).unwrap_or_default();
+    let objects = array_items(&object["items"]).chain([&object]);
+    let mut candidates =
+        objects.flat_map(|object| pods_for_workload(object).into_iter().take(1).chain([object.clone()]));
+    candidates.any(|candidate| engine.explain("", &candidate.to_string(), None).is_some())
+}
+
+/// Reads all documents from the files and directories, in order.
+pub fn read_documents(paths: &[PathBuf]) -> anyhow::Result<Vec<Document>> {
     let mut documents = Vec::new();
-    for file in files {
-        let input = read_input(file)?;
-        documents.extend(manifest::read(&input.bytes).context(input.name)?);
+    for path in paths {
+        let files =
+            if path.is_dir() { list_manifests(path).with_context(|| input_name(path))? } else { vec![path.clone()] };
+        for file in files {
+            let input = read_input(&file)?;
+            documents.extend(manifest::read(&input.bytes).context(input.name)?);
+        }
     }
     Ok(documents)
+}
+
+/// Like kubectl, takes the YAML and JSON files in the order of their names, and leaves out subdirectories.
+fn list_manifests(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut files = std::fs::read_dir(directory)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
+    files.retain(|file| {
+        file.is_file() && file.extension().is_some_and(|it| it == "yaml" || it == "yml" || it == "json")
+    });
+    files.sort();
+    Ok(files)
+}
+
+fn input_name(path: &Path) -> String {
+    if path.as_os_str() == "-" { "standard input".into() } else { path.display().to_string() }
 }
 
 /// The contents of a `--filename` argument.
@@ -75,13 +118,13 @@ pub struct InputFile {
 
 /// Reads a file, or stdin if the path is `-`.
 pub fn read_input(file: &Path) -> anyhow::Result<InputFile> {
+    let name = input_name(file);
+    let mut bytes = Vec::new();
     if file.as_os_str() == "-" {
-        let mut bytes = Vec::new();
-        io::stdin().read_to_end(&mut bytes).context("standard input")?;
-        return Ok(InputFile { name: "standard input".to_owned(), bytes });
+        io::stdin().read_to_end(&mut bytes).with_context(|| name.clone())?;
+    } else {
+        bytes = std::fs::read(file).with_context(|| name.clone())?;
     }
-    let name = file.display().to_string();
-    let bytes = std::fs::read(file).with_context(|| name.clone())?;
     Ok(InputFile { name, bytes })
 }
 
@@ -96,12 +139,19 @@ fn output_documents(applied: AppliedDocument) -> Vec<Document> {
 /// Prints explanations, warnings and rejections to stderr. Returns [`Exit::Failure`] if an object was rejected.
 fn print_diagnostics<'a>(
     records: impl Iterator<Item = &'a AdmissionRecord>,
-    explain: impl Fn(&AdmissionRecord) -> Option<String>,
+    explainer: Option<&Engine>,
 ) -> io::Result<Exit> {
     let mut exit = Exit::Success;
     let mut out = io::stderr().lock();
+    // The pods of a workload follow it.
+    let mut workload = None;
     for record in records {
-        if let Some(table) = explain(record) {
+        if !record.is_pod_preview {
+            workload = Some(&*record.submitted.json);
+        }
+        let set = workload.filter(|_| record.is_pod_preview);
+        if let Some(table) = explainer.and_then(|engine| engine.explain(&record.namespace, &record.submitted.json, set))
+        {
             write!(out, "{}: {table}", record.title)?;
         }
         for warning in &record.outcome.warnings {

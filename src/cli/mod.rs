@@ -6,6 +6,7 @@ mod api_client;
 mod certificate_flags;
 mod certs;
 pub mod check;
+mod cluster_health;
 pub mod demo;
 mod diff;
 mod exit;
@@ -27,6 +28,7 @@ mod status;
 mod text_wrap;
 mod uninject;
 
+use std::ffi::OsString;
 use std::io::{self, Write as _};
 use std::path::Path;
 use std::process::ExitCode;
@@ -75,7 +77,8 @@ pub fn main() -> ExitCode {
     // Detect whether this program runs as a kubectl plugin, so that usage messages show the right command. kubectl runs
     // the executable `kubectl-dkron_ha` for both `kubectl dkron-ha` and `kubectl dkron_ha`.
     let is_plugin = std::env::args_os().next().is_some_and(|program| Path::new(&program).ends_with("kubectl-dkron_ha"));
-    let matches = command().bin_name(if is_plugin { "kubectl dkron-ha" } else { "dkron-ha" }).get_matches();
+    let name = if is_plugin { "kubectl dkron-ha" } else { "dkron-ha" };
+    let matches = command().bin_name(name).get_matches_from(move_command_first(std::env::args_os().collect()));
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let result = match cli.command {
         Command::Demo(command) => command.run(),
@@ -92,6 +95,24 @@ pub fn main() -> ExitCode {
         Command::Certs(command) => command.run(),
     };
     exit::report(result)
+}
+
+/// Lets the flags that select a cluster and a namespace precede the command, as kubectl does. They cannot be global flags
+/// for clap, because their meaning and their default differ between commands.
+fn move_command_first(mut args: Vec<OsString>) -> Vec<OsString> {
+    let mut position = 1;
+    while let Some(arg) = args.get(position).and_then(|arg| arg.to_str()) {
+        let flags = ["-n", "--namespace", "--context", "--kubeconfig"];
+        if flags.contains(&arg) {
+            position += 2;
+        } else if flags.iter().any(|flag| arg.starts_with(flag)) {
+            position += 1;
+        } else {
+            args[1..=position].rotate_right(1);
+            break;
+        }
+    }
+    args
 }
 
 fn print_completion(shell: clap_complete::Shell) -> anyhow::Result<Exit> {
@@ -112,5 +133,15 @@ mod tests {
     #[test]
     fn command_definitions_pass_claps_consistency_checks() {
         Cli::command().debug_assert();
+    }
+
+    #[test]
+    fn the_namespace_and_the_context_may_precede_the_command() {
+        let reorder = |line: &str| move_command_first(line.split(' ').map(Into::into).collect()).join(" ".as_ref());
+        assert_eq!(reorder("dkron-ha -n status --context=a jobs list"), "dkron-ha jobs -n status --context=a list");
+        assert_eq!(reorder("dkron-ha -nbilling status"), "dkron-ha status -nbilling");
+        for line in ["dkron-ha", "dkron-ha -n", "dkron-ha --help", "dkron-ha status -n a"] {
+            assert_eq!(reorder(line), line);
+        }
     }
 }

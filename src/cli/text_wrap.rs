@@ -1,5 +1,7 @@
 //! Word wrapping for terminal output.
 
+use crate::common::text::is_unprintable;
+
 /// The width of the narrowest terminal that the output has to fit.
 pub const COLUMNS: usize = 80;
 
@@ -20,5 +22,5 @@ pub fn wrap(text: &str, indent: &str) -> String {
 /// Strips control characters from text that comes from pods, jobs or other objects, to prevent terminal escape
 /// injection.
 pub fn printable(text: &str) -> String {
-    text.replace(char::is_control, "")
+    text.replace(is_unprintable, "")
 }

@@ -20,7 +20,7 @@ pub const DOCS_URL: &str = match option_env!("DKRON_HA_RELEASE_DOCS") {
 /// | 3xx | reported by the wrapper at run time |
 /// | 4xx | a problem with job backup |
 /// | 5xx | found by `dkron-ha check` |
-/// | 6xx | a problem with job runs |
+/// | 6xx | a problem that keeps jobs from running |
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Code {
     number: u16,
@@ -99,6 +99,8 @@ codes! {
     ORDERED_READY_REPLACED = 123, "podManagementPolicy was changed from OrderedReady to Parallel";
     BACKUP_NEEDS_OPT_IN = 124, "the jobs are not backed up unless you allow them to read the backup";
     BACKUP_READABLE_BY_JOBS = 125, "jobs can read the job backup with the token of the pod's ServiceAccount";
+    API_ON_LOOPBACK = 126, "dkron's API only listens on a loopback address";
+    DATA_NOT_ON_VOLUME = 127, "dkron's data directory is not on the pod's persistent volume";
 
     PATCH_DOES_NOT_APPLY = 201, "the generated patch does not apply to the object";
 
@@ -147,6 +149,15 @@ codes! {
     RUNS_ABANDONED = 607, "a server had to stop before it had started child jobs or retries";
     CATCH_UP_FAILED = 608, "a missed run could not be caught up";
     CATCH_UP_INVALID = 609, "a job has an invalid value for dkron-ha.io/catch-up";
+    NO_SCHEDULER = 610, "no scheduler is running, so no job starts";
+    SEVERAL_LEADERS = 611, "more than one server is the leader";
+    SCALED_TO_ZERO = 612, "the servers are scaled to 0";
+    DKRON_CRASHED = 613, "dkron has exited unexpectedly";
+    SERVER_DOWN = 614, "a server is missing or not ready";
+    SETTINGS_DIFFER = 615, "the servers disagree on --encrypt or --region";
+    JOBS_WITHOUT_NODE = 616, "no live node has a job's tags";
+    JOBS_FAILING = 617, "the last run of a job has failed";
+    NO_ACTIVE_JOB = 618, "none of the jobs is scheduled";
 }
 
 /// Warnings that need no action. They appear in `inject --explain` and in the audit log, but not in `kubectl apply`.

@@ -43,6 +43,8 @@ pub mod label {
 ///
 /// The annotations that users may set are parsed through the table in `common::config::options`.
 pub mod annotation {
+    /// Says whether dkron's data directory outlives the pod, if the manifest does not show that.
+    pub const STORAGE: &str = "dkron-ha.io/storage";
     /// The dkron cluster that an agent joins. For a StatefulSet of agents, the webhook records it on the pod template,
     /// so that later updates keep the same cluster.
     pub const CLUSTER: &str = "dkron-ha.io/cluster";
@@ -236,6 +238,8 @@ pub mod path {
     /// The route on which a wrapper lists the log messages (`Notices`) that the sidecar should publish as Kubernetes
     /// Events.
     pub const NOTICES: &str = "/v1/notices";
+    /// The route on which a wrapper reports dkron's settings and its last crash.
+    pub const DIAGNOSIS: &str = "/v1/diagnosis";
     /// The route on which a wrapper reports the status of one Serf member, as its own dkron server sees it. The
     /// member's name follows this prefix.
     pub const MEMBER: &str = "/v1/member/";

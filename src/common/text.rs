@@ -1,4 +1,8 @@
-//! Formats job names and counts for messages.
+//! Formats names, counts and users' text for messages.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
 
 /// The number of job names that a message lists.
 const MAX_NAMES_IN_MESSAGE: usize = 10;
@@ -6,19 +10,59 @@ const MAX_NAMES_IN_MESSAGE: usize = 10;
 /// The length at which a job name is cut in a message, so that ten names fit into an Event.
 const MAX_NAME_BYTES: usize = 60;
 
+/// The length at which [`Names`] cuts a name. It is that of the longest name of a pod.
+const MAX_STORED_NAME_BYTES: usize = 253;
+
 /// Lists the first few `names` for a message, and says how many more there are.
 pub fn list_names<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
-    let shorten = |name: &str| {
-        let shown = name.char_indices().take_while(|(offset, _)| *offset < MAX_NAME_BYTES);
-        let shown: String = shown.map(|(_, character)| character).collect();
-        shown.replace(char::is_control, "") + if shown.len() < name.len() { "..." } else { "" }
-    };
-    let mut names = names.into_iter();
-    let listed = names.by_ref().take(MAX_NAMES_IN_MESSAGE).map(shorten).collect::<Vec<_>>().join(", ");
-    match names.count() {
-        0 => listed,
-        more => format!("{listed} and {more} more"),
+    names.into_iter().collect::<Names>().to_string()
+}
+
+/// The first few of any number of names, and that number.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Names {
+    pub count: usize,
+    pub first: Vec<String>,
+}
+
+impl Names {
+    pub fn add(&mut self, name: &str) {
+        self.count += 1;
+        if self.first.len() < MAX_NAMES_IN_MESSAGE {
+            self.first.push(excerpt(name, MAX_STORED_NAME_BYTES));
+        }
     }
+}
+
+impl<'a> FromIterator<&'a str> for Names {
+    fn from_iter<I: IntoIterator<Item = &'a str>>(iterator: I) -> Self {
+        let mut names = Self::default();
+        iterator.into_iter().for_each(|name| names.add(name));
+        names
+    }
+}
+
+impl fmt::Display for Names {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let listed: Vec<_> = self.first.iter().map(|name| excerpt(name, MAX_NAME_BYTES)).collect();
+        match self.count.saturating_sub(listed.len()) {
+            0 => f.write_str(&listed.join(", ")),
+            more => write!(f, "{} and {more} more", listed.join(", ")),
+        }
+    }
+}
+
+/// Makes a user's text fit into a message: on one line, without control characters, and cut after about `max_bytes`.
+pub fn excerpt(text: &str, max_bytes: usize) -> String {
+    let end = (max_bytes..text.len()).find(|offset| text.is_char_boundary(*offset)).unwrap_or(text.len());
+    let words: Vec<_> = text[..end].split_whitespace().collect();
+    words.join(" ").replace(is_unprintable, "") + if end < text.len() { "..." } else { "" }
+}
+
+/// Whether a character could control a terminal, or reverse the direction of the text around it.
+pub fn is_unprintable(character: char) -> bool {
+    character.is_control() || matches!(character, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 /// Formats a count with its noun, such as `1 job` or `3 jobs`.
@@ -36,5 +80,11 @@ mod tests {
         let long_name = "ü".repeat(500);
         let text = list_names([long_name.as_str(); 25]);
         assert!(text.ends_with("ü... and 15 more") && text.len() < 700, "{text}");
+    }
+
+    #[test]
+    fn an_excerpt_is_one_short_line() {
+        assert_eq!(excerpt("a\r\n\t\"b\"\u{7}\u{202e} c\n", 100), "a \"b\" c");
+        assert_eq!(excerpt(&"é".repeat(125_000), 5), "ééé...");
     }
 }

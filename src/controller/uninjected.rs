@@ -3,21 +3,13 @@
 use k8s_openapi::api::apps::v1::StatefulSet;
 use kube::ResourceExt as _;
 
-use crate::injection::{Decision, Engine, Kind, Object, Request};
+use crate::injection::{Decision, Engine, Kind};
 
 /// Returns an explanation for the user, based on what the webhook would do if the StatefulSet were created now.
 ///
 /// Returns `None` if the webhook would skip it without a warning, for example because it does not run dkron.
 pub fn explain_uninjected(engine: &Engine, namespace: &str, set: &StatefulSet) -> Option<String> {
-    let json = serde_json::to_string(set).ok()?;
-    let object = serde_json::from_str::<Object<'_>>(&json).ok()?;
-    let verdict = engine.decide(&Request {
-        kind: Kind::StatefulSet,
-        namespace,
-        object: &object,
-        old_object: None,
-        templates: None,
-    });
+    let verdict = engine.decide_creation(Kind::StatefulSet, namespace, &serde_json::to_string(set).ok()?)?;
     match verdict.decision {
         Decision::Skip(_) => verdict.warnings.first().map(ToString::to_string),
         Decision::Reject(rejection) => {

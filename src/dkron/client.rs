@@ -13,8 +13,9 @@ use serde_json::value::RawValue;
 use tokio::time::timeout;
 
 use super::json_array::{JsonArray, MAX_ITEM_BYTES};
-use super::types::{Execution, Job, Member, Tags};
+use super::types::{Execution, Job, Member, Nodes, Tags};
 use super::{DkronError, if_found};
+use crate::common::text::excerpt;
 
 const JOBS_PATH: &str = "/v1/jobs";
 
@@ -23,6 +24,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The timeout for reading a list. The sidecar compresses the jobs while they arrive, with a tenth of a CPU.
 const LIST_TIMEOUT: Duration = Duration::from_secs(120);
+
+const MAX_REASON_BYTES: usize = 300;
 
 const ESCAPED_IN_PATHS: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_');
 
@@ -35,6 +38,15 @@ pub trait DkronTransport: Sync {
         path: &str,
         json: Vec<u8>,
     ) -> impl Future<Output = Result<Response<Body>, DkronError>> + Send;
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub enum Written {
+    Accepted,
+    /// The job is invalid, or its parent is missing. dkron's reason can quote a field of the job.
+    Rejected {
+        reason: String,
+    },
 }
 
 /// dkron's HTTP API. Each call fails if dkron cannot be reached or returns an error.
@@ -51,6 +63,10 @@ impl<T: DkronTransport> Dkron<'_, T> {
         self.for_each_item(JOBS_PATH, visit).await
     }
 
+    pub async fn jobs(&self) -> Result<Vec<Job>, DkronError> {
+        self.get_list(JOBS_PATH).await
+    }
+
     pub async fn job(&self, name: &str) -> Result<Job, DkronError> {
         self.get_json(&job_path(name)).await
     }
@@ -60,15 +76,17 @@ impl<T: DkronTransport> Dkron<'_, T> {
         Ok(if_found(self.get_bytes(&job_path(name)).await)?.map(|body| String::from_utf8_lossy(&body).into()))
     }
 
-    /// Creates or replaces one job. Returns `false` if dkron rejects it as invalid, or because its parent is missing.
-    pub async fn write_job(&self, json: String) -> Result<bool, DkronError> {
+    /// Creates or replaces one job.
+    pub async fn write_job(&self, json: String) -> Result<Written, DkronError> {
         let write = async {
             let (head, body) = self.0.request(Method::POST, JOBS_PATH, json.into_bytes()).await?.into_parts();
-            // The body is read only so that the connection can be reused.
-            let _ = to_bytes(body, MAX_ITEM_BYTES).await;
+            // Reading the body also lets the connection be reused.
+            let body = to_bytes(body, MAX_ITEM_BYTES).await.unwrap_or_default();
             match head.status {
-                status if status.is_success() => Ok(true),
-                StatusCode::BAD_REQUEST | StatusCode::NOT_FOUND => Ok(false),
+                status if status.is_success() => Ok(Written::Accepted),
+                StatusCode::BAD_REQUEST | StatusCode::NOT_FOUND => {
+                    Ok(Written::Rejected { reason: excerpt(&String::from_utf8_lossy(&body), MAX_REASON_BYTES) })
+                }
                 status => Err(DkronError::Status { request: format!("POST {JOBS_PATH}"), status }),
             }
         };
@@ -88,6 +106,21 @@ impl<T: DkronTransport> Dkron<'_, T> {
         self.get_list(&format!("{}/executions?output_size_limit=0", job_path(job))).await
     }
 
+    /// Reads the end of the output of a job's latest failed execution, if dkron still has one.
+    pub async fn last_error(&self, job: &str, max_bytes: usize) -> Result<Option<String>, DkronError> {
+        #[derive(Deserialize)]
+        struct WithOutput {
+            #[serde(flatten)]
+            execution: Execution,
+            #[serde(default)]
+            output: String,
+        }
+        let all: Vec<WithOutput> =
+            self.get_list(&format!("{}/executions?output_size_limit={max_bytes}", job_path(job))).await?;
+        let failed = all.into_iter().filter(|run| !run.execution.success && run.execution.ended_at().is_some());
+        Ok(failed.max_by_key(|run| run.execution.finished_at).map(|run| run.output))
+    }
+
     /// Reads the executions for whose result a live server is waiting. A run whose dispatching server has restarted is
     /// not among them, although it may still be in progress.
     pub async fn dispatched_executions(&self) -> Result<Vec<Execution>, DkronError> {
@@ -96,6 +129,14 @@ impl<T: DkronTransport> Dkron<'_, T> {
 
     pub async fn members(&self) -> Result<Vec<Member>, DkronError> {
         self.get_list("/v1/members").await
+    }
+
+    /// Reads the members from the leader.
+    pub async fn nodes(&self) -> Result<Nodes, DkronError> {
+        let leader = self.own_tags().await?;
+        let is_local = |member: &Member| member.tags.get("region") == leader.get("region");
+        let (local, in_other_regions) = self.members().await?.into_iter().partition(is_local);
+        Ok(Nodes { local, in_other_regions })
     }
 
     /// Reads the Serf tags of the server that answers.

@@ -19,7 +19,7 @@ use std::net::SocketAddr;
 
 use hyper::StatusCode;
 
-pub use client::{Dkron, DkronTransport, escape_name};
+pub use client::{Dkron, DkronTransport, Written, escape_name};
 
 /// A request to dkron failed. The message contains no field of a job but its name, because the others can hold
 /// passwords.

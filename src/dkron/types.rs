@@ -30,6 +30,7 @@ pub struct Job {
     pub concurrency: Box<str>,
     pub executor: Box<str>,
     pub retries: u32,
+    pub error_count: u32,
     #[serde(deserialize_with = "job_tags")]
     pub tags: Box<[JobTag]>,
     /// The value of `dkron-ha.io/catch-up` in the job's metadata.
@@ -43,22 +44,30 @@ pub struct Job {
     pub starts_at: Option<Timestamp>,
     #[serde(deserialize_with = "optional_time")]
     pub expires_at: Option<Timestamp>,
+    /// When dkron expects the next run. It can be wrong, so use it only for a schedule that cannot be evaluated.
+    #[serde(deserialize_with = "optional_time")]
+    pub next: Option<Timestamp>,
 }
 
 /// A tag that a node must have to run a job. The value may end with a colon and the number of nodes to choose.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct JobTag {
-    key: Box<str>,
-    value: Box<str>,
+    pub key: Box<str>,
+    pub value: Box<str>,
+}
+
+impl JobTag {
+    /// Whether the tag asks for at least one node. dkron takes a count that is not a number for 0.
+    pub fn has_valid_count(&self) -> bool {
+        let (_, count) = self.value.split_once(':').unwrap_or(("", "1"));
+        count.contains(':') || count.parse::<i64>().is_ok_and(|count| count > 0)
+    }
 }
 
 impl Job {
-    /// Whether dkron may choose a node with these tags.
+    /// Whether dkron may choose a node with these tags, if it is in the leader's region.
     pub fn can_run_on(&self, node: &Tags) -> bool {
-        self.tags.iter().all(|JobTag { key, value }| {
-            let (value, count) = value.split_once(':').unwrap_or((value, "1"));
-            node.get(key) == Some(value) && (count.contains(':') || count.parse::<i64>().is_ok_and(|count| count > 0))
-        })
+        self.tags.iter().all(|tag| node.get(&tag.key) == tag.value.split(':').next() && tag.has_valid_count())
     }
 
     /// A checksum of the fields that decide when the job is due. It is stored, so it must not change between releases.
@@ -168,10 +177,21 @@ impl Member {
         self.status == SERF_STATUS_ALIVE
     }
 
+    pub fn is_server(&self) -> bool {
+        self.tags.get("server") == Some("true")
+    }
+
     /// Whether the member has left gracefully. It then still finishes its runs.
     pub fn has_left(&self) -> bool {
         SERF_STATUSES_LEFT.contains(&self.status)
     }
+}
+
+/// The members, divided by whether they are in the leader's region. dkron sends runs only to those that are.
+#[derive(Debug, Default)]
+pub struct Nodes {
+    pub local: Vec<Member>,
+    pub in_other_regions: Vec<Member>,
 }
 
 /// The Serf tags of a node: those that dkron sets itself, and the user's.

@@ -3,6 +3,8 @@
 
 use std::fmt::Write as _;
 
+use serde::Deserialize;
+
 use super::backup::SharedToken;
 use super::find_dkron::Hints;
 use super::identity::Owner;
@@ -23,45 +25,81 @@ struct Row {
     setting: Sourced<String>,
 }
 
+struct Description {
+    text: String,
+    job_backup: Option<Sourced<String>>,
+}
+
 impl Engine {
     /// Describes the Pod or StatefulSet in `json` as a table of settings. The table is followed by the informational
-    /// warnings that `kubectl apply` does not print.
+    /// warnings that `kubectl apply` does not print. `set_json` is the StatefulSet from which a pod was created, if that is
+    /// known.
     ///
     /// Returns `None` if the object cannot be analyzed as a dkron workload. `Engine::decide` reports the reason for
     /// that.
-    pub fn explain(&self, namespace: &str, json: &str) -> Option<String> {
+    pub fn explain(&self, namespace: &str, json: &str, set_json: Option<&str>) -> Option<String> {
+        let set_backup = set_json.and_then(|set| self.describe(namespace, set, None)?.job_backup);
+        self.describe(namespace, json, set_backup).map(|description| description.text)
+    }
+
+    fn describe(&self, namespace: &str, json: &str, set_backup: Option<Sourced<String>>) -> Option<Description> {
+        let not_injected = |text| Some(Description { text, job_backup: None });
         let object: Object<'_> = serde_json::from_str(json).ok()?;
         let (pod, pod_path, kind) = match &object.spec.template {
+            Some(template) if is_other_workload(json) => {
+                (&**template, Pointer::new("/spec/template"), Kind::OtherWorkload)
+            }
             Some(template) => (&**template, Pointer::new("/spec/template"), Kind::StatefulSet),
             None => (&object, Pointer::root(), Kind::Pod),
         };
         let inject_labels = [inject_label(&object.metadata.labels), inject_label(&pod.metadata.labels)];
         let hints = Hints {
             is_opted_in: inject_labels.contains(&Some(true)),
-            is_long_running: kind == Kind::StatefulSet || pod::is_long_running(&object.metadata),
+            is_long_running: kind != Kind::Pod || pod::is_long_running(&object.metadata),
         };
         let workload = Workload::analyze(pod, pod_path, namespace, &self.settings.options, hints).continue_value()?;
         if inject_labels.contains(&Some(false)) {
-            return Some(format!("not injected: the label {} is \"false\"\n", label::INJECT));
+            return not_injected(format!("not injected: the label {} is \"false\"\n", label::INJECT));
         }
         let request = Request { kind, namespace, object: &object, old_object: None, templates: None };
         let verdict = self.decide(&request);
         match verdict.decision {
             Decision::Patch(_) | Decision::Retry => {}
-            Decision::Skip(None) => return Some("not injected\n".into()),
-            Decision::Skip(Some(code)) => return Some(format!("not injected ({code}): {}\n", code.title())),
+            Decision::Skip(None) if kind == Kind::OtherWorkload => return None,
+            Decision::Skip(None) => return not_injected("not injected\n".into()),
+            Decision::Skip(Some(code)) => return not_injected(format!("not injected ({code}): {}\n", code.title())),
             Decision::Reject(_) => return None,
         }
         // Writing to a `String` cannot fail.
         let mut output = format!("dkron runs in container {:?}\n", &*workload.container.spec.name);
-        for Row { name, setting } in table_rows(&workload, self, &request) {
+        let job_backup = set_backup.unwrap_or_else(|| describe_backup(&workload, self, &request));
+        for Row { name, setting } in table_rows(&workload, self, &request, &job_backup) {
             let value = setting.value.as_deref().unwrap_or("determined at run time");
             _ = writeln!(output, "  {name:<16} {value:<24} {}", setting.source);
         }
         for warning in verdict.warnings.iter().filter(|warning| INFORMATIONAL.contains(&warning.code)) {
             _ = writeln!(output, "  {warning}");
         }
-        Some(output)
+        Some(Description { text: output, job_backup: Some(job_backup) })
+    }
+}
+
+fn is_other_workload(json: &str) -> bool {
+    #[derive(Deserialize)]
+    struct Typed {
+        kind: String,
+    }
+    serde_json::from_str(json).is_ok_and(|Typed { kind }| kind != "StatefulSet")
+}
+
+fn describe_backup(workload: &Workload<'_>, engine: &Engine, request: &Request<'_>) -> Sourced<String> {
+    let has_set = matches!(Owner::from_metadata(&request.object.metadata), Owner::StatefulSet(_));
+    match SharedToken::find(workload, request, engine) {
+        Some(SharedToken::BarePod) if has_set => Sourced::known("as for its StatefulSet".into(), Source::Manifest),
+        Some(SharedToken::NeedsOptIn | SharedToken::BarePod) => {
+            Sourced::known(format!("none ({BACKUP_NEEDS_OPT_IN})"), Source::Manifest)
+        }
+        Some(SharedToken::Allowed) | None => workload.job_backup().map(|backup| backup.text().to_owned()),
     }
 }
 
@@ -69,6 +107,7 @@ fn is_injected_as_server(workload: &Workload<'_>, request: &Request<'_>) -> bool
     let metadata = &request.object.metadata;
     let role = workload.role.value;
     match request.kind {
+        Kind::OtherWorkload => false,
         Kind::StatefulSet => role != Some(Role::Agent),
         Kind::Pod => {
             pod::is_injected_as_server(metadata, &Owner::from_metadata(metadata), role, workload.container.is_wrapped)
@@ -76,7 +115,12 @@ fn is_injected_as_server(workload: &Workload<'_>, request: &Request<'_>) -> bool
     }
 }
 
-fn table_rows(workload: &Workload<'_>, engine: &Engine, request: &Request<'_>) -> Vec<Row> {
+fn table_rows(
+    workload: &Workload<'_>,
+    engine: &Engine,
+    request: &Request<'_>,
+    job_backup: &Sourced<String>,
+) -> Vec<Row> {
     let replicas = request.object.spec.replicas.parse_or_default();
     let mut rows = Vec::new();
     let mut add_row = |name, setting| rows.push(Row { name, setting });
@@ -88,13 +132,7 @@ fn table_rows(workload: &Workload<'_>, engine: &Engine, request: &Request<'_>) -
     if is_server && let Ok(sizes) = workload.size_sources(engine, replicas) {
         add_row("cluster size", sizes.effective().map(|size| size.to_string()));
         add_row("storage", workload.storage.clone().map(|storage| storage.text().to_owned()));
-        let backup = match SharedToken::find(workload, request, engine) {
-            Some(SharedToken::NeedsOptIn | SharedToken::BarePod) => {
-                Sourced::known(format!("none ({BACKUP_NEEDS_OPT_IN})"), Source::Manifest)
-            }
-            Some(SharedToken::Allowed) | None => workload.job_backup().map(|backup| backup.text().to_owned()),
-        };
-        add_row("job backup", backup);
+        add_row("job backup", job_backup.clone());
     }
     add_row("HTTP port", workload.http_port.clone().map(|port| port.to_string()));
 

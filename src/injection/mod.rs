@@ -28,6 +28,7 @@ mod join_targets;
 pub mod json;
 mod labels;
 mod object;
+mod other_workload;
 mod platform;
 mod pod;
 mod probes;
@@ -58,13 +59,15 @@ use injected_containers::{CachedContainers, ContainerInputs, InjectedContainers}
 use json::Pointer;
 use resources::ResourcePolicy;
 
-/// The kinds of object that can be injected.
+/// The kinds of object that the webhook receives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// A `v1` Pod.
     Pod,
     /// An `apps/v1` StatefulSet.
     StatefulSet,
+    /// An `apps/v1` Deployment or DaemonSet, which can only get a warning.
+    OtherWorkload,
 }
 
 /// The parts of an admission request that injection needs.
@@ -125,10 +128,17 @@ impl Engine {
         let flow = match request.kind {
             Kind::Pod => pod::decide(self, request),
             Kind::StatefulSet => stateful_set::decide(self, request),
+            Kind::OtherWorkload => return other_workload::decide(self, request),
         };
         match flow {
             Continue(verdict) | Break(verdict) => verdict,
         }
+    }
+
+    /// Decides as if the object in `json` were being created. Returns `None` if it cannot be parsed.
+    pub fn decide_creation(&self, kind: Kind, namespace: &str, json: &str) -> Option<Verdict> {
+        let object = serde_json::from_str(json).ok()?;
+        Some(self.decide(&Request { kind, namespace, object: &object, old_object: None, templates: None }))
     }
 
     /// Returns the JSON of the injected containers. Returns a cached copy unless the pod has settings that change those

@@ -74,13 +74,14 @@ objects! {
 
     UpdateStrategy { kind: Text<'a> = "type", }
 
-    /// A volume of a pod. Of its possible sources, only those whose data does not outlive the pod are read.
+    /// A volume of a pod. Of its possible sources, only those that decide whether its data outlives the pod are read.
     Volume {
         name: Text<'a> = "name",
         empty_dir: Presence = "emptyDir",
         ephemeral: Presence = "ephemeral",
         csi: Presence = "csi",
         projected: Presence = "projected",
+        claim: Presence = "persistentVolumeClaim",
     }
 
     /// A container as the manifest declares it.
@@ -116,6 +117,7 @@ objects! {
     VolumeMount {
         name: Text<'a> = "name",
         mount_path: Text<'a> = "mountPath",
+        read_only: Raw<'a> = "readOnly",
     }
 
     /// The action of a probe or of a lifecycle hook.

@@ -218,6 +218,7 @@ impl PodInjection<'_, '_> {
         if is_bare_pod {
             self.warnings
                 .extend(SharedToken::find(&self.workload, self.request, self.engine).map(SharedToken::warning));
+            self.warnings.extend(self.workload.setting_warnings());
         }
         let labels =
             [(label::INJECTED, "true"), (label::CLUSTER, &identity.cluster), (label::SERVER_OF, &identity.cluster)];

@@ -297,7 +297,8 @@ impl SetInjection<'_, '_> {
     }
 
     /// Assigns the ServiceAccount, writes or preserves the annotation `dkron-ha.io/status`, and returns the verdict.
-    /// Only the first injection produces warnings, except that every update warns about a missing job backup.
+    /// Only the first injection produces warnings, except that every update warns about dkron's settings and about a
+    /// missing job backup.
     fn finish(mut self, details: RoleDetails<'_>, mut warnings: Vec<Warning>) -> Verdict {
         service_account::assign(&mut self.edit, &self.workload, &template_path().key("spec"), details.role());
         let metadata = &self.request.object.metadata;
@@ -321,6 +322,9 @@ impl SetInjection<'_, '_> {
             let is_update = self.injected_template.is_some();
             let is_reported = |token: &SharedToken| !was_injected || (is_update && *token != SharedToken::Allowed);
             warnings.extend(shared_token.filter(is_reported).map(SharedToken::warning));
+            if !was_injected || is_update {
+                warnings.extend(self.workload.setting_warnings());
+            }
         }
         Verdict::new(Decision::Patch(self.edit.into_patch()), warnings)
     }

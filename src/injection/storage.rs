@@ -1,5 +1,7 @@
 //! Determines whether dkron's data directory outlives the pod.
 
+use std::collections::BTreeMap;
+
 use super::container::Container;
 use super::image;
 use super::object::Spec;
@@ -29,6 +31,14 @@ pub fn detect(container: &Container<'_>, spec: &Spec<'_>, options: &Options) -> 
     let volume = spec.volumes.iter().find(|volume| volume.name == innermost_mount.name);
     let is_ephemeral = volume.is_some_and(|volume| volume.empty_dir.0 || volume.ephemeral.0 || volume.csi.0);
     Sourced::known(if is_ephemeral { Storage::Ephemeral } else { Storage::Persistent }, Source::Volume)
+}
+
+/// Returns the mount path of a writable persistent volume. A volume that the pod spec lacks comes from a StatefulSet's
+/// `volumeClaimTemplates`.
+pub fn find_persistent_mount<'a>(container: &Container<'a>, spec: &Spec<'_>) -> Option<&'a str> {
+    let claims: BTreeMap<&str, bool> = spec.volumes.iter().map(|volume| (&*volume.name, volume.claim.0)).collect();
+    let mut writable = container.spec.volume_mounts.iter().filter(|mount| mount.read_only.0 != "true");
+    writable.find(|mount| claims.get(&*mount.name) != Some(&false)).map(|mount| &*mount.mount_path)
 }
 
 /// Returns the absolute path of dkron's data directory: the setting `data-dir`, or else dkron's default `dkron.data`.

@@ -7,11 +7,11 @@ use super::container::Container;
 use super::probes::ProbeTarget;
 use super::verdict::Warning;
 use super::workload::Workload;
-use super::{image, service_account};
-use crate::common::config::options::Role;
+use super::{image, service_account, storage};
+use crate::common::config::options::{Role, Storage};
 use crate::common::config::settings::Ports;
 use crate::common::diagnostics;
-use crate::common::dkron_args::AGENT_SUBCOMMAND;
+use crate::common::dkron_args::{AGENT_SUBCOMMAND, flag, is_loopback_address};
 use crate::common::names::MAX_ARG_BYTES;
 
 /// The role that a workload is injected with, and the facts that the warnings for that role depend on.
@@ -52,6 +52,24 @@ impl Workload<'_> {
         }
         if role == Role::Server || (is_template && self.role.value != Some(Role::Agent)) {
             self.warn_about_probes_and_hooks(&mut warnings);
+        }
+        warnings
+    }
+
+    /// Returns the warnings about a server's settings. An update can introduce these mistakes, so it repeats them.
+    pub fn setting_warnings(&self) -> Vec<Warning> {
+        let mut warnings = Vec::new();
+        if self.container.setting(flag::HTTP_ADDR).value.is_some_and(|address| is_loopback_address(&address)) {
+            let text =
+                "--http-addr is a loopback address, so the leader's Service and `dkron-ha jobs` cannot reach dkron";
+            warnings.push(Warning::new(diagnostics::API_ON_LOOPBACK, text));
+        }
+        if self.storage.value == Some(Storage::Ephemeral)
+            && self.options.storage.is_none()
+            && let Some(path) = storage::find_persistent_mount(&self.container, self.spec())
+        {
+            let text = format!("the jobs are not stored on the persistent volume; set --data-dir={path}");
+            warnings.push(Warning::new(diagnostics::DATA_NOT_ON_VOLUME, text));
         }
         warnings
     }

@@ -4,7 +4,7 @@
 //! were created. The jobs are therefore grouped into batches. Each child is in a later batch than its parent, and than
 //! the siblings that run before it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Deserialize;
 use serde_json::value::{RawValue, to_raw_value};
@@ -13,6 +13,7 @@ use super::items::Items;
 use super::list::{BACKUP_DEPENDENTS_FIELD, DEPENDENTS_FIELD, KEPT_AT_FIELD};
 use super::{BackupError, JobFields};
 use crate::common::diagnostics;
+use crate::common::text::list_names;
 
 /// A valid job list, and the order in which to restore it.
 #[derive(Debug, PartialEq, Eq)]
@@ -84,6 +85,25 @@ impl RestorePlan {
         Self::new(EncodedList::Json(json))
     }
 
+    /// Parses a file that a user may have written: a list of jobs, or a single job.
+    ///
+    /// # Errors
+    /// Fails if `text` is neither, or if two jobs have the same name.
+    pub fn from_file(text: &str) -> Result<Self, BackupError> {
+        // A message about the syntax has the line and column, and quotes nothing.
+        let json: &RawValue =
+            serde_json::from_str(text).map_err(|error| unreadable(format!("the file is not valid JSON: {error}")))?;
+        let list = if json.get().starts_with('{') { format!("[{json}]") } else { json.get().to_owned() };
+        let plan = Self::from_json(list.into())?;
+        let mut names = BTreeSet::new();
+        let repeated: BTreeSet<_> =
+            plan.jobs.iter().map(|job| &*job.name).filter(|name| !names.insert(*name)).collect();
+        if !repeated.is_empty() {
+            return Err(unreadable(format!("more than one job is named {}; keep one of each", list_names(repeated))));
+        }
+        Ok(plan)
+    }
+
     /// Parses a compressed job list.
     ///
     /// # Errors
@@ -96,8 +116,9 @@ impl RestorePlan {
         let mut jobs = Vec::new();
         for (index, item) in list.items().enumerate() {
             let job = serde_json::from_str::<Job>(item?.get()).ok().filter(|job| !job.name.is_empty());
+            let fields = "it needs a string in name, and parent_job and dependent_jobs can only hold names";
             let job =
-                job.ok_or_else(|| unreadable(format!("item {} of the job list is not a valid job", index + 1)))?;
+                job.ok_or_else(|| unreadable(format!("item {} of the job list is not a job: {fields}", index + 1)))?;
             jobs.push(Job { index, ..job });
         }
         assign_batches(&mut jobs);
@@ -196,6 +217,15 @@ mod tests {
     fn keeps_cycles_and_orphans_for_dkron_to_reject() {
         let list = br#"[{"name":"a","parent_job":"b"},{"name":"b","parent_job":"a"},{"name":"c","parent_job":"x"}]"#;
         assert_eq!(RestorePlan::from_json(list.into()).unwrap().jobs.len(), 3);
+    }
+
+    #[test]
+    fn a_file_may_hold_a_single_job_but_no_name_twice() {
+        assert_eq!(RestorePlan::from_file(" {\"name\": \"a\"}\n").unwrap().jobs.len(), 1);
+        let error = |text| RestorePlan::from_file(text).unwrap_err().detail;
+        assert!(error(r#"[{"name": "a"}, {"name": "b"}, {"name": "a"}]"#).starts_with("more than one job is named a;"));
+        let syntax = error("[\n  {\"name\": \"a\",\n   \"password\": hunter2}\n]");
+        assert!(syntax.ends_with("at line 3 column 16") && !syntax.contains("hunter2"), "{syntax}");
     }
 
     #[test]

@@ -21,7 +21,7 @@ use super::order::{Job, RestorePlan};
 use super::pause::{self, Mark};
 use crate::common::diagnostics;
 use crate::common::text::list_names;
-use crate::dkron::{Dkron, DkronTransport};
+use crate::dkron::{Dkron, DkronTransport, Written};
 
 /// The maximum number of jobs that are written at once. Writing them concurrently lets Raft commit several together.
 const MAX_CONCURRENT_WRITES: usize = 8;
@@ -31,14 +31,21 @@ const MAX_CONCURRENT_WRITES: usize = 8;
 pub struct Created {
     /// The number of jobs that were created. The others were rejected or already existed.
     pub count: usize,
-    /// The sorted names of the jobs that dkron rejected permanently.
-    pub rejected: Vec<String>,
+    /// The jobs that dkron rejected permanently, sorted by name.
+    pub rejected: Vec<Rejected>,
+}
+
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Rejected {
+    pub job: String,
+    /// It can quote a field of the job, so it is only shown to a user who has supplied that job.
+    pub reason: String,
 }
 
 impl Created {
     /// Returns the error that reports the rejected jobs, if there are any.
     pub fn rejection(&self) -> Option<BackupError> {
-        let names = list_names(self.rejected.iter().map(String::as_str));
+        let names = list_names(self.rejected.iter().map(|rejected| &*rejected.job));
         (!self.rejected.is_empty()).then(|| BackupError::new(diagnostics::JOBS_REJECTED, names))
     }
 }
@@ -120,7 +127,7 @@ pub async fn create_paused(
     let mut created = Created::default();
     let mut writes = Writes::new(|result| match result {
         Creation::Created => created.count += 1,
-        Creation::Rejected(name) => created.rejected.push(name),
+        Creation::Rejected(rejected) => created.rejected.push(rejected),
         Creation::Exists => {}
     });
     let mut definitions = plan.definitions();
@@ -162,7 +169,7 @@ pub async fn enable_listed(dkron: &impl DkronTransport, listed: &JobList, mark: 
 enum Creation {
     Created,
     Exists,
-    Rejected(String),
+    Rejected(Rejected),
 }
 
 async fn create_if_missing(
@@ -176,15 +183,18 @@ async fn create_if_missing(
     if Dkron(dkron).job_json(&job.name).await?.is_some() {
         return Ok(Creation::Exists);
     }
+    let rejected = |reason| Ok(Creation::Rejected(Rejected { job: job.name.to_string(), reason }));
     let mut body = job.request_body(&definition)?;
     if !pause::is_disabled_by_user(&body) {
         let Ok(paused) = pause::set_mark(&body, Some(mark)) else {
-            return Ok(Creation::Rejected(job.name.to_string()));
+            return rejected("its field disabled must be a boolean, and metadata an object".into());
         };
         body = paused;
     }
-    let is_accepted = Dkron(dkron).write_job(body).await?;
-    Ok(if is_accepted { Creation::Created } else { Creation::Rejected(job.name.to_string()) })
+    match Dkron(dkron).write_job(body).await? {
+        Written::Accepted => Ok(Creation::Created),
+        Written::Rejected { reason } => rejected(reason),
+    }
 }
 
 /// Replaces a job's mark if that is `old`, and returns whether it was. Without a `new` mark, the job is enabled.
@@ -201,7 +211,7 @@ async fn replace_mark(
     let Some(job) = job.filter(|job| pause::find_mark(job) == Some(old)) else { return Ok(false) };
     let failed = || BackupError::transient(format!("failed to enable the restored job {}", list_names([name])));
     let body = pause::set_mark(&job, new).map_err(|_| failed())?;
-    if Dkron(dkron).write_job(body).await? { Ok(true) } else { Err(failed()) }
+    if Dkron(dkron).write_job(body).await? == Written::Accepted { Ok(true) } else { Err(failed()) }
 }
 
 /// Runs one batch at a time, with its writes in parallel, and passes each result to `record`.

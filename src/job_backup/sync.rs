@@ -149,7 +149,7 @@ impl Synchronizer {
                 self.is_restoring = false;
                 // Rejected jobs are missing without having been deleted, so the next round must retain them.
                 self.has_synced = created.rejected.is_empty();
-                self.rejected.clone_from(&created.rejected);
+                self.rejected = created.rejected.iter().map(|rejected| rejected.job.clone()).collect();
                 return Ok(Outcome::Restored { backup, created });
             }
         };

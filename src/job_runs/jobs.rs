@@ -7,7 +7,7 @@ use k8s_openapi::jiff::Timestamp;
 use crate::dkron::types::Job;
 
 /// Ancestors beyond this depth are ignored. dkron does not prevent a cycle of parents.
-const MAX_DEPTH: usize = 100;
+pub(super) const MAX_DEPTH: usize = 100;
 
 /// All jobs of a cluster.
 #[derive(Debug)]

@@ -7,6 +7,8 @@
 //! | [`audit`] | which runs were missed, and why | no |
 //! | [`catch_up`] | whether to start a job for a missed run | no |
 //! | [`report`] | the stored list of missed runs, and how far the audit has come | no |
+//! | [`state`] | whether a job is going to run | no |
+//! | [`survey`] | the states of all jobs, and the live nodes | no |
 //! | [`status`] | what the leader's sidecar serves, and the request to unblock a job | no |
 //! | [`budget`] | how much of dkron's time the reads of executions may take | no |
 //! | [`auditor`] | reads from dkron, stores the report, and starts jobs | yes |
@@ -18,7 +20,9 @@ pub mod catch_up;
 mod jobs;
 pub mod report;
 pub mod schedule;
+pub mod state;
 pub mod status;
+pub mod survey;
 #[cfg(test)]
 mod test_data;
 

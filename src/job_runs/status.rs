@@ -5,12 +5,15 @@ use k8s_openapi::jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::report::GapSummary;
+use super::survey::Survey;
 
 /// Whether a cluster's jobs are running, as the leader's sidecar sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct JobsStatus {
     pub scheduler: SchedulerState,
+    /// Since when the sidecar has been waiting for the scheduler to start, if it is.
+    pub waiting_since: Option<Timestamp>,
     /// The number of jobs. `None` until the scheduler has started and the jobs have been read.
     pub count: Option<usize>,
     pub blocked: Vec<BlockedJob>,
@@ -27,6 +30,8 @@ pub struct JobsStatus {
     pub gap_error: Option<String>,
     /// `None` until the audit has begun, and from a sidecar that only reports gaps.
     pub audit: Option<AuditStatus>,
+    /// `None` until the jobs and members have been read, and from the sidecar of an earlier release.
+    pub survey: Option<Survey>,
     pub backup: BackupStatus,
 }
 
@@ -85,6 +90,8 @@ pub enum BlockCause {
     PodReplaced,
     /// The node has failed or was replaced, but the dispatching server is still waiting for the result.
     StillDispatched,
+    /// The run has ended, but the dispatching server does not finish with it, because a notification gets no answer.
+    NotificationStuck,
     /// The container has a leftover process or socket that may or may not belong to the run.
     Ambiguous,
     /// The node's dkron version is one for which the wrapper can only observe shell jobs.

@@ -74,6 +74,8 @@ pub struct Timing {
     pub unfinished_poll_interval: Duration,
     /// How long an unfinished execution must have been neither running nor closed before its job counts as blocked.
     pub blocked_delay: Duration,
+    /// How often the leader's sidecar derives the cluster's findings.
+    pub findings_interval: Duration,
     /// At shutdown, how long the sidecar keeps trying to set this pod's leader label to `"false"` before it exits.
     pub label_reset_timeout: Duration,
     /// How long the sidecar waits after SIGTERM for the wrapper to exit. The kubelet normally sends SIGKILL sooner.
@@ -106,6 +108,7 @@ impl Default for Timing {
             audit_interval: Duration::from_secs(5),
             unfinished_poll_interval: Duration::from_secs(5),
             blocked_delay: Duration::from_secs(30),
+            findings_interval: Duration::from_secs(30),
             label_reset_timeout: Duration::from_secs(3),
             wrapper_exit_timeout: Duration::from_secs(3600),
         }

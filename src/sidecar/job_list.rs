@@ -11,6 +11,7 @@ use crate::dkron::DkronError;
 use crate::dkron::types::Job;
 use crate::job_backup::BackupError;
 use crate::job_backup::list::{self, JobList, JobListBuilder};
+use crate::job_runs::survey::Survey;
 use crate::job_runs::{Jobs, catch_up, schedule};
 
 /// An `@every` period of this length is likely to be cut short by a change of leader.
@@ -57,11 +58,17 @@ pub(super) async fn read(
             && schedule::every_period(&job.schedule) >= Some(LONG_PERIOD)
             && !catch_up::is_requested(job, default_window)
     };
+    let jobs = Arc::new(Jobs::new(jobs, read_at));
     context.status.send_modify(|status| {
-        status.count = Some(jobs.len());
-        status.long_periods = jobs.iter().filter(has_long_period).map(|job| job.name.to_string()).collect();
+        status.count = Some(jobs.all().len());
+        status.long_periods = jobs.all().iter().filter(has_long_period).map(|job| job.name.to_string()).collect();
     });
-    latest.send_replace(Some(Arc::new(Jobs::new(jobs, read_at))));
+    latest.send_replace(Some(Arc::clone(&jobs)));
+    // If the members cannot be read, the previous survey stays. Its time shows how old it is.
+    if let Ok(nodes) = dkron.nodes().await {
+        let survey = Survey::new(&jobs, &nodes, context.status.borrow().survey.as_ref());
+        context.status.send_modify(|status| status.survey = Some(survey));
+    }
     backup?.map(JobListBuilder::finish).transpose()
 }
 

@@ -8,6 +8,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::{Metric, Registry};
 
 use crate::common::diagnostics::Code;
+use crate::health::Finding;
 use crate::job_runs::status::{JobsStatus, SchedulerState};
 
 /// The content type of the `/metrics` response.
@@ -36,6 +37,7 @@ pub struct Metrics {
     lost_runs_time: Gauge,
     waiting_jobs: Gauge,
     catch_ups: LabeledCounter,
+    findings: Family<[(&'static str, String); 2], Gauge>,
 }
 
 impl Default for Metrics {
@@ -80,6 +82,7 @@ impl Default for Metrics {
             ),
             waiting_jobs: register(&mut registry, "jobs_awaiting_catch_up", "Jobs that are waiting for catch-up"),
             catch_ups: register(&mut registry, "catch_ups", "Finished catch-ups, by outcome"),
+            findings: register(&mut registry, "findings", "Pods or jobs with a problem that dkron-ha status shows"),
             registry,
         }
     }
@@ -139,6 +142,15 @@ impl Metrics {
         self.backup_problem.clear();
         if let Some(code) = code {
             self.backup_problem.get_or_create(&[("code", code.to_string())]).set(1);
+        }
+    }
+
+    /// Replaces all series of the findings. Their labels hold no name, so their number is bounded.
+    pub fn set_findings(&self, findings: &[Finding]) {
+        self.findings.clear();
+        for Finding { code, severity, subjects, .. } in findings {
+            let labels = [("code", code.to_string()), ("severity", severity.text().into())];
+            self.findings.get_or_create(&labels).inc_by(subjects.count.max(1).try_into().unwrap_or(i64::MAX));
         }
     }
 

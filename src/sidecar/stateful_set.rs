@@ -34,6 +34,7 @@ use crate::common::moment::Moment;
 use crate::common::names::{annotation, label, object};
 use crate::common::protocol::announcement::Announcement;
 use crate::common::protocol::desired_file;
+use crate::health::Replicas;
 use crate::job_backup::eligibility;
 use crate::job_runs::catch_up::{self, Window};
 use crate::job_runs::status::UnblockRequest;
@@ -63,6 +64,8 @@ pub(super) struct Snapshot {
     /// Whether the pod runs as the ServiceAccount `dkron-ha-server`.
     pub uses_managed_account: bool,
     pub is_terminating: bool,
+    /// `None` if the pod has no StatefulSet.
+    pub replicas: Option<Replicas>,
     /// Whether the sidecar may close lost executions by itself.
     pub unblocks_jobs: bool,
     pub default_catch_up: Window,
@@ -243,6 +246,7 @@ fn to_snapshot(objects: &Objects) -> Snapshot {
         token_shared_with: eligibility::find_container_with_token(own_pod).map(str::to_owned),
         uses_managed_account: eligibility::account_name(own_pod) == Some(object::SERVER_ACCOUNT),
         is_terminating: own_pod.metadata.deletion_timestamp.is_some(),
+        replicas: objects.set.as_ref().map(Replicas::of),
         unblocks_jobs: annotation(annotation::UNBLOCK_JOBS).is_none_or(|mode| mode == UnblockMode::Auto.text()),
         default_catch_up: annotation(annotation::CATCH_UP).and_then(|text| catch_up::parse_window(text).ok()?),
         unblock_request: annotation(annotation::UNBLOCK_REQUEST).and_then(|json| serde_json::from_str(json).ok()),

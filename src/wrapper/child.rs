@@ -5,7 +5,7 @@
 use std::io;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::sync::PoisonError;
 
 use nix::errno::Errno;
@@ -17,7 +17,12 @@ use rustix::process::{
 use super::command::ChildCommand;
 use super::dkron_cli::RUNNING_PIDS;
 use super::exit::Exit;
-use super::output_relay::Streams;
+
+/// The output streams to give to the child.
+pub struct Streams {
+    pub stdout: Stdio,
+    pub stderr: Stdio,
+}
 
 #[derive(Debug, thiserror::Error)]
 #[error("cannot execute {}: {source}{}", program.display(), interpreter_hint(source))]

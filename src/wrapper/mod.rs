@@ -23,7 +23,7 @@
 //! | [`http_server`] | serves the wrapper's state, probes and metrics | sockets |
 //! | `find` | locates executables | files |
 //! | `signals`, `child`, `process_tree` | receive signals; start, signal, reap and identify processes | processes |
-//! | `output_relay` | reads dkron's output after a crash | pipes |
+//! | `crash` | finds out why dkron has crashed | pipes, files |
 //! | `jobs` | counts the jobs that run on an agent | files |
 //! | `join_probe` | keeps a new agent's pod unready until the agent has joined | files |
 //! | `run_activity` | lists the processes and sockets that could be a run of a job | files |
@@ -35,6 +35,7 @@ pub mod agent;
 mod child;
 pub mod command;
 pub mod config;
+mod crash;
 mod deadline;
 pub mod disk;
 pub mod dkron;
@@ -50,7 +51,6 @@ mod jobs;
 mod join_probe;
 mod log;
 pub mod notices;
-mod output_relay;
 pub mod polling;
 mod process_tree;
 mod random;

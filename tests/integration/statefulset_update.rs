@@ -172,7 +172,7 @@ fn a_new_set_with_its_own_account_is_warned_if_it_will_have_no_backup() {
     ] {
         let engine = Engine::new(Settings::default(), Box::new(OneCluster(existing_cluster)));
         assert_eq!(warns_about_missing_backup(&admit(&engine, &set, None)), lacks_backup, "{set}");
-        let explanation = engine.explain("billing", &set.to_string()).unwrap();
+        let explanation = engine.explain("billing", &set.to_string(), None).unwrap();
         assert_eq!(explanation.contains("none (DKHA-124)"), lacks_backup, "{explanation}");
     }
 }

@@ -19,7 +19,7 @@ struct Part {
 }
 
 /// All top-level modules of the crate. Each may only use modules that come later in this list.
-const PARTS: [Part; 12] = [
+const PARTS: [Part; 13] = [
     Part {
         name: "cli",
         may_use: &[
@@ -28,6 +28,7 @@ const PARTS: [Part; 12] = [
             "sidecar",
             "injection",
             "pki",
+            "health",
             "job_runs",
             "job_backup",
             "dkron",
@@ -36,10 +37,11 @@ const PARTS: [Part; 12] = [
     },
     Part { name: "controller", may_use: &["injection", "job_backup", "install"] },
     Part { name: "webhook", may_use: &["injection", "pki"] },
-    Part { name: "sidecar", may_use: &["job_runs", "job_backup", "dkron"] },
+    Part { name: "sidecar", may_use: &["health", "job_runs", "job_backup", "dkron"] },
     Part { name: "wrapper", may_use: &[] },
     Part { name: "injection", may_use: &[] },
     Part { name: "pki", may_use: &[] },
+    Part { name: "health", may_use: &["job_runs"] },
     Part { name: "job_runs", may_use: &["dkron"] },
     Part { name: "job_backup", may_use: &["dkron"] },
     Part { name: "dkron", may_use: &[] },
@@ -80,6 +82,7 @@ const WITHOUT_IO: &[&str] = &[
     "controller::queue",
     "dkron::json_array",
     "dkron::types",
+    "health",
     "job_backup::kept",
     "job_backup::order",
     "job_backup::pause",
@@ -89,6 +92,8 @@ const WITHOUT_IO: &[&str] = &[
     "job_runs::budget",
     "job_runs::catch_up",
     "job_runs::schedule",
+    "job_runs::state",
+    "job_runs::survey",
     "sidecar::job_monitor::proof",
     "sidecar::job_monitor::scan",
     "wrapper::command",
@@ -96,6 +101,7 @@ const WITHOUT_IO: &[&str] = &[
     "wrapper::config::merge",
     "wrapper::config::search",
     "wrapper::config::values",
+    "wrapper::crash::error_line",
     "wrapper::dkron::storage_error",
     "wrapper::invocation",
 ];
@@ -125,6 +131,7 @@ const NOT_IN_PID_1: &[&str] =
 const KUBERNETES_CLIENTS: &[&str] = &[
     "cli::api_client",
     "cli::check::fetch",
+    "cli::cluster_health",
     "cli::http_proxy::client",
     "cli::jobs",
     "cli::kubernetes",

@@ -34,6 +34,7 @@ pub fn sidecar() -> String {
     metrics.record_read(true);
     metrics.record_event("written");
     metrics.record_catch_ups("started", 1);
+    metrics.set_findings(&dkron_ha::health::findings(&dkron_ha::health::Cluster::default()));
     metrics.set_backup_problem(Some(diagnostics::BACKUP_TOO_LARGE));
     metrics.render().expect("a text")
 }

@@ -3,46 +3,54 @@
 use std::time::Duration;
 
 use anyhow::Context as _;
-use axum::body::Body;
-use hyper::{Method, Response};
+use axum::body::{Body, to_bytes};
+use hyper::{Method, Response, StatusCode};
 use kube::Client;
+use serde::Deserialize as _;
 use serde_json::Value;
 use tokio::time::timeout;
 
 use crate::cli::check::{ApiError, ApiResult, array_items, object_name, str_or_empty};
 use crate::cli::status::env_value;
-use crate::common::names::{env, label, port};
+use crate::common::diagnostics::API_ON_LOOPBACK;
+use crate::common::names::{env, label, path, port};
+use crate::common::protocol::diagnosis::Diagnosis;
+use crate::common::text::excerpt;
 use crate::dkron::{DkronError, DkronTransport};
 
 /// The timeout of a request to a pod through the API server's pod proxy. Without it, the API server would wait 30
 /// seconds for a pod on a dead node.
 pub const POD_TIMEOUT: Duration = Duration::from_secs(4);
 
+const MAX_ERROR_BYTES: usize = 1024;
+
 /// A client for one port of one pod.
 pub struct PodProxy<'a> {
     client: &'a Client,
-    base_path: String,
+    namespace: String,
+    pod: String,
+    port: u16,
+    wrapper_port: u16,
 }
 
 impl<'a> PodProxy<'a> {
-    pub fn new(client: &'a Client, pod: &Value, port: &str) -> Self {
-        let namespace = str_or_empty(&pod["metadata"]["namespace"]);
-        Self { client, base_path: format!("/api/v1/namespaces/{namespace}/pods/{}:{port}/proxy", object_name(pod)) }
+    pub fn to_port(client: &'a Client, namespace: &str, pod: &str, port: u16) -> Self {
+        Self { client, namespace: namespace.into(), pod: pod.into(), port, wrapper_port: port::WRAPPER }
     }
 
-    /// Targets the wrapper in a server pod.
-    pub fn to_wrapper(client: &'a Client, pod: &Value) -> Self {
-        Self::new(client, pod, &port_from_env(pod, env::WRAPPER_PORT).unwrap_or(port::WRAPPER).to_string())
+    pub fn new(client: &'a Client, pod: &Value, port: u16) -> Self {
+        let proxy = Self::to_port(client, str_or_empty(&pod["metadata"]["namespace"]), object_name(pod), port);
+        Self { wrapper_port: port_from_env(pod, env::WRAPPER_PORT).unwrap_or(port::WRAPPER), ..proxy }
     }
 
     /// Targets the sidecar in a server pod.
     pub fn to_sidecar(client: &'a Client, pod: &Value) -> Self {
-        Self::new(client, pod, &port_from_env(pod, env::SIDECAR_PORT).unwrap_or(port::SIDECAR).to_string())
+        Self::new(client, pod, port_from_env(pod, env::SIDECAR_PORT).unwrap_or(port::SIDECAR))
     }
 
     /// Targets dkron's HTTP API in a server pod.
     pub fn to_dkron(client: &'a Client, pod: &Value) -> Self {
-        Self::new(client, pod, &port_from_env(pod, env::DKRON_HTTP_PORT).unwrap_or(port::DKRON_HTTP).to_string())
+        Self::new(client, pod, port_from_env(pod, env::DKRON_HTTP_PORT).unwrap_or(port::DKRON_HTTP))
     }
 
     /// Targets dkron's HTTP API on the leader of `cluster`, or of the only cluster in the namespace.
@@ -58,8 +66,29 @@ impl<'a> PodProxy<'a> {
     /// # Errors
     /// Fails if the API server or the pod returns an error status, or the request times out.
     pub async fn get(&self, path: &str) -> ApiResult {
-        let result = timeout(POD_TIMEOUT, super::get(self.client, &format!("{}{path}", self.base_path))).await;
+        let result = timeout(POD_TIMEOUT, super::get(self.client, &self.url_path(path))).await;
         result.unwrap_or_else(|_| Err(ApiError { status: 0, message: format!("no response within {POD_TIMEOUT:?}") }))
+    }
+
+    fn url_path(&self, path: &str) -> String {
+        format!("/api/v1/namespaces/{}/pods/{}:{}/proxy{path}", self.namespace, self.pod, self.port)
+    }
+
+    /// Explains a response with HTTP 503, which comes from the API server if it cannot connect to the pod.
+    async fn explain_unavailable(&self, body: Body) -> DkronError {
+        let wrapper = Self::to_port(self.client, &self.namespace, &self.pod, self.wrapper_port);
+        let diagnosis = wrapper.get(path::DIAGNOSIS).await.unwrap_or_default();
+        if Diagnosis::deserialize(diagnosis).is_ok_and(|diagnosis| diagnosis.settings.api_on_loopback) {
+            return DkronError::Failed(format!(
+                "--http-addr is a loopback address on {} ({API_ON_LOOPBACK}), so the API server cannot reach dkron; use \
+                 kubectl port-forward with dkron's own API, or `dkron-ha jobs export --copy`",
+                self.pod
+            ));
+        }
+        let body = to_bytes(body, MAX_ERROR_BYTES).await.unwrap_or_default();
+        let status: Value = serde_json::from_slice(&body).unwrap_or_default();
+        let cause = status["message"].as_str().map_or_else(|| String::from_utf8_lossy(&body), Into::into);
+        DkronError::Failed(format!("dkron on {} is unavailable: {}", self.pod, excerpt(&cause, MAX_ERROR_BYTES)))
     }
 }
 
@@ -88,10 +117,14 @@ fn port_from_env(pod: &Value, variable: &str) -> Option<u16> {
 
 impl DkronTransport for PodProxy<'_> {
     async fn request(&self, method: Method, path: &str, json: Vec<u8>) -> Result<Response<Body>, DkronError> {
-        let path = format!("{}{path}", self.base_path);
+        let path = self.url_path(path);
         let request =
             super::build_request(method, &path, json).map_err(|error| DkronError::Failed(error.to_string()))?;
         let response = self.client.send(request.map(Into::into)).await;
-        Ok(response.map_err(|error| DkronError::Failed(error.to_string()))?.map(Body::new))
+        let response = response.map_err(|error| DkronError::Failed(error.to_string()))?.map(Body::new);
+        if response.status() == StatusCode::SERVICE_UNAVAILABLE {
+            return Err(self.explain_unavailable(response.into_body()).await);
+        }
+        Ok(response)
     }
 }

@@ -16,13 +16,15 @@ use crate::cli::api_client::{PodProxy, get, send};
 use crate::cli::check::installation::{FIX_INSTALL_AS_ADMIN, FIX_REINSTALL};
 use crate::cli::check::namespace::{self, NamespaceSnapshot};
 use crate::cli::check::{
-    ApiError, ApiResult, CheckResult, Outcome, Topic, installation, jobs, list_items, object_name, str_or_empty,
+    ApiError, ApiResult, CheckResult, Outcome, Topic, cluster, installation, list_items, object_name, str_or_empty,
 };
+use crate::cli::cluster_health::{self, SETTLE_TIME};
 use crate::cli::offline::pods_for_workload;
-use crate::cli::status::fetch::{fetch_jobs_status, with_stateful_set_kind};
+use crate::cli::status::fetch::with_stateful_set_kind;
 use crate::common::names::object::INSTALLATION;
 use crate::common::names::{label, path};
 use crate::controller::{api_resource, other_pods_of};
+use crate::health::{self, Cluster};
 use crate::injection::uninject::is_injected;
 use crate::install;
 use collections::{Collection, Collections};
@@ -32,7 +34,7 @@ const WEBHOOK_CONFIGURATIONS: &str = "/apis/admissionregistration.k8s.io/v1/muta
 /// The number of namespaces that are checked at once. Each has at most one request in flight.
 const MAX_CONCURRENT_NAMESPACES: usize = 8;
 
-const JOBS_TOPIC: Topic = Topic { unit: "cluster", statement: "no job is blocked" };
+const CLUSTER_TOPIC: Topic = Topic { unit: "cluster", statement: "the servers, agents and jobs are healthy" };
 const ADMISSION_TOPIC: Topic = Topic { unit: "test pod", statement: "admitted by the webhook, quotas and policies" };
 
 /// Runs all checks.
@@ -142,7 +144,8 @@ async fn check_webhook_pods(client: &Client, namespace: &str, deployment: &Value
     let response = get(client, &format!("/api/v1/namespaces/{namespace}/pods?labelSelector={selector}")).await;
     let pods = list_items(&response).into_iter().flatten().filter(|pod| !is_terminating(pod));
     let admin_port = |pod: &Value| {
-        PodProxy::new(client, pod, &pod["spec"]["containers"][0]["ports"][1]["containerPort"].to_string())
+        let port = pod["spec"]["containers"][0]["ports"][1]["containerPort"].as_u64();
+        PodProxy::new(client, pod, port.and_then(|port| port.try_into().ok()).unwrap_or_default())
     };
     let readiness = join_all(pods.map(async |pod| (pod, admin_port(pod).get(path::READYZ).await))).await;
     let mut results = vec![CheckResult::new(
@@ -199,6 +202,7 @@ async fn read_namespace<'a>(
         install_namespace,
         stateful_sets: read(Collection::STATEFUL_SETS).await,
         injected_pods: read(Collection::INJECTED_PODS).await,
+        other_workloads: [read(Collection::DEPLOYMENTS).await, read(Collection::DAEMON_SETS).await],
         other_pods: Vec::new(),
         service_accounts: read(Collection::SERVICE_ACCOUNTS).await,
         role_bindings: read(Collection::ROLE_BINDINGS).await,
@@ -217,12 +221,16 @@ async fn read_namespace<'a>(
 async fn check_namespace(client: &Client, snapshot: &NamespaceSnapshot<'_>) -> Vec<CheckResult> {
     let name = snapshot.name;
     let mut results = snapshot.run_checks();
-    for pod in list_items(&snapshot.injected_pods).into_iter().flatten().filter(|pod| !is_terminating(pod)) {
-        let labels = &pod["metadata"]["labels"];
-        if let Some(cluster) = labels[label::SERVER_OF].as_str().filter(|_| labels[label::LEADER] == "true") {
-            let result = jobs::check_jobs(name, cluster, fetch_jobs_status(client, pod).await);
-            results.push(result.in_namespace(name, JOBS_TOPIC));
-        }
+    let mut clusters = observe_clusters(client, name, &snapshot.stateful_sets, &snapshot.injected_pods).await;
+    if clusters.iter().any(Cluster::may_be_changing) {
+        tokio::time::sleep(SETTLE_TIME).await;
+        let read = async |collection| Collections::default().read(client, collection, name).await;
+        let (sets, pods) = (read(Collection::STATEFUL_SETS).await, read(Collection::INJECTED_PODS).await);
+        clusters = observe_clusters(client, name, &sets, &pods).await;
+    }
+    for observed in clusters {
+        let result = cluster::check_cluster(name, &observed.name, &health::findings(&observed));
+        results.push(result.in_namespace(name, CLUSTER_TOPIC));
     }
 
     let pod_exists = |pod: &Value| {
@@ -251,6 +259,17 @@ async fn check_namespace(client: &Client, snapshot: &NamespaceSnapshot<'_>) -> V
         results.push(result.in_namespace(name, ADMISSION_TOPIC));
     }
     results
+}
+
+/// Observes the dkron clusters of a namespace. If its pods cannot be listed, other checks report that.
+async fn observe_clusters(client: &Client, namespace: &str, sets: &ApiResult, pods: &ApiResult) -> Vec<Cluster> {
+    let Some(pods) = pods.as_ref().ok().and_then(|list| list["items"].as_array()) else { return Vec::new() };
+    let sets = sets.as_ref().ok().and_then(|list| list["items"].as_array()).map_or(&[][..], Vec::as_slice);
+    let mut clusters = Vec::new();
+    for name in cluster_health::find_clusters(sets, pods) {
+        clusters.push(cluster_health::observe(client, namespace, name, sets, pods).await);
+    }
+    clusters
 }
 
 /// Returns the objects that an installation with this webhook Deployment must have. If `deployment` is null, the

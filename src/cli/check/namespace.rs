@@ -22,7 +22,7 @@ use crate::controller::observed::ObservedState;
 use crate::controller::uninjected::explain_uninjected;
 use crate::controller::{backup_access, services};
 use crate::injection::uninject::is_injected;
-use crate::injection::{Engine, NoClusters};
+use crate::injection::{Engine, Kind, NoClusters, Warning};
 
 /// The API server's responses for one namespace and the objects in it.
 #[derive(Debug)]
@@ -31,6 +31,8 @@ pub struct NamespaceSnapshot<'a> {
     /// The namespace that dkron-ha is installed in.
     pub install_namespace: &'a str,
     pub stateful_sets: ApiResult,
+    /// Each Deployment and DaemonSet.
+    pub other_workloads: [ApiResult; 2],
     pub injected_pods: ApiResult,
     /// The pods that are not injected, for each of [`Self::exposed_accounts`].
     pub other_pods: Vec<ApiResult>,
@@ -70,8 +72,8 @@ impl NamespaceSnapshot<'_> {
                     self.check_wrapper_port(),
                 ),
                 result(
-                    "all dkron StatefulSets are injected",
-                    "a dkron StatefulSet is not injected",
+                    "all dkron StatefulSets and servers are injected",
+                    "a dkron StatefulSet or server is not injected",
                     self.check_sets_are_injected(),
                 ),
                 result(
@@ -242,7 +244,16 @@ impl NamespaceSnapshot<'_> {
             let fix = format!("follow the message, or label the StatefulSet {}=false to opt it out", label::INJECT);
             Some(Fault::new(diagnostics::STATEFUL_SET_NOT_INJECTED, problem, fix))
         };
-        Ok(list_items(&self.stateful_sets)?.filter(|set| !is_injected(set)).filter_map(fault).collect())
+        let sets = list_items(&self.stateful_sets)?.filter(|set| !is_injected(set)).filter_map(fault);
+        let misplaced_servers = |workload: &Value| {
+            let verdict = engine.decide_creation(Kind::OtherWorkload, self.name, &workload.to_string())?;
+            let Warning { code, text } = verdict.warnings.first()?;
+            let fix = format!("use a StatefulSet, or label the pod template {}=false to opt it out", label::INJECT);
+            Some(Fault::new(*code, format!("{}: {text}", object_name(workload)), fix))
+        };
+        // A user who may not list these kinds keeps the result that the other objects give.
+        let workloads = self.other_workloads.iter().flat_map(list_items).flatten();
+        Ok(sets.chain(workloads.filter_map(misplaced_servers)).collect())
     }
 }
 

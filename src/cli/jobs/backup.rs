@@ -16,10 +16,11 @@ use crate::cli::progress::with_progress;
 use crate::common::diagnostics;
 use crate::common::k8s::manifest;
 use crate::common::names::object;
+use crate::common::text::list_names;
 use crate::dkron::Dkron;
 use crate::job_backup::list::{self, JobList};
 use crate::job_backup::pause::Mark;
-use crate::job_backup::restore::{self, ManualRestore};
+use crate::job_backup::restore::{self, ManualRestore, Rejected};
 use crate::job_backup::store::{self, Version};
 use crate::job_backup::{BackupError, order};
 
@@ -40,16 +41,21 @@ pub fn restore(cluster: &ClusterFlags, set: Option<&str>, file: &Path, allow_exi
     let input = read_input(file)?;
     let context = || format!("{} was not restored", input.name);
     let json = manifest::decode_text(&input.bytes).with_context(context)?;
-    let plan = order::RestorePlan::from_json(json.trim_start_matches('\u{feff}').into()).with_context(context)?;
+    let plan = order::RestorePlan::from_file(json.trim_start_matches('\u{feff}')).with_context(context)?;
     cluster.with_client(async |client| {
         let LeaderJobs { leader, jobs: existing } = read_from_leader(&client, set).await?;
         let detail = format!("found {} jobs; use --missing to create only the missing ones", existing.names.len());
         ensure!(allow_existing || existing.names.is_empty(), BackupError::new(diagnostics::CLUSTER_HAS_JOBS, detail));
-        let result = with_progress("Creating jobs", restore::restore_manually(&leader, &plan, &existing)).await;
+        let result =
+            with_progress("Creating jobs", Box::pin(restore::restore_manually(&leader, &plan, &existing))).await;
         match result.context("the restore was interrupted")? {
             ManualRestore::Completed(created) => {
                 let skipped = plan.jobs.len() - created.count - created.rejected.len();
                 writeln!(io::stdout(), "{} jobs created, {skipped} already existed", created.count)?;
+                for Rejected { job, reason } in &created.rejected {
+                    let hint = if reason.contains("found 5") { " A schedule begins with the seconds." } else { "" };
+                    writeln!(io::stderr(), "{} was rejected: {reason}{hint}", list_names([&**job]))?;
+                }
                 created.rejection().map_or(Ok(()), |problem| Err(problem.into()))
             }
             ManualRestore::Resumed { enabled } => Ok(writeln!(

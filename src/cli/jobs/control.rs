@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::cli::api_client::{self, PodProxy};
 use crate::cli::check::object_name;
-use crate::cli::status::fetch::fetch_jobs_status;
+use crate::cli::cluster_health::fetch_jobs_status;
 use crate::cli::text_wrap::printable;
 use crate::common::diagnostics::{JOB_BLOCKED, JOB_NOT_AVAILABLE, RUN_IN_PROGRESS, RUNS_NOT_CHECKED};
 use crate::common::names::{annotation, injected};
@@ -88,9 +88,13 @@ pub async fn unblock(client: &Client, set: Option<&str>, name: &str, force: bool
     read_job(&dkron, name).await?;
     let unfinished = read_unfinished(&dkron, name).await?;
     if let Some(execution) = dkron.dispatched_executions().await?.iter().find(|execution| execution.job_name == name) {
+        let status = fetch_jobs_status(client, &pod).await.unwrap_or_default();
+        let cause = status.blocked.iter().find(|blocked| blocked.job == name).map_or_else(
+            || "wait for it, or see `dkron-ha status` in two minutes".into(),
+            |blocked| printable(&blocked.detail),
+        );
         let detail = format!(
-            "a server is still waiting for {}, so closing it would not unblock {name}; if that node is gone, restart \
-             the server that was the leader when the run started",
+            "a server is still busy with {}, so closing it would not unblock {name}; {cause}",
             describe(execution)
         );
         bail!(RunError::new(RUN_IN_PROGRESS, detail));
@@ -139,8 +143,7 @@ async fn ensure_not_running(client: &Client, pod: &Value, name: &str) -> anyhow:
 }
 
 async fn read_job(dkron: &Dkron<'_, PodProxy<'_>>, name: &str) -> anyhow::Result<Job> {
-    let not_found =
-        || RunError::new(JOB_NOT_AVAILABLE, format!("no job is named {name:?}; see `dkron-ha jobs export`"));
+    let not_found = || RunError::new(JOB_NOT_AVAILABLE, format!("no job is named {name:?}; see `dkron-ha jobs list`"));
     // dkron allows no other characters in a name. Checking them also keeps `..` out of the URL.
     let is_valid = !name.is_empty() && name.chars().all(|letter| letter.is_alphanumeric() || "-_".contains(letter));
     ensure!(is_valid, not_found());

@@ -1,7 +1,8 @@
-//! `dkron-ha jobs`: exports and restores a dkron cluster's jobs, lists missed runs, and starts or unblocks a job.
+//! `dkron-ha jobs`: lists, exports and restores a dkron cluster's jobs, lists missed runs, and starts or unblocks a job.
 
 mod backup;
 mod control;
+mod list;
 mod missed;
 
 use std::io::{self, Write as _};
@@ -16,7 +17,7 @@ use super::output::OutputFormat;
 use super::progress::with_progress;
 use crate::job_backup::store::Version;
 
-/// Export, restore, start or unblock the jobs of a dkron cluster, or list missed runs
+/// List, export, restore, start or unblock the jobs of a dkron cluster, or list missed runs
 ///
 /// Reaches dkron through the Kubernetes API server. Exports are in dkron's own JSON format, without executions.
 #[derive(Debug, Args)]
@@ -29,6 +30,14 @@ pub struct Jobs {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    /// List the jobs with their state, next run and last result, those with a problem first
+    List {
+        /// Name of the StatefulSet, or the cluster name of bare pods [default: the only cluster in the namespace]
+        set: Option<String>,
+        /// Output format
+        #[arg(short, long, value_name = "FORMAT", default_value = "text")]
+        output: OutputFormat,
+    },
     /// Print all jobs as JSON, including any passwords in them
     Export {
         /// Name of the StatefulSet, or the cluster name of bare pods [default: the only cluster in the namespace]
@@ -43,7 +52,7 @@ enum Command {
     Restore {
         /// Name of the StatefulSet, or the cluster name of bare pods [default: the only cluster in the namespace]
         set: Option<String>,
-        /// Output of `jobs export` or of dkron's GET /v1/jobs, or - for stdin
+        /// A JSON list of jobs, such as the output of `jobs export`, or a single job; - for stdin
         #[arg(short, long = "filename", value_name = "FILE")]
         filename: PathBuf,
         /// Allow a cluster that already has jobs: create the missing jobs and leave existing ones unchanged
@@ -84,6 +93,14 @@ enum Command {
 impl Jobs {
     pub fn run(self) -> anyhow::Result<Exit> {
         match &self.command {
+            Command::List { set, output } => {
+                let read = async |client| with_progress("Reading the jobs", list::read(&client, set.as_deref())).await;
+                let list = self.cluster.with_client(read)?;
+                match output {
+                    OutputFormat::Text => write!(io::stdout(), "{}", list.format()?)?,
+                    OutputFormat::Json => writeln!(io::stdout(), "{}", serde_json::to_string_pretty(&list)?)?,
+                }
+            }
             Command::Export { set, copy } => backup::export(&self.cluster, set.as_deref(), *copy)?,
             Command::Restore { set, filename, missing } => {
                 backup::restore(&self.cluster, set.as_deref(), filename, *missing)?;

@@ -151,6 +151,8 @@ pub fn build_request(json: &str, namespace: &str, uid: &str) -> Option<String> {
     let (group, kind, resource) = match (object["apiVersion"].as_str()?, object["kind"].as_str()?) {
         ("v1", "Pod") => ("", "Pod", "pods"),
         ("apps/v1", "StatefulSet") => ("apps", "StatefulSet", "statefulsets"),
+        ("apps/v1", "Deployment") => ("apps", "Deployment", "deployments"),
+        ("apps/v1", "DaemonSet") => ("apps", "DaemonSet", "daemonsets"),
         _ => return None,
     };
     let request = json!({

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 
+use crate::cli::cluster_health::SETTLE_TIME;
 use crate::cli::exit::Exit;
 use crate::cli::kubernetes::ClusterFlags;
 use crate::cli::output::OutputFormat;
@@ -17,9 +18,9 @@ const CLEAR_SCREEN: &str = "\u{1b}[H\u{1b}[J";
 
 /// Show whether a dkron cluster's jobs are running, and its leader, quorum and servers
 ///
-/// Queries each server through the Kubernetes API server's pod proxy, and shows what any of them is waiting for. Also
-/// lists the pods that must be restarted to get the wrapper that the webhook injects now. The exit code is 1 unless
-/// every cluster shown has exactly one leader.
+/// Queries each server through the Kubernetes API server's pod proxy, and shows each problem with its cause and fix.
+/// Also lists the pods that must be restarted to get the wrapper that the webhook injects now. The exit code is 1
+/// unless every cluster shown has exactly one leader. For one that reflects all problems, use `dkron-ha check`.
 #[derive(Debug, Args)]
 pub struct Status {
     /// Name of the StatefulSet, or the cluster name of bare pods [default: all clusters in the namespace]
@@ -49,6 +50,10 @@ impl Status {
             };
             let poll = async || {
                 let mut report = with_progress("Querying servers", fetch()).await?;
+                if !self.watch && report.clusters.iter().any(|cluster| cluster.observed.may_be_changing()) {
+                    tokio::time::sleep(SETTLE_TIME).await;
+                    report = with_progress("Querying servers", fetch()).await?;
+                }
                 for restarts in &mut report.restarts {
                     restarts.add_kubectl_flags(&self.cluster.for_kubectl());
                 }

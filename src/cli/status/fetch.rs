@@ -6,23 +6,22 @@ mod webhook;
 
 use std::collections::BTreeSet;
 
-use anyhow::ensure;
-use futures_util::future::{join, join_all, try_join3};
+use anyhow::{anyhow, ensure};
+use futures_util::future::{join, try_join3};
 use futures_util::{StreamExt as _, stream};
-use k8s_openapi::jiff::Timestamp;
 use kube::Client;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
 use crate::cli::api_client::{POD_TIMEOUT, PodProxy, get, select_cluster, strip_kind_prefix};
-use crate::cli::check::{ApiError, object_name};
+use crate::cli::check::object_name;
+use crate::cli::cluster_health::{self, cluster_of_server};
 use crate::cli::offline::pods_for_workload;
 use crate::cli::status::restarts::{NamespaceDetails, Workloads};
 use crate::cli::status::{ClusterStatus, Report, ServerStatus};
-use crate::common::names::{label, path};
-use crate::dkron::Dkron;
-use crate::dkron::types::Member;
-use crate::job_runs::status::JobsStatus;
+use crate::common::names::label;
+use crate::dkron::{Dkron, DkronError};
+use crate::health;
 use list::list_by_namespace;
 use webhook::{fetch_restarts, fetch_webhook};
 
@@ -76,7 +75,9 @@ pub async fn fetch_clusters(client: &Client, requested: Option<&str>) -> anyhow:
         // a dkron cluster. The user can still request it by name.
         clusters.extend(sets.iter().map(object_name).filter(|name| requested.map(strip_kind_prefix) == Some(name)));
         let description = format!("injected dkron cluster in namespace {namespace}");
-        selected = Some(select_cluster(requested, &clusters, &description)?);
+        let hint =
+            |error| anyhow!("{error}; to find out why a workload is not injected, run `dkron-ha check -n {namespace}`");
+        selected = Some(select_cluster(requested, &clusters, &description).map_err(hint)?);
     }
     Ok(fetch_report(client, &[Workloads { only_cluster: selected.as_deref(), ..workloads }]).await)
 }
@@ -86,8 +87,7 @@ fn cluster_names(workloads: Workloads<'_>) -> BTreeSet<&str> {
     if let Some(name) = workloads.only_cluster {
         return BTreeSet::from([name]);
     }
-    let templates = workloads.sets.iter().map(|set| &set["spec"]["template"]);
-    templates.chain(workloads.pods).filter_map(cluster_of_server).collect()
+    cluster_health::find_clusters(workloads.sets, workloads.pods)
 }
 
 async fn fetch_report(client: &Client, namespaces: &[Workloads<'_>]) -> Report {
@@ -111,65 +111,37 @@ pub fn with_stateful_set_kind(set: &Value) -> Value {
     set
 }
 
-/// Returns the name of the cluster if a pod or pod template is labelled as a dkron server and has not opted out.
-fn cluster_of_server(pod: &Value) -> Option<&str> {
-    let labels = &pod["metadata"]["labels"];
-    labels[label::SERVER_OF].as_str().filter(|_| labels[label::INJECT] != "false")
-}
-
-async fn fetch_cluster(client: &Client, workloads: Workloads<'_>, cluster: &str) -> ClusterStatus {
+async fn fetch_cluster(client: &Client, workloads: Workloads<'_>, name: &str) -> ClusterStatus {
     let Workloads { namespace, sets, pods, .. } = workloads;
-    let set = sets.iter().find(|set| object_name(set) == cluster).map(with_stateful_set_kind).unwrap_or_default();
+    let observed = cluster_health::observe(client, namespace, name, sets, pods).await;
+    let set = sets.iter().find(|set| object_name(set) == name).map(with_stateful_set_kind).unwrap_or_default();
     let desired_pods = pods_for_workload(&set);
-    let existing_pods = pods.iter().filter(|pod| cluster_of_server(pod) == Some(cluster));
+    let existing_pods = pods.iter().filter(|pod| cluster_of_server(pod) == Some(name));
     // Sort by length first, so that `dkron-10` comes after `dkron-9`.
     let names: BTreeSet<_> =
         existing_pods.chain(&desired_pods).map(object_name).map(|name| (name.len(), name)).collect();
-    let servers = join_all(names.into_iter().map(|(_, name)| fetch_server(client, name, pods))).await;
-    let members = fetch_members(client, &servers).await;
-    let (namespace, name) = (namespace.into(), cluster.into());
-    let mut status =
-        ClusterStatus { namespace, name, set, servers, members, jobs: None, observed_at: Timestamp::now() };
-    if let Some(leader) = status.servers.iter().find(|server| status.leader() == Some(&server.name)) {
-        let jobs = match cluster_of_server(&leader.pod) {
-            Some(_) => fetch_jobs_status(client, &leader.pod).await.map_err(|error| error.message),
-            None => Err("the leader is not injected".into()),
-        };
-        status.jobs = Some(jobs);
-    }
-    status
-}
-
-/// Asks the sidecar in the leader's pod whether jobs are running.
-///
-/// # Errors
-/// Fails if the sidecar cannot be reached. The status is 404 if it is from a release that does not monitor jobs.
-pub async fn fetch_jobs_status(client: &Client, leader: &Value) -> Result<JobsStatus, ApiError> {
-    let pod = object_name(leader);
-    let body = PodProxy::to_sidecar(client, leader).get(path::JOBS_STATUS).await.map_err(|error| {
-        let message = match error.status {
-            404 => format!("the sidecar of {pod} is too old to monitor jobs; restart the servers"),
-            _ => format!("cannot query the sidecar of {pod}: {}", error.message),
-        };
-        ApiError { message, ..error }
-    })?;
-    serde_json::from_value(body).map_err(|_| ApiError { status: 0, message: format!("invalid response from {pod}") })
-}
-
-async fn fetch_server(client: &Client, name: &str, pods: &[Value]) -> ServerStatus {
-    let pod = pods.iter().find(|pod| object_name(pod) == name).cloned().unwrap_or_default();
-    let response = match cluster_of_server(&pod) {
-        Some(_) => PodProxy::to_wrapper(client, &pod).get(path::STATE).await.map_err(|error| error.message),
-        None => Err("the pod is not labelled as an injected server".into()),
+    let to_server = |(_, name): (usize, &str)| {
+        let pod = pods.iter().find(|pod| object_name(pod) == name).cloned().unwrap_or_default();
+        let server = observed.servers.iter().find(|server| server.pod.name == name);
+        let state =
+            server.map_or_else(|| Err("the pod is not a running, injected server".into()), |it| it.state.clone());
+        ServerStatus { name: name.into(), pod, state }
     };
-    let state = response.and_then(|body| serde_json::from_value(body).map_err(|_| "invalid response".into()));
-    ServerStatus { name: name.into(), pod, state }
-}
-
-/// Fetches the Serf members from one running dkron, preferably the leader.
-async fn fetch_members(client: &Client, servers: &[ServerStatus]) -> Option<Vec<Member>> {
+    let servers: Vec<_> = names.into_iter().map(to_server).collect();
     let running =
         servers.iter().filter_map(|server| Some((server, server.state.as_ref().ok().filter(|state| state.up)?)));
-    let (server, _) = running.max_by_key(|(_, state)| state.leads)?;
-    timeout(POD_TIMEOUT, Dkron(&PodProxy::to_dkron(client, &server.pod)).members()).await.ok()?.ok()
+    // Ask one running dkron, preferably the leader.
+    let (members, dispatched) = match running.max_by_key(|(_, state)| state.leads) {
+        Some((server, _)) => {
+            let proxy = PodProxy::to_dkron(client, &server.pod);
+            let dkron = Dkron(&proxy);
+            Box::pin(join(if_answered(dkron.members()), if_answered(dkron.dispatched_executions()))).await
+        }
+        None => (None, None),
+    };
+    ClusterStatus { set, servers, members, dispatched, findings: health::findings(&observed), observed }
+}
+
+async fn if_answered<V>(request: impl Future<Output = Result<V, DkronError>>) -> Option<V> {
+    timeout(POD_TIMEOUT, request).await.ok()?.ok()
 }

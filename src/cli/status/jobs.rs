@@ -3,16 +3,13 @@
 use k8s_openapi::jiff::Timestamp;
 
 use crate::cli::text_wrap::wrap;
-use crate::common::diagnostics::{JOB_BLOCKED, RUNS_NOT_CHECKED};
 use crate::common::text::{count_of, list_names};
+use crate::dkron::types::Execution;
 use crate::job_runs::report::GapSummary;
 use crate::job_runs::status::{AuditStatus, BackupStatus, JobsStatus, SchedulerState};
 
-/// The number of blocked jobs whose cause the text output explains. The JSON output has all of them.
-const MAX_EXPLAINED_JOBS: usize = 5;
-
 /// Formats the status of the jobs, or the reason why it is unknown.
-pub fn format_jobs(status: Result<&JobsStatus, &str>, now: Timestamp) -> String {
+pub fn format_jobs(status: Result<&JobsStatus, &str>, dispatched: &[Execution], now: Timestamp) -> String {
     let status = match status {
         Ok(status) => status,
         Err(reason) => return wrap(&format!("Scheduler: unknown ({reason})"), ""),
@@ -25,29 +22,36 @@ pub fn format_jobs(status: Result<&JobsStatus, &str>, now: Timestamp) -> String 
     };
     let mut text = wrap(&format!("Scheduler: {scheduler}"), "");
     if status.scheduler != SchedulerState::Stopped {
-        text += &format_blocked(status);
+        text += &format_running(status, dispatched, now);
+        text += &format_inactive(status);
         text.extend(status.audit.as_ref().map(|audit| wrap(&format!("Missed: {}", describe_audit(audit)), "")));
         text += &format_gaps(status, now);
     }
     text + &wrap(&format!("Backup: {}", describe_backup(&status.backup, now)), "")
 }
 
-fn format_blocked(status: &JobsStatus) -> String {
-    let summary = match (&status.blocked[..], &status.blocked_error) {
-        ([], Some(error)) => format!("unknown ({RUNS_NOT_CHECKED}: {error})"),
-        ([], None) if status.count.is_none() => "not checked yet".into(),
-        ([], None) => "none".into(),
-        (blocked, _) => format!("{} ({JOB_BLOCKED})", list_names(blocked.iter().map(|job| &*job.job))),
-    };
-    let mut text = wrap(&format!("Blocked: {summary}"), "");
-    for job in status.blocked.iter().take(MAX_EXPLAINED_JOBS) {
-        text += &wrap(&format!("{}, since {:.0}: {}", job.job, job.started_at, job.detail), "  ");
+/// Names the oldest run, because one that hangs keeps a `forbid` job from running again.
+fn format_running(status: &JobsStatus, dispatched: &[Execution], now: Timestamp) -> String {
+    let is_blocked = |run: &Execution| status.blocked.iter().any(|blocked| blocked.job == run.job_name);
+    let unfinished = || dispatched.iter().filter(|run| run.ended_at().is_none() && !is_blocked(run));
+    let mut parts = Vec::new();
+    if let Some(Execution { job_name, node_name, started_at, .. }) = unfinished().min_by_key(|run| run.started_at) {
+        let [job, node] = [job_name, node_name].map(|name| list_names([&**name]));
+        let runs = count_of(unfinished().count(), "run");
+        parts.push(format!("{runs}; the oldest is of {job}, on {node}, for {}", age(*started_at, now)));
     }
     if !status.running.is_empty() {
         let names = list_names(status.running.iter().map(String::as_str));
-        text += &wrap(&format!("waiting for runs that are still active but no longer tracked by dkron: {names}"), "  ");
+        parts.push(format!("{names}, which dkron no longer tracks"));
     }
-    text
+    if parts.is_empty() { String::new() } else { wrap(&format!("Running: {}", parts.join("; also ")), "") }
+}
+
+fn format_inactive(status: &JobsStatus) -> String {
+    let inactive = status.survey.iter().flat_map(|survey| &survey.inactive);
+    let groups: Vec<_> = inactive.map(|(state, jobs)| format!("{jobs} ({})", state.text())).collect();
+    let line = format!("Inactive: {}; see `dkron-ha jobs list`", groups.join("; "));
+    if groups.is_empty() { String::new() } else { wrap(&line, "") }
 }
 
 fn describe_audit(audit: &AuditStatus) -> String {
@@ -69,9 +73,6 @@ fn format_gaps(status: &JobsStatus, now: Timestamp) -> String {
     let mut text = wrap(&format!("Last gap: {last}"), "");
     if let Some(gap) = status.last_gap_with_missed_runs.filter(|gap| Some(*gap) != status.last_gap) {
         text += &wrap(&format!("earlier: {}", describe_gap(gap, now)), "  ");
-    }
-    if let Some(error) = &status.gap_error {
-        text += &wrap(&format!("missed runs are not being recorded ({RUNS_NOT_CHECKED}: {error})"), "  ");
     }
     text
 }
@@ -97,7 +98,7 @@ fn describe_backup(backup: &BackupStatus, now: Timestamp) -> String {
         }
         BackupStatus::Empty => "none, because the cluster has no jobs".into(),
         BackupStatus::Disabled => "none, because it is off; set the annotation dkron-ha.io/jobs-copy: secret".into(),
-        BackupStatus::Failed { error, .. } => format!("FAILING: {error}"),
+        BackupStatus::Failed { .. } => "FAILING; see below".into(),
         BackupStatus::Pending => "not checked yet, or being restored".into(),
     }
 }
@@ -123,7 +124,9 @@ mod tests {
     use super::*;
 
     fn format(status: serde_json::Value) -> String {
-        format_jobs(Ok(&serde_json::from_value(status).unwrap()), "2026-06-01T12:00:00Z".parse().unwrap())
+        let run = json!({"job_name": "sync\u{1b}", "node_name": "a", "started_at": "2026-06-01T09:00:00Z"});
+        let dispatched = [serde_json::from_value(run).unwrap()];
+        format_jobs(Ok(&serde_json::from_value(status).unwrap()), &dispatched, "2026-06-01T12:00:00Z".parse().unwrap())
     }
 
     #[test]
@@ -132,18 +135,16 @@ mod tests {
             let [start, end] = [start, end].map(|time| format!("2026-06-01T{time}Z"));
             json!({"start": start, "end": end, "missedRuns": runs, "missedJobs": runs.min(1), "unknownJobs": 0})
         };
-        let blocked = json!({
-            "job": "bill", "node": "a", "startedAt": "2026-06-01T09:00:00.5Z", "cause": "new", "detail": "why\u{1b}",
-        });
+        let survey = json!({"inactive": {"disabled": {"count": 1, "first": ["bill"]}}});
         let text = format(json!({
-            "scheduler": "running", "count": 12, "blocked": [blocked], "audit": {"lostJobs": 1, "waitingJobs": 2},
+            "scheduler": "running", "count": 12, "survey": survey, "audit": {"lostJobs": 1, "waitingJobs": 2},
             "lastGap": gap("11:59:00", "11:59:03", 0), "lastGapWithMissedRuns": gap("08:00:00", "09:00:00", 3),
             "backup": {"state": "saved", "at": "2026-05-29T12:00:00Z", "jobs": 12, "current": true},
         }));
         let expected = "\
 Scheduler: running, 12 jobs
-Blocked: bill (DKHA-601)
-  bill, since 2026-06-01T09:00:00Z: why
+Running: 1 run; the oldest is of sync, on a, for 3h
+Inactive: bill (disabled); see `dkron-ha jobs list`
 Missed: 1 job LOST a run in the last 24h, 2 jobs waiting for catch-up; see
 `dkron-ha jobs missed`
 Last gap: at most 3s, ended 57s ago; no run is known to be missed
@@ -155,8 +156,8 @@ Backup: 12 jobs, saved 3d ago; unchanged since
     }
 
     #[test]
-    fn a_leader_without_a_scheduler_does_not_claim_that_no_job_is_blocked() {
-        let text = format(json!({"scheduler": "stopped"}));
-        assert!(text.starts_with("Scheduler: NOT RUNNING") && !text.contains("Blocked"), "{text}");
+    fn a_leader_without_a_scheduler_does_not_claim_that_nothing_was_missed() {
+        let text = format(json!({"scheduler": "stopped", "audit": {}}));
+        assert!(text.starts_with("Scheduler: NOT RUNNING") && !text.contains("Missed"), "{text}");
     }
 }

@@ -4,6 +4,7 @@ use serde::Serialize;
 
 use super::restarts::NamespaceRestarts;
 use super::{ClusterStatus, Report};
+use crate::health::Finding;
 use crate::job_runs::status::JobsStatus;
 
 #[derive(Serialize)]
@@ -20,6 +21,7 @@ struct Cluster<'a> {
     /// `None` unless there is exactly one leader.
     leader: Option<&'a str>,
     summary: String,
+    findings: &'a [Finding],
     servers: Vec<Server<'a>>,
     agents: Option<usize>,
     jobs: Option<&'a JobsStatus>,
@@ -54,10 +56,11 @@ impl<'a> Cluster<'a> {
             note: server.note(),
         });
         Self {
-            namespace: &status.namespace,
-            name: &status.name,
+            namespace: &status.observed.namespace,
+            name: &status.observed.name,
             leader: status.leader(),
             summary: status.headline(),
+            findings: &status.findings,
             servers: servers.collect(),
             agents: status.agent_count(),
             jobs: status.jobs().ok(),

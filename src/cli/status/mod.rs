@@ -1,6 +1,7 @@
 //! `dkron-ha status`: shows whether a dkron cluster's jobs are running, and its leader, quorum and servers.
 //!
-//! `fetch` collects the data from Kubernetes, the wrappers and dkron. This file formats it, and does no I/O.
+//! `fetch` collects the data from Kubernetes, the wrappers and dkron. This file formats it together with the cluster's
+//! [findings](crate::health), and does no I/O.
 
 pub mod command;
 pub mod fetch;
@@ -11,13 +12,14 @@ mod webhook;
 
 use std::fmt;
 
-use k8s_openapi::jiff::Timestamp;
 use serde_json::Value;
 
 use crate::cli::text_wrap::{COLUMNS, printable, wrap};
 use crate::common::names::{annotation, env};
 use crate::common::protocol::state::{Phase, WrapperState};
-use crate::dkron::types::Member;
+use crate::common::text::count_of;
+use crate::dkron::types::{Execution, Member};
+use crate::health::{Cluster, Finding, JobsReport, Severity};
 use crate::job_runs::status::JobsStatus;
 use jobs::{format_age, format_jobs};
 use restarts::NamespaceRestarts;
@@ -44,18 +46,16 @@ impl fmt::Display for Report {
 /// Everything that was observed about one dkron cluster.
 #[derive(Debug, Default)]
 pub struct ClusterStatus {
-    pub namespace: String,
-    pub name: String,
+    pub observed: Cluster,
+    pub findings: Vec<Finding>,
     /// The StatefulSet, or null for a cluster of bare pods.
     pub set: Value,
     /// The server pods that exist or should exist.
     pub servers: Vec<ServerStatus>,
     /// The response of dkron's `/v1/members`, or `None` if it could not be fetched.
     pub members: Option<Vec<Member>>,
-    /// What the leader's sidecar reports about the jobs, or why it could not be asked. `None` without a leader.
-    pub jobs: Option<Result<JobsStatus, String>>,
-    /// When the data was collected.
-    pub observed_at: Timestamp,
+    /// The same for `/v1/busy`.
+    pub dispatched: Option<Vec<Execution>>,
 }
 
 #[derive(Debug)]
@@ -105,7 +105,13 @@ impl ClusterStatus {
         let claimed_leaders = self.claimed_leaders();
         let voters = self.voters();
         let voters_up = self.states().filter(|state| state.up && voters.contains(&&*state.node)).count();
-        let quorum = format!("{voters_up} of {} voters are up (quorum is {})", voters.len(), voters.len() / 2 + 1);
+        // A server that has left Raft, or has never joined it, is no voter, but is missing all the same.
+        let total = if self.servers.len() > voters.len() {
+            format!("{} servers are voting", self.servers.len())
+        } else {
+            format!("{} voters are up", voters.len())
+        };
+        let quorum = format!("{voters_up} of {total} (quorum is {})", voters.len() / 2 + 1);
         match self.leader() {
             Some(leader) if claimed_leaders.is_empty() => format!("{leader} is the leader, according to its followers"),
             Some(leader) if self.servers.iter().any(ServerStatus::is_uninjected) => {
@@ -124,7 +130,13 @@ impl ClusterStatus {
     }
 
     fn jobs(&self) -> Result<&JobsStatus, &str> {
-        self.jobs.as_ref().ok_or("there is no single leader to ask")?.as_ref().map_err(String::as_str)
+        match &self.observed.jobs {
+            JobsReport::Received(status) => Ok(status),
+            JobsReport::NoLeader if self.leader().is_some() => Err("the leader has no wrapper that answers"),
+            JobsReport::NoLeader => Err("there is no single leader to ask"),
+            JobsReport::Unsupported => Err("the leader's sidecar is too old to monitor jobs"),
+            JobsReport::Failed(error) => Err(error),
+        }
     }
 
     fn dkron_version(&self, server: &ServerStatus) -> Option<&str> {
@@ -132,8 +144,19 @@ impl ClusterStatus {
     }
 
     fn agent_count(&self) -> Option<usize> {
-        let is_live_agent = |member: &&Member| member.is_alive() && member.tags.get("server") != Some("true");
-        Some(self.members.as_ref()?.iter().filter(is_live_agent).count())
+        // The sidecar's list is older, but is also known if the API server cannot reach dkron.
+        let surveyed = || Some(self.jobs().ok()?.survey.as_ref()?.members.iter().filter(|it| !it.is_server).count());
+        let is_live_agent = |member: &&Member| member.is_alive() && !member.is_server();
+        self.members.as_ref().map(|members| members.iter().filter(is_live_agent).count()).or_else(surveyed)
+    }
+
+    fn format_findings(&self) -> String {
+        let format = |Finding { code, severity, problem, fix, .. }: &Finding| {
+            let label = if *severity == Severity::Error { "ERROR" } else { severity.text() };
+            let first_line = wrap(&format!("{label} {code}: {problem}"), "  ");
+            format!("\n{}{}", first_line.trim_start(), wrap(&format!("fix: {fix}"), "  "))
+        };
+        self.findings.iter().map(format).collect()
     }
 
     fn row(&self, server: &ServerStatus) -> TableRow {
@@ -262,7 +285,12 @@ impl TableRow {
 
 impl fmt::Display for ClusterStatus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "{}", wrap(&format!("{}/{}: {}", self.namespace, self.name, self.headline()), ""))?;
+        let Cluster { namespace, name, now, .. } = &self.observed;
+        let problems = match self.findings.len() {
+            0 => String::new(),
+            count => format!("; see {} below", count_of(count, "problem").to_uppercase()),
+        };
+        writeln!(f, "{}", wrap(&format!("{namespace}/{name}: {}{problems}", self.headline()), ""))?;
 
         let header = TableRow::header();
         let longest_name = self.servers.iter().map(|server| server.name.len()).max().unwrap_or(0);
@@ -270,15 +298,19 @@ impl fmt::Display for ClusterStatus {
         header.write(f, name_width)?;
         for server in &self.servers {
             self.row(server).write(f, name_width)?;
-            f.write_str(&wrap(&server.note().unwrap_or_default(), "  "))?;
+            // A finding knows more than the wrapper, which may blame the network for another cause.
+            let note =
+                server.note().filter(|_| !self.findings.iter().any(|finding| finding.is_error_about(&server.name)));
+            f.write_str(&wrap(&note.unwrap_or_default(), "  "))?;
         }
 
         match self.agent_count() {
             Some(count) => writeln!(f, "\nAgents: {count} joined")?,
             None => writeln!(f, "\nAgents: unknown (could not get the member list from dkron)")?,
         }
-        f.write_str(&format_jobs(self.jobs(), self.observed_at))?;
-        f.write_str(&wrap(&self.rollout_summary().unwrap_or_default(), ""))
+        f.write_str(&format_jobs(self.jobs(), self.dispatched.as_deref().unwrap_or_default(), *now))?;
+        f.write_str(&wrap(&self.rollout_summary().unwrap_or_default(), ""))?;
+        f.write_str(&self.format_findings())
     }
 }
 

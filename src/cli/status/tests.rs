@@ -17,7 +17,8 @@ fn server(name: &str, overrides: &Value) -> ServerStatus {
 }
 
 fn cluster<const N: usize>(servers: [ServerStatus; N]) -> ClusterStatus {
-    ClusterStatus { namespace: "n".into(), name: "d".into(), servers: servers.into(), ..ClusterStatus::default() }
+    let observed = Cluster { namespace: "n".into(), name: "d".into(), ..Cluster::default() };
+    ClusterStatus { observed, servers: servers.into(), ..ClusterStatus::default() }
 }
 
 #[test]
@@ -68,4 +69,12 @@ fn reports_a_rollout_for_an_outdated_pod_but_not_for_a_missing_pod() {
         let table = ClusterStatus { set: json!({"status": {"updateRevision": "new"}}), ..cluster(servers) }.to_string();
         assert!(table.contains(expected), "{table}");
     }
+}
+
+#[test]
+fn counts_a_server_that_is_not_a_voter_as_missing() {
+    let raft = ["d-0", "d-1"].map(|id| json!({"id": id, "address": "", "voter": true}));
+    let crashed = ServerStatus { state: Err("not running".into()), ..server("d-2", &json!({})) };
+    let status = cluster([server("d-0", &json!({"leads": true, "raft": raft})), server("d-1", &json!({})), crashed]);
+    assert_eq!(status.headline(), "d-0 is the leader; 2 of 3 servers are voting (quorum is 2)");
 }

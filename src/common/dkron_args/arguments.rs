@@ -35,6 +35,8 @@ pub mod flag {
     pub const HTTP_ADDR: &str = "http-addr";
     /// The Serf member name, which is also the Raft server ID.
     pub const NODE_NAME: &str = "node-name";
+    /// Members only form a cluster with, and only receive runs from, servers of the same region.
+    pub const REGION: &str = "region";
     /// The port for gRPC and Raft.
     pub const RPC_PORT: &str = "rpc-port";
     /// A `key=value` tag by which jobs select members. The configuration file has a map named `tags` instead.
@@ -97,6 +99,11 @@ pub fn parse_go_bool(text: &str) -> Option<bool> {
         "0" | "f" | "F" | "false" | "FALSE" | "False" => Some(false),
         _ => None,
     }
+}
+
+/// Whether a `host:port` to listen on can only be reached from within the pod.
+pub fn is_loopback_address(address: &str) -> bool {
+    address.starts_with("localhost:") || address.parse::<std::net::SocketAddr>().is_ok_and(|at| at.ip().is_loopback())
 }
 
 /// The value of a dkron setting, as far as it can be determined before dkron runs.

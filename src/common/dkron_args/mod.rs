@@ -14,7 +14,7 @@ mod shell;
 
 pub use arguments::{
     AGENT_SUBCOMMAND, Arguments, DKRON_BINARY, FlagValue, UNRESOLVED, env_var_name, flag, is_dkron, is_env_var_for,
-    is_shell, parse_go_bool, split_flag,
+    is_loopback_address, is_shell, parse_go_bool, split_flag,
 };
 pub use environment::Environment;
 pub use join_targets::{Joins, OwnNames};

@@ -8,6 +8,7 @@ pub mod announcement;
 pub mod cluster_id;
 pub mod desired;
 pub mod desired_file;
+pub mod diagnosis;
 pub mod notices;
 pub mod runs;
 pub mod state;

@@ -162,7 +162,7 @@ impl Auditor {
     }
 
     async fn read_nodes(&mut self, env: &impl Environment) -> Result<(), DkronError> {
-        self.nodes.record(&Dkron(env).members().await?, env.now());
+        self.nodes.record(&Dkron(env).nodes().await?.local, env.now());
         Ok(())
     }
 

@@ -67,8 +67,8 @@ impl<'a> AuditLoop<'a> {
         // The first runs can only be explained if the nodes are known from the start. A cluster without jobs has none.
         let read_nodes = async {
             let has_jobs = !job_list::read_after(&mut latest_jobs, start.started_by).await.all().is_empty();
-            if has_jobs && let Ok(members) = context.dkron().members().await {
-                nodes.record(&members, Timestamp::now());
+            if has_jobs && let Ok(members) = context.dkron().nodes().await {
+                nodes.record(&members.local, Timestamp::now());
             }
         };
         // The delay lets dkron record the first runs, and lets the previous leader write its last heartbeat.

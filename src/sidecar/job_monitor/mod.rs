@@ -8,9 +8,13 @@
 //! | `scan` | whose executions to read next | no |
 //! | `unblock` | finds and closes lost executions | yes |
 //! | `audit` | runs the audit, publishes its Events, and writes the scheduler's heartbeat | yes |
+//! | `pods` | watches the namespace's dkron pods | yes |
+//! | `findings` | publishes what is wrong with the cluster | yes |
 //! | `records` | the Lease and the ConfigMap | yes |
 
 mod audit;
+mod findings;
+mod pods;
 mod proof;
 mod records;
 mod scan;
@@ -18,21 +22,16 @@ mod unblock;
 
 use std::time::Duration;
 
-use futures_util::StreamExt as _;
-use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::Timestamp;
-use kube::Api;
-use kube::runtime::{WatchStreamExt as _, watcher};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::context::Context;
 use super::jobs;
-use crate::common::k8s::watch::reconnect_backoff;
-use crate::common::names::label;
 use crate::job_runs::report::SchedulerStart;
 use crate::job_runs::status::{BackupStatus, JobsStatus, SchedulerState};
 use audit::{AuditLoop, Sighting};
+use pods::Pods;
 use proof::Terminations;
 use unblock::Unblocker;
 
@@ -46,26 +45,25 @@ const TOLERATED_LEADER_POLLS: u32 = 6;
 /// If the scheduler is seen this much later than planned, the pod may have been frozen in between.
 const MAX_SIGHTING_DELAY: Duration = Duration::from_secs(10);
 
-/// The number of pods per page of the watch's initial list. It keeps the sidecar's memory low.
-const PAGE_SIZE: u32 = 50;
-
 /// Monitors the jobs whenever this server is the leader.
 pub(super) async fn run(context: Context, mut is_leader: watch::Receiver<bool>) {
-    let terminations = watch::Sender::new(Terminations::default());
+    let pods = Pods::default();
     let monitor = async {
         while is_leader.wait_for(|is_leader| *is_leader).await.is_ok() {
             let mut audit = AuditLoop::new(&context);
             // Stopping at any point is safe. The stored mark only moves on once the runs before it have been reported.
             tokio::select! {
-                () = monitor_scheduler(&context, &mut audit, &terminations, is_leader.clone()) => {}
+                () = monitor_scheduler(&context, &mut audit, &pods.terminations, is_leader.clone()) => {}
+                () = findings::run(&context, &pods) => {}
                 () = wait_for_lost_leadership(&context, &mut is_leader) => {}
             }
             context.status.send_replace(JobsStatus::default());
             context.metrics.set_backup_problem(None);
+            context.metrics.set_findings(&[]);
             audit.record_stop().await;
         }
     };
-    tokio::join!(monitor, watch_terminations(&context, &terminations));
+    tokio::join!(monitor, pods.watch(&context));
 }
 
 /// Returns once dkron has not been the leader for several polls. A single poll can fail because dkron is busy.
@@ -86,6 +84,7 @@ async fn monitor_scheduler(
     // A new leader's job list is incomplete until its scheduler has started.
     let mut idle_at = None;
     let began_at = Timestamp::now();
+    context.status.send_modify(|status| status.waiting_since = Some(began_at));
     loop {
         let asked_at = Timestamp::now();
         match check_scheduler(context).await {
@@ -98,7 +97,10 @@ async fn monitor_scheduler(
         }
         sleep(context.config.timing.leader_poll_interval).await;
     }
-    context.status.send_modify(|status| status.backup = BackupStatus::Pending);
+    context.status.send_modify(|status| {
+        status.waiting_since = None;
+        status.backup = BackupStatus::Pending;
+    });
     let started_by = Timestamp::now();
     if context.status.borrow().scheduler == SchedulerState::Unknown {
         sleep(context.config.timing.log_replay_delay).await;
@@ -156,18 +158,4 @@ async fn check_scheduler(context: &Context) -> Option<SchedulerState> {
     };
     context.status.send_modify(|status| status.scheduler = state);
     Some(state)
-}
-
-/// Records the terminations of all dkron containers in the namespace. Followers do this too, because the status of a
-/// deleted pod is gone by the time that another server has become the leader.
-async fn watch_terminations(context: &Context, terminations: &watch::Sender<Terminations>) {
-    let pods = Api::<Pod>::namespaced(context.client.clone(), &context.config.namespace);
-    let filter = watcher::Config::default().labels(&format!("{}=true", label::INJECTED)).page_size(PAGE_SIZE);
-    let mut pods = watcher(pods, filter).backoff(reconnect_backoff()).touched_objects().boxed();
-    while let Some(event) = pods.next().await {
-        match event {
-            Ok(pod) => terminations.send_modify(|terminations| terminations.record(&pod)),
-            Err(error) => tracing::debug!(%error, "the watch of dkron containers was interrupted"),
-        }
-    }
 }

@@ -24,6 +24,9 @@ const CLOCK_TOLERANCE_MILLIS: i64 = 500;
 /// margin allows for adjustments of the wall clock.
 const EARLIER_RUN_MILLIS: i64 = 60_000;
 
+/// The longest time between the end of a run and the start of its retry or child. dkron tries to reach a node for 47 s.
+const MAX_FOLLOW_UP_PAUSE: SignedDuration = SignedDuration::from_secs(60);
+
 /// Kubernetes truncates its timestamps to seconds.
 const KUBERNETES_RESOLUTION: SignedDuration = SignedDuration::from_secs(1);
 
@@ -55,12 +58,41 @@ impl Proof {
     }
 }
 
+/// What `/v1/busy` says about the work that follows a run. The dispatching server lists the run until it has sent the
+/// notifications, and until the retries and child jobs have ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FollowUp {
+    /// The run's result has not arrived.
+    NotBegun,
+    /// The result is recent, or a retry or a child job is in progress.
+    InProgress,
+    Stalled,
+}
+
+impl FollowUp {
+    /// `family` are the dispatched executions of the job and of its descendants.
+    pub fn of<'a>(execution: &Execution, family: impl Iterator<Item = &'a Execution>, now: Timestamp) -> Self {
+        let mut follow_up = Self::NotBegun;
+        for other in family {
+            match other.ended_at() {
+                None if other.is_same(execution) => {}
+                Some(end) if now.duration_since(end) >= MAX_FOLLOW_UP_PAUSE => {
+                    follow_up = if other.is_same(execution) { Self::Stalled } else { follow_up };
+                }
+                _ => return Self::InProgress,
+            }
+        }
+        follow_up
+    }
+}
+
 /// What is known about an execution and its node.
 pub struct Evidence<'a> {
     /// Whether the job uses the shell executor, whose runs are processes that name their job.
     pub is_shell_job: bool,
     /// Whether dkron's `/v1/busy` lists the execution.
     pub is_dispatched: bool,
+    pub follow_up: FollowUp,
     pub member: Option<&'a Member>,
     /// The answer of the wrapper at the member's address.
     pub activity: Option<&'a RunActivity>,
@@ -78,6 +110,15 @@ pub fn assess(execution: &Execution, evidence: &Evidence<'_>) -> Verdict {
     let started_at = execution.started_at.as_millisecond();
     let same_container = activity.filter(|activity| activity.since.is_some_and(|since| since <= started_at));
     if evidence.is_dispatched {
+        // dkron also sends a notification at the start of a run, and reads no result until that has been answered.
+        let has_ended = || {
+            same_container.is_some_and(|activity| {
+                matches!(assess_live_container(started_at, activity, evidence), Verdict::Ended(_))
+            })
+        };
+        if evidence.follow_up == FollowUp::Stalled || (evidence.follow_up == FollowUp::NotBegun && has_ended()) {
+            return Verdict::Unproven(BlockCause::NotificationStuck);
+        }
         let seems_healthy = is_alive || evidence.member.is_some_and(Member::has_left);
         let may_deliver_result = if activity.is_some() { same_container.is_some() } else { seems_healthy };
         return if may_deliver_result { Verdict::Dispatched } else { Verdict::Unproven(BlockCause::StillDispatched) };
@@ -194,6 +235,7 @@ mod tests {
     struct Case {
         is_shell_job: bool,
         is_dispatched: bool,
+        follow_up: FollowUp,
         member: Member,
         activity: Option<RunActivity>,
         terminations: Terminations,
@@ -210,13 +252,20 @@ mod tests {
         };
         let member = Member { status: 1, tags: Tags([("version".into(), "4.1.2".into())].into()), ..Member::default() };
         let terminations = Terminations::default();
-        let mut case =
-            Case { is_shell_job: true, is_dispatched: false, member, activity: Some(activity), terminations };
+        let mut case = Case {
+            is_shell_job: true,
+            is_dispatched: false,
+            follow_up: FollowUp::InProgress,
+            member,
+            activity: Some(activity),
+            terminations,
+        };
         change(&mut case);
         let started_at = Timestamp::from_millisecond(START).unwrap();
         let evidence = Evidence {
             is_shell_job: case.is_shell_job,
             is_dispatched: case.is_dispatched,
+            follow_up: case.follow_up,
             member: Some(&case.member),
             activity: case.activity.as_ref(),
             namespace: "jobs",
@@ -342,5 +391,37 @@ mod tests {
         assert_eq!(verdict(-100, -1, "Error"), unproven, "an earlier container");
         assert_eq!(verdict(0, 20, "Error"), unproven, "the replacement of a force-deleted pod");
         assert_eq!(verdict(-100, 20, "ContainerStatusUnknown"), unproven);
+    }
+
+    #[test]
+    fn a_dispatched_run_that_has_ended_is_stuck_in_a_notification() {
+        const STUCK: Verdict = Verdict::Unproven(BlockCause::NotificationStuck);
+        let dispatched = |follow_up, is_active: bool| {
+            assess_with(|case| {
+                (case.is_dispatched, case.follow_up) = (true, follow_up);
+                let process = JobProcess { started_at: START, identified: true, orphaned: false };
+                case.activity().processes.extend(is_active.then_some(process));
+            })
+        };
+        assert_eq!(dispatched(FollowUp::Stalled, false), STUCK);
+        assert_eq!(dispatched(FollowUp::NotBegun, false), STUCK);
+        assert_eq!(dispatched(FollowUp::NotBegun, true), Verdict::Dispatched);
+        assert_eq!(dispatched(FollowUp::InProgress, false), Verdict::Dispatched);
+    }
+
+    #[test]
+    fn a_follow_up_has_not_stalled_while_a_child_runs_or_may_still_start() {
+        let at = |second| Timestamp::from_second(second).unwrap();
+        let run = |start, end: Option<i64>| Execution {
+            started_at: at(start),
+            finished_at: end.map(at),
+            ..Execution::default()
+        };
+        let parent = run(10, Some(20));
+        let follow_up = |children: &[Execution], now| FollowUp::of(&parent, children.iter().chain([&parent]), at(now));
+        assert_eq!([follow_up(&[], 79), follow_up(&[], 80)], [FollowUp::InProgress, FollowUp::Stalled]);
+        assert_eq!(follow_up(&[run(21, None)], 9000), FollowUp::InProgress);
+        assert_eq!(follow_up(&[run(21, Some(30))], 9000), FollowUp::Stalled);
+        assert_eq!(FollowUp::of(&run(10, None), [run(10, None)].iter(), at(9000)), FollowUp::NotBegun);
     }
 }

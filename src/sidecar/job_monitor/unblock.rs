@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tokio::task::coop::consume_budget;
 use tokio::time::sleep;
 
-use super::proof::{self, Evidence, Proof, Terminations, Verdict};
+use super::proof::{self, Evidence, FollowUp, Proof, Terminations, Verdict};
 use super::scan::{self, Priority};
 use crate::common::diagnostics;
 use crate::common::k8s::event_limiter::EventLimiter;
@@ -31,10 +31,15 @@ const CLOSED_OUTPUT: &str = "dkron-ha closed this execution because its result w
 /// While a server is waiting for a run, its wrapper is asked about it only once the run is this old.
 const LONG_RUN: SignedDuration = SignedDuration::from_secs(60);
 
+/// A job's descendants beyond this number are ignored.
+const MAX_DESCENDANTS: usize = 1000;
+
 /// An unfinished execution that the sidecar follows until it is finished or closed.
 struct Unfinished {
     execution: Execution,
     is_shell_job: bool,
+    /// The job and its descendants.
+    family: Vec<Box<str>>,
     /// The result of the previous check.
     verdict: Verdict,
     /// Since when the execution has been neither closed nor seen running.
@@ -109,15 +114,16 @@ impl<'a> Unblocker<'a> {
     }
 
     /// Reads the executions of the jobs that are most likely to have an unfinished one, as far as the budget allows.
-    async fn search(&mut self, jobs: &Jobs) -> Result<(), DkronError> {
+    async fn search(&mut self, all_jobs: &Jobs) -> Result<(), DkronError> {
         let now = Timestamp::now();
         let jobs: BTreeMap<&str, &Job> =
-            jobs.all().iter().filter(|job| job.can_be_blocked()).map(|job| (&*job.name, job)).collect();
+            all_jobs.all().iter().filter(|job| job.can_be_blocked()).map(|job| (&*job.name, job)).collect();
         self.last_read.retain(|name, _| jobs.contains_key(&**name));
         self.unfinished.retain(|name, _| jobs.contains_key(&**name));
-        if jobs.is_empty() || !self.context.dkron().own_tags().await?.blocks_on_lost_results() {
+        if jobs.is_empty() {
             return Ok(());
         }
+        let blocks_on_lost_results = self.context.dkron().own_tags().await?.blocks_on_lost_results();
         // A job that a server is waiting for needs no search: `/v1/busy` already shows its execution.
         let mut dispatched = BTreeMap::<_, Vec<_>>::new();
         for execution in self.context.dkron().dispatched_executions().await? {
@@ -128,9 +134,12 @@ impl<'a> Unblocker<'a> {
             consume_budget().await;
             let last_read = self.last_read.get(&job.name).copied();
             let priority = if let Some(executions) = dispatched.remove(&*job.name) {
-                self.track(job, executions);
+                self.track(job, all_jobs, executions);
                 // Once the run has left `/v1/busy`, the job is a suspect until it has a newer result.
                 self.last_read.remove(&job.name);
+                None
+            } else if !blocks_on_lost_results {
+                self.unfinished.remove(&*job.name);
                 None
             } else if self.unfinished.contains_key(&*job.name) {
                 Some(Priority::ResultMissing)
@@ -150,7 +159,7 @@ impl<'a> Unblocker<'a> {
             if executions.is_empty() || self.unfinished.contains_key(&*job.name) {
                 self.last_read.insert(job.name.clone(), read_at);
             }
-            self.track(job, executions);
+            self.track(job, all_jobs, executions);
         }
         Ok(())
     }
@@ -161,7 +170,7 @@ impl<'a> Unblocker<'a> {
     }
 
     /// Replaces the job's unfinished executions, and keeps what is known about those that were already followed.
-    fn track(&mut self, job: &Job, executions: Vec<Execution>) {
+    fn track(&mut self, job: &Job, jobs: &Jobs, executions: Vec<Execution>) {
         let mut known = self.unfinished.remove(&*job.name).unwrap_or_default();
         let is_shell_job = &*job.executor == "shell";
         let follow = |execution: Execution| match known.iter().position(|other| other.execution.is_same(&execution)) {
@@ -169,6 +178,12 @@ impl<'a> Unblocker<'a> {
             None => Unfinished {
                 execution,
                 is_shell_job,
+                family: jobs
+                    .descendants(&job.name, MAX_DESCENDANTS)
+                    .into_iter()
+                    .chain([job])
+                    .map(|job| job.name.clone())
+                    .collect(),
                 verdict: Verdict::Dispatched,
                 stuck_since: None,
                 obstacle: None,
@@ -231,7 +246,12 @@ impl<'a> Unblocker<'a> {
         let delay = self.context.config.timing.blocked_delay;
         let is_overdue = entry.stuck_since.is_some_and(|since| since.elapsed() >= delay);
         // The real result may have arrived since the last search.
-        if is_overdue && !entry.is_overdue && self.is_unfinished(&entry.execution).await == Ok(false) {
+        let is_stored_as_unfinished = verdict != Verdict::Unproven(BlockCause::NotificationStuck);
+        if is_overdue
+            && !entry.is_overdue
+            && is_stored_as_unfinished
+            && self.is_unfinished(&entry.execution).await == Ok(false)
+        {
             return Progress::LeftToDkron;
         }
         entry.is_overdue = is_overdue;
@@ -254,9 +274,11 @@ impl<'a> Unblocker<'a> {
             activity = self.context.run_activity(ip, &execution.job_name).await;
             check.unreachable.extend(activity.is_none().then(|| execution.node_name.clone()));
         }
+        let family = check.dispatched.iter().filter(|other| entry.family.iter().any(|job| **job == other.job_name));
         let evidence = Evidence {
             is_shell_job: entry.is_shell_job,
             is_dispatched,
+            follow_up: FollowUp::of(execution, family, Timestamp::now()),
             member,
             activity: activity.as_ref(),
             namespace: &self.context.config.namespace,
@@ -331,7 +353,8 @@ impl<'a> Unblocker<'a> {
         let entries = || self.unfinished.values().flatten();
         // dkron takes a running retry for finished, so its lost result blocks the job only while a server waits for it.
         let is_overdue = |entry: &&Unfinished| {
-            let is_dispatched = entry.verdict == Verdict::Unproven(BlockCause::StillDispatched);
+            let is_dispatched =
+                matches!(entry.verdict, Verdict::Unproven(BlockCause::StillDispatched | BlockCause::NotificationStuck));
             entry.is_overdue && (entry.execution.finished_at.is_none() || is_dispatched)
         };
         let blocked: Vec<_> =
@@ -395,6 +418,10 @@ impl Unfinished {
                 "{node} has failed or restarted, but a server is still waiting for its result; make sure that the run has ended, \
                  then restart the server that was the leader when the run started"
             ),
+            BlockCause::NotificationStuck => "the run has ended, but dkron is waiting without a timeout for the answer to a \
+                 notification (--webhook-endpoint, --pre-webhook-endpoint or mail); restart that endpoint so that it closes \
+                 the connection, or restart the servers"
+                .into(),
             BlockCause::Ambiguous => format!("a leftover process or socket on {node} may belong to the run; {verify}"),
             BlockCause::UnsupportedVersion | BlockCause::Other => {
                 format!("with the dkron version on {node}, only shell jobs can be observed; {verify}")

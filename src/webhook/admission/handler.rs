@@ -105,6 +105,7 @@ fn handle_request(engine: &Engine, request: &AdmissionRequest<'_>, text: &str) -
     let kind = match (&*request.kind.group, &*request.kind.version, &*request.kind.kind) {
         ("", "v1", "Pod") => Some(Kind::Pod),
         ("apps", "v1", "StatefulSet") => Some(Kind::StatefulSet),
+        ("apps", "v1", "Deployment" | "DaemonSet") => Some(Kind::OtherWorkload),
         _ => None,
     };
     let operation = match &*request.operation {
@@ -115,7 +116,11 @@ fn handle_request(engine: &Engine, request: &AdmissionRequest<'_>, text: &str) -
     let labels = |outcome, code| metric_labels(kind, operation, outcome, code);
     // Pods are only injected on CREATE, because their spec cannot change afterwards.
     let kind = match (kind, operation) {
-        (Some(kind), "CREATE") | (Some(kind @ Kind::StatefulSet), "UPDATE") if request.sub_resource.is_empty() => kind,
+        (Some(kind), "CREATE") | (Some(kind @ (Kind::StatefulSet | Kind::OtherWorkload)), "UPDATE")
+            if request.sub_resource.is_empty() =>
+        {
+            kind
+        }
         _ => return Ok(allow(uid, None, &[], labels(Outcome::Skipped, None))),
     };
     let object = request.object.as_deref().ok_or_else(|| ReviewError::Malformed("request.object is missing".into()))?;
@@ -154,7 +159,7 @@ fn metric_labels(
     let kind = match kind {
         Some(Kind::Pod) => "Pod",
         Some(Kind::StatefulSet) => "StatefulSet",
-        None => "other",
+        Some(Kind::OtherWorkload) | None => "other",
     };
     ReviewLabels { kind, operation, outcome, code }
 }

@@ -6,11 +6,13 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 
 use super::sources::SettingSources;
-use crate::common::dkron_args::{FlagValue, flag, parse_go_bool};
+use crate::common::dkron_args::{FlagValue, flag, is_loopback_address, parse_go_bool};
 use crate::common::names::port;
 
 /// dkron's default data directory. It is relative to the working directory.
 const DEFAULT_DATA_DIR: &str = "dkron.data";
+
+const DEFAULT_REGION: &str = "global";
 
 /// dkron's settings after combining its flags, environment, configuration file and defaults.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,6 +31,12 @@ pub struct EffectiveConfig {
     pub serf_port: u16,
     /// The key with which gossip is encrypted, in Base64.
     pub gossip_key: Option<String>,
+    /// Whether `None` in `gossip_key` means that there is no key.
+    pub is_gossip_key_known: bool,
+    /// The region, or `None` if it cannot be determined.
+    pub region: Option<String>,
+    /// Whether the HTTP API can only be reached from within the pod.
+    pub api_on_loopback: bool,
     /// The port of the HTTP API, or `None` if it is not configured or cannot be determined.
     pub http_port: Option<u16>,
     /// The values of `retry-join` and `join`.
@@ -57,6 +65,9 @@ impl EffectiveConfig {
             bind_ip: value_or(flag::BIND_ADDR, None).and_then(parse_ip).filter(|ip| !ip.is_unspecified()),
             serf_port: value_or(flag::BIND_ADDR, None).and_then(parse_port).unwrap_or(port::DKRON_SERF),
             gossip_key: value_or(flag::ENCRYPT, None).filter(|key| !key.is_empty()).map(str::to_owned),
+            is_gossip_key_known: sources.value(flag::ENCRYPT) != FlagValue::Unknown,
+            region: value_or(flag::REGION, Some(DEFAULT_REGION)).map(str::to_owned),
+            api_on_loopback: value_or(flag::HTTP_ADDR, None).is_some_and(is_loopback_address),
             http_port: value_or(flag::HTTP_ADDR, None).and_then(parse_port),
             joins: [sources.values(flag::RETRY_JOIN), sources.values(flag::JOIN)].concat(),
             login: value_or(flag::USERNAME, None)
@@ -121,6 +132,9 @@ mod tests {
             bind_ip: None,
             serf_port: 8946,
             gossip_key: None,
+            is_gossip_key_known: true,
+            region: Some("global".into()),
+            api_on_loopback: false,
             http_port: None,
             joins: Vec::new(),
             login: None,
@@ -138,6 +152,9 @@ mod tests {
             bind_ip: None,
             serf_port: 8946,
             gossip_key: None,
+            is_gossip_key_known: true,
+            region: Some("global".into()),
+            api_on_loopback: http_port == 13,
             http_port: Some(http_port),
             joins: Vec::new(),
             login: None,

@@ -21,8 +21,9 @@ const INTERNAL_SERVER_ERROR: &str = "500 Internal Server Error";
 const SERVICE_UNAVAILABLE: &str = "503 Service Unavailable";
 
 /// The paths of all `GET` routes. [`path::MEMBER`] and [`path::RUNS`] are only prefixes, to which requests append a name.
-const PATHS: [&str; 8] = [
+const PATHS: [&str; 9] = [
     path::STATE,
+    path::DIAGNOSIS,
     path::NOTICES,
     path::MEMBER,
     path::RUNS,
@@ -119,6 +120,7 @@ pub fn handle(request: &[u8], status: &SharedStatus) -> Response {
     }
     match request.path {
         path::STATE => get_state(request.query, snapshot.state.as_ref(), status),
+        path::DIAGNOSIS => Response::json(&status.diagnosis()),
         path::NOTICES => match status.read_notices() {
             Some(notices) => Response::json(&*notices),
             None => Response::text(NOT_FOUND, "notices are only available on dkron servers"),

@@ -6,6 +6,7 @@ use std::sync::{Arc, Condvar, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use crate::common::protocol::announcement::Announcement;
+use crate::common::protocol::diagnosis::Diagnosis;
 use crate::common::protocol::notices::Notices;
 use crate::common::protocol::state::{Name, SerfMember, WrapperState};
 use crate::wrapper::run_activity::RunObserver;
@@ -58,6 +59,7 @@ pub struct SharedStatus {
     gossip_address: OnceLock<Option<SocketAddr>>,
     /// Set in an agent's wrapper only.
     announcements: OnceLock<AnnouncementSink>,
+    diagnosis: Mutex<Diagnosis>,
     pub runs: RunObserver,
 }
 
@@ -90,6 +92,7 @@ impl SharedStatus {
             last_caller: Mutex::default(),
             gossip_address: OnceLock::new(),
             announcements: OnceLock::new(),
+            diagnosis: Mutex::default(),
             runs: RunObserver::default(),
         }
     }
@@ -106,6 +109,14 @@ impl SharedStatus {
 
     pub fn snapshot(&self) -> Arc<Snapshot> {
         Arc::clone(&self.snapshot.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    pub fn update_diagnosis(&self, update: impl FnOnce(&mut Diagnosis)) {
+        update(&mut self.diagnosis.lock().unwrap_or_else(PoisonError::into_inner));
+    }
+
+    pub fn diagnosis(&self) -> Diagnosis {
+        self.diagnosis.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     pub fn set_notices(&self, notices: &Notices) {

@@ -12,6 +12,7 @@ use crate::common::protocol::desired::DesiredState;
 use crate::common::protocol::desired_file::{self, DesiredFile};
 use crate::common::protocol::state::Name;
 use crate::wrapper::command::{ConfiguredRole, WrapperSettings, parse_cluster_domain, peer_names};
+use crate::wrapper::crash::CrashWatch;
 use crate::wrapper::dkron_start::DkronStart;
 use crate::wrapper::exit::Exit;
 use crate::wrapper::fatal_error::FatalError;
@@ -39,6 +40,7 @@ pub struct Container {
     /// The DNS domain of the Kubernetes cluster.
     pub domain: Option<String>,
     pub status: Arc<SharedStatus>,
+    pub crashes: CrashWatch,
     has_http_server: Cell<bool>,
 }
 
@@ -70,7 +72,8 @@ impl Container {
         let status = SharedStatus::new(Snapshot { health, state: None, counters: Counters::default() });
         let status = Arc::new(status.with_run_observer(runs));
         let start = DkronStart::read_here(argv);
-        Ok(Self { settings, program, start, domain, status, has_http_server: Cell::new(false) })
+        let crashes = CrashWatch::new(&settings.run_dir);
+        Ok(Self { settings, program, start, domain, status, crashes, has_http_server: Cell::new(false) })
     }
 
     /// Whether the webhook has passed the names of the other servers, which it only does for a pod with a sidecar.

@@ -10,10 +10,12 @@ use crate::common::clock;
 use crate::common::protocol::announcement::ClusterRef;
 use crate::common::protocol::cluster_id;
 use crate::common::protocol::desired::find_pod_ip;
+use crate::common::protocol::diagnosis::DkronSettings;
 use crate::common::protocol::notices::Notices;
 use crate::common::protocol::state::{DiskState, Name};
 use crate::wrapper::command::{EffectiveConfig, WrapperSettings, fully_qualify, parse_join_hosts};
 use crate::wrapper::disk::DataDir;
+use crate::wrapper::dkron::gossip::message::Key;
 use crate::wrapper::dkron::http::ApiProxy;
 use crate::wrapper::log::warn;
 use crate::wrapper::polling::{Ports, survey};
@@ -120,8 +122,17 @@ impl<'a> RunContext<'a> {
             .collect()
     }
 
-    /// Makes `/v1/runs` report dkron's node name.
-    pub fn publish_node_name(&self) {
+    /// Makes `/v1/runs` report dkron's node name, and `/v1/diagnosis` its settings.
+    pub fn publish_settings(&self) {
+        let EffectiveConfig { gossip_key, is_gossip_key_known, region, api_on_loopback, data_dir, .. } = &self.dkron;
+        let key_check = gossip_key.as_deref().map_or(Some(String::new()), |key| Key::from_base64(key)?.check_value());
+        let settings = DkronSettings {
+            key_check: key_check.filter(|_| *is_gossip_key_known),
+            region: region.clone(),
+            api_on_loopback: *api_on_loopback,
+            data_dir: data_dir.as_ref().map(|path| path.canonicalize().unwrap_or_else(|_| path.clone())),
+        };
+        self.container.status.update_diagnosis(|diagnosis| diagnosis.settings = settings);
         if let Some(node) = &self.dkron.node_name {
             self.container.status.runs.record_node(node.as_str().into());
         }

@@ -13,7 +13,6 @@ use crate::wrapper::dkron_start::{Changes, DkronStart};
 use crate::wrapper::exit::Exit;
 use crate::wrapper::fatal_error::FatalError;
 use crate::wrapper::log::info;
-use crate::wrapper::output_relay::Streams;
 use crate::wrapper::process_tree::{self, RunningDkron};
 use crate::wrapper::shim::{Instruction, LAUNCH_ENV_VAR, Report, ShimTask, WaitingShim};
 use crate::wrapper::signals::CaughtSignal;
@@ -123,7 +122,7 @@ impl<'a> Launcher<'a> {
     }
 
     /// Starts dkron, and returns the wrapper's child process, which may be a script.
-    pub fn start(&mut self, mut changes: Changes, output: Option<Streams>) -> Result<Pid, FatalError> {
+    pub fn start(&mut self, mut changes: Changes) -> Result<Pid, FatalError> {
         let Container { program, start: given, status, .. } = self.container;
         status.runs.record_dkron_start();
         let first_script = self.first_script.take();
@@ -138,7 +137,7 @@ impl<'a> Launcher<'a> {
                     return Ok(script);
                 }
                 let task = ShimTask::Start(instruction);
-                return spawn_with_shim(self.container, search_path.as_deref(), Some(&task), output);
+                return spawn_with_shim(self.container, search_path.as_deref(), Some(&task));
             }
             Route::Bypass { start, runs_as_wrapper_user, .. } => {
                 if let Some(script) = first_script {
@@ -160,7 +159,7 @@ impl<'a> Launcher<'a> {
         };
         let mut command = observed.apply(&changes, &given.command());
         command.unset_env.extend_from_slice(given.environment.service_links());
-        Ok(child::start(program, &command, output)?)
+        Ok(child::start(program, &command, self.container.crashes.streams())?)
     }
 }
 
@@ -169,7 +168,6 @@ pub fn spawn_with_shim(
     container: &Container,
     search_path: Option<&OsStr>,
     task: Option<&ShimTask>,
-    output: Option<Streams>,
 ) -> Result<Pid, FatalError> {
     let given = container.start.command();
     let mut command = container.start.apply(&Changes::None, &given);
@@ -179,5 +177,5 @@ pub fn spawn_with_shim(
     }
     command.set_env.extend(search_path.and_then(OsStr::to_str).map(|path| ("PATH".into(), path.into())));
     command.set_env.push((LAUNCH_ENV_VAR.into(), serde_json::to_string(&task).unwrap_or_default()));
-    Ok(child::start(&container.program, &command, output)?)
+    Ok(child::start(&container.program, &command, container.crashes.streams())?)
 }

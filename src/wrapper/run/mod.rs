@@ -52,7 +52,7 @@ fn supervise(find_dkron: bool, args: Vec<OsString>) -> Result<Exit, FatalError> 
         Break(exit) => return Ok(exit),
     };
     let context = RunContext::new(&container, launcher.dkron.config.clone(), launcher.dkron.executable.clone());
-    context.publish_node_name();
+    context.publish_settings();
     let mode = mode::select(&context, &launcher);
     if mode.needs_changes(&context)
         && let Some(exit) = launcher.stop_unchanged_dkron(&events)

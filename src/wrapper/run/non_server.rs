@@ -203,7 +203,7 @@ impl Supervisor<'_> {
         } else {
             Changes::None
         };
-        self.child = Some(self.launcher.start(changes, None)?);
+        self.child = Some(self.launcher.start(changes)?);
         self.counters.dkron_starts += 1;
         Ok(())
     }
@@ -211,6 +211,15 @@ impl Supervisor<'_> {
     fn reap(&mut self) -> Result<(), FatalError> {
         let Some(exit) = child::reap(&mut self.child, &mut self.counters.orphans_reaped) else { return Ok(()) };
         self.last_child_exit = Some(exit);
-        self.step(Input::DkronExited(exit.code()))
+        let crashes = &self.context.container.crashes;
+        let details = crashes.examine(exit);
+        self.step(Input::DkronExited(exit.code()))?;
+        if self.final_exit.is_some() && self.mode != Mode::PassThrough {
+            if let Some(cause) = &details.cause {
+                warn(format_args!("dkron has exited: {cause}"));
+            }
+            crashes.record_final_crash(&details);
+        }
+        Ok(())
     }
 }

@@ -47,7 +47,7 @@ pub fn wait_for_dkron<'a>(
     info("starting the command, and waiting for it to execute dkron");
     container.status.runs.record_dkron_start();
     let task = listener.as_ref().map(shim::Listener::task);
-    let script = spawn_with_shim(container, search_path.as_deref(), task.as_ref(), None)?;
+    let script = spawn_with_shim(container, search_path.as_deref(), task.as_ref())?;
     let mut waiting = Waiting { container, script, counters: Counters::default(), state: None, stop_signal: None };
 
     let started = Instant::now();

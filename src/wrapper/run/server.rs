@@ -1,11 +1,13 @@
 //! The main loop for a dkron server. It feeds events to the state machine, and carries out the resulting actions.
 
+use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal};
+use time::OffsetDateTime;
 
 use super::context::RunContext;
 use super::events::{Event, EventQueue};
@@ -13,10 +15,12 @@ use super::launcher::Launcher;
 use super::requests::Requests;
 use crate::common::clock;
 use crate::common::protocol::desired_file::DesiredFile;
-use crate::common::protocol::notices::Notices;
+use crate::common::protocol::diagnosis::Crash;
+use crate::common::protocol::notices::{AsEvent, NoticeKind, Notices};
 use crate::common::protocol::state::{DiskState, Name};
 use crate::wrapper::child;
 use crate::wrapper::command::ServerStart;
+use crate::wrapper::crash::ExitDetails;
 use crate::wrapper::disk::{self, DataDir};
 use crate::wrapper::dkron::local::LocalDkron;
 use crate::wrapper::dkron_start::Changes;
@@ -24,8 +28,6 @@ use crate::wrapper::exit::Exit;
 use crate::wrapper::fatal_error::FatalError;
 use crate::wrapper::http_server::shared_status::{Counters, SharedStatus, Snapshot};
 use crate::wrapper::log::{info, warn};
-use crate::wrapper::notices;
-use crate::wrapper::output_relay::OutputRelay;
 use crate::wrapper::polling::Poller;
 use crate::wrapper::process_tree;
 use crate::wrapper::report;
@@ -47,9 +49,25 @@ pub fn run<'a>(context: &'a RunContext<'a>, launcher: Launcher<'a>, events: Even
     Ok(supervisor.final_exit.unwrap_or(Exit::SystemError))
 }
 
-/// Whether dkron exited after logging a fatal error (code 1), or after a panic (code 2).
-fn is_fatal_error(exit: Exit) -> bool {
-    matches!(exit, Exit::Code(1 | 2))
+/// A message about a crash, with its cause.
+struct CrashMessage<'a> {
+    reason: &'a Reason,
+    cause: Option<&'a str>,
+}
+
+impl fmt::Display for CrashMessage<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.cause {
+            Some(cause) => write!(f, "{}; the cause is: {cause}", self.reason),
+            None => write!(f, "{}; see dkron's log for the cause", self.reason),
+        }
+    }
+}
+
+impl AsEvent for CrashMessage<'_> {
+    fn as_event(&self) -> Option<NoticeKind> {
+        self.reason.as_event()
+    }
 }
 
 struct Supervisor<'a> {
@@ -67,13 +85,12 @@ struct Supervisor<'a> {
     poller: Poller,
     requests: Requests,
     child: Option<Pid>,
-    /// Reads the child's output, if the previous child may have exited because of a storage error.
-    output_relay: Option<OutputRelay>,
     /// Whether `dkron version` has yet to be run. It is slow, and a server with an empty disk starts dkron in the same
     /// way for every version, so on such a server it runs only after dkron has been started.
     needs_version_check: bool,
     /// How the most recent child exited.
     last_child_exit: Option<Exit>,
+    last_exit_details: ExitDetails,
     /// The first signal that requested a shutdown.
     shutdown_signal: Option<Signal>,
     /// Set when the wrapper should exit.
@@ -128,9 +145,9 @@ impl<'a> Supervisor<'a> {
             requests: Requests::new(dkron, node, pod_ip.map(|ip| context.dkron.rpc_address(ip)), send_input),
             events,
             child: None,
-            output_relay: None,
             needs_version_check,
             last_child_exit: None,
+            last_exit_details: ExitDetails::default(),
             shutdown_signal: None,
             final_exit: None,
         };
@@ -232,14 +249,29 @@ impl<'a> Supervisor<'a> {
         match reason {
             Reason::Restarting(RestartCause::EmptyRaft) => self.counters.stall_restarts += 1,
             Reason::Restarting(RestartCause::UnseenByPeers) => self.counters.zombie_restarts += 1,
-            Reason::Crashed { .. } | Reason::CrashLooping(_) => self.counters.unexpected_exits += 1,
+            Reason::Crashed { code, .. } | Reason::CrashLooping(code) => return self.report_crash(reason, *code),
             _ => {}
         }
-        if self.notices.record(reason, clock::now().at) {
+        self.report(reason);
+    }
+
+    fn report_crash(&mut self, reason: &Reason, exit_code: u8) {
+        self.counters.unexpected_exits += 1;
+        let details = std::mem::take(&mut self.last_exit_details);
+        self.report(&CrashMessage { reason, cause: details.cause.as_deref() });
+        if matches!(reason, Reason::CrashLooping(_)) {
+            self.context.container.crashes.record_final_crash(&details);
+        }
+        let at = OffsetDateTime::now_utc().unix_timestamp();
+        self.status
+            .update_diagnosis(|diagnosis| diagnosis.last_crash = Some(Crash { at, exit_code, cause: details.cause }));
+    }
+
+    fn report(&mut self, message: &impl AsEvent) {
+        if self.notices.record(message, clock::now().at) {
             self.status.set_notices(&self.notices);
         }
-        let is_warning = notices::event_kind(reason).is_some_and(|kind| kind.is_warning);
-        if is_warning { warn(reason) } else { info(reason) }
+        if message.as_event().is_some_and(|kind| kind.is_warning) { warn(message) } else { info(message) }
     }
 
     /// Updates the metrics if `input` is the result of a leadership transfer request or of `/v1/leave`.
@@ -264,13 +296,10 @@ impl<'a> Supervisor<'a> {
                 "cannot prepare the Raft directory: {error}; check whether the data volume is full or read-only"
             ));
         }
-        let relay = self.last_child_exit.filter(|exit| is_fatal_error(*exit)).and_then(|_| OutputRelay::start().ok());
-        let (relay, output) = relay.unzip();
-        self.output_relay = relay;
         let start =
             ServerStart { join: launch.join.clone(), bootstrap_expect: launch.bootstrap_expect, pod_ip: self.pod_ip };
         let changes = Changes::Server { start, config_dir: Some(self.context.settings.run_dir.clone()) };
-        self.child = Some(self.launcher.start(changes, output)?);
+        self.child = Some(self.launcher.start(changes)?);
         self.counters.dkron_starts += 1;
         self.poller.poll_local_now();
         if std::mem::take(&mut self.needs_version_check) {
@@ -314,8 +343,9 @@ impl<'a> Supervisor<'a> {
         }
         let Some(exit) = child::reap(&mut self.child, &mut self.counters.orphans_reaped) else { return Ok(()) };
         self.last_child_exit = Some(exit);
-        let storage_error = self.output_relay.take().and_then(OutputRelay::finish);
-        if is_fatal_error(exit) {
+        self.last_exit_details = self.context.container.crashes.examine(exit);
+        let ExitDetails { is_fatal_error, storage_error, .. } = self.last_exit_details;
+        if is_fatal_error {
             // A faulty volume explains a storage error too, and an empty Raft directory would not fix it.
             match (self.data_dir.as_ref().and_then(DataDir::volume_fault), storage_error) {
                 (Some(fault), _) => self.step(Input::VolumeUnusable(fault))?,

@@ -191,21 +191,20 @@ impl fmt::Display for Reason {
             Self::NotFollowingLeader(leader) => write!(
                 f,
                 "{leader} is the leader, but the local dkron does not follow it; \
-                 if this lasts, check the network between the pods"
+                 if this lasts, check that both have the same --encrypt and --region, and the network between the pods"
             ),
             Self::WaitingForElection => f.write_str("dkron knows no leader: waiting for an election"),
             Self::Crashed { code, backoff } if backoff.is_zero() => {
-                write!(f, "dkron exited unexpectedly with code {code}: restarting it; see dkron's log for the cause")
+                write!(f, "dkron exited unexpectedly with code {code}: restarting it")
             }
             Self::Crashed { code, backoff } => write!(
                 f,
-                "dkron exited unexpectedly with code {code}: restarting it in {} s; see dkron's log for the cause",
+                "dkron exited unexpectedly with code {code}: restarting it in {} s",
                 backoff.as_secs()
             ),
             Self::CrashLooping(code) => write!(
                 f,
-                "dkron exited unexpectedly with code {code}, its fifth crash within a minute: exiting the container; \
-                 see dkron's log for the cause"
+                "dkron exited unexpectedly with code {code}, its fifth crash within a minute: exiting the container"
             ),
             Self::StateCorrupt(error) => write_with_code(
                 f,
@@ -318,7 +317,7 @@ impl fmt::Display for RestartCause {
             }
             Self::UnseenByPeers => {
                 "the other servers do not see this server as alive: restarting dkron; \
-                 if this repeats, check ports 8946 and 6868 between the pods"
+                 if this repeats, check that all have the same --encrypt, and ports 8946 and 6868 between the pods"
             }
             Self::Unhealthy => {
                 "dkron's health check fails because a plugin has exited: restarting dkron; \

@@ -1,4 +1,4 @@
-//! Runs the `inject`, `demo` and `completion` commands as a user would from a shell.
+//! Runs the `inject`, `explain`, `demo` and `completion` commands as a user would from a shell.
 
 use crate::{expects_rejection, manifest_files};
 use serde_json::{Value, json};
@@ -59,6 +59,54 @@ fn explain_lists_no_server_settings_for_a_pod_that_does_not_get_them() {
     assert!(!unknown_role.contains("dkron-ha-server") && !unknown_role.contains("job backup"), "{unknown_role}");
 }
 
+fn fixture(name: &str) -> String {
+    format!("{}/tests/fixtures/manifests/{name}.yaml", env!("CARGO_MANIFEST_DIR"))
+}
+
+#[test]
+fn explain_gives_the_pods_of_a_set_the_same_backup_as_the_set() {
+    let stderr = utf8(&run_inject(&["--pods", "--explain", "-f", &fixture("server-user-account")], b"").stderr);
+    let backups: Vec<_> = stderr.lines().filter(|line| line.trim_start().starts_with("job backup")).collect();
+    assert!(backups.len() > 1 && backups.iter().all(|line| line.contains("secret")), "{stderr}");
+}
+
+#[test]
+fn inject_warns_about_servers_in_a_deployment_without_being_asked_for_pods() {
+    let stderr = utf8(&run_inject(&["-f", &fixture("skip-server-deployment")], b"").stderr);
+    assert!(stderr.contains("DKHA-110") && stderr.contains("run them in a StatefulSet"), "{stderr}");
+}
+
+#[test]
+fn inject_reads_the_manifests_of_a_directory_and_names_a_file_without_dkron() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let write = |name, text: String| std::fs::write(directory.path().join(name), text).expect("a file");
+    write("a.yaml", "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: settings}\n".into());
+    write("b.json", dkron_pod("worker", &["agent", "--retry-join=dkron"]).to_string());
+    write("notes.txt", "not: [a manifest".into());
+
+    let all = run_inject(&["-f", &directory.path().to_string_lossy()], b"");
+    let stdout = utf8(&all.stdout);
+    assert!(all.status.success() && stdout.contains("ConfigMap") && stdout.contains("dkron-ha-init"), "{all:?}");
+    assert!(!utf8(&all.stderr).contains("no workload"), "{all:?}");
+    let one = run_inject(&["-f", &directory.path().join("a.yaml").to_string_lossy()], b"");
+    assert!(one.status.success() && utf8(&one.stderr).contains("a.yaml contains no workload that runs dkron"));
+}
+
+#[test]
+fn explain_knows_every_alert_and_the_reasons_of_events() {
+    let explain = |name| Command::new(env!("CARGO_BIN_EXE_dkron-ha")).args(["explain", name]).output().expect("output");
+    let rules = include_str!("../../../deploy/monitoring/rules.yaml");
+    let alerts: Vec<_> = rules.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")).collect();
+    let reasons = include_str!("../../fixtures/releases/7f75ea3/event-reasons.txt").lines();
+    assert!(alerts.contains(&"DkronNoLeader"));
+    for name in alerts.into_iter().chain(reasons) {
+        let output = explain(name);
+        assert!(output.status.success() && utf8(&output.stdout).starts_with(&format!("{name}: ")), "{output:?}");
+    }
+    assert!(utf8(&explain("jobblocked").stdout).contains("Fix: Make sure that the run has ended"));
+    assert_eq!(explain("NoSuchReason").status.code(), Some(1));
+}
+
 #[test]
 fn inject_is_idempotent() {
     for file in manifest_files() {
@@ -72,10 +120,11 @@ fn inject_is_idempotent() {
     }
 }
 
-/// The lines of `stderr` that explain why an object was not injected.
+/// The lines of `stderr` that explain why an object was not injected, or that there was none to inject.
 fn skip_warnings(stderr: &[u8]) -> String {
     let skip_codes = ["108", "109", "110", "111", "119", "121", "122"].map(|number| format!("DKHA-{number}"));
-    let is_skip_warning = |line: &&str| skip_codes.iter().any(|code| line.contains(code));
+    let is_skip_warning =
+        |line: &&str| line.contains("no workload") || skip_codes.iter().any(|code| line.contains(code));
     utf8(stderr).lines().filter(is_skip_warning).map(|line| format!("{line}\n")).collect()
 }
 
@@ -130,7 +179,7 @@ fn demo_summarizes_the_changes_and_fails_on_a_rejection() {
         "Pod billing/reports",
         "- wrapper dkron-ha-init as PID 1",
         "path: /v1/leader",
-        "Admission requests: 8 on one connection",
+        "Admission requests: 10 on one connection",
         "kubectl label namespace billing dkron-ha.io/injection=enabled",
     ] {
         assert!(stdout.contains(expected), "{expected:?} is missing from:\n{stdout}");

@@ -13,6 +13,9 @@ pub fn webhooks(options: &InstallOptions) -> Vec<Value> {
 /// The webhook that only warns about images that have dkron in their name but are not recognised as dkron.
 const WARNING_ONLY_WEBHOOK: &str = "unrecognised.dkron-ha.io";
 
+/// The webhook that only warns about servers in a Deployment or DaemonSet.
+const WORKLOADS_WEBHOOK: &str = "workloads.dkron-ha.io";
+
 /// Fields that the API server defaults. Omitting one would show up as drift between the manifest and the live object.
 const DEFAULTED_FIELDS: [&str; 10] = [
     "/failurePolicy",
@@ -34,9 +37,8 @@ fn every_field_with_a_server_side_default_is_explicit() {
             assert!(webhook.pointer(field).is_some(), "{} does not set {field}", webhook["name"]);
         }
         assert_eq!(webhook["admissionReviewVersions"], json!(["v1"]));
-        // The webhook that only warns about unrecognised dkron images must have the failure policy `Ignore`, so that an
-        // outage of dkron-ha does not block workloads that would only have received a warning.
-        let only_warns = webhook["name"] == WARNING_ONLY_WEBHOOK;
+        // An outage of dkron-ha must not block workloads that would only have received a warning.
+        let only_warns = webhook["name"] == WARNING_ONLY_WEBHOOK || webhook["name"] == WORKLOADS_WEBHOOK;
         assert_eq!(webhook["failurePolicy"], if only_warns { "Ignore" } else { "Fail" });
         assert_eq!(webhook["matchPolicy"], "Equivalent");
         assert_eq!(webhook["sideEffects"], "None");
@@ -61,6 +63,7 @@ fn webhooks_have_unique_names_in_the_dkron_ha_domain() {
             "pods.injected.dkron-ha.io",
             "statefulsets.injected.dkron-ha.io",
             WARNING_ONLY_WEBHOOK,
+            WORKLOADS_WEBHOOK,
         ]
     );
 }
@@ -68,6 +71,10 @@ fn webhooks_have_unique_names_in_the_dkron_ha_domain() {
 #[test]
 fn matches_only_pod_creation_and_stateful_set_creation_or_update() {
     for webhook in webhooks(&default_options()) {
+        if webhook["name"] == WORKLOADS_WEBHOOK {
+            assert_eq!(webhook["rules"][0]["resources"], json!(["deployments", "daemonsets"]));
+            continue;
+        }
         let only_warns = webhook["name"] == WARNING_ONLY_WEBHOOK;
         let rules = list_at(&webhook, "/rules");
         assert_eq!(rules.len(), if only_warns { 2 } else { 1 });

@@ -30,6 +30,7 @@ pub fn fast_timing() -> Timing {
         backup_interval: Duration::from_millis(300),
         scheduler_poll_interval: Duration::from_millis(50),
         heartbeat_interval: Duration::from_millis(200),
+        findings_interval: Duration::from_millis(200),
         audit_interval: Duration::from_millis(50),
         unfinished_poll_interval: Duration::from_millis(50),
         blocked_delay: Duration::from_millis(200),

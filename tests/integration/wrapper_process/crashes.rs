@@ -57,3 +57,15 @@ fn exits_with_dkrons_code_after_five_crashes_within_a_minute() {
         assert_eq!(starts.lines().count(), 5);
     }
 }
+
+#[test]
+fn reports_dkrons_error_without_the_value_that_it_quotes() {
+    let pod = TestPod::standalone(&["--server"]).with_data_dir();
+    pod.set_desired_state(1, &[0]);
+    let error = r#"Error: invalid argument "hunter2" for "--retry-max" flag"#;
+    write_fake_dkron(&pod.path(""), &format!("[ $1 = agent ] || exit 0\necho '{error}' >&2\nexit 1"));
+    let log = pod.wrapper_command(&[0]).spawn().wait().stderr;
+    let last_report = "exiting the container; the cause is: invalid argument [removed] for --retry-max flag";
+    assert!(log.contains(last_report), "{log}");
+    assert_eq!(log.matches(error).count(), 5, "dkron's own output must reach the log unchanged: {log}");
+}

@@ -8,6 +8,7 @@ use dkron_ha::common::moment::Moment;
 use dkron_ha::common::names::{env, path};
 use dkron_ha::common::protocol::desired::DesiredState;
 use dkron_ha::common::protocol::desired_file;
+use dkron_ha::common::protocol::diagnosis::Diagnosis;
 use dkron_ha::common::protocol::notices::{AsEvent as _, Notices};
 use dkron_ha::common::protocol::state::{RaftServer, WrapperState};
 use dkron_ha::wrapper::agent::{AgentMessage, MemberReport, Obstacle};
@@ -148,7 +149,9 @@ fn assert_round_trip<T: Serialize + DeserializeOwned>(example: &Value) {
 fn the_json_examples_match_the_types() {
     let page = page();
     let examples: Vec<&str> = page.split("```json\n").skip(1).filter_map(|rest| rest.split("```").next()).collect();
-    let [desired_text, marker, state, member, notices] = examples[..] else { panic!("{} examples", examples.len()) };
+    let [desired_text, marker, state, member, diagnosis, notices] = examples[..] else {
+        panic!("{} examples", examples.len())
+    };
     let value = |text: &str| serde_json::from_str::<Value>(text).expect("JSON");
     let mut desired = value(desired_text);
     let written = desired.as_object_mut().and_then(|fields| fields.remove("written")).expect("when it was written");
@@ -159,6 +162,7 @@ fn the_json_examples_match_the_types() {
     assert_round_trip::<WrapperState>(&value(state));
     assert_round_trip::<Notices>(&value(notices));
     assert_round_trip::<MemberReport>(&value(member));
+    assert_round_trip::<Diagnosis>(&value(diagnosis));
     let (notices, state) = (value(notices), value(state));
     for field in [&desired, &state, &notices].into_iter().filter_map(Value::as_object).flat_map(serde_json::Map::keys) {
         let is_described = page.lines().any(|line| line.starts_with("| `") && line.contains(&format!("`{field}`")));

@@ -24,14 +24,18 @@ pub struct Collection {
 
 impl Collection {
     pub const STATEFUL_SETS: Self = Self::new("/apis/apps/v1", "statefulsets");
+    pub const DEPLOYMENTS: Self = Self::new("/apis/apps/v1", "deployments");
+    pub const DAEMON_SETS: Self = Self::new("/apis/apps/v1", "daemonsets");
     pub const INJECTED_PODS: Self = Self { selector: label::INJECTED, ..Self::new("/api/v1", "pods") };
     pub const SERVICE_ACCOUNTS: Self = Self::new("/api/v1", "serviceaccounts");
     pub const ROLE_BINDINGS: Self = Self::new("/apis/rbac.authorization.k8s.io/v1", "rolebindings");
     pub const SERVICES: Self = Self::new("/api/v1", "services");
     pub const NETWORK_POLICIES: Self = Self::new("/apis/networking.k8s.io/v1", "networkpolicies");
 
-    const ALL: [Self; 6] = [
+    const ALL: [Self; 8] = [
         Self::STATEFUL_SETS,
+        Self::DEPLOYMENTS,
+        Self::DAEMON_SETS,
         Self::INJECTED_PODS,
         Self::SERVICE_ACCOUNTS,
         Self::ROLE_BINDINGS,

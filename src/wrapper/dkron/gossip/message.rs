@@ -204,6 +204,13 @@ impl Key {
         self.apply(Direction::Decrypt, *nonce, Payload { msg: ciphertext, aad: header })
     }
 
+    /// Returns a value by which keys can be compared. It is the authentication tag of an empty message, and so reveals no
+    /// more about the key than any gossip packet does.
+    pub fn check_value(&self) -> Option<String> {
+        let tag = self.apply(Direction::Encrypt, *b"dkron-ha key", Payload { msg: &[], aad: b"check" }).ok()?;
+        Some(STANDARD.encode(tag.get(..6)?))
+    }
+
     fn apply(&self, direction: Direction, nonce: [u8; NONCE_SIZE], payload: Payload<'_, '_>) -> io::Result<Vec<u8>> {
         let result = match self.0.len() {
             16 => self.apply_with::<Aes128Gcm>(direction, nonce, payload),

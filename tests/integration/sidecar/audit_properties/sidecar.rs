@@ -139,6 +139,7 @@ impl DkronTransport for Sidecar<'_> {
         };
         let response = match path {
             "/v1/busy" => json!([]),
+            "/v1" => json!({"tags": {}}),
             "/v1/members" => json!([{"Name": "a", "Status": if world.now < world.no_node_until { 3 } else { 1 }}]),
             _ if path.contains("/executions") => self.executions(job()).map(execution).collect(),
             _ => self.describe(job()),

@@ -1,0 +1,106 @@
+//! Observes a dkron cluster through the API server, for the [findings](crate::health) that `status` and `check` show.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::jiff::Timestamp;
+use kube::Client;
+use serde::Deserialize as _;
+use serde_json::Value;
+use tokio::time::timeout;
+
+use super::api_client::{POD_TIMEOUT, PodProxy};
+use super::check::{ApiError, object_name};
+use crate::common::names::{label, path};
+use crate::dkron::Dkron;
+use crate::health::{self, Cluster, JobsReport, PodSummary, Replicas, Wrappers};
+use crate::job_runs::status::JobsStatus;
+
+/// How long to wait before observing a cluster once more, if it [may be changing](Cluster::may_be_changing).
+pub const SETTLE_TIME: Duration = Duration::from_secs(2);
+
+/// How much of a failing job's output is shown.
+const LAST_ERROR_BYTES: usize = 200;
+
+/// Returns the name of the cluster if a pod or pod template is labelled as a dkron server and has not opted out.
+pub fn cluster_of_server(pod: &Value) -> Option<&str> {
+    let labels = &pod["metadata"]["labels"];
+    labels[label::SERVER_OF].as_str().filter(|_| labels[label::INJECT] != "false")
+}
+
+/// Returns the names of the dkron clusters among the StatefulSets and pods of a namespace.
+pub fn find_clusters<'a>(sets: &'a [Value], pods: &'a [Value]) -> BTreeSet<&'a str> {
+    sets.iter().map(|set| &set["spec"]["template"]).chain(pods).filter_map(cluster_of_server).collect()
+}
+
+/// Observes the cluster `name`, given the StatefulSets and pods of its namespace.
+pub async fn observe(client: &Client, namespace: &str, name: &str, sets: &[Value], pods: &[Value]) -> Cluster {
+    let set = sets.iter().find(|set| object_name(set) == name).and_then(|set| StatefulSet::deserialize(set).ok());
+    let summaries: Vec<_> = pods.iter().filter_map(|pod| PodSummary::new(&Pod::deserialize(pod).ok()?)).collect();
+    let wrappers = ProxiedWrappers { client, namespace };
+    let mut cluster = Cluster {
+        namespace: namespace.into(),
+        name: name.into(),
+        replicas: set.as_ref().map(Replicas::of),
+        servers: health::observe_servers(&wrappers, name, &summaries).await,
+        ..Cluster::default()
+    };
+    let leaders: Vec<_> = cluster.leaders().map(|server| server.pod.name.clone()).collect();
+    if let [leader] = &leaders[..]
+        && let Some(leader) = pods.iter().find(|pod| object_name(pod) == leader)
+    {
+        cluster.jobs = match fetch_jobs_status(client, leader).await {
+            Ok(status) => {
+                cluster.last_errors = fetch_last_errors(client, leader, &status).await;
+                JobsReport::Received(Box::new(status))
+            }
+            Err(error) if error.status == 404 => JobsReport::Unsupported,
+            Err(error) => JobsReport::Failed(error.message),
+        };
+    }
+    let survey = cluster.jobs_status().and_then(|status| status.survey.as_ref());
+    cluster.agents = health::observe_agents(&wrappers, name, &summaries, survey).await;
+    Cluster { now: Timestamp::now(), ..cluster }
+}
+
+/// Asks the sidecar in the leader's pod whether jobs are running.
+///
+/// # Errors
+/// Fails if the sidecar cannot be reached. The status is 404 if it is from a release that does not monitor jobs.
+pub async fn fetch_jobs_status(client: &Client, leader: &Value) -> Result<JobsStatus, ApiError> {
+    let pod = object_name(leader);
+    let body = PodProxy::to_sidecar(client, leader).get(path::JOBS_STATUS).await.map_err(|error| {
+        let message = match error.status {
+            404 => format!("the sidecar of {pod} is too old to monitor jobs; restart the servers"),
+            _ => format!("cannot query the sidecar of {pod}: {}", error.message),
+        };
+        ApiError { message, ..error }
+    })?;
+    serde_json::from_value(body).map_err(|_| ApiError { status: 0, message: format!("invalid response from {pod}") })
+}
+
+/// Leaves out the jobs whose executions cannot be read.
+async fn fetch_last_errors(client: &Client, leader: &Value, status: &JobsStatus) -> BTreeMap<String, String> {
+    let dkron = PodProxy::to_dkron(client, leader);
+    let fetch = async |job: &String| {
+        let output = timeout(POD_TIMEOUT, Dkron(&dkron).last_error(job, LAST_ERROR_BYTES)).await;
+        Some((job.clone(), output.ok()?.ok()??))
+    };
+    let failing = status.survey.iter().flat_map(|survey| &survey.failing);
+    join_all(failing.map(|failing| fetch(&failing.job))).await.into_iter().flatten().collect()
+}
+
+struct ProxiedWrappers<'a> {
+    client: &'a Client,
+    namespace: &'a str,
+}
+
+impl Wrappers for ProxiedWrappers<'_> {
+    async fn get(&self, pod: &PodSummary, path: &str) -> Result<Value, String> {
+        let port = pod.wrapper_port.ok_or("its wrapper does not listen")?;
+        PodProxy::to_port(self.client, self.namespace, &pod.name, port).get(path).await.map_err(|error| error.message)
+    }
+}

@@ -1,0 +1,203 @@
+//! `dkron-ha jobs list`: prints each job with its state, those that need attention first.
+
+use std::collections::BTreeSet;
+use std::fmt::{self, Write as _};
+
+use k8s_openapi::jiff::Timestamp;
+use kube::Client;
+use serde::Serialize;
+
+use crate::cli::api_client::{PodProxy, find_leader_pod};
+use crate::cli::cluster_health::fetch_jobs_status;
+use crate::common::names::annotation;
+use crate::common::text::excerpt;
+use crate::dkron::Dkron;
+use crate::dkron::types::{Execution, Job, Nodes};
+use crate::job_runs::schedule::Schedule;
+use crate::job_runs::state::JobState;
+use crate::job_runs::status::JobsStatus;
+use crate::job_runs::survey::NodeCounter;
+use crate::job_runs::{Jobs, catch_up};
+
+/// The lengths at which the table cuts a name, and any other text of a job. The JSON output cuts nothing.
+const MAX_NAME_BYTES: usize = 60;
+const MAX_CELL_BYTES: usize = 30;
+
+/// The command's JSON output.
+#[derive(Debug, Serialize)]
+pub struct List {
+    jobs: Vec<Entry>,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Entry {
+    name: String,
+    state: JobState,
+    schedule: String,
+    parent: Option<String>,
+    next_run: Option<Timestamp>,
+    last_result: Option<LastResult>,
+    /// The number of live nodes that have the job's tags.
+    nodes: usize,
+    /// How late the job may start. `None` without catch-up.
+    catch_up: Option<String>,
+}
+
+#[derive(Debug, Serialize)]
+struct LastResult {
+    success: bool,
+    at: Timestamp,
+}
+
+/// What is known about a cluster besides its jobs.
+struct Observed<'a> {
+    nodes: &'a Nodes,
+    dispatched: &'a [Execution],
+    status: &'a JobsStatus,
+    default_catch_up: Option<&'a str>,
+}
+
+pub async fn read(client: &Client, set: Option<&str>) -> anyhow::Result<List> {
+    let pod = find_leader_pod(client, set).await?;
+    let leader = PodProxy::to_dkron(client, &pod);
+    let dkron = Dkron(&leader);
+    let jobs = Jobs::new(dkron.jobs().await?, Timestamp::now());
+    // dkron cannot list its runs for some seconds after a server has died, and an old sidecar knows no blocked jobs.
+    let observed = Observed {
+        nodes: &dkron.nodes().await?,
+        dispatched: &dkron.dispatched_executions().await.unwrap_or_default(),
+        status: &fetch_jobs_status(client, &pod).await.unwrap_or_default(),
+        default_catch_up: pod["metadata"]["annotations"][annotation::CATCH_UP].as_str(),
+    };
+    Ok(List::new(&jobs, &observed))
+}
+
+impl List {
+    fn new(jobs: &Jobs, observed: &Observed<'_>) -> Self {
+        let blocked: BTreeSet<_> = observed.status.blocked.iter().map(|blocked| &*blocked.job).collect();
+        let unfinished = observed.dispatched.iter().filter(|execution| execution.ended_at().is_none());
+        let running: BTreeSet<_> = unfinished
+            .map(|execution| &execution.job_name)
+            .chain(&observed.status.running)
+            .map(String::as_str)
+            .collect();
+        let mut counter = NodeCounter::new(observed.nodes);
+        let mut entries = Vec::new();
+        for job in jobs.all() {
+            let nodes = counter.count(job);
+            let own_state = JobState::of(job, jobs, nodes > 0, jobs.read_at);
+            let state = match (blocked.contains(&*job.name), running.contains(&*job.name)) {
+                (true, _) => JobState::Blocked,
+                (false, true) => own_state.min(JobState::Running),
+                (false, false) => own_state,
+            };
+            let window = job.catch_up.as_deref().or(observed.default_catch_up);
+            entries.push(Entry {
+                name: job.name.to_string(),
+                state,
+                schedule: job.schedule.to_string(),
+                parent: Some(job.parent_job.to_string()).filter(|parent| !parent.is_empty()),
+                next_run: next_run(job, jobs.read_at),
+                last_result: job.last_result().map(|at| LastResult { success: job.last_success == Some(at), at }),
+                nodes,
+                catch_up: window.filter(|text| matches!(catch_up::parse_window(text), Ok(Some(_)))).map(str::to_owned),
+            });
+        }
+        entries.sort_by_key(|entry| entry.state);
+        Self { jobs: entries }
+    }
+
+    pub fn format(&self) -> Result<String, fmt::Error> {
+        if self.jobs.is_empty() {
+            return Ok("The cluster has no jobs.\n".into());
+        }
+        let header = ["NAME", "STATE", "SCHEDULE", "NEXT RUN", "LAST RESULT", "NODES", "CATCH-UP"].map(String::from);
+        let rows: Vec<_> = [header].into_iter().chain(self.jobs.iter().map(Entry::cells)).collect();
+        let widths: [usize; 7] =
+            std::array::from_fn(|column| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0));
+        let mut text = String::new();
+        for row in rows {
+            let cells: Vec<_> = row.iter().zip(widths).map(|(cell, width)| format!("{cell:width$}")).collect();
+            writeln!(text, "{}", cells.join("  ").trim_end())?;
+        }
+        Ok(text)
+    }
+}
+
+impl Entry {
+    fn cells(&self) -> [String; 7] {
+        let schedule = self.parent.as_ref().map_or_else(|| self.schedule.clone(), |parent| format!("after {parent}"));
+        let result =
+            |LastResult { success, at }: &LastResult| format!("{} {at:.0}", if *success { "ok" } else { "failed" });
+        [
+            excerpt(&self.name, MAX_NAME_BYTES),
+            self.state.text().into(),
+            excerpt(&schedule, MAX_CELL_BYTES),
+            self.next_run.map_or_else(|| "-".into(), |time| format!("{time:.0}")),
+            self.last_result.as_ref().map_or_else(|| "-".into(), result),
+            self.nodes.to_string(),
+            excerpt(self.catch_up.as_deref().unwrap_or("-"), MAX_CELL_BYTES),
+        ]
+    }
+}
+
+/// Only dkron knows the phase of an `@every` job, and the time zone of a job that names none.
+fn next_run(job: &Job, now: Timestamp) -> Option<Timestamp> {
+    let next = match Schedule::of(job, None) {
+        Ok(Schedule::Every(_)) | Err(_) => job.next.filter(|next| *next >= now),
+        Ok(schedule) => schedule.next_after(job.starts_at.map_or(now, |start| start.max(now))),
+    };
+    next.filter(|next| job.is_scheduled() && job.is_active_at(*next))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn list(jobs: Value) -> List {
+        let node = serde_json::from_value(json!({"Name": "a", "Status": 1, "Tags": {"pool": "web"}})).unwrap();
+        let blocked =
+            json!({"job": "stuck", "node": "a", "startedAt": "2026-06-01T09:00:00Z", "cause": "manual", "detail": ""});
+        let observed = Observed {
+            nodes: &Nodes { local: vec![node], in_other_regions: Vec::new() },
+            dispatched: &[Execution { job_name: "busy".into(), ..Execution::default() }],
+            status: &serde_json::from_value(json!({"blocked": [blocked]})).unwrap(),
+            default_catch_up: Some("30m"),
+        };
+        List::new(&Jobs::new(serde_json::from_value(jobs).unwrap(), "2026-06-01T12:00:00Z".parse().unwrap()), &observed)
+    }
+
+    #[test]
+    fn lists_problems_first() {
+        let list = list(json!([
+            {"name": "a-off", "schedule": "@daily", "timezone": "UTC", "disabled": true},
+            {"name": "bill", "schedule": "0 0 9 * * *", "timezone": "UTC", "last_success": "2026-06-01T09:00:01Z"},
+            {"name": "busy", "schedule": "@every 1h", "next": "2026-06-01T12:30:00Z", "metadata": {"dkron-ha.io/catch-up": "0"}},
+            {"name": "child", "parent_job": "bill", "last_error": "2026-06-01T09:00:02Z"},
+            {"name": "gpu", "schedule": "@manually", "tags": {"pool": "gpu"}},
+            {"name": "stuck", "schedule": "@manually"},
+        ]));
+        let expected = "\
+NAME   STATE     SCHEDULE     NEXT RUN              LAST RESULT                  NODES  CATCH-UP
+stuck  blocked   @manually    -                     -                            1      30m
+gpu    no node   @manually    -                     -                            0      30m
+child  failing   after bill   -                     failed 2026-06-01T09:00:02Z  1      30m
+busy   running   @every 1h    2026-06-01T12:30:00Z  -                            1      -
+bill   ok        0 0 9 * * *  2026-06-02T09:00:00Z  ok 2026-06-01T09:00:01Z      1      30m
+a-off  disabled  @daily       -                     -                            1      30m
+";
+        assert_eq!(list.format().unwrap(), expected);
+    }
+
+    #[test]
+    fn one_huge_job_does_not_blow_up_a_table_of_ten_thousand() {
+        let huge = "\u{1b}[2J\n'".repeat(40_000);
+        let jobs = (1..10_000).map(|number| json!({"name": format!("job-{number}"), "schedule": "@hourly"}));
+        let table = list(jobs.chain([json!({"name": huge, "schedule": huge})]).collect()).format().unwrap();
+        assert_eq!(table.lines().count(), 10_001);
+        assert!(table.lines().all(|line| line.len() < 180) && !table.contains('\u{1b}'));
+    }
+}

@@ -1,0 +1,38 @@
+//! The response of `GET /v1/diagnosis`, in which the wrapper of a server or an agent reports facts that can explain why
+//! its dkron does not work. Fields may be added, and readers ignore those that they do not know.
+
+use std::path::PathBuf;
+
+use serde::{Deserialize, Serialize};
+
+/// The start of the termination message that the wrapper leaves for Kubernetes after dkron has crashed.
+pub const TERMINATION_MESSAGE_PREFIX: &str = "dkron-ha: ";
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Diagnosis {
+    pub settings: DkronSettings,
+    /// The last time that dkron crashed, and was restarted within the container.
+    pub last_crash: Option<Crash>,
+}
+
+/// What dkron's flags, variables and configuration file add up to. A field is `None` if the wrapper cannot tell.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct DkronSettings {
+    /// A value that is equal for equal gossip keys, and from which the key cannot be computed. Empty without a key.
+    pub key_check: Option<String>,
+    pub region: Option<String>,
+    pub api_on_loopback: bool,
+    pub data_dir: Option<PathBuf>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Crash {
+    /// In Unix seconds.
+    pub at: i64,
+    pub exit_code: u8,
+    /// In words, and without the values of dkron's settings.
+    pub cause: Option<String>,
+}

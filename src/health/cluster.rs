@@ -1,0 +1,97 @@
+//! Everything that was observed about one dkron cluster.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+
+use super::pod::PodSummary;
+use crate::common::protocol::diagnosis::Diagnosis;
+use crate::common::protocol::state::WrapperState;
+use crate::job_runs::status::JobsStatus;
+
+#[derive(Debug, Default)]
+pub struct Cluster {
+    pub namespace: String,
+    pub name: String,
+    /// `None` for a cluster of bare pods.
+    pub replicas: Option<Replicas>,
+    /// The server pods that exist and are injected.
+    pub servers: Vec<Server>,
+    pub agents: Vec<Agent>,
+    pub jobs: JobsReport,
+    /// The end of the output of some failing jobs, by name. Only the CLI reads it, because it may contain secrets.
+    pub last_errors: BTreeMap<String, String>,
+    pub now: Timestamp,
+}
+
+/// The number of a StatefulSet's pods, whether or not they are injected.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Replicas {
+    pub desired: i32,
+    pub existing: i32,
+    pub created_at: Timestamp,
+}
+
+impl Replicas {
+    pub fn of(set: &StatefulSet) -> Self {
+        Self {
+            desired: set.spec.as_ref().and_then(|spec| spec.replicas).unwrap_or(1),
+            existing: set.status.as_ref().map_or(0, |status| status.replicas),
+            created_at: set.metadata.creation_timestamp.as_ref().map(|time| time.0).unwrap_or_default(),
+        }
+    }
+}
+
+#[derive(Debug)]
+pub struct Server {
+    pub pod: PodSummary,
+    /// The state that the wrapper reports, or why it could not be asked.
+    pub state: Result<WrapperState, String>,
+    /// Empty if the wrapper could not be asked, or is from an earlier release.
+    pub diagnosis: Diagnosis,
+}
+
+#[derive(Debug)]
+pub struct Agent {
+    pub pod: PodSummary,
+    /// Whether the agent has been running for a while, and is a member of neither this cluster nor another.
+    pub is_outside: bool,
+    /// Only read for a few of the agents that are outside.
+    pub diagnosis: Diagnosis,
+}
+
+/// What the leader's sidecar says about the jobs.
+#[derive(Debug, Default)]
+pub enum JobsReport {
+    /// There is no single injected leader to ask.
+    #[default]
+    NoLeader,
+    Received(Box<JobsStatus>),
+    /// The sidecar is from a release that does not monitor jobs.
+    Unsupported,
+    Failed(String),
+}
+
+impl Cluster {
+    pub fn jobs_status(&self) -> Option<&JobsStatus> {
+        if let JobsReport::Received(status) = &self.jobs { Some(status) } else { None }
+    }
+
+    /// The servers that report themselves as the leader.
+    pub fn leaders(&self) -> impl Iterator<Item = &Server> {
+        self.servers.iter().filter(|server| server.state.as_ref().is_ok_and(|state| state.leads))
+    }
+
+    /// Whether the cluster may have been seen in the middle of a transfer of leadership, or between the deletion of a pod
+    /// and the creation of the next. Both take a moment, and leave no timestamp that would show how long ago they began.
+    pub fn may_be_changing(&self) -> bool {
+        let lacks_pod = self.replicas.is_some_and(|replicas| replicas.existing < replicas.desired);
+        let is_settled = self.leaders().count() == 1 && !lacks_pod && !matches!(self.jobs, JobsReport::Failed(_));
+        !is_settled && self.servers.iter().any(|server| server.pod.running_since.is_some())
+    }
+
+    pub(super) fn has_lasted(&self, since: Timestamp, duration: SignedDuration) -> bool {
+        self.now.duration_since(since) >= duration
+    }
+}

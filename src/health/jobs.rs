@@ -1,0 +1,182 @@
+//! The findings about the scheduler and the jobs, from the status that the leader's sidecar reports.
+
+use k8s_openapi::jiff::SignedDuration;
+
+use super::cluster::{Cluster, JobsReport};
+use super::finding::Finding;
+use super::finding::Severity::{Error, Unknown, Warning};
+use crate::common::diagnostics::{
+    self, CATCH_UP_INVALID, Code, JOB_BLOCKED, JOBS_FAILING, JOBS_INACCESSIBLE, JOBS_WITHOUT_NODE, LONG_EVERY_PERIOD,
+    NO_ACTIVE_JOB, NO_SCHEDULER, RUNS_MISSED, RUNS_NOT_CHECKED,
+};
+use crate::common::text::{Names, count_of, excerpt, list_names};
+use crate::job_runs::status::{BackupStatus, BlockCause, BlockedJob, JobsStatus};
+use crate::job_runs::survey::{FailingJob, Survey, TagGroup};
+
+/// A new leader with many jobs or a long Raft log can take this long to start its scheduler.
+const SCHEDULER_TIMEOUT: SignedDuration = SignedDuration::from_mins(2);
+
+/// The number of blocked jobs that get a finding of their own.
+const MAX_EXPLAINED_JOBS: usize = 5;
+
+const MAX_DETAIL_BYTES: usize = 500;
+
+pub(super) fn check(cluster: &Cluster) -> Vec<Finding> {
+    let Cluster { namespace, name, .. } = cluster;
+    let status = match &cluster.jobs {
+        JobsReport::NoLeader => return Vec::new(),
+        JobsReport::Failed(error) => {
+            return vec![Finding::new(Unknown, RUNS_NOT_CHECKED, error, explain(RUNS_NOT_CHECKED))];
+        }
+        // The sidecar of an earlier release is no fault. It must not change the exit code of a healthy installation.
+        JobsReport::Unsupported => {
+            let fix = format!("kubectl -n {namespace} rollout restart statefulset/{name}");
+            return vec![Finding::new(
+                Warning,
+                RUNS_NOT_CHECKED,
+                "the leader's sidecar is too old to monitor jobs",
+                fix,
+            )];
+        }
+        JobsReport::Received(status) => status,
+    };
+    let mut findings = check_blocked(cluster, &status.blocked);
+    if let Some(since) = status.waiting_since.filter(|since| cluster.has_lasted(*since, SCHEDULER_TIMEOUT)) {
+        let problem = format!("the leader has been without a scheduler since {since:.0}, so no job starts");
+        findings.push(Finding::new(Error, NO_SCHEDULER, problem, "read the leader's log"));
+    }
+    if let Some(survey) = &status.survey {
+        // A single survey may have been taken just while an agent was being replaced.
+        let lasting = survey.without_node.iter().filter(|group| group.since < survey.at);
+        findings.extend(lasting.map(|group| describe_missing_node(group, survey)));
+        findings.extend(check_failing(cluster, survey));
+        let inactive: usize = survey.inactive.values().map(|jobs| jobs.count).sum();
+        if inactive > 0 && Some(inactive) == status.count {
+            let problem = "every job is disabled or expired, or is not due again";
+            findings.push(Finding::new(
+                Warning,
+                NO_ACTIVE_JOB,
+                problem,
+                format!("dkron-ha jobs list -n {namespace} {name}"),
+            ));
+        }
+    }
+    findings.extend(check_monitoring(cluster, status));
+    findings
+}
+
+fn explain(code: Code) -> String {
+    format!("dkron-ha explain {code}")
+}
+
+fn check_blocked(cluster: &Cluster, blocked: &[BlockedJob]) -> Vec<Finding> {
+    let Cluster { namespace, name, .. } = cluster;
+    let describe = |job: &BlockedJob| {
+        // The name becomes part of a command, which must be safe to paste.
+        let job_name =
+            list_names([&*job.job]).replace(|letter: char| !letter.is_alphanumeric() && !"-_".contains(letter), "?");
+        let fix = match job.cause {
+            BlockCause::StillDispatched | BlockCause::NotificationStuck | BlockCause::CloseFailed => {
+                explain(JOB_BLOCKED)
+            }
+            _ => format!("dkron-ha jobs unblock -n {namespace} {job_name} {name}"),
+        };
+        let detail = excerpt(&job.detail, MAX_DETAIL_BYTES);
+        let problem = format!("{job_name} is blocked by its run from {:.0}: {detail}", job.started_at);
+        Finding::new(Error, JOB_BLOCKED, problem, fix).about(Names::from_iter([&*job.job]))
+    };
+    let mut findings: Vec<_> = blocked.iter().take(MAX_EXPLAINED_JOBS).map(describe).collect();
+    let others: Names = blocked.iter().skip(MAX_EXPLAINED_JOBS).map(|job| &*job.job).collect();
+    if others.count > 0 {
+        let fix = format!("for the causes: dkron-ha status -n {namespace} {name} -o json");
+        findings.push(Finding::new(Error, JOB_BLOCKED, format!("also blocked: {others}"), fix).about(others));
+    }
+    findings
+}
+
+fn describe_missing_node(TagGroup { tags, jobs, hint, .. }: &TagGroup, survey: &Survey) -> Finding {
+    let fix = match hint {
+        Some(_) => "correct the job's tags, or the agent's flags",
+        None => "correct the job's tags, or start an agent that has them",
+    };
+    let hint = hint.as_ref().map(|hint| format!("; {hint}")).unwrap_or_default();
+    let agents = if survey.members.iter().all(|member| member.is_server) { "; no agent has joined" } else { "" };
+    let problem = format!(
+        "{jobs} cannot run, because no live node has the tags {tags}{hint}{agents}; the live nodes have {}",
+        survey.node_tags
+    );
+    Finding::new(Error, JOBS_WITHOUT_NODE, problem, fix).about(jobs.clone())
+}
+
+fn check_failing(cluster: &Cluster, survey: &Survey) -> Vec<Finding> {
+    let describe = |FailingJob { job, failures, last_success }: &FailingJob| {
+        let failures = count_of((*failures).try_into().unwrap_or(usize::MAX), "time");
+        let history = match last_success {
+            Some(time) => format!("its last success was at {time:.0}"),
+            None => format!("it has failed {failures} and never succeeded"),
+        };
+        let output = cluster.last_errors.get(job).map(|output| excerpt(output, MAX_DETAIL_BYTES));
+        let output = output.map(|output| format!("; its last output ends with: {output}")).unwrap_or_default();
+        let subject = Names::from_iter([&**job]);
+        let problem = format!("{subject} is failing: {history}{output}");
+        Finding::new(Warning, JOBS_FAILING, problem, "correct the job, or disable it").about(subject)
+    };
+    let mut findings: Vec<_> = survey.failing.iter().map(describe).collect();
+    if let count @ 1.. = survey.failing_count.saturating_sub(findings.len()) {
+        let fix = format!("dkron-ha jobs list -n {} {}", cluster.namespace, cluster.name);
+        let problem = format!("also failing: {}", count_of(count, "more job"));
+        findings.push(Finding::new(Warning, JOBS_FAILING, problem, fix).about(Names { count, first: Vec::new() }));
+    }
+    findings
+}
+
+/// Checks the audit of runs and the backup.
+fn check_monitoring(cluster: &Cluster, status: &JobsStatus) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    let audit = status.audit.clone().unwrap_or_default();
+    if audit.lost_jobs > 0 {
+        let problem = format!("{} lost a run in the last 24h", count_of(audit.lost_jobs, "job"));
+        let fix = format!("for the causes: dkron-ha jobs missed -n {} {}", cluster.namespace, cluster.name);
+        findings.push(
+            Finding::new(Warning, RUNS_MISSED, problem, fix).about(Names { count: audit.lost_jobs, first: Vec::new() }),
+        );
+    }
+    let mut warn_about = |jobs: &[String], code, describe: fn(&Names) -> String, fix: &str| {
+        let jobs: Names = jobs.iter().map(String::as_str).collect();
+        findings.extend((jobs.count > 0).then(|| Finding::new(Warning, code, describe(&jobs), fix).about(jobs)));
+    };
+    warn_about(
+        &status.long_periods,
+        LONG_EVERY_PERIOD,
+        |jobs| format!("every change of leader restarts the @every period of {jobs}, so runs can be very late"),
+        "use catch-up, or a cron expression such as \"0 0 3 * * *\"",
+    );
+    warn_about(
+        &audit.invalid_catch_up,
+        CATCH_UP_INVALID,
+        |jobs| format!("{jobs} will not be caught up"),
+        "set dkron-ha.io/catch-up to a duration such as 30m, or 0",
+    );
+    warn_about(
+        &audit.unchecked_jobs,
+        RUNS_NOT_CHECKED,
+        |jobs| format!("missed runs of {jobs} cannot be detected, because dkron-ha cannot evaluate the schedule"),
+        &explain(RUNS_NOT_CHECKED),
+    );
+    let errors = [
+        (Unknown, "the jobs cannot be checked", &status.blocked_error),
+        (Warning, "missed runs are not being recorded", &status.gap_error),
+    ];
+    for (severity, what, error) in errors {
+        let problem = error.as_ref().map(|error| format!("{what}: {}", excerpt(error, MAX_DETAIL_BYTES)));
+        findings.extend(
+            problem.map(|problem| Finding::new(severity, RUNS_NOT_CHECKED, problem, explain(RUNS_NOT_CHECKED))),
+        );
+    }
+    if let BackupStatus::Failed { error, .. } = &status.backup {
+        let (label, message) = error.split_once(": ").unwrap_or(("", error));
+        let code = diagnostics::ALL.iter().copied().find(|code| code.to_string() == label).unwrap_or(JOBS_INACCESSIBLE);
+        findings.push(Finding::new(Warning, code, excerpt(message, MAX_DETAIL_BYTES), explain(code)));
+    }
+    findings
+}

@@ -1,0 +1,40 @@
+//! Derives one list of findings from the observed state of a dkron cluster.
+//!
+//! `dkron-ha status` and `dkron-ha check` print that list. The leader's sidecar derives it in the same way, and turns it
+//! into metrics for the alerts, and into Events. A healthy cluster has no findings, even during a rollout.
+//!
+//! | module | contents | I/O |
+//! | --- | --- | --- |
+//! | `pod` | what a pod's spec and status say | no |
+//! | `cluster` | everything that was observed | no |
+//! | `observe` | asks the wrappers | yes |
+//! | `finding` | one problem, and its fix | no |
+//! | `servers`, `processes`, `jobs` | the rules | no |
+
+mod cluster;
+mod finding;
+mod jobs;
+mod observe;
+mod pod;
+mod processes;
+mod servers;
+#[cfg(test)]
+mod tests;
+
+pub use cluster::{Agent, Cluster, JobsReport, Replicas, Server};
+pub use finding::{Finding, Severity};
+pub use observe::{Wrappers, observe_agents, observe_servers};
+pub use pod::PodSummary;
+
+/// Returns what is wrong with a cluster, the most severe first.
+pub fn findings(cluster: &Cluster) -> Vec<Finding> {
+    let mut findings = servers::check_leader(cluster);
+    findings.extend(servers::check_settings(cluster));
+    findings.extend(processes::check_crashes(cluster));
+    // A pod that is not ready, or not a member, is only reported if no finding has the cause already.
+    let unexplained = processes::check_pods(cluster, &findings);
+    findings.extend(unexplained);
+    findings.extend(jobs::check(cluster));
+    findings.sort_by_key(|finding| finding.severity);
+    findings
+}

@@ -1,0 +1,84 @@
+//! Asks the wrappers of a cluster's pods for what Kubernetes does not know.
+
+use futures_util::future::{join, join_all};
+use k8s_openapi::jiff::SignedDuration;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use super::cluster::{Agent, Server};
+use super::pod::PodSummary;
+use crate::common::names::path;
+use crate::common::protocol::diagnosis::Diagnosis;
+use crate::job_runs::survey::Survey;
+
+/// An agent that has been running for this long should be a member.
+const JOIN_TIMEOUT: SignedDuration = SignedDuration::from_secs(30);
+
+/// The number of agents that are asked why they are not members. Any others are assumed to be like the last of them.
+const MAX_ASKED_AGENTS: usize = 10;
+
+/// Sends requests to wrappers. The sidecar connects directly, and the CLI through the API server's pod proxy.
+pub trait Wrappers: Sync {
+    /// Returns the body of a successful response. One that is not JSON is returned as a string.
+    fn get(&self, pod: &PodSummary, path: &str) -> impl Future<Output = Result<Value, String>> + Send;
+}
+
+/// Observes those of a namespace's `pods` that are servers of `cluster`.
+pub async fn observe_servers(wrappers: &impl Wrappers, cluster: &str, pods: &[PodSummary]) -> Vec<Server> {
+    let mut requests = Vec::new();
+    for pod in pods.iter().filter(|pod| pod.is_server && pod.cluster.as_deref() == Some(cluster)) {
+        requests.push(async move {
+            let (state, diagnosis) = join(get(wrappers, pod, path::STATE), get(wrappers, pod, path::DIAGNOSIS)).await;
+            Server { pod: pod.clone(), state, diagnosis: diagnosis.unwrap_or_default() }
+        });
+    }
+    join_all(requests).await
+}
+
+/// Observes those of a namespace's `pods` that may be agents of `cluster`.
+pub async fn observe_agents(
+    wrappers: &impl Wrappers,
+    cluster: &str,
+    pods: &[PodSummary],
+    survey: Option<&Survey>,
+) -> Vec<Agent> {
+    let mut agents = Vec::new();
+    let mut requests = Vec::new();
+    let mut unasked = Vec::new();
+    for pod in pods.iter().filter(|pod| !pod.is_server && pod.cluster.as_deref().is_none_or(|name| name == cluster)) {
+        let agent = Agent { pod: pod.clone(), is_outside: false, diagnosis: Diagnosis::default() };
+        if !survey.is_some_and(|survey| should_be_in(survey, pod)) {
+            agents.push(agent);
+        } else if requests.len() < MAX_ASKED_AGENTS {
+            requests.push(async move {
+                // An agent whose wrapper is ready has joined since the survey, or belongs to another cluster.
+                let (ready, diagnosis) =
+                    join(get::<Value>(wrappers, pod, path::PROBE_READY), get(wrappers, pod, path::DIAGNOSIS)).await;
+                Agent { is_outside: ready.is_err(), diagnosis: diagnosis.unwrap_or_default(), ..agent }
+            });
+        } else {
+            unasked.push(agent);
+        }
+    }
+    agents.extend(join_all(requests).await);
+    let is_outside = agents.last().is_some_and(|agent| agent.is_outside);
+    agents.extend(unasked.into_iter().map(|agent| Agent { is_outside, ..agent }));
+    agents
+}
+
+/// Whether the agent has had the time to join, but is not among the survey's members.
+fn should_be_in(survey: &Survey, pod: &PodSummary) -> bool {
+    let is_member = || {
+        survey.members.iter().any(|member| member.name == pod.name || member.ip.is_some_and(|ip| pod.ips.contains(&ip)))
+    };
+    !pod.is_terminating
+        && pod.running_since.is_some_and(|since| survey.at.duration_since(since) >= JOIN_TIMEOUT)
+        && !is_member()
+}
+
+async fn get<V: DeserializeOwned>(wrappers: &impl Wrappers, pod: &PodSummary, path: &str) -> Result<V, String> {
+    if pod.running_since.is_none() {
+        return Err("its container is not running".into());
+    }
+    serde_json::from_value(wrappers.get(pod, path).await?).map_err(|_| "invalid response".into())
+}

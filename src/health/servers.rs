@@ -1,0 +1,133 @@
+//! The findings about the leader, and about the servers' settings.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::jiff::SignedDuration;
+
+use super::cluster::{Cluster, Server};
+use super::finding::Finding;
+use super::finding::Severity::{Error, Unknown, Warning};
+use crate::common::diagnostics::{
+    API_ON_LOOPBACK, DATA_NOT_ON_VOLUME, NO_SCHEDULER, RUNS_NOT_CHECKED, SCALED_TO_ZERO, SETTINGS_DIFFER,
+    SEVERAL_LEADERS,
+};
+use crate::common::names::label;
+use crate::common::protocol::diagnosis::DkronSettings;
+use crate::common::text::{Names, excerpt};
+
+/// A cluster whose pods are all younger than this is still starting.
+const START_TIME: SignedDuration = SignedDuration::from_mins(2);
+
+const MAX_VALUE_BYTES: usize = 60;
+
+pub(super) fn check_leader(cluster: &Cluster) -> Vec<Finding> {
+    let Cluster { namespace, name, replicas, servers, .. } = cluster;
+    if replicas.is_some_and(|replicas| replicas.desired == 0) {
+        let fix = format!("if that is not intended: kubectl -n {namespace} scale statefulset/{name} --replicas=3");
+        return vec![Finding::new(Warning, SCALED_TO_ZERO, "the servers are scaled to 0, so no job starts", fix)];
+    }
+    let leaders: Names = cluster.leaders().map(|server| &*server.pod.name).collect();
+    let states = || servers.iter().flat_map(|server| &server.state);
+    // A leader that is not injected, or whose wrapper cannot be reached, is only known through its followers.
+    let mut followed = states().filter_map(|state| state.leader.as_ref());
+    let has_silent_leader = followed.any(|leader| states().all(|state| state.node != leader.name));
+    let mut ready = servers.iter().filter(|server| server.pod.not_ready_since.is_none());
+    let unreachable = ready.find_map(|server| server.state.as_ref().err());
+    let mut creation_times = servers.iter().map(|server| server.pod.created_at).collect::<Vec<_>>();
+    creation_times.extend(replicas.filter(|_| servers.is_empty()).map(|replicas| replicas.created_at));
+    let finding = match (leaders.count, unreachable) {
+        (1, _) => None,
+        (0, _) if has_silent_leader => None,
+        (0, Some(error)) if states().next().is_none() => {
+            let problem = format!("no server's wrapper can be reached: {error}");
+            Some(Finding::new(Unknown, RUNS_NOT_CHECKED, problem, "check your permission to get pods/proxy"))
+        }
+        (0, _) if creation_times.iter().all(|time| !cluster.has_lasted(*time, START_TIME)) => Some(Finding::new(
+            Warning,
+            NO_SCHEDULER,
+            "the servers are starting, and have no leader yet",
+            "wait a minute",
+        )),
+        (0, _) => {
+            let fix = "bring back the servers that are down, until a majority is running";
+            Some(Finding::new(Error, NO_SCHEDULER, "there is no leader, so no job starts", fix))
+        }
+        _ => {
+            let problem = format!("each of {leaders} is a leader, so jobs may run twice");
+            Some(Finding::new(Error, SEVERAL_LEADERS, problem, format!("dkron-ha explain {SEVERAL_LEADERS}")))
+        }
+    };
+    finding.into_iter().collect()
+}
+
+pub(super) fn check_settings(cluster: &Cluster) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    let describe_key = |key: &str, index| match (key.is_empty(), index) {
+        (true, _) => "no key".into(),
+        (false, 0) => "a key".into(),
+        (false, _) => "another key".into(),
+    };
+    findings.extend(find_difference(cluster, "--encrypt", |settings| settings.key_check.as_deref(), describe_key));
+    let describe_region = |region: &str, _| excerpt(region, MAX_VALUE_BYTES);
+    findings.extend(find_difference(cluster, "--region", |settings| settings.region.as_deref(), describe_region));
+
+    let servers_with = |has_problem: fn(&Server) -> bool| -> Names {
+        cluster.servers.iter().filter(|server| has_problem(server)).map(|server| &*server.pod.name).collect()
+    };
+    let on_loopback = servers_with(|server| server.diagnosis.settings.api_on_loopback);
+    if on_loopback.count > 0 {
+        let problem = format!(
+            "--http-addr is a loopback address on {on_loopback}, so neither the Service {}-leader nor most \
+             `dkron-ha jobs` commands can reach dkron",
+            cluster.name
+        );
+        let fix = "remove the host from --http-addr, and restrict access with a NetworkPolicy";
+        findings.push(Finding::new(Warning, API_ON_LOOPBACK, problem, fix).about(on_loopback));
+    }
+    if let Some(server) = cluster.servers.iter().find(|server| has_unused_volume(server)) {
+        let affected = servers_with(has_unused_volume);
+        let volume = excerpt(&server.pod.persistent_mounts[0].to_string_lossy(), MAX_VALUE_BYTES);
+        let problem = format!("the jobs of {affected} are not stored on the persistent volume at {volume}");
+        let fix = format!("set --data-dir={volume}");
+        findings.push(Finding::new(Warning, DATA_NOT_ON_VOLUME, problem, fix).about(affected));
+    }
+    findings
+}
+
+fn has_unused_volume(server: &Server) -> bool {
+    let mounts = &server.pod.persistent_mounts;
+    let data_dir = server.diagnosis.settings.data_dir.as_ref();
+    !mounts.is_empty() && data_dir.is_some_and(|directory| !mounts.iter().any(|mount| directory.starts_with(mount)))
+}
+
+/// Compares a setting that all servers must share. `describe` gets a value, and the number of earlier ones that are not
+/// empty. The finding is about the servers that differ from the oldest pod, which has the setting from before a rollout.
+fn find_difference(
+    cluster: &Cluster,
+    flag: &str,
+    read: impl Fn(&DkronSettings) -> Option<&str>,
+    describe: impl Fn(&str, usize) -> String,
+) -> Option<Finding> {
+    let known = cluster.servers.iter().filter_map(|server| Some((&server.pod, read(&server.diagnosis.settings)?)));
+    let mut pods_by_value = BTreeMap::<_, Names>::new();
+    known.clone().for_each(|(pod, value)| pods_by_value.entry(value).or_default().add(&pod.name));
+    let (_, original) = known.clone().min_by_key(|(pod, _)| pod.created_at).filter(|_| pods_by_value.len() > 1)?;
+    let changed: Names = known.filter(|(_, value)| *value != original).map(|(pod, _)| &*pod.name).collect();
+
+    let unset = usize::from(pods_by_value.contains_key(""));
+    let values = pods_by_value.iter().enumerate();
+    let values =
+        values.map(|(index, (value, pods))| format!("{} on {pods}", describe(value, index.saturating_sub(unset))));
+    let problem = format!(
+        "{flag} differs between the servers ({}), so they cannot form one cluster; a rolling update cannot change it",
+        values.collect::<Vec<_>>().join("; ")
+    );
+    let Cluster { namespace, name, .. } = cluster;
+    let fix = format!(
+        "to undo the change, restore the old {flag} and run `kubectl -n {namespace} delete pod {}`; to keep the new one, \
+         give it to the agents too, and restart all servers at once with `kubectl -n {namespace} delete pods -l {}={name}`",
+        changed.first.join(" "),
+        label::SERVER_OF
+    );
+    Some(Finding::new(Error, SETTINGS_DIFFER, problem, fix).about(changed))
+}

@@ -1,0 +1,29 @@
+//! Warns about dkron servers in a Deployment or DaemonSet.
+//!
+//! Their pods are not injected, but no user sees the warning for a pod that a controller creates.
+
+use std::ops::ControlFlow::Continue;
+
+use super::find_dkron::Hints;
+use super::labels::inject_label;
+use super::verdict::Verdict;
+use super::workload::Workload;
+use super::{Engine, Request};
+use crate::common::config::options::Role;
+use crate::common::diagnostics;
+use crate::injection::json::Pointer;
+
+/// Never changes or rejects the workload. Agents are injected, and their mistakes rejected, when their pods are created.
+pub fn decide(engine: &Engine, request: &Request<'_>) -> Verdict {
+    let Some(template) = &request.object.spec.template else { return Verdict::skip() };
+    let opt_in = inject_label(&template.metadata.labels);
+    let hints = Hints { is_opted_in: opt_in == Some(true), is_long_running: true };
+    let path = Pointer::new("/spec/template");
+    match Workload::analyze(template, path, request.namespace, &engine.settings.options, hints) {
+        Continue(workload) if opt_in != Some(false) && workload.role.value == Some(Role::Server) => {
+            let text = "not injected: dkron servers need stable names, so run them in a StatefulSet instead";
+            Verdict::skip_with_warning(diagnostics::UNSUPPORTED_SERVER_OWNER, text)
+        }
+        _ => Verdict::skip(),
+    }
+}

@@ -1,0 +1,121 @@
+//! Tells from a job's definition and last result whether it is going to run. Does no I/O.
+
+use std::iter::successors;
+
+use k8s_openapi::jiff::Timestamp;
+use k8s_openapi::jiff::tz::TimeZone;
+use serde::{Deserialize, Serialize};
+
+use super::Jobs;
+use super::jobs::MAX_DEPTH;
+use super::schedule::Schedule;
+use crate::dkron::types::Job;
+
+/// The states that need attention sort first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum JobState {
+    Blocked,
+    NoNode,
+    Failing,
+    Running,
+    Ok,
+    /// Its `starts_at` is in the future.
+    NotStarted,
+    /// It is a child of a job that will not run.
+    ParentIdle,
+    /// Its schedule has no time in the future.
+    NoNextRun,
+    Expired,
+    Disabled,
+    /// A state that this release does not know.
+    #[serde(other)]
+    Unknown,
+}
+
+impl JobState {
+    /// Returns any state but `Blocked` and `Running`, which depend on the executions.
+    pub fn of(job: &Job, jobs: &Jobs, has_node: bool, now: Timestamp) -> Self {
+        let mut ancestors = successors(jobs.get(&job.parent_job), |job| jobs.get(&job.parent_job)).take(MAX_DEPTH);
+        let has_idle_ancestor = ancestors.any(|ancestor| Self::why_idle(ancestor, now).is_some());
+        match Self::why_idle(job, now).or(has_idle_ancestor.then_some(Self::ParentIdle)) {
+            None if !has_node => Self::NoNode,
+            None | Some(Self::NoNextRun | Self::ParentIdle) if job.last_error > job.last_success => Self::Failing,
+            idle => idle.unwrap_or(Self::Ok),
+        }
+    }
+
+    fn why_idle(job: &Job, now: Timestamp) -> Option<Self> {
+        if job.disabled {
+            Some(Self::Disabled)
+        } else if job.expires_at.is_some_and(|end| end <= now) {
+            Some(Self::Expired)
+        } else if !job.is_active_at(now) {
+            Some(Self::NotStarted)
+        } else {
+            // Whether a schedule is ever due again hardly depends on the time zone.
+            let schedule = Schedule::of(job, Some(&TimeZone::UTC)).ok()?;
+            let has_fixed_times = matches!(schedule, Schedule::Cron { .. } | Schedule::Once(_));
+            (has_fixed_times && schedule.next_after(now).is_none()).then_some(Self::NoNextRun)
+        }
+    }
+
+    /// Whether dkron does not try to run the job at present, which may be what its owner wants.
+    pub fn is_inactive(self) -> bool {
+        self > Self::Ok
+    }
+
+    pub fn text(self) -> &'static str {
+        match self {
+            Self::Blocked => "blocked",
+            Self::NoNode => "no node",
+            Self::Failing => "failing",
+            Self::Running => "running",
+            Self::Ok => "ok",
+            Self::NotStarted => "starts later",
+            Self::ParentIdle => "parent inactive",
+            Self::NoNextRun => "never due again",
+            Self::Expired => "expired",
+            Self::Disabled => "disabled",
+            Self::Unknown => "unknown",
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::job_runs::test_data::{at, job};
+
+    fn state(job: &Job, has_node: bool) -> JobState {
+        let parent = |name: &str, disabled| Job { name: name.into(), disabled, ..self::job("@daily") };
+        let middle = Job { parent_job: "off".into(), ..parent("middle", false) };
+        JobState::of(job, &Jobs::new(vec![parent("on", false), parent("off", true), middle], at(0)), has_node, at(100))
+    }
+
+    #[test]
+    fn names_each_reason_for_which_dkron_does_not_try_to_run_a_job() {
+        let child = |parent: &str| Job { parent_job: parent.into(), ..job("") };
+        let cases = [
+            (Job { disabled: true, last_error: Some(at(1)), ..job("@daily") }, JobState::Disabled),
+            (Job { expires_at: Some(at(99)), ..job("@daily") }, JobState::Expired),
+            (Job { starts_at: Some(at(101)), ..job("@daily") }, JobState::NotStarted),
+            (job("0 0 0 30 2 *"), JobState::NoNextRun),
+            (job(&format!("@at {}", at(50))), JobState::NoNextRun),
+            (child("middle"), JobState::ParentIdle),
+        ];
+        for (job, expected) in cases {
+            assert_eq!([state(&job, true), state(&job, false)], [expected; 2], "{job:?}");
+        }
+        for job in [child("on"), job("@manually"), job("@every 1h"), job("unknown syntax")] {
+            assert_eq!([state(&job, true), state(&job, false)], [JobState::Ok, JobState::NoNode], "{job:?}");
+        }
+    }
+
+    #[test]
+    fn a_job_is_failing_until_its_next_success() {
+        let with = |last_success| Job { last_error: Some(at(10)), last_success, ..job("@daily") };
+        let states = [None, Some(at(5)), Some(at(20))].map(|success| state(&with(success), true));
+        assert_eq!(states, [JobState::Failing, JobState::Failing, JobState::Ok]);
+    }
+}

@@ -1,0 +1,76 @@
+//! Derives the cluster's [findings](crate::health) while this server is the leader, and publishes them as metrics and
+//! Events.
+
+use std::time::Instant;
+
+use hyper::Method;
+use k8s_openapi::jiff::Timestamp;
+use serde_json::Value;
+use tokio::time::sleep;
+
+use super::pods::Pods;
+use crate::common::diagnostics;
+use crate::common::k8s::event_limiter::EventLimiter;
+use crate::health::{self, Cluster, Finding, JobsReport, PodSummary, Wrappers};
+use crate::job_runs::RunError;
+use crate::sidecar::context::Context;
+use crate::sidecar::wrapper_client;
+
+/// Runs forever.
+pub async fn run(context: &Context, pods: &Pods) {
+    let mut limiter = EventLimiter::default();
+    loop {
+        sleep(context.config.timing.findings_interval).await;
+        let Some(cluster) = observe(context, pods).await else { continue };
+        let findings = health::findings(&cluster);
+        context.metrics.set_findings(&findings);
+        for finding in &findings {
+            let Some(reason) = event_reason(finding, &cluster) else { continue };
+            let note = RunError::new(finding.code, format!("{}; {}", finding.problem, finding.fix)).to_string();
+            if limiter.is_due(&finding.problem, Instant::now()) && context.warn(reason, &note).await {
+                limiter.record_published(finding.problem.clone(), Instant::now());
+            }
+        }
+    }
+}
+
+/// Returns `None` for a finding that has an Event from elsewhere, or needs none.
+fn event_reason(finding: &Finding, cluster: &Cluster) -> Option<&'static str> {
+    let is_server = |name: &String| cluster.servers.iter().any(|server| server.pod.name == *name);
+    match finding.code {
+        diagnostics::DKRON_CRASHED if !finding.subjects.first.iter().all(is_server) => Some("AgentCrashed"),
+        diagnostics::AGENT_DISCONNECTED => Some("AgentNotJoined"),
+        diagnostics::SETTINGS_DIFFER => Some("SettingsDiffer"),
+        diagnostics::JOBS_WITHOUT_NODE => Some("JobsWithoutNode"),
+        _ => None,
+    }
+}
+
+async fn observe(context: &Context, pods: &Pods) -> Option<Cluster> {
+    let pods: Vec<_> = pods.summaries.borrow().as_ref()?.values().cloned().collect();
+    let name = pods.iter().find(|pod| pod.name == context.config.pod)?.cluster.clone()?;
+    let replicas = context.snapshots.borrow().as_ref()?.replicas;
+    let status = context.status.borrow().clone();
+    Some(Cluster {
+        namespace: context.config.namespace.clone(),
+        replicas,
+        servers: health::observe_servers(context, &name, &pods).await,
+        agents: health::observe_agents(context, &name, &pods, status.survey.as_ref()).await,
+        jobs: JobsReport::Received(Box::new(status)),
+        now: Timestamp::now(),
+        name,
+        ..Cluster::default()
+    })
+}
+
+impl Wrappers for Context {
+    async fn get(&self, pod: &PodSummary, path: &str) -> Result<Value, String> {
+        let ip = pod.ips.first().filter(|_| pod.wrapper_port.is_some()).ok_or("its wrapper does not listen")?;
+        let response = wrapper_client::request(&self.config, *ip, Method::GET, path).await;
+        let response = response.map_err(|error| error.to_string())?;
+        if response.status != 200 {
+            return Err(response.body);
+        }
+        Ok(response.json().unwrap_or(Value::String(response.body)))
+    }
+}

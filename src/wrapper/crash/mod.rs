@@ -1,0 +1,95 @@
+//! Finds out why dkron has crashed, and passes that on to Kubernetes if the container exits too.
+//!
+//! | module | purpose | I/O |
+//! | --- | --- | --- |
+//! | `output_relay` | reads dkron's output after a crash | pipes |
+//! | `error_line` | finds dkron's error in that output, and removes secrets from it | none |
+//! | `memory` | whether the container has run out of memory | files |
+
+mod error_line;
+mod memory;
+mod output_relay;
+
+use std::cell::{Cell, RefCell};
+use std::fs::{self, OpenOptions};
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+
+use super::child::Streams;
+use super::exit::Exit;
+use crate::common::protocol::diagnosis::TERMINATION_MESSAGE_PREFIX;
+use output_relay::OutputRelay;
+
+/// The file that tells the pod's next container to read dkron's output.
+const MARKER_FILE: &str = "crashed";
+
+/// Kubernetes copies this file into the container's status.
+const TERMINATION_LOG: &str = "/dev/termination-log";
+
+const SIGKILL_EXIT_CODE: u8 = 137;
+
+#[derive(Debug)]
+pub struct CrashWatch {
+    marker: PathBuf,
+    /// Whether the previous dkron, in this container or the one before it, has exited with an error.
+    has_failed: Cell<bool>,
+    relay: RefCell<Option<OutputRelay>>,
+    memory_kills: Cell<u64>,
+}
+
+/// What is known about one exit of dkron.
+#[derive(Debug, Default)]
+pub struct ExitDetails {
+    /// Whether dkron exited after logging a fatal error, or after a panic.
+    pub is_fatal_error: bool,
+    pub storage_error: Option<&'static str>,
+    /// See [`crate::common::protocol::diagnosis::Crash::cause`].
+    pub cause: Option<String>,
+}
+
+impl CrashWatch {
+    pub fn new(run_dir: &Path) -> Self {
+        let marker = run_dir.join(MARKER_FILE);
+        let has_failed = fs::remove_file(&marker).is_ok().into();
+        Self { marker, has_failed, relay: RefCell::default(), memory_kills: memory::count_kills().into() }
+    }
+
+    /// Returns the output streams for a child that is about to be started, unless it should inherit the wrapper's.
+    pub fn streams(&self) -> Option<Streams> {
+        let (relay, streams) = self.has_failed.get().then(OutputRelay::start)?.ok()?;
+        self.relay.replace(Some(relay));
+        Some(streams)
+    }
+
+    /// Call this for every exit of dkron.
+    pub fn examine(&self, exit: Exit) -> ExitDetails {
+        let errors = self.relay.take().map(OutputRelay::finish).unwrap_or_default();
+        let kills = memory::count_kills();
+        let is_out_of_memory = self.memory_kills.replace(kills) < kills && exit.code() == SIGKILL_EXIT_CODE;
+        let is_fatal_error = matches!(exit, Exit::Code(1 | 2));
+        self.has_failed.set(is_fatal_error);
+        let cause = errors.error_line.filter(|_| is_fatal_error).or(is_out_of_memory.then(memory::describe_exhaustion));
+        ExitDetails { is_fatal_error, storage_error: errors.storage_error, cause }
+    }
+
+    /// Leaves what is known about a crash behind, before the container exits because of it. Failures are ignored: the
+    /// pod may name another termination log, and the log has the cause too.
+    pub fn record_final_crash(&self, details: &ExitDetails) {
+        if details.is_fatal_error {
+            let _ = fs::write(&self.marker, "");
+        }
+        // A message that is already there comes from the user's own script.
+        let log = OpenOptions::new().append(true).open(TERMINATION_LOG).ok();
+        let log = log.filter(|log| log.metadata().is_ok_and(|metadata| metadata.len() == 0));
+        if let Some((mut log, cause)) = log.zip(details.cause.as_ref()) {
+            let _ = write!(log, "{TERMINATION_MESSAGE_PREFIX}{cause}");
+        }
+    }
+}
+
+impl Drop for CrashWatch {
+    /// Passes on the last output of a script that has exited before it executed dkron.
+    fn drop(&mut self) {
+        self.relay.take().map(OutputRelay::finish);
+    }
+}

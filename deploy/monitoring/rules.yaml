@@ -69,6 +69,43 @@ spec:
       annotations:
         summary: A job of dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} cannot run, because an unfinished execution blocks it.
         description: Run "dkron-ha status -n {{ $labels.namespace }}" to see which jobs are blocked, and "dkron-ha explain DKHA-601" for the fix.
+    # The next four alerts fire for the findings that "dkron-ha status" shows. Only the leader's sidecar reports them.
+    - alert: DkronJobsWithoutNode
+      expr: sum by (namespace, dkron_cluster) (dkron_ha_label_findings{code="DKHA-616"}) > 0
+      for: 1m
+      labels: {severity: critical}
+      annotations:
+        summary: Jobs of dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} cannot run, because no live node has their tags.
+        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the jobs, their tags, and the tags of the live nodes.
+    - alert: DkronJobsFailing
+      expr: sum by (namespace, dkron_cluster) (dkron_ha_label_findings{code="DKHA-617"}) > 0
+      for: 15m
+      labels: {severity: warning}
+      annotations:
+        summary: The last run of a job of dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} has failed.
+        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the jobs and their last output.
+    - alert: DkronAgentsNotJoined
+      expr: sum by (namespace, dkron_cluster) (dkron_ha_label_findings{code="DKHA-312"}) > 0
+      for: 5m
+      labels: {severity: warning}
+      annotations:
+        summary: Agents of dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} are not members, so they receive no runs.
+        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the agents and the cause.
+    # This covers every error that has no alert of its own.
+    - alert: DkronUnhealthy
+      expr: sum by (namespace, dkron_cluster, code) (dkron_ha_label_findings{severity="error", code!~"DKHA-(601|610|611|614|616)"}) > 0
+      for: 5m
+      labels: {severity: warning}
+      annotations:
+        summary: dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} has the problem {{ $labels.code }}.
+        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the cause and the fix.
+    - alert: DkronSidecarNotScraped
+      expr: up{job="dkron-ha-wrapper"} == 1 unless on (namespace, pod) up{job="dkron-ha-label-updater"} == 1
+      for: 10m
+      labels: {severity: warning}
+      annotations:
+        summary: The sidecar of dkron server {{ $labels.namespace }}/{{ $labels.pod }} is not being scraped, so no alert about jobs can fire while it is the leader.
+        description: Check that the sidecar is running, and that NetworkPolicies let Prometheus reach its port 8948.
     # A timestamp also works for a new pod, whose series has no earlier sample to compare with. max_over_time keeps the
     # alert firing if the leader that reported the loss is replaced. `or` takes the second metric only from the sidecars of
     # earlier releases, which lack the first.

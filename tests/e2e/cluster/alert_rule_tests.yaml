@@ -12,6 +12,8 @@ tests:
   # The third server was drained and has left Raft. Its Pending pod has no IP address, so it is not a scrape target.
   - {series: 'up{job="dkron-ha-wrapper", namespace="a", dkron_cluster="pending", pod="pending-0"}', values: 1x30}
   - {series: 'up{job="dkron-ha-wrapper", namespace="a", dkron_cluster="pending", pod="pending-1"}', values: 1x30}
+  - {series: 'up{job="dkron-ha-label-updater", namespace="a", dkron_cluster="pending", pod="pending-0"}', values: 1x30}
+  - {series: 'up{job="dkron-ha-label-updater", namespace="a", dkron_cluster="pending", pod="pending-1"}', values: 1x30}
   - {series: 'dkron_ha_wrapper_ready{namespace="a", dkron_cluster="pending", pod="pending-0"}', values: 1x30}
   - {series: 'dkron_ha_wrapper_ready{namespace="a", dkron_cluster="pending", pod="pending-1"}', values: 1x30}
   - {series: 'dkron_ha_wrapper_leader_known{namespace="a", dkron_cluster="pending", pod="pending-0"}', values: 1x30}
@@ -100,3 +102,41 @@ tests:
   promql_expr_test:
   - {eval_time: 4m, expr: *firing, exp_samples: []}
   - {eval_time: 5m, expr: *firing, exp_samples: [{labels: '{alertname="DkronSchedulerStopped", dkron_cluster="stopped"}', value: 1}]}
+
+- name: findings
+  interval: 1m
+  input_series:
+  - *webhook
+  - {series: 'dkron_ha_label_findings{code="DKHA-616", severity="error", namespace="a", dkron_cluster="no-node"}', values: 2x20}
+  - {series: 'dkron_ha_label_findings{code="DKHA-617", severity="warning", namespace="a", dkron_cluster="failing"}', values: 1x20}
+  - {series: 'dkron_ha_label_findings{code="DKHA-617", severity="warning", namespace="a", dkron_cluster="flaky"}', values: 1x9 stale}
+  - {series: 'dkron_ha_label_findings{code="DKHA-312", severity="warning", namespace="a", dkron_cluster="agents"}', values: 3x20}
+  - {series: 'dkron_ha_label_findings{code="DKHA-613", severity="error", namespace="a", dkron_cluster="crash-loop"}', values: 1x20}
+  - {series: 'dkron_ha_label_findings{code="DKHA-613", severity="warning", namespace="a", dkron_cluster="one-crash"}', values: 1x20}
+  promql_expr_test:
+  - {eval_time: 0m, expr: *firing, exp_samples: []}
+  - {eval_time: 4m, expr: *firing, exp_samples: [&node {labels: '{alertname="DkronJobsWithoutNode", dkron_cluster="no-node"}', value: 1}]}
+  - eval_time: 15m
+    expr: *firing
+    exp_samples:
+    - *node
+    - {labels: '{alertname="DkronJobsFailing", dkron_cluster="failing"}', value: 1}
+    - {labels: '{alertname="DkronAgentsNotJoined", dkron_cluster="agents"}', value: 1}
+    - {labels: '{alertname="DkronUnhealthy", dkron_cluster="crash-loop"}', value: 1}
+
+- name: sidecars that are not scraped
+  interval: 1m
+  input_series:
+  - *webhook
+  - {series: 'up{job="dkron-ha-wrapper", namespace="a", dkron_cluster="down", pod="down-0"}', values: 1x20}
+  - {series: 'up{job="dkron-ha-label-updater", namespace="a", dkron_cluster="down", pod="down-0"}', values: 0x20}
+  - {series: 'dkron_ha_wrapper_leader_known{namespace="a", dkron_cluster="down", pod="down-0"}', values: 1x20}
+  - {series: 'up{job="dkron-ha-wrapper", namespace="a", dkron_cluster="no-target", pod="no-target-0"}', values: 1x20}
+  - {series: 'dkron_ha_wrapper_leader_known{namespace="a", dkron_cluster="no-target", pod="no-target-0"}', values: 1x20}
+  promql_expr_test:
+  - {eval_time: 9m, expr: *firing, exp_samples: []}
+  - eval_time: 10m
+    expr: *firing
+    exp_samples:
+    - {labels: '{alertname="DkronSidecarNotScraped", dkron_cluster="down"}', value: 1}
+    - {labels: '{alertname="DkronSidecarNotScraped", dkron_cluster="no-target"}', value: 1}

@@ -9,12 +9,13 @@ use serde_json::json;
 use crate::cluster::{Cluster, collapse_whitespace};
 use crate::images::{self, DKRON};
 use crate::kubernetes::wait::wait_until;
+use crate::pod_client;
 use crate::prometheus::{Prometheus, read_monitoring_file, run_rule_tests};
 use crate::report::Row;
 use crate::servers::Servers;
 
 use super::check::{INSTALL_EXPIRING_CERTIFICATE, STOP_WEBHOOK};
-use super::{PLAIN_MANIFEST, STARTUP_TIMEOUT, seconds};
+use super::{IDLE_SCHEDULE, PLAIN_MANIFEST, STARTUP_TIMEOUT, seconds};
 
 /// Runs `dkron-ha status` as a kubectl plugin, and prints its exit code.
 const STATUS_SCRIPT: &str = concat!(
@@ -23,7 +24,14 @@ const STATUS_SCRIPT: &str = concat!(
 );
 
 /// The alerts that [`alerts_fire`] does not trigger in the cluster. They only fire in the unit tests of the rules.
-const UNIT_TESTED_ALERTS: [&str; 2] = ["DkronJobBlocked", "DkronSchedulerStopped"];
+const UNIT_TESTED_ALERTS: [&str; 6] = [
+    "DkronAgentsNotJoined",
+    "DkronJobBlocked",
+    "DkronJobsFailing",
+    "DkronSchedulerStopped",
+    "DkronSidecarNotScraped",
+    "DkronUnhealthy",
+];
 
 /// `dkron-ha status` must describe a cluster that is waiting to bootstrap, a healthy one, a rollout and a lost quorum,
 /// each with the right exit code.
@@ -91,16 +99,9 @@ pub fn alerts_fire(cluster: &Cluster) -> Result<()> {
     servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
     let prometheus = Prometheus::start(cluster, &servers.namespace)?;
     let dashboard = read_monitoring_file("dkron-ha.json")?;
-    let targets = array_items(&dashboard["panels"]).flat_map(|panel| array_items(&panel["targets"]));
-    for query in targets.map(|target| str_or_empty(&target["expr"])) {
-        wait_until(&format!("data for the query {query}"), STARTUP_TIMEOUT, || {
-            // The dashboard's webhook panels only have data while the webhook receives admission requests.
-            servers.kubectl.run(&["run", "review", "--image", DKRON, "--dry-run=server", "--", "agent"], None)?;
-            Ok(prometheus.query(query).unwrap_or_default().pop())
-        })?;
-    }
     wait_until("all eight targets to be up, with no active alert", STARTUP_TIMEOUT, || {
-        Ok((prometheus.query("up == 1")?.len() >= 8 && prometheus.alerts(".+")?.is_empty()).then_some(()))
+        Ok((prometheus.query("up == 1").unwrap_or_default().len() >= 8 && prometheus.alerts(".+")?.is_empty())
+            .then_some(()))
     })?;
     let fired = trigger_each_alert(&servers, &prometheus);
     cluster.reinstall(images::DKRON_HA)?;
@@ -117,6 +118,19 @@ pub fn alerts_fire(cluster: &Cluster) -> Result<()> {
         .finish()
 }
 
+fn wait_for_each_panel(servers: &Servers<'_>, prometheus: &Prometheus) -> Result<()> {
+    let dashboard = read_monitoring_file("dkron-ha.json")?;
+    let targets = array_items(&dashboard["panels"]).flat_map(|panel| array_items(&panel["targets"]));
+    for query in targets.map(|target| str_or_empty(&target["expr"])) {
+        wait_until(&format!("data for the query {query}"), STARTUP_TIMEOUT, || {
+            // The dashboard's webhook panels only have data while the webhook receives admission requests.
+            servers.kubectl.run(&["run", "review", "--image", DKRON, "--dry-run=server", "--", "agent"], None)?;
+            Ok(prometheus.query(query).unwrap_or_default().pop())
+        })?;
+    }
+    Ok(())
+}
+
 /// Causes the condition of each alert except [`UNIT_TESTED_ALERTS`], waits for the alert to fire, and returns the
 /// alerts' names. This leaves the dkron-ha installation broken.
 fn trigger_each_alert(servers: &Servers<'_>, prometheus: &Prometheus) -> Result<BTreeSet<&'static str>> {
@@ -129,6 +143,8 @@ fn trigger_each_alert(servers: &Servers<'_>, prometheus: &Prometheus) -> Result<
     servers.run_shell(&format!("{corrupt_backup}; kubectl run other --image {DKRON} -- agent --server"))?;
     servers.create_tick_job("news")?;
     wait_for_alert("DkronJobsNotCopied")?;
+    pod_client::jobs::create(servers.leader_address()?, "gpu", IDLE_SCHEDULE, "true", &json!({"gpu": "yes"}))?;
+    wait_for_alert("DkronJobsWithoutNode")?;
 
     // The pod `other` has bootstrapped a separate dkron cluster, and is its leader. Label it as a server of the cluster
     // `dkron`, so that this cluster appears to have two leaders.
@@ -143,6 +159,8 @@ fn trigger_each_alert(servers: &Servers<'_>, prometheus: &Prometheus) -> Result<
     wait_for_alert("DkronDied")?;
     servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
     wait_for_alert("DkronRunsMissed")?;
+    // One panel has no data until a run has been lost.
+    wait_for_each_panel(servers, prometheus)?;
 
     // The quota keeps the two additional servers from being created.
     servers.run_shell("kubectl create quota no-growth --hard=pods=0; kubectl scale statefulset dkron --replicas=5")?;

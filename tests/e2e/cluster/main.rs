@@ -171,6 +171,10 @@ fn unavailable_scenarios(assets: &Assets) -> Vec<Skip> {
     let real_dkron_only = [
         "agent_discovery::official_chart",
         "agent_discovery::without_dns",
+        "findings::jobs::mistakes",
+        "findings::jobs::out_of_memory",
+        "findings::jobs::stuck",
+        "findings::pods::",
         "idle::cpu",
         "job_recovery::benchmark",
         "jobs::survives_a_slow_log_replay",

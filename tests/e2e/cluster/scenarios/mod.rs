@@ -9,6 +9,7 @@ mod agent_discovery;
 mod certificates;
 mod check;
 mod comparison;
+mod findings;
 mod idle;
 mod job_recovery;
 mod job_runs;
@@ -37,9 +38,19 @@ pub type Scenario = fn(&Cluster) -> Result<()>;
 
 /// Scenarios that spend minutes waiting for dkron's own timers. Load hardly affects them, so several run at a time even
 /// with real dkron.
-pub const SLOW: [(&str, Scenario); 30] = [
+pub const SLOW: [(&str, Scenario); 40] = [
     ("agent_deployments::idle", agent_deployments::idle),
     ("job_recovery::audit::two_faults", job_recovery::audit::two_faults),
+    ("findings::jobs::stuck_start_notification", findings::jobs::stuck_start_notification),
+    ("findings::jobs::stuck_notification", findings::jobs::stuck_notification),
+    ("findings::jobs::without_a_node", findings::jobs::without_a_node),
+    ("findings::jobs::mistakes", findings::jobs::mistakes),
+    ("findings::jobs::out_of_memory", findings::jobs::out_of_memory),
+    ("findings::pods::new_gossip_key", findings::pods::new_gossip_key),
+    ("findings::pods::new_region", findings::pods::new_region),
+    ("findings::pods::mistyped_flags", findings::pods::mistyped_flags),
+    ("findings::pods::misplaced_settings", findings::pods::misplaced_settings),
+    ("findings::pods::agents_that_get_no_runs", findings::pods::agents_that_get_no_runs),
     ("agent_deployments::busy", agent_deployments::busy),
     ("stops::children_to_start", stops::children_to_start),
     ("stops::eviction", stops::eviction),
@@ -113,12 +124,13 @@ pub const MULTI_NODE: [(&str, Scenario); 10] = [
 
 /// Scenarios that run one at a time, because they have tight time limits or disrupt what other scenarios need. The
 /// order matters: the last one uninstalls dkron-ha.
-pub const EXCLUSIVE: [(&str, Scenario); 39] = [
+pub const EXCLUSIVE: [(&str, Scenario); 40] = [
     ("quick_start::works_as_written", quick_start::works_as_written),
     ("adoption::opts_in_a_stalled_cluster", adoption::opts_in_a_stalled_cluster),
     ("restart::recovers_from_pod_deletion", restart::recovers_from_pod_deletion),
     ("rollout::rolling_restart", rollout::rolling_restart),
     ("rollout::leader_last", rollout::leader_last),
+    ("findings::none_during_rollouts", findings::none_during_rollouts),
     ("scale::up_and_down", scale::up_and_down),
     ("job_runs::long_run_on_a_follower", job_runs::long_run_on_a_follower),
     ("job_runs::run_longer_than_the_grace_period", job_runs::run_longer_than_the_grace_period),

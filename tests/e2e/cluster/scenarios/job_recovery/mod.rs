@@ -144,7 +144,7 @@ fn wait_for_event(servers: &Servers<'_>, reason: &str, job: &str) -> Result<Even
 }
 
 /// Runs `dkron-ha` for the servers' namespace, and returns its output whatever its exit code.
-fn run_cli(servers: &Servers<'_>, arguments: &[&str]) -> Result<Output> {
+pub fn run_cli(servers: &Servers<'_>, arguments: &[&str]) -> Result<Output> {
     let mut cli = servers.kubectl.with_environment(&servers.cluster.assets.dkron_ha);
     cli.args(arguments).args(["-n", &servers.namespace]);
     command::run(&mut cli, "", format!("dkron-ha {}", arguments.join(" ")))

@@ -12,7 +12,7 @@ mod usage;
 
 pub use data_loss::{restores_after_losing_all_pods, restores_while_a_client_writes, survives_losing_two_volumes};
 pub use definitions::{custom_job, names};
-pub use fixture::{BackedUpCluster, single_server, wait_for_leader};
+pub use fixture::{BackedUpCluster, single_server, start_servers, wait_for_leader};
 pub use interrupted::{resumes_a_large_restore, resumes_without_repeating_runs, retries_a_failing_restore};
 pub use log_replay::survives_a_slow_log_replay;
 pub use manual::exports_and_restores_manually;

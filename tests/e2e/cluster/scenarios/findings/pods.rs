@@ -1,0 +1,104 @@
+//! Mistakes in the manifests of servers and agents.
+
+use anyhow::{Result, ensure};
+
+use crate::cluster::Cluster;
+use crate::ledger::MANIFEST_WITH_VOLUMES;
+use crate::scenarios::job_runs::AGENTS_MANIFEST;
+use crate::scenarios::jobs::{single_server, start_servers};
+use crate::scenarios::{IDLE_SCHEDULE, seconds};
+use crate::servers::Servers;
+use crate::{images, pod_client};
+
+use super::{add_argument, start_with_agents, wait_for_error, wait_for_event, wait_for_output};
+
+const GOSSIP_KEY: &str = "kPpdjphiipNSsjd4QHWbkA==";
+
+/// One rollout of the servers and one of the agents, each with a mistyped flag whose value is a secret.
+pub fn mistyped_flags(cluster: &Cluster) -> Result<()> {
+    let servers = start_with_agents(cluster)?;
+    add_argument(&servers, "statefulset/dkron", "--log-levl=hunter2")?;
+    add_argument(&servers, "deployment/dkron-agent", "--retry-max=hunter2")?;
+    let (server_error, agent_error) = ("unknown flag: --log-levl", "invalid argument [removed] for --retry-max flag");
+    let mut texts =
+        wait_for_error(&servers, &["DKHA-613", "dkron-2 keeps exiting with code 1", server_error, agent_error])?;
+    wait_for_output(&servers, "status", 0, &["2 of 3 servers are voting"])?;
+    wait_for_event(&servers, "DkronDied", server_error)?;
+    texts += &wait_for_event(&servers, "AgentCrashed", agent_error)?;
+    ensure!(!texts.contains("hunter2"), "the secret was printed");
+    Ok(())
+}
+
+/// Follows the advice to finish a change of the gossip key.
+pub fn new_gossip_key(cluster: &Cluster) -> Result<()> {
+    let servers = start_servers(cluster, MANIFEST_WITH_VOLUMES)?;
+    add_argument(&servers, "statefulset/dkron", &format!("--encrypt={GOSSIP_KEY}"))?;
+    let problem = "--encrypt differs between the servers (no key on dkron-0, dkron-1; a key on dkron-2)";
+    let texts =
+        wait_for_error(&servers, &["DKHA-615", problem])? + &wait_for_event(&servers, "SettingsDiffer", problem)?;
+    ensure!(!texts.contains(GOSSIP_KEY), "the key was printed");
+    servers.run_kubectl(&["delete", "pods", "-l", "dkron-ha.io/server-of=dkron", "--wait=false"])?;
+    servers.wait_until_healthy(3, seconds(400))?;
+    wait_for_output(&servers, "check", 0, &[]).map(drop)
+}
+
+/// Follows the advice to undo a change of the region.
+pub fn new_region(cluster: &Cluster) -> Result<()> {
+    let servers = start_servers(cluster, MANIFEST_WITH_VOLUMES)?;
+    add_argument(&servers, "statefulset/dkron", "--region=eu")?;
+    wait_for_error(&servers, &["--region differs between the servers (eu on dkron-2;", "delete pod dkron-2`"])?;
+    servers.run_shell("kubectl rollout undo statefulset/dkron; kubectl delete pod dkron-2 --wait=false")?;
+    // The pod must not use up its grace period of 300 s, because the others do not need its vote.
+    servers.wait_until_healthy(3, seconds(200))?;
+    wait_for_output(&servers, "check", 0, &[]).map(drop)
+}
+
+/// Settings with which dkron runs, but not as its owner expects. `kubectl apply` must warn about each.
+pub fn misplaced_settings(cluster: &Cluster) -> Result<()> {
+    let servers = Servers::apply(cluster, "settings", "")?;
+    let manifest = single_server(MANIFEST_WITH_VOLUMES).replace("--data-dir=/data", "'--http-addr=127.0.0.1:8080'");
+    let warnings = servers.kubectl.apply(&manifest, &[])?.ok()?.stderr;
+    ensure!(warnings.contains("DKHA-126") && warnings.contains("DKHA-127"), "apply printed: {warnings}");
+    let findings = ["DKHA-126", "DKHA-127", "set --data-dir=/data"];
+    wait_for_output(&servers, "status", 0, &[&findings[..], &["Scheduler: running", "Agents: 0 joined"]].concat())?;
+    wait_for_output(&servers, "check", 0, &findings)?;
+    for command in ["jobs export", "jobs list", "jobs run bill"] {
+        wait_for_output(&servers, command, 1, &["--http-addr is a loopback address"])?;
+    }
+
+    let deployment = AGENTS_MANIFEST.replace("--tag=worker=cron", "--server").replace("replicas: 2", "replicas: 0");
+    let warnings = servers.kubectl.apply(&deployment, &[])?.ok()?.stderr;
+    ensure!(warnings.contains("DKHA-110"), "apply printed: {warnings}");
+    wait_for_output(&servers, "check", 1, &["DKHA-110: dkron-agent: not injected", "use a StatefulSet"]).map(drop)
+}
+
+pub fn agents_that_get_no_runs(cluster: &Cluster) -> Result<()> {
+    let servers = start_servers(cluster, &single_server(MANIFEST_WITH_VOLUMES))?;
+    let tag = "--tag=worker=cron";
+    for (name, from, to) in [
+        ("keyed", tag, &*format!("--encrypt={GOSSIP_KEY}")),
+        ("remote", tag, &format!("{tag}\n        - --region=eu")),
+        ("lost", "--retry-join=dkron-", "--retry-join=typo-"),
+        ("unpulled", images::DKRON, "localhost/dkron:typo\n        imagePullPolicy: Never"),
+        ("huge", "        args:", "        resources: {requests: {cpu: 900}}\n        args:"),
+    ] {
+        let manifest = AGENTS_MANIFEST.replace("dkron-agent", name).replace("replicas: 2", "replicas: 1");
+        servers.kubectl.apply(&manifest.replace(from, to), &[])?.ok()?;
+    }
+    pod_client::jobs::create(
+        servers.leader_address()?,
+        "bill",
+        IDLE_SCHEDULE,
+        "true",
+        &serde_json::json!({"worker": "cron"}),
+    )?;
+    let causes = [
+        "its --encrypt differs from the servers'",
+        "whose --region is not the leader's",
+        "check its --retry-join",
+        "ErrImageNeverPull",
+        "Insufficient cpu",
+    ];
+    wait_for_error(&servers, &causes)?;
+    wait_for_event(&servers, "AgentNotJoined", "is not a member").map(drop)
+}

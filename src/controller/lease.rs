@@ -25,8 +25,9 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{MicroTime, ObjectMeta};
 use k8s_openapi::jiff::Timestamp;
 use kube::api::PostParams;
 use kube::{Api, Client};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
+use crate::common::k8s::request::within;
 use crate::common::names::object;
 
 /// How long the Lease stays valid without a renewal.
@@ -43,6 +44,9 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// end up to two [`RETRY_INTERVAL`]s after this timeout. The sum must stay within [`LEASE_DURATION`], so that the
 /// holder stops before another replica takes over.
 const RENEW_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The timeout of an attempt to acquire the Lease.
+const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The state that one replica keeps while it competes for the controller's Lease or holds it.
 struct Candidate {
@@ -121,10 +125,8 @@ pub async fn release(client: Client, namespace: &str, identity: &str) {
         }
         Ok::<_, kube::Error>(())
     };
-    match timeout(RETRY_INTERVAL, clear_holder).await {
-        Ok(Ok(())) => {}
-        Ok(Err(error)) => tracing::warn!(%error, "failed to release the controller's Lease; it will expire by itself"),
-        Err(_) => tracing::warn!("timed out releasing the controller's Lease; it will expire by itself"),
+    if let Err(error) = within(RETRY_INTERVAL, clear_holder).await {
+        tracing::warn!(%error, "failed to release the controller's Lease; it will expire by itself");
     }
 }
 
@@ -134,7 +136,7 @@ async fn acquire(leases: &Api<Lease>, candidate: &mut Candidate) {
                            Services; run dkron-ha check";
     let mut has_warned = false;
     loop {
-        match try_acquire_or_renew(leases, candidate).await {
+        match within(ACQUIRE_TIMEOUT, try_acquire_or_renew(leases, candidate)).await {
             Ok(true) => return,
             Ok(false) => has_warned = false,
             Err(error) if has_warned => tracing::debug!(%error, "{FAILURE}"),
@@ -155,11 +157,10 @@ async fn renew_until_lost(leases: &Api<Lease>, candidate: &mut Candidate) {
         // Date a renewal from the start of the attempt rather than from the response, because other replicas may see
         // the write, and start timing the Lease's expiry, before this replica gets the response.
         let attempted_at = Instant::now();
-        match timeout(RETRY_INTERVAL, try_acquire_or_renew(leases, candidate)).await {
-            Ok(Ok(true)) => renewed_at = attempted_at,
-            Ok(Ok(false)) => return,
-            Ok(Err(error)) => tracing::debug!(%error, "failed to renew the controller's Lease"),
-            Err(_) => tracing::debug!("timed out renewing the controller's Lease"),
+        match within(RETRY_INTERVAL, try_acquire_or_renew(leases, candidate)).await {
+            Ok(true) => renewed_at = attempted_at,
+            Ok(false) => return,
+            Err(error) => tracing::debug!(%error, "failed to renew the controller's Lease"),
         }
     }
 }
@@ -189,6 +190,7 @@ async fn try_acquire_or_renew(leases: &Api<Lease>, candidate: &mut Candidate) ->
 #[cfg(test)]
 mod tests {
     use k8s_openapi::api::coordination::v1::LeaseSpec;
+    use kube::client::Body;
 
     use super::*;
 
@@ -230,5 +232,23 @@ mod tests {
         for holder in [None, Some("")] {
             assert!(candidate("b").try_claim(&mut lease(holder, "7"), Instant::now()));
         }
+    }
+
+    #[tokio::test]
+    async fn a_request_that_is_never_answered_does_not_keep_a_replica_from_taking_over() {
+        let mut requests = 0;
+        let api_server = tower::service_fn(move |_: hyper::Request<Body>| {
+            requests += 1;
+            let is_lost = requests == 1;
+            async move {
+                if is_lost {
+                    std::future::pending::<()>().await;
+                }
+                serde_json::to_vec(&lease(None, "1")).map(|json| hyper::Response::new(Body::from(json)))
+            }
+        });
+        let leases = Api::namespaced(Client::new(api_server, "dkron-ha"), "dkron-ha");
+        let mut candidate = Candidate { identity: "a".into(), last_seen: None };
+        assert!(tokio::time::timeout(Duration::from_secs(120), acquire(&leases, &mut candidate)).await.is_ok());
     }
 }

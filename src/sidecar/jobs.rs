@@ -15,14 +15,16 @@ use kube::api::PostParams;
 use kube::runtime::events::EventType;
 use serde::de::IgnoredAny;
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use super::context::Context;
 use super::events;
 use super::job_list::{self, LatestJobs};
 use super::stateful_set::Snapshot;
 use crate::common::diagnostics::{self, Code};
+use crate::common::k8s::error::root_cause;
 use crate::common::k8s::event_limiter::EventLimiter;
+use crate::common::k8s::request::within;
 use crate::common::names::{injected, object};
 use crate::common::text::{count_of, list_names};
 use crate::dkron::direct::DkronSession;
@@ -281,13 +283,13 @@ impl PodEnvironment<'_> {
     }
 
     async fn send<T>(&self, request: impl Future<Output = kube::Result<T>>) -> Result<T, BackupError> {
-        match timeout(SECRET_REQUEST_TIMEOUT, request).await {
-            Ok(Ok(response)) => Ok(response),
-            Ok(Err(kube::Error::Api(status))) => {
+        match within(SECRET_REQUEST_TIMEOUT, request).await {
+            Ok(response) => Ok(response),
+            Err(kube::Error::Api(status)) => {
                 let lacks_role = status.code == 403 && status.message.contains("cannot ");
                 Err(self.exposure().filter(|_| lacks_role).unwrap_or_else(|| BackupError::transient(status.message)))
             }
-            Ok(Err(_)) | Err(_) => Err(BackupError::transient("the API server is not responding")),
+            Err(error) => Err(BackupError::transient(format!("cannot reach the API server: {}", root_cause(&error)))),
         }
     }
 }

@@ -13,6 +13,7 @@ use tokio::time::timeout;
 use crate::cli::check::{ApiError, ApiResult, array_items, object_name, str_or_empty};
 use crate::cli::status::env_value;
 use crate::common::diagnostics::API_ON_LOOPBACK;
+use crate::common::k8s::request::within;
 use crate::common::names::{env, label, path, port};
 use crate::common::protocol::diagnosis::Diagnosis;
 use crate::common::text::excerpt;
@@ -21,6 +22,9 @@ use crate::dkron::{DkronError, DkronTransport};
 /// The timeout of a request to a pod through the API server's pod proxy. Without it, the API server would wait 30
 /// seconds for a pod on a dead node.
 pub const POD_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// How long dkron may take to begin its response. Listing thousands of jobs takes it many seconds.
+const DKRON_TIMEOUT: Duration = Duration::from_secs(120);
 
 const MAX_ERROR_BYTES: usize = 1024;
 
@@ -120,7 +124,9 @@ impl DkronTransport for PodProxy<'_> {
         let path = self.url_path(path);
         let request =
             super::build_request(method, &path, json).map_err(|error| DkronError::Failed(error.to_string()))?;
-        let response = self.client.send(request.map(Into::into)).await;
+        // dkron answers a request to run a job only when that run has ended.
+        let limit = if path.ends_with("/run") { Duration::MAX } else { DKRON_TIMEOUT };
+        let response = within(limit, self.client.send(request.map(Into::into))).await;
         let response = response.map_err(|error| DkronError::Failed(error.to_string()))?.map(Body::new);
         if response.status() == StatusCode::SERVICE_UNAVAILABLE {
             return Err(self.explain_unavailable(response.into_body()).await);

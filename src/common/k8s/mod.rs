@@ -1,5 +1,5 @@
 //! Helpers for Kubernetes: ServiceAccount references, caches, errors, repeated Events, manifest files, resource
-//! quantities and watches.
+//! quantities, timeouts and watches.
 
 pub mod account;
 pub mod cache;
@@ -7,4 +7,5 @@ pub mod error;
 pub mod event_limiter;
 pub mod manifest;
 pub mod quantity;
+pub mod request;
 pub mod watch;

@@ -18,9 +18,10 @@ use kube::{Api, Resource};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::oneshot;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use crate::common::k8s::error::root_cause;
+use crate::common::k8s::request::within;
 use crate::common::names::{injected, object};
 use crate::dkron::direct::DkronSession;
 use crate::dkron::{Dkron, DkronError, DkronTransport};
@@ -142,15 +143,11 @@ impl StoredObject for Lease {}
 impl StoredObject for ConfigMap {}
 
 async fn with_timeout<T>(request: impl Future<Output = kube::Result<T>>) -> Result<T, AuditError> {
-    match timeout(REQUEST_TIMEOUT, request).await {
-        Ok(Ok(value)) => Ok(value),
-        Ok(Err(kube::Error::Api(status))) if matches!(status.code, 400 | 403 | 413 | 422) => {
-            Err(AuditError::Refused(status.message))
-        }
-        Ok(Err(kube::Error::Api(status))) => Err(AuditError::Unavailable(status.message)),
-        Ok(Err(error)) => Err(AuditError::Unavailable(format!("cannot reach the API server: {}", root_cause(&error)))),
-        Err(_) => Err(AuditError::Unavailable("the API server is not responding".into())),
-    }
+    within(REQUEST_TIMEOUT, request).await.map_err(|error| match error {
+        kube::Error::Api(status) if matches!(status.code, 400 | 403 | 413 | 422) => AuditError::Refused(status.message),
+        kube::Error::Api(status) => AuditError::Unavailable(status.message),
+        error => AuditError::Unavailable(format!("cannot reach the API server: {}", root_cause(&error))),
+    })
 }
 
 fn metadata(name: &str) -> ObjectMeta {

@@ -170,6 +170,8 @@ pub mod env {
     pub const SIDECAR_PORT: &str = "DKRON_HA_LABEL_PORT";
     /// Overrides [`port::DKRON_HTTP`](super::port::DKRON_HTTP).
     pub const DKRON_HTTP_PORT: &str = "DKRON_HA_DKRON_PORT";
+    /// Tells the controller that a server does not use [`port::DKRON_RPC`](super::port::DKRON_RPC).
+    pub const DKRON_RPC_PORT: &str = "DKRON_HA_RPC_PORT";
     /// dkron's own variable for `--retry-join`.
     pub const DKRON_RETRY_JOIN: &str = "DKRON_RETRY_JOIN";
 }

@@ -11,7 +11,7 @@ use kube::{Resource as _, ResourceExt as _};
 use serde_json::{Value, json};
 
 use super::observed::{ObservedState, name_of};
-use crate::common::names::{env, label, port};
+use crate::common::names::{annotation, env, label, port};
 
 pub type Labels = BTreeMap<String, String>;
 
@@ -22,10 +22,7 @@ pub struct Cluster {
     pub name: String,
     /// The name of the headless Service that gives the servers their DNS names.
     pub service_name: String,
-    /// The port of dkron's HTTP API.
-    pub http_port: u16,
-    /// The port of the wrappers' HTTP servers.
-    pub wrapper_port: u16,
+    pub ports: ServerPorts,
     /// The labels of the server pods.
     pub pod_labels: Labels,
     /// The owner of the objects that the controller creates for the cluster, so that they are garbage collected with
@@ -35,6 +32,31 @@ pub struct Cluster {
     pub event_target: ObjectReference,
     /// For bare pods, the inferred number of servers, including missing ones. `None` for a StatefulSet.
     pub bare_pod_count: Option<u32>,
+}
+
+/// The ports on which a cluster's servers listen, as far as the webhook could see them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ServerPorts {
+    pub http: u16,
+    pub rpc: u16,
+    pub serf: u16,
+    pub wrapper: u16,
+}
+
+impl ServerPorts {
+    /// The webhook records a port in the pods only if it is not the default.
+    fn find(observed: &ObservedState, cluster: &str) -> Self {
+        let is_server = |pod: &&Pod| pod.labels().get(label::SERVER_OF).is_some_and(|name| name == cluster);
+        let servers = || observed.pods.iter().filter(is_server);
+        let from_env = |variable| servers().find_map(|pod| parse_env(pod, variable).next());
+        let serf = servers().find_map(|pod| pod.annotations().get(annotation::JOIN_PORT)?.parse().ok());
+        Self {
+            http: from_env(env::DKRON_HTTP_PORT).unwrap_or(port::DKRON_HTTP),
+            rpc: from_env(env::DKRON_RPC_PORT).unwrap_or(port::DKRON_RPC),
+            serf: serf.unwrap_or(port::DKRON_SERF),
+            wrapper: from_env(env::WRAPPER_PORT).unwrap_or(port::WRAPPER),
+        }
+    }
 }
 
 impl Cluster {
@@ -65,8 +87,7 @@ pub fn find_clusters(observed: &ObservedState) -> Vec<Cluster> {
             name: name.to_owned(),
             service_name: headless_service_name(set).to_owned(),
             pod_labels,
-            http_port: find_port(observed, name, env::DKRON_HTTP_PORT).unwrap_or(port::DKRON_HTTP),
-            wrapper_port: find_port(observed, name, env::WRAPPER_PORT).unwrap_or(port::WRAPPER),
+            ports: ServerPorts::find(observed, name),
             owner: set.owner_ref(&()),
             event_target: set.object_ref(&()),
             bare_pod_count: None,
@@ -77,8 +98,7 @@ pub fn find_clusters(observed: &ObservedState) -> Vec<Cluster> {
         let Some(name) = pod.labels().get(label::SERVER_OF).cloned() else { continue };
         let subdomain = pod.spec.as_ref().and_then(|spec| spec.subdomain.clone()).filter(|name| !name.is_empty());
         let cluster = by_name.entry(name.clone()).or_insert_with(|| Cluster {
-            http_port: find_port(observed, &name, env::DKRON_HTTP_PORT).unwrap_or(port::DKRON_HTTP),
-            wrapper_port: find_port(observed, &name, env::WRAPPER_PORT).unwrap_or(port::WRAPPER),
+            ports: ServerPorts::find(observed, &name),
             service_name: subdomain.unwrap_or_else(|| name.clone()),
             name,
             pod_labels: pod.labels().clone(),
@@ -108,12 +128,6 @@ fn min_cluster_size(pod: &Pod) -> u32 {
     let initial_sizes = parse_env(pod, env::INITIAL_CLUSTER_SIZE);
     let ordinal = name_of(&pod.metadata).rsplit_once('-').and_then(|(_, ordinal)| ordinal.parse::<u32>().ok());
     initial_sizes.chain(ordinal.map(|ordinal| ordinal.saturating_add(1))).max().unwrap_or(1)
-}
-
-/// Reads a port from a variable of the server pods. The webhook only sets it if the port is not the default.
-fn find_port(observed: &ObservedState, cluster: &str, variable: &str) -> Option<u16> {
-    let is_server = |pod: &&Pod| pod.labels().get(label::SERVER_OF).is_some_and(|name| name == cluster);
-    observed.pods.iter().filter(is_server).find_map(|pod| parse_env(pod, variable).next())
 }
 
 /// Parses an environment variable in each of a pod's containers, and skips invalid values.

@@ -3,7 +3,7 @@
 
 use serde_json::{Value, json};
 
-use super::cluster::Cluster;
+use super::cluster::{Cluster, ServerPorts};
 use crate::common::names::{label, port};
 
 /// The name of the Service that routes to a cluster's Raft leader.
@@ -19,7 +19,7 @@ pub fn headless_service(namespace: &str, cluster: &Cluster) -> Value {
         "clusterIP": "None",
         "publishNotReadyAddresses": true,
         "selector": { (label::SERVER_OF): cluster.name },
-        "ports": headless_ports(cluster),
+        "ports": headless_ports(cluster.ports),
     });
     service
 }
@@ -35,29 +35,29 @@ pub fn leader_service(namespace: &str, cluster: &Cluster) -> Value {
         "type": "ClusterIP",
         "publishNotReadyAddresses": true,
         "selector": { (label::CLUSTER): cluster.name, (label::LEADER): "true" },
-        "ports": ports(cluster),
+        "ports": leader_ports(cluster.ports),
     });
     service
 }
 
-/// A service mesh only routes traffic between the pods on the ports that their Service lists.
-fn headless_ports(cluster: &Cluster) -> Vec<Value> {
-    let mut all = ports(cluster);
-    let same_port =
-        |name, port: u16, protocol| json!({ "name": name, "port": port, "targetPort": port, "protocol": protocol });
-    all.extend([
-        same_port("tcp-serf", port::DKRON_SERF, "TCP"),
-        same_port("udp-serf", port::DKRON_SERF, "UDP"),
-        same_port("tcp-wrapper", cluster.wrapper_port, "TCP"),
-    ]);
-    all
+/// A headless Service translates no port. A service mesh only routes traffic between the pods on the ports that it lists.
+fn headless_ports(ServerPorts { http, rpc, serf, wrapper }: ServerPorts) -> [Value; 5] {
+    [
+        service_port("http", http, http, "TCP"),
+        service_port("rpc", rpc, rpc, "TCP"),
+        service_port("tcp-serf", serf, serf, "TCP"),
+        service_port("udp-serf", serf, serf, "UDP"),
+        service_port("tcp-wrapper", wrapper, wrapper, "TCP"),
+    ]
 }
 
-fn ports(cluster: &Cluster) -> Vec<Value> {
-    vec![
-        json!({ "name": "http", "port": port::DKRON_HTTP, "targetPort": cluster.http_port, "protocol": "TCP" }),
-        json!({ "name": "rpc", "port": port::DKRON_RPC, "targetPort": port::DKRON_RPC, "protocol": "TCP" }),
-    ]
+/// Clients always use dkron's default ports, whichever the servers listen on.
+fn leader_ports(ports: ServerPorts) -> [Value; 2] {
+    [service_port("http", port::DKRON_HTTP, ports.http, "TCP"), service_port("rpc", port::DKRON_RPC, ports.rpc, "TCP")]
+}
+
+fn service_port(name: &str, port: u16, target_port: u16, protocol: &str) -> Value {
+    json!({ "name": name, "port": port, "targetPort": target_port, "protocol": protocol })
 }
 
 /// Lists the reasons why a user's Service cannot give the servers their DNS names, with advice on how to fix them.

@@ -173,6 +173,11 @@ impl<'a> Container<'a> {
         self.port_from_setting("bind-addr", port::DKRON_SERF)
     }
 
+    /// Returns dkron's port for gRPC and Raft.
+    pub fn rpc_port(&self) -> Sourced<u16> {
+        self.port_from_setting("rpc-port", port::DKRON_RPC)
+    }
+
     /// Returns the port of the address in the dkron setting `name`, or `default` if that setting is not configured.
     fn port_from_setting(&self, name: &str, default: u16) -> Sourced<u16> {
         let address = self.setting(name);

@@ -384,6 +384,7 @@ impl PodInjection<'_, '_> {
         let grace_period =
             grace_period_seconds(self.workload.spec()).max(options.grace_seconds.unwrap_or_default().into());
         let wrapper_port = non_default_port(self.engine.settings.ports.wrapper, port::WRAPPER);
+        let rpc_port = container.rpc_port().value.and_then(|port| non_default_port(port, port::DKRON_RPC));
         let common_env = [
             (env::ROLE, Some(role::env_value(self.workload.role.value).into())),
             (env::GRACE, Some(grace_period.to_string().into())),
@@ -391,6 +392,7 @@ impl PodInjection<'_, '_> {
             (env::CLUSTER_DOMAIN, options.cluster_domain.as_deref().map(escaped)),
             (env::WRAPPER_PORT, wrapper_port.map(|port| port.to_string().into())),
             (env::DKRON_HTTP_PORT, self.non_default_dkron_port().map(|port| port.to_string().into())),
+            (env::DKRON_RPC_PORT, rpc_port.map(|port| port.to_string().into())),
         ];
         let role_env: Vec<_> = role_env.iter().map(|(name, value)| (*name, value.map(escaped))).collect();
         let entries = common_env.iter().chain(&role_env).filter_map(|(name, value)| {

@@ -53,7 +53,7 @@ impl Network<'_> {
             first_policy.get_or_insert(name_of(&policy.metadata));
         }
         let name = first_policy?;
-        let port = cluster.wrapper_port;
+        let port = cluster.ports.wrapper;
         let problem = format!(
             "NetworkPolicy {name} has no {direction:?} rule for TCP port {port} between the servers of {}",
             cluster.name
@@ -72,7 +72,7 @@ impl Network<'_> {
             let has_number = match port.port {
                 None => true,
                 Some(IntOrString::Int(first)) => {
-                    (first..=port.end_port.unwrap_or(first)).contains(&cluster.wrapper_port.into())
+                    (first..=port.end_port.unwrap_or(first)).contains(&cluster.ports.wrapper.into())
                 }
                 Some(IntOrString::String(ref name)) => self.is_name_of_wrapper_port(name, cluster),
             };
@@ -85,7 +85,7 @@ impl Network<'_> {
     fn is_name_of_wrapper_port(&self, name: &str, cluster: &Cluster) -> bool {
         let containers = self.servers(cluster).flat_map(|pod| &pod.spec).flat_map(|spec| &spec.containers);
         let mut ports = containers.flat_map(|container| container.ports.iter().flatten());
-        ports.any(|port| port.name.as_deref() == Some(name) && port.container_port == i32::from(cluster.wrapper_port))
+        ports.any(|port| port.name.as_deref() == Some(name) && port.container_port == i32::from(cluster.ports.wrapper))
     }
 
     /// Istio only uses mutual TLS between pods on the ports that their headless Service lists.
@@ -95,7 +95,7 @@ impl Network<'_> {
         containers.find(|container| container.name == ISTIO_PROXY)?;
         let name = &cluster.service_name;
         let service = self.services.iter().find(|service| name_of(&service.metadata) == name)?;
-        let port = cluster.wrapper_port;
+        let port = cluster.ports.wrapper;
         let mut listed = service.spec.iter().flat_map(|spec| spec.ports.iter().flatten());
         listed.all(|listed| listed.port != i32::from(port)).then(|| {
             let problem = format!("the servers run in an Istio mesh, but Service {name} does not list port {port}");

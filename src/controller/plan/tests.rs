@@ -324,11 +324,16 @@ fn keeps_what_an_uninjected_stateful_set_still_uses() {
 }
 
 #[test]
-fn the_leader_service_targets_a_custom_http_port() {
+fn the_services_target_the_ports_that_the_servers_use() {
     let mut pod = bare_server(object::SERVER_ACCOUNT);
-    pod["spec"]["containers"] = json!([{"name": "dkron", "env": [{"name": "DKRON_HA_DKRON_PORT", "value": "9080"}]}]);
+    let env = json!([{"name": "DKRON_HA_DKRON_PORT", "value": "9080"}, {"name": "DKRON_HA_RPC_PORT", "value": "6969"}]);
+    pod["spec"]["containers"] = json!([{"name": "dkron", "env": env}]);
+    pod["metadata"]["annotations"] = json!({"consul.hashicorp.com/auto-join-port": "7946"});
     let plan = plan(&ObservedState { pods: vec![from_json(pod)], ..empty_namespace(true) });
-    let http = &expect_applied(&plan, "Service", "solo-leader")["spec"]["ports"][0];
-    assert_eq!(http["port"], 8080);
-    assert_eq!(http["targetPort"], 9080);
+    let ports = |service| -> Vec<String> {
+        let ports = expect_applied(&plan, "Service", service)["spec"]["ports"].as_array().unwrap().iter();
+        ports.map(|port| format!("{}:{}", port["port"], port["targetPort"])).collect()
+    };
+    assert_eq!(ports("solo-leader"), ["8080:9080", "6868:6969"]);
+    assert_eq!(ports("solo"), ["9080:9080", "6969:6969", "7946:7946", "7946:7946", "8947:8947"]);
 }
